@@ -133,11 +133,13 @@ fn what_it_cannot_honour_it_refuses_with_a_way_out() {
     assert!(refusal(&[]).contains("-dev"));
     assert!(refusal(&["-server", "-client", "-data-dir", "/proc/pannier"]).contains("data directory /proc/pannier"));
     assert!(refusal(&["-dev", "-bootstrap-expect", "3"]).contains("-bootstrap-expect"));
-    let lookup = file("lookup.hcl", "server {\n  enabled = true\n  retry_join = [\"provider=aws tag_key=a tag_value=b\"]\n}\n");
+    let lookup =
+        file("lookup.hcl", "server {\n  enabled = true\n  retry_join = [\"provider=aws tag_key=a secret_access_key=hidden\"]\n}\n");
     let [http, rpc] = [free_port(), free_port()].map(|port| port.to_string());
     let data = dir.path().join("data").to_str().expect("UTF-8").to_owned();
     let ports = ["-bind", "127.0.0.1", "-http-port", &http, "-rpc-port", &rpc, "-data-dir", &data];
-    assert!(refusal(&[&["-config", lookup.as_str()][..], &ports[..]].concat()).contains("give their addresses or a DNS name"));
+    let error = refusal(&[&["-config", lookup.as_str()][..], &ports[..]].concat());
+    assert!(error.contains("give their addresses or a DNS name") && !error.contains("hidden"), "{error}");
 }
 
 #[test]

@@ -345,7 +345,7 @@ pub fn local_server(server: &Arc<Server>, config: &AgentConfig, rpc: SocketAddr)
 
 pub async fn listen(mut address: SocketAddr) -> Result<(TcpListener, SocketAddr), AgentError> {
     // As in Nomad, `0.0.0.0` means all addresses. A machine that has only IPv6 could not be reached otherwise.
-    if address.ip() == IpAddr::V4(Ipv4Addr::UNSPECIFIED) && cluster::start::own_ip_towards_anywhere().is_some_and(|ip| ip.is_ipv6()) {
+    if address.ip() == IpAddr::V4(Ipv4Addr::UNSPECIFIED) && cluster::own_address::own_ip_towards_anywhere().is_some_and(|ip| ip.is_ipv6()) {
         address.set_ip(IpAddr::V6(Ipv6Addr::UNSPECIFIED));
     }
     let refused = |error: std::io::Error| {

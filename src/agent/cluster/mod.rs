@@ -22,6 +22,7 @@ pub mod join;
 pub mod local_api;
 pub mod membership;
 pub mod messages;
+pub mod own_address;
 mod program_upload;
 pub mod rotation;
 pub mod service;

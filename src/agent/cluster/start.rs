@@ -1,14 +1,11 @@
 //! Starts an agent that belongs to a cluster. It loads or obtains the identity first, then starts the other parts; those that may fail come
 //! first.
 
-use std::ffi::OsString;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use nix::sys::socket::setsockopt;
-use nix::sys::socket::sockopt::BindToDevice;
 use tracing::{info, warn};
 
 use super::addresses::Addresses;
@@ -20,6 +17,7 @@ use super::join::{self, join, names_another_authority};
 use super::local_api::{self, TokenCheck};
 use super::membership::{self, Membership};
 use super::messages::Announcement;
+use super::own_address::{own_ip_towards, reachable};
 use super::service::ClusterService;
 use super::trust::{self, NewCluster, TrustDirectory};
 use super::tunnels::Tunnels;
@@ -42,7 +40,6 @@ use crate::server::{Server, ServerError};
 use crate::tls::{Credentials, TlsContext, write_private};
 use crate::util::backoff::Backoff;
 use crate::util::clock::Timestamp;
-use crate::util::default_route;
 use crate::util::version::VERSION;
 
 pub async fn start(config: &AgentConfig, data_dir: &Path, lines: LogLines, upgrade: &Arc<Upgrade>) -> Result<Parts, AgentError> {
@@ -175,9 +172,6 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     parts.tasks.spawn(attach::keep_certificate(tls, directory, Issuer::Own(membership), addresses));
     Ok(parts)
 }
-
-/// How long a server without others waits for a network address.
-const NETWORK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The identity and the role with which a server starts.
 struct Entry {
@@ -417,7 +411,9 @@ async fn start_client(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
 /// Nomad can look servers up in a cloud (`provider=aws tag_key=...`) or by a program (`exec=...`). An agent that is already part of a cluster
 /// does not need this.
 fn reject_lookups(servers: &[String]) -> Result<(), AgentError> {
-    match servers.iter().find(|server| server.contains("provider=") || server.starts_with("exec=")) {
+    // The other words may be credentials, such as `secret_access_key=...`.
+    let mut words = servers.iter().flat_map(|server| server.split_whitespace());
+    match words.find(|word| word.starts_with("provider=") || word.starts_with("exec=")) {
         Some(lookup) => Err(AgentError::Join(format!("servers cannot be looked up by {lookup:?}: give their addresses or a DNS name"))),
         None => Ok(()),
     }
@@ -445,85 +441,6 @@ pub fn with_ports(servers: &[String]) -> Vec<String> {
         Err(_) => format!("{server}:{DEFAULT_RPC_PORT}"),
     };
     servers.iter().map(with_port).collect()
-}
-
-/// The address that this machine would use to connect to `target`. Nothing is sent. `None` if there is no route, or only one over loopback.
-fn own_ip_towards(target: &str) -> Option<IpAddr> {
-    target.to_socket_addrs().ok()?.find_map(|target| own_ip_by(None, target))
-}
-
-/// As [`own_ip_towards`]. With an interface, only its routes count.
-fn own_ip_by(interface: Option<&OsString>, target: SocketAddr) -> Option<IpAddr> {
-    let any = if target.is_ipv4() { IpAddr::V4(Ipv4Addr::UNSPECIFIED) } else { IpAddr::V6(Ipv6Addr::UNSPECIFIED) };
-    let socket = UdpSocket::bind((any, 0)).ok()?;
-    if let Some(interface) = interface {
-        setsockopt(&socket, BindToDevice, interface).ok()?;
-    }
-    socket.connect(target).ok()?;
-    Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_loopback() && !ip.is_unspecified())
-}
-
-/// The address that this machine would use on the internet, preferably IPv4. Uses addresses that are reserved for documentation. A VPN may
-/// take over all traffic by routes to `0.0.0.0/1` and `128.0.0.0/1`. Its address does not count, because other machines cannot reach it.
-pub fn own_ip_towards_anywhere() -> Option<IpAddr> {
-    let anywhere: [SocketAddr; 2] = [(Ipv4Addr::new(192, 0, 2, 1), 9).into(), (Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1), 9).into()];
-    let mut default_routes = default_route::interfaces().into_iter().zip(anywhere);
-    let by_default_route = default_routes.find_map(|(interface, target)| own_ip_by(Some(&interface?.into()), target));
-    by_default_route.or_else(|| anywhere.into_iter().find_map(|target| own_ip_by(None, target)))
-}
-
-/// An address of this machine when it has no route to others. Addresses in `known_by` are preferred.
-fn any_ip(known_by: &[IpAddr]) -> IpAddr {
-    let mut own: Vec<IpAddr> = own_addresses().into_iter().map(|(_, ip)| ip).collect();
-    own.sort_by_key(IpAddr::is_ipv6);
-    let still_there = own.iter().find(|ip| known_by.contains(ip));
-    let known = known_by.iter().find(|ip| is_useful(ip));
-    still_there.or(own.first()).or(known).copied().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
-}
-
-fn is_useful(ip: &IpAddr) -> bool {
-    let is_link_local = match ip {
-        IpAddr::V4(ip) => ip.is_link_local(),
-        IpAddr::V6(ip) => ip.is_unicast_link_local(),
-    };
-    !ip.is_loopback() && !is_link_local
-}
-
-/// The addresses with the names of their interfaces.
-fn own_addresses() -> Vec<(String, IpAddr)> {
-    let address = |interface: nix::ifaddrs::InterfaceAddress| {
-        let address = interface.address?;
-        let v4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
-        let ip = v4.or_else(|| address.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip())))?;
-        is_useful(&ip).then_some((interface.interface_name, ip))
-    };
-    nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(address).collect()
-}
-
-/// How long to wait for a route to other networks. A machine that already has an address may never get one. Addresses of bridges do not
-/// count, because they exist before the network is up.
-fn timeout() -> Duration {
-    let is_bridge = |name: &str| Path::new("/sys/class/net").join(name).join("bridge").exists();
-    let has_address = own_addresses().iter().any(|(name, _)| !is_bridge(name));
-    if has_address { Duration::from_secs(1) } else { NETWORK_TIMEOUT }
-}
-
-/// The address at which others reach `bound`: either that address or, if it stands for all addresses, the one with a route to the other
-/// servers or to the internet. If other servers are configured, waits until there is a network.
-async fn reachable(bound: SocketAddr, servers: &[String], known_by: &[IpAddr]) -> SocketAddr {
-    if !bound.ip().is_unspecified() {
-        return bound;
-    }
-    let since = tokio::time::Instant::now();
-    loop {
-        match servers.iter().find_map(|server| own_ip_towards(server)).or_else(own_ip_towards_anywhere) {
-            Some(ip) => return SocketAddr::new(ip, bound.port()),
-            // A machine that has just started may get its address in a moment. One without any network can work alone.
-            None if servers.is_empty() && since.elapsed() > timeout() => return SocketAddr::new(any_ip(known_by), bound.port()),
-            None => warn!(?servers, "this machine has no network address yet: waiting"),
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
 }
 
 /// Also listens on loopback if none of `addresses` covers it, so that commands on this machine reach the agent.
