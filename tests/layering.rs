@@ -32,7 +32,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("runtime", &["util", "model", "images", "isolation"]),
     ("node", &["util", "model", "codec", "rpc", "runtime", "isolation", "network", "template", "artifacts"]),
     ("api", &["util", "model", "jobspec", "state", "scheduler", "auth"]),
-    ("web", &["util", "model", "state", "api"]),
+    ("web", &["util", "model", "manual", "jobspec", "state", "api"]),
     ("cli", &["util", "model", "manual", "installer", "jobspec", "template", "api"]),
     (
         "agent",

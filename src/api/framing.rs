@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
@@ -71,8 +71,9 @@ pub fn bytes(content: ByteStream) -> Response {
     respond("text/plain; charset=utf-8", Body::from_stream(content))
 }
 
+/// Tasks write the content, and it has the origin of the web interface. The headers keep browsers from running it.
 fn respond(content_type: &'static str, body: Body) -> Response {
-    ([(CONTENT_TYPE, content_type)], body).into_response()
+    ([(CONTENT_TYPE, content_type), (X_CONTENT_TYPE_OPTIONS, "nosniff"), (CONTENT_SECURITY_POLICY, "sandbox")], body).into_response()
 }
 
 /// Encodes a frame as JSON.
@@ -81,7 +82,7 @@ fn encode(frame: &StreamFrame) -> Bytes {
 }
 
 /// Splits a frame into parts that are small enough. The offset of each part is the position after its last byte.
-fn split(frame: FileFrame) -> Vec<StreamFrame> {
+pub fn split(frame: FileFrame) -> Vec<StreamFrame> {
     let file_event = frame.event.map(|event| event.name().to_owned()).unwrap_or_default();
     let time = frame.time.map_or(0, |time| time.0);
     let mut start = frame.offset.saturating_sub(frame.data.len() as u64);

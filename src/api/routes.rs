@@ -208,6 +208,7 @@ pub static ROUTES: &[Route] = routes! {
     Get "/v1/client/fs/readat/{alloc}" Submit Node [path offset limit] node_requests::files::read_at => "Read a part of a file of an allocation";
     Get "/v1/client/fs/stream/{alloc}" Submit Node [path follow plain offset origin] node_requests::files::follow => "Follow a file of an allocation";
     Get "/v1/client/fs/logs/{alloc}" Submit Node [task type follow plain offset origin at times] node_requests::files::logs => "Read or follow a task's output";
+    Get "/v1/client/fs/search/{alloc}" Submit Node [task type text at] -> LogSearchResponse = node_requests::log_search::search => "Find the lines of a task's output that contain a text";
     Get "/v1/client/images" Read Node [node_id] -> Vec<NodeImage> = node_requests::images::list => "List a node's container images";
     Put "/v1/client/images/pull" Operate Node [node_id] (ImagePullRequest) -> NodeImage = node_requests::images::pull => "Pull an image from its registry";
     Put "/v1/client/images/import" Operate Node [node_id] (ImageImportRequest) -> Vec<NodeImage> = node_requests::images::import => "Import images from an archive on the node";

@@ -8,8 +8,8 @@ use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::exit::{Exit, Outcome};
-use super::jobspec_page;
 use super::output::print;
+use crate::jobspec::schema::reference;
 use crate::manual::{self, PAGES, Page, Readers};
 
 /// Read the manual
@@ -34,8 +34,8 @@ impl DocsArgs {
             print(&contents())?;
             return Ok(Exit::Ok);
         };
-        if topic == jobspec_page::NAME {
-            show(&jobspec_page::page())?;
+        if topic == reference::NAME {
+            show(&reference::page())?;
             return Ok(Exit::Ok);
         }
         match manual::find(&topic) {
@@ -49,7 +49,7 @@ impl DocsArgs {
 
 fn contents() -> String {
     let pages = |readers: Readers| titles(PAGES.iter().filter(|page| page.readers == readers));
-    let generated = entry(jobspec_page::NAME, jobspec_page::TITLE);
+    let generated = entry(reference::NAME, reference::TITLE);
     let (users, contributors) = (pages(Readers::Users), pages(Readers::Contributors));
     format!("{users}\n{generated}\n\nFor contributors:\n{contributors}\n\n`pannier docs TOPIC` shows a page.")
 }

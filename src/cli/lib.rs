@@ -34,7 +34,6 @@ mod image;
 mod install;
 mod job;
 mod jobspec_input;
-mod jobspec_page;
 mod local_files;
 mod monitor;
 mod namespace;

@@ -1,15 +1,17 @@
 //! `ui`: the web interface.
 
 use std::net::IpAddr;
+use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
+use anyhow::Context as _;
 use clap::Args;
 
 use super::connection::{Connection, Session};
 use super::exit::{Exit, Outcome};
 use super::output::{note, print};
 use super::resolve;
-use crate::api::client::Address;
+use crate::api::client::{Address, ApiRequest, UiProxy};
 
 /// Open the web interface in a browser, or print its address
 #[derive(Args)]
@@ -19,6 +21,7 @@ Examples:
   pannier ui web
   pannier ui 0a1b2c3d
   pannier ui node web
+  pannier ui -authenticate -address https://10.0.0.1:4646 -ca-cert ca.pem    # with NOMAD_TOKEN set
   pannier ui -show-url")]
 pub struct UiArgs {
     /// Open the page of this job, allocation or node: a name or ID, or its beginning
@@ -27,7 +30,10 @@ pub struct UiArgs {
     /// The name or ID, if WHAT is `job`, `alloc` or `node`
     #[arg(value_name = "NAME")]
     name: Option<String>,
-    /// Print the address only
+    /// Serve the pages on this machine with your token until Ctrl-C, so that the browser needs no login and no certificate
+    #[arg(long)]
+    authenticate: bool,
+    /// Print the address, and open no browser
     #[arg(long)]
     show_url: bool,
     #[command(flatten)]
@@ -42,20 +48,40 @@ impl UiArgs {
             (Some(prefix), None) => page_of(&session, prefix).await?,
             (Some(kind), Some(prefix)) => page_of_kind(&session, kind, prefix).await?,
         };
+        if self.authenticate {
+            return self.serve(session, &path).await;
+        }
         let address = session.client.address();
-        print(&format!("{}{path}", address.to_string().trim_end_matches('/')))?;
+        self.open(&format!("{}{path}", address.to_string().trim_end_matches('/')))?;
         if !is_local(address) {
             note(
-                "The page asks for a token. The browser shows a warning until you add the cluster's certificate authority (server/tls/ca.pem on a server)",
+                "The browser warns about the cluster's certificate, and the page asks for a token. `pannier ui -authenticate` avoids both",
             );
         }
+        Ok(Exit::Ok)
+    }
+
+    async fn serve(&self, session: Session, path: &str) -> Outcome {
+        anyhow::ensure!(session.client.has_token(), "-authenticate needs a token: set NOMAD_TOKEN, or pass -token");
+        // Reports a wrong token or certificate now. Every token may read this, and no leader is needed.
+        session.client.stale().execute(ApiRequest::get(&["namespaces"])).await?;
+        let proxy = UiProxy::bind(session.client).await.context("cannot listen on loopback")?;
+        self.open(&format!("{}{path}", proxy.origin()))?;
+        note("This address works only for your user on this machine, until you press Ctrl-C");
+        proxy.serve().await;
+        Ok(Exit::Ok)
+    }
+
+    fn open(&self, url: &str) -> anyhow::Result<()> {
+        print(url)?;
         if !self.show_url && has_screen() {
-            let opened = Command::new("xdg-open").arg(format!("{address}{path}")).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+            // In a process group of its own, the browser does not end by Ctrl-C.
+            let opened = Command::new("xdg-open").arg(url).process_group(0).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
             if opened.is_err() {
                 note("No browser could be opened: there is no xdg-open");
             }
         }
-        Ok(Exit::Ok)
+        Ok(())
     }
 }
 

@@ -5,8 +5,6 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use serde_json::Value;
-
 use crate::jobspec::config_from_hcl;
 
 const DEFAULT_DATA_DIR: &str = "/var/lib/pannier";

@@ -5,6 +5,7 @@ use crate as util;
 
 pub mod backoff;
 pub mod blocking;
+pub mod byte_size;
 pub mod clock;
 pub mod cpu_list;
 pub mod cron;

@@ -10,7 +10,7 @@ const KEYS: [(&str, &str); 7] = [
     ("j", "Next row; Enter opens it"),
     ("k", "Previous row"),
     ("l", "Output of the job"),
-    ("e", "Evaluations of the job"),
+    ("e", "Evaluations of the job, or placement of the instance"),
     ("t", "Switch between exact and relative times"),
     ("?", "Show this list"),
 ];

@@ -12,14 +12,16 @@ use crate::{actions, assets, components, keys};
 const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Addresses, names, and the keys that open the page after `g`. The keys are Nomad's where it has such a page.
-pub const PLACES: [(&str, &str, &str); 7] = [
+pub const PLACES: [(&str, &str, &str); 9] = [
     ("/ui/", "Overview", "o"),
     ("/ui/jobs", "Jobs", "j"),
     ("/ui/clients", "Nodes", "c"),
+    ("/ui/topology", "Topology", "t"),
     ("/ui/services", "Services", "p"),
     ("/ui/events", "Events", "e"),
     ("/ui/variables", "Variables", "v"),
     ("/ui/servers", "Servers", "s"),
+    ("/ui/docs", "Manual", "m"),
 ];
 
 /// A whole page. `place`: the address of the menu's entry that it belongs to.
@@ -105,7 +107,7 @@ pub fn refused(context: &PageContext, refusal: &Refusal) -> Markup {
     still(context, "Refused", "", &content)
 }
 
-/// A page that is not updated, because it is the response to a form.
+/// A page that is not updated, such as the response to a form.
 pub fn still(context: &PageContext, title: &str, place: &str, content: &Markup) -> Markup {
     html! { (page(context, title, place, &html! { div data-still { (content) } })) }
 }

@@ -4,6 +4,8 @@
 //! its page again; see `assets/live.js`. The forms of the pages send requests to the HTTP API; see [`actions`].
 
 use pannier_api as api;
+use pannier_jobspec as jobspec;
+use pannier_manual as manual;
 use pannier_model as model;
 use pannier_state as state;
 use pannier_util as util;
@@ -75,8 +77,12 @@ struct Search {
     q: String,
     /// The state of a job.
     status: String,
-    /// The job to edit.
+    /// The job to edit, or the first version of a comparison.
     from: String,
+    /// The second version of a comparison.
+    to: String,
+    /// The job to mark in the topology.
+    job: String,
     /// See [`order::Order`].
     sort: String,
     /// The page of a long table, from 1.
@@ -92,7 +98,7 @@ struct Known {
 
 /// The routes below `/ui`.
 pub fn router(site: Arc<Site>) -> Router {
-    use pages::{allocation, events, jobs, node, nodes, overview, run, servers, services, variables};
+    use pages::{allocation, events, files, jobs, manual, node, nodes, overview, run, servers, services, topology, variables};
     Router::new()
         .route("/", get(|| async { Redirect::temporary("/ui/") }))
         .route("/ui", get(|| async { Redirect::temporary("/ui/") }))
@@ -108,7 +114,31 @@ pub fn router(site: Arc<Site>) -> Router {
         .route("/ui/jobs/{*job}", get(about_job))
         .route(
             "/ui/allocations/{id}",
-            get(|context: PageContext, Path(id): Path<String>| async move { found(&context, allocation::render(&context, &id)) }),
+            get(|context: PageContext, Path(id): Path<String>| async move { found(&context, allocation::render(&context, &id).await) }),
+        )
+        .route(
+            "/ui/allocations/{id}/fs",
+            get(|context: PageContext, Path(id): Path<String>, Query(location)| async move {
+                asked(&context, files::render(&context, &id, &location).await)
+            }),
+        )
+        .route(
+            "/ui/allocations/{id}/download",
+            get(|context: PageContext, Path(id): Path<String>, Query(location)| async move {
+                files::download(&context, &id, &location).await.map_err(|refusal| actions::refused(&context, &refusal))
+            }),
+        )
+        .route(
+            "/ui/topology",
+            get(|context: PageContext, Query(search): Query<Search>| async move { page(topology::render(&context, &search.job)) }),
+        )
+        .route(
+            "/ui/docs",
+            get(|context: PageContext, Query(search): Query<Search>| async move { page(manual::contents(&context, &search.q)) }),
+        )
+        .route(
+            "/ui/docs/{name}",
+            get(|context: PageContext, Path(name): Path<String>| async move { found(&context, manual::render(&context, &name)) }),
         )
         .route(
             "/ui/clients",
@@ -130,6 +160,7 @@ pub fn router(site: Arc<Site>) -> Router {
             get(|State(site): State<Arc<Site>>, Query(known): Query<Known>| async move { next_index(&site.store, known.index).await }),
         )
         .route("/ui/assets/{name}", get(|Path(name): Path<String>| async move { assets::serve(&name) }))
+        .route("/ui/{*other}", get(other_page))
         .layer(CompressionLayer::new().gzip(true).quality(CompressionLevel::Fastest).compress_when(SizeAbove::new(MIN_COMPRESSED_SIZE)))
         .with_state(site)
 }
@@ -141,12 +172,27 @@ async fn about_job(
     Query(search): Query<Search>,
     Query(filter): Query<pages::logs::Filter>,
 ) -> Response {
-    let has_namespace = |job: &str| job.rsplit('/').next().is_some_and(|last| last.contains('@'));
-    match name.rsplit_once('/').filter(|(job, _)| has_namespace(job)) {
-        Some((job, "versions")) => asked(&context, pages::versions::render(&context, job).await),
+    let is_job = |name: &str| context.state.job(&pages::job::key_of(name)).is_some();
+    match name.rsplit_once('/').filter(|(job, _)| is_job(job) && !is_job(&name)) {
+        Some((job, "versions")) => asked(&context, pages::versions::render(&context, job, &search).await),
         Some((job, "logs")) => found(&context, pages::logs::render(&context, job, &filter).await),
+        // Nomad has separate pages for these.
+        Some((job, "" | "allocations" | "clients" | "definition" | "deployments" | "evaluations" | "services")) => {
+            Redirect::temporary(&components::job_address(&pages::job::key_of(job))).into_response()
+        }
         _ => found(&context, pages::job::render(&context, &name, &search)),
     }
+}
+
+/// Leads from other addresses of Nomad's web interface to the page with that content.
+async fn other_page(context: PageContext, Path(path): Path<String>) -> Response {
+    let target = match path.split('/').collect::<Vec<_>>()[..] {
+        [kind @ ("allocations" | "clients"), id, _, ..] if !id.is_empty() => format!("/ui/{kind}/{}", components::encoded_segment(id)),
+        [kind @ ("clients" | "docs" | "jobs" | "servers" | "variables"), ..] => format!("/ui/{kind}"),
+        ["evaluations", ..] => "/ui/events".to_owned(),
+        _ => return found(&context, None),
+    };
+    Redirect::temporary(&target).into_response()
 }
 
 /// The login form. `next` is the page to open after the login.

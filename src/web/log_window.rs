@@ -4,7 +4,7 @@ use axum::http::Method;
 use futures_util::stream::{self, StreamExt as _};
 
 use crate::api::log_lines::{LogLine, LogLines};
-use crate::api::types::files::StreamFrame;
+use crate::api::types::files::{LogSearchResponse, StreamFrame};
 use crate::components::encoded_segment;
 use crate::model::AllocId;
 use crate::output;
@@ -13,8 +13,6 @@ use crate::util::clock::Timestamp;
 
 /// How much of a stream is read on either side of a time, bytes.
 const SIDE: u32 = 32_000;
-/// The same when lines are filtered by their text.
-const SEARCHED_SIDE: u32 = 128_000;
 const MAX_LINES: usize = 500;
 /// Streams that are read at the same time.
 const CONCURRENCY: usize = 10;
@@ -36,7 +34,7 @@ pub struct Query {
     pub at: Option<Timestamp>,
     /// The key of a line that was written then.
     pub line: String,
-    /// What a line must contain, in lower case.
+    /// What a line must contain, in any letter case.
     pub text: String,
 }
 
@@ -78,6 +76,20 @@ struct StreamPart {
     cut_after: Option<Timestamp>,
 }
 
+impl Source {
+    /// The key of the line at this offset of a log file. Names of log files end with their number.
+    fn key(&self, file: &str, offset: u64) -> String {
+        let number = file.rsplit('.').next().unwrap_or_default();
+        format!("{}.{}.{}.{number}.{offset}", self.allocation.short(), self.task, self.kind)
+    }
+}
+
+impl Query {
+    fn time_parameter(&self) -> String {
+        self.at.map(|at| format!("&at={}", encoded_segment(&at.rfc3339()))).unwrap_or_default()
+    }
+}
+
 pub async fn read(context: &PageContext, sources: &[Source], query: &Query) -> Window {
     let asked: Vec<_> = sources.iter().enumerate().map(|(number, source)| read_stream(context, number, source, query)).collect();
     let parts: Vec<Result<StreamPart, Refusal>> = stream::iter(asked).buffered(CONCURRENCY).collect().await;
@@ -85,20 +97,32 @@ pub async fn read(context: &PageContext, sources: &[Source], query: &Query) -> W
     Window { unreadable, ..join(parts.into_iter().flatten().collect(), query) }
 }
 
+/// The node searches the whole stream.
+async fn search_stream(context: &PageContext, number: usize, source: &Source, query: &Query) -> Result<StreamPart, Refusal> {
+    let (task, text, at) = (encoded_segment(&source.task), encoded_segment(&query.text), query.time_parameter());
+    let path = format!("/v1/client/fs/search/{}?task={task}&type={}&text={text}{at}", source.allocation, source.kind);
+    let found: LogSearchResponse = context.get(&path).await?;
+    let cut_before = found.lines.first().filter(|_| found.more_before).map(|line| Timestamp(line.time));
+    let cut_after = found.lines.last().filter(|_| found.more_after).map(|line| Timestamp(line.time));
+    let lines = found.lines.into_iter();
+    let lines =
+        lines.map(|line| Line { source: number, at: Timestamp(line.time), key: source.key(&line.file, line.offset), text: line.text });
+    Ok(StreamPart { lines: lines.collect(), cut_before, cut_after })
+}
+
 async fn read_stream(context: &PageContext, number: usize, source: &Source, query: &Query) -> Result<StreamPart, Refusal> {
-    let side = if query.text.is_empty() { SIDE } else { SEARCHED_SIDE };
-    let mut path = format!("{}&times=true", output::path_of(source.allocation, &source.task, source.kind, side));
-    if let Some(at) = query.at {
-        path.push_str(&format!("&at={}", encoded_segment(&at.rfc3339())));
+    if !query.text.is_empty() {
+        return search_stream(context, number, source, query).await;
     }
+    let path = format!("{}&times=true{}", output::path_of(source.allocation, &source.task, source.kind, SIDE), query.time_parameter());
     let mut body = context.open(Method::GET, &path, &()).await?.into_body().into_data_stream();
     let (mut buffer, mut reader) = (Vec::<u8>::new(), LogLines::default());
     let (mut length, mut is_cut) = (0, None);
-    // Each with the number of its log file.
+    // Each with the name of its log file.
     let mut lines: Vec<(LogLine, String)> = Vec::new();
     let mut file = String::new();
     // The newest lines end with the stream, which may grow in the meantime.
-    let max_length = u64::from(side) * if query.at.is_some() { 2 } else { 4 };
+    let max_length = u64::from(SIDE) * if query.at.is_some() { 2 } else { 4 };
     let mut has_ended = false;
     while length < max_length && !has_ended {
         match body.next().await {
@@ -112,7 +136,7 @@ async fn read_stream(context: &PageContext, number: usize, source: &Source, quer
             }
             length += frame.data.len() as u64;
             is_cut.get_or_insert(frame.offset > frame.data.len() as u64);
-            file = frame.file.rsplit('.').next().unwrap_or_default().to_owned();
+            file.clone_from(&frame.file);
             lines.extend(reader.push(&frame).into_iter().map(|line| (line, file.clone())));
         }
         let parsed = frames.byte_offset();
@@ -125,9 +149,8 @@ async fn read_stream(context: &PageContext, number: usize, source: &Source, quer
     // The first line is incomplete then.
     lines.drain(..usize::from(is_cut).min(lines.len()));
     let (first, last) = (lines.first().map(|(line, _)| line.at), lines.last().map(|(line, _)| line.at));
-    lines.retain(|(line, _)| query.text.is_empty() || line.text.to_lowercase().contains(&query.text));
-    let key = |line: &LogLine, file: &str| format!("{}.{}.{}.{file}.{}", source.allocation.short(), source.task, source.kind, line.offset);
-    let lines = lines.into_iter().map(|(line, file)| Line { source: number, at: line.at, key: key(&line, &file), text: line.text });
+    let lines =
+        lines.into_iter().map(|(line, file)| Line { source: number, at: line.at, key: source.key(&file, line.offset), text: line.text });
     Ok(StreamPart { lines: lines.collect(), cut_before: first.filter(|_| is_cut), cut_after: last.filter(|_| !has_ended) })
 }
 

@@ -51,7 +51,7 @@ pub fn path_of(id: AllocId, task: &str, kind: &str, length: u32) -> String {
 }
 
 /// A plain-text response. The headers prevent browsers from running scripts in it.
-fn as_text(body: Body) -> Response {
+pub fn as_text(body: Body) -> Response {
     let mut response = (HEADERS, Response::new(body)).into_response();
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));

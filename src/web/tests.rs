@@ -37,7 +37,11 @@ fn noting(asked: &Asked) -> ApiHandler {
             let body = axum::body::to_bytes(body, 1 << 20).await.unwrap();
             asked.lock().unwrap().push(format!("{} {} {}", head.method, head.uri, String::from_utf8_lossy(&body)));
             let is_read = head.method == "GET";
-            let answer = if is_read {
+            let answer = if head.uri.path().starts_with("/v1/client/fs/stat/") {
+                json!({"IsDir": head.uri.query() == Some("path=/")}).to_string()
+            } else if head.uri.path().starts_with("/v1/client/fs/ls/") {
+                json!([{"Name": HOSTILE.replace('/', "")}]).to_string()
+            } else if is_read {
                 json!({"Versions": [{"Version": 1}, {"Version": 0}], "Diffs": [{"Type": "Edited", "ID": HOSTILE}]}).to_string()
             } else {
                 "{}".to_owned()
@@ -98,7 +102,7 @@ async fn every_link_leads_to_a_page_where_names_are_text() {
         let mut seen = BTreeSet::new();
         let mut next = vec!["/ui/".to_owned()];
         while let Some(path) = next.pop() {
-            if !seen.insert(path.clone()) || ["/ui/assets/", "/ui/output/"].iter().any(|kind| path.starts_with(kind)) {
+            if !seen.insert(path.clone()) || ["/ui/assets/", "/ui/output/", "/download?"].iter().any(|kind| path.contains(kind)) {
                 continue;
             }
             let (status, page) = get(&state, &path).await;
@@ -106,15 +110,24 @@ async fn every_link_leads_to_a_page_where_names_are_text() {
             check(&path, &page);
             next.extend(links(&page));
         }
-        assert!(seen.len() >= least, "{seen:?}");
+        assert!(seen.iter().filter(|path| !path.starts_with("/ui/docs")).count() >= least, "{seen:?}");
+        assert!(crate::manual::PAGES.iter().all(|page| seen.contains(&format!("/ui/docs/{}", page.name))), "{seen:?}");
     }
 }
 
 #[tokio::test]
 async fn pages_of_a_huge_cluster_are_short() {
     let site = site(test_states::huge(), &Asked::default());
-    for path in ["/ui/", "/ui/jobs", "/ui/jobs?page=9&sort=-running", "/ui/jobs/job-0@default", "/ui/clients", "/ui/services", "/ui/events"]
-    {
+    for path in [
+        "/ui/",
+        "/ui/jobs",
+        "/ui/jobs?page=9&sort=-running",
+        "/ui/jobs/job-0@default",
+        "/ui/clients",
+        "/ui/topology?job=job-0",
+        "/ui/services",
+        "/ui/events",
+    ] {
         let (_, page) = send(&site, Request::get(path).body(Body::empty()).unwrap()).await;
         check(path, &page);
         let request = Request::get(path).header(header::ACCEPT_ENCODING, "gzip").body(Body::empty()).unwrap();
@@ -157,7 +170,8 @@ async fn an_instance_that_waits_for_its_restart_does_not_run() {
 
 #[tokio::test]
 async fn what_is_not_there_is_said_so() {
-    for path in ["/ui/jobs/none@default", "/ui/allocations/x", "/ui/clients/x", "/ui/assets/x"] {
+    for path in ["/ui/jobs/none@default", "/ui/allocations/x", "/ui/clients/x", "/ui/assets/x", "/ui/docs/x", "/ui/x", "/ui/jobs/none/logs"]
+    {
         assert_eq!(get(&State::default(), path).await.0, StatusCode::NOT_FOUND, "{path}");
     }
     assert_eq!(get(&State::default(), "/").await.0, StatusCode::TEMPORARY_REDIRECT);
@@ -260,4 +274,45 @@ async fn a_viewer_is_offered_what_the_token_allows() {
         let (_, page) = send(&site, ask("/ui/clients/00000000-0000-0000-0000-000000000001")).await;
         assert_eq!(page.contains("/ui/do/drain-node"), node, "{access:?}");
     }
+}
+
+#[tokio::test]
+async fn addresses_of_nomads_pages_lead_to_ours() {
+    let site = site(usual(), &Asked::default());
+    for (path, target) in [
+        ("/ui/jobs/web/deployments", "/ui/jobs/web@default"),
+        ("/ui/jobs/web@default/allocations", "/ui/jobs/web@default"),
+        ("/ui/jobs/", "/ui/jobs"),
+        ("/ui/allocations/0a1b/server/logs", "/ui/allocations/0a1b"),
+        ("/ui/clients/0a1b/monitor", "/ui/clients/0a1b"),
+        ("/ui/servers/one.global", "/ui/servers"),
+        ("/ui/evaluations", "/ui/events"),
+    ] {
+        let (answer, _) = send(&site, Request::get(path).body(Body::empty()).unwrap()).await;
+        assert_eq!(answer.headers().get(header::LOCATION).map(|to| to.to_str().unwrap()), Some(target), "{path}");
+    }
+    assert_eq!(get(&usual(), "/ui/jobs/web/versions").await.0, StatusCode::OK);
+}
+
+#[tokio::test]
+async fn the_topology_marks_a_job_in_clusters_of_any_size() {
+    let mut state = usual();
+    let mut nodes = 1;
+    // With few nodes, both bars have a mark.
+    for (size, marks) in [(1, 2), (100, 1), (600, 1)] {
+        while nodes < size {
+            nodes += 1;
+            state.add_node(nodes, Timestamp(1));
+        }
+        let (_, page) = get(&state, "/ui/topology?job=web").await;
+        assert!(page.contains(&format!("has instances on 1 of {size} nodes")), "{page}");
+        assert_eq!(page.matches("cell marked").count(), marks, "{size}");
+        assert!(!get(&state, "/ui/topology").await.1.contains("cell marked"));
+    }
+}
+
+#[tokio::test]
+async fn the_manual_can_be_searched() {
+    let (_, page) = get(&State::default(), "/ui/docs?q=Cloud-Init").await;
+    assert!(page.contains("/ui/docs/virtual-machines") && !page.contains("/ui/docs/backup"), "{page}");
 }

@@ -24,6 +24,7 @@ mod root;
 mod services;
 mod stream;
 mod tls;
+mod ui_proxy;
 mod variables;
 
 #[cfg(any(test, feature = "testing"))]
@@ -58,6 +59,7 @@ pub use jobs::StopOptions;
 pub use request::{ApiRequest, Rows};
 pub use stream::{ByteStream, JsonStream};
 pub use tls::{Tls, TlsOptions};
+pub use ui_proxy::UiProxy;
 pub use variables::VariableChanged;
 
 use connector::Connector;
@@ -146,6 +148,10 @@ impl Client {
 
     pub fn address(&self) -> &Address {
         &self.options.address
+    }
+
+    pub fn has_token(&self) -> bool {
+        self.options.token.is_some()
     }
 
     /// The same client for one namespace.

@@ -69,25 +69,36 @@ pub async fn follow(call: Call) -> Answer {
 
 /// `task`, `type=stdout|stderr`, `follow` (default false), `origin`, `offset`, `at`, `plain`, `times`.
 pub async fn logs(call: Call) -> Answer {
+    let (task, kind) = log_stream(&call)?;
+    let follow = call.query.flag("follow", false)?;
+    let plain = call.query.flag("plain", false)?;
+    let origin = origin(&call)?;
+    let offset = call.query.number("offset")?.unwrap_or(0);
+    let at = log_time(&call)?;
+    let times = call.query.flag("times", false)?;
+    let (alloc, node) = node_of_allocation(&call).await?;
+    let frames = node.logs(LogRequest { alloc, task, kind, follow, origin, offset, at, times }).await?;
+    Ok(if plain { framing::plain(&call.api, frames) } else { framing::framed(&call.api, frames) })
+}
+
+/// The parameters `task` and `type`.
+pub(super) fn log_stream(call: &Call) -> Result<(String, LogKind), ApiError> {
     let task = named(call.query.get("task")).ok_or_else(|| ApiError::bad_request("must provide task name"))?;
     let kind = match call.query.get("type") {
         Some("stdout") => LogKind::Stdout,
         Some("stderr") => LogKind::Stderr,
         _ => return Err(ApiError::bad_request("must provide log type (stdout/stderr)")),
     };
-    let follow = call.query.flag("follow", false)?;
-    let plain = call.query.flag("plain", false)?;
-    let origin = origin(&call)?;
-    let offset = call.query.number("offset")?.unwrap_or(0);
+    Ok((task, kind))
+}
+
+/// The parameter `at`.
+pub(super) fn log_time(call: &Call) -> Result<Option<Timestamp>, ApiError> {
     let at = named(call.query.get("at")).map(|text| {
         Timestamp::from_rfc3339(&text)
             .ok_or_else(|| ApiError::bad_request(format!("parameter \"at\" is not a time as of RFC 3339: {text:?}")))
     });
-    let at = at.transpose()?;
-    let times = call.query.flag("times", false)?;
-    let (alloc, node) = node_of_allocation(&call).await?;
-    let frames = node.logs(LogRequest { alloc, task, kind, follow, origin, offset, at, times }).await?;
-    Ok(if plain { framing::plain(&call.api, frames) } else { framing::framed(&call.api, frames) })
+    at.transpose()
 }
 
 fn required_path(call: &Call) -> Result<String, ApiError> {

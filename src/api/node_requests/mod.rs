@@ -3,6 +3,7 @@
 pub mod exec;
 pub mod files;
 pub mod images;
+pub mod log_search;
 
 use std::sync::Arc;
 

@@ -13,7 +13,7 @@ pub use crate::api::types::deployment::*;
 pub use crate::api::types::evaluation::{EvalCount, EvalDeleteRequest, Evaluation};
 pub use crate::api::types::event::EventBatch;
 pub use crate::api::types::explain::JobExplanation;
-pub use crate::api::types::files::FsEntry;
+pub use crate::api::types::files::{FsEntry, LogSearchResponse};
 pub use crate::api::types::images::*;
 pub use crate::api::types::job::*;
 pub use crate::api::types::job_state::{JobState, JobStatusesRequest};

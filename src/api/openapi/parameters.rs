@@ -30,7 +30,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "address" string "A server's address, host:port";
     "all" boolean "Also what belongs to an earlier job of the same name";
     "allocID" string "The allocation; without it, any running one that has the action";
-    "at" string "With it, `offset` counts from what was written at this time (RFC 3339): backwards with `origin=end`";
+    "at" string "A time in the output (RFC 3339). `offset` counts from there, backwards with `origin=end`. A search returns the matches around it";
     "cas" integer "Only if the object was last changed at this index";
     "choose" string "`N|key`: N of the instances, for the same key the same ones as long as they are there";
     "command" string "The program and its arguments as a list in JSON";
@@ -84,6 +84,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "status" string "Only those of this status";
     "task" string "The task";
     "task_states" boolean "Also the states of tasks (the default)";
+    "text" string "What a line must contain, in any letter case";
     "times" boolean "Frames say when they were written";
     "topic" strings "What is followed, `Topic:key` or `Topic`";
     "tty" boolean "Give the command a terminal";

@@ -24,6 +24,32 @@ pub struct FsEntry {
     pub content_type: String,
 }
 
+/// The response of `GET /v1/client/fs/search/:alloc`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct LogSearchResponse {
+    /// The newest matches, or those around the requested time. Oldest first.
+    pub lines: Vec<LogMatch>,
+    /// Whether earlier matches were left out.
+    pub more_before: bool,
+    /// Whether later matches were left out.
+    pub more_after: bool,
+}
+
+/// A line that a search has found.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct LogMatch {
+    pub file: String,
+    /// Bytes from the start of the file.
+    pub offset: u64,
+    /// Unix time in nanoseconds, exact to the second. 0 if unknown.
+    pub time: i64,
+    pub text: String,
+}
+
 /// A piece of a followed file or log. One with no fields set is a heartbeat.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

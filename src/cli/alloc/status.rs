@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use clap::Args;
 
 use super::checks;
-use super::fs::human_size;
 use crate::api::types::allocation::{Allocation, AllocationMetric};
 use crate::api::types::check::CheckResult;
 use crate::api::types::resources::{AllocatedResources, AllocatedTaskResources};
@@ -18,6 +17,7 @@ use crate::cli::progress::short;
 use crate::cli::style::Style;
 use crate::cli::table::{Cell, Pairs, Table, section};
 use crate::cli::{failures, resolve, time};
+use crate::util::byte_size::human_size;
 use crate::util::clock::Timestamp;
 
 /// Events shown per task unless -verbose asks for all of them.

@@ -1,9 +1,9 @@
 //! What of a machine is in use, as it measures itself.
 
 use crate::api::types::stats::HostStats;
-use crate::cli::alloc::fs::human_size;
 use crate::cli::table::Pairs;
 use crate::cli::time;
+use crate::util::byte_size::human_size;
 
 pub fn facts(host: &HostStats) -> Pairs {
     let busy = host.cpu.iter().map(|core| core.total_percent).sum::<f64>() / host.cpu.len().max(1) as f64;

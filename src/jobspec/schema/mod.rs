@@ -3,6 +3,7 @@
 mod completion;
 mod json_schema;
 mod prose;
+pub mod reference;
 
 #[cfg(test)]
 mod tests;

@@ -2,15 +2,16 @@
 
 use maud::{Markup, html};
 
-use super::logs;
+use super::{allocation_details, files, logs};
 use crate::action::{Action, field};
 use crate::model::security::Access;
 use crate::model::{Allocation, TaskState};
 use crate::page_context::PageContext;
 use crate::{components, layout, terminal};
 
-pub fn render(context: &PageContext, id: &str) -> Option<Markup> {
+pub async fn render(context: &PageContext, id: &str) -> Option<Markup> {
     let row = context.state.allocation(id.parse().ok()?)?;
+    let (resources, checks) = tokio::join!(allocation_details::resources(context, row), allocation_details::checks(context, row));
     let content = html! {
         h1 { (row.name()) " " (components::instance(row)) }
         p class="facts" {
@@ -21,6 +22,9 @@ pub fn render(context: &PageContext, id: &str) -> Option<Markup> {
         @if let Some(next) = row.history.next { p { "Replaced by " (components::allocation(next)) } }
         @if let Some(previous) = row.history.previous { p { "Replaces " (components::allocation(previous)) } }
         (actions(context, row))
+        (resources)
+        (allocation_details::placement(&context.state, row))
+        (checks)
         @for (task, task_state) in row.task_states.iter() {
             section {
                 h2 { (task) " " (components::state(components::task_state(row, task_state))) }
@@ -89,6 +93,7 @@ fn actions(context: &PageContext, row: &Allocation) -> Markup {
                 (action("signal-allocation", "Signal…", "Sends a signal to the tasks.", "signal -s SIGHUP", Some(signal)))
                 (terminal::action(context, row))
             }
+            @if context.may(Access::Submit) { a class="button" href=(files::address(row.id, "")) { "Files" } }
             a class="button" href=(output_address(row)) { "Output by time" }
             a class="button" href={ (components::job_address(&row.job.key)) "/logs" } data-key="l" { "Output of all instances" }
         }

@@ -44,8 +44,10 @@ pub async fn render(context: &PageContext, name: &str, filter: &Filter) -> Optio
         (is_other, std::cmp::Reverse(row.create_index), row.index)
     });
     let tasks: BTreeSet<&str> = rows.iter().flat_map(|row| row.task_states.iter().map(|(task, _)| &**task)).collect();
-    let sources: Vec<Source> = rows.iter().flat_map(|row| sources_of(row, &filter.task)).take(MAX_STREAMS).collect();
-    let query = Query { at, line: filter.line.clone(), text: filter.q.to_lowercase() };
+    let mut all_sources = rows.iter().flat_map(|row| sources_of(row, &filter.task));
+    let sources: Vec<Source> = all_sources.by_ref().take(MAX_STREAMS).collect();
+    let has_more_sources = all_sources.count() > 0;
+    let query = Query { at, line: filter.line.clone(), text: filter.q.clone() };
     let window = log_window::read(context, &sources, &query).await;
 
     let address = format!("{}/logs", components::job_address(&job.key));
@@ -72,8 +74,9 @@ pub async fn render(context: &PageContext, name: &str, filter: &Filter) -> Optio
         }
         @if at.is_none() && !filter.at.is_empty() { p class="bad" role="alert" { "This is not a time. Examples: 03:12 (the most recent one), 2026-01-31 03:12." } }
         @if window.unreadable > 0 { p class="attention" { (window.unreadable) " streams cannot be read, because their node does not answer or their files were deleted." } }
+        @if has_more_sources { p class="attention" { "This is the output of the newest " (MAX_STREAMS / 2) " tasks. The page of an instance leads to its own." } }
         @if let Some(earlier) = &window.earlier { p { a href=(to(earlier)) { "Earlier" } } }
-        @if window.lines.is_empty() { p { "There is no output." } }
+        @if window.lines.is_empty() { p { @if filter.q.is_empty() { "There is no output." } @else { "No line contains this text." } } }
         @else {
             div class="output lines" data-live[at.is_none()] {
                 @for (position, line) in window.lines.iter().enumerate() {
@@ -85,7 +88,9 @@ pub async fn render(context: &PageContext, name: &str, filter: &Filter) -> Optio
         p class="aside" { "Times are UTC, to the second. Each is a link to its line. To follow the output in a terminal:" }
         (components::command(&format!("pannier alloc logs -f -tail -job {}", job_arguments(&job.key))))
     };
-    Some(layout::page(context, &format!("Output of {}", job.key.id), "/ui/jobs", &content))
+    // A search reads whole logs, which is too much work to repeat every few seconds.
+    let layout = if filter.q.is_empty() { layout::page } else { layout::still };
+    Some(layout(context, &format!("Output of {}", job.key.id), "/ui/jobs", &content))
 }
 
 /// The streams of the tasks that have started.

@@ -4,15 +4,11 @@ use std::cmp::Ordering;
 
 use maud::{Markup, html};
 
-use super::utilization;
 use crate::model::{Node, NodeStatus};
 use crate::order::Order;
 use crate::page_context::PageContext;
 use crate::state::State;
 use crate::{Search, components, layout};
-
-/// For fewer nodes, the table is clear enough.
-const MIN_MAP_NODES: usize = 4;
 
 /// `search.q` is a part of the name.
 pub fn render(context: &PageContext, search: &Search) -> Markup {
@@ -29,7 +25,6 @@ pub fn render(context: &PageContext, search: &Search) -> Markup {
         @if nodes.is_empty() {
             p { "No node has joined. " a href="/ui/servers" { "Add a node" } }
         } @else {
-            @if nodes.len() >= MIN_MAP_NODES { (utilization::render(state, &nodes)) }
             @if nodes.len() > shown.len() || !part.is_empty() {
                 form class="filter" action="/ui/clients" { input type="search" name="q" value=(part) aria-label="Part of the name"; " " button { "Find" } }
             }

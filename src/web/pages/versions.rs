@@ -7,18 +7,20 @@ use crate::action::Action;
 use crate::api::types::diff::JobDiff;
 use crate::api::types::job::JobVersionsResponse;
 use crate::components::{encoded_segment, job_arguments};
+use crate::model::JobKey;
 use crate::model::security::Access;
 use crate::page_context::{PageContext, Refusal};
 use crate::util::clock::Timestamp;
-use crate::{components, layout};
+use crate::{Search, components, layout};
 
-pub async fn render(context: &PageContext, name: &str) -> Result<Markup, Refusal> {
+pub async fn render(context: &PageContext, name: &str, search: &Search) -> Result<Markup, Refusal> {
     let key = job::key_of(name);
-    let path = format!("/v1/job/{}/versions?diffs=true&namespace={}", encoded_segment(&key.id), encoded_segment(&key.namespace));
-    let found: JobVersionsResponse = context.get(&path).await?;
+    let found: JobVersionsResponse = context.get(&api_path(&key)).await?;
+    let comparison = comparison(context, &key, &numbers(&found), search).await?;
     let diff = |position: usize| found.diffs.get(position).and_then(|diff| serde_json::from_value::<JobDiff>(diff.clone()).ok());
     let content = html! {
         h1 { "Versions of " (components::job(&key)) }
+        @if found.versions.len() > 1 { (comparison) }
         @for (position, version) in found.versions.iter().enumerate() {
             @let number = version["Version"].as_u64().unwrap_or(0);
             section {
@@ -45,4 +47,41 @@ pub async fn render(context: &PageContext, name: &str) -> Result<Markup, Refusal
         }
     };
     Ok(layout::page(context, "Versions", "/ui/jobs", &content))
+}
+
+fn api_path(key: &JobKey) -> String {
+    format!("/v1/job/{}/versions?diffs=true&namespace={}", encoded_segment(&key.id), encoded_segment(&key.namespace))
+}
+
+fn numbers(found: &JobVersionsResponse) -> Vec<u64> {
+    found.versions.iter().filter_map(|version| version["Version"].as_u64()).collect()
+}
+
+/// The form that selects two versions, and their differences.
+async fn comparison(context: &PageContext, key: &JobKey, stored: &[u64], search: &Search) -> Result<Markup, Refusal> {
+    let [from, to] = [&search.from, &search.to].map(|text| text.parse().ok().filter(|number| stored.contains(number)));
+    let result = match from.zip(to) {
+        Some((from, to)) => {
+            let found: JobVersionsResponse = context.get(&format!("{}&diff_version={from}", api_path(key))).await?;
+            // There is one difference for each version except `from`.
+            let diff = numbers(&found).into_iter().filter(|number| *number != from).zip(found.diffs).find(|(number, _)| *number == to);
+            let diff = diff.and_then(|(_, diff)| serde_json::from_value::<JobDiff>(diff).ok()).filter(|diff| diff.r#type != "None");
+            html! {
+                section class="plan" {
+                    h2 { "From version " (from) " to " (to) }
+                    @if let Some(diff) = diff { (difference::render(&diff)) } @else { p { "No changes." } }
+                }
+            }
+        }
+        None => html! { @if !search.to.is_empty() { p class="bad" { "One of the requested versions is not stored." } } },
+    };
+    Ok(html! {
+        form class="filter" {
+            @for (name, label, selected) in [("from", "From version ", from.or(stored.last().copied())), ("to", "to ", to)] {
+                label { (label) select name=(name) { @for number in stored { option selected[selected == Some(*number)] { (number) } } } }
+            }
+            button { "Compare" }
+        }
+        (result)
+    })
 }

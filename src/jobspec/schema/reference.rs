@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::jobspec::schema::completion;
+use super::completion;
 
 pub const NAME: &str = "jobspec";
 pub const TITLE: &str = "Every block and attribute of job files";

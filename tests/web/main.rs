@@ -1,5 +1,8 @@
 //! The web interface of a real agent in a real browser.
 
+mod access;
+mod inspection;
+#[path = "../support/mod.rs"]
 mod support;
 
 use std::path::{Path, PathBuf};
@@ -177,6 +180,9 @@ fn somebody_sees_what_is_wrong_and_acts() {
         ("jobs/web@default/versions", "versions"),
         ("jobs/web@default/logs", "logs"),
         ("clients", "nodes"),
+        ("topology?job=web", "topology"),
+        ("docs", "manual"),
+        ("docs/virtual-machines", "manual-page"),
         ("services", "services"),
         ("events", "events"),
         ("variables", "variables"),
@@ -305,55 +311,6 @@ fn the_keyboard_alone_is_enough() {
     enter(&mut browser, "the drain", "document.querySelector('.done').innerText.includes('drained')");
 }
 
-#[test]
-fn output_has_times_and_addresses() {
-    let Some(mut browser) = browser() else { return };
-    let agent = TestAgent::start();
-    // More lines than a page shows, twice, with different times.
-    agent.run_job(&script("web", 1, "seq -f 'early %g' 1000; sleep 2; seq -f 'late %g' 1000; sleep 1000"));
-    let lines = "document.querySelector('.lines')?.innerText";
-    browser.open(&format!("{}/ui/jobs/web@default/logs", agent.address()));
-    browser.wait("the newest lines", &format!("{lines}?.includes('late 1000')"));
-    assert_eq!(browser.evaluate(&format!("{lines}.includes('early')")), false);
-    browser.wait("the end to be in view", "document.querySelector('.lines').scrollTop > 0");
-
-    // "Earlier" leads to the first line.
-    let mut steps = 0;
-    while browser.evaluate(&format!("{lines}.includes('early 1\\n')")) == false {
-        steps += 1;
-        assert!(steps < 100, "{}", browser.text());
-        browser.follow("[...document.querySelectorAll('a')].find((link) => link.innerText === 'Earlier').click()");
-    }
-    assert!(steps > 2, "a page has only some lines: {steps}");
-    browser.follow(
-        "[...document.querySelectorAll('.lines div')].find((line) => line.innerText.endsWith('early 20')).querySelector('a').click()",
-    );
-    let (address, is_in_view) = (
-        browser.evaluate("location.href"),
-        "(() => { const line = document.getElementById('here').getBoundingClientRect(); return line.top >= 0 && line.bottom <= innerHeight; })()",
-    );
-    assert!(browser.evaluate("document.getElementById('here').innerText").as_str().is_some_and(|text| text.ends_with("early 20")));
-    assert_eq!(browser.evaluate(is_in_view), true);
-    browser.open("about:blank");
-    browser.open(address.as_str().expect("an address"));
-    assert!(
-        browser.evaluate("document.getElementById('here').innerText").as_str().is_some_and(|text| text.ends_with("early 20")),
-        "{address}"
-    );
-
-    // Jump to a time.
-    let late = "[...document.querySelectorAll('.lines div')].find((line) => line.innerText.includes('late')).querySelector('a').innerText";
-    browser.open(&format!("{}/ui/jobs/web@default/logs", agent.address()));
-    let time = browser.evaluate(late).as_str().expect("a time").to_owned();
-    browser.evaluate(&format!("document.querySelector('[name=at]').value = '{time}'"));
-    browser.follow("document.querySelector('main form button').click()");
-    let here = browser.evaluate("document.getElementById('here').innerText");
-    assert!(here.as_str().is_some_and(|text| text.starts_with(&time) && text.ends_with("late 1")), "{here}");
-    check(&mut browser, &agent.address());
-    browser.open(&format!("{}/ui/jobs/web@default/logs?at=noon", agent.address()));
-    assert!(browser.text().contains("This is not a time"));
-}
-
 /// `scripts/bench-ui` measures this with more jobs, for longer, and on a release build.
 #[test]
 fn a_page_stays_small_while_jobs_change() {
@@ -410,62 +367,6 @@ fn a_job_is_planned_before_it_runs() {
     agent.wait_count("web", "running", 2);
     assert!(browser.text().contains("The job was accepted."));
     check(&mut browser, &agent.address());
-}
-
-#[test]
-fn from_elsewhere_a_token_opens_the_pages() {
-    let Some(mut browser) = browser() else { return };
-    // Requests to this address do not count as local.
-    let mut agent = TestAgent::start_lasting(
-        "bind_addr = \"192.0.2.1\"\nserver {\n  enabled = true\n  bootstrap_expect = 1\n}\nclient {\n  enabled = true\n}\n",
-    );
-    let home = format!("https://192.0.2.1:{}", agent.port);
-    let operator = std::fs::read_to_string(agent.data_dir().join("server/operator-token")).expect("the operator's token").trim().to_owned();
-    agent.token.clone_from(&operator);
-    let reader =
-        agent.put("/v1/acl/token", &serde_json::json!({"Name": "reader", "Type": "client", "Policies": ["read"]}))["SecretID"].clone();
-    agent.token.clear();
-
-    let log_in =
-        |token: &str| format!("document.querySelector('[name=token]').value = '{token}'; document.querySelector('.login button').click()");
-    browser.open(&format!("{home}/ui/servers"));
-    assert!(browser.text().contains("Log in"), "{}", browser.text());
-    browser.follow(&log_in("wrong"));
-    assert!(browser.text().contains("does not know that token"), "{}", browser.text());
-    // The browser logs the status of the refused login as an error.
-    browser.errors.clear();
-    browser.follow(&log_in(reader.as_str().expect("a secret")));
-    assert_eq!(browser.evaluate("location.pathname"), "/ui/servers");
-    assert_eq!(browser.evaluate("document.cookie"), "", "scripts do not see the session");
-    assert!(browser.text().contains("Log out") && !browser.text().contains("Collect garbage"), "{}", browser.text());
-
-    let session = browser.cookies();
-    let names = |agent: &mut TestAgent| {
-        agent.token.clone_from(&operator);
-        let tokens = agent.get("/v1/acl/tokens");
-        agent.token.clear();
-        tokens.as_array().into_iter().flatten().map(|token| token["Name"].clone()).collect::<Vec<_>>()
-    };
-    browser.follow("[...document.querySelectorAll('button')].find((button) => button.innerText === 'Log out').click()");
-    browser.set_cookies(&session);
-    browser.open(&format!("{home}/ui/servers"));
-    assert!(browser.text().contains("Log in"), "a copy of the session ends with it: {}", browser.text());
-    assert_eq!(names(&mut agent), ["reader"], "a logout is no token");
-    browser.errors.clear();
-    browser.follow(&log_in(&operator));
-    browser.open(&format!("{home}/ui/servers"));
-    browser.evaluate("document.querySelector('details[id^=join] summary').click()");
-    browser.follow("document.querySelector('details[open] button').click()");
-    assert!(browser.text().contains("pannier agent -join 192.0.2.1"), "{}", browser.text());
-    check(&mut browser, &home);
-
-    // Local requests need no token, but pages of other sites are refused.
-    let post = |headers: &str| agent.try_request_with(headers, "POST", "/ui/do/collect-garbage", "proof=0").expect("an answer");
-    assert_eq!(agent.try_request("GET", "/ui/", "").expect("an answer").0, 200);
-    let (status, text) = post("origin: https://evil.example\r\n");
-    assert!(status == 403 && text.contains("may not speak to this agent"), "{text}");
-    let (status, text) = post("");
-    assert!(status == 403 && text.contains("not from a page of this agent"), "{text}");
 }
 
 #[test]

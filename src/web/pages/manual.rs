@@ -1,0 +1,106 @@
+//! The manual: the same pages as `pannier docs` shows.
+
+use maud::{Markup, PreEscaped, html};
+use pulldown_cmark::{Alignment, Event, Options, Parser, Tag, TagEnd};
+
+use crate::jobspec::schema::reference;
+use crate::layout;
+use crate::manual::{PAGES, Readers};
+use crate::page_context::PageContext;
+
+const ADDRESS: &str = "/ui/docs";
+
+/// The list of the pages that contain `text`.
+pub fn contents(context: &PageContext, text: &str) -> Markup {
+    let wanted = text.trim().to_lowercase();
+    let reference = reference::page();
+    let pages = PAGES.iter().map(|page| (page.readers, page.name, page.title(), page.text));
+    let pages = pages.chain([(Readers::Users, reference::NAME, reference::TITLE, reference.as_str())]);
+    let found: Vec<_> = pages.filter(|(.., text)| text.to_lowercase().contains(&wanted)).collect();
+    let content = html! {
+        h1 { "Manual" }
+        form class="filter" action=(ADDRESS) { input type="search" name="q" value=(text) aria-label="Text in the manual"; button { "Find" } }
+        @if found.is_empty() { p { "No page contains this text." } }
+        @for (readers, heading) in [(Readers::Users, "For users"), (Readers::Contributors, "For contributors")] {
+            @let pages: Vec<_> = found.iter().filter(|page| page.0 == readers).collect();
+            @if !pages.is_empty() {
+                h2 { (heading) }
+                ul class="manual" { @for (_, name, title, _) in pages { li { a href={ (ADDRESS) "/" (name) } { (title) } } } }
+            }
+        }
+    };
+    layout::still(context, "Manual", ADDRESS, &content)
+}
+
+/// `None`: there is no such page.
+pub fn render(context: &PageContext, name: &str) -> Option<Markup> {
+    let (title, text) = match PAGES.iter().find(|page| page.name == name) {
+        Some(page) => (page.title(), to_html(page.text)),
+        None if name == reference::NAME => (reference::TITLE, to_html(&reference::page())),
+        None => return None,
+    };
+    Some(layout::still(context, title, ADDRESS, &html! { article class="manual" { (PreEscaped(text)) } }))
+}
+
+/// Pictures are left out, because they show the web interface itself. Links to files of the repository become text.
+fn to_html(markdown: &str) -> String {
+    let mut parser = Parser::new_ext(markdown, Options::ENABLE_TABLES).into_offset_iter();
+    let mut events = Vec::new();
+    let mut anchors = Vec::new();
+    let mut is_linked = false;
+    while let Some((mut event, range)) = parser.next() {
+        match &mut event {
+            Event::Start(Tag::Image { .. }) => {
+                parser.find(|(event, _)| *event == Event::End(TagEnd::Image));
+                continue;
+            }
+            Event::Start(Tag::Link { dest_url, .. }) => {
+                let address = link_address(dest_url);
+                is_linked = address.is_some();
+                let Some(address) = address else { continue };
+                *dest_url = address.into();
+            }
+            Event::End(TagEnd::Link) if !is_linked => continue,
+            Event::Start(Tag::Heading { id, .. }) => {
+                let anchor = anchor(&markdown[range]);
+                *id = (!anchors.contains(&anchor)).then(|| anchor.clone().into());
+                anchors.push(anchor);
+            }
+            // Aligned columns would get `style` attributes, which the content security policy forbids.
+            Event::Start(Tag::Table(columns)) => columns.fill(Alignment::None),
+            Event::Html(text) | Event::InlineHtml(text) if text.starts_with("<!--") => continue,
+            Event::Html(text) | Event::InlineHtml(text) => event = Event::Text(text.clone()),
+            _ => {}
+        }
+        events.push(event);
+    }
+    let mut html = String::new();
+    pulldown_cmark::html::push_html(&mut html, events.into_iter());
+    // Wide content scrolls, also by keyboard.
+    html.replace("<pre>", "<pre tabindex=\"0\">").replace("<table>", "<table tabindex=\"0\">")
+}
+
+/// The address for a link such as `jobs.md#artifacts`. `None` if it leads out of the manual.
+fn link_address(target: &str) -> Option<String> {
+    let (name, section) = target.split_once(".md").filter(|(name, _)| !name.contains('/'))?;
+    Some(if section.is_empty() { format!("{ADDRESS}/{name}") } else { format!("{ADDRESS}/{name}#{}", anchor(section)) })
+}
+
+/// The prefix keeps it apart from the ids of the layout.
+fn anchor(heading: &str) -> String {
+    let words = heading.split(|character: char| !character.is_alphanumeric()).filter(|word| !word.is_empty());
+    format!("section-{}", words.collect::<Vec<_>>().join("-").to_lowercase())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn links_stay_in_the_manual_and_markup_is_text() {
+        assert_eq!(
+            to_html("## Two words\n\n[a](jobs.md#two-words) [b](../../jobspecs) ![c](c.webp)<name>"),
+            "<h2 id=\"section-two-words\">Two words</h2>\n<p><a href=\"/ui/docs/jobs#section-two-words\">a</a> b &lt;name&gt;</p>\n"
+        );
+    }
+}
