@@ -31,7 +31,7 @@ const USAGE: &str = "usage: bench-packing --data DIR [--seeds N] [--workload NAM
 --variations: also workloads with other proportions, made of the first one.
 
 DIR holds openb_node_list_gpu_node.csv and openb_pod_list_*.csv (see the trace's README). Example:
-  scripts/bench-packing --data ../shared/data/openb --seeds 10 --plot /tmp/plots";
+  scripts/bench-packing --data ./openb --seeds 10 --plot /tmp/plots";
 
 #[derive(Default)]
 struct Options {
