@@ -1,5 +1,5 @@
 //! `pannier install` on a machine with systemd, without a network: a guest of Debian under QEMU's own emulation, as KVM is not needed.
-//! `tests/install/run` is what the guest does.
+//! The scripts in `tests/install/` run in the guest.
 
 mod support;
 
@@ -12,8 +12,8 @@ use serde_json::json;
 use support::BINARY;
 use support::containers::write_image;
 
-/// In seconds, for each start of the guest. One takes half a minute on two cores.
-const TIME_LIMIT: &str = "280";
+/// In seconds, for each start of the guest. One takes about a minute on two cores.
+const TIME_LIMIT: &str = "600";
 
 /// Its task writes down when it starts and when it is stopped.
 const JOB: &str = r#"
@@ -40,32 +40,60 @@ plugin "raw_exec" {
 
 #[test]
 fn an_installed_agent_is_ready_again_after_a_restart_of_the_machine() {
+    run_in_guest("bundle", |work| {
+        write_image(&work.join("tool.tar"), "tool:1", &json!({}));
+        let bundle = ["bundle", "-o", "files/edge.tar", "-image", "tool.tar", "files/job.nomad.hcl"];
+        must(Command::new(work.join("pannier")).args(bundle).current_dir(work));
+    });
+}
+
+#[test]
+fn a_node_joins_after_refused_attempts_and_is_upgraded_as_a_package() {
+    run_in_guest("join", |work| {
+        let files = work.join("files");
+        must(Command::new("scripts/package").arg(work.join("pannier")).arg(&files).arg("deb").env("PANNIER_COMPRESSION", "none"));
+        fs::rename(work.join("pannier"), files.join("pannier")).expect("the program is moved");
+    });
+}
+
+#[test]
+fn install_takes_over_an_agent_of_the_first_release() {
+    let Some(release) = std::env::var_os("PANNIER_RELEASE") else {
+        return skipped("an upgrade from the first release: `scripts/test` builds it");
+    };
+    run_in_guest("upgrade", |work| {
+        fs::copy(release, work.join("files/first-release")).expect("the program is copied");
+        fs::rename(work.join("pannier"), work.join("files/pannier")).expect("the program is moved");
+    });
+}
+
+/// Runs a script at two starts of a new guest. `prepare` gets a directory with the program `pannier`, and with `files`, the guest's `/test`.
+fn run_in_guest(script: &str, prepare: impl FnOnce(&Path)) {
     for program in ["qemu-system-x86_64", "mke2fs", "strip", "dpkg-deb", "busybox"] {
         if Command::new(program).arg("--help").output().is_err() {
             return skipped(format_args!("`pannier install` under systemd: {program} is missing"));
         }
     }
     let work = tempfile::tempdir().expect("a temporary directory");
-    let path = |name: &str| work.path().join(name);
-    let files = path("files");
+    let files = work.path().join("files");
     fs::create_dir(&files).expect("a directory");
-    fs::copy("tests/install/run", files.join("run")).expect("the guest's script is copied");
+    for (from, to) in [(script, "run"), ("common", "common")] {
+        fs::copy(Path::new("tests/install").join(from), files.join(to)).expect("the guest's script is copied");
+    }
     fs::write(files.join("node.hcl"), NODE).expect("a configuration file");
-
-    fs::write(path("job.nomad.hcl"), JOB).expect("a job file");
-    write_image(&path("tool.tar"), "tool:1", &json!({}));
-    must(Command::new("strip").args([BINARY, "-o"]).arg(path("pannier")));
-    let bundle = ["bundle", "-o", "files/edge.tar", "-image", "tool.tar", "job.nomad.hcl"];
-    must(Command::new(path("pannier")).args(bundle).current_dir(work.path()));
+    fs::write(files.join("job.nomad.hcl"), JOB).expect("a job file");
+    must(Command::new("strip").args([BINARY, "-o"]).arg(work.path().join("pannier")));
+    prepare(work.path());
 
     let built = output(Command::new("scripts/build-systemd-guest").arg(&files).arg(work.path()));
     if !built.status.success() {
         return skipped(format_args!("`pannier install` under systemd: {}", String::from_utf8_lossy(&built.stderr)));
     }
-    let first = start_guest(work.path());
-    assert!(first.contains("Restarting system"), "{first}");
-    let second = start_guest(work.path());
-    assert!(second.contains("TEST PASSED"), "{first}{second}");
+    for expected in ["Restarting system", "TEST PASSED"] {
+        let console = start_guest(work.path());
+        println!("{console}");
+        assert!(console.contains(expected), "{expected:?} is missing on the guest's console");
+    }
 }
 
 /// Runs the guest until it restarts or turns itself off, and returns what it writes to its console.
