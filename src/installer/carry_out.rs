@@ -149,7 +149,7 @@ impl Done {
         for change in mem::take(&mut self.0).into_iter().rev() {
             let _ = match change {
                 Change::Replaced { path, before } => fs::rename(before, path),
-                // The agent may have left something in a directory.
+                // A data directory with content stays: it may hold the certificate for which a token was spent.
                 Change::Made(path) if path.is_dir() && !path.is_symlink() => fs::remove_dir(path),
                 Change::Made(path) => fs::remove_file(path),
             };

@@ -32,7 +32,7 @@ pub enum InstallError {
     #[error("{command}: {problem}")]
     Command { command: String, problem: String },
     /// Everything was taken back.
-    #[error("the agent does not start, so everything is as it was before:\n{reason}")]
+    #[error("the agent does not start, so program, service and configuration are as they were before:\n{reason}")]
     Refused { reason: String },
     #[error(
         "the agent runs, but it is not ready after {seconds} seconds; it goes on trying{state}\nIts last lines:\n{log}\nIf it waits for a server: is \

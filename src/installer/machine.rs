@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::carry_out::Root;
 use crate::config_files::ConfigFiles;
 use crate::error::InstallError;
-use crate::plan::{CONFIG_DIR, MARK, SETTINGS, service_path};
+use crate::plan::{CONFIG_DIR, FIRST_START_DIGEST, MARK, SETTINGS, service_path};
 use crate::resolver::Resolver;
 
 /// What starts the machine's services.
@@ -41,6 +41,8 @@ pub struct Machine {
     pub config: ConfigFiles,
     /// The data directory belongs to a member of a cluster, which needs no role any more.
     pub is_member: bool,
+    /// The content of [`FIRST_START_DIGEST`], or empty.
+    pub first_start_digest: String,
     pub has_local_config: bool,
     pub resolver: Resolver,
 }
@@ -88,6 +90,7 @@ impl Machine {
             program,
             bin_dir: bin_dir.to_owned(),
             is_member: data("server/tls") || data("client/tls"),
+            first_start_digest: std::fs::read_to_string(root.path(Path::new(FIRST_START_DIGEST))).unwrap_or_default(),
             has_local_config: has("/etc/pannier.d/local.hcl"),
             resolver: Resolver::look(root, manager),
             settings,

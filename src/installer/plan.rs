@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
+use sha2::{Digest as _, Sha256};
 
 use crate::Options;
 use crate::error::InstallError;
@@ -18,6 +19,8 @@ const FIRST_START: &str = "/etc/pannier.d/first-start";
 const JOIN_TOKEN: &str = "/etc/pannier.d/join-token";
 /// Of no use once the agent has been ready.
 pub const FIRST_START_FILES: [&str; 2] = [FIRST_START, JOIN_TOKEN];
+/// Identifies the arguments and the token of the first start after their files are removed.
+pub const FIRST_START_DIGEST: &str = "/etc/pannier.d/first-start.sha256";
 
 const PROGRAM: &str = "/usr/local/bin/pannier";
 const COMPLETIONS: &str = "/usr/local/share";
@@ -114,19 +117,16 @@ pub fn install(options: &Options, machine: &Machine) -> Result<Vec<Step>, Instal
     for path in &options.config {
         files.push(own_config(path)?);
     }
+    let data_dir = data_dir(machine, &files);
+    let first_start = first_start(options, machine, &data_dir);
     let mut steps = vec![
         // Files of it may hold secrets.
         Step::Directory { path: CONFIG_DIR.into(), mode: 0o700 },
         // Tasks of other users pass through it to their own directories.
-        Step::Directory { path: data_dir(machine, &files), mode: 0o711 },
+        Step::Directory { path: data_dir, mode: 0o711 },
     ];
     steps.extend(files);
-    if let Some(arguments) = first_start(options) {
-        steps.push(Step::file(FIRST_START, format!("PANNIER_FIRST_START=\"{arguments}\"\n"), 0o600));
-    }
-    if let Some(token) = &options.join_token {
-        steps.push(Step::file(JOIN_TOKEN, format!("{token}\n"), 0o600));
-    }
+    steps.extend(first_start);
     if !machine.is_packaged {
         let program = machine.installed_program();
         steps.push(Step::Directory { path: machine.bin_dir.clone(), mode: 0o755 });
@@ -193,12 +193,20 @@ pub fn summary(options: &Options, machine: &Machine, steps: &[Step], started: bo
     format!("{changes}{state}\nSettings: {CONFIG_DIR}/local.hcl   Log: {log}   Status: pannier node status{names}")
 }
 
-/// Arguments that only the first start needs.
-fn first_start(options: &Options) -> Option<String> {
+/// The files that only the first start needs. A member that has already used the same ones gets none, and so is not restarted.
+fn first_start(options: &Options, machine: &Machine, data_dir: &Path) -> Vec<Step> {
     let token = options.join_token.as_ref().map(|_| format!("-token @{JOIN_TOKEN}"));
     let bootstrap = options.bootstrap.then(|| "-bootstrap".to_owned());
-    let arguments: Vec<String> = bootstrap.into_iter().chain(token).collect();
-    (!arguments.is_empty()).then(|| arguments.join(" "))
+    let arguments = bootstrap.into_iter().chain(token).collect::<Vec<_>>().join(" ");
+    let used = format!("{arguments}\n{}\n{}", options.join_token.as_deref().unwrap_or_default(), data_dir.display());
+    let digest = format!("{:x}\n", Sha256::digest(used));
+    if arguments.is_empty() || (machine.is_member && machine.first_start_digest == digest) {
+        return Vec::new();
+    }
+    let mut steps = vec![Step::file(FIRST_START, format!("PANNIER_FIRST_START=\"{arguments}\"\n"), 0o600)];
+    steps.extend(options.join_token.as_ref().map(|token| Step::file(JOIN_TOKEN, format!("{token}\n"), 0o600)));
+    steps.push(Step::file(FIRST_START_DIGEST, digest, 0o600));
+    steps
 }
 
 /// A file that the operator brings along.
@@ -259,6 +267,7 @@ mod tests {
             settings: None,
             config: ConfigFiles::default(),
             is_member: false,
+            first_start_digest: String::new(),
             has_local_config: false,
             resolver: Resolver::Systemd,
         }
@@ -291,6 +300,16 @@ mod tests {
     fn a_new_member_needs_a_token() {
         assert!(matches!(install(&options(&["10.0.0.1"], None), &machine()), Err(InstallError::NoToken)));
         assert!(install(&options(&["10.0.0.1"], None), &Machine { is_member: true, ..machine() }).is_ok());
+    }
+
+    #[test]
+    fn a_member_is_given_the_same_token_only_once() {
+        let steps = |token, machine: &Machine| first_start(&options(&["10.0.0.1"], Some(token)), machine, Path::new("/data"));
+        let Some(Step::File { content, .. }) = steps("secret", &machine()).pop() else { panic!("no digest is written") };
+        let member = Machine { is_member: true, first_start_digest: String::from_utf8(content).unwrap(), ..machine() };
+        assert_eq!(steps("secret", &member), []);
+        assert_eq!(steps("another", &member).len(), 3);
+        assert_eq!(steps("secret", &Machine { is_member: false, ..member }).len(), 3, "its data was removed");
     }
 
     #[test]
