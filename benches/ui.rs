@@ -54,7 +54,7 @@ fn main() -> ExitCode {
     }
     browser.call("Emulation.setCPUThrottlingRate", json!({"rate": SLOWER}));
     rows.push(row("a page of one word: first contentful paint (ms)", usual_paint(&mut browser, "data:text/html,word"), None));
-    for path in ["", "jobs", "jobs/job-0@default", "clients", "servers"] {
+    for path in ["", "jobs", "jobs/job-0@default", "clients", "topology", "servers"] {
         let address = format!("{home}{path}");
         let paint = usual_paint(&mut browser, &address);
         let bytes = browser.evaluate("performance.getEntriesByType('navigation')[0].encodedBodySize").as_f64().unwrap_or(f64::NAN);

@@ -80,6 +80,14 @@ fn a_crash_loop_is_told_everywhere_with_its_cause() {
     let status = agent.cli_ok(&["job", "status", "crashing"]);
     assert!(status.contains("restarting: 0 of 2 instances run") && status.contains("pannier alloc logs -stderr -task server"), "{status}");
 
+    let allocation = agent.allocations("crashing")[0]["ID"].as_str().expect("an id").to_owned();
+    for command in [["job", "allocs", "crashing"], ["job", "explain", "crashing"], ["node", "status", "-self"]] {
+        let text = agent.cli_ok(&command);
+        assert!(text.lines().any(|line| line.starts_with(&allocation[..8]) && line.contains(" restarting ")), "{text}");
+    }
+    assert!(agent.cli_ok(&["job", "explain", "crashing"]).contains("= restarting: 0 of 2 instances run"));
+    assert!(agent.cli_ok(&["alloc", "status", &allocation]).contains("= restarting"));
+
     let (code, page) = agent.try_request("GET", "/ui/", "").expect("the agent answers");
     assert!(code == 200 && page.contains("it ended with exit code 3"), "{code} {page}");
     let url = agent.cli_ok(&["ui", "-show-url", "crash"]);
@@ -210,4 +218,23 @@ fn what_has_no_place_does_not_hold_up_the_command() {
     for text in ["waits for room: 1 of 2 allocations are healthy", "pannier job explain pair", "pannier deployment status -monitor"] {
         assert!(said.contains(text), "{text}: {said}");
     }
+}
+
+#[test]
+fn the_list_of_nodes_shows_their_usage() {
+    let agent = TestAgent::start();
+    let table = agent.cli_ok(&["node", "status", "-stats"]);
+    assert!(table.contains("CPU Used  Memory Used  Disk Used") && table.matches('%').count() == 5, "{table}");
+    let nodes: serde_json::Value = serde_json::from_str(&agent.cli_ok(&["node", "status", "-stats", "-json"])).expect("JSON");
+    assert!(nodes[0]["HostStats"]["Memory"]["Used"].as_u64() > Some(0) && nodes[0]["Allocated"]["MemoryMB"] == 0, "{nodes}");
+}
+
+#[test]
+fn scaling_policies_are_listed_and_shown() {
+    let agent = TestAgent::start();
+    agent.run_job(&service("shop", 0, "sleep 1000").replace("count = 0", "count = 0\n scaling {\n min = 0\n max = 7\n }"));
+    let list = agent.cli_ok(&["scaling", "policy", "list", "-job", "shop"]);
+    let row = list.lines().find(|line| line.ends_with("Namespace:default,Job:shop,Group:web")).expect("the policy is listed");
+    assert!(agent.cli_ok(&["scaling", "policy", "info", &row[..8]]).contains("Max     = 7"));
+    assert!(agent.cli_ok(&["scaling", "policy", "list", "-job", "other"]).contains("No policies"));
 }

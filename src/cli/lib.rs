@@ -42,6 +42,7 @@ mod operator;
 mod output;
 mod progress;
 mod resolve;
+mod scaling;
 mod server;
 mod service;
 mod specification;
@@ -136,6 +137,9 @@ enum ClientCommand {
     /// Show deployments of new job versions, and promote, pause or fail them
     #[command(subcommand, after_help = "Examples:\n  pannier deployment list\n  pannier deployment promote 0a1b2c3d")]
     Deployment(deployment::DeploymentCommand),
+    /// Show the scaling blocks of jobs, which an autoscaler reads
+    #[command(subcommand, after_help = "Examples:\n  pannier scaling policy list")]
+    Scaling(scaling::ScalingCommand),
     /// Show services and the addresses of their instances
     #[command(subcommand, after_help = "Examples:\n  pannier service list\n  pannier service info web")]
     Service(service::ServiceCommand),
@@ -253,6 +257,7 @@ impl ClientCommand {
             Self::Namespace(command) => command.run().await,
             Self::Eval(command) => command.run().await,
             Self::Deployment(command) => command.run().await,
+            Self::Scaling(command) => command.run().await,
             Self::Service(command) => command.run().await,
             Self::Server(command) => command.run().await,
             Self::Token(command) => command.run().await,

@@ -302,8 +302,20 @@ fn add(problems: &mut Vec<JobProblem>, new: JobProblem) {
 }
 
 /// The task of an instance that keeps ending and being restarted. With several, the one that was restarted most often.
-pub fn restarting_task(row: &Allocation, now: Timestamp) -> Option<(&Text, &TaskState)> {
+fn restarting_task(row: &Allocation, now: Timestamp) -> Option<(&Text, &TaskState)> {
     row.task_states.iter().filter(|(_, state)| is_restarting(state, now)).max_by_key(|(_, state)| state.restarts)
+}
+
+/// The condition of an instance in one word: `stopping`, `restarting`, `unhealthy`, or else its client status.
+pub fn of_instance(row: &Allocation, now: Timestamp) -> &'static str {
+    let is_failing = || row.endpoints.services.iter().any(|service| service.status == ServiceStatus::Critical);
+    match row.client_status {
+        status if status.is_terminal() => status.name(),
+        _ if row.is_server_terminal() => "stopping",
+        AllocClientStatus::Pending | AllocClientStatus::Running if restarting_task(row, now).is_some() => "restarting",
+        AllocClientStatus::Running if is_failing() => "unhealthy",
+        status => status.name(),
+    }
 }
 
 /// When a task that waits for its restart is started.
@@ -316,7 +328,11 @@ pub fn next_start(state: &TaskState) -> Option<Timestamp> {
 /// Whether a task keeps ending and being restarted.
 pub fn is_restarting(state: &TaskState, now: Timestamp) -> bool {
     let is_recent = || state.last_restart.is_some_and(|at| now.since(at) < STABLE_AFTER);
-    let was_asked_for = || state.events.iter().any(|event| &*event.kind == "Restart Signaled");
+    // A request explains one restart. Further ones are failures.
+    let was_asked_for = || {
+        let request = state.events.iter().rposition(|event| &*event.kind == "Restart Signaled");
+        request.is_some_and(|request| state.events[request..].iter().filter(|event| &*event.kind == "Restarting").count() <= 1)
+    };
     state.restarts > 0
         && !state.failed
         && state.state != TaskRunState::Dead

@@ -2,8 +2,7 @@
 
 use maud::{Markup, html};
 
-use crate::model::endpoint::ServiceStatus;
-use crate::model::{AllocClientStatus, AllocId, Allocation, JobKey, TaskState};
+use crate::model::{AllocId, Allocation, JobKey, TaskState};
 use crate::state::condition;
 use crate::util::clock::Timestamp;
 use crate::util::shell::quoted;
@@ -43,17 +42,9 @@ pub fn state(word: &str) -> Markup {
     html! { span class={ "state " (class) } { span aria-hidden="true" { (shape) } " " (word) } }
 }
 
-/// The state of an instance, as in the condition of its job. One that should stop and is still running is `stopping`.
+/// The state of an instance, as in the condition of its job.
 pub fn instance_state(row: &Allocation) -> &'static str {
-    let is_restarting = || condition::restarting_task(row, Timestamp::now()).is_some();
-    let is_failing = || row.endpoints.services.iter().any(|service| service.status == ServiceStatus::Critical);
-    match row.client_status {
-        status if status.is_terminal() => status.name(),
-        _ if row.is_server_terminal() => "stopping",
-        AllocClientStatus::Pending | AllocClientStatus::Running if is_restarting() => "restarting",
-        AllocClientStatus::Running if is_failing() => "unhealthy",
-        status => status.name(),
-    }
+    condition::of_instance(row, Timestamp::now())
 }
 
 /// The state with the number of restarts, and the time of the last or next one.

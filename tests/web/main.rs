@@ -314,7 +314,7 @@ fn the_keyboard_alone_is_enough() {
 /// `scripts/bench-ui` measures this with more jobs, for longer, and on a release build.
 #[test]
 fn a_page_stays_small_while_jobs_change() {
-    const LOAD: Duration = Duration::from_secs(10);
+    const LOAD: Duration = Duration::from_secs(60);
     let Some(mut browser) = browser() else { return };
     let agent = TestAgent::start();
     let change = |number: u32, version: u32| {

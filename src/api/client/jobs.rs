@@ -14,7 +14,7 @@ use crate::api::types::job::{
     JobRegisterResponse, JobRevertRequest, JobSubmission, JobSummary, JobTagRequest, JobTagResponse, JobValidateRequest,
     JobValidateResponse, JobVersionsResponse, PeriodicForceResponse,
 };
-use crate::api::types::scale::{ScaleRequest, ScaleStatus};
+use crate::api::types::scale::{ScaleRequest, ScaleStatus, ScalingPolicy, ScalingPolicyListStub};
 
 /// How a job shall be stopped.
 #[derive(Debug, Clone, Default)]
@@ -99,6 +99,14 @@ impl Client {
 
     pub async fn scale_job(&self, id: &str, request: &ScaleRequest) -> Result<JobRegisterResponse, ClientError> {
         self.put(ApiRequest::new(Method::PUT, &["job", id, "scale"]), request).await
+    }
+
+    pub async fn scaling_policies(&self, job: Option<&str>) -> Result<Vec<ScalingPolicyListStub>, ClientError> {
+        self.fetch_list(job.iter().fold(ApiRequest::get(&["scaling", "policies"]), |request, job| request.query("job", job))).await
+    }
+
+    pub async fn scaling_policy(&self, id: &str) -> Result<ScalingPolicy, ClientError> {
+        self.fetch(ApiRequest::get(&["scaling", "policy", id])).await
     }
 
     pub async fn job_scale_status(&self, id: &str) -> Result<ScaleStatus, ClientError> {

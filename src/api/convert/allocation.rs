@@ -8,7 +8,8 @@ use crate::api::types::allocation::{
 };
 use crate::api::types::task::TaskState;
 use crate::model::{self, Job};
-use crate::state::State;
+use crate::state::{State, condition};
+use crate::util::clock::Timestamp;
 
 /// Optional fields of the rows in a list.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +36,7 @@ pub fn stub(allocation: &model::Allocation, job: Option<&Job>, fields: StubField
         desired_status: allocation.desired_status.name().to_owned(),
         desired_description: allocation.desired_description.to_string(),
         client_status: allocation.client_status.name().to_owned(),
+        condition: condition(allocation),
         client_description: allocation.client_description.to_string(),
         desired_transition: (&allocation.desired_transition).into(),
         task_states: if fields.task_states { task_states(allocation) } else { Default::default() },
@@ -77,6 +79,7 @@ pub fn full(allocation: &model::Allocation, job: Option<&Job>, with_job: bool) -
         desired_description: allocation.desired_description.to_string(),
         desired_transition: (&allocation.desired_transition).into(),
         client_status: allocation.client_status.name().to_owned(),
+        condition: condition(allocation),
         client_description: allocation.client_description.to_string(),
         task_states: task_states(allocation),
         deployment_id: optional_id(allocation.deployment),
@@ -103,6 +106,11 @@ pub fn full(allocation: &model::Allocation, job: Option<&Job>, with_job: bool) -
 /// As [`full`]. Finds the job in the state.
 pub fn full_in(state: &State, allocation: &model::Allocation, with_job: bool) -> Allocation {
     full(allocation, state.specification(&allocation.job).map(AsRef::as_ref), with_job)
+}
+
+fn condition(allocation: &model::Allocation) -> Option<String> {
+    let word = condition::of_instance(allocation, Timestamp::now());
+    (word != allocation.client_status.name()).then(|| word.to_owned())
 }
 
 fn task_states(allocation: &model::Allocation) -> std::collections::BTreeMap<String, TaskState> {

@@ -42,6 +42,9 @@ pub struct AllocationListStub {
     /// `pending`, `running`, `complete`, `failed`, `lost` or `unknown`.
     #[serde(deserialize_with = "null_as_default")]
     pub client_status: String,
+    /// `restarting`, `unhealthy` or `stopping`. Absent if `ClientStatus` says everything. Nomad has no such field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub condition: Option<String>,
     #[serde(deserialize_with = "null_as_default")]
     pub client_description: String,
     pub desired_transition: DesiredTransition,
@@ -62,6 +65,13 @@ pub struct AllocationListStub {
     /// Unix time in nanoseconds.
     pub create_time: i64,
     pub modify_time: i64,
+}
+
+impl AllocationListStub {
+    /// The status to show to people.
+    pub fn shown_status(&self) -> &str {
+        self.condition.as_ref().unwrap_or(&self.client_status)
+    }
 }
 
 /// `GET /v1/allocation/:id`.
@@ -100,6 +110,9 @@ pub struct Allocation {
     pub desired_transition: DesiredTransition,
     #[serde(deserialize_with = "null_as_default")]
     pub client_status: String,
+    /// `restarting`, `unhealthy` or `stopping`. Absent if `ClientStatus` says everything. Nomad has no such field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub condition: Option<String>,
     #[serde(deserialize_with = "null_as_default")]
     pub client_description: String,
     #[serde(deserialize_with = "null_as_default")]
@@ -125,6 +138,13 @@ pub struct Allocation {
     /// Unix time in nanoseconds.
     pub create_time: i64,
     pub modify_time: i64,
+}
+
+impl Allocation {
+    /// The status to show to people.
+    pub fn shown_status(&self) -> &str {
+        self.condition.as_ref().unwrap_or(&self.client_status)
+    }
 }
 
 /// What an operator asked to happen to an allocation.

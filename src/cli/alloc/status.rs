@@ -124,6 +124,7 @@ impl StatusArgs {
         facts.add("Job ID", &allocation.job_id);
         facts.add("Job Version", version);
         facts.add("Client Status", Cell::status(&allocation.client_status));
+        facts.add_some("Condition", allocation.condition.as_deref().unwrap_or_default());
         facts.add("Client Description", &allocation.client_description);
         facts.add("Desired Status", &allocation.desired_status);
         facts.add("Desired Description", &allocation.desired_description);

@@ -59,7 +59,7 @@ pub fn allocation_table(rows: &[AllocationListStub], verbose: bool, now: Timesta
             (&row.task_group).into(),
             row.job_version.into(),
             (&row.desired_status).into(),
-            Cell::status(&row.client_status),
+            Cell::status(row.shown_status()),
             time::ago(row.create_time, now).into(),
             time::ago(row.modify_time, now).into(),
         ]);

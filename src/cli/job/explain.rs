@@ -6,7 +6,8 @@ use clap::Args;
 
 use crate::api::types::allocation::AllocationListStub;
 use crate::api::types::explain::{GroupExplanation, JobExplanation, PlacedAllocation};
-use crate::cli::condition::Problems;
+use crate::api::types::job::JobCondition;
+use crate::cli::condition::{self, Problems};
 use crate::cli::connection::Connection;
 use crate::cli::exit::{Exit, Outcome};
 use crate::cli::failures::plural;
@@ -43,18 +44,19 @@ impl ExplainArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
         let resolve::JobTarget { client, id } = resolve::job(&session, &self.job).await?;
-        let explanation = client.explain_job(&id).await?;
+        let mut explanation = client.explain_job(&id).await?;
         if self.json {
             print_json(&explanation)?;
         } else {
-            let is_over = !explanation.idle && explanation.groups.iter().any(is_idle);
-            let ended = if is_over { client.job_allocations(&id, false).await? } else { Vec::new() };
-            let is_system = matches!(explanation.r#type.as_str(), "system" | "sysbatch");
             let mut condition = client.job_summary(&id).await?.condition.unwrap_or_default();
+            let is_over = !explanation.idle && explanation.groups.iter().any(is_idle);
+            let rows = if is_over || !condition.problems.is_empty() { client.job_allocations(&id, false).await? } else { Vec::new() };
+            show_conditions(&mut explanation, &rows);
+            let is_system = matches!(explanation.r#type.as_str(), "system" | "sysbatch");
             // The explanation itself says why there is no place.
             condition.problems.retain(|problem| !is_unplaced(problem));
             let problems = Problems::of(&client, &condition).await;
-            print(&render(&explanation, &last_instances(&ended, is_system), self.verbose, session.style))?;
+            print(&render(&explanation, &condition, &last_instances(&rows, is_system), self.verbose, session.style))?;
             let nodes = client.list_nodes("").await?;
             let ready = nodes.iter().filter(|node| node.status == "ready" && node.scheduling_eligibility == "eligible").count();
             for crowd in single_node_groups(&explanation, ready) {
@@ -65,6 +67,16 @@ impl ExplainArgs {
             }
         }
         Ok(Exit::Ok)
+    }
+}
+
+/// Replaces `running` by the condition of an instance, such as `restarting`.
+fn show_conditions(job: &mut JobExplanation, rows: &[AllocationListStub]) {
+    let conditions: BTreeMap<&String, &String> = rows.iter().filter_map(|row| Some((&row.id, row.condition.as_ref()?))).collect();
+    for row in job.groups.iter_mut().flat_map(|group| &mut group.placed) {
+        if let Some(condition) = conditions.get(&row.id) {
+            row.client_status.clone_from(condition);
+        }
     }
 }
 
@@ -104,10 +116,10 @@ fn last_instances(rows: &[AllocationListStub], is_system: bool) -> Vec<&Allocati
     newest.into_values().collect()
 }
 
-fn render(job: &JobExplanation, ended: &[&AllocationListStub], verbose: bool, style: Style) -> String {
+fn render(job: &JobExplanation, condition: &JobCondition, ended: &[&AllocationListStub], verbose: bool, style: Style) -> String {
     let mut facts = Pairs::default();
     facts.add("Job", format!("{} ({}, priority {}, version {})", job.id, job.r#type, job.priority, job.version));
-    facts.add("Verdict", verdict(job, ended));
+    facts.add("Verdict", verdict(job, condition, ended));
     facts.add_some("Next Attempt", &job.next_attempt);
     let mut parts = vec![facts.render(style)];
     parts.extend(
@@ -118,7 +130,7 @@ fn render(job: &JobExplanation, ended: &[&AllocationListStub], verbose: bool, st
     parts.join("\n\n")
 }
 
-fn verdict(job: &JobExplanation, ended: &[&AllocationListStub]) -> String {
+fn verdict(job: &JobExplanation, condition: &JobCondition, ended: &[&AllocationListStub]) -> String {
     let placed: usize = job.groups.iter().map(|group| group.placed.len()).sum();
     let queued: u32 = job.groups.iter().map(|group| group.queued).sum();
     match (placed, queued) {
@@ -130,7 +142,9 @@ fn verdict(job: &JobExplanation, ended: &[&AllocationListStub]) -> String {
             let counts: Vec<String> = counts.iter().map(|(status, count)| format!("{count} {status}")).collect();
             format!("nothing runs any more: {}", counts.join(", "))
         }
-        (placed, 0) => format!("all {placed} instance{} placed", if placed == 1 { " is" } else { "s are" }),
+        (_, 0) if !condition.problems.is_empty() => condition::sentence(condition),
+        (1, 0) => "1 instance is placed".to_owned(),
+        (placed, 0) => format!("all {placed} instances are placed"),
         (placed, queued) => format!("{placed} placed, {queued} without a place"),
     }
 }
@@ -244,7 +258,7 @@ mod tests {
             }],
         }))
         .unwrap();
-        let text = render(&explanation, &[], false, Style::PLAIN);
+        let text = render(&explanation, &JobCondition::default(), &[], false, Style::PLAIN);
         for part in [
             "Job     = web (service, priority 50, version 3)",
             "Verdict = 1 placed, 2 without a place",
@@ -267,7 +281,7 @@ mod tests {
             {"ID": "aaaaaaaa-1", "Name": "sum.g[0]", "TaskGroup": "g", "NodeName": "n1", "ClientStatus": "failed", "CreateIndex": 5},
         ]))
         .unwrap();
-        let text = render(&explanation, &last_instances(&rows, false), false, Style::PLAIN);
+        let text = render(&explanation, &JobCondition::default(), &last_instances(&rows, false), false, Style::PLAIN);
         assert!(text.contains("Verdict = nothing runs any more: 1 failed"), "{text}");
         assert!(text.ends_with("bbbbbbbb  g[0]  n2    failed  task \"t\": Terminated: Exit Code: 1"), "{text}");
     }

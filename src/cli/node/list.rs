@@ -1,21 +1,34 @@
 //! `node status` without a node: all machines of the cluster.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use super::StatusArgs;
+use futures_util::{StreamExt as _, stream};
+
+use super::{StatusArgs, usage};
 use crate::api::client::{Client, Rows};
 use crate::api::types::node::NodeListStub;
+use crate::api::types::stats::HostStats;
 use crate::cli::connection::Session;
 use crate::cli::exit::{Exit, Outcome};
 use crate::cli::output::{print, print_json};
 use crate::cli::progress::short;
 use crate::cli::table::{Cell, Table};
 
+/// Nodes that are asked for their usage at the same time, and how long each may take.
+const CONCURRENCY: usize = 32;
+const STATS_TIMEOUT: Duration = Duration::from_secs(5);
+
 pub async fn run(args: &StatusArgs, session: &Session) -> Outcome {
     let rows = Rows { filter: args.filter.as_deref().unwrap_or_default(), ..Rows::default() };
     let nodes = session.client.list_nodes(rows).await?;
+    let stats = if args.stats { host_stats(&session.client, &nodes).await } else { Vec::new() };
     if args.json {
-        print_json(&nodes)?;
+        let mut rows = serde_json::to_value(&nodes)?;
+        for (position, host) in stats.iter().enumerate() {
+            rows[position]["HostStats"] = serde_json::to_value(host)?;
+        }
+        print_json(&rows)?;
         return Ok(Exit::Ok);
     }
     if nodes.is_empty() {
@@ -27,8 +40,25 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Outcome {
         let running = count_running(&session.client).await?;
         table.column("Running Allocs", nodes.iter().map(|node| running.get(&node.id).copied().unwrap_or(0).into()));
     }
+    if args.stats {
+        let mut column = |name, cell: fn(&HostStats) -> Cell| {
+            table.column(name, stats.iter().map(|host| host.as_ref().map_or_else(|| "-".into(), cell)));
+        };
+        column("CPU Used", |host| usage::cpu(host).into());
+        column("Memory Used", |host| percent(host.memory.used, host.memory.total));
+        column("Disk Used", |host| host.alloc_dir_stats.as_ref().map_or_else(|| "-".into(), |disk| percent(disk.used, disk.size)));
+    }
     print(&table.render(session.style))?;
     Ok(Exit::Ok)
+}
+
+/// The usage of each node. `None` for those that do not answer.
+async fn host_stats(client: &Client, nodes: &[NodeListStub]) -> Vec<Option<HostStats>> {
+    let ask = async |node: &NodeListStub| match node.status.as_str() {
+        "ready" => tokio::time::timeout(STATS_TIMEOUT, client.host_stats(&node.id)).await.ok()?.ok(),
+        _ => None,
+    };
+    stream::iter(nodes).map(ask).buffered(CONCURRENCY).collect().await
 }
 
 /// Running allocations of all namespaces, by node.

@@ -22,7 +22,7 @@ Examples:
   pannier node status 0a1b2c3d
   pannier node status -allocs -filter 'Status != \"ready\"'
   pannier node status -self -verbose
-  pannier node status -stats 0a1b2c3d
+  pannier node status -stats
   pannier node status -json 0a1b2c3d")]
 pub struct StatusArgs {
     /// Id of the node, or the beginning of it; all nodes without it
@@ -37,7 +37,7 @@ pub struct StatusArgs {
     /// Show how many allocations run on each node
     #[arg(long)]
     pub allocs: bool,
-    /// Show how much of the machine's resources is in use
+    /// Show the measured usage of CPU, memory and disk, beside what is allocated
     #[arg(long)]
     pub stats: bool,
     /// Do not show drivers, events and allocations
@@ -119,7 +119,7 @@ impl StatusArgs {
                 (&row.job_id).into(),
                 (&row.task_group).into(),
                 (&row.desired_status).into(),
-                Cell::status(&row.client_status),
+                Cell::status(row.shown_status()),
                 time::ago(row.create_time, now).into(),
                 time::ago(row.modify_time, now).into(),
             ]);

@@ -5,10 +5,15 @@ use crate::cli::table::Pairs;
 use crate::cli::time;
 use crate::util::byte_size::human_size;
 
-pub fn facts(host: &HostStats) -> Pairs {
+/// The average load of all cores, such as `12%`.
+pub fn cpu(host: &HostStats) -> String {
     let busy = host.cpu.iter().map(|core| core.total_percent).sum::<f64>() / host.cpu.len().max(1) as f64;
+    format!("{busy:.0}%")
+}
+
+pub fn facts(host: &HostStats) -> Pairs {
     let mut facts = Pairs::default();
-    facts.add("CPU", format!("{busy:.0}%"));
+    facts.add("CPU", cpu(host));
     facts.add("Memory", format!("{}/{}", human_size(host.memory.used), human_size(host.memory.total)));
     if let Some(disk) = &host.alloc_dir_stats {
         facts.add("Disk", format!("{}/{}", human_size(disk.used), human_size(disk.size)));

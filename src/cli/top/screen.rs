@@ -252,7 +252,7 @@ impl Screen {
     }
 
     fn instance_row(&self, mark: char, row: &AllocationListStub, width: usize) -> String {
-        let state = instance_state(row);
+        let state = row.shown_status();
         let name = row.name.strip_prefix(&format!("{}.", row.job_id)).unwrap_or(&row.name);
         let restarts: u64 = row.task_states.values().map(|task| task.restarts).sum();
         let mut facts = vec![format!("on {}", row.node_name), format!("version {}", row.job_version)];
@@ -320,16 +320,6 @@ fn node_state(node: &NodeListStub) -> &str {
     }
 }
 
-/// As in the web interface: a task that waits for its restart does not run.
-fn instance_state(row: &AllocationListStub) -> &str {
-    let is_restarting = row.task_states.values().any(|task| task.state == "pending" && task.restarts > 0);
-    match row.client_status.as_str() {
-        "pending" | "running" if row.desired_status != "run" => "stopping",
-        "pending" | "running" if is_restarting => "restarting",
-        status => status,
-    }
-}
-
 fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", plural(count as u64))
 }
@@ -363,7 +353,7 @@ mod tests {
         let problem = json!({"Group": "api", "Message": "restarted 3 times", "Commands": ["pannier alloc logs 0a"]});
         let task = json!({"t": {"State": "pending", "Restarts": 3}});
         let row = json!({"ID": "0a1b2c3d-0", "Namespace": "default", "JobID": "worse", "Name": "worse.api[0]", "NodeName": "n1",
-            "DesiredStatus": "run", "ClientStatus": "running", "TaskStates": task});
+            "DesiredStatus": "run", "ClientStatus": "running", "Condition": "restarting", "TaskStates": task});
         Data::Job {
             condition: serde_json::from_value(json!({"Status": "restarting", "Wanted": 1, "Problems": [problem]})).unwrap(),
             instances: serde_json::from_value(json!([row])).unwrap(),

@@ -75,8 +75,14 @@ fn a_task_that_ends_again_and_again_does_not_run() {
     assert_eq!(at(&state, 100).health, JobHealth::Running);
 
     let asked = TaskState { events: vec![event("Restart Signaled", &[]), event("Terminated", &[("exit_code", "143")])], ..crashing };
-    report(&mut state, ids[1], AllocClientStatus::Running, asked);
+    report(&mut state, ids[1], AllocClientStatus::Running, asked.clone());
     assert_eq!(at(&state, 15).health, JobHealth::Running);
+
+    // It crashes after the requested restart.
+    let mut crashed = asked;
+    crashed.events.extend(["Restarting", "Started", "Terminated", "Restarting"].map(|kind| event(kind, &[])));
+    report(&mut state, ids[1], AllocClientStatus::Running, crashed);
+    assert_eq!(at(&state, 15).health, JobHealth::Restarting);
 }
 
 #[test]
