@@ -221,7 +221,7 @@ const OPTIONS: &[(&str, &[&str])] = &[
     ("docker.volumes.enabled", &["docker", "config", "volumes", "enabled"]),
 ];
 
-/// Moves options into the blocks of the plugins, whose own settings take precedence. Returns those without an effect.
+/// Moves options into the blocks of the plugins. Returns those without an effect.
 fn convert_options(file: &mut Value) -> Vec<String> {
     let Some(Value::Object(mut options)) = members(file, "client").and_then(|client| client.shift_remove("options")) else {
         return Vec::new();
@@ -243,8 +243,11 @@ fn insert(file: &mut Value, path: &[&str], value: Value) {
         let Value::Object(members) = block else { return };
         block = members.entry(*name).or_insert_with(|| json!({}));
     }
-    if let Value::Object(members) = block {
-        members.entry(*key).or_insert(value);
+    // Since the first release, the option for `raw_exec` has had precedence over its block.
+    if let Value::Object(members) = block
+        && (blocks.first() == Some(&"raw_exec") || !members.contains_key(*key))
+    {
+        members.insert((*key).to_owned(), value);
     }
 }
 
