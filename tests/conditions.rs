@@ -238,3 +238,13 @@ fn scaling_policies_are_listed_and_shown() {
     assert!(agent.cli_ok(&["scaling", "policy", "info", &row[..8]]).contains("Max     = 7"));
     assert!(agent.cli_ok(&["scaling", "policy", "list", "-job", "other"]).contains("No policies"));
 }
+
+#[test]
+fn waiting_for_a_job_without_room_names_the_reason() {
+    let agent = TestAgent::start();
+    let task = "task \"t\" {\n driver = \"raw_exec\"\n config { command = \"true\" }\n resources { memory = 10000000 }\n }";
+    let path = write_job(&agent, "large", &format!("job \"large\" {{\n type = \"batch\"\n group \"g\" {{\n {task}\n }}\n}}\n"));
+    let output = agent.cli(&["job", "run", "-wait", "-timeout", "5s", &path]);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && errors.matches("pannier job explain large").count() == 1, "{errors}");
+}

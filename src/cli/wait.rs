@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::condition::{self, Problems};
 use super::connection::Session;
 use super::exit::{Exit, Outcome};
-use super::output::{print, print_json};
-use super::progress::short;
+use super::output::{note, print, print_json};
+use super::progress::{is_unplaced, short};
 use super::table::{Cell, Table};
 use crate::api::types::allocation::AllocationListStub;
 use crate::api::types::job::JobCondition;
@@ -64,10 +64,16 @@ impl WaitFlags {
     pub async fn until_ended(&self, session: &Session, job: &str) -> Outcome {
         let client = &session.client;
         let deadline = self.deadline();
+        let mut was_unplaced = false;
         let condition = loop {
             let condition = client.job_summary(job).await?.condition.unwrap_or_default();
             if is_over(&condition) {
                 break condition;
+            }
+            // Without room, the wait may never end.
+            if !was_unplaced && condition.problems.iter().any(is_unplaced) {
+                was_unplaced = true;
+                note(&Problems::of(client, &condition).await.render(None, session.style));
             }
             if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                 anyhow::bail!("job {job:?} has not ended in time: {}", condition::sentence(&condition));
