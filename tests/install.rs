@@ -48,22 +48,17 @@ fn an_installed_agent_is_ready_again_after_a_restart_of_the_machine() {
 }
 
 #[test]
-fn a_node_joins_after_refused_attempts_and_is_upgraded_as_a_package() {
-    run_in_guest("join", |work| {
-        let files = work.join("files");
-        must(Command::new("scripts/package").arg(work.join("pannier")).arg(&files).arg("deb").env("PANNIER_COMPRESSION", "none"));
-        fs::rename(work.join("pannier"), files.join("pannier")).expect("the program is moved");
-    });
+fn a_node_joins_after_refused_attempts() {
+    run_in_guest("join", |work| fs::rename(work.join("pannier"), work.join("files/pannier")).expect("the program is moved"));
 }
 
 #[test]
-fn install_takes_over_an_agent_of_the_first_release() {
-    let Some(release) = std::env::var_os("PANNIER_RELEASE") else {
-        return skipped("an upgrade from the first release: `scripts/test` builds it");
+fn an_upgrade_of_the_package_restarts_the_agent_and_no_task() {
+    let Some(package) = std::env::var_os("PANNIER_PACKAGE") else {
+        return skipped("the Debian package: build it with `scripts/release`, and name it in PANNIER_PACKAGE");
     };
-    run_in_guest("upgrade", |work| {
-        fs::copy(release, work.join("files/first-release")).expect("the program is copied");
-        fs::rename(work.join("pannier"), work.join("files/pannier")).expect("the program is moved");
+    run_in_guest("package", |work| {
+        fs::copy(package, work.join("files/pannier.deb")).expect("the package is copied");
     });
 }
 
