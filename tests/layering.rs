@@ -5,6 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value;
 
 /// Each module with the modules that it may use.
 const TABLE: &[(&str, &[&str])] = &[
@@ -121,6 +124,21 @@ fn files_stay_small() {
         })
         .collect();
     assert!(large.is_empty(), "over 1,000 lines is a defect:\n{}", large.join("\n"));
+}
+
+/// `cargo install --git URL` refuses a repository in which several packages have programs.
+#[test]
+fn pannier_is_the_only_program() {
+    let mut programs = Vec::new();
+    for manifest in ["Cargo.toml", "tests/fuzz/Cargo.toml"] {
+        let arguments = ["metadata", "--no-deps", "--offline", "--format-version", "1", "--manifest-path", manifest];
+        let output = Command::new(env!("CARGO")).args(arguments).output().expect("cargo runs");
+        let metadata: Value = serde_json::from_slice(&output.stdout).expect("cargo prints JSON");
+        let packages = metadata["packages"].as_array().expect("a list");
+        let targets = packages.iter().flat_map(|package| package["targets"].as_array().expect("a list"));
+        programs.extend(targets.filter(|target| target["kind"][0] == "bin").map(|target| target["name"].clone()));
+    }
+    assert_eq!(programs, ["pannier"]);
 }
 
 #[test]

@@ -24,6 +24,7 @@ pub mod shell;
 pub mod signal;
 pub mod skipped;
 pub mod suggest;
+mod test_modes;
 #[cfg(target_os = "linux")]
 pub mod unix_socket;
 pub mod version;

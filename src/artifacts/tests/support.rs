@@ -32,7 +32,7 @@ impl Place {
         fs::create_dir_all(dir.path().join("alloc/web/local")).unwrap();
         let mut options = ArtifactOptions::default();
         change(&mut options, dir.path());
-        let placer = vec![env!("CARGO_BIN_EXE_place-artifact").into(), place::MODE.into()];
+        let placer = vec![std::env::current_exe().unwrap().into(), place::MODE.into()];
         let fetcher = Fetcher::new(options, dir.path().join("scratch"), placer);
         Self { dir, fetcher }
     }

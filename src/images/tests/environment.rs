@@ -3,6 +3,7 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Output;
 
+use crate::modes::PULL_MODE;
 use crate::support::image::{Archive, TestImage};
 use crate::support::server::{Response, Server, serve_image};
 use crate::support::store;
@@ -10,8 +11,8 @@ use crate::support::store;
 /// Pulls in a process that has only this environment variable.
 async fn pull(image: &str, helper: &str, environment: (&str, &str)) -> Output {
     let directory = tempfile::tempdir().unwrap();
-    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_unpack-layer"));
-    command.arg("pull").arg(directory.path()).args([image, helper]).env_clear().env(environment.0, environment.1);
+    let mut command = tokio::process::Command::new(std::env::current_exe().unwrap());
+    command.arg(PULL_MODE).arg(directory.path()).args([image, helper]).env_clear().env(environment.0, environment.1);
     command.kill_on_drop(true).output().await.unwrap()
 }
 

@@ -4,6 +4,7 @@
 mod damaged;
 mod environment;
 mod layers;
+mod modes;
 mod on_disk;
 mod real_registry;
 mod registry;

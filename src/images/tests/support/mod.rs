@@ -42,7 +42,7 @@ pub async fn open(root: &Path, config: RegistryConfig) -> ImageStore {
 }
 
 pub fn unpacker() -> Vec<OsString> {
-    vec![env!("CARGO_BIN_EXE_unpack-layer").into(), pannier_images::unpack::MODE.into()]
+    vec![std::env::current_exe().unwrap().into(), pannier_images::unpack::MODE.into()]
 }
 
 pub fn request(name: &str) -> PullRequest {

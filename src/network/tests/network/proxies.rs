@@ -9,9 +9,17 @@ use pannier_network::{PROXY_MODE, Repaired};
 
 use crate::machine::{HOST, Machine, ask, connect, is_alive, namespace_of, on_machine, output, request, serve};
 
+pannier_util::test_modes!(proxy);
+
+fn proxy() -> Option<u8> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let (mode, rest) = arguments.split_first()?;
+    (mode == pannier_network::PROXY_MODE).then(|| pannier_network::proxy_main(rest))
+}
+
 fn without_nft(machine: &mut Machine) {
     machine.config.nft = None;
-    machine.config.proxy = env!("CARGO_BIN_EXE_port-proxy").into();
+    machine.config.proxy = std::env::current_exe().unwrap();
     machine.restart_agent();
 }
 

@@ -19,9 +19,16 @@ use pannier_runtime::launch::{LAUNCH_PLAN_VERSION, LaunchKind, LaunchPlan, LogPl
 use pannier_runtime::launcher::{Launcher, LauncherConfig};
 use pannier_runtime::shim::identity::start_time;
 use pannier_runtime::shim::record::{self, STATE_FILE, ShimState};
+use pannier_runtime::shim::{self, ShimArgs};
 use pannier_util::skipped::skipped;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+pannier_util::test_modes!(run_shim);
+
+fn run_shim() -> Option<u8> {
+    ShimArgs::parse(std::env::args()).map(|args| shim::main(&args))
+}
 
 pub struct Bench {
     root: tempfile::TempDir,
@@ -65,7 +72,7 @@ impl Bench {
     }
 
     pub fn launcher(&self) -> Launcher {
-        let shim_binary = PathBuf::from(env!("CARGO_BIN_EXE_task-shim"));
+        let shim_binary = std::env::current_exe().unwrap();
         Launcher::new(LauncherConfig { shim_binary, cgroup: self.layer.clone() })
     }
 

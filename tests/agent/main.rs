@@ -1,0 +1,20 @@
+//! Tests a single agent from end to end, with the real program and real tasks.
+
+mod bad_input;
+mod clock;
+mod conditions;
+mod containers;
+mod crashes;
+mod deployments;
+mod examples;
+mod faults;
+mod launches;
+mod live;
+mod main_path;
+mod persistent;
+mod rounds;
+mod services;
+mod task_files;
+
+#[path = "../support/mod.rs"]
+mod support;

@@ -1,0 +1,14 @@
+//! Tests clusters. Each server and node is a real process in its own network namespace.
+//!
+//! Needs root, iproute2 and curl; some tests also need nft or VDE. Without them, the tests report that they are skipped.
+
+mod faults;
+mod linearizability;
+mod membership;
+mod strain;
+mod trust;
+mod upkeep;
+mod versions;
+
+#[path = "../support/mod.rs"]
+mod support;

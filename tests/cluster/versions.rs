@@ -1,0 +1,164 @@
+//! Servers and nodes are upgraded one after the other, while jobs run and writes go on.
+//!
+//! `scripts/test` builds the first release and names it in `PANNIER_RELEASE`.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::json;
+
+use crate::support::cluster::Cluster;
+use crate::support::faults::Load;
+
+const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
+
+/// One node is newer than all servers for a while, the other older.
+const ORDER: [&str; 5] = ["c1", "s1", "s2", "s3", "c2"];
+
+#[test]
+fn a_cluster_of_the_first_release_is_upgraded_one_agent_at_a_time() {
+    let Some(release) = std::env::var_os("PANNIER_RELEASE").map(PathBuf::from) else {
+        return pannier::util::skipped::skipped("an upgrade from the first release: `scripts/test` builds it");
+    };
+    let Some(mut cluster) = Cluster::new("mixed", &ORDER) else { return };
+    ORDER.iter().for_each(|name| cluster.use_binary(name, Some(release.clone())));
+    cluster.form();
+    cluster.join_clients(&["c1", "c2"]);
+    let tasks = run_on_each_node(&mut cluster);
+
+    let mut acknowledged = Vec::new();
+    for (step, name) in ORDER.into_iter().enumerate() {
+        let others: Vec<String> = SERVERS.iter().filter(|other| **other != name).map(|other| (*other).to_owned()).collect();
+        let load = Load::start(&format!("upgrade-{step}"), cluster.remotes(&others));
+        cluster.kill(name);
+        cluster.use_binary(name, None);
+        cluster.start(name);
+        // Old and new lead in turn.
+        for leader in SERVERS {
+            lead(&mut cluster, leader);
+            let marker = format!("with-{name}-upgraded-under-{leader}");
+            cluster.wait("writes by way of every server", |cluster| {
+                SERVERS.iter().all(|server| cluster.agent(server).register(&marker, 0).0 == 200)
+            });
+            acknowledged.push(marker);
+            cluster.wait("the nodes to be ready", |cluster| ["c1", "c2"].iter().all(|node| cluster.node_status(node) == "ready"));
+        }
+        acknowledged.extend(load.stop().acknowledged);
+        if name == "s2" {
+            lead(&mut cluster, "s1");
+            let (_, refusal) = drain(&cluster, &cluster.node_id("c1"));
+            assert!(refusal.contains("\"s3\" may not understand") && refusal.contains("upgrade it first"), "{refusal}");
+        }
+    }
+    assert_eq!(["c1", "c2"].map(|node| cluster.agent(node).task_pids()), tasks, "the tasks did not notice");
+    cluster.verify(&acknowledged, &[("first", 2), ("second", 2)]);
+
+    // What the first release did not know.
+    let node = cluster.node_id("c1");
+    assert_eq!(drain(&cluster, &node).0, 200);
+    SERVERS.iter().for_each(|server| cluster.kill(server));
+    SERVERS.iter().for_each(|server| cluster.start(server));
+    let told = cluster.get(&format!("/v1/node/{node}"));
+    assert_eq!(told["LastDrain"]["Meta"]["message"], "new disk", "{told}");
+}
+
+/// The processes of two jobs, each on a node of its own.
+fn run_on_each_node(cluster: &mut Cluster) -> [Vec<u32>; 2] {
+    for (job, node, other) in [("first", "c1", "c2"), ("second", "c2", "c1")] {
+        let other = cluster.node_id(other);
+        cluster.cli("s1", &["node", "eligibility", "-disable", &other]);
+        cluster.run_job(job, 2);
+        cluster.wait("the job to run", |cluster| cluster.agent(node).task_pids().len() == 2);
+        cluster.cli("s1", &["node", "eligibility", "-enable", &other]);
+    }
+    ["c1", "c2"].map(|node| cluster.agent(node).task_pids())
+}
+
+fn lead(cluster: &mut Cluster, server: &str) {
+    cluster.wait(&format!("{server} to lead"), |cluster| {
+        let leads = cluster.leader() == server;
+        if !leads {
+            let address = &cluster.agent(server).ip;
+            cluster.agent("s1").request("PUT", &format!("/v1/operator/raft/transfer-leadership?address={address}:4647"), None);
+        }
+        leads
+    });
+}
+
+/// With a message, which the first release dropped.
+fn drain(cluster: &Cluster, node: &str) -> (u16, String) {
+    let request = json!({ "DrainSpec": { "Deadline": 0 }, "Meta": { "message": "new disk" } });
+    cluster.agent("s1").request("PUT", &format!("/v1/node/{node}/drain"), Some(&request))
+}
+
+#[test]
+fn members_replace_their_programs_one_after_the_other() {
+    let Some(mut cluster) = Cluster::new("upgrade", &ORDER) else { return };
+    let programs = tempfile::tempdir().expect("a directory");
+    let [old, new, other_files, other_flags, other_program, for_arm] =
+        ["old", "new", "other-files", "other-flags", "other-program", "for-arm"].map(|name| programs.path().join(name));
+    let stripped = Command::new("strip").args([crate::support::BINARY, "-o"]).arg(&old).status();
+    if !stripped.is_ok_and(|status| status.success()) {
+        return pannier::util::skipped::skipped("an upgrade by `operator upgrade`: `strip` is missing");
+    }
+    let content = fs::read(&old).expect("a program");
+    fs::write(&new, [&content[..], b"another build"].concat()).expect("a file");
+    fs::write(&other_files, with_another_name(&content, b"seal.key")).expect("a file");
+    fs::write(&other_flags, with_another_name(&content, b"memory-total-mb")).expect("a file");
+    fs::copy("/bin/true", &other_program).expect("a file");
+    fs::write(&for_arm, [&content[..18], b"\xb7", &content[19..100]].concat()).expect("a file");
+    for file in [&new, &other_files, &other_flags] {
+        fs::set_permissions(file, fs::Permissions::from_mode(0o755)).expect("its rights are set");
+    }
+    for name in ORDER {
+        let installed = programs.path().join(name).join("pannier");
+        fs::create_dir(programs.path().join(name)).expect("a directory");
+        fs::hard_link(&old, &installed).expect("a link");
+        cluster.use_binary(name, Some(installed));
+    }
+    cluster.form();
+    cluster.join_clients(&["c1", "c2"]);
+    let tasks = run_on_each_node(&mut cluster);
+    let upgrade = |file: &Path| ["operator".to_owned(), "upgrade".to_owned(), file.to_str().expect("UTF-8").to_owned()];
+    let refused = |cluster: &Cluster, agent: &str, file: &Path, more: &[&str]| {
+        let arguments = upgrade(file);
+        cluster.cli_refused(agent, &[&arguments.each_ref().map(String::as_str), more].concat())
+    };
+
+    for (agent, file, more, expected) in [
+        ("s1", &for_arm, &[][..], "the program is for aarch64, and no member has that processor"),
+        ("s1", &other_program, &[], "it is no pannier that knows `operator upgrade`"),
+        ("s1", &new, &["-token", "11111111-2222-3333-4444-555555555555"], "Permission denied"),
+        ("c1", &new, &[], "Permission denied"),
+        ("s1", &other_files, &[], "because the new one failed: the sealing key is missing"),
+        ("s1", &other_flags, &[], "because the new one failed: it does not know the arguments"),
+    ] {
+        cluster.wait("all servers to be well", |cluster| cluster.get("/v1/operator/autopilot/health")["Healthy"] == true);
+        let said = refused(&cluster, agent, file, more);
+        assert!(said.contains(expected), "{said}");
+    }
+
+    cluster.wait("all servers to be well", |cluster| cluster.get("/v1/operator/autopilot/health")["Healthy"] == true);
+    let arguments = upgrade(&new);
+    let told = cluster.cli("s1", &arguments.each_ref().map(String::as_str));
+    assert_eq!(told.lines().filter(|line| line.contains(": ready after ")).count(), ORDER.len(), "{told}");
+    for name in ORDER {
+        let directory = programs.path().join(name);
+        assert!(fs::read(directory.join("pannier")).expect("a program").ends_with(b"another build"), "{name}");
+        assert_eq!(fs::read_dir(directory).expect("a directory").count(), 1, "nothing is left beside the program of {name}");
+    }
+    assert_eq!(["c1", "c2"].map(|node| cluster.agent(node).task_pids()), tasks, "the tasks did not notice");
+    let told = cluster.cli("s1", &arguments.each_ref().map(String::as_str));
+    assert_eq!(told.lines().filter(|line| line.ends_with("runs this program")).count(), ORDER.len(), "{told}");
+    cluster.verify(&[], &[("first", 2), ("second", 2)]);
+}
+
+/// The program of a release that does not know a name which the agents use.
+fn with_another_name(program: &[u8], name: &[u8]) -> Vec<u8> {
+    let places: Vec<usize> = program.windows(name.len()).enumerate().filter(|(_, text)| *text == name).map(|(at, _)| at).collect();
+    let mut program = program.to_vec();
+    places.iter().for_each(|at| program[*at].make_ascii_uppercase());
+    program
+}

@@ -1,0 +1,113 @@
+//! `pannier install` on a machine with systemd, without a network: a guest of Debian under QEMU's own emulation, as KVM is not needed.
+//! The scripts in `tests/guests/scripts/` run in the guest.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+
+use pannier::util::skipped::skipped;
+use serde_json::json;
+
+use crate::support::BINARY;
+use crate::support::containers::write_image;
+
+/// In seconds, for each start of the guest. One takes about a minute on two cores.
+const TIME_LIMIT: &str = "600";
+
+/// Its task writes down when it starts and when it is stopped.
+const JOB: &str = r#"
+job "example" {
+  group "g" {
+    task "t" {
+      driver = "raw_exec"
+      config {
+        command = "/bin/sh"
+        args    = ["-c", "trap 'echo stopped >>/var/lib/task; exit' INT; echo started >>/var/lib/task; while :; do sleep 1; done"]
+      }
+    }
+  }
+}
+"#;
+
+const NODE: &str = r#"
+plugin "raw_exec" {
+  config {
+    enabled = true
+  }
+}
+"#;
+
+#[test]
+fn an_installed_agent_is_ready_again_after_a_restart_of_the_machine() {
+    run_in_guest("bundle", |work| {
+        write_image(&work.join("tool.tar"), "tool:1", &json!({}));
+        let bundle = ["bundle", "-o", "files/edge.tar", "-image", "tool.tar", "files/job.nomad.hcl"];
+        must(Command::new(work.join("pannier")).args(bundle).current_dir(work));
+    });
+}
+
+#[test]
+fn a_node_joins_after_refused_attempts() {
+    run_in_guest("join", |work| fs::rename(work.join("pannier"), work.join("files/pannier")).expect("the program is moved"));
+}
+
+#[test]
+fn an_upgrade_of_the_package_restarts_the_agent_and_no_task() {
+    let Some(package) = std::env::var_os("PANNIER_PACKAGE") else {
+        return skipped("the Debian package: build it with `scripts/release`, and name it in PANNIER_PACKAGE");
+    };
+    run_in_guest("package", |work| {
+        fs::copy(package, work.join("files/pannier.deb")).expect("the package is copied");
+    });
+}
+
+/// Runs a script at two starts of a new guest. `prepare` gets a directory with the program `pannier`, and with `files`, the guest's `/test`.
+fn run_in_guest(script: &str, prepare: impl FnOnce(&Path)) {
+    for program in ["qemu-system-x86_64", "mke2fs", "strip", "dpkg-deb", "busybox"] {
+        if Command::new(program).arg("--help").output().is_err() {
+            return skipped(format_args!("`pannier install` under systemd: {program} is missing"));
+        }
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let files = work.path().join("files");
+    fs::create_dir(&files).expect("a directory");
+    for (from, to) in [(script, "run"), ("common", "common")] {
+        fs::copy(Path::new("tests/guests/scripts").join(from), files.join(to)).expect("the guest's script is copied");
+    }
+    fs::write(files.join("node.hcl"), NODE).expect("a configuration file");
+    fs::write(files.join("job.nomad.hcl"), JOB).expect("a job file");
+    must(Command::new("strip").args([BINARY, "-o"]).arg(work.path().join("pannier")));
+    prepare(work.path());
+
+    let built = output(Command::new("scripts/build-systemd-guest").arg(&files).arg(work.path()));
+    if !built.status.success() {
+        return skipped(format_args!("`pannier install` under systemd: {}", String::from_utf8_lossy(&built.stderr)));
+    }
+    for expected in ["Restarting system", "TEST PASSED"] {
+        let console = start_guest(work.path());
+        println!("{console}");
+        assert!(console.contains(expected), "{expected:?} is missing on the guest's console");
+    }
+}
+
+/// Runs the guest until it restarts or turns itself off, and returns what it writes to its console.
+fn start_guest(directory: &Path) -> String {
+    let guest = output(
+        Command::new("timeout")
+            .args([TIME_LIMIT, "qemu-system-x86_64", "-accel", "tcg,thread=multi", "-cpu", "max", "-M", "q35", "-m", "1024", "-smp", "2"])
+            .args(["-nodefaults", "-no-reboot", "-nographic", "-serial", "stdio", "-kernel", "kernel"])
+            .args(["-drive", "file=disk,format=raw,if=none,id=disk,cache=unsafe", "-device", "nvme,drive=disk,serial=disk"])
+            .args(["-append", "console=ttyS0 root=/dev/nvme0n1 rw quiet audit=0 systemd.show_status=0"])
+            .current_dir(directory),
+    );
+    format!("{}{}", String::from_utf8_lossy(&guest.stdout), String::from_utf8_lossy(&guest.stderr))
+}
+
+fn must(command: &mut Command) {
+    let output = output(command);
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+}
+
+fn output(command: &mut Command) -> Output {
+    command.stdin(Stdio::null()).output().expect("the command starts")
+}
