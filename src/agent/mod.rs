@@ -111,6 +111,9 @@ pub fn run(args: AgentArgs) -> ExitCode {
         if !config.dev && !config.is_clustered() {
             info!("this agent is a cluster of its own; to join another one, start it with -join ADDRESS -token TOKEN and an empty data directory");
         }
+        if config.data_dir.is_some() && !config.dev {
+            upgrade.enable()?;
+        }
         let data_dir = DataDir::open(&config)?;
         open_files::raise();
         let runtime = tokio::runtime::Builder::new_multi_thread()

@@ -259,7 +259,7 @@ impl Parts {
                 raft.end_trial();
             }
         };
-        let trial = upgrade.trial(config.data_dir.is_some() && !config.dev, ready);
+        let trial = upgrade.trial(ready);
         let mut outcome = tokio::select! {
             biased;
             reason = consensus_ended => Err(AgentError::ConsensusStopped(reason)),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Command};
-use pannier_installer::{Options, Removal, Settings};
+use pannier_installer::{InstallOptions, Settings, UninstallOptions};
 
 use super::bundle::unpacked::Bundle;
 use super::completion::{SupportedShell, script};
@@ -32,7 +32,7 @@ Examples:
   sudo ./pannier install -join 10.0.0.1 -token TOKEN
   sudo ./pannier install -join 10.0.0.1 -token @token.txt -config node.hcl -meta rack=r1
   sudo ./pannier install -bundle edge.tar -server -client
-  sudo ./pannier install                        # this program instead of the installed one")]
+  sudo ./pannier install                        # upgrade the installed program to this one")]
 pub struct InstallArgs {
     /// Run a server, which stores the cluster's state and schedules jobs
     #[arg(long)]
@@ -79,7 +79,7 @@ pub struct InstallArgs {
     /// Class of the node, which jobs can select nodes by
     #[arg(long, value_name = "NAME", help_heading = "Settings of the agent")]
     node_class: Option<String>,
-    /// Pool of the node; default by default
+    /// Pool of the node; the pool `default` if omitted
     #[arg(long, value_name = "NAME", help_heading = "Settings of the agent")]
     node_pool: Option<String>,
     /// Metadata of the node; may be given several times
@@ -98,7 +98,7 @@ pub struct InstallArgs {
     #[arg(long, value_name = "DURATION", default_value = "60s")]
     timeout: String,
     #[command(flatten)]
-    place: Place,
+    location: Location,
 }
 
 /// Stop all tasks and the agent, and remove the program, its service and its configuration
@@ -118,14 +118,14 @@ pub struct UninstallArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    place: Place,
+    location: Location,
 }
 
 #[derive(Args)]
-struct Place {
-    /// Directory of the program
-    #[arg(long, value_name = "DIR", default_value = "/usr/local/bin")]
-    bin_dir: PathBuf,
+struct Location {
+    /// Directory of the program [default: where it is installed, else /usr/local/bin]
+    #[arg(long, value_name = "DIR")]
+    bin_dir: Option<PathBuf>,
     /// The root directory of another machine, such as its mounted image: nothing is started there
     #[arg(long, value_name = "DIR", default_value = "/")]
     root: PathBuf,
@@ -136,7 +136,7 @@ impl InstallArgs {
         let timeout = go_duration::parse(&self.timeout).with_context(|| format!("-timeout {:?}", self.timeout))?;
         let bundle = self.bundle.as_deref().map(|archive| Bundle::unpack(archive, Path::new("/var/tmp"))).transpose()?;
         let dry_run = self.dry_run;
-        let options = Options {
+        let options = InstallOptions {
             join_token: self.join_token()?,
             bootstrap: self.bootstrap,
             dry_run: self.dry_run,
@@ -157,12 +157,12 @@ impl InstallArgs {
                 name: self.node,
                 node_class: self.node_class,
                 node_pool: self.node_pool,
-                meta: self.meta.iter().map(|pair| pair_of(pair)).collect::<anyhow::Result<_>>()?,
+                meta: self.meta.iter().map(|pair| parse_meta(pair)).collect::<anyhow::Result<_>>()?,
             },
             config: self.config,
-            bin_dir: std::path::absolute(self.place.bin_dir).context("-bin-dir")?,
+            bin_dir: self.location.bin_dir.map(std::path::absolute).transpose().context("-bin-dir")?,
             program: bundle.as_ref().map(|bundle| bundle.program.clone()),
-            root: self.place.root,
+            root: self.location.root,
         };
         print(&pannier_installer::install(&options).await?)?;
         if let Some(bundle) = bundle.filter(|_| !dry_run) {
@@ -171,7 +171,7 @@ impl InstallArgs {
         Ok(Exit::Ok)
     }
 
-    /// As the agent reads it; the file may be gone when that starts.
+    /// Reads the token now, because its file may be gone when the agent starts.
     fn join_token(&self) -> anyhow::Result<Option<String>> {
         let from_environment = || std::env::var("PANNIER_JOIN_TOKEN").ok().filter(|_| !self.join.is_empty());
         let Some(text) = self.token.as_ref().map(|text| text.0.clone()).or_else(from_environment) else { return Ok(None) };
@@ -185,14 +185,14 @@ impl InstallArgs {
 
 impl UninstallArgs {
     pub async fn run(self) -> Outcome {
-        let bin_dir = std::path::absolute(self.place.bin_dir).context("-bin-dir")?;
-        let removal = Removal { bin_dir, root: self.place.root, dry_run: self.dry_run, purge: self.purge };
-        print(&pannier_installer::uninstall(&removal).await?)?;
+        let bin_dir = self.location.bin_dir.map(std::path::absolute).transpose().context("-bin-dir")?;
+        let options = UninstallOptions { bin_dir, root: self.location.root, dry_run: self.dry_run, purge: self.purge };
+        print(&pannier_installer::uninstall(&options).await?)?;
         Ok(Exit::Ok)
     }
 }
 
-fn pair_of(text: &str) -> anyhow::Result<(String, String)> {
+fn parse_meta(text: &str) -> anyhow::Result<(String, String)> {
     let (name, value) = text.split_once('=').with_context(|| format!("-meta {text:?}: expected NAME=VALUE"))?;
     Ok((name.to_owned(), value.to_owned()))
 }

@@ -1,7 +1,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Why a machine is not what it should be. The text says what to do.
+/// Why an installation or a removal failed. Each message names a remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum InstallError {
     #[error("this needs root: put `sudo` before the command, or look at what it would do with -dry-run")]
@@ -21,8 +21,10 @@ pub enum InstallError {
     NoRole,
     #[error("to join a cluster, a token is needed: run `pannier token join create` on one of its servers, and pass it here with -token")]
     NoToken,
-    #[error("{}: `pannier install` did not write this service: move it away first, so that nothing of it is lost", .0.display())]
+    #[error("{}: `pannier install` did not write this service, and does not overwrite it: move the file away, and pass the agent's configuration file with -config", .0.display())]
     ForeignService(PathBuf),
+    #[error("-bin-dir {0:?}: choose a path with only letters, digits and the characters / . _ - +")]
+    BinDirName(PathBuf),
     #[error("{}: {problem}", path.display())]
     File { path: PathBuf, problem: String },
     #[error("{}: a configuration file's name ends in .hcl or .json, and `install.json` is kept for `pannier install`", .0.display())]
@@ -31,9 +33,13 @@ pub enum InstallError {
     Packaged,
     #[error("{command}: {problem}")]
     Command { command: String, problem: String },
-    /// Everything was taken back.
+    /// The agent ended during its start.
     #[error("the agent does not start, so program, service and configuration are as they were before:\n{reason}")]
     Refused { reason: String },
+    #[error(
+        "nothing was removed: tasks are running, and the agent that must stop them does not start. Correct this, or restart the machine:\n{reason}"
+    )]
+    TasksLeft { reason: String },
     #[error(
         "the agent runs, but it is not ready after {seconds} seconds; it goes on trying{state}\nIts last lines:\n{log}\nIf it waits for a server: is \
          the address right, and can its port 4647 be reached from here? `pannier uninstall` removes everything again."
@@ -42,7 +48,7 @@ pub enum InstallError {
 }
 
 impl InstallError {
-    /// What a failed access means to whoever installs.
+    /// Converts the error of a file operation, and adds advice for common causes.
     pub fn file(path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |error| {

@@ -1,19 +1,20 @@
 //! Installs the agent as a service of a machine, and uninstalls it.
 //!
-//! [`plan`] creates a list of steps; [`carry_out`] carries them out and can undo them; [`service`] starts the agent and waits until it is
-//! ready. `-dry-run` prints the list, `-root` applies it to a directory, such as the mounted image of a machine.
+//! [`plan`] creates a list of steps, [`transaction`] applies them and can roll them back, and [`service`] starts the agent and waits until it
+//! is ready. `-dry-run` prints the list. `-root` applies it to a directory, such as the mounted image of a machine.
 
 use pannier_jobspec as jobspec;
 use pannier_util as util;
 
-mod carry_out;
 mod config_files;
 mod error;
 mod machine;
 mod plan;
 mod resolver;
+mod root;
 mod service;
 mod settings;
+mod transaction;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -21,40 +22,46 @@ use std::time::Duration;
 pub use error::InstallError;
 pub use settings::Settings;
 
-use carry_out::Root;
 use config_files::ConfigFiles;
 use machine::Machine;
 use plan::Step;
-use service::{Agent, Running};
+use root::Root;
+use service::{Agent, Status};
+use transaction::Transaction;
 
-/// What `install` is told.
+/// How long `uninstall` waits for an agent that it starts to stop the tasks. The agent may never be ready, because its servers may be gone.
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The options of [`install`].
 #[derive(Debug)]
-pub struct Options {
+pub struct InstallOptions {
     pub settings: Settings,
-    /// Found a cluster at the first start.
+    /// Create a cluster at the first start.
     pub bootstrap: bool,
-    /// For the first start.
+    /// The token for joining a cluster at the first start.
     pub join_token: Option<String>,
-    /// Configuration files to take over.
+    /// Configuration files to copy to the configuration directory.
     pub config: Vec<PathBuf>,
-    pub bin_dir: PathBuf,
-    /// To be installed, instead of the one that is running.
+    /// `None`: the directory of the installed program, or the default.
+    pub bin_dir: Option<PathBuf>,
+    /// The program to install. `None`: the running one.
     pub program: Option<PathBuf>,
-    /// The machine's root directory. No command is run for another one than `/`.
+    /// The machine's root directory. Services are only started if it is `/`.
     pub root: PathBuf,
     pub dry_run: bool,
     /// How long to wait until the agent is ready.
     pub timeout: Duration,
-    /// Where shells look for a completion script, below `/usr/local/share`, and the script.
+    /// Completion scripts for shells, each with its path below `/usr/local/share`.
     pub completions: Vec<(&'static str, Vec<u8>)>,
-    /// Have the machine's resolver ask the agent for names of services.
+    /// Configure the machine's resolver to ask the agent for the names of services.
     pub resolver: bool,
 }
 
-/// What `uninstall` is told.
+/// The options of [`uninstall`].
 #[derive(Debug)]
-pub struct Removal {
-    pub bin_dir: PathBuf,
+pub struct UninstallOptions {
+    /// `None`: the directory of the installed program, or the default.
+    pub bin_dir: Option<PathBuf>,
     pub root: PathBuf,
     pub dry_run: bool,
     /// Remove the data, too.
@@ -70,50 +77,52 @@ pub fn data_dir() -> PathBuf {
 /// Installs or changes what differs, starts the agent and waits until it is ready.
 ///
 /// # Errors
-/// Everything is as before then, except after [`InstallError::NotReady`].
-pub async fn install(options: &Options) -> Result<String, InstallError> {
+/// All changes are rolled back, except after [`InstallError::NotReady`].
+pub async fn install(options: &InstallOptions) -> Result<String, InstallError> {
     let root = Root::new(&options.root);
-    let machine = Machine::look(&root, &options.bin_dir)?;
-    let steps: Vec<Step> = plan::install(options, &machine)?.into_iter().filter(|step| !root.has(step)).collect();
-    let manager = machine.runs.then_some(machine.manager);
-    let before = manager.map_or(Ok(Running::No), Running::now)?;
-    let needs_start = machine.runs && (before != Running::Yes || steps.iter().any(Step::concerns_the_agent));
+    if !options.dry_run {
+        root.check_privileges()?;
+    }
+    let machine = Machine::detect(&root, options.bin_dir.as_deref())?;
+    let steps: Vec<Step> = plan::install(options, &machine)?.into_iter().filter(|step| !root.is_applied(step)).collect();
+    let manager = machine.is_running.then_some(machine.manager);
+    let before = manager.map_or(Ok(Status::Inactive), Status::query)?;
+    let needs_start = machine.is_running && (before != Status::Active || steps.iter().any(Step::needs_agent_restart));
     if options.dry_run {
         let start = needs_start.then(|| format!("start {}, and wait until it is ready", machine.manager.name()));
         return Ok(listing(steps.iter().map(ToString::to_string).chain(start)));
     }
-    root.check_rights()?;
-    let mut done = carry_out::Done::default();
+    let mut transaction = Transaction::default();
     let mut was_started = false;
     let outcome = async {
-        done.carry_out(&root, &steps)?;
+        transaction.apply(&root, &steps)?;
         if let Some(manager) = manager.filter(|_| needs_start) {
             was_started = true;
             let agent = Agent { program: machine.installed_program(), data_dir: data_dir() };
             service::start(manager, &agent, options.timeout).await?;
         }
-        // Last, as it is not taken back.
-        if machine.runs && steps.iter().any(Step::concerns_the_resolver) { service::restart_resolver() } else { Ok(()) }
+        // This comes last because it cannot be rolled back.
+        if machine.is_running && steps.iter().any(Step::needs_resolver_restart) { service::restart_resolver() } else { Ok(()) }
     }
     .await;
     match outcome {
         Ok(()) => {
-            if machine.runs {
-                // It has joined: later starts need no more than the data directory.
-                plan::FIRST_START_FILES.iter().for_each(|path| root.forget(path));
+            if machine.is_running {
+                // The agent has joined. Later starts only need the data directory.
+                plan::FIRST_START_FILES.iter().for_each(|path| root.remove_file(path));
             }
             Ok(plan::summary(options, &machine, &steps, needs_start))
         }
-        // The agent goes on trying.
+        // The agent keeps trying to join.
         Err(error @ InstallError::NotReady { .. }) => Err(error),
         Err(error) => {
             let manager = manager.filter(|_| was_started);
             if let Some(manager) = manager {
                 service::stop(manager);
             }
-            done.take_back();
+            transaction.roll_back();
             if let Some(manager) = manager {
-                service::go_back(manager, before != Running::No);
+                service::restore(manager, before != Status::Inactive);
             }
             Err(error)
         }
@@ -123,33 +132,46 @@ pub async fn install(options: &Options) -> Result<String, InstallError> {
 /// Stops the tasks and the agent, and removes everything but the data.
 ///
 /// # Errors
-/// What is left can be removed by another try.
-pub async fn uninstall(removal: &Removal) -> Result<String, InstallError> {
-    let root = Root::new(&removal.root);
-    let machine = Machine::look(&root, &removal.bin_dir)?;
+/// Another call removes what is left.
+pub async fn uninstall(options: &UninstallOptions) -> Result<String, InstallError> {
+    let root = Root::new(&options.root);
+    if !options.dry_run {
+        root.check_privileges()?;
+    }
+    let machine = Machine::detect(&root, options.bin_dir.as_deref())?;
     if machine.is_packaged {
         return Err(InstallError::Packaged);
     }
     let data_dir = machine.config.data_dir();
     let steps: Vec<Step> =
-        plan::uninstall(&machine, removal.purge.then(|| data_dir.clone())).into_iter().filter(|step| !root.has(step)).collect();
-    let stops = machine.runs && Running::now(machine.manager)? != Running::No;
-    if removal.dry_run {
+        plan::uninstall(&machine, options.purge.then(|| data_dir.clone())).into_iter().filter(|step| !root.is_applied(step)).collect();
+    let status = if machine.is_running { Status::query(machine.manager)? } else { Status::Inactive };
+    // Tasks outlive a stopped agent, and only the agent can stop them in order.
+    let needs_start = machine.is_running && machine.has_service && status != Status::Active && machine::has_tasks(&data_dir);
+    let stops = needs_start || status != Status::Inactive;
+    if options.dry_run {
         let stop = stops.then(|| "stop all tasks and the agent".to_owned());
         return Ok(listing(stop.into_iter().chain(steps.iter().map(ToString::to_string))));
     }
-    root.check_rights()?;
+    if needs_start {
+        let agent = Agent { program: machine.installed_program(), data_dir: data_dir.clone() };
+        match service::start(machine.manager, &agent, ADOPTION_TIMEOUT).await {
+            Ok(()) | Err(InstallError::NotReady { .. }) => {}
+            Err(InstallError::Refused { reason }) => return Err(InstallError::TasksLeft { reason }),
+            Err(error) => return Err(error),
+        }
+    }
     if stops {
         service::stop_with_tasks(machine.manager)?;
     }
-    carry_out::Done::default().carry_out(&root, &steps)?;
-    if machine.runs {
-        service::read_units(machine.manager)?;
-        if steps.iter().any(Step::concerns_the_resolver) {
+    Transaction::default().apply(&root, &steps)?;
+    if machine.is_running {
+        service::reload_units(machine.manager)?;
+        if steps.iter().any(Step::needs_resolver_restart) {
             service::restart_resolver()?;
         }
     }
-    let kept = !removal.purge && root.path(&data_dir).exists();
+    let kept = !options.purge && root.path(&data_dir).exists();
     Ok(match (steps.is_empty(), kept) {
         (true, false) => "pannier is not installed here.".to_owned(),
         (_, false) => "Removed.".to_owned(),

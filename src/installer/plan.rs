@@ -6,35 +6,36 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
-use crate::Options;
+use crate::InstallOptions;
 use crate::error::InstallError;
 use crate::machine::{Machine, Manager};
 use crate::resolver;
 use crate::settings::use_own_cgroup;
 
 pub const CONFIG_DIR: &str = "/etc/pannier.d";
-/// What `install` was told; below [`CONFIG_DIR`].
+/// The file in [`CONFIG_DIR`] that stores the flags of `install`.
 pub const SETTINGS: &str = "install.json";
 const FIRST_START: &str = "/etc/pannier.d/first-start";
 const JOIN_TOKEN: &str = "/etc/pannier.d/join-token";
-/// Of no use once the agent has been ready.
+/// These files are removed when the agent is ready.
 pub const FIRST_START_FILES: [&str; 2] = [FIRST_START, JOIN_TOKEN];
 /// Identifies the arguments and the token of the first start after their files are removed.
 pub const FIRST_START_DIGEST: &str = "/etc/pannier.d/first-start.sha256";
 
-const PROGRAM: &str = "/usr/local/bin/pannier";
+/// The templates of the services name this directory.
+pub const DEFAULT_BIN_DIR: &str = "/usr/local/bin";
 const COMPLETIONS: &str = "/usr/local/share";
-/// What the agent has in its data directory, which may hold other things as well.
+/// The agent's entries in its data directory. The directory may contain other files, too.
 const DATA: [&str; 5] = ["server", "client", "alloc", "api.sock", "version"];
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
-    /// With its parents, if it is missing.
+    /// Creates a directory and its parents.
     Directory {
         path: PathBuf,
         mode: u32,
     },
-    /// Replaced in one moment.
+    /// Writes a file atomically.
     File {
         path: PathBuf,
         content: Vec<u8>,
@@ -48,11 +49,11 @@ pub enum Step {
         path: PathBuf,
         target: PathBuf,
     },
-    /// A file, or a directory with everything in it.
+    /// Removes a file, or a directory with its content.
     Remove {
         path: PathBuf,
     },
-    /// A directory, if nothing is left in it then.
+    /// Removes a directory if it is empty.
     RemoveEmpty {
         path: PathBuf,
     },
@@ -74,12 +75,11 @@ impl Step {
         }
     }
 
-    /// Whether the agent has to start anew for it.
-    pub fn concerns_the_agent(&self) -> bool {
-        !matches!(self, Self::Directory { .. }) && !self.path().starts_with(COMPLETIONS) && !self.concerns_the_resolver()
+    pub fn needs_agent_restart(&self) -> bool {
+        !matches!(self, Self::Directory { .. }) && !self.path().starts_with(COMPLETIONS) && !self.needs_resolver_restart()
     }
 
-    pub fn concerns_the_resolver(&self) -> bool {
+    pub fn needs_resolver_restart(&self) -> bool {
         self.path() == Path::new(resolver::DROP_IN)
     }
 }
@@ -98,9 +98,9 @@ impl fmt::Display for Step {
     }
 }
 
-/// Everything that an installed machine has. What is there already can be left out.
-pub fn install(options: &Options, machine: &Machine) -> Result<Vec<Step>, InstallError> {
-    let mut config = options.settings.over(machine.settings.as_ref());
+/// All steps of a complete installation. The caller skips those that are already applied.
+pub fn install(options: &InstallOptions, machine: &Machine) -> Result<Vec<Step>, InstallError> {
+    let mut config = options.settings.merge_into(machine.settings.as_ref());
     if config == json!({}) && options.config.is_empty() && !machine.is_member && !machine.has_local_config {
         return Err(InstallError::NoRole);
     }
@@ -115,12 +115,12 @@ pub fn install(options: &Options, machine: &Machine) -> Result<Vec<Step>, Instal
         files.push(Step::file(Path::new(CONFIG_DIR).join("local.hcl"), include_str!("files/local.hcl"), 0o600));
     }
     for path in &options.config {
-        files.push(own_config(path)?);
+        files.push(copy_config(path)?);
     }
     let data_dir = data_dir(machine, &files);
     let first_start = first_start(options, machine, &data_dir);
     let mut steps = vec![
-        // Files of it may hold secrets.
+        // Configuration files may contain secrets.
         Step::Directory { path: CONFIG_DIR.into(), mode: 0o700 },
         // Tasks of other users pass through it to their own directories.
         Step::Directory { path: data_dir, mode: 0o711 },
@@ -158,13 +158,13 @@ fn data_dir(machine: &Machine, files: &[Step]) -> PathBuf {
 
 /// Whether it is certain that the agent cannot join. Configuration files may form a cluster without a token, and another data directory may
 /// belong to a member.
-fn needs_token(options: &Options, machine: &Machine) -> bool {
+fn needs_token(options: &InstallOptions, machine: &Machine) -> bool {
     let settings = &options.settings;
     let is_new = !machine.is_member && !machine.has_local_config && settings.data_dir.is_none();
     is_new && !settings.join.is_empty() && options.join_token.is_none() && options.config.is_empty()
 }
 
-/// `data_dir`: to be removed as well.
+/// The steps of a removal. With `data_dir`, they remove the agent's data, too.
 pub fn uninstall(machine: &Machine, data_dir: Option<PathBuf>) -> Vec<Step> {
     let service = [start_at_boot(machine).path().to_owned(), service_path(machine.manager).into()];
     let completions = ["bash-completion/completions/pannier", "zsh/site-functions/_pannier", "fish/vendor_completions.d/pannier.fish"];
@@ -175,12 +175,12 @@ pub fn uninstall(machine: &Machine, data_dir: Option<PathBuf>) -> Vec<Step> {
     removed.chain(data_dir.clone().map(|path| Step::RemoveEmpty { path })).collect()
 }
 
-/// What was done, and what comes next.
-pub fn summary(options: &Options, machine: &Machine, steps: &[Step], started: bool) -> String {
-    let is_told = |step: &&Step| step.concerns_the_agent() || step.concerns_the_resolver();
-    let changes: String = steps.iter().filter(is_told).map(|step| format!("  {step}\n")).collect();
+/// The final message: the changes, and where to continue.
+pub fn summary(options: &InstallOptions, machine: &Machine, steps: &[Step], started: bool) -> String {
+    let is_listed = |step: &&Step| step.needs_agent_restart() || step.needs_resolver_restart();
+    let changes: String = steps.iter().filter(is_listed).map(|step| format!("  {step}\n")).collect();
     let changes = if changes.is_empty() { "Nothing had to be changed.\n".to_owned() } else { format!("Done:\n{changes}") };
-    let state = match (machine.runs, started) {
+    let state = match (machine.is_running, started) {
         (false, _) => "The agent starts with the machine.",
         (true, true) => "The agent is ready, and will be after a restart of the machine.",
         (true, false) => "The agent runs.",
@@ -194,7 +194,7 @@ pub fn summary(options: &Options, machine: &Machine, steps: &[Step], started: bo
 }
 
 /// The files that only the first start needs. A member that has already used the same ones gets none, and so is not restarted.
-fn first_start(options: &Options, machine: &Machine, data_dir: &Path) -> Vec<Step> {
+fn first_start(options: &InstallOptions, machine: &Machine, data_dir: &Path) -> Vec<Step> {
     let token = options.join_token.as_ref().map(|_| format!("-token @{JOIN_TOKEN}"));
     let bootstrap = options.bootstrap.then(|| "-bootstrap".to_owned());
     let arguments = bootstrap.into_iter().chain(token).collect::<Vec<_>>().join(" ");
@@ -209,8 +209,8 @@ fn first_start(options: &Options, machine: &Machine, data_dir: &Path) -> Vec<Ste
     steps
 }
 
-/// A file that the operator brings along.
-fn own_config(path: &Path) -> Result<Step, InstallError> {
+/// Copies a file of `-config` to the configuration directory.
+fn copy_config(path: &Path) -> Result<Step, InstallError> {
     let name = path.file_name().filter(|name| *name != SETTINGS);
     let is_config = path.extension().is_some_and(|extension| extension == "hcl" || extension == "json");
     let name = name.filter(|_| is_config).ok_or_else(|| InstallError::ConfigName(path.to_owned()))?;
@@ -218,7 +218,7 @@ fn own_config(path: &Path) -> Result<Step, InstallError> {
     Ok(Step::file(Path::new(CONFIG_DIR).join(name), content, 0o600))
 }
 
-/// In every service that [`install`] writes.
+/// Every service that [`install`] writes contains this text.
 pub const MARK: &str = "Written by `pannier install`";
 
 pub fn service_path(manager: Manager) -> &'static str {
@@ -233,10 +233,10 @@ fn service(manager: Manager, program: &Path) -> Step {
         Manager::Systemd => (include_str!("files/pannier.service"), 0o644),
         Manager::OpenRc => (include_str!("files/pannier.openrc"), 0o755),
     };
-    Step::file(service_path(manager), template.replace(PROGRAM, &program.to_string_lossy()), mode)
+    Step::file(service_path(manager), template.replace(&format!("{DEFAULT_BIN_DIR}/pannier"), &program.to_string_lossy()), mode)
 }
 
-/// What `systemctl enable` and `rc-update add` make.
+/// The link that `systemctl enable` or `rc-update add` would create.
 fn start_at_boot(machine: &Machine) -> Step {
     let (path, target) = match machine.manager {
         Manager::Systemd if machine.is_packaged => {
@@ -260,7 +260,8 @@ mod tests {
     fn machine() -> Machine {
         Machine {
             manager: Manager::Systemd,
-            runs: true,
+            is_running: true,
+            has_service: false,
             program: "/root/pannier".into(),
             bin_dir: "/opt/bin".into(),
             is_packaged: false,
@@ -273,13 +274,13 @@ mod tests {
         }
     }
 
-    fn options(join: &[&str], token: Option<&str>) -> Options {
-        Options {
+    fn options(join: &[&str], token: Option<&str>) -> InstallOptions {
+        InstallOptions {
             settings: Settings { join: join.iter().map(|server| (*server).to_owned()).collect(), ..Settings::default() },
             bootstrap: false,
             join_token: token.map(str::to_owned),
             config: Vec::new(),
-            bin_dir: "/opt/bin".into(),
+            bin_dir: None,
             program: None,
             root: "/".into(),
             dry_run: true,
@@ -290,9 +291,9 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_nobody_gave_a_role_is_not_changed() {
+    fn a_machine_without_a_role_is_not_changed() {
         assert!(matches!(install(&options(&[], None), &machine()), Err(InstallError::NoRole)));
-        // One that joined before goes on, with a new program.
+        // A member of a cluster only gets the new program.
         assert!(install(&options(&[], None), &Machine { is_member: true, ..machine() }).is_ok());
     }
 
@@ -327,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn the_service_starts_the_program_that_is_installed_and_the_token_is_for_nobody_to_read() {
+    fn the_service_starts_the_installed_program_and_the_token_is_private() {
         let steps = install(&options(&["10.0.0.1"], Some("secret")), &machine()).unwrap();
         let text = |wanted: &str| {
             steps.iter().find_map(|step| match step {
@@ -345,7 +346,7 @@ mod tests {
         assert!(
             steps
                 .iter()
-                .filter(|step| step.concerns_the_agent() || step.concerns_the_resolver())
+                .filter(|step| step.needs_agent_restart() || step.needs_resolver_restart())
                 .all(|step| removed.iter().any(|gone| step.path().starts_with(gone.path())))
         );
     }

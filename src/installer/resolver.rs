@@ -2,31 +2,31 @@
 
 use std::path::Path;
 
-use crate::carry_out::Root;
 use crate::machine::Manager;
 use crate::plan::Step;
+use crate::root::Root;
 
 /// Read by systemd-resolved when it starts.
 pub const DROP_IN: &str = "/etc/systemd/resolved.conf.d/pannier.conf";
 
-/// How programs of this machine look names up.
+/// How the programs of a machine resolve names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resolver {
-    /// They ask systemd-resolved.
+    /// By systemd-resolved.
     Systemd,
-    /// They ask name servers themselves, or a resolver that only its administrator knows.
+    /// By name servers directly, or by a resolver that pannier cannot configure.
     Other,
 }
 
 impl Resolver {
-    pub fn look(root: &Root, manager: Manager) -> Self {
+    pub fn detect(root: &Root, manager: Manager) -> Self {
         let conf = std::fs::read_to_string(root.path(Path::new("/etc/resolv.conf"))).unwrap_or_default();
         let switch = std::fs::read_to_string(root.path(Path::new("/etc/nsswitch.conf"))).unwrap_or_default();
-        // The address at which it answers programs that do not know it.
-        let is_asked = conf.contains("127.0.0.53") || switch.lines().any(|line| line.starts_with("hosts:") && line.contains("resolve"));
+        // 127.0.0.53 is the stub listener of systemd-resolved.
+        let is_used = conf.contains("127.0.0.53") || switch.lines().any(|line| line.starts_with("hosts:") && line.contains("resolve"));
         let has = |path: &str| root.path(Path::new(path)).exists();
-        let is_there = if root.is_this_machine() { has("/run/systemd/resolve") } else { has("/usr/lib/systemd/systemd-resolved") };
-        if manager == Manager::Systemd && is_asked && is_there { Self::Systemd } else { Self::Other }
+        let is_installed = if root.is_this_machine() { has("/run/systemd/resolve") } else { has("/usr/lib/systemd/systemd-resolved") };
+        if manager == Manager::Systemd && is_used && is_installed { Self::Systemd } else { Self::Other }
     }
 
     pub fn steps(self) -> Vec<Step> {
@@ -38,7 +38,7 @@ impl Resolver {
         }
     }
 
-    /// What is left to the administrator.
+    /// Instructions for a resolver that `install` cannot configure.
     pub fn advice(self) -> &'static str {
         match self {
             Self::Systemd => "",
@@ -65,7 +65,7 @@ mod tests {
         fs::create_dir_all(dir.path().join("usr/lib/systemd/systemd-resolved")).unwrap();
         let found = |conf: &str, manager| {
             fs::write(dir.path().join("etc/resolv.conf"), conf).unwrap();
-            Resolver::look(&root, manager)
+            Resolver::detect(&root, manager)
         };
         assert_eq!(found("nameserver 127.0.0.53\n", Manager::Systemd), Resolver::Systemd);
         assert_eq!(found("nameserver 127.0.0.53\n", Manager::OpenRc), Resolver::Other);

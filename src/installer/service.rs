@@ -11,24 +11,24 @@ use crate::machine::Manager;
 use crate::util::clock::Timestamp;
 
 const SERVICE: &str = "pannier";
-/// Of the agent's log, when it does not start.
+/// The number of log lines in the error of an agent that does not start.
 const LINES: usize = 12;
-/// How the agent begins the line that says why it ended.
+/// The prefix of the line in which the agent reports a fatal error.
 const REASON: &str = "pannier agent: ";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Of a service of OpenRC.
+/// The agent's log under OpenRC.
 const LOG: &str = "/var/log/pannier.log";
 
-/// How to ask the agent whether it is ready.
+/// The paths that are needed to query the agent's health.
 pub struct Agent {
     pub program: PathBuf,
     pub data_dir: PathBuf,
 }
 
-/// Starts the agent with what is installed now, and waits until it is ready.
+/// Starts or restarts the agent, and waits until it is ready.
 pub async fn start(manager: Manager, agent: &Agent, timeout: Duration) -> Result<(), InstallError> {
     let before = end_of_log(manager);
-    read_units(manager)?;
+    reload_units(manager)?;
     match manager {
         Manager::Systemd => run("systemctl", &["restart", "--no-block", SERVICE])?,
         Manager::OpenRc => run("rc-service", &[SERVICE, "restart"])?,
@@ -36,32 +36,34 @@ pub async fn start(manager: Manager, agent: &Agent, timeout: Duration) -> Result
     let deadline = Instant::now() + timeout;
     loop {
         let state = match manager {
-            Manager::Systemd => State::of_unit(&run("systemctl", &["show", SERVICE, "-p", "ActiveState,SubState,StatusText,NRestarts"])?),
-            Manager::OpenRc => State::of_log(&log(manager, before)).unwrap_or_else(|| State::of_health(agent)),
+            Manager::Systemd => {
+                Readiness::from_unit(&run("systemctl", &["show", SERVICE, "-p", "ActiveState,SubState,StatusText,NRestarts"])?)
+            }
+            Manager::OpenRc => Readiness::from_log(&log(manager, before)).unwrap_or_else(|| Readiness::from_health(agent)),
         };
         match state {
-            State::Ready => return Ok(()),
-            State::Ended => return Err(InstallError::Refused { reason: reason(&log(manager, before)) }),
-            State::Starting(text) if Instant::now() > deadline => {
+            Readiness::Ready => return Ok(()),
+            Readiness::Ended => return Err(InstallError::Refused { reason: reason(&log(manager, before)) }),
+            Readiness::Starting(text) if Instant::now() > deadline => {
                 let state = if text.is_empty() { text } else { format!(": {text}") };
                 return Err(InstallError::NotReady { seconds: timeout.as_secs(), state, log: last_lines(&log(manager, before)) });
             }
-            State::Starting(_) => sleep(POLL_INTERVAL).await,
+            Readiness::Starting(_) => sleep(POLL_INTERVAL).await,
         }
     }
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum State {
+enum Readiness {
     Ready,
-    /// With what the agent says that it does.
+    /// Contains the status text of the agent.
     Starting(String),
     /// The agent ended by itself; the manager may start it again.
     Ended,
 }
 
-impl State {
-    fn of_unit(shown: &str) -> Self {
+impl Readiness {
+    fn from_unit(shown: &str) -> Self {
         let value = |name: &str| shown.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).unwrap_or_default();
         let status = value("StatusText");
         match (value("ActiveState"), value("SubState")) {
@@ -72,20 +74,20 @@ impl State {
         }
     }
 
-    /// OpenRC does not tell whether it had to start the agent again.
-    fn of_log(log: &str) -> Option<Self> {
+    /// Detects a fatal error in the log. OpenRC does not report restarts.
+    fn from_log(log: &str) -> Option<Self> {
         log.lines().any(|line| line.starts_with(REASON)).then_some(Self::Ended)
     }
 
-    /// The agent does not tell OpenRC that it is ready.
-    fn of_health(agent: &Agent) -> Self {
+    /// Queries the health of the agent. OpenRC has no notification of readiness.
+    fn from_health(agent: &Agent) -> Self {
         let address = format!("unix://{}", agent.data_dir.join("api.sock").display());
         let asked = Command::new(&agent.program).args(["operator", "api", "-address", &address, "/v1/agent/health"]).output();
         if asked.is_ok_and(|output| output.status.success()) { Self::Ready } else { Self::Starting(String::new()) }
     }
 }
 
-/// Stops an agent that does not start, as long as its service is there. Tasks run on.
+/// Stops the agent, but not its tasks. Must be called before a rollback removes the service.
 pub fn stop(manager: Manager) {
     let _ = match manager {
         Manager::Systemd => run("systemctl", &["stop", SERVICE]),
@@ -93,9 +95,9 @@ pub fn stop(manager: Manager) {
     };
 }
 
-/// After everything was taken back: what ran before runs again.
-pub fn go_back(manager: Manager, was_active: bool) {
-    let _ = read_units(manager);
+/// After a rollback, starts the earlier agent if it was running.
+pub fn restore(manager: Manager, was_active: bool) {
+    let _ = reload_units(manager);
     if was_active {
         let _ = match manager {
             Manager::Systemd => run("systemctl", &["start", "--no-block", SERVICE]),
@@ -104,45 +106,45 @@ pub fn go_back(manager: Manager, was_active: bool) {
     }
 }
 
-/// What the manager is doing for the agent.
+/// The status of the service, as its manager reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Running {
-    Yes,
-    /// It waits for the agent to be ready, or to start it again.
-    Trying,
-    No,
+pub enum Status {
+    Active,
+    /// The agent is starting, stopping, or waiting for a restart.
+    Changing,
+    Inactive,
 }
 
-impl Running {
-    pub fn now(manager: Manager) -> Result<Self, InstallError> {
+impl Status {
+    pub fn query(manager: Manager) -> Result<Self, InstallError> {
         if manager == Manager::OpenRc {
             return Ok(match output("rc-service", &[SERVICE, "status"])?.status.code() {
-                Some(0) => Self::Yes,
+                Some(0) => Self::Active,
                 // There is no such service, or it is stopped.
-                Some(1 | 3) => Self::No,
-                _ => Self::Trying,
+                Some(1 | 3) => Self::Inactive,
+                _ => Self::Changing,
             });
         }
-        // Its exit code says less.
+        // The exit code does not tell a starting service from a stopped one.
         let answer = output("systemctl", &["is-active", SERVICE])?;
         Ok(match String::from_utf8_lossy(&answer.stdout).trim() {
-            "active" | "reloading" => Self::Yes,
-            "activating" | "deactivating" => Self::Trying,
-            _ => Self::No,
+            "active" | "reloading" => Self::Active,
+            "activating" | "deactivating" => Self::Changing,
+            _ => Self::Inactive,
         })
     }
 }
 
-/// The agent ends its tasks when it is told to stop after a SIGUSR2, which alone does nothing.
+/// Stops the agent and its tasks. SIGUSR2 makes the agent stop its tasks when it stops.
 pub fn stop_with_tasks(manager: Manager) -> Result<(), InstallError> {
     match manager {
         Manager::Systemd => {
-            // It fails between two starts of the agent.
+            // The exit code is ignored: the command fails while the agent waits for a restart.
             output("systemctl", &["kill", "--kill-who=main", "--signal=SIGUSR2", SERVICE])?;
             run("systemctl", &["stop", SERVICE])?;
         }
         Manager::OpenRc => {
-            // The variable is set for commands of the service, and needed.
+            // `supervise-daemon` needs this variable, which OpenRC only sets for the service's own commands.
             output("env", &["RC_SVCNAME=pannier", "supervise-daemon", SERVICE, "--signal", "USR2"])?;
             run("rc-service", &[SERVICE, "stop"])?;
         }
@@ -150,20 +152,20 @@ pub fn stop_with_tasks(manager: Manager) -> Result<(), InstallError> {
     Ok(())
 }
 
-/// Has it read its settings.
+/// Restarts systemd-resolved, so that it reads its settings.
 pub fn restart_resolver() -> Result<(), InstallError> {
     run("systemctl", &["try-restart", "systemd-resolved"]).map(drop)
 }
 
-/// Has the manager look at changed services.
-pub fn read_units(manager: Manager) -> Result<(), InstallError> {
+/// Makes the manager read changed services.
+pub fn reload_units(manager: Manager) -> Result<(), InstallError> {
     if manager == Manager::Systemd {
         run("systemctl", &["daemon-reload"])?;
     }
     Ok(())
 }
 
-/// For [`log`]: a time in seconds for systemd, a length in bytes for OpenRC.
+/// The current position in the log, for [`log`]: a time in seconds for systemd, a length in bytes for OpenRC.
 fn end_of_log(manager: Manager) -> i64 {
     match manager {
         Manager::Systemd => Timestamp::now().seconds(),
@@ -171,7 +173,7 @@ fn end_of_log(manager: Manager) -> i64 {
     }
 }
 
-/// What the agent wrote since then.
+/// The agent's log from a position of [`end_of_log`].
 fn log(manager: Manager, since: i64) -> String {
     let output = match manager {
         Manager::Systemd => output("journalctl", &["--unit", SERVICE, "--since", &format!("@{since}"), "--output", "cat", "--no-pager"]),
@@ -180,7 +182,7 @@ fn log(manager: Manager, since: i64) -> String {
     output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
 }
 
-/// The agent's own words if it said why it ended, else its last lines.
+/// The agent's fatal error if the log has one, else the last lines.
 fn reason(log: &str) -> String {
     match log.rfind(REASON) {
         Some(at) => log[at + REASON.len()..].lines().take_while(|line| !line.starts_with(SERVICE)).collect::<Vec<_>>().join("\n"),
@@ -196,14 +198,14 @@ fn last_lines(log: &str) -> String {
     lines[lines.len().saturating_sub(LINES)..].join("\n")
 }
 
-/// Runs a command that has to succeed; answers what it printed.
+/// Runs a command that must succeed, and returns its standard output.
 fn run(program: &str, arguments: &[&str]) -> Result<String, InstallError> {
     let output = output(program, arguments)?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-    Err(problem(program, arguments, if said.is_empty() { output.status.to_string() } else { said }))
+    let message = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    Err(problem(program, arguments, if message.is_empty() { output.status.to_string() } else { message }))
 }
 
 fn output(program: &str, arguments: &[&str]) -> Result<Output, InstallError> {
@@ -221,19 +223,19 @@ mod tests {
     #[test]
     fn a_unit_is_ready_when_its_agent_says_so() {
         let unit = |active: &str, sub: &str, status: &str, restarts: u32| {
-            State::of_unit(&format!("NRestarts={restarts}\nStatusText={status}\nActiveState={active}\nSubState={sub}\n"))
+            Readiness::from_unit(&format!("NRestarts={restarts}\nStatusText={status}\nActiveState={active}\nSubState={sub}\n"))
         };
-        assert_eq!(unit("activating", "start", "", 0), State::Starting(String::new()));
-        assert_eq!(unit("active", "running", "no server answers yet", 0), State::Starting("no server answers yet".to_owned()));
-        assert_eq!(unit("active", "running", "ready", 0), State::Ready);
-        assert_eq!(unit("activating", "auto-restart", "", 0), State::Ended);
-        assert_eq!(unit("activating", "start", "", 1), State::Ended);
-        assert_eq!(State::of_log("INFO starting\npannier agent: cannot join: no\n"), Some(State::Ended));
-        assert_eq!(State::of_log("INFO starting: see `pannier agent: help`\n"), None);
+        assert_eq!(unit("activating", "start", "", 0), Readiness::Starting(String::new()));
+        assert_eq!(unit("active", "running", "no server answers yet", 0), Readiness::Starting("no server answers yet".to_owned()));
+        assert_eq!(unit("active", "running", "ready", 0), Readiness::Ready);
+        assert_eq!(unit("activating", "auto-restart", "", 0), Readiness::Ended);
+        assert_eq!(unit("activating", "start", "", 1), Readiness::Ended);
+        assert_eq!(Readiness::from_log("INFO starting\npannier agent: cannot join: no\n"), Some(Readiness::Ended));
+        assert_eq!(Readiness::from_log("INFO starting: see `pannier agent: help`\n"), None);
     }
 
     #[test]
-    fn the_reason_is_what_the_agent_says_of_its_end() {
+    fn the_reason_is_the_fatal_error_of_the_agent() {
         let log = "INFO starting\nERROR cannot join: no\npannier agent: cannot join: no\nask for a token\npannier.service: Failed\n";
         assert_eq!(reason(log), "cannot join: no\nask for a token");
         let many: String = (0..30).map(|n| format!("line {n}\n")).collect();

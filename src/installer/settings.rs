@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::{Map, Value, json};
 
-/// The flags. What is not given stays as it was.
+/// The flags of `install`. A flag that is not given keeps its earlier value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
     pub server: bool,
@@ -26,7 +26,7 @@ pub struct Settings {
 
 impl Settings {
     /// The agent's configuration with these settings, on top of an earlier one.
-    pub fn over(&self, earlier: Option<&Value>) -> Value {
+    pub fn merge_into(&self, earlier: Option<&Value>) -> Value {
         let mut config = earlier.cloned().unwrap_or_else(|| json!({}));
         let enabled = |is_on: bool| is_on.then_some(true);
         let join = (!self.join.is_empty()).then_some(&self.join);
@@ -61,7 +61,7 @@ pub fn use_own_cgroup(config: &mut Value) {
 fn set(config: &mut Value, path: &[&str], value: Option<impl serde::Serialize>) {
     let Some(value) = value.map(|value| json!(value)) else { return };
     let place = path.iter().fold(config, |place, key| {
-        // A hand may have made something else of it.
+        // The file may have been edited by hand.
         if !place.is_object() {
             *place = Value::Object(Map::new());
         }
@@ -76,12 +76,13 @@ mod tests {
 
     #[test]
     fn later_flags_change_what_they_name_and_nothing_else() {
-        let first = Settings { join: vec!["10.0.0.1".to_owned()], datacenter: Some("berlin".to_owned()), ..Settings::default() }.over(None);
+        let first =
+            Settings { join: vec!["10.0.0.1".to_owned()], datacenter: Some("berlin".to_owned()), ..Settings::default() }.merge_into(None);
         assert_eq!(first, json!({"datacenter": "berlin", "client": {"server_join": {"retry_join": ["10.0.0.1"]}}}));
         let meta = BTreeMap::from([("rack".to_owned(), "r1".to_owned())]);
-        let second = Settings { node_class: Some("large".to_owned()), meta, ..Settings::default() }.over(Some(&first));
+        let second = Settings { node_class: Some("large".to_owned()), meta, ..Settings::default() }.merge_into(Some(&first));
         let client = json!({"server_join": {"retry_join": ["10.0.0.1"]}, "node_class": "large", "meta": {"rack": "r1"}});
         assert_eq!(second, json!({"datacenter": "berlin", "client": client}));
-        assert_eq!(Settings::default().over(Some(&second)), second);
+        assert_eq!(Settings::default().merge_into(Some(&second)), second);
     }
 }

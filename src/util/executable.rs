@@ -1,14 +1,14 @@
-//! What a program file says of itself.
+//! Reads the processor architecture and the checksum of a program file.
 
 use sha2::{Digest as _, Sha256};
 
-/// Enough of a file's beginning for [`processor`].
+/// The number of bytes at the start of a file that [`processor`] needs.
 pub const HEAD: usize = 20;
 
 /// Which processor a Linux program is for, under the name that [`std::env::consts::ARCH`] has for it.
 ///
 /// # Errors
-/// What the file is instead.
+/// The file is not a Linux program. The text names its type if it is known.
 pub fn processor(head: &[u8]) -> Result<&'static str, &'static str> {
     // The ELF header: a magic number, its class and byte order, and the machine from byte 18 on.
     match head {
@@ -24,7 +24,7 @@ pub fn processor(head: &[u8]) -> Result<&'static str, &'static str> {
     }
 }
 
-/// SHA-256 of what is read piece by piece.
+/// Computes a SHA-256 checksum incrementally.
 #[derive(Default)]
 pub struct Checksum(Sha256);
 
@@ -33,7 +33,7 @@ impl Checksum {
         self.0.update(piece);
     }
 
-    /// In hexadecimal.
+    /// Returns the checksum in hexadecimal.
     pub fn text(self) -> String {
         self.0.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
     }

@@ -3,7 +3,7 @@
 //! `scripts/test` builds the first release and names it in `PANNIER_RELEASE`.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -60,8 +60,8 @@ fn a_cluster_of_the_first_release_is_upgraded_one_agent_at_a_time() {
     assert_eq!(drain(&cluster, &node).0, 200);
     SERVERS.iter().for_each(|server| cluster.kill(server));
     SERVERS.iter().for_each(|server| cluster.start(server));
-    let told = cluster.get(&format!("/v1/node/{node}"));
-    assert_eq!(told["LastDrain"]["Meta"]["message"], "new disk", "{told}");
+    let output = cluster.get(&format!("/v1/node/{node}"));
+    assert_eq!(output["LastDrain"]["Meta"]["message"], "new disk", "{output}");
 }
 
 /// The processes of two jobs, each on a node of its own.
@@ -99,9 +99,8 @@ fn members_replace_their_programs_one_after_the_other() {
     let programs = tempfile::tempdir().expect("a directory");
     let [old, new, other_files, other_flags, other_program, for_arm] =
         ["old", "new", "other-files", "other-flags", "other-program", "for-arm"].map(|name| programs.path().join(name));
-    let stripped = Command::new("strip").args([crate::support::BINARY, "-o"]).arg(&old).status();
-    if !stripped.is_ok_and(|status| status.success()) {
-        return pannier::util::skipped::skipped("an upgrade by `operator upgrade`: `strip` is missing");
+    if !strip_into(&old) {
+        return;
     }
     let content = fs::read(&old).expect("a program");
     fs::write(&new, [&content[..], b"another build"].concat()).expect("a file");
@@ -112,12 +111,7 @@ fn members_replace_their_programs_one_after_the_other() {
     for file in [&new, &other_files, &other_flags] {
         fs::set_permissions(file, fs::Permissions::from_mode(0o755)).expect("its rights are set");
     }
-    for name in ORDER {
-        let installed = programs.path().join(name).join("pannier");
-        fs::create_dir(programs.path().join(name)).expect("a directory");
-        fs::hard_link(&old, &installed).expect("a link");
-        cluster.use_binary(name, Some(installed));
-    }
+    install(&mut cluster, &old);
     cluster.form();
     cluster.join_clients(&["c1", "c2"]);
     let tasks = run_on_each_node(&mut cluster);
@@ -136,23 +130,89 @@ fn members_replace_their_programs_one_after_the_other() {
         ("s1", &other_flags, &[], "because the new one failed: it does not know the arguments"),
     ] {
         cluster.wait("all servers to be well", |cluster| cluster.get("/v1/operator/autopilot/health")["Healthy"] == true);
-        let said = refused(&cluster, agent, file, more);
-        assert!(said.contains(expected), "{said}");
+        let message = refused(&cluster, agent, file, more);
+        assert!(message.contains(expected), "{message}");
     }
 
     cluster.wait("all servers to be well", |cluster| cluster.get("/v1/operator/autopilot/health")["Healthy"] == true);
     let arguments = upgrade(&new);
-    let told = cluster.cli("s1", &arguments.each_ref().map(String::as_str));
-    assert_eq!(told.lines().filter(|line| line.contains(": ready after ")).count(), ORDER.len(), "{told}");
+    let output = cluster.cli("s1", &arguments.each_ref().map(String::as_str));
+    assert_eq!(output.lines().filter(|line| line.contains(": ready after ")).count(), ORDER.len(), "{output}");
     for name in ORDER {
         let directory = programs.path().join(name);
         assert!(fs::read(directory.join("pannier")).expect("a program").ends_with(b"another build"), "{name}");
         assert_eq!(fs::read_dir(directory).expect("a directory").count(), 1, "nothing is left beside the program of {name}");
     }
     assert_eq!(["c1", "c2"].map(|node| cluster.agent(node).task_pids()), tasks, "the tasks did not notice");
-    let told = cluster.cli("s1", &arguments.each_ref().map(String::as_str));
-    assert_eq!(told.lines().filter(|line| line.ends_with("runs this program")).count(), ORDER.len(), "{told}");
+    let output = cluster.cli("s1", &arguments.each_ref().map(String::as_str));
+    assert_eq!(output.lines().filter(|line| line.ends_with("runs this program")).count(), ORDER.len(), "{output}");
     cluster.verify(&[], &[("first", 2), ("second", 2)]);
+}
+
+#[test]
+fn an_interrupted_upgrade_is_rolled_back_and_can_be_repeated() {
+    let Some(mut cluster) = Cluster::new("interrupted", &["s1", "c1"]) else { return };
+    let programs = tempfile::tempdir().expect("a directory");
+    let [old, new, installed] = ["old", "new", "c1/pannier"].map(|name| programs.path().join(name));
+    if !strip_into(&old) {
+        return;
+    }
+    let size = |file: &Path| file.metadata().expect("a program").len();
+    fs::write(&new, [&fs::read(&old).expect("a program")[..], b"another build"].concat()).expect("a file");
+    install(&mut cluster, &old);
+    cluster.form();
+    cluster.join_clients(&["c1"]);
+    cluster.run_job("first", 2);
+    cluster.wait("the job to run", |cluster| cluster.agent("c1").task_pids().len() == 2);
+    let tasks = cluster.agent("c1").task_pids();
+
+    // The node's new program stays on trial, because it waits for the content of a configuration file.
+    let configuration = cluster.agent("c1").data_dir().with_file_name("more.hcl");
+    fs::remove_file(&configuration).expect("the file is removed");
+    nix::unistd::mkfifo(&configuration, nix::sys::stat::Mode::S_IRWXU).expect("a named pipe");
+    let arguments = ["operator", "upgrade", new.to_str().expect("UTF-8")];
+    let mut command = cluster.agent("s1").within(crate::support::BINARY).args(arguments).spawn().expect("the command starts");
+    let mut pipe = None;
+    cluster.wait("the node's new program to start", |_| {
+        pipe = fs::File::options().write(true).custom_flags(libc::O_NONBLOCK).open(&configuration).ok();
+        pipe.is_some()
+    });
+    command.kill().and_then(|()| command.wait()).expect("the command is killed");
+    cluster.kill("c1");
+    assert_eq!(size(&installed), size(&new));
+
+    fs::remove_file(&configuration).expect("the pipe is removed");
+    fs::write(installed.with_file_name(".pannier.arriving"), "a partial upload").expect("a file");
+    cluster.start("c1");
+    let program = format!("/v1/agent/program?node_id={}", cluster.node_id("c1"));
+    cluster.wait("the node to be ready", |cluster| cluster.get(&program)["Ready"] == true);
+    assert_eq!(cluster.get(&program)["TakenBack"], "the upgrade was interrupted before the agent was ready");
+    assert_eq!(size(&installed), size(&old));
+    assert_eq!(fs::read_dir(programs.path().join("c1")).expect("a directory").count(), 1, "nothing is left beside the program");
+
+    let output = cluster.cli("s1", &arguments);
+    assert!(output.contains("server s1 runs this program") && output.contains("node c1: ready after"), "{output}");
+    assert_eq!(size(&installed), size(&new));
+    assert_eq!(cluster.agent("c1").task_pids(), tasks);
+}
+
+/// Copies this build without its symbols. Returns false if that is impossible, which is reported.
+fn strip_into(file: &Path) -> bool {
+    let is_done = Command::new("strip").args([crate::support::BINARY, "-o"]).arg(file).status().is_ok_and(|status| status.success());
+    if !is_done {
+        pannier::util::skipped::skipped("an upgrade by `operator upgrade`: `strip` is missing");
+    }
+    is_done
+}
+
+/// Gives each agent its own link to `program`: `NAME/pannier` in the same directory.
+fn install(cluster: &mut Cluster, program: &Path) {
+    for name in cluster.names() {
+        let directory = program.with_file_name(&name);
+        fs::create_dir(&directory).expect("a directory");
+        fs::hard_link(program, directory.join("pannier")).expect("a link");
+        cluster.use_binary(&name, Some(directory.join("pannier")));
+    }
 }
 
 /// The program of a release that does not know a name which the agents use.

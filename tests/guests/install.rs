@@ -1,5 +1,7 @@
-//! `pannier install` on a machine with systemd, without a network: a guest of Debian under QEMU's own emulation, as KVM is not needed.
+//! Tests `pannier install` and the packages in an emulated Debian guest with systemd and without a network.
 //! The scripts in `tests/guests/scripts/` run in the guest.
+//!
+//! `PANNIER_PROGRAM=dist/pannier` tests a released program instead of this build.
 
 use std::fs;
 use std::path::Path;
@@ -11,10 +13,10 @@ use serde_json::json;
 use crate::support::BINARY;
 use crate::support::containers::write_image;
 
-/// In seconds, for each start of the guest. One takes about a minute on two cores.
+/// The time limit in seconds for each start of the guest. One takes about a minute on two cores.
 const TIME_LIMIT: &str = "600";
 
-/// Its task writes down when it starts and when it is stopped.
+/// The task records its process id, its start and its stop.
 const JOB: &str = r#"
 job "example" {
   group "g" {
@@ -22,7 +24,7 @@ job "example" {
       driver = "raw_exec"
       config {
         command = "/bin/sh"
-        args    = ["-c", "trap 'echo stopped >>/var/lib/task; exit' INT; echo started >>/var/lib/task; while :; do sleep 1; done"]
+        args    = ["-c", "trap 'echo stopped >>/var/lib/task; exit' INT; echo $$ >/var/lib/task.pid; echo started >>/var/lib/task; while :; do sleep 1; done"]
       }
     }
   }
@@ -48,17 +50,37 @@ fn an_installed_agent_is_ready_again_after_a_restart_of_the_machine() {
 
 #[test]
 fn a_node_joins_after_refused_attempts() {
-    run_in_guest("join", |work| fs::rename(work.join("pannier"), work.join("files/pannier")).expect("the program is moved"));
+    run_in_guest("join", add_program);
 }
 
 #[test]
-fn an_upgrade_of_the_package_restarts_the_agent_and_no_task() {
-    let Some(package) = std::env::var_os("PANNIER_PACKAGE") else {
-        return skipped("the Debian package: build it with `scripts/release`, and name it in PANNIER_PACKAGE");
+fn the_first_release_is_upgraded_while_its_task_runs() {
+    let Some(release) = std::env::var_os("PANNIER_RELEASE") else {
+        return skipped("an upgrade from the first release: `scripts/test` builds it");
     };
-    run_in_guest("package", |work| {
-        fs::copy(package, work.join("files/pannier.deb")).expect("the package is copied");
+    run_in_guest("first-release", |work| {
+        fs::copy(release, work.join("files/first-release")).expect("the first release is copied");
+        add_program(work);
     });
+}
+
+#[test]
+fn an_upgrade_of_a_package_restarts_the_agent_and_no_task() {
+    if Command::new("rpmbuild").arg("--help").output().is_err() {
+        return skipped("the packages: rpmbuild is missing");
+    }
+    run_in_guest("package", |work| {
+        must(Command::new("scripts/package").arg(work.join("pannier")).arg(work).env("PANNIER_COMPRESSION", "none"));
+        for path in fs::read_dir(work).expect("a directory").map(|entry| entry.expect("an entry").path()) {
+            if let Some(kind) = path.extension().filter(|kind| *kind == "deb" || *kind == "rpm") {
+                fs::rename(&path, work.join("files/pannier").with_extension(kind)).expect("the package is moved");
+            }
+        }
+    });
+}
+
+fn add_program(work: &Path) {
+    fs::rename(work.join("pannier"), work.join("files/pannier")).expect("the program is moved");
 }
 
 /// Runs a script at two starts of a new guest. `prepare` gets a directory with the program `pannier`, and with `files`, the guest's `/test`.
@@ -76,7 +98,8 @@ fn run_in_guest(script: &str, prepare: impl FnOnce(&Path)) {
     }
     fs::write(files.join("node.hcl"), NODE).expect("a configuration file");
     fs::write(files.join("job.nomad.hcl"), JOB).expect("a job file");
-    must(Command::new("strip").args([BINARY, "-o"]).arg(work.path().join("pannier")));
+    let program = std::env::var_os("PANNIER_PROGRAM").unwrap_or_else(|| BINARY.into());
+    must(Command::new("strip").arg(program).arg("-o").arg(work.path().join("pannier")));
     prepare(work.path());
 
     let built = output(Command::new("scripts/build-systemd-guest").arg(&files).arg(work.path()));

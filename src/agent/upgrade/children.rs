@@ -4,7 +4,7 @@ use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::{Pid, getpid};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The children there are before this program starts any.
+/// Must be called before this program starts children of its own.
 pub fn of_this_process() -> Vec<Pid> {
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     let ids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).map(Pid::from_raw);
@@ -13,11 +13,11 @@ pub fn of_this_process() -> Vec<Pid> {
 
 fn parent_of(process: Pid) -> Option<Pid> {
     let status = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
-    // After the name, which may hold anything: the state, then the parent.
+    // The name may contain any character. The state and the parent follow it.
     status.rsplit_once(')')?.1.split_whitespace().nth(1)?.parse().ok().map(Pid::from_raw)
 }
 
-/// Collects their ends, so that they do not stay zombies. By their ids: whoever starts a process in this program waits for it.
+/// Reaps these children when they end. Other children are left to the code that started them.
 pub fn reap(mut inherited: Vec<Pid>) {
     if inherited.is_empty() {
         return;

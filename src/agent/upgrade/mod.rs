@@ -1,9 +1,10 @@
 //! Replaces the program of a running agent.
 //!
 //! The new program is received over the API ([`receive`]) and replaces the installed file. Then the agent shuts down without stopping its tasks,
-//! and starts the new program in the same process ([`start`]), so service managers see no restart. If the new program does not start, or has not
-//! rejoined the cluster in time, the earlier program is started again.
+//! and starts the new program in the same process ([`start`]), so service managers see no restart. The new program is on trial until it has
+//! rejoined the cluster. If it fails, takes too long, or is killed before that, the earlier program is restored from its [`backup`].
 
+mod backup;
 mod children;
 mod receive;
 mod start;
@@ -12,7 +13,7 @@ pub use start::roll_back_unless_started;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -20,6 +21,7 @@ use futures_util::future::BoxFuture;
 use nix::unistd::{AccessFlags, Pid, access};
 use tokio::sync::{OnceCell, watch};
 
+use self::backup::Backup;
 use super::AgentError;
 use crate::api::handles::{ProgramContent, ProgramHandle, ProgramRefused, ProgramState};
 use crate::util::executable::Checksum;
@@ -27,70 +29,88 @@ use crate::util::executable::Checksum;
 /// How long a new program may take until it is ready.
 const TRIAL: Duration = Duration::from_secs(120);
 
-/// The answer to whoever sent the program leaves before the agent stops.
+/// The time for sending the response to an upload before the agent stops.
 const ANSWER_DELAY: Duration = Duration::from_millis(300);
 
 /// Where packages install the program.
 const PACKAGED: &str = "/usr/bin/pannier";
 
-/// The program of this process, and what becomes of it.
+/// The program of this process, and the state of its replacement.
 pub struct Upgrade {
     program: PathBuf,
-    /// Of the program that runs: its file may hold another one by now.
+    /// The checksum of the running program. The installed file may be another one by now.
     checksum: OnceCell<String>,
-    /// This program is on trial, and that is the one before it.
-    earlier: Option<PathBuf>,
+    /// The earlier program while this one is on trial, or this one after it was replaced.
+    backup: Arc<Mutex<Option<Backup>>>,
     ready: AtomicBool,
-    taken_back: Mutex<Option<String>>,
-    /// Only one program arrives at a time.
+    rollback_reason: Mutex<Option<String>>,
+    /// Allows one upload at a time.
     receiving: tokio::sync::Mutex<()>,
     replaced: watch::Sender<bool>,
-    /// Children that the program before this one started.
+    /// Child processes that the earlier program started.
     inherited: Mutex<Vec<Pid>>,
-    /// One to develop with may keep nothing, and is open to everybody on its machine.
-    is_lasting: AtomicBool,
+    /// False for a dev agent. It accepts no upload, because it may have no data directory and any local user can call it.
+    is_persistent: AtomicBool,
 }
 
 impl Upgrade {
-    /// To be called before there are other threads.
+    /// Must be called before there are other threads.
     pub fn of_this_process() -> Arc<Self> {
-        let start::Handover { earlier, taken_back } = start::take_handover();
-        let follows_another = earlier.is_some() || taken_back.is_some();
+        let start::Handover { earlier, rollback_reason } = start::take_handover();
+        let follows_another = earlier.is_some() || rollback_reason.is_some();
         let program = std::env::current_exe().unwrap_or_default();
-        // The kernel's mark of a file that was replaced after the start.
+        // The kernel adds this suffix if the file was replaced after the start.
         let program = program.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map_or(program.clone(), PathBuf::from);
         Arc::new(Self {
             program,
             checksum: OnceCell::new(),
-            earlier,
+            backup: Arc::new(Mutex::new(earlier.and_then(|path| Backup::open(path).ok()))),
             ready: AtomicBool::new(false),
-            taken_back: Mutex::new(taken_back),
+            rollback_reason: Mutex::new(rollback_reason),
             receiving: tokio::sync::Mutex::default(),
             replaced: watch::Sender::new(false),
             inherited: Mutex::new(if follows_another { children::of_this_process() } else { Vec::new() }),
-            is_lasting: AtomicBool::new(false),
+            is_persistent: AtomicBool::new(false),
         })
     }
 
-    /// Watches over a program on trial, and marks the agent as ready once it is. Resolves only when the trial has failed.
-    pub async fn trial(&self, is_lasting: bool, ready: impl Future<Output = ()>) -> AgentError {
-        self.is_lasting.store(is_lasting, Ordering::Relaxed);
-        children::reap(std::mem::take(&mut *self.inherited.lock().unwrap_or_else(PoisonError::into_inner)));
-        match &self.earlier {
-            None => ready.await,
-            Some(earlier) => {
-                if tokio::time::timeout(TRIAL, ready).await.is_err() {
-                    return AgentError::System(format!("the new program was not ready after {} seconds", TRIAL.as_secs()));
-                }
-                tracing::info!("the new program is ready");
-                let _ = std::fs::remove_file(earlier);
+    /// Allows uploads, and cleans up after an interrupted upgrade.
+    ///
+    /// # Errors
+    /// The trial of this program was interrupted. [`Self::roll_back`] then starts the earlier one.
+    pub fn enable(&self) -> Result<(), AgentError> {
+        self.is_persistent.store(true, Ordering::Relaxed);
+        receive::remove_partial_upload(&self.program);
+        if self.is_on_trial() {
+            return Ok(());
+        }
+        for backup in Backup::abandoned(&self.program) {
+            if backup.is_for(&own_checksum()) {
+                *lock(&self.backup) = Some(backup);
+                return Err(AgentError::System("the upgrade was interrupted before the agent was ready".to_owned()));
             }
+            backup.discard();
+        }
+        Ok(())
+    }
+
+    /// Marks the agent as ready when `ready` resolves, which ends a trial. Only returns if the trial takes too long.
+    pub async fn trial(&self, ready: impl Future<Output = ()>) -> AgentError {
+        children::reap(std::mem::take(&mut *lock(&self.inherited)));
+        if !self.is_on_trial() {
+            ready.await;
+        } else if tokio::time::timeout(TRIAL, ready).await.is_err() {
+            return AgentError::System(format!("the new program was not ready after {} seconds", TRIAL.as_secs()));
+        }
+        if let Some(backup) = lock(&self.backup).take() {
+            tracing::info!("the new program is ready");
+            backup.discard();
         }
         self.ready.store(true, Ordering::Relaxed);
         std::future::pending().await
     }
 
-    /// Resolves when another program has taken the place of this one.
+    /// Resolves when another program has replaced the installed file.
     pub async fn replaced(&self) {
         let _ = self.replaced.subscribe().wait_for(|replaced| *replaced).await;
     }
@@ -106,7 +126,7 @@ impl Upgrade {
     /// Why the program cannot be replaced by a request.
     fn problem(&self) -> Option<String> {
         let path = self.program.display();
-        if !self.is_lasting.load(Ordering::Relaxed) {
+        if !self.is_persistent.load(Ordering::Relaxed) {
             return Some("this is a dev agent: stop it, and start the new program".to_owned());
         }
         if self.program == Path::new(PACKAGED) {
@@ -119,31 +139,31 @@ impl Upgrade {
             .map(|error| format!("{path} cannot be replaced by the agent ({}): {advice}", error.desc()))
     }
 
-    async fn take(&self, checksum: String, content: ProgramContent) -> Result<(), ProgramRefused> {
+    async fn install(&self, checksum: String, content: ProgramContent) -> Result<(), ProgramRefused> {
         if let Some(problem) = self.problem() {
             return Err(ProgramRefused(problem));
         }
-        let Ok(_turn) = self.receiving.try_lock() else {
-            return Err(ProgramRefused("another program is on its way to this agent: wait until it has arrived".to_owned()));
+        let Ok(_guard) = self.receiving.try_lock() else {
+            return Err(ProgramRefused("this agent is receiving another program: wait until that upload has ended".to_owned()));
         };
         if !self.is_ready() || self.is_replaced() {
             return Err(ProgramRefused("this agent was started a moment ago, and is not ready yet: try again".to_owned()));
         }
-        let arrived = receive::receive(&self.program, &checksum, content).await?;
-        *self.taken_back.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        let (program, replaced) = (self.program.clone(), self.replaced.clone());
-        // Whoever sent it may go now: it is put in place and started, or neither.
-        let placing = tokio::spawn(async move {
-            let place = tokio::task::spawn_blocking(move || arrived.put_in_place(&program));
-            place.await.map_err(|error| ProgramRefused(error.to_string()))??;
-            tracing::info!(checksum, "a new program is in place: the agent starts anew with it");
+        let uploaded = receive::receive(&self.program, &checksum, content).await?;
+        *lock(&self.rollback_reason) = None;
+        let (program, backup, replaced) = (self.program.clone(), Arc::clone(&self.backup), self.replaced.clone());
+        // A separate task continues if the client disconnects, so an installed program is always started.
+        let installing = tokio::spawn(async move {
+            tracing::info!(checksum, "installing a new program; the agent then restarts");
+            let installed = tokio::task::spawn_blocking(move || uploaded.install(&program, &checksum)).await;
+            *lock(&backup) = Some(installed.map_err(|error| ProgramRefused(error.to_string()))??);
             tokio::spawn(async move {
                 tokio::time::sleep(ANSWER_DELAY).await;
                 replaced.send_replace(true);
             });
             Ok::<_, ProgramRefused>(())
         });
-        placing.await.map_err(|error| ProgramRefused(error.to_string()))?
+        installing.await.map_err(|error| ProgramRefused(error.to_string()))?
     }
 }
 
@@ -157,18 +177,22 @@ impl ProgramHandle for Upgrade {
                 checksum: checksum.clone(),
                 ready: self.is_ready() && !self.is_replaced(),
                 problem: self.problem(),
-                taken_back: self.taken_back.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+                taken_back: lock(&self.rollback_reason).clone(),
             }
         }
         .boxed()
     }
 
     fn replace(&self, checksum: String, content: ProgramContent) -> BoxFuture<'_, Result<(), ProgramRefused>> {
-        self.take(checksum, content).boxed()
+        self.install(checksum, content).boxed()
     }
 }
 
-/// Empty if it cannot be read, which is equal to no other's.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The checksum of the running program. Empty if it cannot be read.
 fn own_checksum() -> String {
     let read = || {
         let mut file = std::fs::File::open("/proc/self/exe")?;

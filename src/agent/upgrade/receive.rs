@@ -12,25 +12,25 @@ use nix::fcntl::{Flock, FlockArg};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
-use super::start::earlier_of;
+use super::backup::Backup;
 use crate::api::handles::{ProgramContent, ProgramRefused};
 use crate::util::executable::{Checksum, HEAD, processor};
 
-/// How long the new program may take to say that it knows this command.
+/// How long the new program may take to print its help.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A program that works here, beside the installed one. Nothing is left of one that is refused, or that arrives in part.
+/// Stores a program beside the installed one, and checks it. A refused or incomplete upload leaves no file.
 pub async fn receive(program: &Path, checksum: &str, mut content: ProgramContent) -> Result<UploadedFile, ProgramRefused> {
-    let outcome = take(program, checksum, &mut content).await;
+    let outcome = store(program, checksum, &mut content).await;
     if outcome.is_err() {
-        // A sender that cannot send everything would not read why.
+        // Clients only read the response after they have sent the whole body.
         while let Some(Ok(_)) = content.next().await {}
     }
     outcome
 }
 
-async fn take(program: &Path, checksum: &str, content: &mut ProgramContent) -> Result<UploadedFile, ProgramRefused> {
-    let (arrived, file) = UploadedFile::create(program).map_err(failed("cannot be written"))?;
+async fn store(program: &Path, checksum: &str, content: &mut ProgramContent) -> Result<UploadedFile, ProgramRefused> {
+    let (uploaded, file) = UploadedFile::create(program).map_err(failed("cannot be written"))?;
     let mut file = tokio::fs::File::from_std(file);
     let (mut sum, mut head) = (Checksum::default(), Vec::with_capacity(HEAD));
     while let Some(piece) = content.next().await {
@@ -49,8 +49,8 @@ async fn take(program: &Path, checksum: &str, content: &mut ProgramContent) -> R
     file.sync_all().await.map_err(failed("cannot be written"))?;
     // The kernel starts no file that is open for writing.
     drop(file);
-    check_that_it_works(&arrived.path).await?;
-    Ok(arrived)
+    check_that_it_works(&uploaded.path).await?;
+    Ok(uploaded)
 }
 
 fn check_processor(head: &[u8]) -> Result<(), ProgramRefused> {
@@ -64,13 +64,13 @@ fn check_processor(head: &[u8]) -> Result<(), ProgramRefused> {
     }
 }
 
-/// By a question that only a pannier answers which can be upgraded again.
+/// Runs `operator upgrade -help`. This proves that the program starts here, and that it can be upgraded again.
 async fn check_that_it_works(path: &Path) -> Result<(), ProgramRefused> {
     let ask = || Command::new(path).args(["operator", "upgrade", "-help"]).stdin(Stdio::null()).kill_on_drop(true).output();
     let answering = async {
         loop {
             match ask().await {
-                // A task that is being started has this agent's open files for a moment, this one among them.
+                // A child process that is being started has this agent's open files for a moment, including the upload.
                 Err(error) if error.kind() == io::ErrorKind::ExecutableFileBusy => tokio::time::sleep(Duration::from_millis(100)).await,
                 answer => return answer,
             }
@@ -79,8 +79,8 @@ async fn check_that_it_works(path: &Path) -> Result<(), ProgramRefused> {
     let problem = match tokio::time::timeout(ANSWER_TIMEOUT, answering).await {
         Ok(Ok(output)) if output.status.success() && String::from_utf8_lossy(&output.stdout).contains("pannier") => return Ok(()),
         Ok(Ok(output)) => {
-            let said = String::from_utf8_lossy(&output.stderr);
-            let first = said.lines().find(|line| !line.is_empty()).unwrap_or("it says nothing").to_owned();
+            let errors = String::from_utf8_lossy(&output.stderr);
+            let first = errors.lines().find(|line| !line.is_empty()).unwrap_or("it says nothing").to_owned();
             format!("it is no pannier that knows `operator upgrade` ({}: {first})", output.status)
         }
         Ok(Err(error)) => error.to_string(),
@@ -93,44 +93,51 @@ fn failed(what: &'static str) -> impl Fn(io::Error) -> ProgramRefused {
     move |error| ProgramRefused(format!("the program {what}, and nothing has changed: {error}"))
 }
 
-/// A file that goes away unless it becomes the program.
+/// Removes the file of an upload during which an agent was killed.
+pub fn remove_partial_upload(program: &Path) {
+    if upload_path(program).exists() {
+        // This fails while another agent with the same program receives an upload.
+        drop(UploadedFile::create(program));
+    }
+}
+
+/// An upload is stored beside the program, so that it can be renamed atomically.
+fn upload_path(program: &Path) -> PathBuf {
+    program.with_file_name(format!(".{}.arriving", program.file_name().unwrap_or_default().to_string_lossy()))
+}
+
+/// A temporary file. It is removed unless it is installed.
 pub struct UploadedFile {
     path: PathBuf,
-    /// On the directory: agents that share a program do not write over each other's.
-    _turn: Flock<File>,
+    /// Locks the directory, so that agents that share a program do not overwrite each other's uploads.
+    _lock: Flock<File>,
 }
 
 impl UploadedFile {
-    /// Beside the program, so that it can take its place at once.
     fn create(program: &Path) -> io::Result<(Self, File)> {
         let directory = File::open(program.parent().unwrap_or(Path::new("/")))?;
-        let turn = Flock::lock(directory, FlockArg::LockExclusiveNonblock).map_err(|(_, error)| error)?;
-        let name = program.file_name().unwrap_or_default().to_string_lossy();
-        let path = program.with_file_name(format!(".{name}.arriving"));
-        // Of an agent that was killed.
+        let lock = Flock::lock(directory, FlockArg::LockExclusiveNonblock).map_err(|(_, error)| error)?;
+        let path = upload_path(program);
         let _ = fs::remove_file(&path);
         let file = File::options().create_new(true).write(true).mode(0o700).open(&path)?;
-        Ok((Self { path, _turn: turn }, file))
+        Ok((Self { path, _lock: lock }, file))
     }
 
-    /// Keeps the program of this process beside it. Blocks.
-    pub fn put_in_place(self, program: &Path) -> Result<(), ProgramRefused> {
-        let earlier = earlier_of(program);
-        let put = || {
-            // The installed file may be another one already: another agent's, or an administrator's.
-            fs::copy("/proc/self/exe", &earlier)?;
-            fs::set_permissions(&earlier, Permissions::from_mode(0o755))?;
-            File::open(&earlier)?.sync_all()?;
-            fs::set_permissions(&self.path, Permissions::from_mode(0o755))?;
-            fs::rename(&self.path, program)
-        };
-        put().inspect_err(|_| drop(fs::remove_file(&earlier))).map_err(failed("cannot take the place of the installed one"))
+    /// Replaces `program` by this file, which has `checksum`. Returns a backup of the running program. Blocks.
+    pub fn install(self, program: &Path, checksum: &str) -> Result<Backup, ProgramRefused> {
+        let refused = failed("cannot replace the installed one");
+        let backup = Backup::create(program, checksum).map_err(&refused)?;
+        if let Err(error) = fs::set_permissions(&self.path, Permissions::from_mode(0o755)).and_then(|()| fs::rename(&self.path, program)) {
+            backup.discard();
+            return Err(refused(error));
+        }
+        Ok(backup)
     }
 }
 
 impl Drop for UploadedFile {
     fn drop(&mut self) {
-        // Without effect after it was renamed.
+        // This has no effect after the file was renamed.
         let _ = fs::remove_file(&self.path);
     }
 }
@@ -148,7 +155,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_refused_leaves_everything_as_it_was() {
+    async fn a_refused_upload_changes_nothing() {
         let dir = tempfile::tempdir().unwrap();
         let program = dir.path().join("pannier");
         fs::write(&program, "installed").unwrap();

@@ -7,28 +7,27 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::Upgrade;
+use super::{Upgrade, lock};
 use crate::util::open_files;
 
-/// Tells a program that it is on trial, and which one was there before it.
+/// Set for a program on trial: the path of the backup of the earlier one.
 const EARLIER_PROGRAM: &str = "PANNIER_EARLIER_PROGRAM";
 
-/// Tells a program why the one after it was given up.
+/// Set for a restored program: why the new one failed.
 const ROLLBACK_REASON: &str = "PANNIER_UPGRADE_TAKEN_BACK";
 
-/// What the program before this one left for it.
-#[derive(Default)]
+/// The variables that the previous program of this process has set.
 pub struct Handover {
     pub earlier: Option<PathBuf>,
-    pub taken_back: Option<String>,
+    pub rollback_reason: Option<String>,
 }
 
-/// Reads it and takes it away, so that tasks do not inherit it.
+/// Reads and removes the variables, so that tasks do not inherit them.
 pub fn take_handover() -> Handover {
     let take = |name: &str| {
         let value = std::env::var_os(name)?;
-        #[allow(unsafe_code)] // There is no other way to forget a variable.
-        // SAFETY: the process has one thread yet.
+        #[allow(unsafe_code)] // There is no safe way to remove a variable.
+        // SAFETY: the process has only one thread so far.
         unsafe {
             std::env::remove_var(name);
         }
@@ -36,12 +35,12 @@ pub fn take_handover() -> Handover {
     };
     Handover {
         earlier: take(EARLIER_PROGRAM).map(PathBuf::from),
-        taken_back: take(ROLLBACK_REASON).map(|text| text.to_string_lossy().into_owned()),
+        rollback_reason: take(ROLLBACK_REASON).map(|text| text.to_string_lossy().into_owned()),
     }
 }
 
-/// Starts the earlier program again if this one is on trial and has not even come as far as [`take_handover`]: it does not know the arguments of
-/// the agent.
+/// Starts the earlier program again if this one is on trial and has not called [`take_handover`]. That happens if it rejects the agent's
+/// arguments.
 pub fn roll_back_unless_started() {
     let Some(earlier) = std::env::var_os(EARLIER_PROGRAM).map(PathBuf::from) else { return };
     let Ok(program) = std::env::current_exe() else { return };
@@ -51,24 +50,20 @@ pub fn roll_back_unless_started() {
     }
 }
 
-/// Where the program of this process is kept while another one is on trial. Agents that share a program have one each.
-pub fn earlier_of(program: &Path) -> PathBuf {
-    program.with_file_name(format!(".{}.earlier-{}", program.file_name().unwrap_or_default().to_string_lossy(), std::process::id()))
-}
-
 impl Upgrade {
     /// Starts the new program with the arguments of this one. Returns only if that fails.
     pub fn start_new(&self) -> io::Error {
-        let error = start(&self.program, EARLIER_PROGRAM, earlier_of(&self.program).as_os_str());
+        let earlier = lock(&self.backup).as_ref().map(|backup| backup.path().to_owned()).unwrap_or_default();
+        let error = start(&self.program, EARLIER_PROGRAM, earlier.as_os_str());
         self.restore_earlier(&error.to_string()).unwrap_or(error)
     }
 
-    /// Whether the earlier program comes back if this one fails.
+    /// Whether the earlier program is restored if this one fails.
     pub fn is_on_trial(&self) -> bool {
-        self.earlier.is_some() && !self.is_ready()
+        lock(&self.backup).is_some() && !self.is_ready()
     }
 
-    /// If this program is on trial: puts the earlier one back and starts it. Returns if it is not, or if that fails.
+    /// Restores and starts the earlier program if this one is on trial. Returns `None` if it is not on trial, or else the error.
     pub fn roll_back(&self, reason: &str) -> Option<io::Error> {
         if !self.is_on_trial() {
             return None;
@@ -78,14 +73,14 @@ impl Upgrade {
     }
 
     fn restore_earlier(&self, reason: &str) -> Option<io::Error> {
-        let put_back = fs::rename(earlier_of(&self.program), &self.program);
-        Some(put_back.err().unwrap_or_else(|| start(&self.program, ROLLBACK_REASON, reason.as_ref())))
+        let restored = lock(&self.backup).take()?.restore(&self.program);
+        Some(restored.err().unwrap_or_else(|| start(&self.program, ROLLBACK_REASON, reason.as_ref())))
     }
 }
 
 fn start(program: &Path, variable: &str, value: &std::ffi::OsStr) -> io::Error {
     if let Some(files) = open_files::before() {
-        // It raises the limit itself, and hands the lower one on to tasks.
+        // The next program raises the limit itself, and passes the original one to tasks.
         open_files::lower(files);
     }
     let mut arguments = std::env::args_os();
@@ -93,7 +88,7 @@ fn start(program: &Path, variable: &str, value: &std::ffi::OsStr) -> io::Error {
     Command::new(program).arg0(name).args(without_token(arguments)).env_remove(EARLIER_PROGRAM).env(variable, value).exec()
 }
 
-/// A join token was for the first start, and its file may be gone.
+/// Removes `-token`: only the first start needs it, and the token's file may be gone.
 fn without_token(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut kept = Vec::new();
     let mut is_value = false;

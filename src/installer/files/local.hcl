@@ -1,12 +1,12 @@
-# The settings of this machine's agent. `pannier install` never changes this file. What stands here wins over `install.json`, which holds
-# what `pannier install` was told.
+# The settings of this machine's agent. `pannier install` never changes this file. It takes precedence over `install.json`, which stores
+# the flags of `pannier install`.
 #
 # After a change:   pannier config validate /etc/pannier.d && systemctl reload pannier
 # All settings:     pannier docs configuration
 
 # datacenter = "berlin"
 
-# Run programs of this machine as they are, with the rights of the agent.
+# Run programs of this machine without isolation, with the rights of the agent.
 # plugin "raw_exec" {
 #   config {
 #     enabled = true
@@ -24,7 +24,7 @@
 #     path = "/srv/data"
 #   }
 #
-#   # What is kept from jobs: MHz, MiB, ports.
+#   # Resources that jobs cannot use: MHz, MiB, ports.
 #   reserved {
 #     cpu            = 500
 #     memory         = 512

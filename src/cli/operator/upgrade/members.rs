@@ -1,4 +1,4 @@
-//! Who belongs to the cluster, in the order of an upgrade, and what each of them runs.
+//! Lists the members of the cluster in the order of an upgrade, each with the status of its program.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -17,14 +17,14 @@ pub enum Kind {
     Node,
 }
 
-/// How a member stands to the new program.
+/// Whether a member needs the new program, and can receive it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberStatus {
-    Runs,
-    Waits,
+    Current,
+    Pending,
     OtherProcessor(String),
-    /// It cannot be upgraded from here, and why.
-    Left(String),
+    /// This command cannot upgrade the member. Contains the reason.
+    Skipped(String),
 }
 
 #[derive(Clone, Debug)]
@@ -43,23 +43,22 @@ impl fmt::Display for Member {
 }
 
 impl Member {
-    /// The name and the value of the parameter that leads to it.
+    /// The query parameter that selects this member: its name and its value.
     pub fn address(&self) -> (&'static str, &str) {
         (if self.kind == Kind::Node { "node_id" } else { "server_id" }, &self.id)
     }
 
-    /// Whether it leads the servers now.
-    pub async fn leads(&self, client: &Client) -> bool {
+    pub async fn is_leader(&self, client: &Client) -> bool {
         let leads = |health: crate::api::types::operator::AutopilotHealth| {
             health.servers.iter().any(|server| server.leader && server.id == self.id)
         };
         client.autopilot_health().await.is_ok_and(leads)
     }
 
-    /// Whether it runs the program and is well. `Err`: it took its earlier one back, and why.
-    pub async fn look(&self, client: &Client, checksum: &str) -> Result<bool, String> {
+    /// Whether the member runs the program and is healthy. The error is the reason for a rollback.
+    pub async fn is_upgraded(&self, client: &Client, checksum: &str) -> Result<bool, String> {
         let (by, id) = self.address();
-        // It may not answer while it starts.
+        // The member does not answer while it restarts.
         let Ok(program) = client.agent_program(by, id).await else { return Ok(false) };
         if !program.taken_back.is_empty() && program.sha256 != checksum {
             return Err(program.taken_back);
@@ -71,11 +70,14 @@ impl Member {
     }
 }
 
-/// Followers, the leader, nodes. An agent that is both is a server here.
+/// Returns the followers, then the leader, then the nodes. An agent that is server and node counts as a server.
 pub async fn all(client: &Client, checksum: &str, processor: &str) -> anyhow::Result<Vec<Member>> {
     let health = client.autopilot_health().await?;
     if let Some(server) = health.servers.iter().find(|server| !server.healthy) {
-        bail!("server {} is not healthy: look at `pannier operator autopilot health`, and upgrade when all servers are well", server.name);
+        bail!(
+            "server {} is not healthy: look at `pannier operator autopilot health`, and upgrade when all servers are healthy",
+            server.name
+        );
     }
     let servers = health.servers.iter().map(|server| {
         let kind = if server.leader { Kind::Leader } else { Kind::Follower };
@@ -85,7 +87,7 @@ pub async fn all(client: &Client, checksum: &str, processor: &str) -> anyhow::Re
     let nodes = nodes.iter().map(|node| (Kind::Node, node.id.clone(), node.name.clone(), node.status == "ready"));
     let asked = servers.chain(nodes).map(|(kind, id, name, is_up)| async move {
         let mut member =
-            Member { kind, id, name, status: MemberStatus::Left("it is down: give the command again when it is back".to_owned()) };
+            Member { kind, id, name, status: MemberStatus::Skipped("it is down: run the command again when it is back".to_owned()) };
         let mut own_node = String::new();
         if is_up {
             let (by, id) = member.address();
@@ -96,24 +98,25 @@ pub async fn all(client: &Client, checksum: &str, processor: &str) -> anyhow::Re
         (member, own_node)
     });
     let found = join_all(asked).await;
-    let on_servers: BTreeSet<String> = found.iter().filter(|(member, _)| member.kind != Kind::Node).map(|(_, node)| node.clone()).collect();
-    let is_alone = |member: &Member| member.kind != Kind::Node || !on_servers.contains(&member.id);
-    let mut members: Vec<Member> = found.into_iter().map(|(member, _)| member).filter(is_alone).collect();
+    let nodes_of_servers: BTreeSet<String> =
+        found.iter().filter(|(member, _)| member.kind != Kind::Node).map(|(_, node)| node.clone()).collect();
+    let is_distinct = |member: &Member| member.kind != Kind::Node || !nodes_of_servers.contains(&member.id);
+    let mut members: Vec<Member> = found.into_iter().map(|(member, _)| member).filter(is_distinct).collect();
     members.sort_by(|one, other| (one.kind, &one.name).cmp(&(other.kind, &other.name)));
     Ok(members)
 }
 
 fn member_status(program: Result<AgentProgram, ClientError>, checksum: &str, processor: &str) -> MemberStatus {
     match program {
-        Ok(program) if program.sha256 == checksum => MemberStatus::Runs,
+        Ok(program) if program.sha256 == checksum => MemberStatus::Current,
         Ok(program) if program.processor != processor => MemberStatus::OtherProcessor(program.processor),
-        Ok(program) if !program.problem.is_empty() => MemberStatus::Left(program.problem),
-        Ok(_) => MemberStatus::Waits,
-        Err(error) if error.is_transient() => MemberStatus::Left(format!("it does not answer: {error}")),
+        Ok(program) if !program.problem.is_empty() => MemberStatus::Skipped(program.problem),
+        Ok(_) => MemberStatus::Pending,
+        Err(error) if error.is_transient() => MemberStatus::Skipped(format!("it does not answer: {error}")),
         Err(error) if error.known() == Some(KnownError::NoPathToNode) => {
-            MemberStatus::Left("it does not answer: give the command again when it does".to_owned())
+            MemberStatus::Skipped("it does not answer: run the command again when it does".to_owned())
         }
-        Err(_) => MemberStatus::Left("its release is too old for that: replace its program and restart it".to_owned()),
+        Err(_) => MemberStatus::Skipped("its release is too old for that: replace its program and restart it".to_owned()),
     }
 }
 
@@ -123,18 +126,18 @@ mod tests {
     use crate::api::NO_PATH_TO_NODE;
 
     #[test]
-    fn only_who_can_take_the_program_waits_for_it() {
+    fn only_members_that_can_receive_the_program_are_pending() {
         let program = |sha256: &str, processor: &str, problem: &str| {
             let program =
                 AgentProgram { sha256: sha256.into(), processor: processor.into(), problem: problem.into(), ..Default::default() };
             member_status(Ok(program), "new", "x86_64")
         };
-        assert_eq!(program("new", "x86_64", "a package"), MemberStatus::Runs);
-        assert_eq!(program("old", "x86_64", ""), MemberStatus::Waits);
+        assert_eq!(program("new", "x86_64", "a package"), MemberStatus::Current);
+        assert_eq!(program("old", "x86_64", ""), MemberStatus::Pending);
         assert_eq!(program("old", "aarch64", ""), MemberStatus::OtherProcessor("aarch64".into()));
-        assert_eq!(program("old", "x86_64", "a package"), MemberStatus::Left("a package".into()));
+        assert_eq!(program("old", "x86_64", "a package"), MemberStatus::Skipped("a package".into()));
         let refused = |code, message: &str| member_status(Err(ClientError::Status { code, message: message.into() }), "new", "x86_64");
-        assert!(matches!(refused(403, "a node answers for its allocations only"), MemberStatus::Left(why) if why.contains("too old")));
-        assert!(matches!(refused(404, NO_PATH_TO_NODE), MemberStatus::Left(why) if why.contains("does not answer")));
+        assert!(matches!(refused(403, "a node answers for its allocations only"), MemberStatus::Skipped(why) if why.contains("too old")));
+        assert!(matches!(refused(404, NO_PATH_TO_NODE), MemberStatus::Skipped(why) if why.contains("does not answer")));
     }
 }

@@ -1,7 +1,7 @@
-//! `operator upgrade`: another program for all members of the cluster, one after the other.
+//! `operator upgrade`: replaces the program of all members of the cluster, one after another.
 //!
-//! This command decides who is next, and asks each agent how it is ([`members`]); the agents replace their programs themselves. So it can end at any
-//! time: each member runs one program or the other, and the next call goes on with those that are left.
+//! The command chooses the order and checks each agent ([`members`]). The agents replace their programs themselves, so the command can be
+//! interrupted at any time: each member runs the old or the new program, and the next call continues with the remaining ones.
 
 mod members;
 mod report;
@@ -23,7 +23,7 @@ use crate::cli::exit::{Exit, Outcome};
 use crate::util::executable::{Checksum, HEAD, processor};
 use crate::util::go_duration;
 
-const RESUME_HINT: &str = "The members after it were left as they are; give the command again to go on";
+const RESUME_HINT: &str = "The remaining members are unchanged; run the command again to continue";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -65,7 +65,7 @@ pub struct UpgradeArgs {
     connection: Connection,
 }
 
-/// What everybody is to run.
+/// The new program.
 struct Program {
     content: Bytes,
     checksum: String,
@@ -95,23 +95,23 @@ impl UpgradeArgs {
         let report = Report { json: self.json };
         members.iter().try_for_each(|member| report.member_status(member))?;
 
-        let (waiting, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.status == MemberStatus::Waits);
-        let is_for_nobody = others.iter().all(|member| matches!(member.status, MemberStatus::OtherProcessor(_)));
-        if waiting.is_empty() && !others.is_empty() && is_for_nobody {
+        let (waiting, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.status == MemberStatus::Pending);
+        let fits_nobody = others.iter().all(|member| matches!(member.status, MemberStatus::OtherProcessor(_)));
+        if waiting.is_empty() && !others.is_empty() && fits_nobody {
             bail!("the program is for {}, and no member has that processor", program.processor);
         }
         if !self.dry_run {
             let (servers, nodes): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|member| member.kind != Kind::Node);
             let upgrade = Upgrade { client, program, timeout, report };
             for server in &servers {
-                upgrade.one(server).await?;
+                upgrade.upgrade_member(server).await?;
             }
             for nodes in nodes.chunks(self.parallel.max(1)) {
-                join_all(nodes.iter().map(|node| upgrade.one(node))).await.into_iter().collect::<anyhow::Result<()>>()?;
+                join_all(nodes.iter().map(|node| upgrade.upgrade_member(node))).await.into_iter().collect::<anyhow::Result<()>>()?;
             }
         }
-        let is_whole = !others.iter().any(|member| matches!(member.status, MemberStatus::Left(_)));
-        Ok(if is_whole { Exit::Ok } else { Exit::NotAchieved })
+        let is_complete = !others.iter().any(|member| matches!(member.status, MemberStatus::Skipped(_)));
+        Ok(if is_complete { Exit::Ok } else { Exit::NotAchieved })
     }
 }
 
@@ -130,23 +130,23 @@ struct Upgrade {
 }
 
 impl Upgrade {
-    /// Has one member go on with the program, and waits until it is well.
-    async fn one(&self, member: &Member) -> anyhow::Result<()> {
+    /// Sends the program to a member, and waits until the member is healthy again.
+    async fn upgrade_member(&self, member: &Member) -> anyhow::Result<()> {
         let begin = Instant::now();
-        if member.kind != Kind::Node && member.leads(&self.client).await {
-            // Another one leads without an election then. If nobody can, the agent's stop has the same effect.
+        if member.kind != Kind::Node && member.is_leader(&self.client).await {
+            // This avoids an election timeout. If the transfer fails, the servers elect a leader when the agent stops.
             let _ = self.client.transfer_leadership(None).await;
         }
-        self.report.step(member, "starts anew", None)?;
+        self.report.step(member, "restarting", None)?;
         let (by, id) = member.address();
         let unanswered = match self.client.replace_program(by, id, self.program.content.clone(), &self.program.checksum).await {
             Ok(()) => String::new(),
-            // It may be about to start, and perhaps this command talks to it.
+            // The member may already be restarting, and this command may be connected to it.
             Err(error) if error.is_transient() => format!(" ({error})"),
             Err(error) => bail!("{member} refuses the program: {error}. {RESUME_HINT}"),
         };
         loop {
-            match member.look(&self.client, &self.program.checksum).await {
+            match member.is_upgraded(&self.client, &self.program.checksum).await {
                 Ok(true) => return Ok(self.report.step(member, "ready", Some(begin.elapsed()))?),
                 Ok(false) => {}
                 Err(problem) => bail!("{member} runs its earlier program again, because the new one failed: {problem}. {RESUME_HINT}"),

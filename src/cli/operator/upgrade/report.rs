@@ -1,4 +1,4 @@
-//! What `operator upgrade` prints: a line for each member, and one for each of its steps.
+//! Prints the progress of `operator upgrade`: a line for each member, and one for each of its steps.
 
 use std::io;
 use std::time::Duration;
@@ -13,13 +13,13 @@ pub struct Report {
 }
 
 impl Report {
-    /// How a member stands before anything is done.
+    /// Prints a member's status before the upgrade.
     pub fn member_status(&self, member: &Member) -> io::Result<()> {
         let (state, reason) = match &member.status {
-            MemberStatus::Runs => ("current", "runs this program"),
-            MemberStatus::Waits => ("waits", "will be upgraded"),
-            MemberStatus::OtherProcessor(processor) => ("left", &*format!("is left: it needs a program for {processor}")),
-            MemberStatus::Left(reason) => ("left", &*format!("is left: {reason}")),
+            MemberStatus::Current => ("current", "runs this program"),
+            MemberStatus::Pending => ("waits", "will be upgraded"),
+            MemberStatus::OtherProcessor(processor) => ("left", &*format!("is skipped: it needs a program for {processor}")),
+            MemberStatus::Skipped(reason) => ("left", &*format!("is skipped: {reason}")),
         };
         if self.json { self.line(member, state, reason) } else { print(&format!("{member} {reason}")) }
     }
