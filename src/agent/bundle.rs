@@ -4,10 +4,10 @@ use std::path::Path;
 
 use crate::images::{RegistryConfig, save};
 
-/// Writes an image to `archive`, with the credentials that docker has on this machine. `scratch` is an empty directory for its parts.
+/// Writes an image to `archive`, with docker's credentials on this machine. `scratch` is an empty directory for temporary files.
 ///
 /// # Errors
-/// Why the registry does not give it, for people.
+/// If the image cannot be pulled or written. The text is for users.
 pub fn save_image(name: &str, archive: &Path, scratch: &Path) -> Result<(), String> {
     let image = name.parse().map_err(|error| format!("{error}"))?;
     let home = std::env::var_os("DOCKER_CONFIG").map(Into::into);

@@ -40,7 +40,7 @@ impl Dns {
         };
         let resolver = Arc::new(Resolver::new(
             Settings { upstream, ..Settings::default() },
-            Arc::new(Names { followed: Arc::clone(followed), at_hand: Mutex::default() }),
+            Arc::new(Names { followed: Arc::clone(followed), cache: Mutex::default() }),
         ));
         let mut dns = Self { servers: Vec::new(), serves_bridge: false };
         for address in addresses {
@@ -70,7 +70,7 @@ const MAX_ENTRIES: usize = 1_000;
 struct Names {
     followed: Arc<FollowedData>,
     /// Cached addresses for each service, tag and datacenter, with the data that they were computed from.
-    at_hand: Mutex<BTreeMap<AskedFor, (Arc<Data>, Addresses)>>,
+    cache: Mutex<BTreeMap<AskedFor, (Arc<Data>, Addresses)>>,
 }
 
 type AskedFor = (Subject, String, String);
@@ -96,17 +96,17 @@ impl Catalogue for Names {
         let subject = subject_of(&query);
         let data = self.followed.get(&subject)?;
         let key = (subject, query.tag.unwrap_or_default().to_owned(), query.datacenter.unwrap_or_default().to_owned());
-        let mut at_hand = self.at_hand.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((known, addresses)) = at_hand.get(&key)
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((known, addresses)) = cache.get(&key)
             && Arc::ptr_eq(known, &data)
         {
             return Some(Arc::clone(addresses));
         }
         let addresses = Some(addresses(&data, &query)).filter(|found| !found.is_empty())?;
-        if at_hand.len() >= MAX_ENTRIES {
-            at_hand.clear();
+        if cache.len() >= MAX_ENTRIES {
+            cache.clear();
         }
-        at_hand.insert(key, (data, Arc::clone(&addresses)));
+        cache.insert(key, (data, Arc::clone(&addresses)));
         Some(addresses)
     }
 

@@ -3,8 +3,8 @@
 
 use nix::libc;
 
-/// Ends the process without the destructors of C++ statics. RocksDB's background threads may still use these objects, and the process would abort
-/// instead of ending. Everything of the agent's own was dropped before.
+/// Ends the process without running the destructors of C++ statics. RocksDB's background threads may still use these objects, and the
+/// process would then abort. The agent's own values are already dropped.
 pub fn leave(exit_code: u8) -> ! {
     // SAFETY: the call only ends the process. Standard error, where the log goes, has no buffer.
     unsafe { libc::_exit(exit_code.into()) }

@@ -48,7 +48,7 @@ const TABLES: [(&str, &str); 9] = [
     ("### `plugin \"raw_exec\"`", "plugin.raw_exec.config."),
 ];
 
-/// `PANNIER_BLESS=1` writes the tables anew.
+/// `PANNIER_BLESS=1` regenerates the tables.
 #[test]
 fn every_setting_is_in_the_manual() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/manual/configuration.md");

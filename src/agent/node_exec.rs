@@ -28,8 +28,8 @@ pub async fn run(node: &NodeHandle, request: ExecRequest, inputs: ExecInputs) ->
     match node.exec(alloc, task, request).await {
         Ok(session) => Ok(stream::unfold(Some(Relay::new(session, inputs)), next).boxed()),
         Err(node::NodeError::Exec(ExecError::Command { message, exit_code })) => {
-            let told = [ExecOutput::Stderr(format!("{message}\n").into()), ExecOutput::Exited(exit_code)];
-            Ok(stream::iter(told.map(Ok)).boxed())
+            let outputs = [ExecOutput::Stderr(format!("{message}\n").into()), ExecOutput::Exited(exit_code)];
+            Ok(stream::iter(outputs.map(Ok)).boxed())
         }
         Err(error) => Err(error_of(error)),
     }

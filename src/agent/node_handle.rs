@@ -155,7 +155,7 @@ impl NodeApi for LocalNode {
             let mut gauges = node_metrics::of_node(&node, &host, &allocations);
             let running = allocations.iter().filter(|view| view.client_status == AllocClientStatus::Running);
             let measured = running.map(|view| async {
-                // One that ends just now has no usage any more.
+                // An allocation that has just ended has no usage.
                 let usage = self.alloc_stats(view.assignment.allocation.id, None).await.unwrap_or_default();
                 node_metrics::of_allocation(&node, &view.assignment.allocation, &view.assignment.job, &usage)
             });

@@ -53,10 +53,10 @@ use crate::web;
 /// Must be longer than the time that the API gives to running requests.
 const DRAIN: Duration = Duration::from_secs(8);
 
-/// How an agent's life ends in order.
+/// The reason for an orderly shutdown.
 pub enum End {
     Stopped,
-    /// Another program is to go on.
+    /// The agent's program was replaced, and the new one starts next.
     Replaced,
 }
 
@@ -97,7 +97,7 @@ async fn start_alone(config: &AgentConfig, data_dir: &Path, lines: LogLines, upg
     let server = Server::start(raft.clone(), server_config(config, vec![Arc::new(seal_key)], &parts.metrics), &mut parts.tasks);
     parts.raft = Some(raft);
     parts.start_node(config, data_dir, address, Arc::new(LocalLink(Arc::clone(&server)))).await?;
-    // Nobody listens there; clients expect a server's port.
+    // Nothing listens at this address, but clients expect a server to have an RPC port.
     let rpc = SocketAddr::new(address.ip(), config.rpc_address().port());
     let handle = local_server(&server, config, rpc);
     let agent = LocalAgent::new(config, address, rpc, lines, upgrade);
@@ -116,7 +116,7 @@ async fn start_alone(config: &AgentConfig, data_dir: &Path, lines: LogLines, upg
     let token_check = TokenCheck::State { store: Arc::clone(server.store()), token_needed: true };
     // The sockets do not serve the web pages: their forms may do everything that is allowed to anybody on this machine.
     parts.serve_local_api(data_dir, api.clone(), local_api::for_tasks(api.clone(), token_check));
-    // A server alone hears of itself at any time.
+    // A single server is its own leader, so its state is never stale.
     let router = web::router(web::Site::new(Arc::clone(server.store()), answering, Arc::new(|| Duration::ZERO), form_key))
         .merge(open)
         .layer(axum::middleware::from_fn(move |request, next| Arc::clone(&guard).reject_cross_origin(request, next)))
@@ -274,7 +274,7 @@ impl Parts {
             problem = trial => Err(problem),
         };
         let goes_on = matches!(outcome, Ok(End::Replaced)) || (outcome.is_err() && upgrade.is_on_trial());
-        // A service that says that it stops has to end.
+        // After `STOPPING=1` the service manager expects the process to exit.
         service_manager::notify(if goes_on { "STATUS=starting another program" } else { "STOPPING=1" });
         // The tasks of a temporary data directory could not be found again after it is deleted.
         let kill_tasks = config.data_dir.is_none() || stop_signal.ends_tasks();
@@ -360,7 +360,7 @@ pub async fn listen(mut address: SocketAddr) -> Result<(TcpListener, SocketAddr)
     Ok((listener, address))
 }
 
-/// Listens on all addresses of the HTTP API. There is at least one; others are told the first.
+/// Listens on all addresses of the HTTP API. There is at least one; the first one is advertised.
 pub async fn listen_http(config: &AgentConfig) -> Result<(Vec<TcpListener>, Vec<SocketAddr>), AgentError> {
     let (mut listeners, mut addresses) = (Vec::new(), Vec::new());
     for address in config.http_addresses() {

@@ -52,7 +52,7 @@ impl Reload {
     }
 }
 
-/// The settings with another value, except for those that a running agent applies.
+/// The changed settings that need a restart.
 fn waiting(running: &AgentConfig, new: &AgentConfig) -> Vec<String> {
     settings::list(running, new).into_iter().filter(|row| row.differs && !row.is_live).map(|row| row.name).collect()
 }

@@ -1,5 +1,5 @@
-//! Reports the agent's status to systemd: `systemctl start` waits until the agent is ready, and `systemctl status` shows the status. Also asks
-//! systemd or OpenRC whether the machine is shutting down.
+//! Reports the agent's status to systemd: `systemctl start` waits until the agent is ready, and `systemctl status` shows the status. Also
+//! asks systemd or OpenRC whether the machine is shutting down.
 
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;

@@ -41,7 +41,7 @@ pub struct Call {
     pub warnings: Warnings,
 }
 
-/// Warnings about a request that is answered all the same.
+/// Warnings about a request. They do not make it fail.
 #[derive(Clone, Default)]
 pub struct Warnings(Arc<Mutex<Vec<String>>>);
 
@@ -157,8 +157,8 @@ impl Call {
         }
         let mut value = serde_json::to_value(value).unwrap_or_default();
         if let Value::Object(fields) = &mut value {
-            let told = fields.get("Warnings").and_then(Value::as_str).filter(|told| !told.is_empty()).map(str::to_owned);
-            let all: Vec<String> = told.into_iter().chain(warnings).collect();
+            let existing = fields.get("Warnings").and_then(Value::as_str).filter(|existing| !existing.is_empty()).map(str::to_owned);
+            let all: Vec<String> = existing.into_iter().chain(warnings).collect();
             fields.insert("Warnings".to_owned(), Value::String(all.join("\n")));
         }
         encode(&value, self.query.pretty())

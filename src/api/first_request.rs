@@ -23,7 +23,7 @@ impl<S> FirstRequest<S> {
     }
 
     /// An empty line ends the head. The preface of HTTP/2 contains one, too.
-    fn look_at(&mut self, bytes: &[u8]) {
+    fn scan(&mut self, bytes: &[u8]) {
         for byte in bytes {
             self.line_ends = match byte {
                 b'\n' => self.line_ends + 1,
@@ -47,7 +47,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for FirstRequest<S> {
             ready!(deadline.as_mut().poll(context));
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
-        self.look_at(&buffer.filled()[before..]);
+        self.scan(&buffer.filled()[before..]);
         read
     }
 }

@@ -52,7 +52,8 @@ async fn view_of_node(call: &Call, id: NodeId) -> Result<View, ApiError> {
     call.view(&[Table::Nodes], |state| state.node(id).map_or_else(|| state.table_index(Table::Nodes), |node| node.modify_index)).await
 }
 
-/// In full, because the autoscaler and the web interface need this. `jobs=false` leaves out the jobs, which are the largest part.
+/// Returns allocations with all fields, because the autoscaler and the web interface need them. `jobs=false` leaves out the jobs, which are
+/// the largest part.
 pub async fn allocations(call: Call) -> Answer {
     let with_jobs = call.query.flag("jobs", true)?;
     // An unknown node has no allocations.

@@ -35,7 +35,7 @@ impl Verb {
 /// The permission that a request needs. Each permission includes those above it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Permission {
-    /// Nothing: load balancers and verifiers of identities have no token.
+    /// No permission is needed: load balancers and verifiers of identities have no token.
     Anyone,
     /// To find services. The identity of any task is enough.
     Discover,
@@ -43,13 +43,13 @@ pub enum Permission {
     List,
     /// To see the cluster's state.
     Read,
-    /// To run jobs, and to see what they write.
+    /// To run jobs, and to read their output.
     Submit,
     /// To change the cluster.
     Operate,
     /// To read, give out or replace secrets. Callers on the same machine need a token for this, too.
     Secrets,
-    /// The same, and on an agent without tokens only root may do it.
+    /// Like `Secrets`. On an agent without tokens, only root has this permission.
     RootSecrets,
 }
 

@@ -51,27 +51,27 @@ impl Found {
         // There can be a million allocations, and their names have to be created.
         let allocations = state.allocations().filter(|row| self.is_wanted("allocs") && namespace.includes(&row.job.key.namespace));
         for row in allocations.collect::<Vec<_>>() {
-            self.look_at("allocs", &row.name(), || vec![row.job.key.namespace.to_string(), row.id.to_string()]);
+            self.add_if_match("allocs", &row.name(), || vec![row.job.key.namespace.to_string(), row.id.to_string()]);
         }
         for node in state.nodes() {
-            self.look_at("nodes", &node.name, || vec![node.id.to_string()]);
+            self.add_if_match("nodes", &node.name, || vec![node.id.to_string()]);
         }
         for name in namespaces::names(state) {
-            self.look_at("namespaces", name, Vec::new);
+            self.add_if_match("namespaces", name, Vec::new);
         }
     }
 
     fn look_at_job(&mut self, job: &Job) {
         let in_job = [job.key.namespace.to_string(), job.key.id.to_string()];
-        self.look_at("jobs", &job.name, || in_job.to_vec());
+        self.add_if_match("jobs", &job.name, || in_job.to_vec());
         for group in &job.groups {
-            self.look_at("groups", &group.name, || in_job.to_vec());
+            self.add_if_match("groups", &group.name, || in_job.to_vec());
             let in_group = [in_job.as_slice(), &[group.name.to_string()]].concat();
             for service in &group.services {
-                self.look_at("services", &service.name, || in_group.clone());
+                self.add_if_match("services", &service.name, || in_group.clone());
             }
             for task in &group.tasks {
-                self.look_at("tasks", &task.name, || in_group.clone());
+                self.add_if_match("tasks", &task.name, || in_group.clone());
                 self.look_at_task(task, &[in_group.as_slice(), &[task.name.to_string()]].concat());
             }
         }
@@ -79,11 +79,11 @@ impl Found {
 
     fn look_at_task(&mut self, task: &Task, in_task: &[String]) {
         for service in &task.services {
-            self.look_at("services", &service.name, || in_task.to_vec());
+            self.add_if_match("services", &service.name, || in_task.to_vec());
         }
         for (key, context) in OF_CONFIG {
             if let Some(ConfigValue::String(value)) = task.config.get(key) {
-                self.look_at(context, value, || in_task.to_vec());
+                self.add_if_match(context, value, || in_task.to_vec());
             }
         }
     }
@@ -92,7 +92,7 @@ impl Found {
         self.wanted.as_deref().is_none_or(|wanted| wanted == context)
     }
 
-    fn look_at(&mut self, context: &'static str, name: &str, scope: impl FnOnce() -> Vec<String>) {
+    fn add_if_match(&mut self, context: &'static str, name: &str, scope: impl FnOnce() -> Vec<String>) {
         if !self.is_wanted(context) {
             return;
         }

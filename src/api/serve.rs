@@ -183,10 +183,10 @@ impl Drop for Admission {
 
 /// Sends the reason for closing a connection. The request is not read, because reading it could itself exceed a limit.
 async fn refuse(mut stream: TcpStream) {
-    let told = async {
+    let send_reason = async {
         stream.write_all(TOO_MANY).await?;
         stream.shutdown().await
     };
     // If the client does not read this in time, the connection is closed without it.
-    let _: Result<io::Result<()>, _> = tokio::time::timeout(Duration::from_secs(1), told).await;
+    let _: Result<io::Result<()>, _> = tokio::time::timeout(Duration::from_secs(1), send_reason).await;
 }

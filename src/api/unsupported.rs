@@ -7,7 +7,7 @@ use super::ApiError;
 use super::call::{Answer, encode};
 use super::routes::Verb;
 
-/// Only Nomad Enterprise serves these; the text is the one its open edition answers with.
+/// Only Nomad Enterprise serves these paths. The error text is that of Nomad's open-source edition.
 const ENTERPRISE: [&str; 5] = ["/v1/sentinel/", "/v1/quota", "/v1/recommendation", "/v1/operator/license", "/v1/operator/utilization"];
 
 /// Lists that are always empty. Terraform and dashboards read them.

@@ -1,4 +1,4 @@
-//! `acl ...`: tokens of the HTTP API, in Nomad's words.
+//! `acl ...`: tokens of the HTTP API, with Nomad's command names.
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
@@ -70,8 +70,8 @@ impl BootstrapArgs {
             );
         }
         let request = AclToken { name: FIRST_TOKEN.to_owned(), r#type: "management".to_owned(), ..AclToken::default() };
-        let made = session.client.create_acl_token(&request).await?;
-        show(&made, self.json, session.style)
+        let created = session.client.create_acl_token(&request).await?;
+        show(&created, self.json, session.style)
     }
 }
 
@@ -110,8 +110,8 @@ impl CreateArgs {
         let session = self.connection.open()?;
         let request =
             AclToken { name: self.name, r#type: self.kind, policies: self.policy, expiration_ttl: self.ttl, ..AclToken::default() };
-        let made = session.client.create_acl_token(&request).await?;
-        show(&made, self.json, session.style)
+        let created = session.client.create_acl_token(&request).await?;
+        show(&created, self.json, session.style)
     }
 }
 
@@ -144,7 +144,7 @@ impl ListArgs {
                 (&token.r#type).into(),
                 token.policies.join(",").into(),
                 (&token.accessor_id).into(),
-                end(token).into(),
+                expiry(token).into(),
             ]);
         }
         print(&table.render_or("No tokens: only the operator's opens the API", session.style))?;
@@ -217,11 +217,11 @@ impl DeleteArgs {
     }
 }
 
-fn end(token: &AclToken) -> &str {
+fn expiry(token: &AclToken) -> &str {
     token.expiration_time.as_deref().unwrap_or("<none>")
 }
 
-/// Scripts cut the secret out of the line that begins with `Secret ID`.
+/// Scripts read the secret from the line that begins with `Secret ID`.
 fn show(token: &AclToken, json: bool, style: Style) -> Outcome {
     if json {
         print_json(token)?;
@@ -234,7 +234,7 @@ fn show(token: &AclToken, json: bool, style: Style) -> Outcome {
     pairs.add("Type", &token.r#type);
     pairs.add("Global", token.global);
     pairs.add_some("Create Time", &token.create_time);
-    pairs.add("Expiry Time", end(token));
+    pairs.add("Expiry Time", expiry(token));
     pairs.add("Create Index", token.create_index);
     pairs.add("Modify Index", token.modify_index);
     pairs.add("Policies", if token.policies.is_empty() { "n/a".to_owned() } else { format!("[{}]", token.policies.join(" ")) });

@@ -1,4 +1,4 @@
-//! `agent`: the arguments of the long-running half. Running it is not the command line's business.
+//! The arguments of `agent`. The caller of `main` runs the agent.
 
 use std::path::PathBuf;
 
@@ -84,10 +84,10 @@ pub struct AgentArgs {
     /// Class of the node, which jobs can select nodes by
     #[arg(long, value_name = "NAME", help_heading = "Client")]
     pub node_class: Option<String>,
-    /// Pool of the node; default by default
+    /// Pool of the node [default: default]
     #[arg(long, value_name = "NAME", help_heading = "Client")]
     pub node_pool: Option<String>,
-    /// Interface whose address tasks get; that of the default route by default
+    /// Interface whose address tasks get [default: the interface of the default route]
     #[arg(long, value_name = "NAME", help_heading = "Client")]
     pub network_interface: Option<String>,
     /// Metadata of the node; may be given several times
@@ -105,12 +105,12 @@ pub struct AgentArgs {
         "raft-protocol", "retry-interval", "retry-max", "state-dir", "vault-address", "vault-token",
     ])]
     pub ignored: Vec<HiddenText>,
-    /// The same for flags without a value.
+    /// Switches that only Nomad needs. The agent warns that they have no effect.
     #[arg(long = "rejoin", hide = true, aliases = [
         "consul-auto-advertise", "consul-client-auto-join", "consul-server-auto-join", "log-include-location", "vault-enabled",
     ])]
     pub ignored_switches: bool,
-    /// Only look at the configuration (`config validate`).
+    /// Only validate the configuration (`config validate`).
     #[arg(skip)]
     pub check_only: bool,
 }

@@ -1,4 +1,4 @@
-//! `agent-info`: what an agent says about itself.
+//! `agent-info`: the statistics that an agent reports about itself.
 
 use std::collections::BTreeMap;
 
@@ -25,12 +25,12 @@ pub struct AgentInfoArgs {
 impl AgentInfoArgs {
     pub async fn run(self) -> Outcome {
         let agent = self.connection.open()?.client.agent_self().await?;
-        show(self.json, &agent, || listed(&agent.stats))?;
+        show(self.json, &agent, || render(&agent.stats))?;
         Ok(Exit::Ok)
     }
 }
 
-fn listed(parts: &BTreeMap<String, BTreeMap<String, String>>) -> String {
+fn render(parts: &BTreeMap<String, BTreeMap<String, String>>) -> String {
     let mut text = String::new();
     for (part, facts) in parts {
         text.push_str(&format!("{part}\n"));
@@ -44,9 +44,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn facts_stand_below_their_part() {
+    fn stats_are_indented_below_their_component() {
         let facts = |name: &str| BTreeMap::from([(name.to_owned(), "1".to_owned())]);
         let parts = BTreeMap::from([("raft".to_owned(), facts("term")), ("client".to_owned(), facts("nodes"))]);
-        assert_eq!(listed(&parts), "client\n  nodes = 1\nraft\n  term = 1\n");
+        assert_eq!(render(&parts), "client\n  nodes = 1\nraft\n  term = 1\n");
     }
 }

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_means_what_its_command_says() {
+    fn a_flag_is_interpreted_by_its_command() {
         assert_eq!(normalized(&["logs", "-diff=false"]), ["logs", "--diff=false"]);
         assert_eq!(normalized(&["fmt", "-diff=false", "logs"]), ["fmt", "logs"]);
     }

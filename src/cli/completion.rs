@@ -1,4 +1,4 @@
-//! `completion`: what a shell needs to complete the command line.
+//! `completion`: prints shell completion scripts.
 
 use clap::{Args, Command, ValueEnum};
 use clap_complete::Shell;
@@ -25,7 +25,7 @@ pub enum SupportedShell {
     Fish,
 }
 
-/// Follows the generated script, which knows long flags with two dashes only: one dash is offered unless two were typed.
+/// Appended to the generated script, which only knows long flags with two dashes. It offers one dash unless the user typed two.
 const BASH_ONE_DASH: &str = r#"
 _pannier_one_dash() {
     local word="$2" previous="$3"
@@ -70,7 +70,7 @@ mod tests {
     fn offered(line: &str) -> String {
         let words: Vec<&str> = line.split(' ').collect();
         let (previous, word) = (words[words.len() - 2], words[words.len() - 1]);
-        // A file, as the script is too long for an argument.
+        // The script is too long for an argument, so it is written to a file.
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(&script(SupportedShell::Bash, Cli::command())).unwrap();
         let call = format!("_pannier_one_dash pannier '{word}' '{previous}'; echo \"${{COMPREPLY[@]}}\"");

@@ -1,4 +1,4 @@
-//! How jobs are, in words, with what helps.
+//! Renders the condition of a job, its problems and the commands that help with them.
 
 use std::time::Duration;
 
@@ -8,16 +8,16 @@ use super::style::{Paint, Style, printable};
 use crate::api::client::{Client, LogRequest};
 use crate::api::types::job::{JobCondition, JobProblem};
 
-/// Lines of a failing task's errors that are shown.
+/// Number of lines shown from a failing task's standard error.
 const LINES: usize = 3;
 
-/// A node that does not answer must not keep the rest from being shown.
+/// Time limit for fetching a log, so that an unresponsive node does not block the other output.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// For so many problems of a job, the errors are fetched.
+/// Standard error is fetched only for this many problems of a job.
 const MAX_FETCHED: usize = 3;
 
-/// `restarting (1 of 2 run)`; `running` and the like stand alone.
+/// The condition in short form, such as `restarting (1 of 2 run)`. Normal states such as `running` have no counts.
 pub fn brief(condition: &JobCondition) -> String {
     let status = &condition.status;
     match status.as_str() {
@@ -26,7 +26,7 @@ pub fn brief(condition: &JobCondition) -> String {
     }
 }
 
-/// The same in a sentence.
+/// The condition in long form, such as `running: 2 instances`.
 pub fn sentence(condition: &JobCondition) -> String {
     let JobCondition { status, wanted, complete, .. } = condition;
     let running = condition.running_without_canaries();
@@ -40,11 +40,11 @@ pub fn sentence(condition: &JobCondition) -> String {
     }
 }
 
-/// What is wrong, with the last errors of the tasks concerned.
+/// A job's problems, each with the last lines of the affected task's standard error.
 pub struct Problems(Vec<(JobProblem, String)>);
 
 impl Problems {
-    /// Asks the nodes for the errors.
+    /// Fetches the tasks' standard error from the nodes.
     pub async fn of(client: &Client, condition: &JobCondition) -> Self {
         let mut problems = Vec::new();
         for (index, problem) in condition.problems.iter().enumerate() {
@@ -63,18 +63,18 @@ impl Problems {
         self.0.is_empty()
     }
 
-    /// `of`: the job's name, where several are listed.
-    pub fn render(&self, of: Option<&str>, style: Style) -> String {
+    /// `job_name` is the prefix of each problem. It is set when several jobs are listed.
+    pub fn render(&self, job_name: Option<&str>, style: Style) -> String {
         let mut lines = Vec::new();
         for (problem, errors) in &self.0 {
-            let place = match (of, problem.group.as_str()) {
+            let prefix = match (job_name, problem.group.as_str()) {
                 (Some(job), "") => format!("{job}: "),
                 (Some(job), group) => format!("{job}/{group}: "),
                 (None, "") => String::new(),
                 (None, group) => format!("{group}: "),
             };
             let count = if problem.count > 1 { format!("{} instances ", problem.count) } else { String::new() };
-            lines.push(style.paint(Paint::Bad, &printable(&format!("{place}{count}{}", problem.message))));
+            lines.push(style.paint(Paint::Bad, &printable(&format!("{prefix}{count}{}", problem.message))));
             lines.extend(errors.lines().map(|line| format!("  | {}", printable(line))));
             lines.extend(problem.commands.iter().map(|command| format!("  {command}")));
         }
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn what_runs_is_counted_where_something_is_wrong() {
+    fn conditions_show_instance_counts() {
         assert_eq!(brief(&condition("running", 2)), "running");
         assert_eq!(brief(&condition("restarting", 1)), "restarting (1 of 2 run)");
         assert_eq!(sentence(&condition("running", 2)), "running: 2 instances");

@@ -1,4 +1,4 @@
-//! The flags every command that talks to an agent shares, and what they and the environment amount to.
+//! The flags that all commands use to reach an agent. They are combined with the environment into a client.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use crate::api::client::{Address, Client, ClientError, ClientOptions, Tls, TlsOp
 
 const DEFAULT_ADDRESS: &str = "http://127.0.0.1:4646";
 
-/// Which agent to talk to, as whom, and in which colours.
+/// The agent's address, the credentials and the colour settings.
 #[derive(Args, Clone, Default)]
 pub struct Connection {
     /// Agent to talk to: http://host:port, https://host:port or unix:///path [env: PANNIER_ADDR, NOMAD_ADDR] [default: http://127.0.0.1:4646]
@@ -45,20 +45,20 @@ pub struct Connection {
     force_color: bool,
 }
 
-/// A client and the way to print for it.
+/// An API client and the output style.
 pub struct Session {
     pub client: Client,
     pub style: Style,
 }
 
 impl Session {
-    /// Shows the cluster's state. Without a leader, shows what the agent last knew, followed by the error.
+    /// Runs `show`. If the cluster has no leader, runs it again with stale reads and then returns the first error.
     pub async fn show(&self, show: impl AsyncFn(&Self) -> Outcome) -> Outcome {
         let outcome = show(self).await;
         let lacks_leader = |error: &anyhow::Error| error.downcast_ref::<ClientError>().is_some_and(ClientError::lacks_leader);
         if outcome.as_ref().is_err_and(lacks_leader) {
             note("The cluster has no leader. This is what the agent last knew:\n");
-            // The first error says more than a second one would.
+            // An error of the stale read is ignored, because the first error is more useful.
             let _ = show(&Self { client: self.client.stale(), style: self.style }).await;
         }
         outcome
@@ -66,13 +66,13 @@ impl Session {
 }
 
 impl Connection {
-    /// To the agent with this data directory, as root.
+    /// Connects through the root socket of the agent with this data directory.
     pub fn for_root(data_dir: &Path) -> Self {
         Self { address: Some(format!("unix://{}", data_dir.join(ROOT_SOCKET).display())), ..Self::default() }
     }
 
     /// # Errors
-    /// When the address makes no sense.
+    /// When the address or the TLS settings are invalid.
     pub fn open(&self) -> Result<Session, ClientError> {
         let env = |name: &str| std::env::var(name).ok();
         Ok(Session { client: Client::new(self.options(env)?), style: Style::detect(self.no_color, self.force_color, env) })
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags_win_over_our_environment_over_nomads() {
+    fn flags_override_pannier_variables_which_override_nomad_variables() {
         let env = |name: &str| match name {
             "NOMAD_ADDR" => Some("http://nomad:1".to_owned()),
             "PANNIER_ADDR" => Some("http://pannier:2".to_owned()),

@@ -1,10 +1,10 @@
-//! What a plan would change in a job, as an indented tree of added, removed and edited fields. Their names are those of the jobspec.
+//! Renders a job diff as an indented tree of added, removed and edited fields. Fields have their jobspec names.
 
 use super::style::{Paint, Style, printable};
 pub use crate::api::types::diff::JobDiff;
 use crate::api::types::diff::{FieldDiff, ObjectDiff, jobspec_name, readable};
 
-/// Blocks whose entries the author of the job has named.
+/// Blocks whose keys are chosen by the job's author. These keys are shown unchanged.
 const NAMED_BY_AUTHOR: [&str; 6] = ["Config", "Env", "GetterHeaders", "GetterOptions", "Header", "Volumes"];
 const PORTS: [&str; 2] = ["Dynamic Port", "Static Port"];
 const TASKS: &str = "Tasks";
@@ -29,7 +29,7 @@ pub fn render(diff: &JobDiff, style: Style, verbose: bool) -> String {
     tree.lines.join("\n")
 }
 
-fn shown(name: &str, value: &str) -> String {
+fn format_value(name: &str, value: &str) -> String {
     format!("{:?}", readable(name, value))
 }
 
@@ -54,7 +54,7 @@ impl Tree {
         self.lines.push(format!("{} {}{}", self.style.paint(paint, mark), "  ".repeat(depth), printable(text)).trim_end().to_owned());
     }
 
-    /// `block`: the API's name of what the fields are in.
+    /// `block` is the API name of the block that contains the fields.
     fn fields(&mut self, depth: usize, block: &str, fields: Option<&[FieldDiff]>) {
         for field in fields.into_iter().flatten() {
             let is_label = PORTS.contains(&block) && field.name == "Label";
@@ -62,9 +62,9 @@ impl Tree {
                 continue;
             }
             let values = match field.r#type.as_str() {
-                "Deleted" => shown(&field.name, &field.old),
-                "Edited" => format!("{} => {}", shown(&field.name, &field.old), shown(&field.name, &field.new)),
-                _ => shown(&field.name, &field.new),
+                "Deleted" => format_value(&field.name, &field.old),
+                "Edited" => format!("{} => {}", format_value(&field.name, &field.old), format_value(&field.name, &field.new)),
+                _ => format_value(&field.name, &field.new),
             };
             let name = if PORTS.contains(&block) && field.name == "Value" { "static".to_owned() } else { name_in(block, &field.name) };
             self.line(depth, &field.r#type, &format!("{name}: {values}{}", notes(field.annotations.as_deref())));
@@ -95,7 +95,7 @@ fn name_in(block: &str, name: &str) -> String {
     if NAMED_BY_AUTHOR.contains(&block) { name.to_owned() } else { jobspec_name(name) }
 }
 
-/// `port "http"`.
+/// The quoted label of a port block, such as `"http"` in `port "http"`. Empty for other blocks.
 fn label(object: &ObjectDiff) -> String {
     let label = object.fields.iter().flatten().find(|field| PORTS.contains(&object.name.as_str()) && field.name == "Label");
     label.map(|field| format!(" {:?}", if field.new.is_empty() { &field.old } else { &field.new })).unwrap_or_default()
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tree_shows_what_changes_and_what_that_causes() {
+    fn the_tree_shows_changes_and_their_effects() {
         let diff: JobDiff = serde_json::from_value(serde_json::json!({
             "Type": "Edited", "ID": "web", "Objects": null,
             "Fields": [{"Type": "Edited", "Name": "Priority", "Old": "50", "New": "60"}, {"Type": "None", "Name": "Region", "New": "global"}],

@@ -41,7 +41,7 @@ impl DocsArgs {
         match manual::find(&topic) {
             Ok(page) => show(page.text)?,
             Err(missing) if missing.near.is_empty() => bail!("the manual has no page {topic:?}; `pannier docs` lists all pages"),
-            Err(missing) => bail!("the manual has no page {topic:?}; these may be meant:\n{}", titles(missing.near)),
+            Err(missing) => bail!("the manual has no page {topic:?}; similar pages:\n{}", titles(missing.near)),
         }
         Ok(Exit::Ok)
     }
@@ -67,25 +67,25 @@ fn show(text: &str) -> anyhow::Result<()> {
     if std::io::stdout().is_terminal() { show_in_pager(text) } else { Ok(print(text)?) }
 }
 
-/// Prints `text` itself where there is no pager.
+/// Prints `text` directly if there is no pager.
 fn show_in_pager(text: &str) -> anyhow::Result<()> {
-    // Ctrl-C is for the pager: without a handler of its own this process would end first, and leave the terminal to two programs.
+    // The pager handles Ctrl-C. Without this handler, this process would exit first, and the shell and the pager would share the terminal.
     let _interrupts = signal(SignalKind::interrupt()).context("cannot listen for Ctrl-C")?;
     let chosen = std::env::var("PAGER").ok().filter(|pager| !pager.trim().is_empty());
     let mut command = Command::new("sh");
     command.arg("-c").arg(format!("exec {}", chosen.as_deref().unwrap_or("less"))).stdin(Stdio::piped());
     if std::env::var_os("LESS").is_none() {
-        // Ends by itself when the page fits, and leaves it on the screen.
+        // With these options, `less` exits if the page fits on the screen, and does not clear the screen.
         command.env("LESS", "FRX");
     }
     let Ok(mut pager) = command.spawn() else { return Ok(print(text)?) };
     let written = pager.stdin.take().map_or(Ok(()), |mut input| input.write_all(text.as_bytes()));
-    let status = pager.wait().context("the pager does not end")?;
+    let status = pager.wait().context("cannot wait for the pager")?;
     match written {
-        // What a shell says when there is no such program.
+        // The shell exits with these codes if it cannot find or execute the pager.
         _ if matches!(status.code(), Some(126 | 127)) => Ok(print(text)?),
-        // The reader left before the end.
-        Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error).context("the pager does not read"),
+        // A broken pipe only means that the user quit the pager before the end.
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error).context("cannot write to the pager"),
         _ => Ok(()),
     }
 }

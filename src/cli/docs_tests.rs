@@ -1,4 +1,4 @@
-//! What readers copy from the manual and the README must work.
+//! Checks that the jobs and commands in the manual and the README are valid.
 
 use clap::CommandFactory as _;
 use clap::error::ErrorKind;
@@ -28,7 +28,7 @@ fn blocks(text: &str, language: &str) -> Vec<(usize, String)> {
     found
 }
 
-/// The commands of pannier in lines of shell, as words.
+/// The pannier commands in a shell script, each split into words.
 fn commands(script: &str) -> Vec<Vec<String>> {
     let mut found: Vec<Vec<String>> = Vec::new();
     for line in script.replace("\\\n", " ").lines() {
@@ -94,7 +94,7 @@ fn commands_in_the_manual_exist() {
                 parse(&words).unwrap_or_else(|error| panic!("{name}.md:{line}: {}: {error}", words.join(" ")));
             }
         }
-        // In running text arguments may be left out.
+        // Commands in inline code may omit arguments.
         for span in text.split('`').skip(1).step_by(2).filter(|span| span.starts_with("pannier ") && !span.contains('\n')) {
             let words = commands(span);
             let Err(error) = parse(&words[0]) else { continue };
@@ -111,7 +111,7 @@ fn commands_in_the_manual_exist() {
 }
 
 #[test]
-fn shell_lines_are_taken_apart() {
+fn shell_lines_are_split_into_commands() {
     let script = "cat a | pannier job run -var 'a=b c' - > x # pannier no\nX=$(pannier var get a) && pannier \\\n  status\nsystemctl restart pannier";
     let expected = [vec!["pannier", "job", "run", "-var", "a=b c", "-"], vec!["pannier", "var", "get", "a"], vec!["pannier", "status"]];
     assert_eq!(commands(script), expected);

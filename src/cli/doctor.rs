@@ -1,4 +1,4 @@
-//! The arguments of `doctor`. What it does is the agent's.
+//! The arguments of `doctor`. The agent implements the checks.
 
 use std::path::PathBuf;
 

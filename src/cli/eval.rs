@@ -1,4 +1,4 @@
-//! `eval ...`: evaluations, the scheduler's reasons to act.
+//! `eval ...`: show, list and delete evaluations.
 
 use clap::{Args, Subcommand};
 
@@ -147,7 +147,7 @@ impl ListArgs {
         let Indexed { value: evaluations, next_token, .. } = session.client.list_evaluations(rows).await?;
         show(self.json, &evaluations, || evaluation_table(&evaluations, self.verbose).render_or("No evaluations found", session.style))?;
         if !next_token.is_empty() {
-            note(&format!("There are more: go on with -page-token {next_token}"));
+            note(&format!("There are more results: continue with -page-token {next_token}"));
         }
         Ok(Exit::Ok)
     }

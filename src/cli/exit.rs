@@ -6,11 +6,11 @@ use std::process::ExitCode;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
     Ok,
-    /// `job plan` found changes. The number is that of `Exit::Error`: scripts tell them apart by the command.
+    /// `job plan` found changes. The code equals [`Exit::ERROR`], which `job plan` does not use for errors.
     Changes,
     /// The change was accepted, but some allocations could not be placed. Or a server is unhealthy.
     NotAchieved,
-    /// The change was accepted, but its deployment failed. The number is that of `Exit::Error`, as scripts written for Nomad expect.
+    /// The change was accepted, but its deployment failed. The code equals [`Exit::ERROR`], as scripts written for Nomad expect.
     DeploymentFailed,
     /// Ended by Ctrl-C.
     Interrupted,

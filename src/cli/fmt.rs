@@ -11,7 +11,7 @@ use super::exit::{Exit, Outcome};
 use super::output::print;
 use crate::jobspec::format::format;
 
-const ENDINGS: [&str; 3] = ["hcl", "nomad", "pannier"];
+const EXTENSIONS: [&str; 3] = ["hcl", "nomad", "pannier"];
 
 /// Rewrite job files in the canonical layout
 #[derive(Args)]
@@ -41,7 +41,7 @@ pub struct FmtArgs {
     /// Print the lines that change
     #[arg(long)]
     diff: bool,
-    /// Look into directories of directories too
+    /// Also process subdirectories
     #[arg(long)]
     recursive: bool,
 }
@@ -62,10 +62,10 @@ impl FmtArgs {
         if !problems.is_empty() {
             bail!("{}", problems.join("\n"));
         }
-        self.verdict(changed)
+        self.check_result(changed)
     }
 
-    fn verdict(&self, changed: usize) -> Outcome {
+    fn check_result(&self, changed: usize) -> Outcome {
         match changed {
             1 if self.check => bail!("1 file is not in the canonical layout"),
             2.. if self.check => bail!("{changed} files are not in the canonical layout"),
@@ -78,13 +78,13 @@ impl FmtArgs {
         std::io::stdin().read_to_string(&mut text).context("cannot read standard input")?;
         let formatted = formatted(&text, "<stdin>")?;
         if self.check {
-            return self.verdict(usize::from(formatted != text));
+            return self.check_result(usize::from(formatted != text));
         }
-        print(if self.diff { difference(&text, &formatted) } else { formatted }.as_str())?;
+        print(if self.diff { line_diff(&text, &formatted) } else { formatted }.as_str())?;
         Ok(Exit::Ok)
     }
 
-    /// Whether the file is not, or was not, in the canonical layout.
+    /// Formats one file. Returns true if it was not in the canonical layout.
     fn file(&self, path: &Path) -> anyhow::Result<bool> {
         let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {:?}", path.display()))?;
         let formatted = formatted(&text, &path.display().to_string())?;
@@ -95,7 +95,7 @@ impl FmtArgs {
             print(&path.display().to_string())?;
         }
         if self.diff {
-            print(&difference(&text, &formatted))?;
+            print(&line_diff(&text, &formatted))?;
         }
         if self.write && !self.check {
             std::fs::write(path, formatted).with_context(|| format!("cannot write {:?}", path.display()))?;
@@ -103,7 +103,7 @@ impl FmtArgs {
         Ok(true)
     }
 
-    /// Files that were named, and job files of directories that were, in order.
+    /// The files given as arguments and the job files in the given directories, sorted.
     fn files(&self) -> anyhow::Result<Vec<PathBuf>> {
         let mut found = Vec::new();
         let mut waiting: Vec<PathBuf> = Vec::new();
@@ -122,7 +122,7 @@ impl FmtArgs {
                     if self.recursive && !is_hidden {
                         waiting.push(entry.path());
                     }
-                } else if entry.path().extension().is_some_and(|ending| ENDINGS.iter().any(|known| ending == *known)) {
+                } else if entry.path().extension().is_some_and(|extension| EXTENSIONS.iter().any(|known| extension == *known)) {
                     found.push(entry.path());
                 }
             }
@@ -137,8 +137,8 @@ fn formatted(text: &str, name: &str) -> anyhow::Result<String> {
     format(text, name).map_err(|problems| anyhow::anyhow!(problems.iter().map(|problem| problem.render(colour)).collect::<String>()))
 }
 
-/// Layout never adds or removes lines but at the end, so that line by line is a difference.
-fn difference(old: &str, new: &str) -> String {
+/// Compares line by line. This is enough, because formatting adds or removes lines only at the end.
+fn line_diff(old: &str, new: &str) -> String {
     let mut text = String::new();
     let mut new_lines = new.lines();
     for (index, old) in old.lines().enumerate() {
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_names_its_lines() {
-        assert_eq!(difference("a=1\nb = 2\n", "a = 1\nb = 2\n"), "@@ 1 @@\n-a=1\n+a = 1\n");
+    fn a_diff_has_line_numbers() {
+        assert_eq!(line_diff("a=1\nb = 2\n", "a = 1\nb = 2\n"), "@@ 1 @@\n-a=1\n+a = 1\n");
     }
 }

@@ -1,4 +1,4 @@
-//! Follows an evaluation to its end, printing what happens: the driver of [`Progress`].
+//! Follows an evaluation until it ends, and prints its progress. This module fetches the states that [`Progress`] turns into lines.
 
 use std::io;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use super::condition::Problems;
 use super::connection::Session;
 use super::exit::{Exit, Outcome};
 use super::output::print;
-use super::progress::{Line, Progress, deployment_rests, evaluation_ended, is_unplaced, lacks_only_room, settled};
+use super::progress::{Line, Progress, deployment_ended_or_waits, evaluation_ended, is_unplaced, lacks_only_capacity, settled};
 use super::style::Style;
 use super::time;
 use crate::api::client::{Client, Indexed};
@@ -18,29 +18,30 @@ use crate::api::types::evaluation::Evaluation;
 use crate::api::types::job::{JobCondition, JobProblem};
 use crate::util::clock::Timestamp;
 
-/// How long one waiting query lasts.
+/// Duration of a blocking query.
 const WAIT: Duration = Duration::from_secs(30);
-/// The same while allocations start and a deployment goes on: what goes wrong meanwhile is told soon.
+/// Duration of a blocking query while allocations start or a deployment runs. It is short, so that problems are reported soon.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
-/// The least time between two queries, should an agent answer a waiting one at once.
+/// Minimum time between two queries, in case the agent answers a blocking query at once.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How long a node may take to arrive, or another job to make room, before a deployment that needs nothing else is left to itself.
-const ROOM_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often the deployment that takes a job back is looked for. It is made within milliseconds.
+/// How long to follow a deployment that only lacks capacity. In this time, a node may join or another job may end.
+const CAPACITY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of polls for the deployment of a rollback. That deployment is created within milliseconds.
 const MAX_ROLLBACK_POLLS: u32 = 50;
 
-/// Follows `evaluation_id` until its allocations run or have failed, and its deployment, if any, has ended. What finds no place at first may do
-/// so within [`ROOM_TIMEOUT`]. A failed deployment ends with [`Exit::DeploymentFailed`], unplaced allocations with [`Exit::NotAchieved`].
+/// Follows `evaluation_id` until its allocations run or have failed, and its deployment, if any, has ended. A deployment may wait
+/// [`CAPACITY_TIMEOUT`] for capacity. Returns [`Exit::DeploymentFailed`] for a failed deployment, and [`Exit::NotAchieved`] if allocations
+/// remain unplaced.
 ///
 /// # Errors
 /// When the agent cannot be asked, or the evaluation fails.
 pub async fn evaluation(session: &Session, evaluation_id: &str, full_ids: bool) -> Outcome {
-    let mut follower = Follower::new(session, full_ids, Some(ROOM_TIMEOUT));
+    let mut follower = Follower::new(session, full_ids, Some(CAPACITY_TIMEOUT));
     let shown = follower.progress.id(evaluation_id).to_owned();
     follower.print(vec![Line::Headline(format!("Monitoring evaluation {shown:?}"))])?;
     let mut evaluation = follower.until_evaluated(evaluation_id).await?;
     while evaluation.status == "canceled" && !evaluation.next_eval.is_empty() {
-        // Decided together with another one of the job.
+        // The evaluation was merged into another evaluation of the same job.
         let next = evaluation.next_eval;
         evaluation = follower.until_evaluated(&next).await?;
     }
@@ -58,14 +59,14 @@ pub async fn evaluation(session: &Session, evaluation_id: &str, full_ids: bool) 
         follower.until_settled(&evaluation).await?;
     }
     follower.print(verdict)?;
-    if evaluation.deployment_id.is_empty() || follower.was_over_before(&evaluation).await? {
+    if evaluation.deployment_id.is_empty() || follower.deployment_ended_earlier(&evaluation).await? {
         return Ok(if placed { Exit::Ok } else { Exit::NotAchieved });
     }
     follower.until_deployed(&evaluation.deployment_id).await
 }
 
-/// Follows a deployment until it ends or waits for a person, and the one that takes its job back if it fails. Waits for room as long as it
-/// takes.
+/// Follows a deployment until it ends, is paused or waits for manual promotion. If it fails, also follows the rollback. There is no time
+/// limit for missing capacity.
 ///
 /// # Errors
 /// When the agent cannot be asked.
@@ -73,13 +74,13 @@ pub async fn deployment(session: &Session, id: &str, full_ids: bool) -> Outcome 
     Follower::new(session, full_ids, None).until_deployed(id).await
 }
 
-/// Waits until every allocation that an evaluation placed runs, or is done; answers with one that is neither and will not be.
+/// Waits until no allocation that an evaluation placed is pending. Returns the id of one that is neither running nor complete, if any.
 ///
 /// # Errors
 /// When the agent cannot be asked.
 pub async fn until_running(client: &Client, evaluation: &str) -> anyhow::Result<Option<String>> {
     let mut evaluation = client.await_evaluation(evaluation, 0, WAIT).await?.value;
-    // Another one of the job has done its work.
+    // The evaluation was merged into another evaluation of the same job.
     while evaluation.status == "canceled" && !evaluation.next_eval.is_empty() {
         evaluation = client.await_evaluation(&evaluation.next_eval, 0, WAIT).await?.value;
     }
@@ -98,17 +99,17 @@ struct Follower<'a> {
     client: &'a Client,
     style: Style,
     progress: Progress,
-    /// How long to wait for room for the rest of a deployment; `None`: until its deadline.
-    room_timeout: Option<Duration>,
+    /// How long a deployment may wait for capacity. `None` means until the deployment's own deadline.
+    capacity_timeout: Option<Duration>,
 }
 
 impl<'a> Follower<'a> {
-    fn new(session: &'a Session, full_ids: bool, room_timeout: Option<Duration>) -> Self {
-        Self { client: &session.client, style: session.style, progress: Progress::new(full_ids), room_timeout }
+    fn new(session: &'a Session, full_ids: bool, capacity_timeout: Option<Duration>) -> Self {
+        Self { client: &session.client, style: session.style, progress: Progress::new(full_ids), capacity_timeout }
     }
 
-    /// Whether the evaluation's deployment had come to its end before: what that was is not about what was asked for now.
-    async fn was_over_before(&self, evaluation: &Evaluation) -> anyhow::Result<bool> {
+    /// Whether the deployment had ended before the evaluation was created. Its result then does not concern the current request.
+    async fn deployment_ended_earlier(&self, evaluation: &Evaluation) -> anyhow::Result<bool> {
         let deployment = self.client.deployment(&evaluation.deployment_id).await?;
         let is_over = matches!(deployment.status.as_str(), "failed" | "successful" | "cancelled");
         Ok(is_over && deployment.modify_index < evaluation.create_index)
@@ -139,7 +140,7 @@ impl<'a> Follower<'a> {
             if settled(&answer.value) {
                 return Ok(());
             }
-            // They take their time: for want of a template's data, perhaps.
+            // Nothing changed during the query. The allocations may be stuck, for instance on missing template data.
             if answer.index == index {
                 self.print_problems(&evaluation.job_id).await?;
             }
@@ -148,15 +149,15 @@ impl<'a> Follower<'a> {
     }
 
     async fn until_deployed(&mut self, id: &str) -> Outcome {
-        let deployment = self.until_rest(id).await?;
+        let deployment = self.watch_deployment(id).await?;
         let shown = self.progress.id(id).to_owned();
         match deployment.status.as_str() {
             "failed" => {
                 self.print(vec![Line::Headline(format!("Deployment {shown:?} failed: {}", deployment.status_description))])?;
                 if self.was_reverted(&deployment).await?
-                    && let Some(back) = self.next_deployment(&deployment).await?
+                    && let Some(rollback) = self.next_deployment(&deployment).await?
                 {
-                    self.until_rest(&back).await?;
+                    self.watch_deployment(&rollback).await?;
                 }
                 Ok(Exit::DeploymentFailed)
             }
@@ -165,8 +166,8 @@ impl<'a> Follower<'a> {
                 Ok(Exit::DeploymentFailed)
             }
             "successful" => Ok(Exit::Ok),
-            _ if !deployment_rests(&deployment) => {
-                self.print_shortage(&deployment).await?;
+            _ if !deployment_ended_or_waits(&deployment) => {
+                self.print_missing_capacity(&deployment).await?;
                 Ok(Exit::NotAchieved)
             }
             _ => {
@@ -176,38 +177,38 @@ impl<'a> Follower<'a> {
         }
     }
 
-    async fn until_rest(&mut self, id: &str) -> anyhow::Result<Deployment> {
+    async fn watch_deployment(&mut self, id: &str) -> anyhow::Result<Deployment> {
         let shown = self.progress.id(id).to_owned();
         self.print(vec![Line::Headline(format!("Monitoring deployment {shown:?}"))])?;
         let mut index = 0;
-        let mut short_since: Option<Instant> = None;
+        let mut unplaced_since: Option<Instant> = None;
         loop {
             let answer = self.client.await_deployment(id, index, POLL_INTERVAL).await?;
             let problems = self.print_problems(&answer.value.job_id).await?;
             let lines = self.progress.deployment(&answer.value);
-            let is_news = !lines.is_empty();
+            let has_changed = !lines.is_empty();
             self.print(lines)?;
-            if is_news && answer.value.task_groups.values().any(|group| group.unhealthy_allocs > 0) {
+            if has_changed && answer.value.task_groups.values().any(|group| group.unhealthy_allocs > 0) {
                 let allocations = self.client.deployment_allocations(id).await?;
                 let lines = self.progress.unhealthy(&allocations);
                 self.print(lines)?;
             }
-            if deployment_rests(&answer.value) {
+            if deployment_ended_or_waits(&answer.value) {
                 return Ok(answer.value);
             }
-            // A node may just be about to join, or another job to end.
-            short_since = problems.iter().any(is_unplaced).then(|| short_since.unwrap_or_else(Instant::now));
-            let waited = short_since.map(|since| since.elapsed());
-            let has_waited = self.room_timeout.zip(waited).is_some_and(|(timeout, waited)| waited >= timeout);
-            if has_waited && !is_news && lacks_only_room(&answer.value, &problems) {
+            // Missing capacity can be temporary: a node may be about to join, or another job may end.
+            unplaced_since = problems.iter().any(is_unplaced).then(|| unplaced_since.unwrap_or_else(Instant::now));
+            let waited = unplaced_since.map(|since| since.elapsed());
+            let has_waited = self.capacity_timeout.zip(waited).is_some_and(|(timeout, waited)| waited >= timeout);
+            if has_waited && !has_changed && lacks_only_capacity(&answer.value, &problems) {
                 return Ok(answer.value);
             }
             index = next_index(index, &answer).await;
         }
     }
 
-    /// Says what a deployment lacks that only the user, a new node or the end of another job can provide.
-    async fn print_shortage(&self, deployment: &Deployment) -> io::Result<()> {
+    /// Prints which capacity a deployment lacks. Only the user, a new node or the end of another job can provide it.
+    async fn print_missing_capacity(&self, deployment: &Deployment) -> io::Result<()> {
         let shown = self.progress.id(&deployment.id);
         let count = |of: fn(&DeploymentState) -> u64| deployment.task_groups.values().map(of).sum::<u64>();
         let (healthy, wanted) = (count(|group| group.healthy_allocs), count(|group| group.desired_total));
@@ -227,23 +228,23 @@ impl<'a> Follower<'a> {
         ))
     }
 
-    /// An older agent knows no condition, and the job may be gone.
+    /// `None` if the agent is too old to report a condition, or if the request fails, for instance because the job was deleted.
     async fn condition(&self, job: &str) -> Option<JobCondition> {
         self.client.job_summary(job).await.ok()?.condition
     }
 
-    /// Says what keeps a job's instances from running, each thing once. Returns all problems.
+    /// Prints the job's problems that have not been printed yet. Returns all of its problems.
     async fn print_problems(&mut self, job: &str) -> io::Result<Vec<JobProblem>> {
         let Some(condition) = self.condition(job).await else { return Ok(Vec::new()) };
-        let news = JobCondition { problems: self.progress.new_problems(&condition.problems), ..condition };
-        let problems = Problems::of(self.client, &news).await;
+        let unreported = JobCondition { problems: self.progress.new_problems(&condition.problems), ..condition };
+        let problems = Problems::of(self.client, &unreported).await;
         if !problems.is_empty() {
             print(&problems.render(None, self.style))?;
         }
         Ok(condition.problems)
     }
 
-    /// Whether the job was given its last stable version again: a version like any other.
+    /// Whether the job was reverted to its last stable version. A revert creates a new version, so the version number has increased.
     async fn was_reverted(&self, failed: &Deployment) -> anyhow::Result<bool> {
         if !failed.task_groups.values().any(|group| group.auto_revert) {
             return Ok(false);
@@ -252,7 +253,7 @@ impl<'a> Follower<'a> {
         Ok(job["Version"].as_u64().is_some_and(|version| version > failed.job_version))
     }
 
-    /// The deployment that came after `failed`; `None` if none comes in time.
+    /// The deployment created after `failed`. `None` if none appears in time.
     async fn next_deployment(&self, failed: &Deployment) -> anyhow::Result<Option<String>> {
         for _ in 0..MAX_ROLLBACK_POLLS {
             let latest = self.client.latest_deployment(&failed.job_id).await?;
@@ -276,7 +277,7 @@ impl<'a> Follower<'a> {
     }
 }
 
-/// The index to wait beyond next. An index that goes backwards starts anew.
+/// The index for the next blocking query. It is reset to 0 if the agent's index went backwards.
 async fn next_index<T>(asked: u64, answer: &Indexed<T>) -> u64 {
     if answer.index <= asked {
         tokio::time::sleep(PAUSE).await;
@@ -307,12 +308,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_job_that_runs_ends_well() {
+    async fn a_running_job_exits_ok() {
         assert_eq!(follow(running).await.unwrap(), Exit::Ok);
     }
 
     #[tokio::test]
-    async fn missing_room_has_its_own_exit() {
+    async fn missing_capacity_has_its_own_exit_code() {
         let outcome = follow(|path| match path {
             "/v1/evaluation/e1" => {
                 (200, vec![r#"{"ID":"e1","Type":"batch","Status":"complete","FailedTGAllocs":{"g":{"NodesEvaluated":1}}}"#])
@@ -324,7 +325,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_placed_later_ends_well() {
+    async fn a_later_placement_exits_ok() {
         let outcome = follow(|path| match path {
             "/v1/evaluation/e1" => (
                 200,
@@ -353,7 +354,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_decided_with_another_evaluation_is_followed_there() {
+    async fn a_merged_evaluation_is_followed_to_its_successor() {
         let merged = follow(|path| match path {
             "/v1/evaluation/e0" => (200, vec![r#"{"ID":"e0","Status":"complete","FailedTGAllocs":{"g":{"NodesEvaluated":1}}}"#]),
             "/v1/evaluation/e1" => (200, vec![r#"{"ID":"e1","Status":"canceled","NextEval":"e0"}"#]),

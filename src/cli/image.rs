@@ -12,7 +12,7 @@ use super::resolve;
 use super::table::Table;
 use crate::api::types::images::{ImageImportRequest, NodeImage};
 
-/// Docker's lists show as much of an id.
+/// Number of characters shown of an image id, as in Docker's lists.
 const SHOWN_ID: usize = 12;
 
 #[derive(Subcommand)]
@@ -34,17 +34,17 @@ impl ImageCommand {
     }
 }
 
-/// Whose images a command is about.
+/// The node whose images a command manages.
 #[derive(Args)]
-struct Place {
-    /// Another node than the agent's own, by its id or the beginning of it
+struct Target {
+    /// Id of the node, or the beginning of it [default: the node of the agent that you are connected to]
     #[arg(long, value_name = "ID")]
     node: Option<String>,
     #[command(flatten)]
     connection: Connection,
 }
 
-impl Place {
+impl Target {
     async fn open(&self) -> anyhow::Result<(Session, Option<String>)> {
         let session = self.connection.open()?;
         let node = match &self.node {
@@ -66,12 +66,12 @@ pub struct ListArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    place: Place,
+    target: Target,
 }
 
 impl ListArgs {
     async fn run(self) -> Outcome {
-        let (session, node) = self.place.open().await?;
+        let (session, node) = self.target.open().await?;
         let images = session.client.list_images(node.as_deref()).await?;
         if self.json {
             print_json(&images)?;
@@ -89,7 +89,7 @@ fn table(images: &[NodeImage]) -> Table {
     for image in images {
         let id = image.id.strip_prefix("sha256:").unwrap_or(&image.id);
         let id = id.get(..SHOWN_ID).unwrap_or(id).to_owned();
-        // The digest of each name would fill the line.
+        // Names with a digest are omitted, because they would fill the line.
         let names: Vec<&str> = image.names.iter().map(String::as_str).filter(|name| !name.contains('@')).collect();
         let names = if names.is_empty() { "<none>".to_owned() } else { names.join(", ") };
         table.row([id.into(), names.into(), (image.layers as u64).into(), image.in_use.into()]);
@@ -105,12 +105,12 @@ Examples:
 pub struct PullArgs {
     image: String,
     #[command(flatten)]
-    place: Place,
+    target: Target,
 }
 
 impl PullArgs {
     async fn run(self) -> Outcome {
-        let (session, node) = self.place.open().await?;
+        let (session, node) = self.target.open().await?;
         let image = session.client.pull_image(node.as_deref(), &self.image).await?;
         print(&image.names.join("\n"))?;
         Ok(Exit::Ok)
@@ -132,14 +132,14 @@ pub struct ImportArgs {
     #[arg(long)]
     name: Option<String>,
     #[command(flatten)]
-    place: Place,
+    target: Target,
 }
 
 impl ImportArgs {
     async fn run(self) -> Outcome {
         let path = std::path::absolute(&self.archive).with_context(|| self.archive.display().to_string())?;
         let path = path.to_str().context("the archive's path must be UTF-8")?.to_owned();
-        let (session, node) = self.place.open().await?;
+        let (session, node) = self.target.open().await?;
         let request = ImageImportRequest { path, name: self.name.unwrap_or_default() };
         for image in session.client.import_images(node.as_deref(), &request).await? {
             print(&image.names.join("\n"))?;
@@ -155,12 +155,12 @@ Examples:
   pannier image prune")]
 pub struct PruneArgs {
     #[command(flatten)]
-    place: Place,
+    target: Target,
 }
 
 impl PruneArgs {
     async fn run(self) -> Outcome {
-        let (session, node) = self.place.open().await?;
+        let (session, node) = self.target.open().await?;
         let removed = session.client.prune_images(node.as_deref()).await?;
         print(&format!("Removed {} images and {} layers", removed.images, removed.layers))?;
         Ok(Exit::Ok)

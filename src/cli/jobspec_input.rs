@@ -15,7 +15,7 @@ use crate::api::types::job::JobSubmission;
 use crate::jobspec::{self, Diagnostic, KeptVariables, Severity, VariableFile, VariableSources};
 use crate::util::shell::quoted;
 
-/// A source longer than this is not kept beside the job.
+/// A longer source is not stored with the job.
 const MAX_SOURCE_BYTES: usize = 1_000_000;
 const ENV_PREFIXES: [&str; 2] = ["NOMAD_VAR_", "PANNIER_VAR_"];
 
@@ -40,8 +40,8 @@ pub struct JobspecArgs {
 }
 
 impl JobspecArgs {
-    /// The arguments for another command that shall read the same job.
-    pub fn as_typed(&self) -> String {
+    /// These arguments in shell syntax, for another command that reads the same job.
+    pub fn command_line(&self) -> String {
         let mut words: Vec<String> = self.json.then(|| "-json".to_owned()).into_iter().collect();
         words.extend(self.var.iter().map(|var| format!("-var {}", quoted(var))));
         words.extend(self.var_file.iter().map(|file| format!("-var-file {}", quoted(file))));
@@ -56,14 +56,14 @@ pub struct JobspecInput {
     pub job: Value,
     pub submission: Option<JobSubmission>,
     /// Messages of the warnings that were printed already.
-    said: Vec<String>,
+    printed: Vec<String>,
     /// Whether the file sets the job's namespace.
     names_namespace: bool,
 }
 
 impl JobspecInput {
     /// # Errors
-    /// When the job has none: every job that was parsed has one.
+    /// When the job has no ID. This does not happen for a parsed job.
     pub fn id(&self) -> anyhow::Result<&str> {
         self.job.get("ID").and_then(Value::as_str).filter(|id| !id.is_empty()).context("the job has no ID")
     }
@@ -78,7 +78,7 @@ impl JobspecInput {
 
     /// The lines of an agent's warnings that this command line has not printed itself.
     pub fn unreported(&self, warnings: &str) -> String {
-        let is_new = |line: &&str| !self.said.iter().any(|said| line.trim().starts_with(said.as_str()));
+        let is_new = |line: &&str| !self.printed.iter().any(|printed| line.trim().starts_with(printed.as_str()));
         warnings.lines().filter(is_new).collect::<Vec<_>>().join("\n")
     }
 }
@@ -86,7 +86,7 @@ impl JobspecInput {
 /// Reads, parses and validates the file that `args` name; warnings go to standard error.
 ///
 /// # Errors
-/// When a file cannot be read, a variable is malformed, or the text is not a job that could be run: all problems at once, each with its place.
+/// When a file cannot be read, a variable is malformed, or the job is invalid. The error lists all problems with their locations.
 pub fn read(args: &JobspecArgs) -> anyhow::Result<JobspecInput> {
     let source = read_source(&args.path, "job file")?;
     let (env, flags) = variables_of(&args.var, std::env::vars())?;
@@ -111,19 +111,19 @@ pub fn read(args: &JobspecArgs) -> anyhow::Result<JobspecInput> {
         return Err(report("the job file", &errors));
     }
     let colour = std::io::stderr().is_terminal();
-    let mut said = Vec::new();
+    let mut printed = Vec::new();
     for warning in parsed.warnings.iter().chain(&parsed.unknown_fields).chain(&warnings) {
         note(&warning.render(colour));
-        said.push(warning.message.clone());
+        printed.push(warning.message.clone());
     }
     let format = if is_json { "json" } else { "hcl2" }.to_owned();
     let KeptVariables { flags: variable_flags, text: variables } = parsed.variables;
     let submission = (source.len() <= MAX_SOURCE_BYTES).then_some(JobSubmission { source, format, variable_flags, variables });
     let names_namespace = parsed.as_written["Namespace"].is_string() || &*parsed.job.key.namespace != "default";
-    Ok(JobspecInput { job: jobspec::json::job_to_value(&parsed.job), submission, said, names_namespace })
+    Ok(JobspecInput { job: jobspec::json::job_to_value(&parsed.job), submission, printed, names_namespace })
 }
 
-/// Whose YAML a text is, and the manual's page about it.
+/// Detects the YAML of Kubernetes or Docker Compose. Returns the tool's name and the manual page about it.
 fn other_tool(source: &str) -> Option<(&'static str, &'static str)> {
     let begins = |key: &str| source.lines().any(|line| line.starts_with(key));
     if begins("apiVersion:") {
@@ -139,7 +139,7 @@ fn is_api_job(source: &str) -> bool {
     parsed.is_some_and(|object| !object.contains_key("job") && ["Job", "ID", "TaskGroups"].iter().any(|name| object.contains_key(*name)))
 }
 
-/// What is wrong with a file that somebody wrote, each problem with its place.
+/// Combines the problems of an input file, with their locations, into one error.
 pub fn report(file: &str, problems: &[Diagnostic]) -> anyhow::Error {
     let colour = std::io::stderr().is_terminal();
     let rendered: Vec<String> = problems.iter().map(|problem| problem.render(colour)).collect();
@@ -152,7 +152,7 @@ fn read_variable_file(path: &String) -> anyhow::Result<VariableFile> {
     Ok(VariableFile { name: path.clone(), text })
 }
 
-/// The text of a file, or of standard input for `-`; `noun` is what errors call it.
+/// Reads a file, or standard input for `-`. `noun` names the file in error messages.
 pub fn read_source(path: &str, noun: &str) -> anyhow::Result<String> {
     let read = || {
         if path != "-" {
@@ -172,7 +172,7 @@ fn to_text(bytes: Vec<u8>) -> anyhow::Result<String> {
 
 type Flags = Vec<(String, String)>;
 
-/// Variables of the environment by name, and flags in their order.
+/// The variables from the environment by name, and those from flags in the given order.
 fn variables_of(flags: &[String], env: impl Iterator<Item = (String, String)>) -> anyhow::Result<(BTreeMap<String, String>, Flags)> {
     let env = env.filter_map(|(name, value)| {
         let name = ENV_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix))?;
@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_two_kinds_of_json_are_told_apart() {
+    fn the_two_kinds_of_json_are_distinguished() {
         assert!(is_api_job(" {\"Job\": {}}") && is_api_job("{\"ID\": \"x\"}"));
         assert!(!is_api_job("{\"job\": {\"x\": {}}}") && !is_api_job("job \"x\" {}") && !is_api_job("{"));
     }

@@ -1,7 +1,7 @@
-//! The command line: one file per noun, in Nomad's verbs and flags.
+//! The command line, with Nomad's commands and flags. Each top-level command has its own module.
 //!
-//! Commands talk to an agent through `api::client` only. Each parses its flags into an `...Args`, fetches, renders
-//! with a plain function of what it fetched, and ends with an `exit::Exit`. [`main`] is the way in.
+//! Commands talk to an agent only through `api::client`. Each command parses its flags into an `...Args` struct, fetches data, renders it
+//! with a pure function, and returns an `exit::Exit`. [`main`] is the entry point.
 
 use crate as cli;
 use pannier_api as api;
@@ -113,7 +113,7 @@ enum Command {
     Client(Box<ClientCommand>),
 }
 
-/// The commands that end by themselves; most talk to an agent.
+/// The short-lived commands. Most of them talk to an agent.
 #[derive(Subcommand)]
 enum ClientCommand {
     /// Run and manage jobs
@@ -194,7 +194,7 @@ enum ClientCommand {
     Version(version::VersionArgs),
 }
 
-/// Parses the process's arguments and does what they say. `agent`, `doctor` and how images are saved are the caller's.
+/// Parses the process's arguments and runs the command. The caller provides `agent`, `doctor` and the function that saves images.
 pub fn main(run_agent: fn(AgentArgs) -> ExitCode, run_doctor: fn(&DoctorArgs) -> ExitCode, save_image: bundle::SaveImage) -> ExitCode {
     let commands = Cli::command();
     let argv = argv::normalize(&commands, std::env::args_os());
@@ -202,12 +202,12 @@ pub fn main(run_agent: fn(AgentArgs) -> ExitCode, run_doctor: fn(&DoctorArgs) ->
     let command = match parsed {
         Ok(cli) => cli.command,
         Err(error) => {
-            // Help and version come this way too. There is nobody to tell when the terminal is gone.
+            // clap also returns help and version as errors. A failure to print is ignored, because it cannot be reported.
             let _ = error.print();
             if !error.use_stderr() {
                 return Exit::Ok.into();
             }
-            // Where 1 says that there are changes, a mistyped flag must not.
+            // For `job plan`, exit code 1 means that there are changes, so a usage error needs another code.
             let is_plan = argv.iter().skip(1).find(|word| *word != "job").is_some_and(|word| word == "plan");
             return if is_plan { Exit::PlanError.into() } else { ExitCode::from(Exit::ERROR) };
         }
@@ -232,17 +232,17 @@ pub fn main(run_agent: fn(AgentArgs) -> ExitCode, run_doctor: fn(&DoctorArgs) ->
 /// Runs a command until it ends or Ctrl-C is pressed.
 fn run_client(command: ClientCommand) -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
-    let hands_on_interrupts = matches!(&command, ClientCommand::Var(command) if command.hands_on_interrupts());
+    let handles_interrupts = matches!(&command, ClientCommand::Var(command) if command.handles_interrupts());
     let outcome = runtime.block_on(async {
         tokio::select! {
             outcome = Box::pin(command.run()) => outcome,
-            interrupted = tokio::signal::ctrl_c(), if !hands_on_interrupts => {
+            interrupted = tokio::signal::ctrl_c(), if !handles_interrupts => {
                 interrupted.context("cannot listen for Ctrl-C")?;
                 Ok(Exit::Interrupted)
             }
         }
     });
-    // A connection that still waits for an answer must not delay the end.
+    // A connection that still waits for a response must not delay the exit.
     runtime.shutdown_background();
     outcome
 }

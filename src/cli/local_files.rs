@@ -1,4 +1,4 @@
-//! The files of the person at the terminal: those that a jobspec reads with `file()` and the like, and examples written for them.
+//! Access to the user's files: reads them for jobspec functions such as `file()`, and writes example files.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -7,10 +7,10 @@ use anyhow::{Context as _, anyhow};
 
 use crate::jobspec::FileAccess;
 
-/// A directory tree larger than this is not what a jobspec wants the files of.
+/// Limit for listing a directory tree. A jobspec that lists a larger tree is most likely a mistake.
 const MAX_FILES: usize = 100_000;
 
-/// Writes a file that is not there yet.
+/// Writes a new file. Fails if the file exists.
 pub fn write_new(path: &str, text: &str) -> anyhow::Result<()> {
     let mut file = std::fs::File::create_new(path).map_err(|error| match error.kind() {
         std::io::ErrorKind::AlreadyExists => anyhow!("{path:?} exists already, and is left alone: name another file"),
@@ -39,7 +39,7 @@ impl FileAccess for LocalFiles {
             let unreadable = |error: std::io::Error| format!("cannot read {:?}: {error}", next.display());
             for entry in std::fs::read_dir(&next).map_err(unreadable)? {
                 let entry = entry.map_err(unreadable)?;
-                // A link to a directory may lead back to where it is.
+                // Symbolic links to directories are not followed, because they can form a cycle.
                 if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                     waiting.push(entry.path());
                 } else if entry.path().is_file()

@@ -1,4 +1,4 @@
-//! `namespace ...`: jobs, services and variables set apart by name.
+//! `namespace ...`: manage namespaces, which separate jobs, services and variables.
 
 mod apply;
 

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_closed_output_is_a_quiet_end() {
+    fn only_a_broken_pipe_counts_as_closed_output() {
         assert!(is_closed_pipe(&io::Error::from(io::ErrorKind::BrokenPipe).into()));
         assert!(!is_closed_pipe(&io::Error::from(io::ErrorKind::NotFound).into()));
         assert!(!is_closed_pipe(&anyhow::anyhow!("broken pipe")));

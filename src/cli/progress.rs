@@ -1,6 +1,6 @@
-//! What is worth telling a person about an evaluation, its allocations and its deployment as they change.
+//! Turns the changes of an evaluation, its allocations and its deployment into lines for the user.
 //!
-//! Pure: [`Progress`] is fed with each new state and answers the lines to print; `follow` drives it.
+//! This module does no I/O. `follow` passes each new state to [`Progress`], which returns the lines to print.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ const SHORT_ID_LENGTH: usize = 8;
 /// A line of progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Line {
-    /// The start or the end of something.
+    /// The start or the end of an evaluation or a deployment.
     Headline(String),
     Detail(String),
 }
@@ -30,16 +30,16 @@ impl Line {
 /// Healthy and unhealthy allocations of each group.
 type Health = BTreeMap<String, (u64, u64)>;
 
-/// What has been told so far.
+/// The state that has been reported so far.
 #[derive(Debug, Default)]
 pub struct Progress {
     full_ids: bool,
     evaluation_status: String,
     /// Client status of each allocation seen.
     allocations: BTreeMap<String, String>,
-    /// Description and health told last.
+    /// The deployment's description and health as last reported.
     deployment: Option<(String, Health)>,
-    /// Why allocations are not healthy: many fail for the same reason.
+    /// The problems already reported. Many allocations fail for the same reason, which is printed only once.
     reasons: BTreeSet<String>,
 }
 
@@ -71,7 +71,7 @@ impl Progress {
         lines
     }
 
-    /// `evaluation_index` tells allocations that the evaluation made from those it only changed.
+    /// Allocations older than `evaluation_index` are reported as modified, the others as created.
     pub fn allocations(&mut self, rows: &[AllocationListStub], evaluation_index: u64) -> Vec<Line> {
         let mut lines = Vec::new();
         for row in rows {
@@ -114,13 +114,13 @@ impl Progress {
         lines
     }
 
-    /// What was not told yet. How often a task was restarted is no news.
+    /// The problems that have not been reported yet. A higher restart count does not make a problem new.
     pub fn new_problems(&mut self, problems: &[JobProblem]) -> Vec<JobProblem> {
         let key = |problem: &JobProblem| format!("{} {} {}", problem.group, problem.kind, problem.task);
         problems.iter().filter(|problem| self.reasons.insert(key(problem))).cloned().collect()
     }
 
-    /// What went wrong in the unhealthy ones of a deployment's allocations.
+    /// Reports why allocations of a deployment are unhealthy. Each reason is reported once.
     pub fn unhealthy(&mut self, rows: &[AllocationListStub]) -> Vec<Line> {
         let mut lines = Vec::new();
         for row in rows.iter().filter(|row| row.deployment_status.as_ref().is_some_and(|status| status.healthy == Some(false))) {
@@ -132,7 +132,7 @@ impl Progress {
         lines
     }
 
-    /// How the evaluation ended, with the reasons of allocations that found no place.
+    /// The result of the evaluation, with the reasons for failed placements.
     pub fn verdict(&self, evaluation: &Evaluation) -> Vec<Line> {
         let ended = format!("Evaluation {:?} finished with status {:?}", self.id(&evaluation.id), evaluation.status);
         if evaluation.failed_tg_allocs.is_empty() {
@@ -154,16 +154,17 @@ pub fn evaluation_ended(evaluation: &Evaluation) -> bool {
     matches!(evaluation.status.as_str(), "complete" | "failed" | "canceled")
 }
 
-/// True when no allocation that shall run is still on its way.
+/// True when no allocation that should run is still pending.
 pub fn settled(rows: &[AllocationListStub]) -> bool {
     rows.iter().all(|row| row.desired_status != "run" || row.client_status != "pending")
 }
 
-/// True when the deployment ended, or waits for a person.
-pub fn deployment_rests(deployment: &Deployment) -> bool {
+/// True when the deployment has ended, is paused, or waits for manual promotion.
+pub fn deployment_ended_or_waits(deployment: &Deployment) -> bool {
     let waiting = || deployment.task_groups.values().filter(|group| group.desired_canaries > 0 && !group.promoted);
-    let needs_person = waiting().any(|group| !group.auto_promote);
-    let waits = deployment.status == "paused" || needs_person && waiting().all(|group| group.healthy_allocs >= group.desired_canaries);
+    let needs_manual_promotion = waiting().any(|group| !group.auto_promote);
+    let waits =
+        deployment.status == "paused" || needs_manual_promotion && waiting().all(|group| group.healthy_allocs >= group.desired_canaries);
     waits || matches!(deployment.status.as_str(), "successful" | "failed" | "cancelled")
 }
 
@@ -171,12 +172,12 @@ pub fn is_unplaced(problem: &JobProblem) -> bool {
     problem.kind == "unplaced"
 }
 
-/// True when the health of everything that was placed is known, nothing will be tried again, and the rest of the deployment has no place.
-pub fn lacks_only_room(deployment: &Deployment, problems: &[JobProblem]) -> bool {
+/// True when only capacity is missing: the health of all placed allocations is known, no retry is pending, and the rest is unplaced.
+pub fn lacks_only_capacity(deployment: &Deployment, problems: &[JobProblem]) -> bool {
     let mut groups = deployment.task_groups.values();
     let is_known = groups.all(|group| group.healthy_allocs + group.unhealthy_allocs >= group.placed_allocs);
-    let goes_on = |problem: &JobProblem| !problem.next_try.is_empty() || matches!(problem.kind.as_str(), "restarting" | "starting");
-    is_known && problems.iter().any(is_unplaced) && !problems.iter().any(goes_on)
+    let is_in_progress = |problem: &JobProblem| !problem.next_try.is_empty() || matches!(problem.kind.as_str(), "restarting" | "starting");
+    is_known && problems.iter().any(is_unplaced) && !problems.iter().any(is_in_progress)
 }
 
 /// The first eight characters of an id.
@@ -210,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn each_change_is_told_once() {
+    fn each_change_is_reported_once() {
         let mut progress = Progress::new(false);
         let mut evaluation: Evaluation = serde_json::from_value(json!({"ID": "e", "JobID": "web", "Status": "pending"})).unwrap();
         assert_eq!(details(progress.evaluation(&evaluation)), ["Evaluation triggered by job \"web\""]);
@@ -230,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn stopped_and_modified_allocations_are_told_apart() {
+    fn stopped_and_modified_allocations_are_distinguished() {
         let stopped = [row("pending", "stop")];
         assert_eq!(details(Progress::new(false).allocations(&stopped, 10)), ["Allocation \"a1a1a1a1\" is stopped: not needed"]);
         assert!(settled(&stopped));
@@ -239,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_that_many_share_is_told_once() {
+    fn a_shared_reason_is_reported_once() {
         let failing = |id: &str, code: u8| -> AllocationListStub {
             serde_json::from_value(json!({"ID": id, "DeploymentStatus": {"Healthy": false},
                 "TaskStates": {"web": {"Failed": true, "Events": [{"Type": "Terminated", "DisplayMessage": format!("Exit Code: {code}")}]}}}))
@@ -273,11 +274,11 @@ mod tests {
     }
 
     #[test]
-    fn only_a_deployment_without_anything_under_way_lacks_room() {
+    fn only_an_idle_deployment_lacks_only_capacity() {
         let lacks = |placed_allocs, healthy_allocs, kinds: &[&str]| {
             let group = DeploymentState { desired_total: 2, placed_allocs, healthy_allocs, ..Default::default() };
             let problems: Vec<_> = kinds.iter().map(|kind| JobProblem { kind: (*kind).into(), ..Default::default() }).collect();
-            lacks_only_room(&Deployment { task_groups: [("web".into(), group)].into(), ..Default::default() }, &problems)
+            lacks_only_capacity(&Deployment { task_groups: [("web".into(), group)].into(), ..Default::default() }, &problems)
         };
         assert!(lacks(1, 1, &["unplaced"]) && lacks(0, 0, &["unplaced"]));
         assert!(!lacks(1, 0, &["unplaced"]), "the placed one may still become healthy");
@@ -285,14 +286,18 @@ mod tests {
     }
 
     #[test]
-    fn a_deployment_rests_when_it_needs_a_person() {
-        let rests = |desired_canaries, healthy_allocs, auto_promote| {
+    fn a_deployment_waits_when_it_needs_manual_promotion() {
+        let waits = |desired_canaries, healthy_allocs, auto_promote| {
             let group = DeploymentState { desired_canaries, healthy_allocs, auto_promote, ..Default::default() };
-            deployment_rests(&Deployment { status: "running".into(), task_groups: [("web".into(), group)].into(), ..Default::default() })
+            deployment_ended_or_waits(&Deployment {
+                status: "running".into(),
+                task_groups: [("web".into(), group)].into(),
+                ..Default::default()
+            })
         };
-        assert!(!rests(0, 1, false), "no canary waits");
-        assert!(!rests(2, 1, false), "one is not healthy yet");
-        assert!(rests(2, 2, false));
-        assert!(!rests(2, 2, true), "it goes on by itself");
+        assert!(!waits(0, 1, false), "no canary waits");
+        assert!(!waits(2, 1, false), "one is not healthy yet");
+        assert!(waits(2, 2, false));
+        assert!(!waits(2, 2, true), "it is promoted automatically");
     }
 }

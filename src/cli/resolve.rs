@@ -62,7 +62,7 @@ pub async fn job(session: &Session, prefix: &str) -> anyhow::Result<JobTarget> {
 ///
 /// # Errors
 /// As [`job`], and when nobody can confirm.
-pub async fn meant_job(session: &Session, prefix: &str, verb: &str, yes: bool) -> anyhow::Result<Option<JobTarget>> {
+pub async fn confirmed_job(session: &Session, prefix: &str, verb: &str, yes: bool) -> anyhow::Result<Option<JobTarget>> {
     let target = job(session, prefix).await?;
     if yes || target.id == prefix {
         return Ok(Some(target));
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn picks_the_one_meant() {
+    fn picks_an_exact_or_unique_match() {
         assert_eq!(pick("job", "web", &ids(&["web", "web-2"])).unwrap(), "web");
         assert_eq!(pick("job", "web-", &ids(&["web", "web-2"])).unwrap(), "web-2");
         assert_eq!(pick("job", "x", &ids(&["web"])).unwrap_err().to_string(), "no job with prefix or id \"x\" found");

@@ -50,7 +50,7 @@ impl MembersArgs {
             print_json(&members.members)?;
             return Ok(Exit::Ok);
         }
-        // Without a leader the members are still worth showing.
+        // The members are shown even if there is no leader.
         let leader = match session.client.leader().await {
             Ok(leader) => leader,
             Err(error) => {
@@ -85,9 +85,9 @@ impl ForceLeaveArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
         let servers = session.client.server_members().await?.members;
-        let is_meant = |server: &&AgentMember| [&server.name, &server.addr].contains(&&self.member) || tag(server, "id") == self.member;
-        // A server's name goes without its region, too.
-        let is_server = servers.iter().any(|server| is_meant(&server) || server.name.split('.').next() == Some(&self.member));
+        let is_match = |server: &&AgentMember| [&server.name, &server.addr].contains(&&self.member) || tag(server, "id") == self.member;
+        // A server's name may be given without its region.
+        let is_server = servers.iter().any(|server| is_match(&server) || server.name.split('.').next() == Some(&self.member));
         let node = if is_server { None } else { resolve::node(&session, &self.member).await.ok() };
         session.client.force_leave(node.as_ref().unwrap_or(&self.member)).await?;
         Ok(Exit::Ok)
@@ -102,7 +102,7 @@ fn member_table(members: &ServerMembers, leader: &str) -> Table {
             (&member.addr).into(),
             member.port.into(),
             Cell::status(&member.status),
-            leads(member, leader).into(),
+            is_leader(member, leader).into(),
             tag(member, "build").into(),
             tag(member, "dc").into(),
             tag(member, "region").into(),
@@ -124,8 +124,8 @@ fn tag<'a>(member: &'a AgentMember, name: &str) -> &'a str {
     member.tags.get(name).map(String::as_str).unwrap_or_default()
 }
 
-/// The leader is known by its RPC address; a member's own port may be that of the gossip.
-fn leads(member: &AgentMember, leader: &str) -> bool {
+/// The leader is identified by its RPC address. A member's `port` field may be the gossip port, so the `port` tag is preferred.
+fn is_leader(member: &AgentMember, leader: &str) -> bool {
     let port = member.tags.get("port").cloned().unwrap_or_else(|| member.port.to_string());
     let rpc = member.tags.get("rpc_addr").filter(|address| !address.is_empty()).unwrap_or(&member.addr);
     !leader.is_empty() && (format!("{rpc}:{port}") == leader || format!("{}:{port}", member.addr) == leader)

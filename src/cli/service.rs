@@ -8,7 +8,7 @@ use super::output::{print, print_json};
 use super::table::{Cell, Table};
 use crate::api::types::service::{ServiceListStub, ServiceRegistration};
 
-/// As much of an id as makes it unique, nearly always.
+/// Length of a shortened id. It is nearly always unique.
 const SHORT_ID: usize = 8;
 
 #[derive(Subcommand)]

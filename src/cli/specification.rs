@@ -8,7 +8,7 @@ use crate::jobspec;
 
 /// An object of the API that can be written in HCL.
 pub trait Specification: DeserializeOwned {
-    /// What errors call the object.
+    /// The name of the object in error messages.
     const NOUN: &str;
 
     /// The blocks and attributes of its specification in HCL.
@@ -28,7 +28,7 @@ pub fn from_json<T: Specification>(source: &str) -> anyhow::Result<T> {
 }
 
 /// # Errors
-/// With file and line.
+/// When the specification is invalid. Syntax errors name the file and the line.
 pub fn from_hcl<T: Specification>(source: &str, file: &str) -> anyhow::Result<T> {
     let value = jobspec::config_from_hcl(source, file).map_err(|problems| report("the specification", &problems))?;
     let blocks = serde_json::from_value(value).with_context(|| format!("{file} cannot be used"))?;

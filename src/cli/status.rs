@@ -1,4 +1,4 @@
-//! `status`: anything by its id.
+//! `status`: shows an object of any kind by its id.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ pub struct StatusArgs {
     connection: Connection,
 }
 
-/// The kinds of things an id can mean, in the words of a search.
+/// The kinds of objects that an id can refer to. `KINDS` maps the contexts of the search API to them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Job,
@@ -85,7 +85,7 @@ fn all_jobs(connection: Connection, verbose: bool, json: bool) -> job::status::S
     job::status::StatusArgs { job: None, short: false, evals: false, all_allocs: false, verbose, json, connection }
 }
 
-/// The one thing meant: a job of exactly this id wins over anything that only begins so.
+/// Chooses the only match. An exact id, such as a job's, takes precedence over ids that only begin with `prefix`.
 fn choose(prefix: &str, matches: &BTreeMap<String, Vec<String>>) -> anyhow::Result<(Kind, String)> {
     let mut candidates = Vec::new();
     for (context, kind) in KINDS {

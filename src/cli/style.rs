@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusing_colour_wins() {
+    fn disabling_colour_takes_precedence() {
         let env = |name: &str| (name == "NO_COLOR" || name == "NOMAD_CLI_FORCE_COLOR").then(|| "1".to_owned());
         assert_eq!(Style::detect(false, false, env).paint(Paint::Bad, "x"), "x");
         assert_eq!(Style::detect(false, true, env).paint(Paint::Bad, "x"), "\x1b[31mx\x1b[0m");
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn text_cannot_steer_the_terminal() {
+    fn control_characters_are_replaced() {
         assert_eq!(printable("a\x1b[2Jb\nc"), "a [2Jb c");
     }
 }

@@ -15,8 +15,8 @@ impl Cell {
         Self { text: printable(status), paint: Paint::for_status(status) }
     }
 
-    /// The same paint for a longer text.
-    pub fn saying(self, text: &str) -> Self {
+    /// Replaces the text and keeps the colour.
+    pub fn with_text(self, text: &str) -> Self {
         Self { text: printable(text), ..self }
     }
 
@@ -71,7 +71,7 @@ impl Table {
         self.rows.push(cells.into());
     }
 
-    /// Adds a column on the right: a cell for each row there is.
+    /// Adds a column on the right. `cells` must have one cell for each row.
     pub fn column(&mut self, title: &str, cells: impl IntoIterator<Item = Cell>) {
         let header = Cell { text: title.to_owned(), paint: Paint::Bold };
         for (row, cell) in self.rows.iter_mut().zip(std::iter::once(header).chain(cells)) {
@@ -107,7 +107,7 @@ impl Table {
     }
 }
 
-/// `name = value` lines with the signs under each other; an empty value is shown as `<none>`.
+/// `name = value` lines with aligned equals signs. An empty value is shown as `<none>`.
 #[derive(Debug, Clone, Default)]
 pub struct Pairs {
     rows: Vec<(&'static str, Cell)>,
@@ -135,7 +135,7 @@ impl Pairs {
     }
 }
 
-/// A heading over the section that follows.
+/// A bold title followed by `body`.
 pub fn section(style: Style, title: &str, body: &str) -> String {
     format!("\n{}\n{body}\n", style.bold(title))
 }
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_aligned_by_what_is_seen() {
+    fn columns_are_aligned_by_visible_width() {
         let mut table = Table::new(["ID", "Status", "Node"]);
         table.row(["übung".into(), Cell::status("running"), "n1".into()]);
         table.row(["a".into(), Cell::status("failed"), "".into()]);

@@ -7,11 +7,11 @@ use crate::model::task_event::is_routine;
 
 /// The newest event that explains the failure, such as `task "web": Terminated: Exit Code: 1`.
 pub fn newest(states: &BTreeMap<String, TaskState>) -> Option<String> {
-    let told = states.iter().filter_map(|(name, state)| {
+    let candidates = states.iter().filter_map(|(name, state)| {
         let event = state.events.iter().rfind(|event| !is_routine(&event.r#type))?;
         Some((name, state, event))
     });
-    let (name, _, event) = told.max_by_key(|(_, state, event)| (state.failed, state.restarts, event.time))?;
+    let (name, _, event) = candidates.max_by_key(|(_, state, event)| (state.failed, state.restarts, event.time))?;
     let message = if event.display_message.is_empty() { &event.message } else { &event.display_message };
     Some(format!("task {name:?}: {}: {message}", event.r#type))
 }
@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cause_is_told_not_what_follows_from_it() {
+    fn the_cause_is_reported_not_its_consequences() {
         let states: BTreeMap<String, TaskState> = serde_json::from_value(serde_json::json!({
             "proxy": {"State": "dead", "Events": [
                 {"Type": "Sibling Task Failed", "Time": 4}, {"Type": "Terminated", "Time": 5, "DisplayMessage": "Exit Code: 0"}, {"Type": "Killed", "Time": 6},

@@ -107,15 +107,15 @@ fn everyday_lines_are_understood() {
     assert!(error.to_string().contains("'--bogus'"), "{error}");
 }
 
-/// `fmt -diff` is a switch, which `-diff=false` takes away.
+/// In `fmt`, `-diff` is a switch, so `-diff=false` is removed. In `plan`, it has a value and must be kept.
 #[test]
-fn commands_with_flags_of_one_name_keep_their_own() {
+fn flags_with_the_same_name_are_parsed_per_command() {
     let argv = argv::normalize(&Cli::command(), "nomad plan -diff=false f.hcl".split(' ').map(Into::into));
     let matches = Cli::command().try_get_matches_from(argv).unwrap();
     assert!(!matches.subcommand_matches("plan").unwrap().get_flag("diff"));
 }
 
-/// From unit files and images for Nomad.
+/// These flags occur in unit files and images written for Nomad.
 #[test]
 fn flags_of_nomads_agent_are_understood() {
     let line =

@@ -32,7 +32,7 @@ pub fn span(seconds: u64) -> String {
 }
 
 /// As [`span`], but with tenths of a second below ten seconds.
-pub fn took(nanos: i64) -> String {
+pub fn elapsed(nanos: i64) -> String {
     let duration = Duration::from_nanos(nanos.unsigned_abs());
     if duration.as_secs() < 10 { format!("{:.1}s", duration.as_secs_f64()) } else { span(duration.as_secs()) }
 }

@@ -1,4 +1,4 @@
-//! `token join ...`: permissions for machines to join.
+//! `token join ...`: tokens with which machines join the cluster.
 
 use clap::{Args, Subcommand};
 
@@ -62,14 +62,14 @@ impl CreateArgs {
     async fn run(self) -> Outcome {
         let session = self.connection.open()?;
         let request = JoinTokenRequest { role: self.role, ttl: self.ttl, uses: Some(self.uses) };
-        let made = session.client.create_join_token(&request).await?;
+        let created = session.client.create_join_token(&request).await?;
         if self.json {
-            print_json(&made)?;
+            print_json(&created)?;
             return Ok(Exit::Ok);
         }
         // The token alone goes to standard output, for scripts.
-        note(&format!("For {} {}(s), until {}:", made.uses_left, made.role, made.expires_at));
-        print(&format!("{}\n", made.token.unwrap_or_default()))?;
+        note(&format!("For {} {}(s), until {}:", created.uses_left, created.role, created.expires_at));
+        print(&format!("{}\n", created.token.unwrap_or_default()))?;
         Ok(Exit::Ok)
     }
 }

@@ -75,7 +75,7 @@ impl UiArgs {
     fn open(&self, url: &str) -> anyhow::Result<()> {
         print(url)?;
         if !self.show_url && has_screen() {
-            // In a process group of its own, the browser does not end by Ctrl-C.
+            // The browser gets its own process group, so that Ctrl-C does not end it.
             let opened = Command::new("xdg-open").arg(url).process_group(0).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
             if opened.is_err() {
                 note("No browser could be opened: there is no xdg-open");

@@ -1,4 +1,4 @@
-//! Waits for a batch job's end, and tells its result.
+//! Waits until a batch job has ended, and prints its result.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,10 +22,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Args)]
 pub struct WaitFlags {
-    /// Wait until a batch job has ended, and exit as its task did
+    /// Wait until a batch job has ended, and exit with its task's exit code
     #[arg(long)]
     wait: bool,
-    /// Wait no longer; the job goes on
+    /// Stop waiting after this time; the job continues
     #[arg(long, value_name = "DURATION", requires = "wait", value_parser = go_duration::parse)]
     timeout: Option<Duration>,
     /// Print the result as JSON, and nothing else
@@ -33,7 +33,7 @@ pub struct WaitFlags {
     pub result_json: bool,
 }
 
-/// How a task of an ended job ended.
+/// The result of one task of a finished job.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct TaskResult {
@@ -41,7 +41,7 @@ struct TaskResult {
     alloc_id: String,
     instance: String,
     task: String,
-    /// `None`: it never ran.
+    /// `None` if the task never ran.
     exit_code: Option<i32>,
     started_at: Option<String>,
     finished_at: Option<String>,
@@ -52,7 +52,7 @@ impl WaitFlags {
         self.wait
     }
 
-    /// When to stop waiting; `None`: never.
+    /// When to stop waiting. `None` means never.
     pub fn deadline(&self) -> Option<Instant> {
         self.timeout.map(|timeout| Instant::now() + timeout)
     }
@@ -60,17 +60,17 @@ impl WaitFlags {
     /// Waits for the end of a job.
     ///
     /// # Errors
-    /// When the agent cannot be asked, or the time is over.
+    /// When the agent cannot be asked, or the timeout expires.
     pub async fn until_ended(&self, session: &Session, job: &str) -> Outcome {
         let client = &session.client;
         let deadline = self.deadline();
         let mut was_unplaced = false;
         let condition = loop {
             let condition = client.job_summary(job).await?.condition.unwrap_or_default();
-            if is_over(&condition) {
+            if has_ended(&condition) {
                 break condition;
             }
-            // Without room, the wait may never end.
+            // Report missing capacity once, because the wait may then never end.
             if !was_unplaced && condition.problems.iter().any(is_unplaced) {
                 was_unplaced = true;
                 note(&Problems::of(client, &condition).await.render(None, session.style));
@@ -81,7 +81,7 @@ impl WaitFlags {
             tokio::time::sleep(POLL_INTERVAL).await;
         };
         let results = results(&client.job_allocations(job, false).await?);
-        // Of several, the first that failed.
+        // If several tasks failed, the exit code of the first one is used.
         let exit = results.iter().filter_map(|result| result.exit_code).find(|code| *code != 0);
         if self.result_json {
             print_json(&serde_json::json!({ "JobID": job, "Status": condition.status, "Tasks": results }))?;
@@ -100,8 +100,8 @@ impl WaitFlags {
     }
 }
 
-/// Nothing of the job runs, and nothing will be tried again.
-pub fn is_over(condition: &JobCondition) -> bool {
+/// True when nothing of the job runs and no retry is pending.
+pub fn has_ended(condition: &JobCondition) -> bool {
     let is_tried_again = condition.problems.iter().any(|problem| !problem.next_try.is_empty() || problem.kind != "failed");
     match condition.status.as_str() {
         "complete" | "stopped" => true,
@@ -110,7 +110,7 @@ pub fn is_over(condition: &JobCondition) -> bool {
     }
 }
 
-/// Of the last allocation of each instance.
+/// The task results of the newest allocation of each instance.
 fn results(rows: &[AllocationListStub]) -> Vec<TaskResult> {
     let mut last: BTreeMap<&str, &AllocationListStub> = BTreeMap::new();
     for row in rows {
@@ -146,15 +146,15 @@ mod tests {
     use crate::api::types::job::JobProblem;
 
     #[test]
-    fn a_job_is_over_when_nothing_is_tried_again() {
+    fn a_job_has_ended_when_no_retry_is_pending() {
         let failed = |next_try: &str| JobCondition {
             status: "failed".into(),
             problems: vec![JobProblem { kind: "failed".into(), next_try: next_try.into(), ..Default::default() }],
             ..Default::default()
         };
-        assert!(is_over(&failed("")) && !is_over(&failed("2026-01-01T00:00:00Z")));
-        assert!(!is_over(&JobCondition { running: 1, ..failed("") }));
-        assert!(!is_over(&JobCondition { status: "restarting".into(), ..Default::default() }));
+        assert!(has_ended(&failed("")) && !has_ended(&failed("2026-01-01T00:00:00Z")));
+        assert!(!has_ended(&JobCondition { running: 1, ..failed("") }));
+        assert!(!has_ended(&JobCondition { status: "restarting".into(), ..Default::default() }));
     }
 
     #[test]

@@ -213,7 +213,7 @@ struct Variant<'a, 'de> {
     reader: &'a mut Reader<'de>,
     owner: &'static str,
     variants: &'static [&'static str],
-    /// Set when the variant was read.
+    /// Set after the variant was read.
     name: &'static str,
 }
 

@@ -73,7 +73,7 @@ static FIRST: LazyLock<Schema> = LazyLock::new(|| Schema::new(&[]));
 static SECOND: LazyLock<Schema> = LazyLock::new(|| Schema::new(&ADDED[..3]));
 static THIRD: LazyLock<Schema> = LazyLock::new(|| Schema::new(&ADDED));
 
-/// What the build of `T` reads when another build writes a value for it.
+/// Writes a value in one build and reads it as `T` in another.
 fn send<T: DeserializeOwned>(value: &impl Serialize, from: &'static Schema, to: &'static Schema, level: u32) -> Result<T, CodecError> {
     let (bytes, written) = writer::write(value, from, level, Vec::new())?;
     assert!(written <= level);

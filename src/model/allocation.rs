@@ -49,7 +49,7 @@ pub struct Allocation {
     pub endpoints: BoxedDefault<Endpoints>,
 }
 
-/// What allocations have in common that were placed by one decision.
+/// The fields that are shared by all allocations that one decision placed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Common {
     pub eval_id: EvalId,
@@ -140,8 +140,8 @@ impl Allocation {
         None
     }
 
-    /// Whether it still holds its resources on the node. A stopped allocation holds them until the node
-    /// reports its end: giving them away earlier would oversubscribe the node while the task still dies.
+    /// Whether it still holds its resources on the node. A stopped allocation holds them until the node reports its end: releasing them
+    /// earlier would oversubscribe the node while the task shuts down.
     pub fn occupies(&self) -> bool {
         !self.is_client_terminal()
     }

@@ -57,14 +57,14 @@ pub fn first_exhausted(available: Ask, used: Ask, ask: Ask) -> Option<Dimension>
 pub struct Usage {
     pub ask: Ask,
     pub ports: BTreeSet<u16>,
-    /// With the number of holders.
+    /// Shared ports, each with the number of allocations that hold it.
     pub shared_ports: BTreeMap<u16, u32>,
     pub cores: BTreeSet<u16>,
     pub devices: DeviceUsage,
 }
 
 impl Usage {
-    /// What the allocations hold that still occupy a node.
+    /// The usage of those allocations that still occupy the node.
     pub fn of(node: &Node, allocations: &[Arc<Allocation>]) -> Self {
         let mut usage = Self::default();
         allocations.iter().filter(|allocation| allocation.holds_room()).for_each(|allocation| usage.add(node, allocation));
@@ -172,7 +172,7 @@ pub fn add(a: Ask, b: Ask) -> Ask {
     Ask { cpu: a.cpu + b.cpu, cores: a.cores.saturating_add(b.cores), memory: a.memory + b.memory, disk: a.disk + b.disk }
 }
 
-/// An ask `count` times over.
+/// Multiplies an ask by `count`.
 pub fn times(ask: Ask, count: u32) -> Ask {
     let count = u64::from(count);
     Ask {

@@ -136,8 +136,8 @@ impl fmt::Debug for JobKey {
     }
 }
 
-/// One immutable specification of a job. `modify_index` (the Raft index that registered it) makes it unique even
-/// when the job is purged and registered again, which starts `version` at 0 anew.
+/// One immutable specification of a job. `modify_index` (the Raft index that registered it) makes it unique even when the job is purged and
+/// registered again, which resets `version` to 0.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct JobRef {
     pub key: JobKey,

@@ -65,7 +65,8 @@ impl Plan {
 pub struct Placement {
     pub eval_id: EvalId,
     pub job: JobRef,
-    /// `job_modify_index` of the newest specification, which this was decided for. `job` is older if it still runs beside canaries.
+    /// `job_modify_index` of the newest specification, for which this placement was decided. `job` is older if it still runs beside
+    /// canaries.
     pub newest: u64,
     pub group: Text,
     /// The ask of one instance.
@@ -141,7 +142,7 @@ pub struct PlacementMetrics {
     pub nodes_available: BTreeMap<Text, u32>,
     /// Filtered nodes by node class.
     pub class_filtered: BTreeMap<Text, u32>,
-    /// Filtered nodes by the constraint that did it (`${attr.kernel.name} = linux`, `missing drivers`, ...).
+    /// Filtered nodes by the constraint that excluded them (`${attr.kernel.name} = linux`, `missing drivers`, ...).
     pub constraint_filtered: BTreeMap<Text, u32>,
     pub nodes_exhausted: u32,
     pub class_exhausted: BTreeMap<Text, u32>,
@@ -154,13 +155,13 @@ pub struct PlacementMetrics {
     pub allocation_time_ns: u64,
     /// What nodes lack, by class, most widespread first.
     pub missing: Vec<Missing>,
-    /// Changes, each of which would be enough by itself, as texts for users.
+    /// Suggested changes, as texts for users. Each one alone would allow the placement.
     pub changes: Vec<Text>,
     /// Further instances that failed for the same reason.
     pub coalesced_failures: u32,
 }
 
-/// What keeps some nodes of a class (the operator's `node_class`) from taking an instance.
+/// The reason why some nodes of a class (the operator's `node_class`) cannot take an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Missing {
     pub class: Text,

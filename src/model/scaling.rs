@@ -30,7 +30,7 @@ pub struct ScalingEvent {
 /// Events of a job's groups, newest first, at most [`TRACKED_EVENTS`] of each.
 pub type ScalingEvents = BTreeMap<Text, Vec<ScalingEvent>>;
 
-/// Puts an event in front and drops what is too old.
+/// Inserts an event at the front, and drops the oldest ones above the limit.
 pub fn add(events: &mut ScalingEvents, group: Text, event: ScalingEvent) {
     let list = events.entry(group).or_default();
     list.insert(0, event);

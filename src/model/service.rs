@@ -25,7 +25,7 @@ pub struct Service {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServiceProvider {
-    /// Nomad's default; pannier serves it natively and says so.
+    /// Nomad's default. pannier serves these services itself, without Consul.
     Consul,
     Nomad,
 }

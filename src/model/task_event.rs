@@ -84,8 +84,8 @@ impl TaskEvent {
     }
 }
 
-/// When a thread knows more contents than this, it forgets all. The limit is needed because nodes
-/// decide how many different contents there are.
+/// A thread's cache is cleared when it has more contents than this. The limit is needed because nodes decide how many different contents
+/// there are.
 const MAX_KNOWN: usize = 256;
 
 /// Longer contents, in bytes of text, rarely occur twice.

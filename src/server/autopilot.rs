@@ -64,7 +64,7 @@ pub struct ServerHealth {
     pub since: Timestamp,
 }
 
-/// The leader's memory between two checks.
+/// The state that the leader keeps between two checks.
 #[derive(Default)]
 pub(super) struct Autopilot {
     seen: BTreeMap<u64, Seen>,

@@ -103,8 +103,8 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
     collected
 }
 
-/// For each name of a batch job, the newest instance and the newest one that was not stopped. The scheduler needs them to know which work
-/// is done, even after all of it is.
+/// For each instance name of a batch job, the newest allocation that was stopped and the newest one that was not. The scheduler needs them
+/// to know which work is done, even after the whole job has finished.
 fn done_work(state: &State) -> BTreeSet<AllocId> {
     let mut remembered = BTreeSet::new();
     for job in state.jobs().filter(|job| job.job_type.is_batch() && !job.stop) {

@@ -35,7 +35,7 @@ pub(super) async fn lead(server: Arc<Server>) {
                 info!("this server is no longer the leader");
                 server.with_heartbeats(Heartbeats::step_down);
             }
-            // The loops' knowledge comes from the replaced state, so they are restarted.
+            // The loops have cached data from the replaced state, so they are restarted.
             Ok(()) = replacements.changed() => {
                 info!("the state was restored from a snapshot");
                 let state = server.store().load();

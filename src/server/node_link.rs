@@ -85,7 +85,7 @@ impl NodeLink for LocalLink {
             loop {
                 changed.mark_unchanged();
                 if has_changes(&store.load(), node, after) {
-                    // When thousands of nodes have news, each waits for its turn and then gets everything that came in the meantime.
+                    // When thousands of nodes have updates, each waits for its turn and then gets everything that came in the meantime.
                     self.0.push_turn().await;
                     return Ok(assignments_since(&store.load(), node, after));
                 }

@@ -1,4 +1,4 @@
-//! Limits how often nodes are sent updates: immediately while few nodes have news, and in turns when thousands do.
+//! Limits how often nodes are sent updates: immediately while few nodes have updates, and in turns when thousands do.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Handles repeated requests: a client without an answer sends its request again, perhaps to a new leader. The request must be carried out only
-//! once, and the repetition gets the answer of the first attempt.
+//! Handles repeated requests: a client without an answer sends its request again, perhaps to a new leader. The request must be carried out
+//! only once, and the repetition gets the answer of the first attempt.
 //!
 //! A request is recognised by its id ([`super::request_id`]); a dispatch also by the token that its client chose.
 

@@ -7,7 +7,7 @@ use crate::util::metrics::{Gauge, Registry, Timing};
 pub struct ServerMetrics {
     /// Time from a proposal until its entry is durable on a quorum and applied.
     pub commits: Arc<Timing>,
-    /// The same time for plans.
+    /// Like `commits`, but only for plans.
     pub plans: Arc<Timing>,
     /// Number of plans that are not applied yet.
     pub plans_under_way: Arc<Gauge>,

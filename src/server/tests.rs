@@ -162,7 +162,6 @@ async fn a_job_that_becomes_a_template_loses_its_instances() {
     wait(0).await;
 }
 
-/// Checks on a server with a real log that variables are stored encrypted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_earlier_version_needs_the_permissions_of_a_new_one() {
     let lone = Lone::start().await;
@@ -191,6 +190,7 @@ async fn an_earlier_version_needs_the_permissions_of_a_new_one() {
     server.revert_job(key, 0, None).await.unwrap();
 }
 
+/// Checks on a server with a real log that variables are stored encrypted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn variables_are_encrypted_wherever_they_are_kept() {
     use crate::model::variable::{Items, VariableKey, VariableRequest};

@@ -301,7 +301,7 @@ fn front<T>(rows: &mut Vec<T>, most: usize) -> Vec<T> {
 pub struct Reply {
     /// The log index at which it was applied (the first time, for a retried request).
     pub index: u64,
-    /// Number of placements of a plan that were dropped because they no longer held.
+    /// Number of placements of a plan that were dropped because they were no longer valid.
     pub dropped_placements: u32,
 }
 

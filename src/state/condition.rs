@@ -25,7 +25,7 @@ pub enum JobHealth {
     /// Instances or a deployment have failed.
     Failed,
     Restarting,
-    /// Instances have no place.
+    /// Instances cannot be placed.
     Unplaced,
     /// Instances run, but their checks fail or their nodes do not answer.
     Unhealthy,
@@ -53,11 +53,11 @@ impl JobHealth {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobCondition {
     pub health: JobHealth,
-    /// Number of instances that there should be. For a system job this is one on each suitable node.
+    /// The desired number of instances. For a system job this is one on each suitable node.
     pub wanted: u32,
     /// Instances that run without a known problem.
     pub running: u32,
-    /// Those of them that run beside an older version until they are promoted.
+    /// The running instances that are canaries: they run beside an older version until they are promoted.
     pub canaries: u32,
     /// Instances that have finished their work.
     pub complete: u32,
@@ -248,7 +248,7 @@ impl State {
         }
     }
 
-    /// Instances of a group that have no place.
+    /// The problem of a group whose instances cannot be placed.
     fn unplaced(&self, job: &Job, group: &Text) -> Option<JobProblem> {
         let blocked = self.evaluations_of_job(&job.key).filter(|evaluation| evaluation.status == EvalStatus::Blocked);
         let evaluation = blocked.max_by_key(|evaluation| evaluation.create_index)?;
@@ -328,7 +328,7 @@ pub fn next_start(state: &TaskState) -> Option<Timestamp> {
 /// Whether a task keeps ending and being restarted.
 pub fn is_restarting(state: &TaskState, now: Timestamp) -> bool {
     let is_recent = || state.last_restart.is_some_and(|at| now.since(at) < STABLE_AFTER);
-    // A request explains one restart. Further ones are failures.
+    // One restart after a restart request is expected. Further ones are failures.
     let was_asked_for = || {
         let request = state.events.iter().rposition(|event| &*event.kind == "Restart Signaled");
         request.is_some_and(|request| state.events[request..].iter().filter(|event| &*event.kind == "Restarting").count() <= 1)
@@ -340,12 +340,12 @@ pub fn is_restarting(state: &TaskState, now: Timestamp) -> bool {
         && !was_asked_for()
 }
 
-/// What a task that has not started yet waits for, as its newest event says.
+/// Whether the event says what a task waits for before its start.
 fn waits(event: &TaskEvent) -> bool {
     ["Template", "Driver", "Downloading Artifacts"].contains(&&*event.kind)
 }
 
-/// Why a task ended last, in words.
+/// The reason for the task's last exit or failure, as text for users.
 fn cause(state: &TaskState) -> Option<String> {
     let event = state.events.iter().rfind(|event| !task_event::is_routine(&event.kind))?;
     if &*event.kind != "Terminated" {

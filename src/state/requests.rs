@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::{Rejection, Submission};
 use crate::model::{ConfigValue, EvalId, Job, Text};
 
-/// Why a request failed. Nothing was changed, except as said at a variant.
+/// Why a request failed. Nothing was changed, unless the variant says otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ServerError {
     /// The state refused the command.

@@ -1,5 +1,5 @@
 //! The registry of services. It is derived from what nodes report on their allocations, so nothing has to be registered or cleaned up. An
-//! instance is found as long as it is wanted, it runs, and its node answers.
+//! instance is listed as long as it is wanted, it runs, and its node answers.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};

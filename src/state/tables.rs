@@ -208,7 +208,7 @@ impl State {
         &self.autopilot
     }
 
-    /// Authorities, tokens and members. Nobody waits for them to change, so they are no [`Table`].
+    /// Authorities, tokens and members. No blocking query waits for them, so they are not a [`Table`].
     pub fn security(&self) -> &Arc<ClusterSecurity> {
         &self.security
     }

@@ -7,7 +7,7 @@ use imbl::OrdSet;
 
 use crate::model::{TaskStates, Text};
 
-/// When there are more texts than this, all are forgotten. The limit is needed because nodes decide how many different texts there are.
+/// The table is cleared when it has more texts than this. The limit is needed because nodes decide how many different texts there are.
 const MAX_TEXTS: usize = 4_096;
 
 /// Longer texts rarely occur twice.

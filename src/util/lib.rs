@@ -1,4 +1,5 @@
-//! Helpers for all other modules, such as clocks, random numbers, durations in Go's notation, and metrics. They know nothing of the cluster.
+//! Helpers for all other modules, such as clocks, random numbers, durations in Go's notation, and metrics. They know nothing of the
+//! cluster.
 
 #[cfg(test)]
 use crate as util;

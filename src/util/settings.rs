@@ -17,7 +17,7 @@ use super::go_duration;
 pub trait Setting: PartialEq {
     const IS_BLOCK: bool = false;
 
-    /// Takes over what a file says. Lists are replaced; maps and blocks keep what the file does not name.
+    /// Merges a value from a file. Lists are replaced; maps and blocks keep the entries that the file does not name.
     fn merge<'de, D: Deserializer<'de>>(&mut self, value: D) -> Result<(), D::Error>;
 
     /// The value as text; empty if it is `None`, a list or a map.
@@ -31,10 +31,10 @@ pub trait Setting: PartialEq {
     }
 }
 
-/// A setting in a list of all.
+/// One setting in the result of [`list()`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Row {
-    /// With the names of the blocks around it: `server.enabled`.
+    /// The name with its enclosing blocks: `server.enabled`.
     pub name: String,
     pub about: &'static str,
     pub value: String,
@@ -62,12 +62,12 @@ pub fn list<B: Block>(block: &B, new: &B) -> Vec<Row> {
 pub trait Block: PartialEq {
     const KEYS: &'static [&'static str];
 
-    /// Takes over the next value of `map`, which is that of the key `name`.
+    /// Merges the next value of `map` into the key `name`.
     fn merge_key<'de, A: MapAccess<'de>>(&mut self, name: &str, map: &mut A) -> Result<(), A::Error>;
 
     fn list_keys(&self, new: &Self, name: &str, rows: &mut Vec<Row>);
 
-    /// What is wrong with the block as a whole.
+    /// Validates the block as a whole.
     fn check(&self) -> Result<(), String> {
         Ok(())
     }
@@ -114,7 +114,7 @@ impl<'de, T: Setting> DeserializeSeed<'de> for Merged<'_, T> {
     }
 }
 
-/// Replaces a setting by what a function makes of the next value.
+/// Replaces a setting with the result of a function applied to the next value.
 pub struct Parsed<'a, I, T, F>(&'a mut T, F, PhantomData<I>);
 
 pub fn parsed<I, T, E, F: FnOnce(I) -> Result<T, E>>(place: &mut T, parse: F) -> Parsed<'_, I, T, F> {

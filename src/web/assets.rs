@@ -1,4 +1,4 @@
-//! Style and scripts. Their names change with their content, so that browsers can keep them.
+//! Style sheets and scripts. Their names change with their content, so that browsers can cache them.
 
 use std::sync::LazyLock;
 

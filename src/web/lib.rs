@@ -184,7 +184,7 @@ async fn about_job(
     }
 }
 
-/// Leads from other addresses of Nomad's web interface to the page with that content.
+/// Redirects other URLs of Nomad's web interface to the equivalent page.
 async fn other_page(context: PageContext, Path(path): Path<String>) -> Response {
     let target = match path.split('/').collect::<Vec<_>>()[..] {
         [kind @ ("allocations" | "clients"), id, _, ..] if !id.is_empty() => format!("/ui/{kind}/{}", components::encoded_segment(id)),

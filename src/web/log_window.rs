@@ -11,7 +11,7 @@ use crate::output;
 use crate::page_context::{PageContext, Refusal};
 use crate::util::clock::Timestamp;
 
-/// How much of a stream is read on either side of a time, bytes.
+/// Number of bytes of a stream that are read before and after a time.
 const SIDE: u32 = 32_000;
 const MAX_LINES: usize = 500;
 /// Streams that are read at the same time.
@@ -21,7 +21,7 @@ const CONCURRENCY: usize = 10;
 #[derive(Clone)]
 pub struct Source {
     pub allocation: AllocId,
-    /// As people see it, `web[0]`.
+    /// The instance's display name, such as `web[0]`.
     pub name: String,
     pub task: String,
     /// `stdout` or `stderr`.
@@ -32,9 +32,9 @@ pub struct Source {
 pub struct Query {
     /// `None`: the newest lines.
     pub at: Option<Timestamp>,
-    /// The key of a line that was written then.
+    /// The key of a line that was written at `at`.
     pub line: String,
-    /// What a line must contain, in any letter case.
+    /// The text that a line must contain. Case is ignored.
     pub text: String,
 }
 
@@ -42,7 +42,7 @@ pub struct Line {
     /// Index in the list of sources.
     pub source: usize,
     pub at: Timestamp,
-    /// The same for as long as the log exists.
+    /// Identifies the line. It does not change as long as the log exists.
     pub key: String,
     pub text: String,
 }
@@ -67,7 +67,7 @@ pub struct Window {
     pub unreadable: usize,
 }
 
-/// What was read of a stream.
+/// The lines that were read from one stream.
 #[derive(Default)]
 struct StreamPart {
     lines: Vec<Line>,
@@ -118,7 +118,7 @@ async fn read_stream(context: &PageContext, number: usize, source: &Source, quer
     let mut body = context.open(Method::GET, &path, &()).await?.into_body().into_data_stream();
     let (mut buffer, mut reader) = (Vec::<u8>::new(), LogLines::default());
     let (mut length, mut is_cut) = (0, None);
-    // Each with the name of its log file.
+    // Each line has the name of its log file.
     let mut lines: Vec<(LogLine, String)> = Vec::new();
     let mut file = String::new();
     // The newest lines end with the stream, which may grow in the meantime.
@@ -146,7 +146,7 @@ async fn read_stream(context: &PageContext, number: usize, source: &Source, quer
         lines.extend(reader.rest().map(|line| (line, file)));
     }
     let is_cut = is_cut.unwrap_or(false);
-    // The first line is incomplete then.
+    // If the start was cut off, the first line is incomplete.
     lines.drain(..usize::from(is_cut).min(lines.len()));
     let (first, last) = (lines.first().map(|(line, _)| line.at), lines.last().map(|(line, _)| line.at));
     let lines =
@@ -154,8 +154,8 @@ async fn read_stream(context: &PageContext, number: usize, source: &Source, quer
     Ok(StreamPart { lines: lines.collect(), cut_before: first.filter(|_| is_cut), cut_after: last.filter(|_| !has_ended) })
 }
 
-/// Merges the streams. Of a busy stream, only a part was read. Lines of the others from outside of that time are left out: otherwise the busy
-/// stream would seem to have been silent.
+/// Merges the streams. Only a part of a busy stream is read. Lines of other streams outside of that time range are left out: otherwise the
+/// busy stream would seem to have been silent.
 fn join(parts: Vec<StreamPart>, query: &Query) -> Window {
     let from = parts.iter().filter_map(|part| part.cut_before).max();
     let to = parts.iter().filter_map(|part| part.cut_after).min();
@@ -164,7 +164,7 @@ fn join(parts: Vec<StreamPart>, query: &Query) -> Window {
     let is_known = |at: Timestamp| query.at.is_none() || at.0 > 0;
     let lines = parts.into_iter().flat_map(|part| part.lines);
     let mut lines: Vec<Line> = lines.filter(|line| is_complete(line.at) && is_known(line.at)).collect();
-    // Stable: lines of one stream stay in their order.
+    // The sort is stable, so the lines of one stream stay in their order.
     lines.sort_by_key(|line| line.at);
 
     let selected = query.at.and_then(|at| {
@@ -179,7 +179,7 @@ fn join(parts: Vec<StreamPart>, query: &Query) -> Window {
     let later = if end < lines.len() {
         Some(position_of(&lines[end - 1]))
     } else {
-        // Of a second with more output than is read, the rest is skipped.
+        // If one second has more output than is read at once, the rest of that second is skipped.
         to.map(|to| Position { at: query.at.map_or(to, |at| to.max(at + second)), ..Position::default() })
     };
     lines.truncate(end);

@@ -36,7 +36,7 @@ impl<'a> Order<'a> {
         self.link(column, label, false)
     }
 
-    /// The same for amounts and times, which are sorted in descending order first.
+    /// Like [`Self::heading`], for amounts and times. The first click sorts them in descending order.
     pub fn amount(&self, column: &str, label: &str) -> Markup {
         self.link(column, label, true)
     }
@@ -53,7 +53,8 @@ impl<'a> Order<'a> {
         }
     }
 
-    /// The rows of a page, with links to the previous and next ones. Pages count from 1; a number beyond the last page returns the last page.
+    /// The rows of a page, with links to the previous and next ones. Pages count from 1; a number beyond the last page returns the last
+    /// page.
     pub fn part<'r, T>(&self, rows: &'r [T], page: usize) -> (&'r [T], Markup) {
         let last = rows.len().div_ceil(ROWS).max(1);
         let page = page.clamp(1, last);

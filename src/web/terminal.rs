@@ -114,19 +114,19 @@ pub async fn connect(context: PageContext, Path(id): Path<String>, Query(wanted)
     exec_socket::bridge(request, |mut streamed| async move {
         match path.parse() {
             Ok(address) => *streamed.uri_mut() = address,
-            Err(error) => return told(&format!("{error}")),
+            Err(error) => return error_output(&format!("{error}")),
         }
         streamed.headers_mut().remove(header::COOKIE);
         match context.send(streamed).await {
             Ok(answer) => answer,
-            Err(refusal) => told(&refusal.message),
+            Err(refusal) => error_output(&refusal.message),
         }
     })
     .await
 }
 
 /// Sends an error as output of the command, because scripts cannot read the response to a refused websocket.
-fn told(problem: &str) -> Response {
+fn error_output(problem: &str) -> Response {
     let mut text = problem[..problem.floor_char_boundary(MAX_REFUSAL_SIZE)].replace('\n', "\r\n");
     text.push_str("\r\n");
     let stream = ExecStream { data: text.into_bytes(), close: false };

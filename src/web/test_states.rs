@@ -14,7 +14,7 @@ use crate::model::{
 use crate::state::{Command, State};
 use crate::util::clock::Timestamp;
 
-/// A node, a job of two instances of which one fails, a deployment that awaits its promotion, a group without a place, a service and a
+/// A node, a job with two instances of which one fails, a deployment that awaits promotion, a group that cannot be placed, a service and a
 /// variable. All have the same name.
 pub fn small(name: &str) -> State {
     let text: Text = name.into();

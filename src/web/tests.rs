@@ -1,4 +1,5 @@
-//! Every page from an empty, a usual and a huge state, and with names that would be markup; and forms, with an API that notes what it is asked.
+//! Renders every page from an empty, a typical and a huge state, and with names that contain markup. Tests the forms against a fake API
+//! that records its requests.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -18,17 +19,17 @@ use crate::model::{AllocClientStatus, AllocationUpdate, JobType, TaskEvent, Task
 use crate::state::{Command, State, Store};
 use crate::util::clock::Timestamp;
 
-/// Would end an attribute, too.
+/// The quotes would also end an attribute value.
 const HOSTILE: &str = "\"'><script>alert(1)</script>";
 
-/// Of a page, compressed, bytes.
+/// Size limit of a compressed page, in bytes.
 const MAX_PAGE_SIZE: usize = 40_000;
 
 /// Requests of the API as `METHOD target body`.
 type Asked = Arc<Mutex<Vec<String>>>;
 
-/// Does nothing, and refuses what it would take a server for.
-fn noting(asked: &Asked) -> ApiHandler {
+/// A fake API that records requests and changes nothing. It refuses those that would need a real server.
+fn recording_api(asked: &Asked) -> ApiHandler {
     let asked = Arc::clone(asked);
     Arc::new(move |request: Request<Body>| {
         let asked = Arc::clone(&asked);
@@ -53,7 +54,7 @@ fn noting(asked: &Asked) -> ApiHandler {
 }
 
 fn site(state: State, asked: &Asked) -> Arc<Site> {
-    Site::new(Store::new(state), noting(asked), Arc::new(|| Duration::ZERO), [1; 32])
+    Site::new(Store::new(state), recording_api(asked), Arc::new(|| Duration::ZERO), [1; 32])
 }
 
 async fn send(site: &Arc<Site>, request: Request<Body>) -> (Response<()>, String) {
@@ -75,7 +76,7 @@ fn usual() -> State {
     test_states::small("web")
 }
 
-/// What the browser would refuse, or a name that is not text.
+/// Asserts that a page has no unescaped name, no inline script or style, and no duplicate id.
 fn check(path: &str, page: &str) {
     assert!(!page.contains("<script>alert"), "{path}");
     let is_refused = |rest: &str| {
@@ -228,7 +229,7 @@ async fn a_form_of_a_page_is_a_request_of_the_api() {
 async fn without_a_leader_pages_say_how_old_they_are() {
     for (seconds, is_said) in [(1, false), (90, true)] {
         let staleness = Arc::new(move || Duration::from_secs(seconds));
-        let site = Site::new(Store::new(usual()), noting(&Asked::default()), staleness, [1; 32]);
+        let site = Site::new(Store::new(usual()), recording_api(&Asked::default()), staleness, [1; 32]);
         let (_, page) = send(&site, Request::get("/ui/jobs").body(Body::empty()).unwrap()).await;
         assert_eq!(page.contains("no contact with a leader since"), is_said, "{page}");
     }

@@ -31,7 +31,7 @@ impl Addresses {
         for (server, address) in members {
             let row = known.entry(server).or_default();
             let before = row.logged.replace(address.clone());
-            // An announcement that arrived before the first look at the log is newer than the log.
+            // An announcement that arrived before the log was first read is newer than the log.
             if row.latest.is_empty() || before.is_some_and(|before| before != address) {
                 row.latest = address;
             }

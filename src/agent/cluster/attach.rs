@@ -106,7 +106,7 @@ pub async fn keep_certificate(tls: TlsContext, trust: TrustDirectory, issuer: Is
         // A server that has just joined does not have the list yet.
         let authorities_changed = !current.is_empty()
             && (current != known.authorities || issuing.is_some_and(|issuing| !is_issued_by(&known.certificate, issuing)));
-        // The authority may have been replaced while this agent was out of touch. In that case nobody trusts its certificate any more.
+        // The authority may have been replaced while this agent was disconnected. In that case no member trusts its certificate.
         let may_be_left_behind = !is_in_touch && was_out_of_touch && known.authorities.len() > 1;
         let own = tls.own();
         let is_due = !(own.not_before..own.renew_at()).contains(&Timestamp::now());
@@ -144,7 +144,7 @@ async fn renew(
     let request = RenewRequest { request: key.request.clone(), addresses: addresses.to_vec() };
     let admission: Result<Admission, RpcError> = match issuer {
         Issuer::Own(membership) => membership.renew_own(&request, may_be_left_behind.then_some(&tls.credentials().certificate)),
-        // Servers accept such a certificate no longer, so the node has to connect like a machine that wants to join.
+        // Servers no longer accept such a certificate, so the node has to connect like a machine that joins.
         Issuer::Servers(link) if has_expired(tls) || may_be_left_behind => {
             let server = link.channel();
             renew_expired(tls, request.request, server.address()).await.inspect_err(|_| link.move_on(&server))

@@ -70,7 +70,7 @@ fn id_of(headers: &HeaderMap) -> u128 {
     digest.iter().take(16).fold(0, |id, byte| (id << 8) | u128::from(*byte))
 }
 
-/// Middleware for an API without an edge before it: derives the ids of proposals from the request's id.
+/// Middleware for an API that is not behind the edge: derives the ids of proposals from the request's id.
 pub async fn with_request_id(request: Request<ApiBody>, next: Next) -> Response<ApiBody> {
     request_id::scope(id_of(request.headers()), next.run(request)).await
 }
@@ -142,7 +142,7 @@ pub fn no_leader() -> Response<ApiBody> {
 /// Time-out for the head of a forwarded request's response.
 pub const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The same for a blocking query (`index`): adds its `wait` (by default 5 minutes) and a sixteenth of that.
+/// The time-out for a request. A blocking query (`index`) adds its `wait` (by default 5 minutes) and a sixteenth of that.
 pub fn timeout(uri: &Uri) -> Duration {
     let parameter = |name: &str| uri.query()?.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
     if parameter("index").is_none() {

@@ -3,11 +3,11 @@
 //! | request | answered by |
 //! |---|---|
 //! | about a node's files, logs, usage (`/v1/client/...`) | that node, through whichever server it is attached to |
-//! | a command inside a task, whose bodies both stream | the same, see [`super::sessions`] |
-//! | another program for an agent | that agent, see [`super::program_upload`] |
-//! | a write, and the servers' health | the leader; handed on at most once, and again to the next leader under the same id when the first one goes |
+//! | a command inside a task, which streams in both directions | that node, see [`super::sessions`] |
+//! | a new program for an agent | that agent, see [`super::program_upload`] |
+//! | a write, and the servers' health | the leader; forwarded over at most one hop, and retried with the same id if the leader changes |
 //! | a read | this server: the API asks the leader how new the state must be, unless the read is `stale` |
-//! | anything, on an agent that is no server | its own node if it is about that, else a server |
+//! | any request to an agent that is not a server | its own node if the request is about that node, otherwise a server |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,14 +34,14 @@ use crate::state::State;
 
 const RETRY: Duration = Duration::from_millis(50);
 
-/// If a node has not answered after this time, it is also searched for through other servers.
+/// If a node has not answered after this time, this server also tries to reach it through other servers.
 const HEDGE_DELAY: Duration = Duration::from_secs(1);
 
 /// The interval of checks whether a server hangs, and the time-out of such a check. Two servers can be tried within [`LEADER_WAIT`].
 const HANG_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const HANG_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A larger body may itself delay a check that is sent after it.
+/// Size limit of a small body, in bytes. A larger body may itself delay a check that is sent after it.
 const SMALL: usize = 64 << 10;
 
 /// Forwards the requests of this agent.
@@ -108,8 +108,8 @@ impl Gateway {
                     response = work => if response.status() != StatusCode::SERVICE_UNAVAILABLE { return response },
                     () = raft.quorum_is_lost(deadline) => {}
                 }
-                // This server no longer leads, or leads without a quorum. Its last proposals may or may not be committed, so the same
-                // request id is sent to the next leader, which knows.
+                // This server no longer leads, or leads without a quorum. Its last proposals may or may not be committed. The request goes
+                // to the next leader with the same id, so it is applied only once.
             }
             if was_forwarded {
                 return no_leader();
@@ -277,7 +277,7 @@ async fn hangs(channel: &Channel) {
     }
 }
 
-/// The way to the server that a request about an agent names, if it is not this one.
+/// The channel to the server that the request names with `server_id`. `None` if it names no other server.
 pub(super) fn other_server(server: &Server, request: &Request<Body>) -> Option<Channel> {
     let may_name_a_server = route_has_parameter(request, "server_id") && !request.headers().contains_key(FORWARDED);
     let query = request.uri().query().filter(|_| may_name_a_server)?;
@@ -317,7 +317,7 @@ async fn with_node_id(request: Request<Body>) -> Result<Request<Body>, Box<Respo
     let body: serde_json::Value = serde_json::from_slice(&whole.body).unwrap_or_default();
     if let Some(id) = body["NodeID"].as_str().and_then(|id| id.parse::<NodeId>().ok()) {
         let query = whole.uri.query().map_or_else(String::new, |query| format!("{query}&"));
-        // Both are plain: an id that was parsed, and what was a query before.
+        // Neither part needs escaping: the id was parsed, and the rest was already a query string.
         whole.uri = format!("{}?{query}node_id={id}", whole.uri.path()).parse().unwrap_or(whole.uri);
     }
     Ok(whole.to_request())

@@ -184,8 +184,8 @@ fn is_in_touch(raft: &Raft) -> bool {
     raft.is_leader() || raft.last_contact().is_some_and(|age| age < LEADER_CONTACT_TIMEOUT)
 }
 
-/// Tells the leader this server's address until the leader knows it. Does so again when the leader stops sending messages: this server may
-/// have been removed from the group while it was off or cut off, and its own log does not show that.
+/// Announces this server's address until the leader has recorded it. Announces it again when the leader stops sending messages: this server
+/// may have been removed from the group while it was down or unreachable, and its own log does not show that.
 pub async fn announce(
     raft: Raft,
     dial: impl Fn(&str) -> Channel,

@@ -1,16 +1,20 @@
-//! What makes several agents one cluster.
+//! Connects several agents to one cluster.
 //!
-//! ```text
-//!  trust     the files of this machine's identity        membership  join tokens, certificates, who is let in
-//!  service   answers what comes over mTLS                 gateway     any agent takes any API request and passes it to where it belongs
-//!  tunnels   servers: the way back to each node          attach      nodes: keep that way open, keep the certificate fresh
-//!  sessions  commands inside of tasks, whose messages go both ways at once
-//!  bootstrap servers that become a cluster by their configuration
-//!  edge      the HTTP API beyond loopback: TLS and a token   rotation    a new certificate authority, step by step
-//!  local_api       the HTTP API for root and the tasks of this machine, over Unix sockets
-//!  program_upload  sends a new version of this program to an agent
-//!  web_access      who may see the web interface: sessions of browsers
-//! ```
+//! | module | purpose |
+//! |---|---|
+//! | `trust` | stores this machine's keys and certificates |
+//! | `membership` | checks join tokens, admits members and issues their certificates |
+//! | `bootstrap` | forms a cluster from servers with the same configuration |
+//! | `rotation` | replaces the certificate authority in steps |
+//! | `service` | handles requests that arrive over mTLS |
+//! | `tunnels` | on servers: holds the tunnel to each connected node |
+//! | `attach` | keeps a node's tunnel open, and renews a member's certificate |
+//! | `gateway` | forwards any API request to the agent that can answer it |
+//! | `sessions` | forwards commands inside tasks, which stream in both directions |
+//! | `program_upload` | forwards a new version of this program to an agent |
+//! | `edge` | serves the HTTP API over TCP; other machines need TLS and a token |
+//! | `local_api` | serves the HTTP API to root and to local tasks over Unix sockets |
+//! | `web_access` | controls access to the web interface, with browser sessions |
 
 pub mod addresses;
 mod attach;

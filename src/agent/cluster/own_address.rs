@@ -75,8 +75,8 @@ fn timeout() -> Duration {
     if has_address { Duration::from_secs(1) } else { NETWORK_TIMEOUT }
 }
 
-/// The address at which others reach `bound`: either that address or, if it stands for all addresses, the one with a route to the other
-/// servers or to the internet. If other servers are configured, waits until there is a network.
+/// The address at which others reach `bound`. For a wildcard address, this is the address with a route to the other servers or to the
+/// internet. If other servers are configured, waits until there is a network.
 pub async fn reachable(bound: SocketAddr, servers: &[String], known_by: &[IpAddr]) -> SocketAddr {
     if !bound.ip().is_unspecified() {
         return bound;

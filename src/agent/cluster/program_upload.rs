@@ -1,6 +1,6 @@
 //! Forwards a new program to the agent that the query names.
 //!
-//! It is too large to be kept in memory or sent twice, so the way is found first, with a question that costs nothing.
+//! The program is too large to be kept in memory or sent twice. So a request without a body first finds a channel to the node.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::model::security::Identity;
 use crate::rpc::Channel;
 use crate::server::Server;
 
-/// For a slow link.
+/// Long enough for a slow link.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 impl Gateway {
@@ -33,7 +33,7 @@ impl Gateway {
                     _ => Ok(None),
                 }
             }
-            // The servers know where, and ask for the token.
+            // The servers find the target agent and check the token.
             Place::Client { link } => Ok(targets_another_agent(self, &request).then(|| link.channel())),
         };
         let channel = match way {
@@ -49,9 +49,9 @@ impl Gateway {
     }
 }
 
-/// Through whichever server the node is attached to.
+/// Finds a channel to the node: its tunnel to this server, or the server that it is attached to.
 async fn channel_to_node(server: &Server, tunnels: &Tunnels, node: NodeId, uri: Uri, was_forwarded: bool) -> Result<Channel, NoChannel> {
-    // The tunnel of one that was revoked may still be open.
+    // The tunnel of a revoked node may still be open.
     let is_member = server.store().load().security().admits(&Identity::client(node));
     let own = tunnels.get(node).filter(|_| is_member);
     let raft = server.raft();

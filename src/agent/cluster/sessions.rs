@@ -1,7 +1,7 @@
 //! Forwards commands inside tasks to their node. The bodies of these requests stream in both directions at the same time.
 //!
-//! Such a request cannot be sent twice. But the client sends nothing before it has a response, so each possible way to the node is tried
-//! with an empty body that stays open. The first way that leads to the node then gets the client's data.
+//! Such a request cannot be sent twice. But the client sends nothing before it has a response, so each channel is tried with an empty body
+//! that stays open. The first channel that reaches the node then gets the client's data.
 
 use std::sync::Arc;
 

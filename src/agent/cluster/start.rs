@@ -193,7 +193,7 @@ async fn enter(
 ) -> Result<Entry, AgentError> {
     let (id, own) = (log.id(), Identity::server(log.id()));
     let has_others = !config.cluster.bootstrap && (!servers.is_empty() || config.server.bootstrap_expect > 1);
-    // Either this server creates a cluster alone, or it finds out together with others who does.
+    // This server either creates a cluster alone, or agrees with the others on the server that creates it.
     let founder_formation = if has_others { Formation::Join } else { Formation::Alone };
     // The secret is also used by a server that creates the cluster alone: others with the same secret must know its authority.
     let secret = config.server.encrypt.as_ref().map(SharedSecret::bytes);
@@ -408,8 +408,8 @@ async fn start_client(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     Ok(parts)
 }
 
-/// Nomad can look servers up in a cloud (`provider=aws tag_key=...`) or by a program (`exec=...`). An agent that is already part of a cluster
-/// does not need this.
+/// Nomad can look servers up in a cloud (`provider=aws tag_key=...`) or by a program (`exec=...`). An agent that is already part of a
+/// cluster does not need this.
 fn reject_lookups(servers: &[String]) -> Result<(), AgentError> {
     // The other words may be credentials, such as `secret_access_key=...`.
     let mut words = servers.iter().flat_map(|server| server.split_whitespace());

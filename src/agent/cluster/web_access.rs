@@ -1,5 +1,5 @@
-//! Access control for the web interface. On this machine it is open to everybody, like the API, unless `acl { enabled = true }` is set. From
-//! other machines, users log in with a token.
+//! Access control for the web interface. On this machine it is open to everybody, like the API, unless `acl { enabled = true }` is set.
+//! From other machines, users log in with a token.
 //!
 //! The session is a cookie that contains the token, sealed with a key that every server has. Every server therefore accepts it, even
 //! without a leader. It has the same permissions as the token, and ends with it. There is no session on loopback, because browsers send

@@ -28,7 +28,7 @@ impl Address {
         }
     }
 
-    /// Whether the agent runs on this machine and is asked as any user of it.
+    /// Whether this is plain HTTP to an agent on this machine. Every local user can connect in this way.
     pub(super) fn is_plain_loopback(&self) -> bool {
         let Self::Http { authority } = self else { return false };
         authority.parse::<hyper::http::uri::Authority>().is_ok_and(|authority| is_on_this_machine(authority.host()))
@@ -57,7 +57,7 @@ impl FromStr for Address {
             return Err(invalid("expected http://host:port or unix:///path"));
         }
         let parsed: hyper::http::uri::Authority = authority.parse().map_err(|_| invalid("expected http://host:port or unix:///path"))?;
-        // Beyond this machine agents speak HTTPS unless told otherwise, and a token must not be sent before that is found out.
+        // Agents on other machines use HTTPS by default. Assume it, so that a token is not sent unencrypted by mistake.
         let is_secure = is_secure.unwrap_or_else(|| !is_on_this_machine(parsed.host()));
         let port = authority.strip_prefix(parsed.host()).unwrap_or_default();
         if let Some(number) = port.strip_prefix(':') {

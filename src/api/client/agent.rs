@@ -26,7 +26,7 @@ impl Client {
         self.put(ApiRequest::new(Method::PUT, &["search"]), &body).await
     }
 
-    /// Log lines of an agent as they are written; `query` narrows them (`log_level`, `node_id`, `log_json`, ...).
+    /// Streams an agent's log lines. `query` selects them (`log_level`, `node_id`, `log_json`, ...).
     pub async fn monitor(&self, query: &[(&str, &str)]) -> Result<ByteStream, ClientError> {
         let request = query
             .iter()
@@ -34,7 +34,7 @@ impl Client {
         self.open(request).await
     }
 
-    /// Changes of the cluster's state beyond `index`; `topics` are `Topic:key`, none is all.
+    /// Streams the events after `index`. `topics` have the form `Topic:key`; an empty list means all topics.
     pub async fn events(&self, topics: &[String], index: u64) -> Result<JsonStream<EventBatch>, ClientError> {
         let request = ApiRequest::get(&["event", "stream"]).query("index", index.to_string());
         self.open_json(topics.iter().fold(request, |request, topic| request.query("topic", topic))).await

@@ -22,7 +22,7 @@ impl Client {
         self.fetch(ApiRequest::get(&["allocation", id])).await
     }
 
-    /// Waits at most `wait` for the allocation to change beyond `index`; 0 answers at once.
+    /// Waits at most `wait` for the allocation to change after `index`. Index 0 does not wait.
     pub async fn await_allocation(&self, id: &str, index: u64, wait: Duration) -> Result<Indexed<Allocation>, ClientError> {
         self.fetch_indexed(ApiRequest::get(&["allocation", id]).wait_beyond(index, wait)).await
     }
@@ -42,7 +42,7 @@ impl Client {
         self.submit(request, body).await
     }
 
-    /// By id.
+    /// The results of the allocation's health checks, by id.
     pub async fn allocation_checks(&self, id: &str) -> Result<BTreeMap<String, CheckResult>, ClientError> {
         self.fetch(ApiRequest::get(&["client", "allocation", id, "checks"])).await
     }

@@ -19,7 +19,7 @@ use super::tls::Tls;
 /// Long enough for a far-away cluster, short enough for a person who mistyped an address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Connects to its address whatever host the request's URI names.
+/// Always connects to its own address, and ignores the host in the request's URI.
 #[derive(Clone)]
 pub(super) struct Connector {
     address: Address,

@@ -13,7 +13,7 @@ impl Client {
         self.fetch_list(ApiRequest::get(&["deployments"]).rows(&rows.into())).await
     }
 
-    /// Waits at most `wait` for the deployment to change beyond `index`; 0 answers at once.
+    /// Waits at most `wait` for the deployment to change after `index`. Index 0 does not wait.
     pub async fn await_deployment(&self, id: &str, index: u64, wait: Duration) -> Result<Indexed<Deployment>, ClientError> {
         self.fetch_indexed(ApiRequest::get(&["deployment", id]).wait_beyond(index, wait)).await
     }
@@ -26,7 +26,7 @@ impl Client {
         self.fetch_list(ApiRequest::get(&["deployment", "allocations", id])).await
     }
 
-    /// No groups mean all of them.
+    /// An empty `groups` promotes all groups.
     pub async fn promote_deployment(&self, id: &str, groups: &[String]) -> Result<DeploymentUpdateResponse, ClientError> {
         let body = DeploymentPromoteRequest { deployment_id: id.to_owned(), all: groups.is_empty(), groups: groups.to_vec() };
         self.put(ApiRequest::new(Method::PUT, &["deployment", "promote", id]), &body).await

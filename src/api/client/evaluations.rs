@@ -21,7 +21,7 @@ impl Client {
         self.put(ApiRequest::new(Method::DELETE, &["evaluations"]), request).await
     }
 
-    /// Waits at most `wait` for the evaluation to change beyond `index`; 0 answers at once.
+    /// Waits at most `wait` for the evaluation to change after `index`. Index 0 does not wait.
     pub async fn await_evaluation(&self, id: &str, index: u64, wait: Duration) -> Result<Indexed<Evaluation>, ClientError> {
         self.fetch_indexed(ApiRequest::get(&["evaluation", id]).wait_beyond(index, wait)).await
     }
@@ -30,7 +30,7 @@ impl Client {
         self.fetch_list(ApiRequest::get(&["evaluation", id, "allocations"])).await
     }
 
-    /// Waits at most `wait` for the evaluation's allocations to change beyond `index`; 0 answers at once.
+    /// Waits at most `wait` for the evaluation's allocations to change after `index`. Index 0 does not wait.
     pub async fn await_evaluation_allocations(
         &self,
         id: &str,

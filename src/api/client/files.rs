@@ -12,7 +12,7 @@ pub struct LogRequest {
     pub follow: bool,
     /// None reads from the start; otherwise this many bytes before the end.
     pub bytes_from_end: Option<u64>,
-    /// Whether frames shall say when they were written.
+    /// Whether frames contain the time at which they were written.
     pub times: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Calls about a node's container images. Without a node, they are about the agent's own.
+//! Calls about a node's container images. The default node is that of the agent.
 
 use hyper::Method;
 

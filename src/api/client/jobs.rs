@@ -16,14 +16,14 @@ use crate::api::types::job::{
 };
 use crate::api::types::scale::{ScaleRequest, ScaleStatus, ScalingPolicy, ScalingPolicyListStub};
 
-/// How a job shall be stopped.
+/// Options for stopping a job.
 #[derive(Debug, Clone, Default)]
 pub struct StopOptions {
-    /// Forget the job at once instead of keeping it as dead.
+    /// Remove the job at once instead of keeping it as dead.
     pub purge: bool,
     pub global: bool,
     pub no_shutdown_delay: bool,
-    /// The priority of the evaluation; none is the job's own.
+    /// The priority of the evaluation. `None` means the job's priority.
     pub eval_priority: Option<i64>,
 }
 

@@ -1,4 +1,4 @@
-//! An agent of fixed answers on a loopback port, for tests.
+//! A fake agent with fixed responses on a loopback port, for tests.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::expect_used, reason = "for tests alone")]
 
 use std::convert::Infallible;
@@ -22,7 +22,7 @@ pub type Answer = (u16, Vec<&'static str>);
 /// Targets and tokens of the calls so far.
 pub type Seen = Arc<Mutex<Vec<(String, Option<String>)>>>;
 
-/// Answers each call with what `answer` says to its path, until the test's runtime ends.
+/// Responds to each request with the result of `answer` for its path, until the test's runtime ends.
 pub async fn agent(answer: fn(&str) -> Answer) -> (Address, Seen) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address: Address = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();

@@ -122,7 +122,7 @@ fn why_nobody_leads(members: &[AgentMember]) -> String {
     let silent: Vec<String> =
         members.iter().filter(|member| member.status != "alive").map(|member| member.name.clone() + " at " + &member.addr).collect();
     let all = members.len();
-    // A server that rejects this one answers without its release.
+    // A server that rejects this server is alive, but has an empty `build` tag.
     if members.iter().any(|member| member.status == "alive" && member.tags.get("build").is_some_and(String::is_empty)) {
         return format!(
             "{NO_LEADER}: this server was removed from the cluster. To join again, stop its agent, move `server` in its data directory away, \
@@ -268,7 +268,7 @@ impl Client {
         let mut cause = std::error::Error::source(&error);
         while let Some(inner) = cause {
             if let Some(reason) = inner.downcast_ref::<io::Error>() {
-                // The error cannot be cloned. That of TLS can, and its type matters.
+                // An `io::Error` cannot be cloned. A TLS error inside it can, and its type must be kept.
                 let tls_error = reason.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
                 let reason = match tls_error {
                     Some(error) => io::Error::new(reason.kind(), error.clone()),

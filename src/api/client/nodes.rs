@@ -25,7 +25,7 @@ impl Client {
         self.fetch_list(ApiRequest::get(&["node", id, "allocations"]).query("jobs", "false")).await
     }
 
-    /// Waits at most `wait` for the node's allocations to change beyond `index`; 0 answers at once.
+    /// Waits at most `wait` for the node's allocations to change after `index`. Index 0 does not wait.
     pub async fn await_node_allocations(&self, id: &str, index: u64, wait: Duration) -> Result<Indexed<Vec<Allocation>>, ClientError> {
         let request = ApiRequest::get(&["node", id, "allocations"]).query("jobs", "false").wait_beyond(index, wait);
         self.fetch_indexed_list(request).await

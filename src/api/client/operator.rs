@@ -1,4 +1,4 @@
-//! Calls of operators.
+//! Calls for operators.
 
 use hyper::{Method, StatusCode};
 
@@ -9,7 +9,7 @@ use crate::api::types::operator::{
 };
 
 impl Client {
-    /// Forgets dead jobs, evaluations, allocations and nodes now instead of when they have aged.
+    /// Removes dead jobs, evaluations, allocations and nodes now, whatever their age.
     pub async fn collect_garbage(&self) -> Result<(), ClientError> {
         self.execute(ApiRequest::new(Method::PUT, &["system", "gc"])).await
     }
@@ -18,7 +18,7 @@ impl Client {
         self.fetch(ApiRequest::get(&["operator", "scheduler", "configuration"])).await
     }
 
-    /// Changes nothing when the settings' modify index is not `cas` any more.
+    /// Changes nothing if the settings' modify index is no longer `cas`.
     pub async fn set_scheduler_configuration(
         &self,
         config: &SchedulerConfiguration,
@@ -57,13 +57,13 @@ impl Client {
         self.fetch(ApiRequest::get(&["operator", "autopilot", "configuration"])).await
     }
 
-    /// False when the settings' modify index is not `cas` any more.
+    /// Returns `false` if the settings' modify index is no longer `cas`.
     pub async fn set_autopilot_configuration(&self, config: &AutopilotConfiguration, cas: u64) -> Result<bool, ClientError> {
         let request = ApiRequest::new(Method::PUT, &["operator", "autopilot", "configuration"]).query("cas", cas.to_string());
         self.put(request, config).await
     }
 
-    /// An answer that says "not healthy" is one too.
+    /// Status 429 is not an error: it means that the servers are unhealthy, and the body has the report.
     pub async fn autopilot_health(&self) -> Result<AutopilotHealth, ClientError> {
         let path = "/v1/operator/autopilot/health".to_owned();
         let response = self.send(ApiRequest::raw(Method::GET, path.as_str())).await?;
@@ -75,12 +75,12 @@ impl Client {
         serde_json::from_slice(&body).map_err(|source| ClientError::Decode { path, source })
     }
 
-    /// The next step of a rotation.
+    /// Performs the next step of replacing the certificate authority.
     pub async fn rotate_authority(&self, force: bool) -> Result<AuthorityStep, ClientError> {
         self.fetch(ApiRequest::new(Method::PUT, &["operator", "ca", "rotate"]).flag("force", force)).await
     }
 
-    /// Another operator's token; the one before is void.
+    /// Replaces the operator's token. The previous one becomes invalid.
     pub async fn rotate_operator_token(&self) -> Result<OperatorToken, ClientError> {
         self.fetch(ApiRequest::new(Method::PUT, &["operator", "token", "rotate"])).await
     }
@@ -94,7 +94,7 @@ impl Client {
         self.execute(ApiRequest::new(Method::PUT, &["operator", "snapshot"]).bytes(archive)).await
     }
 
-    /// To any other voter when none is named.
+    /// Without `to`, any other voter becomes the leader.
     pub async fn transfer_leadership(&self, to: Option<(&str, &str)>) -> Result<(), ClientError> {
         let request = ApiRequest::new(Method::PUT, &["operator", "raft", "transfer-leadership"]);
         self.execute(to.into_iter().fold(request, |request, (by, server)| request.query(by, server))).await

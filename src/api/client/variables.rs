@@ -5,11 +5,11 @@ use hyper::Method;
 use super::{ApiRequest, Client, ClientError, Indexed, Rows};
 use crate::api::types::variable::{RootKey, RootKeyRotation, Variable, VariableMetadata};
 
-/// What became of a change that depends on what is there.
+/// The result of a conditional change.
 #[derive(Debug)]
 pub enum VariableChanged {
     Done(Variable),
-    /// Nothing was changed: this is there.
+    /// Nothing was changed. Contains the existing variable.
     Conflict(Variable),
 }
 
@@ -33,7 +33,7 @@ impl Client {
         changed(self.execute(request).await.map(|()| Variable::default()))
     }
 
-    /// `verb` is `acquire`, `renew` or `release`; the variable has the lock.
+    /// `verb` is `acquire`, `renew` or `release`. The lock is a field of `variable`.
     pub async fn change_variable_lock(&self, verb: &str, variable: &Variable) -> Result<VariableChanged, ClientError> {
         let request = ApiRequest::new(Method::PUT, &["var", &variable.path]).query(&format!("lock-{verb}"), "");
         changed(self.put(request, variable).await)

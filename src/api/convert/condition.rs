@@ -1,4 +1,4 @@
-//! The condition of a job, with commands that help.
+//! The condition of a job, with commands that help to solve its problems.
 
 use std::time::Duration;
 

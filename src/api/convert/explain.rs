@@ -1,4 +1,4 @@
-//! The reasons for the nodes of a job's instances.
+//! Explanations of why a job's instances were placed on their nodes.
 
 use crate::api::types::explain::{GroupExplanation, JobExplanation, MissingOfClass, PlacedAllocation};
 use crate::model::Allocation;

@@ -1,4 +1,4 @@
-//! Expressions over JSON.
+//! Evaluates expressions on JSON values.
 //!
 //! `null` stands for the empty value of whatever type the field has, as an unset Go field does. A missing key below the top level
 //! (an absent map entry, or a field that only some drivers set) equals and contains nothing; an unknown top-level name is an error.
@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{Expression, FilterError, Operator, Order, Selector};
 use crate::util::clock::Timestamp;
 
-/// An object, and the names that `any` and `all` gave to parts of it.
+/// An object, and the variables that `any` and `all` have bound to parts of it.
 pub(super) struct Scope<'a> {
     object: &'a Value,
     names: Vec<(&'a str, Value)>,
@@ -45,7 +45,7 @@ pub(super) fn evaluate(expression: &Expression, scope: &Scope<'_>) -> Result<boo
         Expression::Not(inner) => evaluate(inner, scope).map(|result| !result),
         Expression::Each { is_every, selector, names, inner } => {
             for (key, value) in parts_of(selector, select(selector, scope)?)? {
-                // One name is a list's value, and a map's key.
+                // A single name is bound to the value for a list, and to the key for a map.
                 let bound = match names.as_slice() {
                     [name] => vec![(name.as_str(), if key.is_string() { key } else { value })],
                     [first, second] => vec![(first.as_str(), key), (second.as_str(), value)],
@@ -67,7 +67,7 @@ pub(super) fn evaluate(expression: &Expression, scope: &Scope<'_>) -> Result<boo
     }
 }
 
-/// Index or key, and value.
+/// The elements of a list or map, each with its index or key.
 fn parts_of(selector: &Selector, selected: Option<&Value>) -> Result<Vec<(Value, Value)>, FilterError> {
     match selected {
         None | Some(Value::Null) => Ok(Vec::new()),
@@ -141,7 +141,7 @@ fn compare(selector: &Selector, operator: &Operator, selected: &Value) -> Result
     }
 }
 
-/// A number, or a time in nanoseconds, as the API has them: `2026-01-02T03:04:05Z`.
+/// Parses a number, or a time such as `2026-01-02T03:04:05Z`. A time becomes nanoseconds, as in the API.
 fn measure(text: &str) -> Option<f64> {
     text.parse().ok().or_else(|| Some(Timestamp::from_rfc3339(text)?.0 as f64))
 }
@@ -162,7 +162,7 @@ fn equals(selector: &Selector, selected: &Value, value: &str) -> Result<bool, Fi
         Value::String(text) => Ok(text == value),
         Value::Null => Ok(value.is_empty()),
         Value::Bool(selected) => boolean(value).map(|value| value == *selected).ok_or_else(|| wrong_value("boolean")),
-        // Integers exactly: indexes and times do not fit a float.
+        // Integers are compared exactly, because indexes and times do not fit into a float.
         Value::Number(selected) => match (value.parse::<i128>(), selected.as_i128()) {
             (Ok(value), Some(selected)) => Ok(value == selected),
             _ => value.parse::<f64>().map(|value| Some(value) == selected.as_f64()).map_err(|_| wrong_value("number")),

@@ -1,4 +1,4 @@
-//! Text to tokens.
+//! Splits an expression into tokens.
 
 use super::{FilterError, Order};
 

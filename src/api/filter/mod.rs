@@ -68,7 +68,7 @@ enum Operator {
     /// The selected list, map or text contains the value.
     Contains(String),
     Matches(regex::Regex),
-    /// Numbers and times.
+    /// Compares numbers or times.
     Order(Order, String),
     Empty,
     Nil,
@@ -131,7 +131,7 @@ impl Filter {
         evaluate::evaluate(&self.root, &Scope::of(object))
     }
 
-    /// Whether any selector starts with `field`, so that a costly part of the object is only made when it is looked at.
+    /// Whether any selector starts with `field`. Callers use it to build an expensive part of the object only if it is needed.
     pub fn mentions(&self, field: &str) -> bool {
         fn walk(expression: &Expression, field: &str) -> bool {
             match expression {

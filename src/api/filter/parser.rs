@@ -1,4 +1,4 @@
-//! Tokens to an expression, by recursive descent: `or` binds weakest, then `and`, then `not`.
+//! Parses tokens by recursive descent. `or` has the lowest precedence, then `and`, then `not`.
 
 use super::lexer::{Placed, Symbol, Token};
 use super::{Expression, FilterError, MAX_DEPTH, Operator, Selector};
@@ -53,7 +53,7 @@ impl Parser {
             Some(Token::Word(word)) if word == "any" || word == "all" => word == "all",
             _ => return self.comparison(),
         };
-        // These may be names of fields, too.
+        // These keywords may also be names of fields.
         match self.tokens.get(self.at + 1).map(|placed| &placed.token) {
             Some(Token::Quoted(_)) => self.each(each, depth),
             Some(Token::Word(word)) if !["is", "in", "not", "contains", "matches"].contains(&word.as_str()) => self.each(each, depth),
@@ -135,7 +135,7 @@ impl Parser {
         Ok(Expression::Match { selector: self.selector_of(selected)?, operator: operator(value), negated })
     }
 
-    /// A quoted text, or a path of words such as `Meta["a.b"].c` (which, standing for a value, is a bare word or a number).
+    /// A quoted text, or a path such as `Meta["a.b"].c`. In the position of a value, a path is read as a bare word or a number.
     fn operand(&mut self) -> Result<Operand, FilterError> {
         let mut path = match self.peek() {
             Some(Token::Quoted(text)) => {

@@ -10,10 +10,10 @@ use crate::api::types::images::{ImagePruneResponse, NodeImage};
 pub trait NodeImages: Send + Sync + 'static {
     fn list(&self) -> BoxFuture<'_, Result<Vec<NodeImage>, NodeError>>;
 
-    /// Asks the image's registry, even if the image is there.
+    /// Pulls the image from its registry, even if the node already has it.
     fn pull(&self, name: String) -> BoxFuture<'_, Result<NodeImage, NodeError>>;
 
-    /// Takes images from an archive. They stay until they are pruned.
+    /// Imports images from an archive. They stay until they are pruned.
     fn import(&self, archive: PathBuf, name: Option<String>) -> BoxFuture<'_, Result<Vec<NodeImage>, NodeError>>;
 
     fn prune(&self) -> BoxFuture<'_, Result<ImagePruneResponse, NodeError>>;

@@ -67,7 +67,7 @@ pub fn chosen(state: &State, key: &JobKey, query: &Query) -> Result<Run, ApiErro
     chosen_among(running.map(instance), query)
 }
 
-/// The same for an agent without a server, which knows only the allocations on its own node.
+/// Like [`chosen`], for an agent without a server, which knows only the allocations on its own node.
 pub fn chosen_among(running: impl IntoIterator<Item = Instance>, query: &Query) -> Result<Run, ApiError> {
     let text = |name: &str| query.get(name).filter(|text| !text.is_empty());
     let wanted = text("action").ok_or_else(|| ApiError::bad_request("action name must be provided"))?;

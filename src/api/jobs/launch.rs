@@ -33,7 +33,7 @@ pub async fn dispatch_batch(call: Call) -> Answer {
     let mut response = JobDispatchBatchResponse::default();
     let mut rest = dispatches.into_iter().peekable();
     while rest.peek().is_some() {
-        // Dispatches at the same time share a write to the log.
+        // Concurrent dispatches share a write to the log.
         let together = rest.by_ref().take(DISPATCH_CONCURRENCY).map(|request| async {
             let dispatched = call.api.server.dispatch_job(key.clone(), wanted(request)?).await?;
             Ok::<_, ApiError>(dispatched)
@@ -83,7 +83,7 @@ pub async fn dispatch_payload(call: Call) -> Answer {
 /// Largest size of an idempotency token in bytes. It is kept as long as its child.
 const MAX_TOKEN: usize = 1024;
 
-/// The idempotency token of a request.
+/// Largest number of dispatches in one batch.
 const MAX_DISPATCHES: usize = 10_000;
 
 const DISPATCH_CONCURRENCY: usize = 200;

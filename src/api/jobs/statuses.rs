@@ -12,7 +12,7 @@ const TABLES: [Table; 3] = [Table::Jobs, Table::Allocations, Table::Deployments]
 pub async fn statuses(call: Call) -> Answer {
     let request: JobStatusesRequest = call.json_or_default()?;
     let mut list = call.query.list()?;
-    // Newest first unless asked otherwise.
+    // The default order is newest first.
     list.reverse = !list.reverse;
     let namespace = call.query.namespace();
     let view = call.view_of_tables(&TABLES).await?;

@@ -51,7 +51,7 @@ pub async fn allocation_stats(call: Call) -> Answer {
     call.plain(&node.alloc_stats(id, named(call.query.get("task"))).await?)
 }
 
-/// The node of the replacement sends this request.
+/// The data of an ended allocation. The node that runs its replacement sends this request.
 pub async fn data(call: Call) -> Answer {
     let (id, node) = node_of_allocation(&call).await?;
     Ok(framing::bytes(node.data(id).await?))

@@ -132,7 +132,7 @@ fn operation_id(template: &str, method: &str) -> String {
     std::iter::once(method).chain(words).collect::<Vec<_>>().join("_")
 }
 
-/// `PANNIER_BLESS=1` writes it anew.
+/// `PANNIER_BLESS=1` regenerates the document.
 #[test]
 fn the_document_is_that_of_the_routes_and_types() {
     let made = describe(ROUTES);

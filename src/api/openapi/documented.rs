@@ -67,7 +67,7 @@ pub struct Documented {
 #[derive(Clone, Copy)]
 pub struct Shape {
     pub schema: fn(&mut SchemaGenerator) -> Schema,
-    /// A value, read as the type and written again.
+    /// Deserializes a value as this type and serializes it again.
     pub again: fn(Value) -> serde_json::Result<Value>,
 }
 

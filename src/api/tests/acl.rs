@@ -1,4 +1,4 @@
-//! Tokens that an operator hands out.
+//! Tokens that an operator creates.
 
 use axum::http::{Method, StatusCode};
 use serde_json::json;

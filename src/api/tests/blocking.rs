@@ -30,7 +30,7 @@ async fn a_waiting_object_sleeps_through_changes_of_others() {
     let mut waiting = Box::pin(world.get(&path));
     assert!(poll_immediate(&mut waiting).await.is_none());
     world.service("api");
-    // Woken by the table, it looks again and goes on waiting.
+    // A change of the table wakes the query. Its result is unchanged, so it continues to wait.
     for _ in 0..10 {
         tokio::task::yield_now().await;
         assert!((&mut waiting).now_or_never().is_none(), "another job's change is not this one's");

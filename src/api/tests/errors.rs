@@ -1,4 +1,4 @@
-//! What broken requests are told.
+//! Error responses to invalid requests.
 
 use axum::body::Body;
 use axum::http::{Method, StatusCode};
@@ -90,7 +90,7 @@ async fn slips_are_named_where_they_do_no_harm() {
     let dispatched = world.put("/v1/job/a/dispatch", json!({"payload": "aGk=", "Idempotency_Token": "x"})).await;
     let warnings = dispatched.json()["Warnings"].clone();
     assert_eq!(warnings, "Idempotency_Token is not a field of this request, and is ignored; did you mean `IdempotencyToken`?");
-    // Nomad's clients send these with everything.
+    // Nomad's clients send these fields with every write.
     assert!(world.put("/v1/job/a/dispatch", json!({"Region": "global", "SecretID": "x"})).await.json()["Warnings"].is_null());
     let scaled = world.put("/v1/job/web/scale", json!({"Count": 1, "TaskGroup": "web"})).await;
     assert_eq!(scaled.status, StatusCode::BAD_REQUEST);

@@ -1,4 +1,4 @@
-//! Handles without anything behind them: a server that applies commands to a state at once, a node with two files.
+//! Fake handles: a server that applies commands to a state at once, and a node with fixed files.
 
 mod cluster;
 mod node;
@@ -28,7 +28,7 @@ use server::FakeServer;
 
 pub use node::GREETING;
 
-/// Everything a test talks to.
+/// The API and the fakes that a test uses.
 pub struct World {
     pub server: Arc<FakeServer>,
     pub context: ApiContext,
@@ -36,7 +36,7 @@ pub struct World {
 }
 
 impl World {
-    /// A cluster without anything in it. Its event broker runs; call within a runtime.
+    /// An empty cluster. It starts an event broker, so call this within a runtime.
     pub fn new() -> Self {
         let server = Arc::new(FakeServer { store: Store::new(State::default()), leader: Mutex::new(true) });
         let (stop, stopping) = watch::channel(false);
@@ -52,7 +52,7 @@ impl World {
             stopping,
         };
         let world = Self { server, context, stop };
-        // As in a cluster, where the first entries are consensus's own: no row has index 1.
+        // In a real cluster the first entries belong to Raft, so no row has index 1.
         world.apply(Command::Noop);
         world
     }
@@ -79,7 +79,7 @@ impl World {
         self.apply(Command::RegisterNode { node: Box::new(fixtures::node(id)), evaluations: Vec::new(), at: Timestamp(1) });
     }
 
-    /// What its node says of an instance.
+    /// Reports an instance as running, as its node does.
     pub fn report_running(&self, id: AllocId) {
         let update = AllocationUpdate {
             id,
@@ -128,7 +128,7 @@ impl AgentHandle for FakeAgent {
     }
 }
 
-/// Takes what arrives whole, whatever it is.
+/// Accepts any program whose checksum matches.
 impl ProgramHandle for FakeAgent {
     fn state(&self) -> BoxFuture<'_, ProgramState> {
         async { ProgramState { path: "/opt/pannier".into(), ready: true, ..ProgramState::default() } }.boxed()

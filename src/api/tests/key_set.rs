@@ -1,4 +1,4 @@
-//! The public keys of identities, and answers that are compressed.
+//! The public keys of identities, and compressed responses.
 
 use std::sync::Arc;
 

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{World, escape};
 use crate::model::{JobType, fixtures};
 
-/// The ids that a walk over the pages meets, in order.
+/// The ids on all pages of a list, in order.
 async fn walk(world: &World, path: &str) -> Vec<String> {
     let mut met = Vec::new();
     let mut token = None::<String>;

@@ -1,4 +1,4 @@
-//! The API against a state that real commands filled and handles that only pretend.
+//! Tests the API with fake handles and a state that real commands have built.
 
 mod acl;
 mod blocking;

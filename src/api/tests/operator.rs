@@ -1,4 +1,4 @@
-//! Upkeep of the servers, and the state as an archive.
+//! Maintenance of the servers, and snapshot archives.
 
 use axum::body::Body;
 use axum::http::{Method, StatusCode};

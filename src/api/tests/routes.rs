@@ -1,4 +1,4 @@
-//! The list of routes against the router.
+//! Checks that the list of routes and the router agree.
 
 use axum::body::Body;
 use axum::http::{Method, StatusCode};
@@ -23,7 +23,7 @@ async fn every_listed_route_is_served_and_every_other_method_refused() {
     let world = World::new();
     for route in ROUTES {
         let path = example(route.template);
-        // Streams never end: their head is enough.
+        // Streams never end, so only the head of the response is read.
         let served = world.respond(method_of(route.verb), &path, Body::empty()).await;
         assert_ne!(served.status(), StatusCode::METHOD_NOT_ALLOWED, "{path}");
         assert_ne!(served.status(), StatusCode::NOT_IMPLEMENTED, "{path}");
@@ -106,7 +106,7 @@ async fn head_is_get_without_a_body() {
     assert_eq!(reply.index(), 1);
 }
 
-/// What the document says an answer is.
+/// The OpenAPI document takes the types of responses from this list.
 #[tokio::test]
 async fn answers_have_the_type_that_the_list_of_routes_names() {
     let world = World::new();

@@ -76,7 +76,7 @@ async fn a_slow_head_is_not_waited_for() {
         let answer = exchange(serving.address, beginning).await;
         assert!(!answer.contains("200 OK"), "{answer}");
     }
-    // Between requests there is more time.
+    // The time-out between requests is longer.
     let mut resting = TcpStream::connect(serving.address).await.unwrap();
     let mut answer = [0; 1024];
     for _ in 0..2 {

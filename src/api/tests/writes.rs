@@ -51,7 +51,7 @@ async fn a_job_is_registered_read_changed_and_stopped() {
     assert_eq!(world.get("/v1/job/web").await.json()["Stop"], true);
     world.send(Method::DELETE, "/v1/job/web?purge=true", Body::empty()).await;
     assert_eq!(world.get("/v1/job/web").await.status, StatusCode::NOT_FOUND);
-    // What is gone can be stopped again.
+    // Stopping a job that no longer exists is not an error.
     assert_eq!(world.send(Method::DELETE, "/v1/job/web", Body::empty()).await.status, StatusCode::OK);
 }
 
@@ -192,7 +192,7 @@ async fn nodes_are_drained_kept_off_and_forgotten() {
     assert_eq!((&node["LastDrain"]["Status"], &node["LastDrain"]["Meta"]["message"]), (&json!("draining"), &json!("new disk")));
     world.put(&format!("{path}/drain"), json!({"DrainSpec": null})).await;
     assert_eq!(world.get(path).await.json()["Drain"], false);
-    // As older clients say it.
+    // Older clients use this form.
     assert_eq!(world.send(Method::PUT, &format!("{path}/drain?enable=True"), "").await.status, StatusCode::OK);
     assert_eq!(world.get(path).await.json()["DrainStrategy"]["Deadline"], -1);
     world.send(Method::PUT, &format!("{path}/drain?enable=false"), "").await;

@@ -51,7 +51,7 @@ pub struct AclToken {
     pub modify_index: u64,
 }
 
-/// Nomad's clients write a text; its own API types hold nanoseconds.
+/// Nomad's clients send a duration as text, but its API types have nanoseconds.
 fn duration_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]

@@ -1,4 +1,4 @@
-//! The agent about itself: membership, health, configuration.
+//! The agent's membership, health and configuration.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Allocations: the row of a list, the whole, and why one was or was not placed.
+//! Allocations, as rows of a list and with all fields, and the metrics of their placement.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What the checks of an allocation's services found.
+//! The results of an allocation's health checks.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! What differs between two jobs, as the API answers it.
+//! The difference between two jobs, in the API's format.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,10 +7,10 @@ use serde::Deserialize;
 
 use crate::util::go_duration;
 
-/// Blocks whose keys the author of a job chooses: nothing in them is a default.
+/// Blocks whose keys the author of a job chooses. They contain no defaults.
 const OF_OTHERS: [&str; 3] = ["Config", "Env", "Meta"];
 
-/// The difference of two jobs, as the API answers it.
+/// The difference between two jobs.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JobDiff {
@@ -56,7 +56,7 @@ pub struct FieldDiff {
 }
 
 impl JobDiff {
-    /// Leaves out of what was added what `defaults` adds as well.
+    /// Removes the added fields that `defaults` also adds, with the same value.
     pub fn leave_out(&mut self, defaults: &Self) {
         fields_beyond(&mut self.fields, defaults.fields.as_deref());
         objects_beyond(&mut self.objects, defaults.objects.as_deref());
@@ -86,7 +86,7 @@ impl ObjectDiff {
 fn fields_beyond(fields: &mut Option<Vec<FieldDiff>>, defaults: Option<&[FieldDiff]>) {
     let is_default = |field: &FieldDiff| match defaults {
         Some(defaults) => defaults.iter().any(|default| default.name == field.name && default.new == field.new),
-        // A job without details has no such block: only its empty values are left out.
+        // The defaults have no such block, so only its empty values are left out.
         None => matches!(field.new.as_str(), "" | "0" | "false"),
     };
     // A task's driver is always shown.
@@ -102,7 +102,7 @@ fn objects_beyond(objects: &mut Option<Vec<ObjectDiff>>, defaults: Option<&[Obje
     objects.iter_mut().for_each(|objects| objects.retain(is_said));
 }
 
-/// Where a name of the API and that of the jobspec differ by more than their notation.
+/// Names that differ between the API and the jobspec by more than their notation.
 const JOBSPEC_NAMES: [(&str, &str); 30] = [
     ("CSIPluginConfig", "csi_plugin"),
     ("DestPath", "destination"),
@@ -138,7 +138,7 @@ const JOBSPEC_NAMES: [(&str, &str); 30] = [
 
 /// The jobspec's name for a field or block of the API: `memory_max` for `MemoryMaxMB`.
 pub fn jobspec_name(name: &str) -> String {
-    // `Env[LEVEL]`: the key is the author's.
+    // In `Env[LEVEL]` the job's author chose the key, so it is not converted.
     let (name, key) = name.split_at(name.find('[').unwrap_or(name.len()));
     if let Some((_, known)) = JOBSPEC_NAMES.iter().find(|(known, _)| *known == name) {
         return format!("{known}{key}");
@@ -147,7 +147,7 @@ pub fn jobspec_name(name: &str) -> String {
     let mut text = String::new();
     for (at, letter) in letters.iter().enumerate() {
         let follows_small = at > 0 && !letters[at - 1].is_uppercase();
-        // The last capital of several begins a word: `TLSSkipVerify`.
+        // In a run of capitals, the last one begins a new word: `TLSSkipVerify`.
         let begins_word = at > 0 && letters.get(at + 1).is_some_and(|next| next.is_lowercase());
         if letter.is_uppercase() && (follows_small || begins_word) {
             text.push('_');
@@ -178,7 +178,7 @@ const DURATIONS: [&str; 17] = [
     "Timeout",
 ];
 
-/// A field's value as people write it.
+/// Formats a field's value for display.
 pub fn readable(name: &str, value: &str) -> String {
     match value.parse() {
         Ok(nanoseconds) if DURATIONS.contains(&name) => {

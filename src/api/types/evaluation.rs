@@ -1,4 +1,4 @@
-//! Evaluations: reasons to look at a job again, and what came of it.
+//! Evaluations: reasons to schedule a job again, and their results.
 
 use std::collections::BTreeMap;
 

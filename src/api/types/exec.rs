@@ -1,8 +1,8 @@
-//! Messages of a session with a command inside a task: objects of JSON, each a text message of a websocket or a line of a body.
+//! Messages of a session with a command inside a task. Each is a JSON object, sent as a text message of a WebSocket or as a line of a body.
 
 use serde::{Deserialize, Serialize};
 
-/// From the client. An empty one says that it is still there.
+/// A message from the client. An empty one is a heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ExecInputFrame {
@@ -12,7 +12,7 @@ pub struct ExecInputFrame {
     pub tty_size: Option<TerminalSize>,
 }
 
-/// To the client.
+/// A message to the client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ExecOutputFrame {

@@ -1,4 +1,4 @@
-//! Why a job's instances are where they are (pannier's own).
+//! Explanations of where a job's instances were placed. Nomad does not have these types.
 
 use std::collections::BTreeMap;
 

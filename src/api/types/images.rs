@@ -1,4 +1,4 @@
-//! Container images of a node. Pannier's own: Nomad leaves them to docker.
+//! Container images of a node. Nomad does not have these types: it leaves images to docker.
 
 use serde::{Deserialize, Serialize};
 

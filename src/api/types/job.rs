@@ -86,7 +86,7 @@ pub struct JobCondition {
 }
 
 impl JobCondition {
-    /// Running instances without canaries, which run in addition to those that there should be.
+    /// Number of running instances without canaries. Canaries run in addition to the desired count.
     pub fn running_without_canaries(&self) -> u32 {
         self.running.saturating_sub(self.canaries)
     }
@@ -100,7 +100,7 @@ impl JobCondition {
         }
     }
 
-    /// `2 of 3`, `3 of 3 and 1 canary`: what runs.
+    /// The running instances as text: `2 of 3`, or `3 of 3 and 1 canary`.
     pub fn counts(&self) -> String {
         format!("{} of {}{}", self.running_without_canaries(), self.wanted, self.and_canaries())
     }

@@ -1,9 +1,8 @@
 //! The JSON of the HTTP API, one file per noun, in Nomad's names and shapes.
 //!
-//! These types are the wire's, not the cluster's: `model` holds what things are, and the routes convert. Durations
-//! are integer nanoseconds, `CreateTime` and `ModifyTime` are Unix nanoseconds, other times are RFC 3339 text.
-//! Decoding is tolerant: unknown fields are ignored, absent ones take their default, and `null` stands for an
-//! empty list, map or text, which is how Go writes one that was never set.
+//! These are wire types. The cluster's own types are in `model`, and the routes convert between them. Durations are integer nanoseconds,
+//! `CreateTime` and `ModifyTime` are Unix nanoseconds, other times are RFC 3339 text. Decoding is tolerant: unknown fields are ignored, and
+//! absent ones take their default. `null` stands for an empty list, map or text, because Go writes an unset one that way.
 
 pub mod acl;
 pub mod agent;

@@ -1,4 +1,4 @@
-//! Nodes: the row of a list and the whole.
+//! Nodes, as rows of a list and with all fields.
 
 use std::collections::BTreeMap;
 

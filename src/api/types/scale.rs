@@ -1,4 +1,4 @@
-//! Changing the count of a group, and what the cluster says about it.
+//! Requests that change the count of a group, and the scaling status of a job.
 
 use std::collections::BTreeMap;
 

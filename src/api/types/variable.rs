@@ -26,7 +26,7 @@ pub struct Variable {
     pub items: Option<BTreeMap<String, String>>,
 }
 
-/// Without what is in it.
+/// Leaves out the items, which may be secret.
 impl fmt::Debug for Variable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Variable({}/{} at {})", self.namespace, self.path, self.modify_index)

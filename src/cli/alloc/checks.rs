@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_says_how_a_check_is() {
+    fn each_check_is_shown_on_one_line() {
         let check = CheckResult {
             service: "web".into(),
             check: "alive".into(),

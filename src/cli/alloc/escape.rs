@@ -6,7 +6,7 @@ pub struct Typed {
     /// Send these bytes to the task.
     pub bytes: Vec<u8>,
     /// End the session.
-    pub leaves: bool,
+    pub ends_session: bool,
 }
 
 /// Searches the input for the escape character. The character is sent if it is typed twice, or if no dot follows.
@@ -38,14 +38,14 @@ impl Escape {
                     self.state = State::Escaped;
                     continue;
                 }
-                State::Escaped if *byte == b'.' => return Typed { bytes, leaves: true },
+                State::Escaped if *byte == b'.' => return Typed { bytes, ends_session: true },
                 State::Escaped if !is_escape => bytes.extend(self.character),
                 _ => {}
             }
             bytes.push(*byte);
             self.state = if matches!(byte, b'\r' | b'\n') { State::LineBegins } else { State::Within };
         }
-        Typed { bytes, leaves: false }
+        Typed { bytes, ends_session: false }
     }
 }
 
@@ -57,9 +57,9 @@ mod tests {
         let mut escape = Escape::new(Some(b'~'));
         let mut all = Vec::new();
         for byte in typed.bytes() {
-            let Typed { bytes, leaves } = escape.take(&[byte]);
+            let Typed { bytes, ends_session } = escape.take(&[byte]);
             all.extend(bytes);
-            if leaves {
+            if ends_session {
                 return (String::from_utf8(all).unwrap(), true);
             }
         }
@@ -68,16 +68,16 @@ mod tests {
     }
 
     #[test]
-    fn a_dot_after_the_character_at_a_lines_beginning_leaves() {
-        for (typed, expected, leaves) in [
+    fn escape_and_dot_at_line_start_end_the_session() {
+        for (typed, expected, ends_session) in [
             ("~.", "", true),
             ("ls\r~.x", "ls\r", true),
             ("cd ~.\r", "cd ~.\r", false),
             ("~/bin\r", "~/bin\r", false),
             ("~~.\r", "~.\r", false),
         ] {
-            assert_eq!(sent(typed), (expected.to_owned(), leaves), "{typed:?}");
+            assert_eq!(sent(typed), (expected.to_owned(), ends_session), "{typed:?}");
         }
-        assert_eq!(Escape::new(None).take(b"~."), Typed { bytes: b"~.".to_vec(), leaves: false });
+        assert_eq!(Escape::new(None).take(b"~."), Typed { bytes: b"~.".to_vec(), ends_session: false });
     }
 }

@@ -79,18 +79,12 @@ impl ExecArgs {
         let task = task::task(&allocation, self.task.as_deref())?;
         let (inputs, outputs) = session.client.exec(&allocation.id, &task, &self.command, has_terminal).await?;
 
-        converse(inputs, outputs, is_interactive, has_terminal, escape).await
+        attach(inputs, outputs, is_interactive, has_terminal, escape).await
     }
 }
 
 /// Connects the terminal with the command until the command ends.
-pub async fn converse(
-    mut inputs: ExecInputs,
-    outputs: ExecOutputs,
-    is_interactive: bool,
-    has_terminal: bool,
-    escape: Option<u8>,
-) -> Outcome {
+pub async fn attach(mut inputs: ExecInputs, outputs: ExecOutputs, is_interactive: bool, has_terminal: bool, escape: Option<u8>) -> Outcome {
     let raw = if has_terminal && is_interactive { Some(RawTerminal::enter()?) } else { None };
     if !is_interactive {
         inputs.close().await?;
@@ -140,7 +134,7 @@ async fn send(mut inputs: ExecInputs, mut typed: Option<mpsc::Receiver<Bytes>>, 
             next = next => match next {
                 Some(bytes) => {
                     let typed = escape.take(&bytes);
-                    if typed.leaves {
+                    if typed.ends_session {
                         return Ok(Exit::Interrupted);
                     }
                     inputs.write(typed.bytes.into()).await
@@ -157,7 +151,7 @@ async fn send(mut inputs: ExecInputs, mut typed: Option<mpsc::Receiver<Bytes>>, 
             _ = heartbeat.tick() => inputs.heartbeat().await,
         };
         if sent.is_err() {
-            // The other direction reports the reason.
+            // `print` reads the same connection and reports the error.
             return std::future::pending().await;
         }
     }

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::merged::Wanted;
+use super::merged::Selection;
 use super::tail::{self, Window};
 use super::{merged, task};
 use crate::api::client::LogRequest;
@@ -55,8 +55,8 @@ impl LogsArgs {
                 (_, true) => vec!["stderr"],
                 _ => vec!["stdout", "stderr"],
             };
-            let wanted = Wanted { task: self.task.or(self.task_argument), streams, from: self.window.from() };
-            merged::follow(&resolve::job(&session, &self.allocation).await?, session.style, &wanted).await?;
+            let selection = Selection { task: self.task.or(self.task_argument), streams, from: self.window.from() };
+            merged::follow(&resolve::job(&session, &self.allocation).await?, session.style, &selection).await?;
             return Ok(Exit::Ok);
         }
         let allocation = task::allocation(&session, &self.allocation, self.job).await?;

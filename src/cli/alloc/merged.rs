@@ -19,11 +19,11 @@ use crate::cli::style::{Paint, Style};
 const WAIT: Duration = Duration::from_secs(30);
 /// A stream without output for this time has sent all of its earlier output.
 const IDLE_TIME: Duration = Duration::from_millis(300);
-/// Time in which the earlier output of all streams is collected and sorted.
+/// Time limit for collecting the earlier output of all streams before it is sorted.
 const MAX_BACKLOG_TIME: Duration = Duration::from_secs(5);
 
 /// The requested output.
-pub struct Wanted {
+pub struct Selection {
     /// `None` means all tasks.
     pub task: Option<String>,
     pub streams: Vec<&'static str>,
@@ -52,29 +52,31 @@ enum OutputEvent {
 ///
 /// # Errors
 /// When the job's allocations cannot be listed, or the output is closed.
-pub async fn follow(target: &JobTarget, style: Style, wanted: &Wanted) -> anyhow::Result<()> {
+pub async fn follow(target: &JobTarget, style: Style, selection: &Selection) -> anyhow::Result<()> {
     let JobTarget { client, id } = target;
     let (sender, mut events) = channel(1024);
     let mut followed = BTreeSet::new();
     let mut readers = JoinSet::new();
     let mut answer = list(client, id, 0).await?;
-    let shown_first = at_start(&answer.value);
-    let old = begin(&mut readers, &mut followed, client, &shown_first, wanted, wanted.from, &sender);
+    let shown_first = initial_allocations(&answer.value);
+    let old = spawn_readers(&mut readers, &mut followed, client, &shown_first, selection, selection.from, &sender);
     // Allocations that had ended before are not followed.
-    let passed: BTreeSet<String> = answer.value.iter().filter(|row| is_over(row)).map(|row| row.id.clone()).collect();
-    print_in_order(&mut events, old, wanted.from, style).await?;
+    let already_ended: BTreeSet<String> = answer.value.iter().filter(|row| is_terminal(row)).map(|row| row.id.clone()).collect();
+    print_in_order(&mut events, old, selection.from, style).await?;
     loop {
         tokio::select! {
-            Some(event) = events.recv() => if let OutputEvent::Line { name, colour, line } = event { print(&shown(&name, colour, &line, style))? },
+            Some(event) = events.recv() => if let OutputEvent::Line { name, colour, line } = event {
+                print(&format_line(&name, colour, &line, style))?;
+            },
             // This may have been the last stream.
             Some(_) = readers.join_next() => {}
             changed = list(client, id, answer.index) => {
                 answer = changed?;
-                let rows: Vec<_> = answer.value.iter().filter(|row| !passed.contains(&row.id)).cloned().collect();
-                begin(&mut readers, &mut followed, client, &rows, wanted, From::Start, &sender);
+                let rows: Vec<_> = answer.value.iter().filter(|row| !already_ended.contains(&row.id)).cloned().collect();
+                spawn_readers(&mut readers, &mut followed, client, &rows, selection, From::Start, &sender);
             }
         }
-        if readers.is_empty() && events.is_empty() && answer.value.iter().all(is_over) && is_stopped(client, id).await {
+        if readers.is_empty() && events.is_empty() && answer.value.iter().all(is_terminal) && is_stopped(client, id).await {
             note("The job has ended.");
             return Ok(());
         }
@@ -89,7 +91,7 @@ async fn list(client: &Client, id: &str, index: u64) -> Result<Answer, ClientErr
     Ok(Answer { index: answer.index, next_token: answer.next_token, value: answer.value.unwrap_or_default() })
 }
 
-fn is_over(row: &AllocationListStub) -> bool {
+fn is_terminal(row: &AllocationListStub) -> bool {
     matches!(row.client_status.as_str(), "complete" | "failed" | "lost")
 }
 
@@ -102,20 +104,20 @@ async fn is_stopped(client: &Client, id: &str) -> bool {
 }
 
 /// The first allocations to show: those that should run, or if there are none, the newest ones.
-fn at_start(rows: &[AllocationListStub]) -> Vec<AllocationListStub> {
-    let live = |row: &&AllocationListStub| !is_over(row) && row.desired_status == "run";
+fn initial_allocations(rows: &[AllocationListStub]) -> Vec<AllocationListStub> {
+    let live = |row: &&AllocationListStub| !is_terminal(row) && row.desired_status == "run";
     let newest = rows.iter().map(|row| row.create_index).max();
     let any = rows.iter().any(|row| live(&row));
     rows.iter().filter(|row| if any { live(row) } else { Some(row.create_index) == newest }).cloned().collect()
 }
 
 /// Starts to follow new streams, and returns their number.
-fn begin(
+fn spawn_readers(
     readers: &mut JoinSet<()>,
     followed: &mut BTreeSet<Source>,
     client: &Client,
     rows: &[AllocationListStub],
-    wanted: &Wanted,
+    selection: &Selection,
     from: From,
     sender: &Sender<OutputEvent>,
 ) -> usize {
@@ -124,9 +126,9 @@ fn begin(
         let started = row
             .task_states
             .iter()
-            .filter(|(task, state)| state.state != "pending" && wanted.task.as_ref().is_none_or(|wanted| wanted == *task));
+            .filter(|(task, state)| state.state != "pending" && selection.task.as_ref().is_none_or(|name| name == *task));
         for (task, _) in started {
-            for stream in &wanted.streams {
+            for stream in &selection.streams {
                 let source = Source { allocation: row.id.clone(), task: task.clone(), stream };
                 if followed.insert(source.clone()) {
                     let name = name(row, &source);
@@ -189,7 +191,7 @@ async fn read(client: Client, source: Source, from: From, name: String, colour: 
     }
 }
 
-/// The earlier output of `count` streams, sorted by time.
+/// Prints the earlier output of `count` streams, sorted by time.
 async fn print_in_order(events: &mut Receiver<OutputEvent>, count: usize, from: From, style: Style) -> anyhow::Result<()> {
     let mut lines = Vec::new();
     let mut caught_up = 0;
@@ -207,14 +209,14 @@ async fn print_in_order(events: &mut Receiver<OutputEvent>, count: usize, from: 
         From::LastLines(most) => lines.len().saturating_sub(most),
         _ => 0,
     };
-    let text: String = lines[skipped..].iter().map(|(name, colour, line)| shown(name, *colour, line, style) + "\n").collect();
+    let text: String = lines[skipped..].iter().map(|(name, colour, line)| format_line(name, *colour, line, style) + "\n").collect();
     if !text.is_empty() {
         print(&text)?;
     }
     Ok(())
 }
 
-fn shown(name: &str, colour: usize, line: &LogLine, style: Style) -> String {
+fn format_line(name: &str, colour: usize, line: &LogLine, style: Style) -> String {
     format!("{} {}", style.paint(Paint::Name(colour), &format!("{name} |")), line.text)
 }
 
@@ -223,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_whose_it_is() {
+    fn lines_are_prefixed_with_their_instance() {
         let row: AllocationListStub = serde_json::from_value(serde_json::json!({
             "ID": "0a1b2c3d-0000-0000-0000-000000000000", "Name": "shop.web[2]", "JobID": "shop", "TaskStates": {"app": {}}}))
         .unwrap();
@@ -233,11 +235,11 @@ mod tests {
             AllocationListStub { task_states: ["app", "log"].map(|task| (task.to_owned(), Default::default())).into(), ..row.clone() };
         assert_eq!(name(&both, &source("log")), "web[2] 0a1b2c3d log err");
         let line = LogLine { text: "ready".to_owned(), ..LogLine::default() };
-        assert_eq!(shown("web[2]", 0, &line, Style::PLAIN), "web[2] | ready");
+        assert_eq!(format_line("web[2]", 0, &line, Style::PLAIN), "web[2] | ready");
     }
 
     #[test]
-    fn what_runs_is_shown_first_or_else_what_came_last() {
+    fn live_allocations_are_shown_first_or_else_the_newest() {
         let row = |id: &str, status: &str, create_index: u64| AllocationListStub {
             id: id.into(),
             client_status: status.into(),
@@ -245,7 +247,7 @@ mod tests {
             create_index,
             ..AllocationListStub::default()
         };
-        let ids = |rows: &[AllocationListStub]| at_start(rows).iter().map(|row| row.id.clone()).collect::<Vec<_>>();
+        let ids = |rows: &[AllocationListStub]| initial_allocations(rows).iter().map(|row| row.id.clone()).collect::<Vec<_>>();
         assert_eq!(ids(&[row("a", "failed", 1), row("b", "running", 2), row("c", "pending", 2)]), ["b", "c"]);
         assert_eq!(ids(&[row("a", "failed", 1), row("b", "failed", 2)]), ["b"]);
     }

@@ -1,4 +1,4 @@
-//! `alloc ...`: look into allocations and act on them.
+//! `alloc ...`: inspect and control allocations.
 
 pub mod checks;
 mod escape;

@@ -40,7 +40,7 @@ pub struct StatusArgs {
     /// Show ids in full, all events, and how the node was chosen
     #[arg(long)]
     pub verbose: bool,
-    /// Show what the tasks use
+    /// Show the resource usage of the tasks
     #[arg(long)]
     pub stats: bool,
     /// Print JSON
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn verbosity_and_brevity() {
+    fn verbose_adds_metrics_and_short_omits_events() {
         let verbose = StatusArgs { verbose: true, ..args() }.render(&allocation(), None, &BTreeMap::new(), Style::PLAIN, Timestamp(0));
         assert!(verbose.contains("Placement Metrics") && verbose.contains("ffffffff-0  0.500        binpack 0.500"), "{verbose}");
         let brief = StatusArgs { short: true, ..args() }.render(&allocation(), None, &BTreeMap::new(), Style::PLAIN, Timestamp(0));

@@ -22,7 +22,7 @@ pub struct Window {
     /// Follow the output: keep printing new lines
     #[arg(short = 'f')]
     pub follow: bool,
-    /// Begin with the last 10 lines, or as many as -n says
+    /// Begin with the last 10 lines, or with the number given by -n
     #[arg(long)]
     tail: bool,
     /// Begin this number of lines before the end

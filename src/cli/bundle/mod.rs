@@ -1,10 +1,10 @@
-//! `bundle`: what a machine without a network needs, in one file.
+//! `bundle`: packs everything that an offline machine needs into one file.
 //!
-//! | in the archive | what |
+//! | path in the archive | content |
 //! |---|---|
 //! | `pannier` | the program |
 //! | `images/*.tar` | container images, each an archive that `image import` reads |
-//! | `jobs/*.json` | jobs, with their variables and files in place |
+//! | `jobs/*.json` | jobs, with their variables and files resolved |
 
 pub mod unpacked;
 
@@ -28,7 +28,7 @@ pub const JOBS: &str = "jobs";
 
 /// Pack this program, jobs and their container images into one file, for machines without a network
 ///
-/// `install -bundle` takes everything from there.
+/// `install -bundle` installs from this file.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -45,7 +45,7 @@ pub struct BundleArgs {
     /// The file to write
     #[arg(short = 'o', long, value_name = "FILE", default_value = "pannier-bundle.tar")]
     output: PathBuf,
-    /// A further image by its name, or an archive of `docker save`; may be given several times
+    /// An additional image by its name, or an archive of `docker save`; may be given several times
     #[arg(long, value_name = "IMAGE")]
     image: Vec<String>,
     /// Set an input variable of the job files; may be given several times
@@ -56,7 +56,7 @@ pub struct BundleArgs {
     var_file: Vec<String>,
 }
 
-/// An image's name, the archive to write, and an empty directory for its parts.
+/// Saves an image as an archive. The arguments are the image's name, the archive to write, and an empty scratch directory.
 pub type SaveImage = fn(&str, &Path, &Path) -> Result<(), String>;
 
 impl BundleArgs {
@@ -73,7 +73,7 @@ impl BundleArgs {
     fn write(&self, save_image: SaveImage) -> Outcome {
         let (mut jobs, mut images) = (Vec::new(), BTreeSet::from_iter(self.image.clone()));
         for path in &self.jobs {
-            // A file may leave out variables that only another one has.
+            // The variables are shared by all job files, so one file need not declare all of them.
             let args =
                 JobspecArgs { path: path.clone(), json: false, var: self.var.clone(), var_file: self.var_file.clone(), hcl2_strict: false };
             let input = jobspec_input::read(&args)?;
@@ -81,7 +81,7 @@ impl BundleArgs {
             jobs.push((input.id()?.to_owned(), input.job));
         }
         let part = self.output.with_extension("incomplete");
-        let written = self.fill(&part, &jobs, &images, save_image);
+        let written = self.write_archive(&part, &jobs, &images, save_image);
         let written = written.and_then(|()| Ok(fs::rename(&part, &self.output)?));
         if let Err(error) = written {
             let _ = fs::remove_dir_all(scratch_of(&part));
@@ -98,11 +98,17 @@ impl BundleArgs {
         Ok(Exit::Ok)
     }
 
-    fn fill(&self, target: &Path, jobs: &[(String, Value)], images: &BTreeSet<String>, save_image: SaveImage) -> anyhow::Result<()> {
-        // Jobs hold their variables, which may be secrets.
+    fn write_archive(
+        &self,
+        target: &Path,
+        jobs: &[(String, Value)],
+        images: &BTreeSet<String>,
+        save_image: SaveImage,
+    ) -> anyhow::Result<()> {
+        // The jobs contain the values of their variables, which may be secrets.
         let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(target)?;
         let mut archive = tar::Builder::new(file);
-        // First, so that it is found soon.
+        // The program is the first entry, so that `tar` finds it quickly.
         archive.append_path_with_name(std::env::current_exe()?, PROGRAM)?;
         let mut names = BTreeSet::new();
         for (id, job) in jobs {
@@ -142,12 +148,12 @@ fn append(archive: &mut tar::Builder<File>, name: &str, content: &[u8]) -> std::
     archive.append_data(&mut header, name, content)
 }
 
-/// A name that is good in any directory.
+/// Replaces the characters that are not safe in a file name.
 fn file_name(text: &str) -> String {
     text.chars().map(|letter| if letter.is_ascii_alphanumeric() || "-_.".contains(letter) { letter } else { '-' }).collect()
 }
 
-/// What the registry has to give for a job's containers.
+/// The images that a job's containers pull from a registry.
 fn images_of(job: &Value) -> anyhow::Result<Vec<String>> {
     let list = |value: &Value, name: &str| value[name].as_array().cloned().unwrap_or_default();
     let tasks = list(job, "TaskGroups").into_iter().flat_map(|group| list(&group, "Tasks"));

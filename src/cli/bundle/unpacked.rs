@@ -1,4 +1,4 @@
-//! A bundle on the machine that it is for.
+//! Unpacks a bundle on the target machine and deploys its contents.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _};
@@ -14,7 +14,7 @@ use crate::api::types::images::ImageImportRequest;
 use crate::cli::output::print;
 use crate::util::executable::{HEAD, processor};
 
-/// Its files, which are gone with this.
+/// An unpacked bundle. Dropping it removes its files.
 pub struct Bundle {
     directory: PathBuf,
     pub program: PathBuf,
@@ -23,7 +23,7 @@ pub struct Bundle {
 }
 
 impl Bundle {
-    /// Below `parent`, which must have room for it.
+    /// Unpacks `archive` into a new directory below `parent`, which must have enough free space.
     pub fn unpack(archive: &Path, parent: &Path) -> anyhow::Result<Self> {
         let file = File::open(archive).with_context(|| archive.display().to_string())?;
         let directory = parent.join(format!("pannier-bundle-{}", std::process::id()));
@@ -31,17 +31,17 @@ impl Bundle {
         fs::create_dir(&bundle.directory).with_context(|| bundle.directory.display().to_string())?;
         // Images may hold secrets.
         fs::set_permissions(&bundle.directory, Permissions::from_mode(0o700))?;
-        let refused = || format!("{} is no bundle, or only a part of one", archive.display());
+        let invalid = || format!("{} is no bundle, or only a part of one", archive.display());
         tar::Archive::new(file).unpack(&bundle.directory).map_err(|error| match error.kind() {
             io::ErrorKind::StorageFull => {
                 anyhow!("{} has no room for the bundle's files: make some, and run the command again", parent.display())
             }
-            _ => anyhow::Error::new(error).context(refused()),
+            _ => anyhow::Error::new(error).context(invalid()),
         })?;
         bundle.images = files(&bundle.directory.join(IMAGES));
         bundle.jobs = files(&bundle.directory.join(JOBS));
         let mut head = Vec::new();
-        File::open(&bundle.program).with_context(refused)?.take(HEAD as u64).read_to_end(&mut head)?;
+        File::open(&bundle.program).with_context(invalid)?.take(HEAD as u64).read_to_end(&mut head)?;
         match processor(&head) {
             Ok(std::env::consts::ARCH) => Ok(bundle),
             Ok(other) => bail!("the bundle is for {other}, and this machine is {}: make it on one like this", std::env::consts::ARCH),
@@ -49,7 +49,7 @@ impl Bundle {
         }
     }
 
-    /// Gives the images to the agent, and has it run the jobs if it is the only server.
+    /// Imports the images into the agent. Also submits the jobs if the agent is the only server.
     pub async fn bring(&self, client: &Client) -> anyhow::Result<()> {
         let stats = client.agent_self().await?.stats;
         let is = |property: &str| stats.get("nomad").and_then(|server| server.get(property)).is_some_and(|value| value == "true");

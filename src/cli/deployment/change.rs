@@ -8,7 +8,7 @@ use crate::cli::exit::{Exit, Outcome};
 use crate::cli::output::print;
 use crate::cli::{follow, resolve};
 
-/// What every change of a deployment takes.
+/// The arguments shared by all commands that change a deployment.
 #[derive(Args)]
 pub struct Target {
     /// Id of the deployment, or the beginning of it
@@ -67,7 +67,7 @@ impl PromoteArgs {
         let session = self.target.connection.open()?;
         let id = resolve::deployment(&session, &self.target.deployment).await?;
         let answer = session.client.promote_deployment(&id, &self.group).await?;
-        self.target.conclude(&session, &id, &answer, "promoted").await
+        self.target.report_and_follow(&session, &id, &answer, "promoted").await
     }
 }
 
@@ -86,7 +86,7 @@ impl ResumeArgs {
         let session = self.target.connection.open()?;
         let id = resolve::deployment(&session, &self.target.deployment).await?;
         let answer = session.client.pause_deployment(&id, false).await?;
-        self.target.conclude(&session, &id, &answer, "resumed").await
+        self.target.report_and_follow(&session, &id, &answer, "resumed").await
     }
 }
 
@@ -104,7 +104,7 @@ impl FailArgs {
 }
 
 impl Target {
-    async fn conclude(&self, session: &Session, id: &str, answer: &DeploymentUpdateResponse, what: &str) -> Outcome {
+    async fn report_and_follow(&self, session: &Session, id: &str, answer: &DeploymentUpdateResponse, what: &str) -> Outcome {
         print(&format!("Deployment {id:?} {what}\nEvaluation ID: {}", answer.eval_id))?;
         if self.detach { Ok(Exit::Ok) } else { follow::deployment(session, id, self.verbose).await }
     }

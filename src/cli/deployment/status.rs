@@ -1,4 +1,4 @@
-//! `deployment status`: one deployment, or what becomes of it.
+//! `deployment status`: shows or follows a deployment.
 
 use clap::Args;
 
@@ -16,7 +16,7 @@ use crate::util::clock::Timestamp;
 #[derive(Args)]
 #[command(after_help = "\
 Exit codes with -monitor:
-  0  the deployment was successful, or waits for a person
+  0  the deployment was successful, is paused, or waits for promotion
   1  it failed
 
 Examples:

@@ -1,10 +1,10 @@
-//! `job action`: run a command that a job's task comes with.
+//! `job action`: run a command that a job's task defines.
 
 use std::io::{self, IsTerminal as _};
 
 use clap::{ArgAction, Args};
 
-use crate::cli::alloc::exec::{converse, switch};
+use crate::cli::alloc::exec::{attach, switch};
 use crate::cli::connection::Connection;
 use crate::cli::exit::{Exit, Outcome};
 use crate::cli::output::print;
@@ -67,6 +67,6 @@ impl ActionArgs {
         query.extend(self.group.as_deref().map(|group| ("group", group)));
         query.extend(self.task.as_deref().map(|task| ("task", task)));
         let (inputs, outputs) = client.run_action(&id, &query).await?;
-        converse(inputs, outputs, is_interactive, has_terminal, Some(b'~')).await
+        attach(inputs, outputs, is_interactive, has_terminal, Some(b'~')).await
     }
 }

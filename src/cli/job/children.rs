@@ -1,4 +1,4 @@
-//! What is shown of jobs that launch others.
+//! Lists and renders the children of periodic and parameterized jobs.
 
 use serde_json::Value;
 
@@ -38,7 +38,7 @@ pub async fn list(client: &Client, parent: &str) -> Result<Vec<JobListStub>, Cli
     Ok(children)
 }
 
-/// How many runs there are of each kind.
+/// The number of children in each status.
 pub fn summary_table(children: &[JobListStub]) -> Table {
     let count = |wanted: &[&str]| children.iter().filter(|child| wanted.contains(&status(child))).count().to_string().into();
     let mut table = Table::new(["Pending", "Running", "Complete", "Failed", "Stopped"]);
@@ -53,7 +53,7 @@ pub fn summary_table(children: &[JobListStub]) -> Table {
     table
 }
 
-/// The runs, with when they began and how long they took.
+/// The children with their submit time and duration.
 pub fn table(children: &[JobListStub], now: Timestamp) -> Table {
     let mut table = Table::new(["ID", "Status", "Submitted", "Duration"]);
     for child in children {
@@ -62,7 +62,7 @@ pub fn table(children: &[JobListStub], now: Timestamp) -> Table {
             "complete" | "failed" | "stopped" | "dead" => finished,
             _ => now.0,
         };
-        let duration = if end > child.submit_time { time::took(end - child.submit_time) } else { String::new() };
+        let duration = if end > child.submit_time { time::elapsed(end - child.submit_time) } else { String::new() };
         table.row([(&child.id).into(), Cell::status(status(child)), time::at(child.submit_time).into(), duration.into()]);
     }
     table
@@ -72,17 +72,18 @@ pub fn condition(child: &JobListStub) -> Option<&JobCondition> {
     child.job_summary.as_ref()?.condition.as_ref()
 }
 
-/// An older agent tells only whether it is over. A dispatched job with a schedule only launches others, and has no other status either.
+/// The status from the child's condition. Falls back to the job status if the agent is too old to report a condition, or if the child is a
+/// dispatched periodic job, which only launches other jobs.
 pub fn status(child: &JobListStub) -> &str {
     let condition = condition(child).filter(|condition| condition.status != "template");
     condition.map_or(child.status.as_str(), |condition| condition.status.as_str())
 }
 
-/// The next time of a periodic job and how far it is away; `None` when it is not launched by itself.
+/// The next launch time of a periodic job and the time until then. `None` if the job is not launched automatically.
 pub fn next_launch(job: &Value, now: Timestamp) -> Option<String> {
     let periodic = job.get("Periodic").filter(|periodic| !periodic.is_null())?;
     let is_on = |field: &str| periodic.get(field).and_then(Value::as_bool);
-    // Its dispatched children are launched, not itself.
+    // The schedule of a parameterized job applies only to its dispatched children.
     if awaits_dispatch(job) {
         return None;
     }

@@ -34,7 +34,7 @@ pub struct DispatchArgs {
     /// File with the payload, at most 16 KiB; `-` is standard input
     #[arg(value_name = "FILE")]
     payload: Option<String>,
-    /// Many runs, one per line of this file; `-` is standard input
+    /// Dispatch one run for each line of this file; `-` is standard input
     #[arg(long, value_name = "FILE", conflicts_with_all = ["payload", "idempotency_token", "verbose"])]
     batch: Option<String>,
     /// Metadata of the run; may be given several times
@@ -99,7 +99,7 @@ impl DispatchArgs {
         facts.add("Dispatched Job ID", &answer.dispatched_job_id);
         facts.add_some("Evaluation ID", &answer.eval_id);
         print(&facts.render(session.style))?;
-        // There is no evaluation when the token was known already.
+        // There is no evaluation if the idempotency token was used before.
         if self.detach || answer.eval_id.is_empty() {
             return Ok(Exit::Ok);
         }

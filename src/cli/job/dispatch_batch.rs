@@ -14,18 +14,18 @@ use crate::cli::connection::Session;
 use crate::cli::exit::{Exit, Outcome};
 use crate::cli::failures::plural;
 use crate::cli::output::{note, print, print_json};
-use crate::cli::wait::{WaitFlags, is_over};
+use crate::cli::wait::{WaitFlags, has_ended};
 use crate::util::clock::Timestamp;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// So many refusals and failures are listed.
+/// Maximum number of rejected runs, and of failed runs, that are listed.
 const MAX_LISTED: usize = 10;
 
-/// How many runs one request brings.
+/// Maximum number of runs in one request.
 const BATCH_SIZE: usize = 1_000;
 
-/// A line as JSON.
+/// A line of the batch file in JSON form.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Run {
@@ -35,10 +35,10 @@ struct Run {
     payload: String,
 }
 
-/// The runs that a file asks for. What its lines do not say is as in `template`.
+/// Parses a batch file into one request per line. `template` provides the values that a line does not set.
 ///
 /// # Errors
-/// When a line is neither metadata nor JSON, or there is none.
+/// When a line is neither metadata nor JSON, or the file has no runs.
 pub fn runs(source: &str, template: &JobDispatchRequest) -> anyhow::Result<Vec<JobDispatchRequest>> {
     let mut runs = Vec::new();
     for (number, line) in source.lines().enumerate().map(|(index, line)| (index + 1, line.trim())) {
@@ -56,15 +56,15 @@ pub fn runs(source: &str, template: &JobDispatchRequest) -> anyhow::Result<Vec<J
         runs.push(request);
     }
     if runs.is_empty() {
-        bail!("it names no runs");
+        bail!("it contains no runs");
     }
     Ok(runs)
 }
 
-/// Asks for the runs, and waits for their end if that is wanted.
+/// Dispatches the runs. With `-wait`, also waits until they have ended.
 ///
 /// # Errors
-/// When the agent cannot be asked, or the time is over.
+/// When the agent cannot be asked, or the timeout expires.
 pub async fn dispatch(session: &Session, job: &str, runs: Vec<JobDispatchRequest>, wait: &WaitFlags) -> Outcome {
     let deadline = wait.deadline();
     let count = runs.len();
@@ -107,12 +107,12 @@ async fn until_ended(session: &Session, job: &str, ids: &BTreeSet<String>, deadl
     loop {
         let mut runs = children::list(&session.client, job).await?;
         runs.retain(|child| ids.contains(&child.id));
-        let open = runs.iter().filter(|child| children::condition(child).is_none_or(|condition| !is_over(condition))).count();
+        let open = runs.iter().filter(|child| children::condition(child).is_none_or(|condition| !has_ended(condition))).count();
         if open == 0 {
             return Ok(runs);
         }
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            bail!("{open} of {} runs have not ended in time; they go on", ids.len());
+            bail!("{open} of {} runs have not ended in time; they continue", ids.len());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -1,4 +1,4 @@
-//! `job eval`: have the scheduler look at a job again.
+//! `job eval`: create a new evaluation of a job.
 
 use clap::Args;
 

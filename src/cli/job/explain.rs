@@ -1,4 +1,4 @@
-//! `job explain`: why instances are where they are, and what keeps the others waiting.
+//! `job explain`: why each instance was placed on its node, and why the others could not be placed.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,7 @@ pub struct ExplainArgs {
     connection: Connection,
 }
 
-/// Characters of an id that are enough to name it.
+/// Length of a shortened id.
 const SHORT: usize = 8;
 
 impl ExplainArgs {
@@ -49,18 +49,18 @@ impl ExplainArgs {
             print_json(&explanation)?;
         } else {
             let mut condition = client.job_summary(&id).await?.condition.unwrap_or_default();
-            let is_over = !explanation.idle && explanation.groups.iter().any(is_idle);
-            let rows = if is_over || !condition.problems.is_empty() { client.job_allocations(&id, false).await? } else { Vec::new() };
+            let has_ended = !explanation.idle && explanation.groups.iter().any(is_idle);
+            let rows = if has_ended || !condition.problems.is_empty() { client.job_allocations(&id, false).await? } else { Vec::new() };
             show_conditions(&mut explanation, &rows);
             let is_system = matches!(explanation.r#type.as_str(), "system" | "sysbatch");
-            // The explanation itself says why there is no place.
+            // The explanation already gives the reasons for unplaced instances.
             condition.problems.retain(|problem| !is_unplaced(problem));
             let problems = Problems::of(&client, &condition).await;
             print(&render(&explanation, &condition, &last_instances(&rows, is_system), self.verbose, session.style))?;
             let nodes = client.list_nodes("").await?;
             let ready = nodes.iter().filter(|node| node.status == "ready" && node.scheduling_eligibility == "eligible").count();
-            for crowd in single_node_groups(&explanation, ready) {
-                print(&format!("\n{crowd}"))?;
+            for hint in single_node_groups(&explanation, ready) {
+                print(&format!("\n{hint}"))?;
             }
             if !problems.is_empty() {
                 print(&section(session.style, "Problems", &problems.render(None, session.style)))?;
@@ -80,9 +80,10 @@ fn show_conditions(job: &mut JobExplanation, rows: &[AllocationListStub]) {
     }
 }
 
-/// Groups of a service with all instances on one node, as after an outage of the others. Nothing moves them away by itself.
+/// Describes the groups of a service whose instances all run on one node, for instance after an outage of the other nodes. The scheduler
+/// does not rebalance them automatically.
 fn single_node_groups(job: &JobExplanation, ready_nodes: usize) -> Vec<String> {
-    let is_crowded = |group: &&GroupExplanation| {
+    let is_on_one_node = |group: &&GroupExplanation| {
         let mut nodes = group.placed.iter().map(|row| &row.node_name);
         let first = nodes.next();
         group.placed.len() > 1 && nodes.all(|node| Some(node) == first)
@@ -90,21 +91,21 @@ fn single_node_groups(job: &JobExplanation, ready_nodes: usize) -> Vec<String> {
     let describe = |group: &GroupExplanation| {
         let (count, node) = (group.placed.len(), &group.placed[0].node_name);
         format!(
-            "All {count} instances of {:?} run on {node}, although {ready_nodes} nodes are ready. This places them anew, one after another:\n  \
+            "All {count} instances of {:?} run on {node}, although {ready_nodes} nodes are ready. This reschedules them one by one:\n  \
              pannier job restart -reschedule -group {} {}",
             group.name, group.name, job.id
         )
     };
     let may_move = job.r#type == "service" && ready_nodes > 1;
-    job.groups.iter().filter(|_| may_move).filter(is_crowded).map(describe).collect()
+    job.groups.iter().filter(|_| may_move).filter(is_on_one_node).map(describe).collect()
 }
 
-/// Nothing of the group runs, and nothing is to.
+/// Whether the group has neither placed nor queued instances.
 fn is_idle(group: &GroupExplanation) -> bool {
     group.placed.is_empty() && group.queued == 0
 }
 
-/// The newest allocation of each instance: what became of it. Those of a system job have one name, and a node each.
+/// The newest allocation of each instance. The allocations of a system job share one name, so the node identifies the instance.
 fn last_instances(rows: &[AllocationListStub], is_system: bool) -> Vec<&AllocationListStub> {
     let mut newest: BTreeMap<(&str, &str), &AllocationListStub> = BTreeMap::new();
     for row in rows {
@@ -152,13 +153,13 @@ fn verdict(job: &JobExplanation, condition: &JobCondition, ended: &[&AllocationL
 fn render_ended(group: &str, ended: &[&AllocationListStub], verbose: bool, style: Style) -> String {
     let mut table = Table::new(["ID", "Name", "Node", "Status", "What happened"]);
     for row in ended.iter().filter(|row| row.task_group == group) {
-        let trouble = if row.client_status == "failed" { task_errors::newest(&row.task_states) } else { None };
+        let failure = if row.client_status == "failed" { task_errors::newest(&row.task_states) } else { None };
         table.row([
             short(&row.id, verbose).into(),
             instance(&row.name).into(),
             (&row.node_name).into(),
             Cell::status(&row.client_status),
-            trouble.unwrap_or_else(|| row.client_description.clone()).into(),
+            failure.unwrap_or_else(|| row.client_description.clone()).into(),
         ]);
     }
     let title = style.bold(&format!("Group {group:?}"));
@@ -176,7 +177,7 @@ fn render_group(group: &GroupExplanation, verbose: bool, style: Style) -> String
                 (&row.node_name).into(),
                 Cell::status(&row.client_status),
                 if row.rank == 0 { "-".into() } else { format!("{:.3}", row.norm_score).into() },
-                why(row, verbose).into(),
+                placement_reasons(row, verbose).into(),
             ]);
         }
         lines.push(table.render(style));
@@ -203,8 +204,8 @@ fn render_group(group: &GroupExplanation, verbose: bool, style: Style) -> String
     lines.join("\n")
 }
 
-/// The terms that counted, and what else did.
-fn why(row: &PlacedAllocation, verbose: bool) -> String {
+/// The non-zero scores, the reason for the choice, and the preempted allocations.
+fn placement_reasons(row: &PlacedAllocation, verbose: bool) -> String {
     let mut reasons: Vec<String> =
         row.scores.iter().filter(|(_, score)| **score != 0.0).map(|(name, score)| format!("{name} {score:.2}")).collect();
     reasons.push(row.reason.clone());
@@ -215,7 +216,7 @@ fn why(row: &PlacedAllocation, verbose: bool) -> String {
     reasons.join(", ")
 }
 
-/// `group[0]` of `job.group[0]`.
+/// Extracts `group[0]` from `job.group[0]`.
 fn instance(name: &str) -> &str {
     name.rsplit_once('.').map_or(name, |(_, instance)| instance)
 }
@@ -231,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_on_one_of_several_nodes_is_named() {
+    fn a_service_on_one_of_several_nodes_is_reported() {
         let job = |second: &str| -> JobExplanation {
             let placed = ["n1", second].map(|node| json!({"NodeName": node}));
             serde_json::from_value(json!({"ID": "web", "Type": "service", "Groups": [{"Name": "api", "Placed": placed}]})).unwrap()
@@ -242,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn both_sides_are_told() {
+    fn placed_and_unplaced_instances_are_explained() {
         let explanation: JobExplanation = serde_json::from_value(json!({
             "ID": "web", "Type": "service", "Version": 3, "Priority": 50,
             "Groups": [{
@@ -272,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn what_became_of_a_job_that_is_over_is_told() {
+    fn an_ended_job_shows_its_last_allocations() {
         let explanation: JobExplanation =
             serde_json::from_value(json!({"ID": "sum", "Type": "batch", "Groups": [{"Name": "g", "Count": 1}]})).unwrap();
         let rows: Vec<AllocationListStub> = serde_json::from_value(json!([

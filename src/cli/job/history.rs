@@ -1,4 +1,4 @@
-//! `job history`: the versions of a job that the cluster still knows.
+//! `job history`: the stored versions of a job.
 
 use anyhow::bail;
 use clap::Args;
@@ -45,7 +45,7 @@ impl HistoryArgs {
         let resolve::JobTarget { client, id } = resolve::job(&session, &self.job).await?;
         let answer = client.job_versions(&id, self.patch).await?;
         let mut differences = answer.diffs.into_iter();
-        // The n-th difference leads to the n-th version; the oldest version has none.
+        // The n-th diff compares the n-th version with its predecessor. The oldest version has no diff.
         let mut versions: Vec<(Value, Option<Value>)> = answer.versions.into_iter().map(|job| (job, differences.next())).collect();
         if let Some(wanted) = self.version {
             versions.retain(|(job, _)| job.get("Version").and_then(Value::as_u64) == Some(wanted));

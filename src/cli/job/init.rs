@@ -1,4 +1,4 @@
-//! `job init`: an example to start from.
+//! `job init`: writes an example job file.
 
 use clap::{Args, ValueEnum};
 

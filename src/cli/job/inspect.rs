@@ -1,4 +1,4 @@
-//! `job inspect`: a job as the cluster holds it.
+//! `job inspect`: prints a job as the cluster stores it.
 
 use anyhow::anyhow;
 use clap::Args;

@@ -1,4 +1,4 @@
-//! `job ...`: submit, look at and change jobs.
+//! `job ...`: submit, inspect and change jobs.
 
 pub mod action;
 pub mod allocs;

@@ -1,4 +1,4 @@
-//! `job periodic force`: launch a periodic job out of turn.
+//! `job periodic force`: launch a periodic job outside its schedule.
 
 use clap::{Args, Subcommand};
 

@@ -61,7 +61,7 @@ impl PlanArgs {
         let mut input = jobspec_input::read(&self.jobspec)?;
         let client = input.choose_namespace(&client);
         let id = input.id()?.to_owned();
-        // Asked for in any case: it tells whether a job that runs only through its children is new or changed.
+        // The diff is requested even with `-diff=false`. It shows whether a periodic or parameterized job is new or changed.
         let request = JobPlanRequest { job: input.job.clone(), diff: true, policy_override: self.policy_override, ..Default::default() };
         let mut answer = client.plan_job(&id, &request).await?;
         let exit = if changes(&answer) || (children::is_template(&input.job) && differs(&answer)) { Exit::Changes } else { Exit::Ok };
@@ -73,13 +73,13 @@ impl PlanArgs {
         } else {
             answer.warnings = input.unreported(&answer.warnings);
             let defaults = if self.verbose { None } else { defaults_of(&input.job) };
-            print(&render(&answer, &self.jobspec.as_typed(), style, defaults.as_ref())?)?;
+            print(&render(&answer, &self.jobspec.command_line(), style, defaults.as_ref())?)?;
         }
         Ok(exit)
     }
 }
 
-/// True when an allocation would be made or destroyed.
+/// True when an allocation would be created or destroyed.
 fn changes(answer: &JobPlanResponse) -> bool {
     let updates = answer.annotations.iter().flat_map(|annotations| annotations.desired_tg_updates.values());
     updates.into_iter().any(|group| group.stop + group.place + group.migrate + group.destructive_update + group.canary > 0)
@@ -90,7 +90,7 @@ fn differs(answer: &JobPlanResponse) -> bool {
     answer.diff.as_ref().and_then(|diff| diff.get("Type")).is_some_and(|kind| kind != "None")
 }
 
-/// What a new job with these groups and tasks has if its author says nothing more.
+/// The diff of a new job that has the same groups and tasks as `job`, but only default values.
 fn defaults_of(job: &Value) -> Option<JobDiff> {
     let named = |items: &Value, map: &dyn Fn(&Value) -> Value| Value::Array(items.as_array().into_iter().flatten().map(map).collect());
     let services = json!([{"Checks": [{}]}]);
@@ -102,7 +102,7 @@ fn defaults_of(job: &Value) -> Option<JobDiff> {
     serde_json::from_value(serde_json::to_value(jobspec::diff::job_diff(None, Some(&parsed.job))).ok()?).ok()
 }
 
-/// `defaults`: what is not worth showing of a new job; `None`: everything is shown, unchanged parts too.
+/// The values in `defaults` are omitted from the diff of a new job. With `None`, everything is shown, including unchanged parts.
 fn render(answer: &JobPlanResponse, jobspec: &str, style: Style, defaults: Option<&JobDiff>) -> anyhow::Result<String> {
     let mut parts = Vec::new();
     if let Some(value) = &answer.diff {
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_made_or_destroyed_allocations_are_changes() {
+    fn only_created_or_destroyed_allocations_are_changes() {
         let answer = |updates: serde_json::Value| -> JobPlanResponse {
             serde_json::from_value(json!({"Annotations": {"DesiredTGUpdates": {"web": updates}}})).unwrap()
         };
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_without_allocations_of_its_own_differs_by_itself() {
+    fn an_added_or_edited_job_differs() {
         let answer = |kind: &str| JobPlanResponse { diff: Some(json!({"Type": kind, "ID": "nightly"})), ..Default::default() };
         assert!(differs(&answer("Added")) && differs(&answer("Edited")) && !differs(&answer("None")));
     }
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_is_told_in_full() {
+    fn all_parts_of_the_plan_are_rendered() {
         let answer: JobPlanResponse = serde_json::from_value(json!({
             "JobModifyIndex": 42, "Diff": {"Type": "Added", "ID": "web"}, "Warnings": "old field",
             "FailedTGAllocs": {"web": {"NodesEvaluated": 1, "NodesExhausted": 1, "DimensionExhausted": {"cpu": 1}}},

@@ -1,4 +1,4 @@
-//! `job restart`: a job's allocations anew, a few at a time.
+//! `job restart`: restarts a job's allocations in batches.
 
 use std::time::Duration;
 
@@ -16,12 +16,12 @@ use crate::cli::progress::short;
 use crate::cli::{follow, resolve, stdin, task_errors};
 use crate::util::go_duration;
 
-/// How long an allocation may take to be healthy before the next one is restarted.
+/// How long the checks of a restarted allocation may fail before the restart counts as failed.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(300);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long one waiting query lasts.
+/// Duration of a blocking query.
 const WAIT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -78,7 +78,7 @@ pub struct RestartArgs {
 impl RestartArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
-        let Some(resolve::JobTarget { client, id }) = resolve::meant_job(&session, &self.job, "restart", self.yes).await? else {
+        let Some(resolve::JobTarget { client, id }) = resolve::confirmed_job(&session, &self.job, "restart", self.yes).await? else {
             return Ok(Exit::Ok);
         };
         let session = Session { client, style: session.style };
@@ -100,7 +100,7 @@ impl RestartArgs {
             let outcome =
                 if self.reschedule { self.replace(&session, batch).await } else { self.restart(&session.client, batch, is_last).await };
             if !matches!(outcome, Ok(Exit::Ok)) {
-                if is_last || !self.goes_on(&outcome).await? {
+                if is_last || !self.should_continue(&outcome).await? {
                     return outcome;
                 }
                 exit = Exit::NotAchieved;
@@ -109,12 +109,12 @@ impl RestartArgs {
         Ok(exit)
     }
 
-    async fn goes_on(&self, outcome: &Outcome) -> anyhow::Result<bool> {
+    async fn should_continue(&self, outcome: &Outcome) -> anyhow::Result<bool> {
         if self.on_error == OnError::Fail {
             return Ok(false);
         }
         let problem = outcome.as_ref().err().map_or_else(|| "Not all of them run again.".to_owned(), |error| format!("{error:#}"));
-        Ok(stdin::ask(&format!("{problem}\nGo on with the next ones?")).await? == Some(true))
+        Ok(stdin::ask(&format!("{problem}\nContinue with the next batch?")).await? == Some(true))
     }
 
     async fn replace(&self, session: &Session, batch: &[AllocationListStub]) -> Outcome {
@@ -145,7 +145,7 @@ impl RestartArgs {
         }
         for allocation in before {
             let shown = if self.verbose { &allocation.id } else { short(&allocation.id) };
-            self.until_back(client, &allocation).await?;
+            self.until_restarted(client, &allocation).await?;
             print(&format!("Allocation {shown:?} runs again"))?;
             if !is_last {
                 until_healthy(client, &allocation).await?;
@@ -154,7 +154,7 @@ impl RestartArgs {
         Ok(Exit::Ok)
     }
 
-    async fn until_back(&self, client: &Client, before: &Allocation) -> anyhow::Result<()> {
+    async fn until_restarted(&self, client: &Client, before: &Allocation) -> anyhow::Result<()> {
         let mut index = 0;
         loop {
             let answer = client.await_allocation(&before.id, index, WAIT).await?;
@@ -163,7 +163,7 @@ impl RestartArgs {
                 let why = task_errors::newest(&now.task_states).unwrap_or(now.client_description);
                 bail!("allocation {:?} did not come back: {why}", now.id);
             }
-            if is_back(before, &now, &self.task) {
+            if has_restarted(before, &now, &self.task) {
                 return Ok(());
             }
             index = answer.index;
@@ -196,21 +196,21 @@ async fn until_healthy(client: &Client, allocation: &Allocation) -> anyhow::Resu
     }
 }
 
-/// Of the group's `update` block; a job without one waits for nothing.
+/// The value from the group's `update` block. Zero if there is no such block.
 fn min_healthy_time(allocation: &Allocation) -> Duration {
     let groups = allocation.job.as_ref().and_then(|job| job["TaskGroups"].as_array());
     let group = groups.into_iter().flatten().find(|group| group["Name"] == *allocation.task_group);
     Duration::from_nanos(group.and_then(|group| group["Update"]["MinHealthyTime"].as_u64()).unwrap_or(0))
 }
 
-/// True when every task that ran, or those that are named, was started anew.
-fn is_back(before: &Allocation, now: &Allocation, named: &[String]) -> bool {
-    let is_meant = |name: &String, state: &TaskState| state.state == "running" && (named.is_empty() || named.contains(name));
+/// True when all tasks that were running have started again. If `named` is not empty, only those tasks count.
+fn has_restarted(before: &Allocation, now: &Allocation, named: &[String]) -> bool {
+    let is_selected = |name: &String, state: &TaskState| state.state == "running" && (named.is_empty() || named.contains(name));
     before
         .task_states
         .iter()
-        .filter(|(name, state)| is_meant(name, state))
-        // A short one may have ended again.
+        .filter(|(name, state)| is_selected(name, state))
+        // A short-lived task may already have ended again.
         .all(|(name, old)| now.task_states.get(name).is_some_and(|state| state.state != "pending" && state.started_at != old.started_at))
 }
 
@@ -225,19 +225,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_allocation_is_back_when_its_running_tasks_were_started_anew() {
+    fn an_allocation_has_restarted_when_its_running_tasks_started_again() {
         let allocation = |web: (&str, &str)| -> Allocation {
             serde_json::from_value(json!({"TaskStates": {
                 "init": {"State": "dead", "StartedAt": "1"}, "web": {"State": web.0, "StartedAt": web.1}}}))
             .unwrap()
         };
         let before = allocation(("running", "1"));
-        assert!(!is_back(&before, &before, &[]));
-        assert!(!is_back(&before, &allocation(("pending", "1")), &[]));
-        assert!(is_back(&before, &allocation(("running", "2")), &[]));
-        assert!(is_back(&before, &allocation(("dead", "2")), &[]));
-        assert!(!is_back(&before, &allocation(("dead", "1")), &[]));
-        assert!(is_back(&before, &allocation(("running", "2")), &["web".to_owned()]));
-        assert!(!is_back(&before, &before, &["web".to_owned()]));
+        assert!(!has_restarted(&before, &before, &[]));
+        assert!(!has_restarted(&before, &allocation(("pending", "1")), &[]));
+        assert!(has_restarted(&before, &allocation(("running", "2")), &[]));
+        assert!(has_restarted(&before, &allocation(("dead", "2")), &[]));
+        assert!(!has_restarted(&before, &allocation(("dead", "1")), &[]));
+        assert!(has_restarted(&before, &allocation(("running", "2")), &["web".to_owned()]));
+        assert!(!has_restarted(&before, &before, &["web".to_owned()]));
     }
 }

@@ -1,4 +1,4 @@
-//! `job run`: register a job and follow what becomes of it.
+//! `job run`: register a job and follow its deployment.
 
 use clap::Args;
 
@@ -104,19 +104,19 @@ impl RunArgs {
         }
         let exit = follow::evaluation(&session, &answer.eval_id, self.verbose).await?;
         if answer.job_modify_index < answer.eval_create_index {
-            tell_unchanged(&session, &input, &answer.eval_id).await?;
+            print_unchanged(&session, &input, &answer.eval_id).await?;
         }
         Ok(exit)
     }
 }
 
-/// Says why nothing happened, and how to run the job again.
-async fn tell_unchanged(session: &Session, input: &JobspecInput, evaluation: &str) -> anyhow::Result<()> {
+/// Prints why nothing happened, and how to run the job again.
+async fn print_unchanged(session: &Session, input: &JobspecInput, evaluation: &str) -> anyhow::Result<()> {
     let id = input.id()?;
     if !session.client.evaluation_allocations(evaluation).await?.is_empty() {
         return Ok(());
     }
-    // An older agent knows no condition.
+    // An older agent does not report a condition.
     let condition = session.client.job_summary(id).await?.condition.unwrap_or_default();
     let text = match condition.status.as_str() {
         "complete" | "failed" if condition.finished_at != 0 => {
@@ -128,7 +128,7 @@ async fn tell_unchanged(session: &Session, input: &JobspecInput, evaluation: &st
     Ok(print(&text)?)
 }
 
-/// Says what to do about a job that changed since it was planned.
+/// Adds advice to the error for a job that has changed since it was planned.
 fn explain_conflict(error: ClientError) -> anyhow::Error {
     match &error {
         ClientError::Status { message, .. } if error.known() == Some(KnownError::JobIndexConflict) => {

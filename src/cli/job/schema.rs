@@ -1,4 +1,4 @@
-//! `job schema`: what a job may hold, for editors and other programs.
+//! `job schema`: the schema of jobs, for editors and other programs.
 
 use clap::Args;
 

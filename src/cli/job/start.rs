@@ -1,4 +1,4 @@
-//! `job start`: run a job that was stopped or has ended again, as it was.
+//! `job start`: runs a stopped or finished job again, unchanged.
 
 use anyhow::bail;
 use clap::Args;
@@ -45,7 +45,7 @@ impl StartArgs {
             // A batch job that has ended runs again only after it was stopped.
             client.stop_job(&id, &StopOptions::default()).await?;
         }
-        // The source of this version stays with the job. A job without one is no reason not to start it.
+        // The source is submitted again, so that the new version keeps it. A job without a stored source is started anyway.
         let version = job.get("Version").and_then(Value::as_u64).unwrap_or(0);
         let submission = client.job_submission(&id, version).await.ok();
         job["Stop"] = Value::Bool(false);

@@ -19,7 +19,7 @@ use crate::cli::table::{Cell, Pairs, Table, section};
 use crate::cli::{failures, resolve, time};
 use crate::util::clock::Timestamp;
 
-/// Jobs whose problems are shown before a list of all.
+/// Maximum number of jobs, and of nodes, whose problems are shown above the job list.
 const MAX_LISTED: usize = 10;
 
 /// A job that is still starting this many seconds after it was submitted is listed as a problem, for instance because a template's data is
@@ -145,7 +145,7 @@ impl StatusArgs {
             text.push_str(&section(style, "Evaluations", &evaluation_table(&report.evaluations, self.verbose).render(style)));
         }
         let is_waiting = report.summary.summary.values().any(|group| group.queued > 0);
-        // What an evaluation found missing may have come since.
+        // The failures of an evaluation are shown only while instances are queued, because capacity may have been added since.
         if let Some(failing) = latest.filter(|evaluation| is_waiting && !evaluation.failed_tg_allocs.is_empty()) {
             text.push_str(&section(style, "Placement Failure", &failures::render(&failing.failed_tg_allocs)));
         }
@@ -159,19 +159,19 @@ impl StatusArgs {
     }
 }
 
-/// Servers that do not answer, and a cluster that no server may leave.
+/// Reports failed servers, and a cluster of two servers, which tolerates no failure.
 async fn server_problems(session: &Session) -> String {
     // Jobs are listed even if servers cannot be.
     let members = session.client.server_members().await.map(|found| found.members).unwrap_or_default();
     let bad = |text: &str| session.style.paint(Paint::Bad, &printable(text));
-    let silent = members.iter().filter(|member| member.status == "failed");
-    let silent: Vec<String> =
-        silent.map(|member| bad(&format!("server {} at {} does not answer: start its agent", member.name, member.addr))).collect();
-    if silent.is_empty() && members.len() == 2 {
+    let failed_servers = members.iter().filter(|member| member.status == "failed");
+    let failed_servers: Vec<String> =
+        failed_servers.map(|member| bad(&format!("server {} at {} does not answer: start its agent", member.name, member.addr))).collect();
+    if failed_servers.is_empty() && members.len() == 2 {
         let problem = bad("the cluster has only 2 servers and stops if one fails: start the missing one, or add another");
         return format!("{problem}\n  pannier token join create -role server");
     }
-    silent.join("\n")
+    failed_servers.join("\n")
 }
 
 /// Nodes that do not answer or report a problem.
@@ -182,8 +182,8 @@ async fn node_problems(session: &Session) -> String {
         nodes.iter().filter(|node| !matches!(node.status.as_str(), "ready" | "initializing") || !node.status_description.is_empty());
     let lines = troubled.take(MAX_LISTED).map(|node| {
         let why = if node.status_description.is_empty() { String::new() } else { format!(": {}", node.status_description) };
-        let is_silent = matches!(node.status.as_str(), "down" | "disconnected");
-        let advice = if is_silent { "; start its agent, or check its connection to the servers" } else { "" };
+        let is_unreachable = matches!(node.status.as_str(), "down" | "disconnected");
+        let advice = if is_unreachable { "; start its agent, or check its connection to the servers" } else { "" };
         let line = printable(&format!("node {} at {} is {}{why}{advice}", node.name, node.address, node.status));
         format!("{}\n  pannier node status {}", session.style.paint(Paint::Bad, &line), short(&node.id))
     });
@@ -240,7 +240,7 @@ fn status(job: &JobListStub) -> Cell {
     let condition = job.job_summary.as_ref().and_then(|summary| summary.condition.as_ref());
     match condition {
         _ if job.stop => format!("{} (stopped)", job.status).into(),
-        Some(condition) if condition.status != "template" => Cell::status(&condition.status).saying(&condition::brief(condition)),
+        Some(condition) if condition.status != "template" => Cell::status(&condition.status).with_text(&condition::brief(condition)),
         _ => Cell::status(&job.status),
     }
 }
@@ -406,7 +406,7 @@ mod tests {
         assert!(!args().render(&periodic, Style::PLAIN, Timestamp(0)).contains("Next Periodic Launch"));
     }
 
-    /// The schedule is that of the dispatched jobs.
+    /// The schedule applies to the dispatched jobs, not to their parent.
     #[test]
     fn dispatched_jobs_with_a_schedule_are_counted_as_running() {
         let mut parent = report();
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn the_list_names_kinds_and_stops() {
+    fn the_list_shows_job_kinds_and_stopped_jobs() {
         let jobs: Vec<JobListStub> = serde_json::from_value(json!([
             {"ID": "cron", "Type": "batch", "Periodic": true, "Priority": 50, "Status": "dead", "Stop": true, "Namespace": "ops"},
         ]))

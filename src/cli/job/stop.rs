@@ -1,4 +1,4 @@
-//! `job stop`: stop jobs and follow their allocations' end.
+//! `job stop`: stop jobs and follow the resulting evaluations.
 
 use clap::Args;
 
@@ -52,10 +52,10 @@ impl StopArgs {
             no_shutdown_delay: self.no_shutdown_delay,
             eval_priority: self.eval_priority,
         };
-        // All are found before the first is stopped: a misspelt name stops nothing.
+        // All jobs are resolved before the first is stopped, so that a misspelt name stops nothing.
         let mut targets = Vec::new();
         for prefix in &self.jobs {
-            let Some(target) = resolve::meant_job(&session, prefix, "stop", self.yes).await? else {
+            let Some(target) = resolve::confirmed_job(&session, prefix, "stop", self.yes).await? else {
                 return Ok(Exit::Ok);
             };
             targets.push(target);

@@ -1,4 +1,4 @@
-//! `job template`: what a job's templates make of the cluster's data, without running the job.
+//! `job template`: renders a job's templates with the cluster's data, without running the job.
 
 mod answers;
 

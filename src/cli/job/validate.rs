@@ -1,4 +1,4 @@
-//! `job validate`: is a job file one that the cluster would accept?
+//! `job validate`: checks whether the cluster would accept a job file.
 
 use anyhow::bail;
 use clap::Args;
@@ -29,9 +29,9 @@ impl ValidateArgs {
         let client = input.choose_namespace(&session.client);
         let answer = match client.validate_job(input.job.clone()).await {
             Ok(answer) => answer,
-            // What can be judged without a cluster has been.
+            // The local validation has already passed.
             Err(error @ ClientError::Connect { .. }) => {
-                note(&format!("Judged here only, not by the cluster: {error}"));
+                note(&format!("Validated only locally, not by the cluster: {error}"));
                 print("Job validation successful")?;
                 return Ok(Exit::Ok);
             }

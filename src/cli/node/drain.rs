@@ -1,4 +1,4 @@
-//! `node drain`: move a node's allocations away, and watch them go.
+//! `node drain`: moves a node's allocations to other nodes, and follows the progress.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::cli::time;
 use crate::util::clock::Timestamp;
 use crate::util::go_duration;
 
-/// How long one waiting query lasts.
+/// Duration of a blocking query.
 const WAIT: Duration = Duration::from_secs(5);
 const DEFAULT_DEADLINE: &str = "1h";
 
@@ -103,7 +103,7 @@ impl DrainArgs {
         follow(&session, &id, self.verbose).await
     }
 
-    /// As the API wants it: negative is at once, 0 never.
+    /// The deadline in the API's form: a negative value stops everything at once, and 0 means no deadline.
     fn deadline_nanos(&self) -> anyhow::Result<i64> {
         if self.force {
             return Ok(-1);
@@ -119,17 +119,17 @@ impl DrainArgs {
     }
 }
 
-/// Prints what leaves until the drain is over.
+/// Prints the progress until the drain has ended.
 async fn follow(session: &Session, id: &str, full_ids: bool) -> Outcome {
-    print(&session.style.bold(&format!("==> {}: Ctrl-C ends only the watching, not the drain", time::at(Timestamp::now().0))))?;
+    print(&session.style.bold(&format!("==> {}: Ctrl-C stops monitoring, but the drain continues", time::at(Timestamp::now().0))))?;
     let mut progress = DrainProgress::new(full_ids);
     let mut index = 0;
     loop {
         let node = session.client.node(id).await?;
-        // Anything that leaves changes an allocation; the end of the drain follows within the wait.
+        // Each migration changes an allocation and wakes this query. The end of the drain does not, so it is noticed after the timeout.
         let rows = session.client.await_node_allocations(id, index, WAIT.min(progress.timeout())).await?;
         index = rows.index;
-        for line in progress.look(&node, &rows.value) {
+        for line in progress.update(&node, &rows.value) {
             print(&format!("    {}: {line}", time::at(Timestamp::now().0)))?;
         }
         if node.drain_strategy.is_none() {

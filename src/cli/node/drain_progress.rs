@@ -1,4 +1,4 @@
-//! What is worth telling of a drain as it goes on. Pure: fed with each new state, it answers the lines to print.
+//! Turns each new state of a drain into the lines to print. This module does no I/O.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::cli::time;
 pub struct DrainProgress {
     full_ids: bool,
     is_started: bool,
-    /// Client status and whether it shall leave, of each allocation seen.
+    /// For each allocation seen: its client status, and whether it has to leave the node.
     seen: BTreeMap<String, (String, bool)>,
     remaining: usize,
 }
@@ -22,12 +22,12 @@ impl DrainProgress {
         Self { full_ids, ..Self::default() }
     }
 
-    /// How long to wait for the next allocation to change: the end of the drain itself changes none.
+    /// How long to wait for the next change of an allocation. It is short when none remain, because the end of the drain changes none.
     pub fn timeout(&self) -> Duration {
         if self.is_started && self.remaining == 0 { Duration::from_millis(200) } else { Duration::MAX }
     }
 
-    pub fn look(&mut self, node: &Node, allocations: &[Allocation]) -> Vec<String> {
+    pub fn update(&mut self, node: &Node, allocations: &[Allocation]) -> Vec<String> {
         let mut lines = Vec::new();
         if !self.is_started
             && let Some(drain) = &node.drain_strategy
@@ -38,16 +38,16 @@ impl DrainProgress {
                 _ => "nothing is stopped by force".to_owned(),
             });
         }
-        let is_over = |row: &Allocation| matches!(row.client_status.as_str(), "complete" | "failed" | "lost");
+        let is_terminal = |row: &Allocation| matches!(row.client_status.as_str(), "complete" | "failed" | "lost");
         for row in allocations {
             let id = if self.full_ids { row.id.as_str() } else { short(&row.id) };
             let leaves = row.desired_transition.migrate.unwrap_or(false) || row.desired_status != "run";
             match self.seen.get(&row.id) {
-                None if is_over(row) => {}
+                None if is_terminal(row) => {}
                 None if leaves => lines.push(format!("allocation {id:?} of job {:?} leaves", row.job_id)),
                 None => lines.push(format!("allocation {id:?} of job {:?} is {}", row.job_id, row.client_status)),
                 Some((status, left)) => {
-                    if leaves && !left && !is_over(row) {
+                    if leaves && !left && !is_terminal(row) {
                         lines.push(format!("allocation {id:?} of job {:?} leaves", row.job_id));
                     }
                     if *status != row.client_status {
@@ -57,7 +57,7 @@ impl DrainProgress {
             }
             self.seen.insert(row.id.clone(), (row.client_status.clone(), leaves));
         }
-        self.remaining = allocations.iter().filter(|row| !is_over(row)).count();
+        self.remaining = allocations.iter().filter(|row| !is_terminal(row)).count();
         lines
     }
 }
@@ -75,20 +75,20 @@ mod tests {
     }
 
     #[test]
-    fn each_change_is_told_once() {
+    fn each_change_is_reported_once() {
         let node: Node =
             serde_json::from_value(json!({"ID": "n", "DrainStrategy": {"ForceDeadline": "2026-11-21T15:00:00.123456789Z"}})).unwrap();
         let mut progress = DrainProgress::new(false);
         assert_eq!(
-            progress.look(&node, &row("running", false)),
+            progress.update(&node, &row("running", false)),
             ["what is left at 2026-11-21T15:00:00Z is stopped", "allocation \"aaaaaaaa\" of job \"web\" is running"]
         );
-        assert!(progress.look(&node, &row("running", false)).is_empty());
-        assert_eq!(progress.look(&node, &row("running", true)), ["allocation \"aaaaaaaa\" of job \"web\" leaves"]);
+        assert!(progress.update(&node, &row("running", false)).is_empty());
+        assert_eq!(progress.update(&node, &row("running", true)), ["allocation \"aaaaaaaa\" of job \"web\" leaves"]);
         assert_eq!(progress.timeout(), Duration::MAX);
-        assert_eq!(progress.look(&node, &row("complete", true)), ["allocation \"aaaaaaaa\" status changed: \"running\" -> \"complete\""]);
+        assert_eq!(progress.update(&node, &row("complete", true)), ["allocation \"aaaaaaaa\" status changed: \"running\" -> \"complete\""]);
         assert!(progress.timeout() < Duration::from_secs(1), "the end of the drain is near");
         let mut late = DrainProgress::new(true);
-        assert!(late.look(&Node::default(), &row("complete", false)).is_empty(), "what was over before is no news");
+        assert!(late.update(&Node::default(), &row("complete", false)).is_empty(), "allocations that had already ended are not reported");
     }
 }

@@ -1,4 +1,4 @@
-//! `node eligibility`: let new allocations onto a node, or keep them off.
+//! `node eligibility`: allow or prevent new allocations on a node.
 
 use clap::Args;
 

@@ -15,7 +15,7 @@ use crate::cli::output::{print, print_json};
 use crate::cli::progress::short;
 use crate::cli::table::{Cell, Table};
 
-/// Nodes that are asked for their usage at the same time, and how long each may take.
+/// Number of nodes that are asked for their usage at the same time.
 const CONCURRENCY: usize = 32;
 const STATS_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -71,15 +71,15 @@ async fn count_running(client: &Client) -> anyhow::Result<BTreeMap<String, u64>>
     Ok(counts)
 }
 
-/// How much of a node is taken.
-fn percent(taken: u64, of: u64) -> Cell {
-    (taken * 100).checked_div(of).map_or_else(|| "-".to_owned(), |percent| format!("{percent}%")).into()
+/// Formats `used` as a percentage of `total`, or as `-` if `total` is 0.
+fn percent(used: u64, total: u64) -> Cell {
+    (used * 100).checked_div(total).map_or_else(|| "-".to_owned(), |percent| format!("{percent}%")).into()
 }
 
 pub fn node_table(nodes: &[NodeListStub], verbose: bool) -> Table {
     let mut table = Table::new(["ID", "Node Pool", "DC", "Name", "Class", "Address", "Drain", "Eligibility", "Status", "CPU", "Memory"]);
     for node in nodes {
-        // An older agent does not say.
+        // An older agent does not report this.
         let allocated = node.allocated.clone().unwrap_or_default();
         table.row([
             if verbose { (&node.id).into() } else { short(&node.id).into() },

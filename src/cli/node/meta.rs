@@ -1,4 +1,4 @@
-//! `node meta ...`: metadata of a node, which jobs are placed by.
+//! `node meta ...`: the metadata of a node, which jobs can select nodes by.
 
 use std::collections::BTreeMap;
 
@@ -73,7 +73,7 @@ pub struct ReadArgs {
     /// Id of the node [default: the node of the agent that you are connected to]
     #[arg(long, value_name = "NODE")]
     node_id: Option<String>,
-    /// Print JSON: with what was changed, and what the configuration says
+    /// Print JSON, including the changes and the values from the configuration
     #[arg(long)]
     json: bool,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `node purge`: forget a node that will not come back.
+//! `node purge`: remove a node that will not come back.
 
 use clap::Args;
 

@@ -142,7 +142,7 @@ impl StatusArgs {
         facts.add("Node Pool", &node.node_pool);
         facts.add("Class", &node.node_class);
         facts.add("DC", &node.datacenter);
-        // What jobs are reached at; the API's own address is for loopback alone.
+        // Prefer the address at which tasks are reached. The API's own address is only for loopback.
         facts.add("Address", node.attributes.get("unique.network.ip-address").unwrap_or(&node.http_addr));
         facts.add("Drain", node.drain || node.drain_strategy.is_some());
         let message = node.last_drain.as_ref().and_then(|drain| drain.meta.get("message"));
@@ -165,10 +165,10 @@ fn driver_table(node: &Node) -> Table {
     table
 }
 
-/// What the allocations that are not over were given, of what the node has beyond what it keeps for itself.
+/// The resources of non-terminal allocations, and the node's capacity minus its reserved resources.
 fn resource_table(node: &Node, allocations: &[Allocation]) -> Table {
-    let has = node.node_resources.clone().unwrap_or_default();
-    let keeps = node.reserved_resources.clone().unwrap_or_default();
+    let capacity = node.node_resources.clone().unwrap_or_default();
+    let reserved = node.reserved_resources.clone().unwrap_or_default();
     let (mut cpu, mut memory, mut disk) = (0, 0, 0);
     let current = allocations.iter().filter(|row| matches!(row.client_status.as_str(), "pending" | "running" | "unknown"));
     for resources in current.filter_map(|row| row.allocated_resources.as_ref()) {
@@ -176,12 +176,12 @@ fn resource_table(node: &Node, allocations: &[Allocation]) -> Table {
         memory += resources.tasks.values().map(|task| task.memory.memory_mb).sum::<i64>();
         disk += resources.shared.disk_mb;
     }
-    let kept_cpu = i64::try_from(keeps.cpu.cpu_shares).unwrap_or(i64::MAX);
+    let reserved_cpu = i64::try_from(reserved.cpu.cpu_shares).unwrap_or(i64::MAX);
     let mut table = Table::new(["CPU", "Memory", "Disk"]);
     table.row([
-        format!("{cpu}/{} MHz", has.cpu.cpu_shares.saturating_sub(kept_cpu)).into(),
-        format!("{memory}/{} MiB", has.memory.memory_mb - keeps.memory.memory_mb).into(),
-        format!("{disk}/{} MiB", has.disk.disk_mb - keeps.disk.disk_mb).into(),
+        format!("{cpu}/{} MHz", capacity.cpu.cpu_shares.saturating_sub(reserved_cpu)).into(),
+        format!("{memory}/{} MiB", capacity.memory.memory_mb - reserved.memory.memory_mb).into(),
+        format!("{disk}/{} MiB", capacity.disk.disk_mb - reserved.disk.disk_mb).into(),
     ]);
     table
 }
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_shown_with_what_it_gave_away() {
+    fn a_node_is_shown_with_its_allocated_resources() {
         let node: Node = serde_json::from_value(json!({
             "ID": "n1", "Name": "alpha", "Status": "ready", "SchedulingEligibility": "eligible", "Attributes": {"kernel.name": "linux"},
             "Drivers": {"raw_exec": {"Detected": true, "Healthy": true}, "podman": {"HealthDescription": "no socket"}},

@@ -1,4 +1,4 @@
-//! What of a machine is in use, as it measures itself.
+//! Formats the resource usage that a node measures.
 
 use crate::api::types::stats::HostStats;
 use crate::cli::table::Pairs;
@@ -28,7 +28,7 @@ mod tests {
     use crate::cli::style::Style;
 
     #[test]
-    fn usage_is_told_of_the_whole() {
+    fn usage_is_shown_with_totals() {
         let host: HostStats = serde_json::from_value(serde_json::json!({
             "CPU": [{"TotalPercent": 100.0}, {"TotalPercent": 0.0}], "Uptime": 3700,
             "Memory": {"Used": 1_073_741_824_u64, "Total": 4_294_967_296_u64}, "AllocDirStats": {"Size": 2048, "Used": 1024},

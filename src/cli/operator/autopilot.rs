@@ -1,4 +1,4 @@
-//! `operator autopilot ...`: upkeep of the servers.
+//! `operator autopilot ...`: the health of servers, and the settings for removing dead ones.
 
 use anyhow::bail;
 use clap::{ArgAction, Args, Subcommand};
@@ -43,12 +43,12 @@ pub struct GetConfigArgs {
 impl GetConfigArgs {
     async fn run(self) -> Outcome {
         let config = self.connection.open()?.client.autopilot_configuration().await?;
-        show(self.json, &config, || listed(&config))?;
+        show(self.json, &config, || render(&config))?;
         Ok(Exit::Ok)
     }
 }
 
-fn listed(config: &AutopilotConfiguration) -> String {
+fn render(config: &AutopilotConfiguration) -> String {
     format!(
         "CleanupDeadServers      = {}\nLastContactThreshold    = {}\nMaxTrailingLogs         = {}\nMinQuorum               = {}\n\
          ServerStabilizationTime = {}\nDeadServerThreshold     = {}\n",
@@ -109,7 +109,7 @@ impl SetConfigArgs {
     }
 }
 
-/// Replaces a setting by what the command line says, if it does.
+/// Overwrites a setting if its flag was given.
 pub(super) fn set<T>(target: &mut T, value: Option<T>) {
     if let Some(value) = value {
         *target = value;

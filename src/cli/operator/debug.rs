@@ -1,4 +1,4 @@
-//! `operator debug`: what somebody needs who looks for a fault in the cluster, as one file.
+//! `operator debug`: collects information for troubleshooting in one file.
 
 use std::fs;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ use crate::util::clock::Timestamp;
 use crate::util::go_duration;
 
 /// Requests whose responses are stored once, by file name. Variables and the state are left out, because they contain secrets.
-const ANSWERS: [(&str, &str); 16] = [
+const ENDPOINTS: [(&str, &str); 16] = [
     ("agent-self.json", "/v1/agent/self"),
     ("agent-host.json", "/v1/agent/host"),
     ("members.json", "/v1/agent/members"),
@@ -64,11 +64,11 @@ pub struct DebugArgs {
 impl DebugArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
-        // Without an agent there is nothing to write.
+        // Fail early if the agent is unreachable, because the archive would contain only errors.
         session.client.agent_self().await?;
         let mut files = Vec::new();
-        for (name, path) in ANSWERS {
-            files.push((name.to_owned(), answer(&session, path).await));
+        for (name, path) in ENDPOINTS {
+            files.push((name.to_owned(), fetch(&session, path).await));
         }
         note(&format!("Following the log for {} ...", go_duration::format(self.duration)));
         let (log, metrics) = tokio::join!(self.log(&session), self.metrics(&session));
@@ -95,7 +95,7 @@ impl DebugArgs {
                 Err(error) => log.extend_from_slice(error.to_string().as_bytes()),
             }
         };
-        // That it does not end by itself is expected.
+        // The log stream does not end, so the timeout is expected.
         let _ = tokio::time::timeout(self.duration, follow).await;
         log
     }
@@ -103,19 +103,19 @@ impl DebugArgs {
     async fn metrics(&self, session: &Session) -> Vec<(String, Vec<u8>)> {
         let end = tokio::time::Instant::now() + self.duration;
         let interval = self.interval.max(Duration::from_secs(1));
-        let mut taken = Vec::new();
+        let mut samples = Vec::new();
         loop {
-            taken.push((format!("metrics-{:04}.json", taken.len()), answer(session, "/v1/metrics").await));
+            samples.push((format!("metrics-{:04}.json", samples.len()), fetch(session, "/v1/metrics").await));
             if tokio::time::Instant::now() + interval >= end {
-                return taken;
+                return samples;
             }
             tokio::time::sleep(interval).await;
         }
     }
 }
 
-/// A refusal is worth knowing, too.
-async fn answer(session: &Session, path: &str) -> Vec<u8> {
+/// The body of the response, or the text of the error, which is also useful for troubleshooting.
+async fn fetch(session: &Session, path: &str) -> Vec<u8> {
     let read = async {
         let mut stream = session.client.open(ApiRequest::raw(Method::GET, path)).await?;
         let mut bytes = Vec::new();

@@ -1,4 +1,4 @@
-//! `operator ...`: tools of those who run the cluster.
+//! `operator ...`: tools for cluster operators.
 
 mod authority;
 mod autopilot;
@@ -165,7 +165,7 @@ impl ApiArgs {
         Ok(Exit::Ok)
     }
 
-    /// The same call for curl. The token stays in the environment.
+    /// The equivalent curl command. It refers to the token by its environment variable.
     fn curl(&self, method: &Method, address: &Address, path: &str) -> String {
         let mut words = vec!["curl".to_owned(), "-X".to_owned(), method.to_string()];
         let base = match address {
@@ -180,7 +180,7 @@ impl ApiArgs {
             words.extend(["-H".to_owned(), quoted(header)]);
         }
         if let Some(data) = &self.data {
-            // To curl a lone dash is text; from standard input is `@-`.
+            // curl treats `-` as literal text, and reads standard input for `@-`.
             words.extend(["--data-binary".to_owned(), if data == "-" { "@-".to_owned() } else { quoted(data) }]);
         }
         words.push(quoted(&format!("{base}{path}")));
@@ -203,7 +203,7 @@ async fn read_data(data: &str) -> anyhow::Result<Vec<u8>> {
     }
 }
 
-/// One word for a shell.
+/// Quotes `text` as one shell word.
 fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', "'\\''"))
 }

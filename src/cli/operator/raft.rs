@@ -1,4 +1,4 @@
-//! `operator raft ...`: the servers that vote.
+//! `operator raft ...`: the servers of the Raft group.
 
 use clap::{Args, Subcommand};
 
@@ -63,10 +63,10 @@ impl ListPeersArgs {
     }
 }
 
-/// A server of the group, by one of two names.
+/// Selects a server by its id or its address.
 #[derive(Args)]
 #[group(required = false, multiple = false)]
-struct Named {
+struct PeerArgs {
     /// Id of the server, from list-peers
     #[arg(long, value_name = "ID")]
     peer_id: Option<String>,
@@ -75,7 +75,7 @@ struct Named {
     peer_address: Option<String>,
 }
 
-impl Named {
+impl PeerArgs {
     fn parameter(&self) -> Option<(&str, &str)> {
         let id = self.peer_id.as_deref().map(|id| ("id", id));
         id.or_else(|| self.peer_address.as_deref().map(|address| ("address", address)))
@@ -92,7 +92,7 @@ Examples:
   pannier operator raft remove-peer -peer-address 10.0.0.3:4647")]
 pub struct RemovePeerArgs {
     #[command(flatten)]
-    server: Named,
+    server: PeerArgs,
     #[command(flatten)]
     connection: Connection,
 }
@@ -115,7 +115,7 @@ Examples:
   pannier operator raft transfer-leadership -peer-address 10.0.0.3:4647")]
 pub struct TransferArgs {
     #[command(flatten)]
-    server: Named,
+    server: PeerArgs,
     #[command(flatten)]
     connection: Connection,
 }

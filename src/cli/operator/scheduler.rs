@@ -44,12 +44,12 @@ impl GetConfigArgs {
     async fn run(self) -> Outcome {
         let session = self.connection.open()?;
         let config = current(&session.client).await?;
-        show(self.json, &config, || listed(&config).render(session.style))?;
+        show(self.json, &config, || settings_table(&config).render(session.style))?;
         Ok(Exit::Ok)
     }
 }
 
-fn listed(config: &SchedulerConfiguration) -> Pairs {
+fn settings_table(config: &SchedulerConfiguration) -> Pairs {
     let preemption = &config.preemption_config;
     let mut facts = Pairs::default();
     facts.add("Scheduler Algorithm", &config.scheduler_algorithm);

@@ -60,7 +60,7 @@ impl SaveArgs {
         while let Some(piece) = stream.next().await? {
             bytes.extend_from_slice(&piece);
         }
-        // What arrived is looked at before an older file is overwritten.
+        // Verify the snapshot before it overwrites an older file.
         let (meta, _) = archive::unpack(&bytes).context("what the agent sent cannot be used")?;
         write(&file, &bytes).with_context(|| format!("cannot write {}", file.display()))?;
         print(&format!("State at index {} written to {} and verified", meta.index, file.display()))?;
@@ -68,13 +68,13 @@ impl SaveArgs {
     }
 }
 
-/// Whole and on the disk, or not there: a backup that is cut short is worse than none. Readable by its owner only.
+/// Writes the file atomically and durably, because a truncated backup is worse than none. Only the owner can read it.
 fn write(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let unnamed = path.with_extension("incomplete");
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unnamed)?;
+    let temporary = path.with_extension("incomplete");
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
     file.write_all(bytes)?;
     file.sync_all()?;
-    fs::rename(&unnamed, path)?;
+    fs::rename(&temporary, path)?;
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     File::open(directory)?.sync_all()
 }

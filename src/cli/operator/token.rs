@@ -1,4 +1,4 @@
-//! `operator token ...`: the token that opens the HTTP API beyond loopback.
+//! `operator token ...`: the operator's token, which gives access to the HTTP API from other machines.
 
 use clap::{Args, Subcommand};
 
@@ -34,7 +34,7 @@ impl RotateArgs {
     async fn run(self) -> Outcome {
         let answer = self.connection.open()?.client.rotate_operator_token().await?;
         print(&answer.token)?;
-        note("Keep it: it is shown this once. The file `operator-token` of the first server holds the old one.");
+        note("Keep it: it is shown only once. The file `operator-token` of the first server holds the old one.");
         Ok(Exit::Ok)
     }
 }

@@ -13,18 +13,18 @@ use crate::api::types::task::{TaskEvent, TaskState};
 use crate::cli::progress::short;
 use crate::util::clock::Timestamp;
 
-/// The first request begins so many changes of the state ago.
+/// The first request begins this many indexes before the newest one.
 const MAX_CHANGES: u64 = 300;
 const MAX_LINES: usize = 500;
 
 /// A stream that sends nothing for this time has sent all past events.
 const IDLE_TIME: Duration = Duration::from_millis(200);
-/// New events may arrive all the time.
+/// Time limit for one read, because new events may arrive without a pause.
 const MAX_TIME: Duration = Duration::from_millis(500);
 
 const TOPICS: [&str; 4] = ["Job", "Allocation", "Deployment", "Node"];
-/// Steps of each start, as on the page of the web interface.
-const STEPS: [&str; 3] = ["Received", "Task Setup", "Restarting"];
+/// Routine events of each task start. They are hidden, as in the web interface.
+const ROUTINE_EVENTS: [&str; 3] = ["Received", "Task Setup", "Restarting"];
 
 /// Ordered by time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,7 +85,7 @@ fn describe(event: &Event) -> Vec<EventLine> {
             let subject = format!("{} {}", text("Name"), short(&event.key));
             let tasks: BTreeMap<String, TaskState> = serde_json::from_value(object["TaskStates"].clone()).unwrap_or_default();
             let events = tasks.iter().flat_map(|(task, state)| state.events.iter().map(move |event| (task, event)));
-            let events = events.filter(|(_, event)| !STEPS.contains(&event.r#type.as_str()));
+            let events = events.filter(|(_, event)| !ROUTINE_EVENTS.contains(&event.r#type.as_str()));
             let line = |(task, event): (&String, &TaskEvent)| EventLine {
                 at: Timestamp(event.time),
                 subject: subject.clone(),

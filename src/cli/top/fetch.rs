@@ -64,7 +64,7 @@ pub async fn fetch(client: &Client, view: &View, events: &mut Events) -> Result<
             let client = client.in_namespace(&job.namespace);
             let condition = client.job_summary(&job.id).await?.condition.unwrap_or_default();
             let mut instances = client.job_allocations(&job.id, false).await?;
-            // Those that should run come first, then the newest.
+            // Instances that should run come first. Within each part, the newest is first.
             instances.sort_by_cached_key(|row| {
                 (row.desired_status != "run" || !row.next_allocation.is_empty(), Reverse(row.create_index), row.name.clone())
             });
@@ -83,7 +83,7 @@ async fn output(client: &Client, allocation: &str, tasks: &[String]) -> Result<V
             let request = LogRequest { task: task.clone(), stream, follow: false, bytes_from_end: Some(OUTPUT_SIZE), times: true };
             let mut frames = client.logs(allocation, &request).await?;
             let (mut reader, mut read, mut size, mut is_cut) = (LogLines::default(), Vec::new(), 0, None);
-            // A task may write faster than this reads.
+            // The size is limited, because a task may write faster than this loop reads.
             while size < 4 * OUTPUT_SIZE {
                 let Some(frame) = frames.next().await? else { break };
                 if !frame.is_heartbeat() {
@@ -93,12 +93,12 @@ async fn output(client: &Client, allocation: &str, tasks: &[String]) -> Result<V
                 }
             }
             read.extend(reader.rest());
-            // The first line is incomplete then.
+            // The first line is incomplete if the read began in the middle of the log.
             read.drain(..usize::from(is_cut == Some(true)).min(read.len()));
             lines.extend(read.into_iter().map(|line| OutputLine { at: line.at, task: task.clone(), stream, text: line.text }));
         }
     }
-    // Stable: lines of one stream stay in their order.
+    // A stable sort keeps the order of lines within a stream.
     lines.sort_by_key(|line| line.at);
     Ok(lines)
 }

@@ -44,7 +44,7 @@ pub struct TopArgs {
     connection: Connection,
 }
 
-/// What a request for the data of a view has returned.
+/// The result of fetching the data of a view.
 struct Update {
     view: View,
     data: Result<Data, String>,
@@ -102,7 +102,7 @@ async fn follow(client: Client, mut views: watch::Receiver<View>, sender: mpsc::
         let begun = Instant::now();
         let view = views.borrow_and_update().clone();
         if view != View::Events {
-            // Otherwise, the next request would return all events since then.
+            // Reset the event index. Otherwise, reopening the view would fetch all events since it was closed.
             events = Events::default();
         }
         let data = tokio::select! {
@@ -113,7 +113,7 @@ async fn follow(client: Client, mut views: watch::Receiver<View>, sender: mpsc::
             return;
         }
         let pause = REFRESH_INTERVAL.max(begun.elapsed() * CPU_SHARE_DIVISOR);
-        // Either way, the next request follows.
+        // The next request follows after the pause, or as soon as the view changes.
         let _ = tokio::time::timeout(pause, views.changed()).await;
     }
 }

@@ -44,7 +44,7 @@ impl Screen {
         &self.view
     }
 
-    /// If the agent does not answer, the last data stay.
+    /// Applies an update. If the request failed, the previous data stay on the screen.
     pub fn show(&mut self, update: Update) {
         // The view has changed since the request.
         if update.view != self.view {
@@ -104,7 +104,7 @@ impl Screen {
         }
     }
 
-    /// Returns to the view with the line that was opened.
+    /// Returns to the parent view, and selects the line that was opened.
     fn back(&mut self) {
         let (view, chosen) = match &self.view {
             View::Overview => return,
@@ -188,11 +188,11 @@ impl Screen {
     }
 
     fn overview(&self, jobs: &[JobListStub], nodes: &[NodeListStub], room: usize, width: usize) -> Vec<String> {
-        // The headings and the blank line.
+        // Two headings and a blank line take three rows.
         let room = room.saturating_sub(3);
         let troubled = nodes.iter().filter(|node| urgency(node_state(node)) < NORMAL).count();
         let wanted = troubled.max(MAX_NODE_ROWS).min(room / 2);
-        // Plus the lines that jobs do not need.
+        // Nodes also get the rows that jobs do not need.
         let for_nodes = wanted.max(room.saturating_sub(jobs.len().max(1))).min(nodes.len());
         let mut lines = vec![self.style.bold(&cut("JOBS", width))];
         if jobs.is_empty() {
@@ -348,7 +348,7 @@ mod tests {
         }
     }
 
-    /// A job with an instance that keeps ending.
+    /// A job with an instance that keeps restarting.
     fn job() -> Data {
         let problem = json!({"Group": "api", "Message": "restarted 3 times", "Commands": ["pannier alloc logs 0a"]});
         let task = json!({"t": {"State": "pending", "Restarts": 3}});
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn events_are_a_shortcut_away() {
+    fn a_shortcut_opens_the_events() {
         let mut screen = screen();
         screen.press(b"g");
         screen.press(b"e");
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn it_fits_and_keeps_what_it_knew() {
+    fn the_screen_fits_and_keeps_its_data_after_an_error() {
         let mut screen = screen();
         screen.show(Update { view: View::Overview, data: Err("connection refused".to_owned()) });
         let shown = text(&screen);

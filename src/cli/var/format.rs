@@ -1,4 +1,4 @@
-//! The forms that a variable is printed in.
+//! The output formats of a variable.
 
 use std::io::{IsTerminal as _, stdout};
 
@@ -20,13 +20,13 @@ pub enum Format {
     Json,
     /// A specification for `var put`
     Hcl,
-    /// What -template says
+    /// The output of -template
     GoTemplate,
 }
 
 #[derive(Args)]
 pub struct FormatArgs {
-    /// How to print the variable [default: for people on a terminal, json elsewhere]
+    /// Output format [default: text on a terminal, otherwise json]
     #[arg(long, value_name = "FORMAT", value_enum, hide_default_value = true)]
     out: Option<Format>,
     /// Go template for -out=go-template, such as '{{.Items.password}}'
@@ -35,7 +35,7 @@ pub struct FormatArgs {
 }
 
 impl FormatArgs {
-    /// `None`: the command's own way to tell people.
+    /// `None` means that the command prints its default text for a terminal.
     pub fn chosen(&self) -> Option<Format> {
         let by_template = self.template.as_ref().map(|_| Format::GoTemplate);
         self.out.or(by_template).or((!stdout().is_terminal()).then_some(Format::Json))
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn people_see_what_is_in_it() {
+    fn the_table_shows_metadata_and_items() {
         let text = table(&Variable { items: Some(BTreeMap::from([("user".into(), "a".into())])), ..variable(&[]) }, Style::PLAIN);
         assert!(
             text.contains("Path        = app/db\n") && text.contains("Check Index = 7\n") && text.ends_with("\nItems\nuser = a"),

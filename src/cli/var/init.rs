@@ -1,4 +1,4 @@
-//! `var init`: an example to start from.
+//! `var init`: writes an example specification.
 
 use clap::Args;
 

@@ -1,4 +1,4 @@
-//! `var list`: which variables there are.
+//! `var list`: lists variables.
 
 use clap::{Args, ValueEnum};
 
@@ -34,7 +34,7 @@ pub struct ListArgs {
 enum ListFormat {
     Table,
     Json,
-    /// Paths alone
+    /// Only the paths
     Terse,
 }
 

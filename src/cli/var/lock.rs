@@ -1,4 +1,4 @@
-//! `var lock`: run a command while nobody else does.
+//! `var lock`: runs a command while holding a variable's lock.
 
 use std::io::{IsTerminal as _, stdin};
 use std::os::unix::process::ExitStatusExt as _;
@@ -19,7 +19,7 @@ use crate::cli::exit::{Exit, Outcome};
 use crate::cli::output::note;
 use crate::util::go_duration;
 
-/// Between attempts to take a lock that somebody else has.
+/// Time between attempts to acquire a lock that another process holds.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Hold a variable's lock while a command runs
@@ -41,7 +41,7 @@ pub struct LockArgs {
     /// How long the lock stays valid if this machine loses its connection, 10s to 24h
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = duration)]
     ttl: Duration,
-    /// Additional time before others can acquire the lock then
+    /// Additional time after the TTL has expired before others can acquire the lock
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = duration)]
     delay: Duration,
     /// Whether to run the command with /bin/sh
@@ -65,43 +65,43 @@ impl LockArgs {
             VariableLock { ttl: go_duration::format(self.ttl), lock_delay: go_duration::format(self.delay), ..VariableLock::default() };
         let wanted = Variable { path: self.path.clone(), lock: Some(lock), ..Variable::default() };
         let mut signals = Signals::install()?;
-        let taken = tokio::select! {
-            taken = self.take(&client, &wanted) => taken?,
+        let acquired = tokio::select! {
+            acquired = self.acquire(&client, &wanted) => acquired?,
             _ = signals.next() => return Ok(Exit::Interrupted),
         };
-        let held = Variable { lock: taken.lock, ..wanted };
-        self.tell("the lock is taken");
+        let held = Variable { lock: acquired.lock, ..wanted };
+        self.log("lock acquired");
         let outcome = self.run_locked(&client, &held, &mut signals).await;
-        // Others wait for it, so this comes before any error of the command is reported.
+        // Others wait for the lock, so it is released before any error of the command is reported.
         match client.change_variable_lock("release", &held).await {
-            Ok(_) => self.tell("the lock is given back"),
-            Err(error) => note(&format!("The lock could not be given back, it runs out by itself: {error}")),
+            Ok(_) => self.log("lock released"),
+            Err(error) => note(&format!("The lock could not be released and will expire: {error}")),
         }
         outcome
     }
 
-    fn tell(&self, text: &str) {
+    fn log(&self, text: &str) {
         if self.verbose {
             note(&format!("{}: {text}", self.path));
         }
     }
 
-    async fn take(&self, client: &Client, wanted: &Variable) -> anyhow::Result<Variable> {
-        let mut told = false;
+    async fn acquire(&self, client: &Client, wanted: &Variable) -> anyhow::Result<Variable> {
+        let mut is_retry = false;
         loop {
             match client.change_variable_lock("acquire", wanted).await? {
-                VariableChanged::Done(taken) => return Ok(taken),
-                VariableChanged::Conflict(_) if !told => self.tell("somebody else has the lock: waiting"),
+                VariableChanged::Done(acquired) => return Ok(acquired),
+                VariableChanged::Conflict(_) if !is_retry => self.log("somebody else has the lock: waiting"),
                 VariableChanged::Conflict(_) => {}
             }
-            told = true;
+            is_retry = true;
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 
     async fn run_locked(&self, client: &Client, held: &Variable, signals: &mut Signals) -> Outcome {
         let mut child = self.command().spawn().with_context(|| format!("cannot run {:?}", self.command[0]))?;
-        let lost = lost(client, held, self.ttl);
+        let lost = renew_until_lost(client, held, self.ttl);
         tokio::pin!(lost);
         loop {
             tokio::select! {
@@ -111,7 +111,7 @@ impl LockArgs {
                     child.wait().await?;
                     bail!("the lock on {:?} was lost, so the command was stopped", self.path);
                 }
-                // On a terminal, the command has it already.
+                // A terminal sends Ctrl-C to the command as well, so it is not forwarded.
                 signal = signals.next() => if signal != Signal::INT || !stdin().is_terminal() {
                     send(&child, signal);
                 },
@@ -131,8 +131,8 @@ impl LockArgs {
     }
 }
 
-/// Keeps the lock, and resolves when it is lost.
-async fn lost(client: &Client, held: &Variable, ttl: Duration) {
+/// Renews the lock periodically. Returns when the lock is lost.
+async fn renew_until_lost(client: &Client, held: &Variable, ttl: Duration) {
     let mut renewed = Instant::now();
     loop {
         tokio::time::sleep(ttl / 3).await;
@@ -141,7 +141,7 @@ async fn lost(client: &Client, held: &Variable, ttl: Duration) {
         match tokio::time::timeout(left, client.change_variable_lock("renew", held)).await {
             Ok(Ok(VariableChanged::Done(_))) => renewed = attempt,
             Ok(Ok(VariableChanged::Conflict(_)) | Err(ClientError::Status { code: 404 | 409, .. })) | Err(_) => return,
-            // Another try may reach the cluster, as long as the lock holds.
+            // The error may be temporary. Retry until the TTL expires.
             Ok(Err(_)) => {}
         }
     }
@@ -160,7 +160,7 @@ fn exit_of(status: ExitStatus) -> Exit {
     Exit::OfCommand(u8::try_from(code).unwrap_or(Exit::ERROR))
 }
 
-/// What would end this process and leave the lock behind.
+/// Catches the signals that would otherwise end this process without releasing the lock.
 struct Signals {
     interrupt: tokio::signal::unix::Signal,
     terminate: tokio::signal::unix::Signal,

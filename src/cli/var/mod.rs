@@ -27,8 +27,8 @@ pub enum VarCommand {
 }
 
 impl VarCommand {
-    /// Whether Ctrl-C is for what the command runs, and not for the command.
-    pub fn hands_on_interrupts(&self) -> bool {
+    /// Whether the command handles Ctrl-C itself. `var lock` leaves it to its child process.
+    pub fn handles_interrupts(&self) -> bool {
         matches!(self, Self::Lock(_))
     }
 
@@ -44,7 +44,7 @@ impl VarCommand {
     }
 }
 
-/// What is there is not what the command expected.
+/// The error for a write that failed because of a lock or a check-and-set conflict.
 fn conflict(expected: Option<u64>, present: &Variable) -> anyhow::Error {
     let Some(expected) = expected else { return anyhow!("the variable {:?} is locked by somebody else", present.path) };
     if present.modify_index == 0 {

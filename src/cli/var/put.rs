@@ -65,7 +65,7 @@ impl PutArgs {
         let session = self.connection.open()?;
         let client = match variable.namespace.as_str() {
             "" => session.client,
-            // As for jobs, the file says where it belongs.
+            // As for jobs, the namespace in the file takes precedence.
             namespace => session.client.in_namespace(namespace),
         };
         let written = match client.write_variable(&variable, check_index).await? {
@@ -99,7 +99,7 @@ impl PutArgs {
 fn change(items: &mut BTreeMap<String, String>, changes: &[String]) -> anyhow::Result<()> {
     for change in changes {
         let Some((key, value)) = change.split_once('=').filter(|(key, _)| !key.is_empty()) else {
-            // It may hold a secret, so it is not repeated.
+            // The argument may contain a secret, so the error does not include it.
             bail!("items are written as KEY=VALUE");
         };
         let value = match (value.strip_prefix('@'), value.strip_prefix(r"\@")) {

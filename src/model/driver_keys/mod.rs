@@ -1,5 +1,5 @@
-//! The keys of the `config` blocks of the built-in drivers, each with its type and description. A `config` is checked with them when a job is
-//! read and before a task starts, and editors get them for completion. A driver that is not listed here is a plugin, which checks its
+//! The keys of the `config` blocks of the built-in drivers, each with its type and description. A `config` is checked with them when a job
+//! is read and before a task starts, and editors get them for completion. A driver that is not listed here is a plugin, which checks its
 //! `config` itself.
 
 mod check;

@@ -12,7 +12,7 @@ pub static DRIVERS: [Driver; 8] = [
     Driver { name: "podman", keys: PODMAN, required: &[&["image"]] },
     Driver { name: "qemu", keys: QEMU, required: &[&["image_path", "kernel"]] },
     Driver { name: "raw_exec", keys: RAW_EXEC, required: &[&["command"]] },
-    // `qemu` by the name of what it runs.
+    // An alias for `qemu`.
     Driver { name: "vm", keys: QEMU, required: &[&["image_path", "kernel"]] },
 ];
 
@@ -197,7 +197,7 @@ const PODMAN_ALIASES: &[Key] = &[
 
 const PODMAN: &[Key] = &joined::<{ PODMAN_ALIASES.len() + DOCKER.len() }>(PODMAN_ALIASES, DOCKER);
 
-/// The first of two keys of one name counts.
+/// Concatenates two tables. If two keys have the same name, the first one applies.
 const fn joined<const N: usize>(first: &[Key], then: &[Key]) -> [Key; N] {
     let mut keys = [first[0]; N];
     let mut index = 0;

@@ -11,7 +11,7 @@ use crate::model::{EvalTrigger, JobKey, Plan};
 pub struct Limits {
     /// Allocations that an entry places, stops or changes. Their number determines how long it takes to apply the entry.
     pub rows: usize,
-    /// Size of an entry, estimated from above.
+    /// An upper bound for the size of an entry.
     pub bytes: usize,
     /// Number of nodes that are examined for blocked evaluations before other work gets its turn.
     pub looks: usize,
@@ -69,9 +69,9 @@ pub fn into_entries(plans: Vec<(JobKey, Plan)>, limits: Limits, is_whole: impl F
     entries
 }
 
-/// Splits a large plan. Stops come first, so that the instances that they make room for find it. The outcome of the evaluations comes
-/// last. Evaluations of preempted jobs are in the first entry: they are processed even if the other entries are lost, and they wait as
-/// long as any of these entries is in flight.
+/// Splits a large plan. Stops come first, so that their resources are free for the placements. The outcome of the evaluations comes last.
+/// Evaluations of preempted jobs are in the first entry: they are processed even if the other entries are lost, and they wait as long as
+/// any of these entries is in flight.
 fn split_plan(plan: Plan, jobs: &BTreeSet<JobKey>, limits: Limits) -> Vec<Entry> {
     let (of_evicted, evaluations) =
         plan.evaluations.into_iter().partition(|row| row.trigger == EvalTrigger::Preemption && !row.is_terminal());

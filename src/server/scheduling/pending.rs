@@ -1,4 +1,4 @@
-//! Knows which evaluations have to be decided. They are read from the state when a leader starts, and from the change feed afterwards.
+//! Tracks which evaluations have to be decided. They are read from the state when a leader starts, and from the change feed afterwards.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -155,8 +155,8 @@ impl Pending {
         }
     }
 
-    /// Every evaluation that blocked before `index` gets another try, even if it got one after the last
-    /// call: there may be no newer applied entry.
+    /// Retries every evaluation that blocked before `index`, even if it was already retried after the last call: there may be no newer
+    /// applied entry.
     pub fn retry_blocked(&mut self, index: u64) {
         self.unblocking.everything = index.max(self.unblocking.everything + 1);
     }
@@ -175,7 +175,7 @@ impl Pending {
         std::mem::take(&mut self.touched)
     }
 
-    /// When there is more to decide, unless a change arrives before.
+    /// The time at which more evaluations are due, unless a change arrives before.
     pub fn next_wait(&self) -> Option<Timestamp> {
         if self.has_more { Some(Timestamp(0)) } else { self.waiting.first().map(|(at, _)| *at) }
     }
@@ -234,7 +234,7 @@ impl Pending {
         }
         let had_its_turn = |seen: &Seen| seen.round == self.round;
         unaware.sort_by(|(a, seen_a), (b, seen_b)| (had_its_turn(seen_a), urgency(a)).cmp(&(had_its_turn(seen_b), urgency(b))));
-        // The limit is at least a certain part of all evaluations, because sorting takes time as well.
+        // The limit is at least a 64th of the candidates, because sorting them takes time as well.
         let most = (looks / scheduler.nodes().max(1)).max(unaware.len() / 64).max(1);
         let mut woken = 0;
         self.has_more = false;

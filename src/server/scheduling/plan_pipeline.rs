@@ -186,7 +186,7 @@ impl PlanPipeline {
         ready.entry.is_last_of_several && self.in_flight.iter().any(|entry| !entry.jobs.is_disjoint(&ready.entry.jobs))
     }
 
-    /// To be called when an entry was applied, without `dropped` placements that no longer held.
+    /// To be called when an entry was applied. `dropped` counts its placements that were no longer valid.
     pub fn applied(&mut self, state: &State, ticket: u128, index: u64, dropped: u32) {
         let Some(entry) = self.take_in_flight(state, ticket) else { return };
         if dropped > 0 {

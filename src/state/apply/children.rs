@@ -6,7 +6,8 @@ use crate::model::{Job, JobKey, Text};
 use crate::util::clock::Timestamp;
 
 impl Transaction<'_> {
-    /// Settles a launch once. An earlier leader may have done so already, however far apart the clocks of the leaders are.
+    /// Handles a scheduled launch at most once. An earlier leader may have handled it already. The check does not depend on the leaders'
+    /// clocks.
     pub(super) fn launch_periodic(
         &mut self,
         parent: &JobKey,

@@ -181,7 +181,7 @@ impl Transaction<'_> {
                 self.put_evaluations(evaluation.as_deref());
             }
             Command::AddSigningKey { key } => {
-                // A known key has got a pair for another algorithm. It keeps its index.
+                // An existing key got a key pair for another algorithm. It keeps its index.
                 let known = self.state.signing_keys.iter().find(|(_, known)| known.id == key.id).map(|(index, _)| *index);
                 self.state.signing_keys.insert(known.unwrap_or(self.index), Arc::new(SigningKey::clone(key)));
             }

@@ -41,7 +41,7 @@ impl Transaction<'_> {
             self.new_deployment(deployment);
         }
         for update in &plan.deployment_updates {
-            // This fails if an operator has ended the deployment meanwhile. The evaluation that came with that decides anew.
+            // This fails if an operator has ended the deployment meanwhile. That change created an evaluation, which decides again.
             let _ = self.update_deployment(update, plan.created_at);
         }
         for stop in &plan.stops {
@@ -66,7 +66,7 @@ impl Transaction<'_> {
     fn stop_allocation(&mut self, stop: &Stop, at: Timestamp) {
         let Some(current) = self.state.allocations.get(&stop.alloc) else { return };
         let mut row = Allocation::clone(current);
-        // An evicted allocation has already handed over its room.
+        // An evicted allocation stays evicted: its resources already belong to the allocation that preempted it.
         if row.desired_status != AllocDesiredStatus::Evict {
             row.desired_status = stop.desired;
         }
@@ -88,7 +88,7 @@ impl Transaction<'_> {
         self.put_allocation(row, AllocationChange::Plan);
     }
 
-    /// After a node has come back, the original instance has no replacement any more once the replacement stops.
+    /// If `replacement` is stopped after the original's node has reconnected, removes the original's link to it.
     fn hand_back(&mut self, replacement: &Allocation) {
         if let Some(original) = replacement.original(|id| self.state.allocations.get(&id).cloned()) {
             let mut row = Allocation::clone(&original);
@@ -253,12 +253,12 @@ impl Transaction<'_> {
     }
 }
 
-/// The common part of the last row that got another specification or deployment, before and after.
+/// The [`Common`] of the last row that got another specification or deployment: the old value and the new one.
 #[derive(Default)]
 struct Renewed(Option<(Arc<Common>, Arc<Common>)>);
 
 impl Renewed {
-    /// Lets rows that had their common part in common before an update share it afterwards, too.
+    /// Lets rows that shared their [`Common`] before an update share it afterwards, too.
     fn share(&mut self, before: &Allocation, after: &mut Allocation) {
         if Arc::ptr_eq(&before.common, &after.common) {
             return;
@@ -279,7 +279,7 @@ struct Dropped {
     evaluations: BTreeSet<EvalId>,
 }
 
-/// What is held on the nodes that this plan touches, including the plan's own placements.
+/// The resources in use on the nodes that this plan touches, including the plan's own placements.
 #[derive(Default)]
 struct HeldResources(BTreeMap<NodeId, Usage>);
 

@@ -37,7 +37,7 @@ impl Transaction<'_> {
             }
             VariableChange::Renew(id) => {
                 let row = self.locked_by(key, holder, *id)?;
-                // Nobody waits for this change, so it gets no new index.
+                // Blocking queries need not see a renewal, so the row keeps its index.
                 let lock = row.lock.clone().map(|lock| VariableLock { renewed: at, ..lock });
                 self.state.variables.insert(key.clone(), Arc::new(Variable { lock, ..Variable::clone(&row) }));
             }

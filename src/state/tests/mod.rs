@@ -1,4 +1,4 @@
-//! Tests of `apply`: what single commands do, what random sequences may never do, and what the bytes on disk are.
+//! Tests of `apply`: the effects of single commands, invariants under random sequences, and the bytes on disk.
 
 mod condition;
 mod deployments;

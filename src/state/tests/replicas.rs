@@ -250,7 +250,7 @@ proptest! {
                 prop_assert!(changes.changes.is_empty());
             }
             match (&request.command, &outcome) {
-                // Not if the token or the second was already taken.
+                // No child is created if the idempotency token, or the id for that second, was already used.
                 (Command::LaunchPeriodic { child: Some(child), .. } | Command::StartChild { child, .. }, Ok(_))
                     if one.job(&child.job.key).is_some() =>
                 {

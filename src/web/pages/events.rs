@@ -13,7 +13,7 @@ use crate::{components, layout};
 const MAX_SHOWN: usize = 100;
 const STEPS: [&str; 3] = ["Received", "Task Setup", "Restarting"];
 
-/// Ordered by time, the oldest of which goes first when there are too many.
+/// An event. The newest sorts first, so the heap removes the oldest when it is full.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Happened<'a> {
     at: Reverse<Timestamp>,
@@ -39,8 +39,8 @@ impl<'a> Newest<'a> {
     }
 }
 
-/// Adds the events of a task, without the routine steps of each start. Equal events become one with a count: otherwise a task that cannot start fills
-/// the page.
+/// Adds the events of a task, without the routine steps of each start. Equal events become one with a count: otherwise a task that cannot
+/// start fills the page.
 fn add_task<'a>(newest: &mut Newest<'a>, row: &'a Allocation, task: &str, events: &[TaskEvent]) {
     for (at, event) in events.iter().enumerate().filter(|(_, event)| !STEPS.contains(&&*event.kind)) {
         let is_same = |other: &TaskEvent| other.kind == event.kind && other.message == event.message;
@@ -79,7 +79,7 @@ pub fn render(context: &PageContext) -> Markup {
             table {
                 thead { tr { th { "Time" } th { "Job" } th { "Instance" } th { "Description" } } }
                 tbody {
-                    // Ascending by the reversed time.
+                    // The key is the reversed time, so the newest event comes first.
                     @for event in newest.into_sorted_vec() {
                         tr {
                             td { (components::time(event.at.0)) }

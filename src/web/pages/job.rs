@@ -31,7 +31,7 @@ pub fn render(context: &PageContext, name: &str, search: &Search) -> Option<Mark
     let condition = job_condition(state, job);
     let mut rows: Vec<&Arc<Allocation>> =
         state.allocations_of_job(&job.key).filter(|row| row.job.modify_index >= job.create_index).collect();
-    // What should run first, then the newest.
+    // Instances that should run come first. Within each part, the newest come first.
     rows.sort_unstable_by_key(|row| {
         (row.is_server_terminal() || row.history.next.is_some(), std::cmp::Reverse(row.create_index), row.index)
     });

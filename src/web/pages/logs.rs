@@ -27,7 +27,7 @@ pub struct Filter {
     allocation: String,
     /// Lines around this time; empty: the newest. See [`time_of`].
     at: String,
-    /// The key of a line that was written then.
+    /// The key of a line that was written at `at`.
     line: String,
 }
 
@@ -95,7 +95,7 @@ pub async fn render(context: &PageContext, name: &str, filter: &Filter) -> Optio
 
 /// The streams of the tasks that have started.
 fn sources_of<'a>(row: &'a Allocation, task: &'a str) -> impl Iterator<Item = Source> + 'a {
-    // One that is about to restart is pending, too.
+    // A task that waits for its restart is also pending, but it has output.
     let begun = row.task_states.iter().filter(|(_, state)| state.state != TaskRunState::Pending || state.restarts > 0);
     let wanted = begun.filter(move |(name, _)| task.is_empty() || task == &***name);
     wanted.flat_map(move |(name, _)| {

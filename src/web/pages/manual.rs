@@ -86,7 +86,7 @@ fn link_address(target: &str) -> Option<String> {
     Some(if section.is_empty() { format!("{ADDRESS}/{name}") } else { format!("{ADDRESS}/{name}#{}", anchor(section)) })
 }
 
-/// The prefix keeps it apart from the ids of the layout.
+/// The prefix prevents collisions with the ids of the layout.
 fn anchor(heading: &str) -> String {
     let words = heading.split(|character: char| !character.is_alphanumeric()).filter(|word| !word.is_empty());
     format!("section-{}", words.collect::<Vec<_>>().join("-").to_lowercase())

@@ -6,8 +6,9 @@ use crate::api::types::job::JobCondition;
 use crate::components;
 use crate::util::clock::Timestamp;
 
-/// Lines of a failing task's errors that are shown, and for how many problems of a job.
+/// Number of lines of a failing task's error output that are shown.
 const LINES: usize = 5;
+/// Number of a job's problems for which that output is read.
 const MAX_READ: usize = 2;
 
 pub fn render(condition: &JobCondition) -> Markup {

@@ -44,7 +44,7 @@ pub async fn render(context: &PageContext) -> Markup {
 
 async fn health(context: &PageContext) -> Result<AutopilotHealth, Refusal> {
     match context.get("/v1/operator/autopilot/health").await {
-        // The status if they are not healthy.
+        // The API responds with this status if the servers are not healthy.
         Err(refusal) if refusal.status == StatusCode::TOO_MANY_REQUESTS => serde_json::from_str(&refusal.message).map_err(|_| refusal),
         answer => answer,
     }

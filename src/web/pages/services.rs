@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use crate::page_context::PageContext;
 use crate::{components, layout};
 
-/// Per service.
+/// Largest number of instances that are shown for each service.
 const MAX_SHOWN: usize = 50;
 
 pub fn render(context: &PageContext) -> Markup {

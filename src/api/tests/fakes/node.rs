@@ -15,7 +15,7 @@ use crate::api::types::stats::{AllocResourceUsage, HostStats};
 use crate::model::{AllocId, NodeId};
 use crate::util::clock::Timestamp;
 
-/// Node 1 runs in this agent; there is a path to no other.
+/// Node 1 runs in this agent. No other node can be reached.
 pub struct FakeNodes;
 
 impl NodeDirectory for FakeNodes {

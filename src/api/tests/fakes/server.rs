@@ -157,7 +157,7 @@ impl ServerHandle for FakeServer {
 
     fn plan_job(&self, job: Job) -> Answer<'_, DryRun> {
         let groups = job.groups.iter().map(|group| (group.name.clone(), ChangeCounts { place: group.count, ..Default::default() }));
-        // Whatever runs has to make way.
+        // Every existing allocation counts as evicted.
         let evicted = self.store.load().allocations().map(|row| row.id).collect();
         at_once(Ok(DryRun { groups: groups.collect(), evicted, ..DryRun::default() }))
     }

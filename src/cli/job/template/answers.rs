@@ -1,4 +1,4 @@
-//! The cluster's data as templates ask for it, fetched over the HTTP API.
+//! Answers the queries of templates with data from the HTTP API.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub struct ClusterAnswers {
     client: Client,
     nodes: Option<Vec<NodeListStub>>,
     known: BTreeMap<Query, Answer>,
-    /// Of the task whose template is rendered.
+    /// The environment of the task whose template is rendered.
     pub environment: BTreeMap<String, String>,
 }
 
@@ -42,7 +42,7 @@ impl ClusterAnswers {
         Self { client, nodes: None, known: BTreeMap::new(), environment: BTreeMap::new() }
     }
 
-    /// Fetches what the template asks for until nothing is left to ask.
+    /// Renders the template repeatedly, and fetches the answers to new queries until there are none left.
     pub async fn render(&mut self, template: &Template) -> anyhow::Result<Vec<u8>> {
         loop {
             let rendered = template.render(self);
@@ -207,7 +207,7 @@ fn node(node: &NodeListStub) -> Node {
     }
 }
 
-/// What of a task's environment is known before there is an allocation.
+/// The part of a task's environment that is known before an allocation exists.
 pub fn environment(job: &Value, group: &Value, task: &Value) -> BTreeMap<String, String> {
     let mut env: BTreeMap<String, String> = [
         ("NOMAD_JOB_ID", text(job, "ID")),

@@ -1,4 +1,4 @@
-//! `node pool apply`: write a node pool down, or change it.
+//! `node pool apply`: create or update a node pool.
 
 use std::collections::BTreeMap;
 
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn errors_name_the_problem() {
         for (source, wanted) in [
             ("node_pool \"a\" {", "a.hcl:1"),
             ("node_pool \"a\" {\n  descripton = \"x\"\n}", "descripton"),

@@ -1,4 +1,4 @@
-//! `node pool init`: an example to start from.
+//! `node pool init`: writes an example specification.
 
 use clap::Args;
 

@@ -1,4 +1,4 @@
-//! `node pool nodes` and `node pool jobs`: who is in a pool.
+//! `node pool nodes` and `node pool jobs`: list the nodes and jobs of a pool.
 
 use clap::Args;
 

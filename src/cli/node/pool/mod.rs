@@ -1,4 +1,4 @@
-//! `node pool ...`: nodes set apart, with settings of their own for how jobs are placed on them.
+//! `node pool ...`: groups of nodes with their own scheduler settings.
 
 mod apply;
 mod init;
@@ -40,7 +40,7 @@ impl PoolCommand {
     }
 }
 
-/// Which part of a list is wanted.
+/// The filter and pagination flags of a list.
 #[derive(Args)]
 pub struct PageArgs {
     /// Show only entries that match this expression
@@ -67,7 +67,7 @@ impl PageArgs {
 
 pub fn note_next<T>(page: &Indexed<T>) {
     if !page.next_token.is_empty() {
-        note(&format!("There are more: go on with -page-token {}", page.next_token));
+        note(&format!("There are more results: continue with -page-token {}", page.next_token));
     }
 }
 
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pool_is_shown_with_what_it_settles_itself() {
+    fn a_pool_is_shown_with_its_own_and_inherited_settings() {
         let pool = json!({"Name": "gpu", "Meta": {"team": "ml"}, "SchedulerConfiguration": {"SchedulerAlgorithm": "spread"}});
         let text = render(&serde_json::from_value(pool).unwrap(), Style::PLAIN);
         for part in [

@@ -332,7 +332,7 @@ fn what_happens_right_after_a_lost_entry_is_not_missed() {
     assert_eq!((cluster.running(&waiting), cluster.running(&large)), (2, 6));
 }
 
-/// In each of the lost decisions its place was given to another job.
+/// Each of the lost decisions gave the free resources to another job.
 #[test]
 fn who_was_turned_away_is_looked_at_after_every_lost_entry() {
     let mut cluster = Cluster::new(1_000);

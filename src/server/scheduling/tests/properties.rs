@@ -172,7 +172,7 @@ fn check_rest(cluster: &Cluster) {
     }
 }
 
-/// The instances of a job, by what they were told and what they reported. Computed independently of the scheduler.
+/// The instances of a job, by their desired and reported status. Computed independently of the scheduler.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Tally {
     /// Instances of the newest specification that have not ended.
@@ -237,7 +237,7 @@ fn may_be_on(cluster: &Cluster, job: &Job, node: NodeId) -> bool {
     job.constraints.iter().all(|constraint| cluster.state.node(node).is_some_and(|node| node.class == constraint.right))
 }
 
-/// Applies all events, and checks the result after everything has come to rest.
+/// Applies all events, and checks the result when no work is left.
 fn hold(events: &[Event]) -> Result<(), TestCaseError> {
     let mut cluster = Cluster::new(5);
     for event in events {
