@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use pannier::api::client::{Address, ApiRequest, Client, ClientOptions};
 use serde_json::Value;
 
+/// The program of the servers, unless `PANNIER_PROGRAM` names another one.
 const BINARY: &str = env!("CARGO_BIN_EXE_pannier");
 const TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -33,7 +34,7 @@ impl Server {
         fs::create_dir_all(&self.directory).expect("a directory");
         let log = File::options().create(true).append(true).open(self.directory.join("log")).expect("a log");
         let rpc_port = self.rpc.rsplit(':').next().expect("a port").to_owned();
-        let child = Command::new(BINARY)
+        let child = Command::new(std::env::var_os("PANNIER_PROGRAM").unwrap_or_else(|| BINARY.into()))
             .args(["agent", "-server", "-bind", "127.0.0.1", "-http-port", &self.http_port.to_string(), "-rpc-port", &rpc_port])
             .args(["-node", &self.directory.file_name().expect("a name").to_string_lossy(), "-log-level", "WARN"])
             .arg("-data-dir")
@@ -83,7 +84,7 @@ impl Server {
     }
 
     pub fn join_token(&self, role: &str, uses: usize) -> String {
-        let output = Command::new(BINARY)
+        let output = Command::new(std::env::var_os("PANNIER_PROGRAM").unwrap_or_else(|| BINARY.into()))
             .args(["token", "join", "create", "-role", role, "-uses", &uses.to_string()])
             .args(["-address", &format!("http://127.0.0.1:{}", self.http_port)])
             .output()

@@ -26,7 +26,7 @@ pub fn measure() {
         (task.resources.cpu, task.resources.memory) = (MegaHertz(0), MebiBytes(0));
     }
     let job = state.register(job, at);
-    state.carry_out(fixtures::placing(&job, NodeId(1), 0, SERVICES * INSTANCES, 1));
+    state.execute(fixtures::placing(&job, NodeId(1), 0, SERVICES * INSTANCES, 1));
     let ids: Vec<AllocId> = state.allocations().map(|row| row.id).collect();
     assert_eq!(ids.len(), (SERVICES * INSTANCES) as usize, "all are placed");
     update(&mut state, &ids, |_| Endpoints::default());

@@ -281,10 +281,10 @@ impl AgentConfig {
             problems.push("-token without -join: name the address of a server to join".to_owned());
         }
         let is_protected = self.tls.http && self.needs_token();
-        let is_told = self.bind_addr.is_some() || !self.addresses.http.is_empty();
-        if !is_protected && !is_told && !self.dev && !self.bind_addr().is_loopback() {
+        let is_explicit = self.bind_addr.is_some() || !self.addresses.http.is_empty();
+        if !is_protected && !is_explicit && !self.dev && !self.bind_addr().is_loopback() {
             problems
-                .push("an HTTP API without TLS or token (tls.http, acl.enabled) must be told where to listen: set bind_addr".to_owned());
+                .push("an HTTP API without TLS or token (tls.http, acl.enabled) needs an address to listen on: set bind_addr".to_owned());
         }
         if let Some(dir) = self.data_dir.as_ref().filter(|dir| !dir.is_absolute()) {
             problems.push(format!("data_dir must be an absolute path, not {}", dir.display()));

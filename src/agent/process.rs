@@ -74,11 +74,11 @@ pub async fn run(config: AgentConfig, data_dir: &Path, lines: LogLines, reload: 
         };
         return parts.run(&config, stop_signal, &upgrade).await;
     }
-    start_alone(&config, data_dir, lines, &upgrade).await?.run(&config, stop_signal, &upgrade).await
+    start_standalone(&config, data_dir, lines, &upgrade).await?.run(&config, stop_signal, &upgrade).await
 }
 
 /// Starts a server, and a node if it is enabled, in one process on loopback without a cluster.
-async fn start_alone(config: &AgentConfig, data_dir: &Path, lines: LogLines, upgrade: &Arc<Upgrade>) -> Result<Parts, AgentError> {
+async fn start_standalone(config: &AgentConfig, data_dir: &Path, lines: LogLines, upgrade: &Arc<Upgrade>) -> Result<Parts, AgentError> {
     let (listeners, addresses) = listen_http(config).await?;
     let address = addresses[0];
     info!(version = VERSION, data_dir = %data_dir.display(), dev = config.dev, "starting");
@@ -109,7 +109,7 @@ async fn start_alone(config: &AgentConfig, data_dir: &Path, lines: LogLines, upg
     let config = config.serve_config();
     let api = api::router(context).layer(axum::middleware::from_fn(cluster::forward::with_request_id));
     // `api.sock` shows variables without a token. Here any user of this machine could read them.
-    let open = if is_dev { api.clone() } else { api.clone().layer(axum::middleware::from_fn(cluster::edge::keep_for_root)) };
+    let open = if is_dev { api.clone() } else { api.clone().layer(axum::middleware::from_fn(cluster::edge::reject_root_secrets)) };
     let answers = open.clone();
     let answering: web::ApiHandler =
         Arc::new(move |request| answers.clone().oneshot(request).map(|answer| answer.unwrap_or_else(|never| match never {})).boxed());

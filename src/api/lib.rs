@@ -70,7 +70,7 @@ mod variables;
 #[cfg(test)]
 mod tests;
 
-pub use agent::program::brings_program;
+pub use agent::program::is_program_upload;
 pub use context::ApiContext;
 pub use convert::condition::of as job_condition;
 pub use error::ApiError;

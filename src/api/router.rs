@@ -14,7 +14,7 @@ use tower_http::CompressionLevel;
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::{CompressionLayer, Predicate};
 
-use super::agent::program::brings_program;
+use super::agent::program::is_program_upload;
 use super::call::{Answer, Call, Warnings};
 use super::query::Query;
 use super::routes::Verb;
@@ -113,7 +113,7 @@ async fn run(context: ApiContext, request: Request) -> Answer {
     let odd = parameter_names::unknown(route, &query);
     let method = request.method().clone();
     let secret = token_of(request.headers()).and_then(|text| text.parse().ok());
-    let is_streamed = exec_socket::is_streamed(&method, path) || brings_program(&method, path);
+    let is_streamed = exec_socket::is_streamed(&method, path) || is_program_upload(&method, path);
     let (body, stream) = match is_streamed {
         true => (bytes::Bytes::new(), request.into_body()),
         false => (read_body(request).await?, Body::empty()),

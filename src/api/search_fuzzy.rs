@@ -30,7 +30,7 @@ pub async fn search(call: Call) -> Answer {
     let namespace = call.query.namespace();
     let view = call.view_of_tables(&[Table::Jobs, Table::Allocations, Table::Nodes, Table::Namespaces]).await?;
     let mut found = Found { text: request.text.to_lowercase(), wanted, matches: BTreeMap::new() };
-    found.look_through(&view.state, &namespace);
+    found.search_state(&view.state, &namespace);
     call.found(&view, &found.answer(view.index))
 }
 
@@ -44,9 +44,9 @@ struct Found {
 }
 
 impl Found {
-    fn look_through(&mut self, state: &State, namespace: &Namespace) {
+    fn search_state(&mut self, state: &State, namespace: &Namespace) {
         for job in state.jobs().filter(|job| namespace.includes(&job.key.namespace)) {
-            self.look_at_job(job);
+            self.search_job(job);
         }
         // There can be a million allocations, and their names have to be created.
         let allocations = state.allocations().filter(|row| self.is_wanted("allocs") && namespace.includes(&row.job.key.namespace));
@@ -61,7 +61,7 @@ impl Found {
         }
     }
 
-    fn look_at_job(&mut self, job: &Job) {
+    fn search_job(&mut self, job: &Job) {
         let in_job = [job.key.namespace.to_string(), job.key.id.to_string()];
         self.add_if_match("jobs", &job.name, || in_job.to_vec());
         for group in &job.groups {
@@ -72,12 +72,12 @@ impl Found {
             }
             for task in &group.tasks {
                 self.add_if_match("tasks", &task.name, || in_group.clone());
-                self.look_at_task(task, &[in_group.as_slice(), &[task.name.to_string()]].concat());
+                self.search_task(task, &[in_group.as_slice(), &[task.name.to_string()]].concat());
             }
         }
     }
 
-    fn look_at_task(&mut self, task: &Task, in_task: &[String]) {
+    fn search_task(&mut self, task: &Task, in_task: &[String]) {
         for service in &task.services {
             self.add_if_match("services", &service.name, || in_task.to_vec());
         }

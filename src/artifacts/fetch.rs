@@ -206,13 +206,13 @@ fn target(request: &Request, plan: &Plan) -> PathBuf {
 /// Whether the file exists already with the expected checksum.
 async fn is_there(root: PathBuf, path: PathBuf, expected: Option<ArtifactChecksum>) -> bool {
     let Some(ArtifactChecksum::Digits(algorithm, digits)) = expected else { return false };
-    let look = move || {
+    let check = move || {
         let root = open(&root, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
         let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
         let mut file = File::from(openat2(root, &path, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty(), resolve)?);
         Ok::<_, std::io::Error>(file.metadata()?.is_file() && checksum::compute(&mut file, algorithm)? == digits)
     };
-    matches!(tokio::task::spawn_blocking(look).await, Ok(Ok(true)))
+    matches!(tokio::task::spawn_blocking(check).await, Ok(Ok(true)))
 }
 
 async fn check(mut file: File, expected: ArtifactChecksum) -> Result<File, Problem> {

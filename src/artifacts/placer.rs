@@ -39,9 +39,9 @@ pub async fn place(program: &[OsString], placement: &Placement, input: Input) ->
     let sending = directory.zip(pipe).map(|(directory, pipe)| tokio::task::spawn_blocking(move || send(&directory, File::from(pipe))));
     let output = child.wait_with_output().await.map_err(|error| failed(error.to_string()))?;
     if !output.status.success() {
-        let said = if output.stdout.is_empty() { &output.stderr } else { &output.stdout };
-        let said: String = String::from_utf8_lossy(said).trim().chars().take(500).collect();
-        return Err(failed(if said.is_empty() { output.status.to_string() } else { said }));
+        let message = if output.stdout.is_empty() { &output.stderr } else { &output.stdout };
+        let message: String = String::from_utf8_lossy(message).trim().chars().take(500).collect();
+        return Err(failed(if message.is_empty() { output.status.to_string() } else { message }));
     }
     match sending {
         Some(sending) => sending.await.map_err(io::Error::other).flatten().map_err(|error| failed(error.to_string())),

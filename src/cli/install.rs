@@ -166,7 +166,7 @@ impl InstallArgs {
         };
         print(&pannier_installer::install(&options).await?)?;
         if let Some(bundle) = bundle.filter(|_| !dry_run) {
-            bundle.bring(&Connection::for_root(&pannier_installer::data_dir()).open()?.client).await?;
+            bundle.deploy(&Connection::for_root(&pannier_installer::data_dir()).open()?.client).await?;
         }
         Ok(Exit::Ok)
     }

@@ -32,6 +32,7 @@ mod fmt;
 mod follow;
 mod image;
 mod install;
+mod instances;
 mod job;
 mod jobspec_input;
 mod local_files;

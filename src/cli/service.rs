@@ -5,11 +5,9 @@ use clap::{Args, Subcommand};
 use super::connection::Connection;
 use super::exit::{Exit, Outcome};
 use super::output::{print, print_json};
+use super::progress::short;
 use super::table::{Cell, Table};
 use crate::api::types::service::{ServiceListStub, ServiceRegistration};
-
-/// Length of a shortened id. It is nearly always unique.
-const SHORT_ID: usize = 8;
 
 #[derive(Subcommand)]
 pub enum ServiceCommand {
@@ -112,7 +110,7 @@ impl InfoArgs {
 fn table(instances: &[ServiceRegistration], verbose: bool) -> Table {
     let mut table = Table::new(["Job ID", "Address", "Tags", "Node ID", "Alloc ID", "Health"]);
     for instance in instances {
-        let id = |id: &String| if verbose { id.clone() } else { id.get(..SHORT_ID).unwrap_or(id).to_owned() };
+        let id = |id: &String| if verbose { id.clone() } else { short(id).to_owned() };
         table.row([
             (&instance.job_id).into(),
             address(instance).into(),

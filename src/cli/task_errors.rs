@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::api::types::task::TaskState;
-use crate::model::task_event::is_routine;
+use crate::model::event_kind::is_routine;
 
 /// The newest event that explains the failure, such as `task "web": Terminated: Exit Code: 1`.
 pub fn newest(states: &BTreeMap<String, TaskState>) -> Option<String> {

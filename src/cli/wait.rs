@@ -1,6 +1,5 @@
 //! Waits until a batch job has ended, and prints its result.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
@@ -10,6 +9,7 @@ use tokio::time::Instant;
 use super::condition::{self, Problems};
 use super::connection::Session;
 use super::exit::{Exit, Outcome};
+use super::instances::newest_per_instance;
 use super::output::{note, print, print_json};
 use super::progress::{is_unplaced, short};
 use super::table::{Cell, Table};
@@ -112,14 +112,7 @@ pub fn has_ended(condition: &JobCondition) -> bool {
 
 /// The task results of the newest allocation of each instance.
 fn results(rows: &[AllocationListStub]) -> Vec<TaskResult> {
-    let mut last: BTreeMap<&str, &AllocationListStub> = BTreeMap::new();
-    for row in rows {
-        let known = last.entry(&row.name).or_insert(row);
-        if row.create_index > known.create_index {
-            *known = row;
-        }
-    }
-    let tasks = last.into_values().flat_map(|row| row.task_states.iter().map(move |(task, state)| (row, task, state)));
+    let tasks = newest_per_instance(rows).into_iter().flat_map(|row| row.task_states.iter().map(move |(task, state)| (row, task, state)));
     let result = |(row, task, state): (&AllocationListStub, &String, &TaskState)| TaskResult {
         alloc_id: row.id.clone(),
         instance: row.name.clone(),
@@ -166,5 +159,16 @@ mod tests {
         };
         let found = results(&[row("a", 1, "1"), row("b", 2, "0")]);
         assert_eq!((found.len(), found[0].exit_code, &*found[0].alloc_id), (1, Some(0), "b"));
+    }
+
+    #[test]
+    fn a_sysbatch_job_has_a_result_for_each_node() {
+        let row = |node: &str, code: &str| -> AllocationListStub {
+            serde_json::from_value(serde_json::json!({"Name": "sum.g[0]", "JobType": "sysbatch", "NodeID": node,
+                "TaskStates": {"t": {"Events": [{"Type": "Terminated", "Details": {"exit_code": code}}]}}}))
+            .unwrap()
+        };
+        let codes: Vec<_> = results(&[row("a", "0"), row("b", "3")]).iter().map(|result| result.exit_code).collect();
+        assert_eq!(codes, [Some(0), Some(3)]);
     }
 }

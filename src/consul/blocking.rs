@@ -52,7 +52,7 @@ pub async fn answer(catalogue: &dyn Catalogue, question: Question) -> Response<B
     let mut changes = catalogue.changes();
     loop {
         changes.mark_unchanged();
-        let Some(found) = question.look(catalogue).await else { return text(StatusCode::INTERNAL_SERVER_ERROR, "No cluster leader") };
+        let Some(found) = question.evaluate(catalogue).await else { return text(StatusCode::INTERNAL_SERVER_ERROR, "No cluster leader") };
         let body = found.map(|value| value.to_string());
         let index = index_of(body.as_deref());
         if index != known || Instant::now() >= deadline {

@@ -22,7 +22,7 @@ pub enum Subject {
 
 impl Question {
     /// `None` if no server can be reached; `Some(None)` if the subject does not exist.
-    pub async fn look(&self, catalogue: &dyn Catalogue) -> Option<Option<Value>> {
+    pub async fn evaluate(&self, catalogue: &dyn Catalogue) -> Option<Option<Value>> {
         Some(match &self.subject {
             Subject::Services => Some(json!(catalogue.services().await?)),
             Subject::Instances(name, render) => Some(self.instances(catalogue, name).await?.iter().map(render).collect()),

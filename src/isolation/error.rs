@@ -26,14 +26,14 @@ impl IsolationError {
     /// Whether a retry cannot help.
     pub fn is_permanent(&self) -> bool {
         match self {
-            Self::System { errno, .. } => is_lasting(*errno),
+            Self::System { errno, .. } => is_permanent(*errno),
             _ => true,
         }
     }
 }
 
 /// Whether a system call with this error would fail again.
-pub fn is_lasting(errno: Errno) -> bool {
+pub fn is_permanent(errno: Errno) -> bool {
     !matches!(errno, Errno::EAGAIN | Errno::ENOMEM | Errno::EBUSY | Errno::ETXTBSY | Errno::EINTR | Errno::ENOSPC)
 }
 

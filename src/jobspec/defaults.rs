@@ -1,6 +1,6 @@
 //! Every default of a job, in one place, for jobspecs and API requests alike.
 //!
-//! Done on the API's form, where "left out" can still be told from "zero": the model has no such difference.
+//! This works on the API's form, which distinguishes an omitted field from zero. The model does not.
 
 mod task_networks;
 

@@ -135,7 +135,7 @@ pub fn parse_hcl(source: &str, file: &str, variables: &VariableSources) -> Resul
 /// Reads a jobspec in HCL, in its native form or in that of JSON (which begins with a brace).
 ///
 /// # Errors
-/// Everything that is wrong with it, as far as it can be told at once.
+/// All problems that can be found in one pass.
 pub fn parse(input: &Input<'_>) -> Result<Parsed, Vec<Diagnostic>> {
     let Input { source, file, .. } = *input;
     // What some editors put in front of a text, to say that it is UTF-8.

@@ -78,7 +78,7 @@ impl Job {
     }
 
     /// Whether a schedule launches it. A parameterized job is not launched itself, but the children that were dispatched from it are.
-    pub fn follows_table(&self) -> bool {
+    pub fn is_scheduled(&self) -> bool {
         self.periodic.is_some() && (self.parameterized.is_none() || self.dispatched)
     }
 

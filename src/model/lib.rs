@@ -24,6 +24,7 @@ pub mod device;
 pub mod driver_keys;
 pub mod endpoint;
 pub mod evaluation;
+pub mod event_kind;
 pub mod fit;
 #[cfg(any(test, feature = "testing"))]
 pub mod fixtures;

@@ -54,7 +54,7 @@ pub fn required_by(job: &Job) -> BTreeSet<JobKey> {
 }
 
 /// The jobs that a job's constraints or affinities refer to.
-pub fn regarded_by(job: &Job) -> BTreeSet<JobKey> {
+pub fn referenced_by(job: &Job) -> BTreeSet<JobKey> {
     jobs(job, constraints(job).chain(affinities(job)))
 }
 

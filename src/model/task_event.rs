@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize};
 
-use super::Text;
+use super::{Text, event_kind};
 use crate::util::clock::Timestamp;
 
 /// An event of a task. Its content can be read like fields of the event.
@@ -26,34 +26,13 @@ impl Deref for TaskEvent {
     }
 }
 
-/// What happened; `kind` is one of Nomad's type names ("Started", "Terminated", ...).
+/// What happened; `kind` is one of Nomad's type names; see [`event_kind`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EventBody {
     pub kind: Text,
     pub message: Text,
     pub details: BTreeMap<Text, Text>,
     pub fails_task: bool,
-}
-
-/// Whether events of this kind report an action of the agent, rather than a problem.
-pub fn is_routine(kind: &str) -> bool {
-    const KINDS: [&str; 14] = [
-        "Driver",
-        "Killed",
-        "Killing",
-        "Leader Task Dead",
-        "Main Tasks Dead",
-        "Not Restarting",
-        "Received",
-        "Restart Signaled",
-        "Restarting",
-        "Sibling Task Failed",
-        "Signaling",
-        "Started",
-        "Task Setup",
-        "Waiting for shutdown delay",
-    ];
-    KINDS.contains(&kind)
 }
 
 /// The events that nearly every task has.
@@ -68,8 +47,11 @@ pub enum Usual {
 /// they would otherwise take nine of ten bytes.
 static USUAL: LazyLock<[(Text, Arc<EventBody>); 3]> = LazyLock::new(|| {
     let setup = "Building Task Directory";
-    let texts =
-        [("Received", "Task received by client", None), ("Task Setup", setup, Some(setup)), ("Started", "Task started by client", None)];
+    let texts = [
+        (event_kind::RECEIVED, "Task received by client", None),
+        (event_kind::TASK_SETUP, setup, Some(setup)),
+        (event_kind::STARTED, "Task started by client", None),
+    ];
     let mut codes = 0..;
     texts.map(|(kind, message, detail)| {
         let details = detail.map(|detail| ("message".into(), detail.into())).into_iter().collect();

@@ -23,11 +23,11 @@ impl Occupants {
     /// Built from the running allocations and the servers' latest assignments. `ending`: allocations that were told to end earlier; their
     /// views may not show it yet.
     pub fn new<'a>(views: impl Iterator<Item = (AllocId, &'a AllocView)>, batch: &AssignmentBatch, ending: &BTreeSet<AllocId>) -> Self {
-        let told: BTreeMap<AllocId, &Arc<Allocation>> =
+        let assigned_now: BTreeMap<AllocId, &Arc<Allocation>> =
             batch.assignments.iter().map(|assignment| (assignment.allocation.id, &assignment.allocation)).collect();
         let mut occupants = Self::default();
         for (id, view) in views.filter(|(_, view)| !view.over) {
-            let newest = told.get(&id).copied();
+            let newest = assigned_now.get(&id).copied();
             let forgotten = batch.complete && newest.is_none();
             let allocation = newest.unwrap_or(&view.assignment.allocation);
             let side =
@@ -97,14 +97,14 @@ mod tests {
         let waits = |view: &AllocView, batch: &AssignmentBatch, wanted: &Assignment| {
             Occupants::new(std::iter::once((id, view)), batch, &BTreeSet::new()).in_the_way_of(&node, &wanted.allocation)
         };
-        for (name, over, told, wanted, expected) in [
+        for (name, over, assigned_now, wanted, expected) in [
             ("evicted and still running", false, batch(&[&evicted, &new], false), &new, vec![id]),
             ("small enough to fit beside it", false, batch(&[&evicted, &small], false), &small, vec![]),
             ("it has ended", true, batch(&[&evicted, &new], false), &new, vec![]),
             ("the servers do not know it any more", false, batch(&[&new], true), &new, vec![id]),
             ("it stays: the servers' word stands", false, batch(&[&old, &new], true), &new, vec![]),
         ] {
-            assert_eq!(waits(&view(&old, over), &told, wanted), expected, "{name}");
+            assert_eq!(waits(&view(&old, over), &assigned_now, wanted), expected, "{name}");
         }
         let told_before = Occupants::new(std::iter::once((id, &view(&old, false))), &batch(&[&new], false), &[id].into());
         assert_eq!(told_before.in_the_way_of(&node, &new.allocation), [id], "its runner does not know yet");

@@ -1,4 +1,4 @@
-//! What can go wrong in the node as a whole. What goes wrong with a single task is told by its events.
+//! Errors of the node as a whole. Errors of a single task are reported in the task's events.
 
 use std::io;
 use std::path::PathBuf;

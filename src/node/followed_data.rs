@@ -31,7 +31,7 @@ pub struct FollowedData {
 
 struct Entry {
     followers: usize,
-    looked_at: Instant,
+    last_used: Instant,
     version: Option<u64>,
     data: Option<Arc<Data>>,
 }
@@ -47,7 +47,7 @@ impl FollowedData {
     pub fn get(&self, subject: &Subject) -> Option<Arc<Data>> {
         let mut entries = self.entries();
         let entry = entries.get_mut(subject)?;
-        entry.looked_at = Instant::now();
+        entry.last_used = Instant::now();
         entry.data.clone()
     }
 
@@ -84,10 +84,10 @@ impl FollowedData {
         let mut entries = self.entries();
         if let Some(entry) = entries.get_mut(subject) {
             entry.followers += followers;
-            entry.looked_at = Instant::now();
+            entry.last_used = Instant::now();
             return;
         }
-        entries.insert(subject.clone(), Entry { followers, looked_at: Instant::now(), version: None, data: None });
+        entries.insert(subject.clone(), Entry { followers, last_used: Instant::now(), version: None, data: None });
         drop(entries);
         self.wanted.send_modify(|count| *count += 1);
     }
@@ -131,7 +131,7 @@ impl FollowedData {
 
     fn followed(&self) -> Followed {
         let mut entries = self.entries();
-        entries.retain(|_, entry| entry.followers > 0 || entry.looked_at.elapsed() < IDLE_TTL);
+        entries.retain(|_, entry| entry.followers > 0 || entry.last_used.elapsed() < IDLE_TTL);
         entries.iter().map(|(subject, entry)| (subject.clone(), entry.version)).collect()
     }
 

@@ -65,7 +65,7 @@ impl LastContact {
     }
 
     /// Starts the allocations that may run without the servers.
-    pub fn start_alone(&self, runners: &Arc<Runners>, node: &Arc<Node>, now: Timestamp) {
+    pub fn start_offline(&self, runners: &Arc<Runners>, node: &Arc<Node>, now: Timestamp) {
         let runs: Vec<(AllocId, AllocRunnerHandle, AllocView)> =
             runners.all().into_iter().map(|(id, handle)| (id, handle.clone(), handle.view())).collect();
         let occupants = Occupants::new(runs.iter().map(|(id, _, view)| (*id, view)), &AssignmentBatch::default(), &BTreeSet::new());

@@ -70,7 +70,7 @@ impl Registration {
                     if matches!(error, LinkError::Unreachable(_) | LinkError::NoLeader) {
                         failures += 1;
                         if failures == offline_start::MAX_ATTEMPTS {
-                            self.last_contact.start_alone(&self.runners, &node, self.shared.now());
+                            self.last_contact.start_offline(&self.runners, &node, self.shared.now());
                         }
                     }
                     tokio::time::sleep(delay).await;
@@ -120,7 +120,7 @@ impl Registration {
 
     async fn facts_changed(&self) -> bool {
         let shared = Arc::clone(&self.shared);
-        let looked = tokio::task::spawn_blocking(move || {
+        let changed = tokio::task::spawn_blocking(move || {
             let before = shared.node.load_full();
             let now = fingerprint::refresh(&before, &shared.config, &shared.runtime.drivers());
             let changed = !now.same_registration(&before);
@@ -129,6 +129,6 @@ impl Registration {
             }
             changed
         });
-        looked.await.unwrap_or(false)
+        changed.await.unwrap_or(false)
     }
 }

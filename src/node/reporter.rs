@@ -28,7 +28,7 @@ pub struct Reports {
 }
 
 impl Reports {
-    /// From now on, what is pushed is not told.
+    /// Later reports are not sent.
     pub fn freeze(&self) {
         self.is_frozen.store(true, Ordering::Relaxed);
     }
@@ -52,7 +52,7 @@ impl Reports {
         }
     }
 
-    /// Sends until the end of time. `on_unknown` is told when the servers do not know the node.
+    /// Sends reports, and never returns. `on_unknown` is notified when the servers do not know the node.
     pub async fn run(&self, node: NodeId, link: Arc<dyn NodeLink>, on_unknown: &Notify) {
         let mut backoff = Backoff::new(RETRY_BASE, RETRY_MAX);
         loop {

@@ -191,11 +191,11 @@ impl Supervisor {
                     if assignment.allocation.is_terminal() {
                         ending.insert(assignment.allocation.id);
                     }
-                    self.tell(assignment.allocation.id, AllocMessage::Assign(assignment));
+                    self.send(assignment.allocation.id, AllocMessage::Assign(assignment));
                 }
                 Action::Forget(id) => {
                     ending.insert(id);
-                    self.tell(id, AllocMessage::Forget);
+                    self.send(id, AllocMessage::Forget);
                 }
                 Action::ReportEnd(allocation) => self.report_end(&allocation),
             }
@@ -208,7 +208,7 @@ impl Supervisor {
         }
     }
 
-    fn tell(&self, id: AllocId, message: AllocMessage) {
+    fn send(&self, id: AllocId, message: AllocMessage) {
         if let Some(handle) = self.runners.get(id) {
             handle.send(message);
         }

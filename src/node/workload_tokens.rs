@@ -148,7 +148,7 @@ impl TaskTokens {
     async fn fetch(&mut self, at: usize, events: &EventSink) -> String {
         let mut backoff = Backoff::new(RETRY_BASE, RETRY_MAX);
         let begun = Instant::now();
-        let mut is_told = false;
+        let mut is_reported = false;
         loop {
             let request = TokenRequest { allocation: self.allocation, task: self.task.clone(), name: self.tokens[at].name.clone() };
             let error: LinkError = match self.link.token(self.node, request).await {
@@ -160,7 +160,7 @@ impl TaskTokens {
                 }
                 Err(error) => error,
             };
-            if begun.elapsed() >= REPORT_DELAY && !std::mem::replace(&mut is_told, true) {
+            if begun.elapsed() >= REPORT_DELAY && !std::mem::replace(&mut is_reported, true) {
                 events.send(format!("Waiting for the servers to sign the task's identity: {error}"));
             }
             tokio::time::sleep(backoff.next_delay()).await;

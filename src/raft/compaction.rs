@@ -59,7 +59,7 @@ impl SnapshotPressure {
     }
 
     /// Adds back what [`Self::reset`] returned, because the snapshot was not written.
-    pub(super) fn take_back(&self, (entries, bytes): (u64, u64)) {
+    pub(super) fn restore(&self, (entries, bytes): (u64, u64)) {
         self.entries.fetch_add(entries, Ordering::Relaxed);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }

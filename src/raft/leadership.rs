@@ -110,7 +110,7 @@ pub(super) async fn follow(core: Core, leads: watch::Sender<bool>, stopped: watc
                 Err(Fatal::Stopped) => Some(ENDED.to_owned()),
                 Err(fatal) => Some(fatal.to_string()),
             };
-            (leads_with_current_state(&metrics), !leads_nobody_else(&metrics), stopped)
+            (leads_with_current_state(&metrics), !has_no_peers(&metrics), stopped)
         };
         leads.send_if_modified(|before| std::mem::replace(before, now) != now);
         if std::mem::replace(&mut ticks, needs_ticks) != needs_ticks {
@@ -138,6 +138,6 @@ fn leads_with_current_state(metrics: &openraft::RaftMetrics<TypeConfig>) -> bool
 }
 
 /// Learners count as peers: they learn from heartbeats who leads.
-fn leads_nobody_else(metrics: &openraft::RaftMetrics<TypeConfig>) -> bool {
+fn has_no_peers(metrics: &openraft::RaftMetrics<TypeConfig>) -> bool {
     leads_with_current_state(metrics) && metrics.membership_config.nodes().all(|(id, _)| *id == metrics.id)
 }

@@ -68,7 +68,7 @@ pub enum MembershipError {
 const OTHER_CHANGE: Duration = Duration::from_secs(5);
 
 /// The servers that are voters before and after the change of the membership that is in progress, if there is one.
-fn lasting_voters(membership: &Membership) -> BTreeSet<u64> {
+fn stable_voters(membership: &Membership) -> BTreeSet<u64> {
     let mut sets = membership.get_joint_config().iter();
     let first = sets.next().cloned().unwrap_or_default();
     sets.fold(first, |voters, set| &voters & set)
@@ -99,7 +99,7 @@ impl Raft {
     /// leader without the old ones.
     pub fn voters(&self) -> BTreeSet<u64> {
         let metrics = self.inner.core.metrics();
-        lasting_voters(metrics.borrow_watched().membership_config.membership())
+        stable_voters(metrics.borrow_watched().membership_config.membership())
     }
 
     /// Progress of every server, ordered by id; `None` on followers: only the leader knows.
@@ -291,8 +291,8 @@ mod tests {
         let members = || [1, 2, 3].map(|id| (id, Member::default())).into_iter().collect::<BTreeMap<u64, Member>>();
         let (old, new) = (BTreeSet::from([1]), BTreeSet::from([1, 2, 3]));
         let joint = Membership::new(vec![old.clone(), new.clone()], members()).unwrap();
-        assert_eq!(lasting_voters(&joint), old);
-        assert_eq!(lasting_voters(&Membership::new(vec![new.clone()], members()).unwrap()), new);
-        assert!(lasting_voters(&Membership::default()).is_empty());
+        assert_eq!(stable_voters(&joint), old);
+        assert_eq!(stable_voters(&Membership::new(vec![new.clone()], members()).unwrap()), new);
+        assert!(stable_voters(&Membership::default()).is_empty());
     }
 }

@@ -149,7 +149,7 @@ impl Raft {
         levels.note(level);
         let machine =
             StateMachine::new(meta, state, Arc::clone(&store), Arc::clone(&snapshots), Arc::clone(&pressure), Arc::clone(&levels));
-        let network = Network { dial: config.dialer.clone(), is_refusal_told: Arc::default() };
+        let network = Network { dial: config.dialer.clone(), is_refusal_logged: Arc::default() };
         if let Some(wait) = lease_left {
             wait.await;
         }

@@ -54,7 +54,7 @@ const REMOVED: &str =
 pub(super) struct Network {
     pub dial: Option<Dialer>,
     /// Whether the refusal by other servers was already logged.
-    pub is_refusal_told: Arc<AtomicBool>,
+    pub is_refusal_logged: Arc<AtomicBool>,
 }
 
 /// Client of one peer. It follows the peer to a new address.
@@ -64,7 +64,7 @@ pub(super) struct Peer {
     address: String,
     dial: Option<Dialer>,
     channel: Option<Channel>,
-    is_refusal_told: Arc<AtomicBool>,
+    is_refusal_logged: Arc<AtomicBool>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -76,16 +76,16 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             address: node.address.clone(),
             dial: self.dial.clone(),
             channel: None,
-            is_refusal_told: Arc::clone(&self.is_refusal_told),
+            is_refusal_logged: Arc::clone(&self.is_refusal_logged),
         };
-        peer.look_again();
+        peer.refresh_channel();
         peer
     }
 }
 
 impl Peer {
     /// Replaces the channel if the dialer knows a newer address.
-    fn look_again(&mut self) {
+    fn refresh_channel(&mut self) {
         let fresh = self.dial.as_ref().map(|dial| dial(&self.address, Identity::server(self.id)));
         if fresh.as_ref().map(Channel::address) != self.channel.as_ref().map(Channel::address) {
             self.channel = fresh;
@@ -103,8 +103,8 @@ impl Peer {
     {
         let answered = self.channel()?.call(path, request, timeout).await;
         answered.map_err(|error| {
-            self.look_again();
-            if matches!(error, RpcError::Forbidden(_)) && !self.is_refusal_told.swap(true, Ordering::Relaxed) {
+            self.refresh_channel();
+            if matches!(error, RpcError::Forbidden(_)) && !self.is_refusal_logged.swap(true, Ordering::Relaxed) {
                 tracing::error!("the other servers refuse this one, {REMOVED}");
             }
             Unreachable::from_string(format!("server {}: {error}", self.id))
@@ -161,7 +161,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        self.look_again();
+        self.refresh_channel();
         let unreachable = |error: RpcError| Unreachable::from_string(format!("server {}: {error}", self.id));
         let length = snapshot.snapshot.length().map_err(|error| unreachable(RpcError::Failed(error.to_string())))?;
         let body = snapshot_body(&vote, snapshot.snapshot).map_err(unreachable)?;

@@ -208,7 +208,7 @@ impl SnapshotBuilder {
                 // is returned instead, and a later attempt writes a new one.
                 Err(error) => match snapshots.newest() {
                     Ok(Some((meta, snapshot))) => {
-                        pressure.take_back(counted);
+                        pressure.restore(counted);
                         tracing::error!(%error, "the snapshot could not be written; the log grows until this works");
                         Ok(Snapshot { meta, snapshot })
                     }

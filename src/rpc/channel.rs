@@ -68,7 +68,7 @@ enum Dial {
 /// Delivers a request to a peer in a simulation and returns its response.
 #[cfg(any(test, feature = "testing"))]
 pub trait Wire: Send + Sync {
-    fn carry(&self, path: &str, body: Bytes) -> futures_util::future::BoxFuture<'static, Result<(StatusCode, Bytes), RpcError>>;
+    fn round_trip(&self, path: &str, body: Bytes) -> futures_util::future::BoxFuture<'static, Result<(StatusCode, Bytes), RpcError>>;
 }
 
 impl Channel {
@@ -136,17 +136,17 @@ impl Channel {
     }
 
     async fn answer_to<A: Serialize + DeserializeOwned>(&self, path: &str, body: Body) -> Result<A, RpcError> {
-        let (status, bytes) = self.carry(path, body).await?;
+        let (status, bytes) = self.round_trip(path, body).await?;
         if status == StatusCode::OK {
             return Ok(body::decode::<A>(&bytes)?.0);
         }
         Err(body::decode::<RpcError>(&bytes).map_or_else(|_| RpcError::Failed(format!("the server answered {status}")), |error| error.0))
     }
 
-    async fn carry(&self, path: &str, body: Body) -> Result<(StatusCode, Bytes), RpcError> {
+    async fn round_trip(&self, path: &str, body: Body) -> Result<(StatusCode, Bytes), RpcError> {
         #[cfg(any(test, feature = "testing"))]
         if let Dial::Simulated(wire) = &self.inner.dial {
-            return wire.carry(path, body::gathered(body).await?).await;
+            return wire.round_trip(path, body::gathered(body).await?).await;
         }
         let mut request = Request::new(body);
         *request.method_mut() = Method::POST;

@@ -153,7 +153,7 @@ async fn a_server_reaches_a_node_through_the_nodes_own_connection() {
 struct Hung;
 
 impl Wire for Hung {
-    fn carry(&self, _: &str, _: Bytes) -> BoxFuture<'static, Result<(StatusCode, Bytes), RpcError>> {
+    fn round_trip(&self, _: &str, _: Bytes) -> BoxFuture<'static, Result<(StatusCode, Bytes), RpcError>> {
         std::future::pending().boxed()
     }
 }
@@ -173,7 +173,7 @@ async fn what_waits_at_a_server_that_hangs_is_given_up_when_the_node_moves_on() 
 struct Older;
 
 impl Wire for Older {
-    fn carry(&self, path: &str, _: Bytes) -> BoxFuture<'static, Result<(StatusCode, Bytes), RpcError>> {
+    fn round_trip(&self, path: &str, _: Bytes) -> BoxFuture<'static, Result<(StatusCode, Bytes), RpcError>> {
         let error = body::encode(&Message(RpcError::Unknown(path.to_owned())), crate::codec::FIRST_LEVEL);
         std::future::ready(error.map(|bytes| (StatusCode::NOT_FOUND, bytes.into()))).boxed()
     }

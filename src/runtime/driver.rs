@@ -45,7 +45,7 @@ pub struct TaskContext {
     pub events: EventSink,
 }
 
-/// What is told of a start before the task runs.
+/// An event during the start of a task, before the task runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LaunchEvent {
     /// The event's type, as Nomad's clients know it.
@@ -56,7 +56,7 @@ pub struct LaunchEvent {
 
 type OnEvent = dyn Fn(LaunchEvent) + Send + Sync;
 
-/// Takes what the task's owner is told while a start is prepared, such as the progress of a download. The default drops it.
+/// Receives events while a start is prepared, such as the progress of a download. The default drops them.
 #[derive(Clone, Default)]
 pub struct EventSink(Option<Arc<OnEvent>>);
 
@@ -65,9 +65,9 @@ impl EventSink {
         Self(Some(Arc::new(on_event)))
     }
 
-    /// What a driver tells: an event of type "Driver".
+    /// Reports the progress of a driver.
     pub fn send(&self, message: String) {
-        self.send_as("Driver", message);
+        self.send_as(crate::model::event_kind::DRIVER, message);
     }
 
     pub fn send_as(&self, kind: &'static str, message: String) {

@@ -28,7 +28,7 @@ pub struct LaunchPlan {
 pub enum LaunchKind {
     /// A process, isolated or not.
     Process(ProcessPlan),
-    /// No process at all: behaves as told, in the agent (for tests and simulations).
+    /// The agent simulates the task without a process, for tests and simulations.
     Mock(MockPlan),
 }
 

@@ -130,7 +130,7 @@ impl Scheduler {
             allocations.retain(|allocation| !self.in_flight.evicts(allocation.id));
             allocations
         };
-        // The state keeps this sum. It must be computed anew if plans in flight preempt allocations.
+        // The state keeps this sum. It must be recomputed if plans in flight preempt allocations.
         let mut usage = if self.in_flight.evicts_any() { Usage::of(node, &allocations()) } else { view.usage_on_node(node) };
         self.in_flight.count(node, &mut usage);
         // `allocations` contains no plans in flight. The fleet learns from it what instances usually ask for, and in flight one

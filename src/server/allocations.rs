@@ -124,7 +124,7 @@ mod tests {
             let at = Timestamp(1);
             state.add_node(1, at);
             let job = state.register(fixtures::job("a", JobType::Service, 1), at);
-            state.carry_out(fixtures::placing(&job, NodeId(1), 0, 1, 7));
+            state.execute(fixtures::placing(&job, NodeId(1), 0, 1, 7));
             let id = state.allocations().next().unwrap().id;
             let deployment = Deployment {
                 id: DeploymentId(1),
@@ -139,7 +139,7 @@ mod tests {
                 modify_time: at,
             };
             let new_deployments = if rolls_out { vec![deployment] } else { Vec::new() };
-            state.carry_out(Plan { new_deployments, ..Plan::default() });
+            state.execute(Plan { new_deployments, ..Plan::default() });
             state.stop(id, at);
             let update = AllocationUpdate {
                 id,

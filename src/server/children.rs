@@ -21,7 +21,7 @@ impl Server {
         let now = Timestamp::now();
         let state = self.store().load();
         let parent = self.existing_job(&key)?;
-        if !parent.follows_table() {
+        if !parent.is_scheduled() {
             return Err(ServerError::Invalid(vec!["can't force launch non-periodic job".to_owned()]));
         }
         refuse_stopped(&parent)?;
@@ -170,11 +170,11 @@ mod tests {
     fn the_schedule_launches_what_was_dispatched() {
         let table = Periodic { enabled: true, specs: vec!["0 3 * * *".into()], prohibit_overlap: false, time_zone: "UTC".into() };
         let parent = Job { periodic: Some(table), ..parent("optional") };
-        assert!(parent.is_template() && !parent.follows_table());
+        assert!(parent.is_template() && !parent.is_scheduled());
         let child = dispatched(&parent, &request(0, &["input"]), Timestamp(0), 1).job;
-        assert!(child.is_template() && child.follows_table());
+        assert!(child.is_template() && child.is_scheduled());
         let launched = scheduled(&child, Timestamp(10_800_000_000_000), Timestamp(0)).job;
-        assert!(!launched.is_template() && !launched.follows_table());
+        assert!(!launched.is_template() && !launched.is_scheduled());
         assert_eq!((&*launched.key.id, &*launched.meta[&Text::from("input")]), ("encode/dispatch-0-00000001/periodic-10800", "value"));
     }
 

@@ -152,7 +152,7 @@ pub(super) async fn run(server: &Server) {
         let began = tokio::time::Instant::now();
         let step = blocking::in_place(|| step(&state, now));
         let took = began.elapsed();
-        if let Err(error) = carry_out(server, &state, &step, now).await {
+        if let Err(error) = execute(server, &state, &step, now).await {
             warn!(%error, "a drain cannot continue yet");
             tokio::time::sleep(super::RETRY).await;
             continue;
@@ -169,7 +169,7 @@ pub(super) async fn run(server: &Server) {
     }
 }
 
-async fn carry_out(server: &Server, state: &State, step: &Step, now: Timestamp) -> Result<(), ServerError> {
+async fn execute(server: &Server, state: &State, step: &Step, now: Timestamp) -> Result<(), ServerError> {
     if !step.leave.is_empty() {
         let migrate = DesiredTransition { migrate: true, ..DesiredTransition::default() };
         let transitions = step.leave.iter().map(|id| (*id, migrate)).collect();

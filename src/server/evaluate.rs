@@ -46,7 +46,7 @@ mod tests {
         let (mut state, at) = (State::default(), Timestamp(1));
         state.add_node(1, at);
         let job = state.register(fixtures::job("a", JobType::Service, 1), at);
-        state.carry_out(fixtures::placing(&job, NodeId(1), 0, 1, 7));
+        state.execute(fixtures::placing(&job, NodeId(1), 0, 1, 7));
         let id = state.allocations().next().unwrap().id;
         state.report(id, client_status, at);
         if stopped {
@@ -55,7 +55,7 @@ mod tests {
         if replaced {
             let mut plan = fixtures::placing(&job, NodeId(1), 0, 1, 8);
             plan.placements[0].runs[0].previous = Some(id);
-            state.carry_out(plan);
+            state.execute(plan);
         }
         (state, job)
     }

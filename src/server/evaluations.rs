@@ -72,7 +72,7 @@ mod tests {
         let mut state = State::default();
         state.add_node(1, at);
         let job = state.register(fixtures::job("a", JobType::Service, 1), at);
-        state.carry_out(fixtures::placing(&job, NodeId(1), 0, 1, 7));
+        state.execute(fixtures::placing(&job, NodeId(1), 0, 1, 7));
         let used = state.allocations().next().unwrap().eval_id;
         let problem = |state: &State, id| check(state, &[id]).unwrap_err().to_string();
         assert!(problem(&state, used).contains("must be paused"));

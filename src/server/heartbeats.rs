@@ -55,7 +55,7 @@ impl Heartbeats {
 
     /// Records a heartbeat and returns the ttl: the node must send the next one within that time. The ttl grows with the number of nodes,
     /// so that the leader receives at most `max_heartbeats_per_second`. `jitter` (0..=1) spreads the heartbeats over time.
-    pub fn heard(&mut self, node: NodeId, now: Instant, jitter: f64) -> Duration {
+    pub fn record_heartbeat(&mut self, node: NodeId, now: Instant, jitter: f64) -> Duration {
         let base = self.base_ttl(self.deadlines.len());
         let ttl = base + base.mul_f64(jitter.clamp(0.0, 1.0));
         self.deadlines.insert(node, now + ttl + self.config.heartbeat_grace);
@@ -143,10 +143,10 @@ mod tests {
         let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
         let (a, b) = (NodeId(1), NodeId(2));
-        assert_eq!(heartbeats.heard(a, start, 0.0), Duration::from_secs(10));
-        heartbeats.heard(b, start, 0.5);
+        assert_eq!(heartbeats.record_heartbeat(a, start, 0.0), Duration::from_secs(10));
+        heartbeats.record_heartbeat(b, start, 0.5);
         assert_eq!(heartbeats.expired(after(19)), vec![]);
-        heartbeats.heard(b, after(19), 0.0);
+        heartbeats.record_heartbeat(b, after(19), 0.0);
         assert_eq!(heartbeats.expired(after(20)), vec![a]);
         assert_eq!(heartbeats.expired(after(20)), vec![], "an expiry is told once");
         assert_eq!((heartbeats.expired(after(38)), heartbeats.expired(after(39))), (vec![], vec![b]), "from when it was heard last");
@@ -158,12 +158,12 @@ mod tests {
         let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
         let (own, lost, late) = (NodeId(1), NodeId(2), NodeId(3));
-        heartbeats.heard(own, start, 0.0);
+        heartbeats.record_heartbeat(own, start, 0.0);
         heartbeats.restored([own, lost, late].into_iter());
         heartbeats.lead([own, lost, late].into_iter(), start);
         assert_eq!([own, lost, late].map(|node| heartbeats.is_orphan(node)), [false, true, true]);
         assert_eq!(heartbeats.expired(after(599)), [own], "it belongs to this cluster and is silent");
-        heartbeats.heard(lost, after(599), 0.0);
+        heartbeats.record_heartbeat(lost, after(599), 0.0);
         assert_eq!(heartbeats.expired(after(600)), [late]);
         assert!(!heartbeats.is_orphan(lost) && !heartbeats.is_orphan(late));
     }
@@ -189,7 +189,7 @@ mod tests {
     fn many_nodes_beat_less_often() {
         let mut heartbeats = Heartbeats::new(HeartbeatConfig::default());
         let now = Instant::now();
-        let ttls: Vec<Duration> = (0..2_000).map(|id| heartbeats.heard(NodeId(id), now, 0.0)).collect();
+        let ttls: Vec<Duration> = (0..2_000).map(|id| heartbeats.record_heartbeat(NodeId(id), now, 0.0)).collect();
         assert_eq!(ttls[0], Duration::from_secs(10));
         assert!(ttls[1_999] > Duration::from_secs(39), "{:?}", ttls[1_999]);
     }

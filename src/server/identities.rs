@@ -169,7 +169,7 @@ mod tests {
         let mut state = State::default();
         state.add_node(1, at);
         let job = state.register(fixtures::job("web", JobType::Service, 1), at);
-        state.carry_out(fixtures::placing(&job, NodeId(1), 0, 1, 100));
+        state.execute(fixtures::placing(&job, NodeId(1), 0, 1, 100));
         let key = key::generate(at).unwrap();
         state.must(Command::AddSigningKey { key: Box::new(key.clone()) });
         let allocation = state.allocations_on_node(NodeId(1)).next().unwrap().clone();

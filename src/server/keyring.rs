@@ -103,7 +103,7 @@ mod tests {
         let first = add(&mut state, day(1));
         state.add_node(1, day(1));
         let job = state.register(fixtures::job("web", JobType::Service, 1), day(1));
-        state.carry_out(fixtures::placing(&job, NodeId(1), 0, 1, 1 << 32));
+        state.execute(fixtures::placing(&job, NodeId(1), 0, 1, 1 << 32));
         let alloc = state.allocations().next().unwrap().id;
         assert!(expired_keys(&state, day(99)).is_empty(), "it is the only one");
         let second = add(&mut state, day(10));

@@ -145,7 +145,7 @@ mod tests {
         let node = NodeId(1);
         state.add_node(1, at);
         let job = state.register(fixtures::job("late", JobType::Service, 1), at);
-        state.carry_out(fixtures::placing(&job, node, 0, 1, 7));
+        state.execute(fixtures::placing(&job, node, 0, 1, 7));
         let mut late_placements = LatePlacements::default();
         assert_eq!(late_placements.evaluations(&state, at), []);
         state.must(Command::SetNodeStatus {
@@ -190,7 +190,7 @@ mod tests {
                 let mut job = fixtures::job(&format!("job-{number}"), JobType::Service, 1);
                 job.groups[0].disconnect.lost_after = lost_after.map(Duration::from_secs);
                 let job = state.register(job, at);
-                state.carry_out(fixtures::placing(&job, node, 0, 1, 7 + u128::from(number)));
+                state.execute(fixtures::placing(&job, node, 0, 1, 7 + u128::from(number)));
                 let id = state.allocations_of_job(&job.key).next().unwrap().id;
                 state.report(id, *client_status, at);
             }

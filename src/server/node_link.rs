@@ -228,7 +228,7 @@ impl LocalLink {
 
     fn granted(&self, node: NodeId) -> HeartbeatReply {
         let jitter = (random_u128() % 1024) as f64 / 1024.0;
-        let ttl = self.0.with_heartbeats(|heartbeats| heartbeats.heard(node, tokio::time::Instant::now(), jitter));
+        let ttl = self.0.with_heartbeats(|heartbeats| heartbeats.record_heartbeat(node, tokio::time::Instant::now(), jitter));
         HeartbeatReply { ttl, complete: true }
     }
 

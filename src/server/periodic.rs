@@ -90,7 +90,7 @@ pub(super) async fn run(server: &Server) {
         let step = launcher.step(&server.store().load(), now);
         let mut pause = step.next.map(|next| next.since(now).min(MAX_SLEEP));
         for launch in &step.due {
-            if let Err(error) = carry_out(server, launch, now).await {
+            if let Err(error) = execute(server, launch, now).await {
                 warn!(job = %launch.parent.key, %error, "a periodic job could not be started yet");
                 pause = Some(super::RETRY);
             }
@@ -105,7 +105,7 @@ pub(super) async fn run(server: &Server) {
     }
 }
 
-async fn carry_out(server: &Server, launch: &Launch, now: Timestamp) -> Result<(), ServerError> {
+async fn execute(server: &Server, launch: &Launch, now: Timestamp) -> Result<(), ServerError> {
     let Launch { parent, scheduled, is_skipped } = launch;
     let child = (!is_skipped).then(|| Box::new(children::scheduled(parent, *scheduled, now)));
     let command = Command::LaunchPeriodic { parent: parent.key.clone(), scheduled: *scheduled, child, at: now };

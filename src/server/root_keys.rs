@@ -108,7 +108,7 @@ impl Server {
         let opened = row.and_then(|row| self.config.seal_keys.iter().find_map(|key| open(key, row).ok()));
         opened.ok_or_else(|| {
             let problem = "this cluster cannot decrypt the variable: it was restored from another cluster's snapshot. Restore it where it \
-                           comes from, or write the variable anew";
+                           comes from, or write the variable again";
             ServerError::Internal(problem.to_owned())
         })
     }

@@ -94,9 +94,9 @@ mod tests {
         job.groups[0].tasks[0].other.insert("Vault".into(), ConfigValue::Map(Default::default()));
         let (group, task) = (job.groups[0].name.clone(), job.groups[0].tasks[0].name.clone());
         let job = state.register(job, at);
-        state.carry_out(fixtures::placing(&job, NodeId(1), 0, 1, 100));
+        state.execute(fixtures::placing(&job, NodeId(1), 0, 1, 100));
         let other = state.register(fixtures::job("db", JobType::Service, 1), at);
-        state.carry_out(fixtures::placing(&other, NodeId(2), 0, 1, 200));
+        state.execute(fixtures::placing(&other, NodeId(2), 0, 1, 200));
 
         let variable = |path: &str| Subject::Variable { namespace: "default".into(), path: path.into() };
         let own = ["nomad/jobs", "nomad/jobs/web", &format!("nomad/jobs/web/{group}"), &format!("nomad/jobs/web/{group}/{task}")];

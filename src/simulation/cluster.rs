@@ -157,14 +157,14 @@ impl Cluster {
         self.history.close();
 
         let end = self.now + CONVERGENCE;
-        let mut look = self.now;
+        let mut next_check = self.now;
         let mut known = String::new();
         loop {
             self.step()?;
-            if self.now < look {
+            if self.now < next_check {
                 continue;
             }
-            look = self.now + POLL_INTERVAL;
+            next_check = self.now + POLL_INTERVAL;
             match invariants::unsettled(&self.machines, &self.fleet, &self.history) {
                 None => return self.invariants.compare(),
                 Some(reason) if self.now >= end => return Err(format!("{CONVERGENCE:?} after the last fault {reason}")),

@@ -50,9 +50,9 @@ struct Instance {
     status: AllocClientStatus,
     /// The next status, and when it comes.
     next: Option<(Instant, AllocClientStatus)>,
-    /// When the deployment of the instance is told that it is healthy.
+    /// When the instance is reported as healthy to its deployment.
     healthy_at: Option<Instant>,
-    told: Option<(AllocClientStatus, Option<HealthReport>)>,
+    reported: Option<(AllocClientStatus, Option<HealthReport>)>,
 }
 
 impl Fleet {
@@ -179,9 +179,9 @@ impl Tasks {
                     if allocation.is_server_terminal() && !instance.allocation.is_server_terminal() && !is_over {
                         instance.next = Some((soon, AllocClientStatus::Complete));
                     }
-                    if instance.told.is_some_and(|(status, _)| status != allocation.client_status) {
+                    if instance.reported.is_some_and(|(status, _)| status != allocation.client_status) {
                         // The servers lost contact with the instance, or returned to an older state.
-                        instance.told = None;
+                        instance.reported = None;
                     }
                     if allocation.deployment != instance.allocation.deployment && instance.status == AllocClientStatus::Running {
                         instance.healthy_at = Some(soon);
@@ -199,7 +199,7 @@ impl Tasks {
                         status,
                         next: Some((soon, next)),
                         healthy_at: None,
-                        told: None,
+                        reported: None,
                         allocation,
                     };
                     self.instances.insert(instance.allocation.id, instance);
@@ -227,15 +227,15 @@ impl Tasks {
                 }
             }
             let healthy = instance.status == AllocClientStatus::Running;
-            let known = instance.told.and_then(|(_, health)| health);
+            let known = instance.reported.and_then(|(_, health)| health);
             let is_judged = instance.healthy_at.take_if(|at| *at <= now || !healthy).is_some();
             let health = match instance.allocation.deployment {
                 Some(deployment) if is_judged => Some(HealthReport { deployment, healthy }),
                 _ => known,
             };
             let state = (instance.status, health);
-            if instance.status != AllocClientStatus::Pending && instance.told != Some(state) {
-                instance.told = Some(state);
+            if instance.status != AllocClientStatus::Pending && instance.reported != Some(state) {
+                instance.reported = Some(state);
                 news.push(AllocationUpdate {
                     id: *id,
                     client_status: instance.status,

@@ -204,7 +204,7 @@ async fn answer(server: Arc<Server>, from: Address, path: &str, body: Bytes) -> 
         Address::Users => Identity::server(0),
     };
     let response = match path {
-        users::PATH => rpc::answer(request, MAX_MESSAGE, |order| users::carry_out(server, order)).await,
+        users::PATH => rpc::answer(request, MAX_MESSAGE, |order| users::execute(server, order)).await,
         ANNOUNCE => {
             let seal_key = Arc::new(SealKey::generate().map_err(|error| RpcError::Failed(error.to_string()))?);
             let caller = Caller { identity: Some(identity), address: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)) };

@@ -231,7 +231,7 @@ struct Link {
 }
 
 impl Wire for Link {
-    fn carry(&self, path: &str, body: Bytes) -> BoxFuture<'static, Answer> {
+    fn round_trip(&self, path: &str, body: Bytes) -> BoxFuture<'static, Answer> {
         let (sender, answered) = oneshot::channel();
         let number = {
             let mut links = self.network.links();

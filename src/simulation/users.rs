@@ -296,7 +296,7 @@ fn job(key: &JobKey, which: usize, count: u32, mark: u64) -> Job {
 }
 
 /// Carries out an order on a server.
-pub async fn carry_out(server: Arc<Server>, Request { id, operation }: Request) -> Result<Outcome, RpcError> {
+pub async fn execute(server: Arc<Server>, Request { id, operation }: Request) -> Result<Outcome, RpcError> {
     // As in the API, only the leader accepts changes.
     if !matches!(operation, Operation::Read { .. }) && !server.raft().holds_lease().await {
         return Ok(Outcome::TryAgain("it does not lead".to_owned()));

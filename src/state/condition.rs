@@ -9,7 +9,7 @@ use super::State;
 use crate::model::allocation::{TaskRunState, TaskState};
 use crate::model::endpoint::ServiceStatus;
 use crate::model::{
-    AllocClientStatus, AllocId, Allocation, DeploymentStatus, EvalStatus, Job, JobType, NodeStatus, TaskEvent, Text, node_pool, task_event,
+    AllocClientStatus, AllocId, Allocation, DeploymentStatus, EvalStatus, Job, JobType, NodeStatus, TaskEvent, Text, event_kind, node_pool,
 };
 use crate::util::clock::Timestamp;
 
@@ -320,7 +320,7 @@ pub fn of_instance(row: &Allocation, now: Timestamp) -> &'static str {
 
 /// When a task that waits for its restart is started.
 pub fn next_start(state: &TaskState) -> Option<Timestamp> {
-    let event = state.events.last().filter(|event| &*event.kind == "Restarting")?;
+    let event = state.events.last().filter(|event| &*event.kind == event_kind::RESTARTING)?;
     let delay = event.details.get("start_delay")?.parse().ok()?;
     Some(event.time + Duration::from_nanos(delay))
 }
@@ -330,8 +330,8 @@ pub fn is_restarting(state: &TaskState, now: Timestamp) -> bool {
     let is_recent = || state.last_restart.is_some_and(|at| now.since(at) < STABLE_AFTER);
     // One restart after a restart request is expected. Further ones are failures.
     let was_asked_for = || {
-        let request = state.events.iter().rposition(|event| &*event.kind == "Restart Signaled");
-        request.is_some_and(|request| state.events[request..].iter().filter(|event| &*event.kind == "Restarting").count() <= 1)
+        let request = state.events.iter().rposition(|event| &*event.kind == event_kind::RESTART_SIGNALED);
+        request.is_some_and(|request| state.events[request..].iter().filter(|event| &*event.kind == event_kind::RESTARTING).count() <= 1)
     };
     state.restarts > 0
         && !state.failed
@@ -342,13 +342,13 @@ pub fn is_restarting(state: &TaskState, now: Timestamp) -> bool {
 
 /// Whether the event says what a task waits for before its start.
 fn waits(event: &TaskEvent) -> bool {
-    ["Template", "Driver", "Downloading Artifacts"].contains(&&*event.kind)
+    [event_kind::TEMPLATE, event_kind::DRIVER, event_kind::DOWNLOADING_ARTIFACTS].contains(&&*event.kind)
 }
 
 /// The reason for the task's last exit or failure, as text for users.
 fn cause(state: &TaskState) -> Option<String> {
-    let event = state.events.iter().rfind(|event| !task_event::is_routine(&event.kind))?;
-    if &*event.kind != "Terminated" {
+    let event = state.events.iter().rfind(|event| !event_kind::is_routine(&event.kind))?;
+    if &*event.kind != event_kind::TERMINATED {
         return Some(format!("{}: {}", event.kind, event.message));
     }
     let detail = |key: &str| event.details.get(key).map(|value| &**value).filter(|value| !value.is_empty());

@@ -231,7 +231,7 @@ impl State {
     /// Every job that a schedule launches and that is not stopped, with the time up to which its launches are settled.
     pub fn periodic_jobs(&self) -> impl Iterator<Item = (&Arc<Job>, Timestamp)> {
         let jobs = self.launches.iter().filter_map(|(key, settled)| Some((self.jobs.get(key)?, *settled)));
-        jobs.filter(|(job, _)| job.follows_table())
+        jobs.filter(|(job, _)| job.is_scheduled())
     }
 
     /// The child that was dispatched with this idempotency token.

@@ -25,7 +25,7 @@ impl State {
         Arc::clone(self.job(&key).unwrap())
     }
 
-    pub fn carry_out(&mut self, plan: Plan) {
+    pub fn execute(&mut self, plan: Plan) {
         self.must(Command::ApplyPlan { plan: Box::new(plan) });
     }
 
@@ -47,6 +47,6 @@ impl State {
     pub fn stop(&mut self, alloc: AllocId, at: Timestamp) {
         let desired = AllocDesiredStatus::Stop;
         let stop = Stop { alloc, desired, description: "".into(), client_status: None, follow_up_eval: None, preempted_by: None };
-        self.carry_out(Plan { created_at: at, stops: vec![stop], ..Plan::default() });
+        self.execute(Plan { created_at: at, stops: vec![stop], ..Plan::default() });
     }
 }

@@ -56,7 +56,7 @@ pub fn small(name: &str) -> State {
     let mut plan = fixtures::placing(&job, NodeId(1), 0, 2, 100);
     plan.evaluations.push(blocked);
     plan.new_deployments.push(deployment);
-    state.carry_out(plan);
+    state.execute(plan);
 
     let ids: Vec<_> = state.allocations().map(|row| row.id).collect();
     for (id, client_status) in ids.into_iter().zip([AllocClientStatus::Running, AllocClientStatus::Failed]) {
@@ -111,7 +111,7 @@ pub fn huge() -> State {
         let count = if number == 0 { 5_000 } else { 1 };
         let job = state.register(fixtures::job(&format!("job-{number}"), JobType::Service, count), Timestamp(i64::from(number)));
         let node = NodeId(id(1 + u128::from(number) % NODES));
-        state.carry_out(fixtures::placing(&job, node, 0, count, id(u128::from(number))));
+        state.execute(fixtures::placing(&job, node, 0, count, id(u128::from(number))));
     }
     state
 }

@@ -110,7 +110,10 @@ fn founder() -> TestAgent {
 /// Prepares an agent that others can reach on a loopback port.
 fn member(configuration: &str, port: &str, more: &[&str]) -> TestAgent {
     let name = format!("n{port}");
-    TestAgent::lasting(&format!("{configuration}{RAW_EXEC}"), &[&["-node", &name, "-bind", "127.0.0.1", "-rpc-port", port], more].concat())
+    TestAgent::persistent(
+        &format!("{configuration}{RAW_EXEC}"),
+        &[&["-node", &name, "-bind", "127.0.0.1", "-rpc-port", port], more].concat(),
+    )
 }
 
 /// Crashes while the first server creates the certificate authority, its own certificate and the operator's token.
@@ -231,7 +234,7 @@ fn renew(crash: &Crash<'_>, victim: usize) -> bool {
 /// After the crash, the state must be either the old or the restored one.
 #[test]
 fn a_crash_while_a_state_is_restored_leaves_one_state() {
-    crash_everywhere(&lasting, &|agent, crash| {
+    crash_everywhere(&persistent, &|agent, crash| {
         let archive = agent.dir.path().join("archive");
         let archive = archive.to_str().expect("UTF-8");
         agent.put("/v1/jobs", &sleeper("saved", 0));
@@ -251,7 +254,7 @@ fn a_crash_while_a_state_is_restored_leaves_one_state() {
 }
 
 /// A running agent that does not count changes yet.
-fn lasting(preload: &Preload, name: &str) -> TestAgent {
+fn persistent(preload: &Preload, name: &str) -> TestAgent {
     let mut agent = founder();
     agent.env = preload.env(name);
     agent.launch();

@@ -57,7 +57,7 @@ job "lasts" {
 
 #[test]
 fn an_orderly_restart_leaves_tasks_alone() {
-    let mut agent = TestAgent::start_lasting(CONFIGURATION);
+    let mut agent = TestAgent::start_persistent(CONFIGURATION);
     let node = agent.get("/v1/nodes")[0].clone();
     assert_eq!((&node["Datacenter"], &node["NodeClass"]), (&"edge-1".into(), &"small".into()));
     if is_root() {
@@ -86,7 +86,7 @@ fn an_orderly_restart_leaves_tasks_alone() {
 #[test]
 fn with_acl_enabled_this_machine_needs_a_token_too() {
     let configuration = format!("{CONFIGURATION}acl {{\n  enabled = true\n}}\n");
-    let mut agent = TestAgent::lasting(&configuration, &["-rpc-port", &free_port().to_string()]);
+    let mut agent = TestAgent::persistent(&configuration, &["-rpc-port", &free_port().to_string()]);
     // A new cluster takes over a token that is already there.
     let token = Secret::generate().reveal();
     let directory = agent.data_dir().join("server");
@@ -144,7 +144,7 @@ fn what_it_cannot_honour_it_refuses_with_a_way_out() {
 #[test]
 fn jobs_run_where_their_volumes_are() {
     let volumes = "host_volume \"scratch\" {\n path = \"/tmp\"\n }\n host_volume \"certs\" {\n path = \"/etc\"\n read_only = true\n }\n";
-    let agent = TestAgent::start_lasting(&CONFIGURATION.replace("  meta {", &format!("{volumes}  meta {{")));
+    let agent = TestAgent::start_persistent(&CONFIGURATION.replace("  meta {", &format!("{volumes}  meta {{")));
     let id = agent.get("/v1/nodes")[0]["ID"].as_str().expect("an id").to_owned();
     let offered = &agent.get(&format!("/v1/node/{id}"))["HostVolumes"];
     assert_eq!(offered["certs"], serde_json::json!({"Name": "certs", "Path": "/etc", "ReadOnly": true}));
@@ -167,7 +167,7 @@ fn jobs_run_where_their_volumes_are() {
 
 #[test]
 fn node_pools_are_kept_from_the_command_line() {
-    let agent = TestAgent::start_lasting(&CONFIGURATION.replace("node_class = \"small\"", "node_pool = \"edge\""));
+    let agent = TestAgent::start_persistent(&CONFIGURATION.replace("node_class = \"small\"", "node_pool = \"edge\""));
     let file = agent.dir.path().join("pool.hcl").to_str().expect("UTF-8").to_owned();
     agent.cli_ok(&["node", "pool", "init", &file]);
     agent.cli_ok(&["node", "pool", "apply", &file]);
@@ -260,7 +260,7 @@ fn has_all(newer: &Value, older: &Value) -> bool {
 #[test]
 fn what_the_first_release_wrote_opens_whole() {
     let server = "server {\n  enabled = true\n}\n";
-    let mut agent = TestAgent::lasting(server, &[]);
+    let mut agent = TestAgent::persistent(server, &[]);
     let unpacked = Command::new("tar").args(["-xzf", &format!("{RELEASE}/data.tar.gz"), "-C"]).arg(agent.dir.path()).status();
     assert!(unpacked.expect("tar runs").success());
     std::fs::rename(agent.dir.path().join("d"), agent.data_dir()).expect("renamed");

@@ -226,7 +226,7 @@ fn reads(agent: &TestAgent, token: &str) -> [u16; 3] {
 #[test]
 fn workloads_prove_who_they_are_and_tokens_open_what_they_are_for() {
     let port = free_port().to_string();
-    let mut agent = TestAgent::lasting(FOUNDER, &["-bind", "127.0.0.1", "-rpc-port", &port]);
+    let mut agent = TestAgent::persistent(FOUNDER, &["-bind", "127.0.0.1", "-rpc-port", &port]);
     agent.launch();
     let operator = std::fs::read_to_string(agent.data_dir().join("server/operator-token")).expect("the operator's token").trim().to_owned();
     for (path, value) in [("nomad/jobs/who", "own"), ("nomad/jobs/other", "theirs"), ("secret/db", "sesame")] {
@@ -302,7 +302,7 @@ fn workloads_prove_who_they_are_and_tokens_open_what_they_are_for() {
 #[test]
 fn root_needs_no_token_for_secrets_and_others_do() {
     let port = free_port().to_string();
-    let mut agent = TestAgent::lasting(FOUNDER, &["-bind", "127.0.0.1", "-rpc-port", &port]);
+    let mut agent = TestAgent::persistent(FOUNDER, &["-bind", "127.0.0.1", "-rpc-port", &port]);
     agent.launch();
     let socket = agent.data_dir().join("api.sock");
     assert_eq!(std::fs::metadata(&socket).expect("a socket").permissions().mode() & 0o777, 0o600);

@@ -160,7 +160,7 @@ fn an_interrupted_upgrade_is_rolled_back_and_can_be_repeated() {
     let size = |file: &Path| file.metadata().expect("a program").len();
     fs::write(&new, [&fs::read(&old).expect("a program")[..], b"another build"].concat()).expect("a file");
     install(&mut cluster, &old);
-    cluster.form();
+    cluster.bootstrap("s1");
     cluster.join_clients(&["c1"]);
     cluster.run_job("first", 2);
     cluster.wait("the job to run", |cluster| cluster.agent("c1").task_pids().len() == 2);

@@ -10,7 +10,7 @@ use std::process::{Command, Output, Stdio};
 use pannier::util::skipped::skipped;
 use serde_json::json;
 
-use crate::support::BINARY;
+use crate::support::agent_program;
 use crate::support::containers::write_image;
 
 /// The time limit in seconds for each start of the guest. One takes about a minute on two cores.
@@ -98,8 +98,7 @@ fn run_in_guest(script: &str, prepare: impl FnOnce(&Path)) {
     }
     fs::write(files.join("node.hcl"), NODE).expect("a configuration file");
     fs::write(files.join("job.nomad.hcl"), JOB).expect("a job file");
-    let program = std::env::var_os("PANNIER_PROGRAM").unwrap_or_else(|| BINARY.into());
-    must(Command::new("strip").arg(program).arg("-o").arg(work.path().join("pannier")));
+    must(Command::new("strip").arg(agent_program()).arg("-o").arg(work.path().join("pannier")));
     prepare(work.path());
 
     let built = output(Command::new("scripts/build-systemd-guest").arg(&files).arg(work.path()));

@@ -28,6 +28,11 @@ use serde_json::Value;
 
 pub const BINARY: &str = env!("CARGO_BIN_EXE_pannier");
 
+/// The program of test agents: this build, or the one that `PANNIER_PROGRAM` names, such as a released one.
+pub fn agent_program() -> PathBuf {
+    std::env::var_os("PANNIER_PROGRAM").map_or_else(|| BINARY.into(), PathBuf::from)
+}
+
 /// Long, since CI machines are busy, and some tests emulate several virtual machines. Waits end as soon as their condition holds.
 const TIMEOUT: Duration = Duration::from_secs(150);
 
@@ -69,14 +74,14 @@ impl TestAgent {
     }
 
     /// Starts an agent from a configuration file, as in production.
-    pub fn start_lasting(configuration: &str) -> Self {
-        let mut agent = Self::lasting(configuration, &[]);
+    pub fn start_persistent(configuration: &str) -> Self {
+        let mut agent = Self::persistent(configuration, &[]);
         agent.launch();
         agent
     }
 
     /// Prepares such an agent with additional arguments, without starting it.
-    pub fn lasting(configuration: &str, extra: &[&str]) -> Self {
+    pub fn persistent(configuration: &str, extra: &[&str]) -> Self {
         let mut agent = Self::new(extra);
         let path = agent.dir.path().join("agent.hcl");
         fs::write(&path, configuration).expect("the configuration is written");
@@ -147,7 +152,7 @@ impl TestAgent {
     /// The agent's command line, for tests that want it to fail.
     pub fn command(&self) -> Command {
         let log = File::options().create(true).append(true).open(self.log_path()).expect("the log opens");
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(agent_program());
         command
             .arg("agent")
             .args(&self.mode)

@@ -147,7 +147,7 @@ pub struct Edge {
 
 impl Edge {
     pub async fn answer(&self, mut request: Request<Body>) -> Response<Body> {
-        let is_here = is_from_here(&request);
+        let is_here = is_from_loopback(&request);
         let is_trusted = is_here && (!self.token_on_loopback || is_for_monitoring(&request));
         let state = self.store.load();
         let holder = TokenHolder::of(&state, request.headers());
@@ -155,16 +155,16 @@ impl Edge {
         // An agent without a server cannot check tokens. The servers check the requests that it forwards.
         let knows_tokens = matches!(self.gateway.place, Place::Server { .. });
         let needs_token = self.token_needed && (is_secret(&request) || (knows_tokens && holder.is_limit()));
-        if !is_open && is_trusted && !is_passed_on(&request) && !needs_token {
+        if !is_open && is_trusted && !is_proxied(&request) && !needs_token {
             if let Some(refusal) = self.pages.refusal(&request) {
                 return refusal;
             }
         } else if !is_open && self.token_needed {
-            let is_looked_at = !knows_tokens && matches!(served_by(&request), ServedBy::Server | ServedBy::Leader);
+            let is_checked_by_servers = !knows_tokens && matches!(served_by(&request), ServedBy::Server | ServedBy::Leader);
             let may_ask = is_here && !knows_tokens && self.token_on_loopback;
-            let is_allowed = is_looked_at || (may_ask && servers_allow(Arc::clone(&self.gateway), &request).await);
+            let is_allowed = is_checked_by_servers || (may_ask && servers_allow(Arc::clone(&self.gateway), &request).await);
             if !(is_here && is_allowed) {
-                return self.refusal(is_here && !is_passed_on(&request));
+                return self.refusal(is_here && !is_proxied(&request));
             }
         }
         // Only agents may set these headers, over mTLS.
@@ -208,12 +208,12 @@ pub fn is_page(path: &str) -> bool {
 }
 
 /// Whether the request arrived over loopback.
-pub fn is_from_here(request: &Request<Body>) -> bool {
+pub fn is_from_loopback(request: &Request<Body>) -> bool {
     request.extensions().get::<Remote>().is_some_and(|remote| is_local(remote.0))
 }
 
 /// Whether a proxy on this machine forwarded the request for somebody else.
-pub fn is_passed_on(request: &Request<Body>) -> bool {
+pub fn is_proxied(request: &Request<Body>) -> bool {
     [HeaderName::from_static("x-forwarded-for"), header::FORWARDED].iter().any(|name| request.headers().contains_key(name))
 }
 
@@ -238,8 +238,8 @@ fn is_for_monitoring(request: &Request<Body>) -> bool {
     api::route_of(request.method(), request.uri().path()).is_some_and(|route| TEMPLATES.contains(&route.template))
 }
 
-/// Refuses to read and write variables, and to replace the agent's program.
-pub async fn keep_for_root(request: Request<Body>, next: Next) -> Response<Body> {
+/// Rejects requests that need [`Permission::RootSecrets`]: those for variables, and for replacing the program.
+pub async fn reject_root_secrets(request: Request<Body>, next: Next) -> Response<Body> {
     if permission(&request) == Some(Permission::RootSecrets) { permission_denied() } else { next.run(request).await }
 }
 

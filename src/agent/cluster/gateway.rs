@@ -67,7 +67,7 @@ impl Gateway {
         if exec_socket::is_streamed(request.method(), request.uri().path()) {
             return self.serve_session(request).await;
         }
-        if api::brings_program(request.method(), request.uri().path()) {
+        if api::is_program_upload(request.method(), request.uri().path()) {
             return self.send_program(request).await;
         }
         let request = match with_node_id(request).await {

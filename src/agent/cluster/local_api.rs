@@ -152,7 +152,7 @@ mod tests {
             state.add_node(number, at);
             let job = fixtures::job(&format!("on-{number}"), JobType::Service, 1);
             let job = state.register(job, at);
-            state.carry_out(fixtures::placing(&job, NodeId(number), 0, 1, number << 32));
+            state.execute(fixtures::placing(&job, NodeId(number), 0, 1, number << 32));
             state.allocations_on_node(NodeId(number)).next().unwrap().id
         });
         let sees = |method: &str, path: &str| {

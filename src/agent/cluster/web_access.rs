@@ -22,7 +22,7 @@ use futures_util::FutureExt as _;
 use sha2::{Digest as _, Sha256};
 use tower::ServiceExt as _;
 
-use super::edge::{Edge, is_from_here, is_passed_on};
+use super::edge::{Edge, is_from_loopback, is_proxied};
 use super::forward;
 use super::gateway::Place;
 use crate::api::types::acl::AclToken;
@@ -66,13 +66,13 @@ impl WebAccess {
     }
 
     pub async fn answer(&self, request: Request<Body>) -> Response<Body> {
-        let is_open_here = !self.edge.token_on_loopback && is_from_here(&request) && !is_passed_on(&request);
+        let is_open_here = !self.edge.token_on_loopback && is_from_loopback(&request) && !is_proxied(&request);
         let is_trusted = !self.edge.token_needed || is_open_here;
         // Browsers do not send tokens in headers. Such a request has the same permissions as for the API.
         let shown = api::token_of(request.headers()).map(str::to_owned);
         if is_trusted && shown.is_none() {
             return match self.edge.pages.refusal(&request) {
-                Some(refusal) if is_from_here(&request) => refusal,
+                Some(refusal) if is_from_loopback(&request) => refusal,
                 _ if is_of_another_site(&request) => another_site(),
                 _ => self.show(request, Viewer::default()).await,
             };

@@ -14,7 +14,7 @@ use crate::api::types::program::AgentProgram;
 const PROGRAM: &str = "/v1/agent/program";
 
 /// Whether the body of a request is a program, which is written to the disk as it arrives.
-pub fn brings_program(method: &Method, path: &str) -> bool {
+pub fn is_program_upload(method: &Method, path: &str) -> bool {
     matches!(*method, Method::PUT | Method::POST) && path == PROGRAM
 }
 

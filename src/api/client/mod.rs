@@ -118,7 +118,7 @@ pub struct Client {
 }
 
 /// Names the servers that do not answer, and what to do.
-fn why_nobody_leads(members: &[AgentMember]) -> String {
+fn explain_missing_leader(members: &[AgentMember]) -> String {
     let silent: Vec<String> =
         members.iter().filter(|member| member.status != "alive").map(|member| member.name.clone() + " at " + &member.addr).collect();
     let all = members.len();
@@ -247,7 +247,7 @@ impl Client {
         if status == StatusCode::SERVICE_UNAVAILABLE && KnownError::of(&message) == Some(KnownError::NoLeader) {
             // Servers answer this without a leader, too.
             let members = Box::pin(self.server_members()).await.unwrap_or_default();
-            message = why_nobody_leads(&members.members);
+            message = explain_missing_leader(&members.members);
         }
         ClientError::Status { code: status.as_u16(), message }
     }

@@ -39,7 +39,7 @@ pub async fn plan(call: Call) -> Answer {
         next_periodic_launch: job
             .periodic
             .as_ref()
-            .filter(|_| job.follows_table())
+            .filter(|_| job.is_scheduled())
             .and_then(|periodic| periodic.next_launch(Timestamp::now()))
             .map(Timestamp::rfc3339),
         warnings: parsed.warnings.join("\n"),

@@ -98,8 +98,8 @@ fn objects_beyond(objects: &mut Option<Vec<ObjectDiff>>, defaults: Option<&[Obje
     for object in objects.iter_mut().flatten().filter(|object| object.r#type == "Added" && !OF_OTHERS.contains(&object.name.as_str())) {
         object.leave_out(defaults.into_iter().flatten().find(|default| default.name == object.name));
     }
-    let is_said = |object: &ObjectDiff| object.r#type != "Added" || OF_OTHERS.contains(&object.name.as_str()) || !object.is_empty();
-    objects.iter_mut().for_each(|objects| objects.retain(is_said));
+    let is_explicit = |object: &ObjectDiff| object.r#type != "Added" || OF_OTHERS.contains(&object.name.as_str()) || !object.is_empty();
+    objects.iter_mut().for_each(|objects| objects.retain(is_explicit));
 }
 
 /// Names that differ between the API and the jobspec by more than their notation.

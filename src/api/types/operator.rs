@@ -156,7 +156,7 @@ pub struct AuthorityStep {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OperatorToken {
-    /// The new one, told this once.
+    /// The new token. It is returned only once.
     pub token: String,
 }
 

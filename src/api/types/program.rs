@@ -14,21 +14,21 @@ pub struct AgentProgram {
     pub path: String,
     #[serde(deserialize_with = "null_as_default")]
     pub version: String,
-    /// Of the program that runs, in hexadecimal.
+    /// The checksum of the running program, in hexadecimal.
     #[serde(rename = "SHA256", deserialize_with = "null_as_default")]
     pub sha256: String,
-    /// As `uname -m` says it.
+    /// The processor architecture, as `uname -m` prints it.
     #[serde(deserialize_with = "null_as_default")]
     pub processor: String,
     /// The agent's own node; empty: it has none.
     #[serde(rename = "NodeID", deserialize_with = "null_as_default")]
     pub node_id: String,
-    /// Whether the agent has found its place in the cluster since it was started.
+    /// Whether the agent has joined the cluster since it was started.
     pub ready: bool,
     /// Why the program cannot be replaced by a request; empty: it can.
     #[serde(deserialize_with = "null_as_default")]
     pub problem: String,
-    /// Why the last replacement was taken back; empty: it was not.
+    /// Why the last replacement was rolled back. Empty if it was not.
     #[serde(deserialize_with = "null_as_default")]
     pub taken_back: String,
 }

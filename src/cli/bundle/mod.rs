@@ -77,7 +77,7 @@ impl BundleArgs {
             let args =
                 JobspecArgs { path: path.clone(), json: false, var: self.var.clone(), var_file: self.var_file.clone(), hcl2_strict: false };
             let input = jobspec_input::read(&args)?;
-            images.extend(images_of(&input.job).with_context(|| path.clone())?);
+            images.extend(images_of(&input.job, !self.image.is_empty()).with_context(|| path.clone())?);
             jobs.push((input.id()?.to_owned(), input.job));
         }
         let part = self.output.with_extension("incomplete");
@@ -153,17 +153,19 @@ fn file_name(text: &str) -> String {
     text.chars().map(|letter| if letter.is_ascii_alphanumeric() || "-_.".contains(letter) { letter } else { '-' }).collect()
 }
 
-/// The images that a job's containers pull from a registry.
-fn images_of(job: &Value) -> anyhow::Result<Vec<String>> {
+/// The images that a job's containers pull from a registry. Names with run-time variables are only accepted if the command has
+/// `-image` flags, which must then list the possible images.
+fn images_of(job: &Value, has_image_flags: bool) -> anyhow::Result<Vec<String>> {
     let list = |value: &Value, name: &str| value[name].as_array().cloned().unwrap_or_default();
     let tasks = list(job, "TaskGroups").into_iter().flat_map(|group| list(&group, "Tasks"));
     let mut images = Vec::new();
     for task in tasks.filter(|task| matches!(task["Driver"].as_str(), Some("docker" | "podman"))) {
         let Some(image) = task["Config"]["image"].as_str().filter(|_| task["Config"]["load"].is_null()) else { continue };
-        if image.contains("${") {
+        if !image.contains("${") {
+            images.push(image.trim_start_matches("docker://").to_owned());
+        } else if !has_image_flags {
             bail!("task {}: its image {image:?} is known only where it runs: name it with -image", task["Name"]);
         }
-        images.push(image.trim_start_matches("docker://").to_owned());
     }
     Ok(images)
 }
@@ -186,8 +188,9 @@ mod tests {
             ]);
             json!({"TaskGroups": [{"Tasks": tasks}]})
         };
-        assert_eq!(images_of(&job("redis:7")).unwrap(), ["redis:7"]);
-        assert!(images_of(&job("redis:${meta.version}")).unwrap_err().to_string().contains("-image"));
+        assert_eq!(images_of(&job("redis:7"), false).unwrap(), ["redis:7"]);
+        assert!(images_of(&job("redis:${meta.version}"), false).unwrap_err().to_string().contains("-image"));
+        assert!(images_of(&job("redis:${meta.version}"), true).unwrap().is_empty());
         assert_eq!(file_name("registry.example:5000/a/b:1"), "registry.example-5000-a-b-1");
     }
 

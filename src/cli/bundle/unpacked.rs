@@ -50,7 +50,7 @@ impl Bundle {
     }
 
     /// Imports the images into the agent. Also submits the jobs if the agent is the only server.
-    pub async fn bring(&self, client: &Client) -> anyhow::Result<()> {
+    pub async fn deploy(&self, client: &Client) -> anyhow::Result<()> {
         let stats = client.agent_self().await?.stats;
         let is = |property: &str| stats.get("nomad").and_then(|server| server.get(property)).is_some_and(|value| value == "true");
         let is_alone = is("server") && is("bootstrap");

@@ -11,8 +11,9 @@ use crate::cli::condition::{self, Problems};
 use crate::cli::connection::Connection;
 use crate::cli::exit::{Exit, Outcome};
 use crate::cli::failures::plural;
+use crate::cli::instances::newest_per_instance;
 use crate::cli::output::{print, print_json};
-use crate::cli::progress::is_unplaced;
+use crate::cli::progress::{self, is_unplaced};
 use crate::cli::style::{Paint, Style};
 use crate::cli::table::{Cell, Pairs, Table, section};
 use crate::cli::{resolve, task_errors};
@@ -37,9 +38,6 @@ pub struct ExplainArgs {
     connection: Connection,
 }
 
-/// Length of a shortened id.
-const SHORT: usize = 8;
-
 impl ExplainArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
@@ -52,11 +50,10 @@ impl ExplainArgs {
             let has_ended = !explanation.idle && explanation.groups.iter().any(is_idle);
             let rows = if has_ended || !condition.problems.is_empty() { client.job_allocations(&id, false).await? } else { Vec::new() };
             show_conditions(&mut explanation, &rows);
-            let is_system = matches!(explanation.r#type.as_str(), "system" | "sysbatch");
             // The explanation already gives the reasons for unplaced instances.
             condition.problems.retain(|problem| !is_unplaced(problem));
             let problems = Problems::of(&client, &condition).await;
-            print(&render(&explanation, &condition, &last_instances(&rows, is_system), self.verbose, session.style))?;
+            print(&render(&explanation, &condition, &newest_per_instance(&rows), self.verbose, session.style))?;
             let nodes = client.list_nodes("").await?;
             let ready = nodes.iter().filter(|node| node.status == "ready" && node.scheduling_eligibility == "eligible").count();
             for hint in single_node_groups(&explanation, ready) {
@@ -103,18 +100,6 @@ fn single_node_groups(job: &JobExplanation, ready_nodes: usize) -> Vec<String> {
 /// Whether the group has neither placed nor queued instances.
 fn is_idle(group: &GroupExplanation) -> bool {
     group.placed.is_empty() && group.queued == 0
-}
-
-/// The newest allocation of each instance. The allocations of a system job share one name, so the node identifies the instance.
-fn last_instances(rows: &[AllocationListStub], is_system: bool) -> Vec<&AllocationListStub> {
-    let mut newest: BTreeMap<(&str, &str), &AllocationListStub> = BTreeMap::new();
-    for row in rows {
-        let last = newest.entry((&row.name, if is_system { &row.node_id } else { "" })).or_insert(row);
-        if row.create_index > last.create_index {
-            *last = row;
-        }
-    }
-    newest.into_values().collect()
 }
 
 fn render(job: &JobExplanation, condition: &JobCondition, ended: &[&AllocationListStub], verbose: bool, style: Style) -> String {
@@ -222,7 +207,7 @@ fn instance(name: &str) -> &str {
 }
 
 fn short(id: &str, verbose: bool) -> &str {
-    if verbose { id } else { id.get(..SHORT).unwrap_or(id) }
+    if verbose { id } else { progress::short(id) }
 }
 
 #[cfg(test)]
@@ -282,7 +267,7 @@ mod tests {
             {"ID": "aaaaaaaa-1", "Name": "sum.g[0]", "TaskGroup": "g", "NodeName": "n1", "ClientStatus": "failed", "CreateIndex": 5},
         ]))
         .unwrap();
-        let text = render(&explanation, &JobCondition::default(), &last_instances(&rows, false), false, Style::PLAIN);
+        let text = render(&explanation, &JobCondition::default(), &newest_per_instance(&rows), false, Style::PLAIN);
         assert!(text.contains("Verdict = nothing runs any more: 1 failed"), "{text}");
         assert!(text.ends_with("bbbbbbbb  g[0]  n2    failed  task \"t\": Terminated: Exit Code: 1"), "{text}");
     }

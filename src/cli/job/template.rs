@@ -35,10 +35,9 @@ pub struct TemplateArgs {
 impl TemplateArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
-        let input = jobspec_input::read(&self.jobspec)?;
+        let mut input = jobspec_input::read(&self.jobspec)?;
+        let mut answers = ClusterAnswers::new(input.choose_namespace(&session.client));
         let job = &input.job;
-        let namespace = session.client.namespace().or(job["Namespace"].as_str()).filter(|name| !name.is_empty()).unwrap_or("default");
-        let mut answers = ClusterAnswers::new(session.client.in_namespace(namespace));
         let mut count = 0;
         for group in list(&job["TaskGroups"]) {
             for task in list(&group["Tasks"]).filter(|task| self.task.as_deref().is_none_or(|wanted| task["Name"] == wanted)) {

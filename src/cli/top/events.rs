@@ -11,6 +11,7 @@ use crate::api::types::job::JobListStub;
 use crate::api::types::node::NodeEvent;
 use crate::api::types::task::{TaskEvent, TaskState};
 use crate::cli::progress::short;
+use crate::model::event_kind;
 use crate::util::clock::Timestamp;
 
 /// The first request begins this many indexes before the newest one.
@@ -23,8 +24,6 @@ const IDLE_TIME: Duration = Duration::from_millis(200);
 const MAX_TIME: Duration = Duration::from_millis(500);
 
 const TOPICS: [&str; 4] = ["Job", "Allocation", "Deployment", "Node"];
-/// Routine events of each task start. They are hidden, as in the web interface.
-const ROUTINE_EVENTS: [&str; 3] = ["Received", "Task Setup", "Restarting"];
 
 /// Ordered by time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,7 +84,7 @@ fn describe(event: &Event) -> Vec<EventLine> {
             let subject = format!("{} {}", text("Name"), short(&event.key));
             let tasks: BTreeMap<String, TaskState> = serde_json::from_value(object["TaskStates"].clone()).unwrap_or_default();
             let events = tasks.iter().flat_map(|(task, state)| state.events.iter().map(move |event| (task, event)));
-            let events = events.filter(|(_, event)| !ROUTINE_EVENTS.contains(&event.r#type.as_str()));
+            let events = events.filter(|(_, event)| !event_kind::is_preparation(&event.r#type));
             let line = |(task, event): (&String, &TaskEvent)| EventLine {
                 at: Timestamp(event.time),
                 subject: subject.clone(),

@@ -46,7 +46,7 @@ pub fn finish(finish: Finish, body: &Body, scope: &Scope<'_>, object: &mut Objec
             Ok(())
         }
         Finish::Group => {
-            hand_down_vault(object);
+            inherit_vault(object);
             Ok(())
         }
         Finish::Job => {
@@ -106,7 +106,7 @@ fn divide_ports(object: &mut Object) {
     }
 }
 
-fn hand_down_vault(group: &mut Object) {
+fn inherit_vault(group: &mut Object) {
     if let Some(vault) = group.remove("Vault") {
         give_vault(group, &vault);
     }

@@ -44,7 +44,7 @@ fn to_text(value: &mut ConfigValue) {
 }
 
 /// The driver with the most similar name, if `name` is probably a typing mistake.
-pub fn meant(name: &str) -> Option<&'static str> {
+pub fn closest_name(name: &str) -> Option<&'static str> {
     if driver(name).is_some() { None } else { nearest(name, DRIVERS.iter().map(|driver| driver.name)) }
 }
 

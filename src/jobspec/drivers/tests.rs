@@ -1,6 +1,6 @@
 use serde_json::json;
 
-use super::{check, conform, meant};
+use super::{check, closest_name, conform};
 use crate::jobspec::json::passthrough::to_config;
 
 fn messages(driver: &str, config: serde_json::Value) -> Vec<String> {
@@ -35,5 +35,5 @@ fn scalars_become_the_text_that_a_driver_wants() {
 
 #[test]
 fn near_names_are_suggested() {
-    assert_eq!((meant("dokcer"), meant("docker"), meant("nspawn")), (Some("docker"), None, None));
+    assert_eq!((closest_name("dokcer"), closest_name("docker"), closest_name("nspawn")), (Some("docker"), None, None));
 }

@@ -81,8 +81,8 @@ pub fn job_to_value(job: &Job) -> Json {
 /// The job with null for what it does not say.
 pub(super) fn with_unset_fields(job: Json) -> Json {
     let mut whole = serde_json::to_value(ApiJob::default()).unwrap_or_default();
-    if let (Json::Object(whole), Json::Object(said)) = (&mut whole, job) {
-        whole.extend(said);
+    if let (Json::Object(whole), Json::Object(given)) = (&mut whole, job) {
+        whole.extend(given);
     }
     whole
 }

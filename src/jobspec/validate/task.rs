@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Rules, affinities, constraints, passthrough, plain_values, policy};
-use crate::jobspec::drivers::{self, meant};
+use crate::jobspec::drivers::{self, closest_name};
 use crate::model::artifact_checksum::ArtifactChecksum;
 use crate::model::artifact_source::ArtifactSource;
 use crate::model::task::Template;
@@ -18,8 +18,8 @@ pub fn check(rules: &mut Rules<'_>, task: &Task, group: &TaskGroup) {
     // `<alloc directory>/alloc` is shared by all tasks, and `<alloc directory>/<task>` belongs to one task.
     rules.refuse_if(matches!(&*task.name, "alloc" | "." | ".."), "name", || format!("{:?} is not a name for a task", task.name));
     rules.refuse_if(task.driver.is_empty(), "driver", || "is required".to_owned());
-    rules.warn_if(meant(&task.driver).is_some(), "driver", || {
-        format!("{:?} is not a built-in driver; did you mean {:?}?", task.driver, meant(&task.driver).unwrap_or_default())
+    rules.warn_if(closest_name(&task.driver).is_some(), "driver", || {
+        format!("{:?} is not a built-in driver; did you mean {:?}?", task.driver, closest_name(&task.driver).unwrap_or_default())
     });
     let is_map = matches!(task.config, ConfigValue::Map(_) | ConfigValue::Null);
     rules.refuse_if(!is_map, "config", || format!("must be a map, not a {}", task.config.kind()));

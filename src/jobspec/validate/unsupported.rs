@@ -24,7 +24,7 @@ fn group(rules: &mut Rules<'_>, group: &TaskGroup) {
 }
 
 fn task(rules: &mut Rules<'_>, task: &Task) {
-    let is_other = !task.driver.is_empty() && !drivers::is_known(&task.driver) && drivers::meant(&task.driver).is_none();
+    let is_other = !task.driver.is_empty() && !drivers::is_known(&task.driver) && drivers::closest_name(&task.driver).is_none();
     rules.warn_if(is_other, "driver", || format!("{:?} is not a built-in driver: the task waits for a node that has it", task.driver));
 }
 

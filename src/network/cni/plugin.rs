@@ -88,8 +88,8 @@ fn outcome(output: &Output) -> Result<Option<Value>, String> {
     if output.status.success() {
         return Ok(printed);
     }
-    let said = |field: &str| printed.as_ref().and_then(|error| error[field].as_str()).filter(|text| !text.is_empty()).map(str::to_owned);
-    let reason = [said("msg"), said("details")].into_iter().flatten().collect::<Vec<_>>().join(": ");
+    let text_of = |field: &str| printed.as_ref().and_then(|error| error[field].as_str()).filter(|text| !text.is_empty()).map(str::to_owned);
+    let reason = [text_of("msg"), text_of("details")].into_iter().flatten().collect::<Vec<_>>().join(": ");
     let log = String::from_utf8_lossy(&output.stderr);
     Err(if reason.is_empty() { format!("{}: {}", output.status, log.trim()) } else { reason })
 }

@@ -57,8 +57,8 @@ async fn serve(state_dir: &Path, alloc: &str, lease: &Lease) -> io::Result<UnixS
     let description = serde_json::to_string(lease)? + "\n";
     loop {
         let Ok((mut agent, _)) = control.accept().await else { continue };
-        let told = agent.write_all(description.as_bytes()).await;
-        if told.is_ok() && agent.read(&mut [0]).await.is_ok_and(|length| length > 0) {
+        let written = agent.write_all(description.as_bytes()).await;
+        if written.is_ok() && agent.read(&mut [0]).await.is_ok_and(|length| length > 0) {
             let _ = fs::remove_file(&path);
             return Ok(agent);
         }

@@ -4,8 +4,9 @@ use super::handle::TaskReport;
 use super::runner::AllocRunner;
 use crate::model::Text;
 use crate::model::endpoint::ServiceStatus;
+use crate::model::event_kind;
 use crate::node::checks::Probe;
-use crate::node::checks::probe::look;
+use crate::node::checks::probe::run_probe;
 use crate::node::task_runner::TaskInput;
 use crate::node::templates::ChangeScript;
 use crate::runtime::driver::LaunchEvent;
@@ -15,7 +16,7 @@ impl AllocRunner {
         let name = task.clone();
         self.with_handle(task, |handle| async move {
             let probe = Probe::Script { task: name, argv: script.argv.clone() };
-            let finding = look(probe, script.timeout, Some(handle)).await;
+            let finding = run_probe(probe, script.timeout, Some(handle)).await;
             let problem = (finding.status != ServiceStatus::Passing).then_some(finding.output);
             Err(TaskReport::ScriptEnded { script, problem })
         });
@@ -27,7 +28,9 @@ pub fn outcome(script: &ChangeScript, problem: Option<String>) -> TaskInput {
     let command = script.argv.join(" ");
     match problem {
         Some(problem) if script.fail_on_error => TaskInput::Unhealthy(format!("Template script {command:?} failed: {problem}")),
-        Some(problem) => TaskInput::Told(LaunchEvent { kind: "Template", message: format!("Script {command:?} failed: {problem}") }),
-        None => TaskInput::Told(LaunchEvent { kind: "Template", message: format!("Ran script {command:?}") }),
+        Some(problem) => {
+            TaskInput::Progress(LaunchEvent { kind: event_kind::TEMPLATE, message: format!("Script {command:?} failed: {problem}") })
+        }
+        None => TaskInput::Progress(LaunchEvent { kind: event_kind::TEMPLATE, message: format!("Ran script {command:?}") }),
     }
 }

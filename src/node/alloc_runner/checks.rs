@@ -10,7 +10,7 @@ use super::runner::AllocRunner;
 use crate::model::Text;
 use crate::model::endpoint::ServiceStatus;
 use crate::node::checks::machine::Thresholds;
-use crate::node::checks::probe::look;
+use crate::node::checks::probe::run_probe;
 use crate::node::checks::spec::Source;
 use crate::node::checks::{CheckMachine, CheckSpec, Finding, OnUpdate, Probe};
 use crate::node::interpolate::Interpolation;
@@ -43,19 +43,19 @@ pub struct CheckView {
 
 struct Check {
     spec: CheckSpec,
-    /// Sum of the starts of the tasks that the check covers. After a restart the check begins anew.
+    /// Sum of the starts of the tasks that the check covers. After a restart the check is reset.
     run: u64,
     /// The task whose events report changes of the check.
-    told_by: Text,
+    event_task: Text,
     machine: CheckMachine,
     finding: Option<Finding>,
-    look: Option<AbortHandle>,
+    running_probe: Option<AbortHandle>,
 }
 
 impl Drop for Check {
     fn drop(&mut self) {
-        if let Some(look) = &self.look {
-            look.abort();
+        if let Some(running_probe) = &self.running_probe {
+            running_probe.abort();
         }
     }
 }
@@ -97,7 +97,7 @@ impl Checks {
             status: check.machine.status(),
             decides_health: check.spec.on_update != OnUpdate::Ignore,
             finding: check.finding.clone(),
-            at: check.machine.looked_at(),
+            at: check.machine.probed_at(),
         };
         self.0.iter().map(view).collect()
     }
@@ -107,7 +107,7 @@ impl Checks {
 struct Wanted {
     spec: CheckSpec,
     run: u64,
-    told_by: Text,
+    event_task: Text,
     /// The tasks were started by an earlier agent: the check counts as passing until its first probe.
     is_adopted: bool,
 }
@@ -119,10 +119,10 @@ impl AllocRunner {
         let now = self.shared.now();
         let is_same = |key: &CheckKey, check: &Check| wanted.get(key).is_some_and(|new| new.run == check.run && new.spec == check.spec);
         self.checks.0.retain(|key, check| is_same(key, check));
-        for (key, Wanted { spec, run, told_by, is_adopted }) in wanted {
+        for (key, Wanted { spec, run, event_task, is_adopted }) in wanted {
             self.checks.0.entry(key).or_insert_with(|| {
                 let machine = CheckMachine::new(&spec, if is_adopted { ServiceStatus::Passing } else { spec.initial }, now);
-                Check { spec, run, told_by, machine, finding: None, look: None }
+                Check { spec, run, event_task, machine, finding: None, running_probe: None }
             });
         }
         self.start_probes(now);
@@ -136,7 +136,7 @@ impl AllocRunner {
             if let Some(plan) = slot.handle.as_ref().and_then(|handle| handle.health_check()) {
                 let (spec, is_adopted) = (of_image(name, plan), slot.start == 0);
                 let key = CheckKey { task: name.clone(), places: None };
-                wanted.insert(key, Wanted { spec, run: slot.start, told_by: name.clone(), is_adopted });
+                wanted.insert(key, Wanted { spec, run: slot.start, event_task: name.clone(), is_adopted });
             }
         }
         let mut services = group.services.iter().chain(group.tasks.iter().flat_map(|task| &task.services));
@@ -155,7 +155,7 @@ impl AllocRunner {
                 let source = Source { service, check, places: (index, place), other, task: &task.name };
                 let spec = source.resolve(|text| interpolation.text(text), |mode, port| addresses.address(mode, port, task));
                 let key = CheckKey { task: if is_of_task { task.name.clone() } else { "".into() }, places: Some((index, place)) };
-                wanted.insert(key, Wanted { spec, run, told_by: task.name.clone(), is_adopted });
+                wanted.insert(key, Wanted { spec, run, event_task: task.name.clone(), is_adopted });
             }
         }
         wanted
@@ -173,8 +173,8 @@ impl AllocRunner {
             let task = task.and_then(|slot| slot.handle.clone());
             let (probe, timeout) = (check.spec.probe.clone(), check.spec.timeout);
             let (key, run, sender) = (key.clone(), check.run, self.sender.clone());
-            check.look = Some(self.work.spawn(async move {
-                let finding = look(probe, timeout, task).await;
+            check.running_probe = Some(self.work.spawn(async move {
+                let finding = run_probe(probe, timeout, task).await;
                 let _ = sender.send(AllocMessage::Checked { key, run, finding });
             }));
         }
@@ -189,13 +189,13 @@ impl AllocRunner {
             status => status,
         };
         let has_changed = check.machine.take(found, now);
-        let said = finding.output.lines().next().unwrap_or_default().to_owned();
+        let first_line = finding.output.lines().next().unwrap_or_default().to_owned();
         check.finding = Some(finding);
         if has_changed {
             let status = if check.machine.status() == ServiceStatus::Pending { "pending" } else { check.machine.status().name() };
-            let told_by = check.told_by.clone();
-            let message = format!("Check \"{}\" is {status}: {said}", check.spec.name);
-            self.feed(&told_by, TaskInput::CheckChanged(message));
+            let event_task = check.event_task.clone();
+            let message = format!("Check \"{}\" is {status}: {first_line}", check.spec.name);
+            self.feed(&event_task, TaskInput::CheckChanged(message));
         }
     }
 

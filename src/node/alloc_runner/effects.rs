@@ -15,7 +15,7 @@ use crate::runtime::driver::{EventSink, TaskHandle, TaskStats};
 
 impl AllocRunner {
     /// Does at once what needs no journal, and notes the rest for [`AllocRunner::settle`].
-    pub(super) fn carry_out(&mut self, name: &Text, effects: Vec<TaskEffect>) {
+    pub(super) fn execute(&mut self, name: &Text, effects: Vec<TaskEffect>) {
         for effect in effects {
             let Some(slot) = self.tasks.slots.get_mut(name) else {
                 return;
@@ -98,7 +98,7 @@ impl AllocRunner {
             let (task, start, sender) = (name.clone(), slot.start, self.sender.clone());
             let events = EventSink::new({
                 let (task, sender) = (task.clone(), sender.clone());
-                move |told| drop(sender.send(AllocMessage::Task { task: task.clone(), start, report: TaskReport::Progress(told) }))
+                move |event| drop(sender.send(AllocMessage::Task { task: task.clone(), start, report: TaskReport::Progress(event) }))
             });
             let request = LaunchRequest {
                 shared: Arc::clone(&self.shared),

@@ -169,7 +169,7 @@ impl AllocRunner {
         let now = self.shared.now();
         if let Some(slot) = self.tasks.slots.get_mut(name) {
             let effects = slot.machine.step(input, now, random());
-            self.carry_out(name, effects);
+            self.execute(name, effects);
         }
     }
 

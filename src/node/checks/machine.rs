@@ -39,9 +39,9 @@ pub struct CheckMachine {
     failures: u32,
     has_passed: bool,
     /// `None` while a probe is running.
-    next_look: Option<Timestamp>,
+    next_probe: Option<Timestamp>,
     pause: Duration,
-    looked_at: Timestamp,
+    probed_at: Timestamp,
     failing_since: Option<Timestamp>,
 }
 
@@ -60,9 +60,9 @@ impl CheckMachine {
             successes: 0,
             failures: 0,
             has_passed,
-            next_look: Some(if has_passed { now } else { now + INITIAL_INTERVAL.min(spec.interval / 2) }),
+            next_probe: Some(if has_passed { now } else { now + INITIAL_INTERVAL.min(spec.interval / 2) }),
             pause: INITIAL_INTERVAL,
-            looked_at: now,
+            probed_at: now,
             failing_since: None,
         }
     }
@@ -78,10 +78,10 @@ impl CheckMachine {
 
     /// Whether a probe is due. If so, the probe counts as begun.
     pub fn begin(&mut self, now: Timestamp) -> bool {
-        let is_due = self.next_look.is_some_and(|at| at <= now);
+        let is_due = self.next_probe.is_some_and(|at| at <= now);
         if is_due {
-            self.next_look = None;
-            self.looked_at = now;
+            self.next_probe = None;
+            self.probed_at = now;
         }
         is_due
     }
@@ -103,7 +103,7 @@ impl CheckMachine {
         self.has_passed |= status == ServiceStatus::Passing;
         let pause = if self.has_passed { self.interval } else { self.pause.min(self.interval) };
         self.pause = self.pause.saturating_mul(2);
-        self.next_look = Some((self.looked_at + pause).max(now));
+        self.next_probe = Some((self.probed_at + pause).max(now));
 
         let ignores_warnings = self.restart.as_ref().is_some_and(|restart| restart.ignore_warnings);
         let is_failing = match status {
@@ -120,8 +120,8 @@ impl CheckMachine {
         has_changed
     }
 
-    pub fn looked_at(&self) -> Timestamp {
-        self.looked_at
+    pub fn probed_at(&self) -> Timestamp {
+        self.probed_at
     }
 
     /// The check has restarted its tasks. Its failures count again once they are back.
@@ -138,7 +138,7 @@ impl CheckMachine {
 
     /// When the check needs attention next.
     pub fn deadline(&self) -> Option<Timestamp> {
-        [self.next_look, self.restart_at()].into_iter().flatten().min()
+        [self.next_probe, self.restart_at()].into_iter().flatten().min()
     }
 }
 
@@ -158,13 +158,13 @@ mod tests {
     #[test]
     fn looks_soon_at_first_and_then_by_its_interval() {
         let mut check = CheckMachine::new(&spec(10), Pending, at(0));
-        let mut looks = Vec::new();
+        let mut results = Vec::new();
         for (second, found) in [(1, Critical), (2, Critical), (4, Critical), (8, Passing), (18, Critical), (28, Critical)] {
             assert!(!check.begin(at(second - 1)), "{second}");
-            assert!(check.begin(at(second)) && !check.begin(at(second)), "one look at a time");
-            looks.push(check.take(found, at(second)));
+            assert!(check.begin(at(second)) && !check.begin(at(second)), "one probe at a time");
+            results.push(check.take(found, at(second)));
         }
-        assert_eq!(looks, [true, false, false, true, true, false]);
+        assert_eq!(results, [true, false, false, true, true, false]);
         assert_eq!((check.status(), check.since()), (Critical, at(18)));
     }
 

@@ -39,7 +39,7 @@ impl Finding {
 }
 
 /// `task`: the task in which a script runs; `None`: it does not run.
-pub async fn look(probe: Probe, timeout: Duration, task: Option<Arc<dyn TaskHandle>>) -> Finding {
+pub async fn run_probe(probe: Probe, timeout: Duration, task: Option<Arc<dyn TaskHandle>>) -> Finding {
     let looking = async {
         match &probe {
             Probe::Http(probe) => http(probe).await.unwrap_or_else(|error| Finding::critical(root_cause(&error))),

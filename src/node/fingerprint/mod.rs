@@ -78,8 +78,8 @@ pub fn fingerprint(config: &NodeConfig, id: NodeId, drivers: &[Arc<dyn TaskDrive
     }
 }
 
-/// Looks again at the drivers and at whether the disk is nearly full. Both change while the node runs. The machine stays what it is, and what is
-/// measured of it (clock rates, free space) varies too much to promise anew every time.
+/// Updates the drivers and whether the disk is nearly full, since both change while the node runs. Clock rates and free space are not
+/// measured again: they vary too much to be offered to the scheduler.
 pub fn refresh(node: &Node, config: &NodeConfig, drivers: &[Arc<dyn TaskDriver>]) -> Node {
     let mut facts = Facts::default();
     driver::add(&mut facts, drivers);

@@ -10,6 +10,7 @@ use super::event::FailureKind;
 use super::launch::{LaunchFailure, LaunchRequest};
 use crate::artifacts::{ArtifactError, Destination, Request};
 use crate::model::Text;
+use crate::model::event_kind::DOWNLOADING_ARTIFACTS;
 use crate::model::task::Artifact;
 use crate::node::alloc_dir::locate;
 use crate::node::interpolate::Interpolation;
@@ -21,8 +22,6 @@ const CONCURRENCY: usize = 3;
 
 /// Minimum time between two progress events of a download.
 const REPORT_INTERVAL: Duration = Duration::from_secs(15);
-
-const EVENT: &str = "Downloading Artifacts";
 
 impl From<ArtifactError> for LaunchFailure {
     fn from(error: ArtifactError) -> Self {
@@ -39,14 +38,14 @@ pub async fn fetch(request: &LaunchRequest, env: &BTreeMap<String, String>, owne
         return Ok(());
     }
     let wanted = resolve(request, env, owner)?;
-    request.events.send_as(EVENT, "Client is downloading artifacts".to_owned());
+    request.events.send_as(DOWNLOADING_ARTIFACTS, "Client is downloading artifacts".to_owned());
     let fetching = wanted.iter().map(|wanted| async move {
         let last = AtomicI64::new(Timestamp::now().0);
         let progress = |bytes: u64| {
             let now = Timestamp::now();
             if now.since(Timestamp(last.load(Ordering::Relaxed))) >= REPORT_INTERVAL {
                 last.store(now.0, Ordering::Relaxed);
-                request.events.send_as(EVENT, format!("{}: {} MiB so far", wanted.shown(), bytes >> 20));
+                request.events.send_as(DOWNLOADING_ARTIFACTS, format!("{}: {} MiB so far", wanted.shown(), bytes >> 20));
             }
         };
         request.shared.artifacts.fetch(wanted, &progress).await

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::model::event_kind;
 use crate::model::task_event::{EventBody, TaskEvent, Usual};
 use crate::runtime::driver::{ExitRecord, LaunchEvent};
 use crate::util::clock::Timestamp;
@@ -52,28 +53,28 @@ pub fn terminated(at: Timestamp, exit: &ExitRecord) -> TaskEvent {
     }
     let details =
         [("exit_code", exit.exit_code.to_string()), ("signal", exit.signal.to_string()), ("oom_killed", exit.oom_killed.to_string())];
-    event("Terminated", at, message, &details)
+    event(event_kind::TERMINATED, at, message, &details)
 }
 
 pub fn restarting(at: Timestamp, delay: Duration, reason: &str) -> TaskEvent {
     let message = format!("Task restarting in {}", go_duration::format(delay));
-    event("Restarting", at, message, &[("restart_reason", reason.to_owned()), ("start_delay", delay.as_nanos().to_string())])
+    event(event_kind::RESTARTING, at, message, &[("restart_reason", reason.to_owned()), ("start_delay", delay.as_nanos().to_string())])
 }
 
 /// How long the task was to wait before its next start, if this event says so.
 pub fn start_delay(event: &TaskEvent) -> Option<Duration> {
-    let nanoseconds = event.details.get("start_delay").filter(|_| *event.kind == *"Restarting")?;
+    let nanoseconds = event.details.get("start_delay").filter(|_| *event.kind == *event_kind::RESTARTING)?;
     nanoseconds.parse().ok().map(Duration::from_nanos)
 }
 
 pub fn not_restarting(at: Timestamp, reason: &str) -> TaskEvent {
-    event("Not Restarting", at, reason.to_owned(), &[("restart_reason", reason.to_owned()), ("fails_task", "true".to_owned())])
+    event(event_kind::NOT_RESTARTING, at, reason.to_owned(), &[("restart_reason", reason.to_owned()), ("fails_task", "true".to_owned())])
 }
 
 pub fn killing(at: Timestamp, signal: &str, timeout: Duration, reason: &str) -> TaskEvent {
     let timeout = go_duration::format(timeout);
     let message = format!("Sent {signal}. Waiting {timeout} before force killing");
-    event("Killing", at, message, &[("kill_timeout", timeout), ("kill_reason", reason.to_owned())])
+    event(event_kind::KILLING, at, message, &[("kill_timeout", timeout), ("kill_reason", reason.to_owned())])
 }
 
 pub fn is_kill_for(event: &TaskEvent, reason: &str) -> bool {
@@ -81,16 +82,16 @@ pub fn is_kill_for(event: &TaskEvent, reason: &str) -> bool {
 }
 
 pub fn kill_failed(at: Timestamp, problem: &str) -> TaskEvent {
-    event("Killing", at, format!("Stopping failed, trying again: {problem}"), &[("kill_error", problem.to_owned())])
+    event(event_kind::KILLING, at, format!("Stopping failed, trying again: {problem}"), &[("kill_error", problem.to_owned())])
 }
 
 pub fn killed(at: Timestamp, reason: &str) -> TaskEvent {
-    event("Killed", at, "Task successfully killed".to_owned(), &[("kill_reason", reason.to_owned())])
+    event(event_kind::KILLED, at, "Task successfully killed".to_owned(), &[("kill_reason", reason.to_owned())])
 }
 
 /// An event of another part, such as the progress of an image's download.
-pub fn told(at: Timestamp, told: LaunchEvent) -> TaskEvent {
-    event(told.kind, at, told.message, &[])
+pub fn progress(at: Timestamp, progress: LaunchEvent) -> TaskEvent {
+    event(progress.kind, at, progress.message, &[])
 }
 
 /// The status of a service's check has changed.
@@ -100,33 +101,33 @@ pub fn check(at: Timestamp, message: String) -> TaskEvent {
 
 pub fn waiting_for_shutdown_delay(at: Timestamp, delay: Duration) -> TaskEvent {
     let message = format!("Waiting for shutdown_delay of {} before killing the task.", go_duration::format(delay));
-    event("Waiting for shutdown delay", at, message, &[])
+    event(event_kind::SHUTDOWN_DELAY, at, message, &[])
 }
 
 pub fn sibling_failed(at: Timestamp, sibling: &str) -> TaskEvent {
     let message = format!("Task's sibling \"{sibling}\" failed");
-    event("Sibling Task Failed", at, message, &[("failed_sibling", sibling.to_owned())])
+    event(event_kind::SIBLING_TASK_FAILED, at, message, &[("failed_sibling", sibling.to_owned())])
 }
 
 pub fn leader_dead(at: Timestamp) -> TaskEvent {
-    event("Leader Task Dead", at, "Leader Task in Group dead".to_owned(), &[])
+    event(event_kind::LEADER_TASK_DEAD, at, "Leader Task in Group dead".to_owned(), &[])
 }
 
 pub fn main_tasks_dead(at: Timestamp) -> TaskEvent {
-    event("Main Tasks Dead", at, "Main tasks in the group died".to_owned(), &[])
+    event(event_kind::MAIN_TASKS_DEAD, at, "Main tasks in the group died".to_owned(), &[])
 }
 
 pub fn restart_signaled(at: Timestamp, reason: &str) -> TaskEvent {
-    event("Restart Signaled", at, reason.to_owned(), &[("restart_reason", reason.to_owned())])
+    event(event_kind::RESTART_SIGNALED, at, reason.to_owned(), &[("restart_reason", reason.to_owned())])
 }
 
 pub fn is_restart_signal(event: &TaskEvent) -> bool {
-    *event.kind == *"Restart Signaled"
+    *event.kind == *event_kind::RESTART_SIGNALED
 }
 
 pub fn signaling(at: Timestamp, signal: &str) -> TaskEvent {
     let details = [("signal", signal.to_owned()), ("task_signal_reason", "User requested task to be signaled".to_owned())];
-    event("Signaling", at, format!("Task being sent signal {signal}: User requested task to be signaled"), &details)
+    event(event_kind::SIGNALING, at, format!("Task being sent signal {signal}: User requested task to be signaled"), &details)
 }
 
 pub fn start_failed(at: Timestamp, kind: FailureKind, problem: &str) -> TaskEvent {

@@ -99,7 +99,7 @@ impl CgroupLayer {
         dir.is_dir().then_some(dir)
     }
 
-    /// Makes the group of a plan with its limits. A group of that name that is left over is killed and made anew, so that its counters
+    /// Makes the group of a plan with its limits. A group of that name that is left over is killed and created again, so that its counters
     /// start at zero. Blocks.
     pub fn create(&self, plan: &CgroupPlan) -> Result<Cgroup, CgroupError> {
         if let Some(reason) = &self.disabled {

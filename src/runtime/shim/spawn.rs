@@ -20,7 +20,7 @@ use super::pidfd::Pidfd;
 use super::plan::{Credentials, ShimPlan};
 use super::{fifo, identity, oci, terminal};
 use crate::isolation::child::{IsolatedChild, REPORT_LENGTH};
-use crate::isolation::error::{IsolationError, describe, is_lasting};
+use crate::isolation::error::{IsolationError, describe, is_permanent};
 use crate::isolation::host_view;
 use crate::isolation::original_namespaces::OriginalNamespaces;
 use crate::isolation::sandbox::{Sandbox, find_program};
@@ -46,7 +46,7 @@ impl SpawnError {
     /// Whether another attempt would fail, too.
     pub fn is_permanent(&self) -> bool {
         match self {
-            Self::Refused { errno, .. } => is_lasting(*errno),
+            Self::Refused { errno, .. } => is_permanent(*errno),
             Self::Isolation(error) => error.is_permanent(),
             Self::Shim(_) => false,
             Self::ZeroByte(_) => true,

@@ -58,7 +58,7 @@ pub struct Supervisor {
     last_company: Instant,
     released: bool,
     /// When the shim last got SIGTERM. This usually means that the machine is shutting down.
-    told_to_end: Option<Instant>,
+    shutdown_requested: Option<Instant>,
     buffer: Vec<u8>,
 }
 
@@ -67,7 +67,7 @@ impl Supervisor {
     pub fn new(task: Task, server: Server, logs: Vec<LogStream>, exit: Option<ExitRecord>) -> Self {
         let is_exit_on_disk = exit.is_some();
         let last_company = Instant::now();
-        Self { task, server, logs, exit, is_exit_on_disk, last_company, released: false, told_to_end: None, buffer: vec![0; BUFFER] }
+        Self { task, server, logs, exit, is_exit_on_disk, last_company, released: false, shutdown_requested: None, buffer: vec![0; BUFFER] }
     }
 
     pub fn pid(&self) -> i32 {
@@ -109,13 +109,13 @@ impl Supervisor {
     fn handle_signals(&mut self, signals: &SignalFd) {
         while let Ok(Some(signal)) = signals.read_signal() {
             if signal.ssi_signo == Signal::SIGTERM as u32 {
-                self.told_to_end = Some(Instant::now());
+                self.shutdown_requested = Some(Instant::now());
             }
         }
     }
 
     fn is_going_down(&self) -> bool {
-        self.told_to_end.is_some_and(|at| at.elapsed() < SHUTDOWN_TIMEOUT)
+        self.shutdown_requested.is_some_and(|at| at.elapsed() < SHUTDOWN_TIMEOUT)
     }
 
     /// Waits for events, at most for `timeout`.
@@ -186,12 +186,12 @@ impl Supervisor {
     }
 
     fn answer(&mut self) {
-        let Self { server, task, exit, released, told_to_end, .. } = self;
+        let Self { server, task, exit, released, shutdown_requested, .. } = self;
         let status = || Response::Status { pid: task.pid, exit: exit.clone() };
         server.serve(|command| match command {
             Command::Status => {
                 // A new agent has connected, so the machine did not shut down.
-                *told_to_end = None;
+                *shutdown_requested = None;
                 Some(status())
             }
             Command::Wait => exit.is_some().then(status),

@@ -1,5 +1,5 @@
 //! A slow reference implementation. It looks at every candidate for every instance and computes
-//! every term anew, by the documented formulas.
+//! every term from scratch, by the documented formulas.
 //!
 //! Tests compare the packing core with it, and the benchmarks measure against it in the same run. It assumes that there are enough
 //! dynamic ports. It does not cover devices, which have their own tests.

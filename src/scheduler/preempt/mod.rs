@@ -93,12 +93,12 @@ impl<'a> Preemptor<'a> {
             while self.seen.peek().is_none_or(|Reverse(best)| !self.cannot_be_beaten(best)) && self.next < packer.candidates() {
                 let ord = packer.candidate(self.next);
                 self.next += 1;
-                if let Some((cost, _)) = self.look_at(packer, ord) {
+                if let Some((cost, _)) = self.evaluate_node(packer, ord) {
                     self.seen.push(Reverse(cost));
                 }
             }
             let Reverse(best) = self.seen.pop()?;
-            let Some((cost, victims)) = self.look_at(packer, best.ord) else {
+            let Some((cost, victims)) = self.evaluate_node(packer, best.ord) else {
                 continue;
             };
             if cost != best {
@@ -113,7 +113,7 @@ impl<'a> Preemptor<'a> {
 
     /// The allocations that must leave this node.
     pub fn find_on(&self, packer: &Packer<'_>, ord: NodeOrd) -> Option<Preemption> {
-        let (_, victims) = self.look_at(packer, ord)?;
+        let (_, victims) = self.evaluate_node(packer, ord)?;
         Some(Preemption { ord, victims })
     }
 
@@ -128,7 +128,7 @@ impl<'a> Preemptor<'a> {
         cost.highest <= self.lowest && cost.beyond == 0 && cost.victims <= 1 && cost.waste == 0
     }
 
-    fn look_at(&self, packer: &Packer<'_>, ord: NodeOrd) -> Option<(Cost, Vec<Resident>)> {
+    fn evaluate_node(&self, packer: &Packer<'_>, ord: NodeOrd) -> Option<(Cost, Vec<Resident>)> {
         if !packer.is_open(ord) {
             return None;
         }

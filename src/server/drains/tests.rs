@@ -18,7 +18,7 @@ fn draining(job_type: JobType, count: u32, max_parallel: u32, force_at: Option<T
     let mut job = fixtures::job("a", job_type, count);
     job.groups[0].migrate = Some(MigrateStrategy { max_parallel, ..MigrateStrategy::default() });
     let job = state.register(job, at(1));
-    state.carry_out(fixtures::placing(&job, NodeId(1), 0, count, 7));
+    state.execute(fixtures::placing(&job, NodeId(1), 0, count, 7));
     let ids: Vec<AllocId> = state.allocations().map(|row| row.id).collect();
     for id in ids {
         report(&mut state, id, AllocClientStatus::Running);
@@ -124,7 +124,7 @@ fn place(state: &mut State, node: u128, id: &str, job_type: JobType, first: u32,
     let job = known.unwrap_or_else(|| state.register(job, at(1)));
     let seed = 100 + node * 10 + u128::from(first);
     let plan = Plan { created_at: created, ..fixtures::placing(&job, NodeId(node), first, count, seed) };
-    state.carry_out(plan);
+    state.execute(plan);
     let rows: Vec<AllocId> = state.allocations_on_node(NodeId(node)).map(|row| row.id).collect();
     rows.into_iter().for_each(|id| report(state, id, AllocClientStatus::Running));
 }

@@ -30,7 +30,7 @@ fn cluster(job_type: JobType, age: i64) -> (State, JobKey, AllocId) {
     let mut plan = fixtures::placing(&row, NodeId(1), 0, 1, 7);
     plan.created_at = at;
     plan.evaluations[0].modify_time = at;
-    state.carry_out(plan);
+    state.execute(plan);
     let id = state.allocations().next().unwrap().id;
     (state, row.key.clone(), id)
 }
@@ -119,7 +119,7 @@ fn work_that_is_done_is_remembered_while_its_job_lives() {
     state.report(id, AllocClientStatus::Complete, ago(400));
     // Another instance of the job still runs.
     let row = state.job(&key).unwrap().clone();
-    state.carry_out(fixtures::placing(&row, NodeId(1), 1, 1, 8));
+    state.execute(fixtures::placing(&row, NodeId(1), 1, 1, 8));
     assert_eq!(collected(&state).allocations, vec![], "else it would be done again");
     let other = state.allocations().find(|row| row.id != id).unwrap().id;
     state.report(other, AllocClientStatus::Complete, ago(300));
@@ -221,7 +221,7 @@ fn deployments_go_by_their_age_unless_they_are_a_living_jobs_latest() {
             create_time: ago(age),
             modify_time: ago(age),
         };
-        state.carry_out(Plan { new_deployments: vec![deployment], created_at: ago(age), ..Plan::default() });
+        state.execute(Plan { new_deployments: vec![deployment], created_at: ago(age), ..Plan::default() });
         if stopped {
             state.register(Job { stop: true, ..Job::clone(&job) }, ago(age));
             state.report(id, AllocClientStatus::Complete, ago(age));

@@ -14,13 +14,13 @@ pub struct Limits {
     /// An upper bound for the size of an entry.
     pub bytes: usize,
     /// Number of nodes that are examined for blocked evaluations before other work gets its turn.
-    pub looks: usize,
+    pub node_visits: usize,
 }
 
 impl Default for Limits {
     fn default() -> Self {
         // A log entry can hold 32 MiB. Applying ten thousand rows, or examining half a million nodes, takes some tens of milliseconds.
-        Self { rows: 10_000, bytes: 8 << 20, looks: 500_000 }
+        Self { rows: 10_000, bytes: 8 << 20, node_visits: 500_000 }
     }
 }
 

@@ -192,13 +192,13 @@ impl Pending {
         }
     }
 
-    /// The evaluations to decide now. Evaluations of held jobs stay due until a later call. For `looks` see [`super::entries::Limits`].
+    /// The evaluations to decide now. Evaluations of held jobs stay due until a later call. For `node_visits` see [`super::entries::Limits`].
     pub fn take_due(
         &mut self,
         state: &State,
         scheduler: &mut Scheduler,
         is_held: impl Fn(&JobKey) -> bool,
-        looks: usize,
+        node_visits: usize,
         now: Timestamp,
     ) -> Vec<Arc<Evaluation>> {
         while let Some((at, id)) = self.waiting.first().copied()
@@ -208,7 +208,7 @@ impl Pending {
             self.due.insert(id);
         }
         loop {
-            self.wake(state, scheduler, looks);
+            self.wake(state, scheduler, node_visits);
             let open = std::mem::take(&mut self.due).into_iter().filter_map(|id| state.evaluation(id)).filter(|row| !row.is_terminal());
             let (held, free): (Vec<_>, Vec<_>) = open.partition(|evaluation| is_held(&evaluation.job));
             self.due = held.into_iter().map(|evaluation| evaluation.id).collect();
@@ -221,7 +221,7 @@ impl Pending {
     /// Makes blocked evaluations due if a change since their last decision may help them. The most urgent come first,
     /// and only a limited number at a time: if one place became free, the first evaluation takes it, and thousands of
     /// others need not be decided to find that out.
-    fn wake(&mut self, state: &State, scheduler: &mut Scheduler, looks: usize) {
+    fn wake(&mut self, state: &State, scheduler: &mut Scheduler, node_visits: usize) {
         let unblocking = (self.unblocking.newest, self.unblocking.everything);
         let mut unaware: Vec<(&Arc<Evaluation>, &mut Seen)> = self
             .blocked
@@ -235,7 +235,7 @@ impl Pending {
         let had_its_turn = |seen: &Seen| seen.round == self.round;
         unaware.sort_by(|(a, seen_a), (b, seen_b)| (had_its_turn(seen_a), urgency(a)).cmp(&(had_its_turn(seen_b), urgency(b))));
         // The limit is at least a 64th of the candidates, because sorting them takes time as well.
-        let most = (looks / scheduler.nodes().max(1)).max(unaware.len() / 64).max(1);
+        let most = (node_visits / scheduler.nodes().max(1)).max(unaware.len() / 64).max(1);
         let mut woken = 0;
         self.has_more = false;
         for (evaluation, last) in unaware {

@@ -65,14 +65,14 @@ struct Ready {
     ticket: u128,
     entry: Entry,
     /// The jobs that conditions of its jobs refer to.
-    regarded: BTreeSet<JobKey>,
+    referenced: BTreeSet<JobKey>,
 }
 
 struct InFlight {
     ticket: u128,
     jobs: BTreeSet<JobKey>,
     /// The jobs that conditions of `jobs` refer to.
-    regarded: BTreeSet<JobKey>,
+    referenced: BTreeSet<JobKey>,
     /// The state contains the entry, only the answer is missing.
     is_applied: bool,
 }
@@ -125,13 +125,13 @@ impl PlanPipeline {
         let parts = || ready.iter().flat_map(|decision| &decision.parts);
         let held: BTreeSet<&JobKey> =
             in_flight.iter().map(|entry| &entry.jobs).chain(parts().map(|ready| &ready.entry.jobs)).flatten().collect();
-        let regarded: BTreeSet<&JobKey> =
-            in_flight.iter().map(|entry| &entry.regarded).chain(parts().map(|ready| &ready.regarded)).flatten().collect();
+        let referenced: BTreeSet<&JobKey> =
+            in_flight.iter().map(|entry| &entry.referenced).chain(parts().map(|ready| &ready.referenced)).flatten().collect();
         let is_held = |key: &JobKey| {
-            let is_near_held = || state.job(key).is_some_and(|job| neighbours::regarded_by(job).iter().any(|near| held.contains(near)));
-            held.contains(key) || regarded.contains(key) || (!held.is_empty() && is_near_held())
+            let is_near_held = || state.job(key).is_some_and(|job| neighbours::referenced_by(job).iter().any(|near| held.contains(near)));
+            held.contains(key) || referenced.contains(key) || (!held.is_empty() && is_near_held())
         };
-        let evaluations = pending.take_due(state, scheduler, is_held, limits.looks, now);
+        let evaluations = pending.take_due(state, scheduler, is_held, limits.node_visits, now);
         if evaluations.is_empty() {
             return 0;
         }
@@ -142,8 +142,9 @@ impl PlanPipeline {
         let parts: VecDeque<Ready> = (0..)
             .zip(entries::into_entries(plans, *limits, is_whole))
             .map(|(ordinal, entry)| {
-                let regarded = entry.jobs.iter().filter_map(|key| state.job(key)).flat_map(|job| neighbours::regarded_by(job)).collect();
-                Ready { ticket: derive_u128(seed ^ TICKET_STREAM, ordinal).max(1), entry, regarded }
+                let referenced =
+                    entry.jobs.iter().filter_map(|key| state.job(key)).flat_map(|job| neighbours::referenced_by(job)).collect();
+                Ready { ticket: derive_u128(seed ^ TICKET_STREAM, ordinal).max(1), entry, referenced }
             })
             .collect();
         for part in &parts {
@@ -166,8 +167,8 @@ impl PlanPipeline {
                     decision.parts.push_front(next);
                     passed_over += 1;
                 }
-                Some(Ready { ticket, entry: Entry { plan, jobs, .. }, regarded }) => {
-                    self.in_flight.push(InFlight { ticket, jobs, regarded, is_applied: false });
+                Some(Ready { ticket, entry: Entry { plan, jobs, .. }, referenced }) => {
+                    self.in_flight.push(InFlight { ticket, jobs, referenced, is_applied: false });
                     proposals.push(Proposal { ticket, plan });
                     decision.has_begun = true;
                     passed_over = 0;

@@ -23,7 +23,7 @@ impl Transaction<'_> {
     pub(super) fn apply_plan(&mut self, plan: &Plan) -> u32 {
         let job = plan.placements.first().and_then(|placement| self.state.jobs.get(&placement.job.key));
         let before = job.filter(|job| job.all_at_once).is_some().then(|| self.state.clone());
-        let dropped = self.carry_out(plan);
+        let dropped = self.execute_plan(plan);
         match before {
             Some(before) if dropped > 0 => {
                 *self.state = before;
@@ -36,7 +36,7 @@ impl Transaction<'_> {
         }
     }
 
-    fn carry_out(&mut self, plan: &Plan) -> u32 {
+    fn execute_plan(&mut self, plan: &Plan) -> u32 {
         for deployment in &plan.new_deployments {
             self.new_deployment(deployment);
         }
@@ -84,12 +84,12 @@ impl Transaction<'_> {
         }
         row.alloc_modify_index = self.index;
         row.modify_time = at;
-        self.hand_back(&row);
+        self.unlink_from_original(&row);
         self.put_allocation(row, AllocationChange::Plan);
     }
 
     /// If `replacement` is stopped after the original's node has reconnected, removes the original's link to it.
-    fn hand_back(&mut self, replacement: &Allocation) {
+    fn unlink_from_original(&mut self, replacement: &Allocation) {
         if let Some(original) = replacement.original(|id| self.state.allocations.get(&id).cloned()) {
             let mut row = Allocation::clone(&original);
             row.history.next = None;
@@ -248,7 +248,7 @@ impl Transaction<'_> {
         row.history.preempted_by = Some(by);
         row.alloc_modify_index = self.index;
         row.modify_time = at;
-        self.hand_back(&row);
+        self.unlink_from_original(&row);
         self.put_allocation(row, AllocationChange::Plan);
     }
 }

@@ -21,7 +21,7 @@ fn state(job_type: JobType) -> (State, Vec<AllocId>) {
     let mut state = State::default();
     state.add_node(1, Timestamp(1));
     let job = state.register(fixtures::job("web", job_type, 2), Timestamp(1));
-    state.carry_out(fixtures::placing(&job, NodeId(1), 0, 2, 100));
+    state.execute(fixtures::placing(&job, NodeId(1), 0, 2, 100));
     let ids = state.allocations().map(|row| row.id).collect();
     (state, ids)
 }
@@ -105,12 +105,12 @@ fn equal_failures_are_one_problem_with_their_next_try() {
     let mut undecided = state.clone();
     let job = undecided.jobs().next().unwrap().clone();
     let pending = Evaluation::pending(EvalId(1), job.key.clone(), job.job_type, 50, EvalTrigger::AllocFailure, Timestamp(2));
-    undecided.carry_out(Plan { evaluations: vec![pending], ..Plan::default() });
+    undecided.execute(Plan { evaluations: vec![pending], ..Plan::default() });
     assert!(at(&undecided, 3).problems[0].next_try.is_some());
     // The next version's instances take their places.
     let mut next = state.clone();
     let job = next.jobs().next().unwrap().clone();
-    next.carry_out(fixtures::placing(&job, NodeId(1), 0, 2, 200));
+    next.execute(fixtures::placing(&job, NodeId(1), 0, 2, 200));
     assert!(at(&next, 3).problems.is_empty(), "{:?}", at(&next, 3));
     report(&mut state, ids[0], AllocClientStatus::Complete, TaskState { state: TaskRunState::Dead, ..TaskState::default() });
     report(&mut state, ids[1], AllocClientStatus::Complete, TaskState { state: TaskRunState::Dead, ..TaskState::default() });
@@ -124,7 +124,7 @@ fn instances_without_a_place_are_counted_until_they_have_one() {
     let pending = Evaluation::pending(EvalId(1), job.key.clone(), job.job_type, 50, EvalTrigger::QueuedAllocs, Timestamp(1));
     let group = job.groups[0].name.clone();
     let blocked = Evaluation { status: EvalStatus::Blocked, queued: [(group, 2)].into(), ..pending };
-    state.carry_out(Plan { evaluations: vec![blocked.clone()], ..Plan::default() });
+    state.execute(Plan { evaluations: vec![blocked.clone()], ..Plan::default() });
     let condition = at(&state, 1);
     assert_eq!((condition.health, condition.wanted, condition.problems[0].count), (JobHealth::Unplaced, 2, 2));
     assert_eq!(condition.problems[0].cause, "there is no node in pool default");
@@ -135,6 +135,6 @@ fn instances_without_a_place_are_counted_until_they_have_one() {
     let condition = at(&state, 1);
     let cause = &condition.problems[0].cause;
     assert!(cause.starts_with("the only node") && cause.ends_with("is being drained"), "{cause}");
-    state.carry_out(Plan { evaluations: vec![Evaluation { status: EvalStatus::Complete, ..blocked }], ..Plan::default() });
+    state.execute(Plan { evaluations: vec![Evaluation { status: EvalStatus::Complete, ..blocked }], ..Plan::default() });
     assert!(at(&state, 1).problems.is_empty());
 }

@@ -31,8 +31,8 @@ fn cluster() -> (State, Vec<AllocId>) {
     state.add_node(1, AT);
     state.add_node(2, AT);
     let job = state.register(job, AT);
-    state.carry_out(fixtures::placing(&job, NodeId(1), 0, 1, 100));
-    state.carry_out(fixtures::placing(&job, NodeId(2), 1, 1, 200));
+    state.execute(fixtures::placing(&job, NodeId(1), 0, 1, 100));
+    state.execute(fixtures::placing(&job, NodeId(2), 1, 1, 200));
     let ids = state.allocations().map(|row| row.id).collect();
     (state, ids)
 }

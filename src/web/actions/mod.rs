@@ -52,7 +52,7 @@ pub fn done(name: &str) -> Option<&'static str> {
 
 /// `POST /ui/do/{name}`.
 pub async fn act(context: PageContext, Path(name): Path<String>, body: String) -> Response {
-    match carry_out(&context, &name, &body).await {
+    match execute(&context, &name, &body).await {
         Ok(Outcome::Back(address)) => Redirect::to(&format!("{address}?done={name}")).into_response(),
         Ok(Outcome::Shown(markup)) => page(markup),
         Err(refusal) => refused(&context, &refusal),
@@ -63,7 +63,7 @@ pub fn refused(context: &PageContext, refusal: &Refusal) -> Response {
     (refusal.status, page(layout::refused(context, refusal))).into_response()
 }
 
-async fn carry_out(context: &PageContext, name: &str, body: &str) -> Result<Outcome, Refusal> {
+async fn execute(context: &PageContext, name: &str, body: &str) -> Result<Outcome, Refusal> {
     let form = checked(context, body)?;
     match name {
         "promote" | "fail" => jobs::change_deployment(context, name, &form).await,

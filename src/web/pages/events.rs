@@ -5,13 +5,13 @@ use std::collections::BinaryHeap;
 
 use maud::{Markup, html};
 
+use crate::model::event_kind;
 use crate::model::{AllocId, Allocation, JobKey, TaskEvent};
 use crate::page_context::PageContext;
 use crate::util::clock::Timestamp;
 use crate::{components, layout};
 
 const MAX_SHOWN: usize = 100;
-const STEPS: [&str; 3] = ["Received", "Task Setup", "Restarting"];
 
 /// An event. The newest sorts first, so the heap removes the oldest when it is full.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -42,7 +42,7 @@ impl<'a> Newest<'a> {
 /// Adds the events of a task, without the routine steps of each start. Equal events become one with a count: otherwise a task that cannot
 /// start fills the page.
 fn add_task<'a>(newest: &mut Newest<'a>, row: &'a Allocation, task: &str, events: &[TaskEvent]) {
-    for (at, event) in events.iter().enumerate().filter(|(_, event)| !STEPS.contains(&&*event.kind)) {
+    for (at, event) in events.iter().enumerate().filter(|(_, event)| !event_kind::is_preparation(&event.kind)) {
         let is_same = |other: &TaskEvent| other.kind == event.kind && other.message == event.message;
         if events[at + 1..].iter().any(is_same) {
             continue;

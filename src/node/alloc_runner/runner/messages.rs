@@ -108,10 +108,10 @@ impl AllocRunner {
                 true => format!("The {limit} of the allocation's ephemeral_disk are full: its tasks cannot write more"),
                 false => format!("The allocation takes {used} of the disk, more than the {limit} of its ephemeral_disk{why}"),
             };
-            self.feed(&name, TaskInput::Told(LaunchEvent { kind: "Disk Resources Exceeded", message }));
+            self.feed(&name, TaskInput::Progress(LaunchEvent { kind: "Disk Resources Exceeded", message }));
             if is_enforced {
                 // The end counts as a failure, because nobody requested it.
-                self.carry_out(&name, vec![TaskEffect::Signal("SIGKILL".to_owned())]);
+                self.execute(&name, vec![TaskEffect::Signal("SIGKILL".to_owned())]);
             }
         }
     }
@@ -144,7 +144,7 @@ impl AllocRunner {
             TaskReport::ScriptEnded { script, problem } => change_script::outcome(&script, problem),
             TaskReport::Exited(exit) => TaskInput::Exited(exit),
             TaskReport::Failing(reason) => TaskInput::Unhealthy(reason),
-            TaskReport::Progress(told) => TaskInput::Told(told),
+            TaskReport::Progress(progress) => TaskInput::Progress(progress),
             TaskReport::StopFailed(problem) => TaskInput::StopFailed(problem),
         };
         self.feed(name, input);

@@ -21,7 +21,7 @@ use crate::node::task_runner::{TaskInput, TaskMachine, TaskRecord, event};
 use crate::rpc::Assignment;
 
 impl AllocRunner {
-    /// A runner for an allocation that this node never saw. Starts nothing before it is told that it may.
+    /// Creates the runner of a new allocation. It starts no task until the allocation is admitted.
     pub fn new(shared: Arc<Shared>, assignment: Assignment) -> (Self, AllocRunnerHandle) {
         let entry = JournalledAllocation { assignment, tasks: BTreeMap::new() };
         let (mut runner, handle) = Self::build(shared, entry);
@@ -61,7 +61,7 @@ impl AllocRunner {
                     None if slot.handle.is_some() && !slot.machine.is_waiting() => runner.watch(&name),
                     None => {}
                 }
-                runner.carry_out(&name, effects);
+                runner.execute(&name, effects);
             }
         }
         if !exits.is_empty() {

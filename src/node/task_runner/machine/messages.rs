@@ -27,7 +27,7 @@ pub enum TaskInput {
     Lost,
     Exited(ExitRecord),
     /// An event to record, such as the progress of a launch.
-    Told(LaunchEvent),
+    Progress(LaunchEvent),
     /// The stop for [`TaskEffect::Stop`] has failed.
     StopFailed(String),
     /// End the task permanently.

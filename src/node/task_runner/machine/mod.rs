@@ -150,8 +150,8 @@ impl TaskMachine {
                 self.state.push(event::check(now, message));
                 Vec::new()
             }
-            TaskInput::Told(told) => {
-                self.state.push(event::told(now, told));
+            TaskInput::Progress(progress) => {
+                self.state.push(event::progress(now, progress));
                 Vec::new()
             }
             TaskInput::Update(policy) => {

@@ -50,9 +50,9 @@ pub(super) fn run(run_dir: &Path) -> Result<(), ShimError> {
         }
     };
     let handed: Vec<RawFd> = streams.iter().map(AsRawFd::as_raw_fd).collect();
-    let said = send(&socket, &Report::Started { pid: session.pid() }, &handed);
+    let sent = send(&socket, &Report::Started { pid: session.pid() }, &handed);
     drop(streams);
-    let ended = said.and_then(|()| session.run(&socket));
+    let ended = sent.and_then(|()| session.run(&socket));
     ended.map_err(ShimError::io("the session broke"))
 }
 

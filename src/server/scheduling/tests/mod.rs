@@ -437,7 +437,7 @@ fn capacity_that_comes_while_the_decision_is_on_its_way_is_not_missed() {
 #[test]
 fn of_a_backlog_only_some_are_decided_for_one_free_place() {
     let mut cluster = Cluster::new(10_000);
-    cluster.pipeline = PlanPipeline::new(&cluster.state, Limits { looks: 4, ..Limits::default() });
+    cluster.pipeline = PlanPipeline::new(&cluster.state, Limits { node_visits: 4, ..Limits::default() });
     cluster.node(fixtures::node(1));
     let batch = |number| Job { job_type: JobType::Batch, ..job(&format!("j{number:02}"), 1, 8_000) };
     let jobs: Vec<JobKey> = (0..40).map(|number| cluster.register(batch(number))).collect();

@@ -1,0 +1,45 @@
+//! The kinds of task events that decisions depend on.
+//!
+//! They are Nomad's names, and are stored and sent as text, so that a server can keep events of kinds that only newer nodes know.
+
+pub const DOWNLOADING_ARTIFACTS: &str = "Downloading Artifacts";
+pub const DRIVER: &str = "Driver";
+pub const KILLED: &str = "Killed";
+pub const KILLING: &str = "Killing";
+pub const LEADER_TASK_DEAD: &str = "Leader Task Dead";
+pub const MAIN_TASKS_DEAD: &str = "Main Tasks Dead";
+pub const NOT_RESTARTING: &str = "Not Restarting";
+pub const RECEIVED: &str = "Received";
+pub const RESTARTING: &str = "Restarting";
+pub const RESTART_SIGNALED: &str = "Restart Signaled";
+pub const SHUTDOWN_DELAY: &str = "Waiting for shutdown delay";
+pub const SIBLING_TASK_FAILED: &str = "Sibling Task Failed";
+pub const SIGNALING: &str = "Signaling";
+pub const STARTED: &str = "Started";
+pub const TASK_SETUP: &str = "Task Setup";
+pub const TEMPLATE: &str = "Template";
+pub const TERMINATED: &str = "Terminated";
+
+/// Whether events of this kind report an action of the agent, rather than a problem.
+pub fn is_routine(kind: &str) -> bool {
+    is_preparation(kind)
+        || matches!(
+            kind,
+            DRIVER
+                | KILLED
+                | KILLING
+                | LEADER_TASK_DEAD
+                | MAIN_TASKS_DEAD
+                | NOT_RESTARTING
+                | RESTART_SIGNALED
+                | SHUTDOWN_DELAY
+                | SIBLING_TASK_FAILED
+                | SIGNALING
+                | STARTED
+        )
+}
+
+/// Whether events of this kind only announce a start. Lists of events hide them.
+pub fn is_preparation(kind: &str) -> bool {
+    matches!(kind, RECEIVED | TASK_SETUP | RESTARTING)
+}
