@@ -1,10 +1,9 @@
 //! pannier, a single-binary cluster scheduler.
 //!
-//! Every node runs the same binary. A few of them (the servers) keep one replicated value, the cluster state, by Raft; one loop on the
-//! leader turns the difference between what jobs ask for and what runs into plans; every node makes its own slice of the state true
-//! with processes in cgroups.
+//! Every node runs the same binary. A few of them, the servers, replicate the cluster state with Raft. A loop on the leader compares what
+//! jobs ask for with what runs, and turns the difference into plans. Each node starts and stops tasks to match its part of the state.
 //!
-//! # The way of a job
+//! # How a job is run
 //!
 //! ```text
 //!  jobspec (HCL / JSON)                                                  task
@@ -21,18 +20,18 @@
 //!                       (scheduler: reconcile, place)
 //! ```
 //!
-//! One direction, no shortcuts: nothing but [`state`]'s `apply` writes the state, nothing but the scheduler loop decides placements, nothing
-//! but the node's runner starts a task.
+//! Data flows in one direction. Only [`state`]'s `apply` writes the state, only the scheduler loop decides placements, and only the node's
+//! runner starts tasks.
 //!
 //! # Where to start reading
 //!
-//! - [`model`]: the nouns. Then [`state::command`]: everything that can happen to them.
+//! - [`model`]: jobs, nodes and allocations as plain data. [`state::command`]: all changes to them.
 //! - [`scheduler`]: how a placement is chosen, without any I/O. [`server`]: the loop around it.
 //! - [`node`] and [`runtime`]: how an allocation becomes processes that outlive the agent.
-//! - [`raft`], [`rpc`], [`tls`], [`auth`]: how several servers and nodes are one cluster, and who gets in.
+//! - [`raft`], [`rpc`], [`tls`], [`auth`]: consensus, transport and authentication between the members of a cluster.
 //! - [`agent`]: how all of it is put together in one process.
 //!
-//! `tests/layering.rs` holds the table of who may use whom.
+//! `tests/layering.rs` lists the allowed dependencies between modules.
 
 pub use pannier_api as api;
 pub use pannier_artifacts as artifacts;

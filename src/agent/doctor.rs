@@ -16,9 +16,12 @@ use super::config::{AgentConfig, DEFAULT_DATA_DIR, DEFAULT_RPC_PORT};
 use super::{AgentError, config_file};
 use crate::api::ROOT_SOCKET;
 use crate::cli::{AgentArgs, DoctorArgs};
+use crate::network::NetworkManager;
+use crate::node::NodeConfig;
 use crate::runtime::cgroup::{CgroupLayer, CgroupMode, Controller};
 use crate::runtime::drivers::raw_exec::RawExecOptions;
 use crate::runtime::drivers::{self, DriversConfig};
+use crate::runtime::shim::pidfd::Pidfd;
 use crate::tls::{Credentials, PeerCertificate};
 use crate::util::clock::Timestamp;
 
@@ -58,9 +61,10 @@ pub fn run(args: &DoctorArgs) -> ExitCode {
     let (installed, defaults) = (installed_config(), AgentConfig::default());
     let config = installed.as_ref().and_then(|config| config.as_ref().ok()).unwrap_or(&defaults);
     let data_dir = args.data_dir.as_deref().or(config.data_dir.as_deref()).unwrap_or(Path::new(DEFAULT_DATA_DIR));
-    let mut findings = vec![cgroups(), firewall(), clock(), resolver(), disk(data_dir)];
+    let mut findings = vec![kernel(), cgroups(), namespaces(), bridge(data_dir), firewall(), clock(), resolver(), disk(data_dir)];
     findings.extend(ports(config, data_dir));
     findings.extend(task_drivers());
+    findings.extend(with_ports(&args.join).iter().map(|address| server(address)));
     findings.extend(installed.iter().flat_map(installed_agent));
     if args.json {
         let rows =
@@ -79,6 +83,37 @@ fn word(verdict: Verdict) -> &'static str {
         Verdict::Fine => "fine",
         Verdict::Limited => "limited",
         Verdict::Broken => "broken",
+    }
+}
+
+/// Tests the system call instead of the version, because distributions add it to older kernels.
+fn kernel() -> Finding {
+    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    let name = format!("Linux {} on {}", release.trim(), std::env::consts::ARCH);
+    match Pidfd::open(std::process::id().cast_signed()) {
+        Ok(_) => Finding::new(Verdict::Fine, "kernel", name),
+        Err(error) => Finding::new(
+            Verdict::Limited,
+            "kernel",
+            format!("{name} can run a server, but no tasks: they need Linux 5.3 or later (pidfd_open: {error})"),
+        ),
+    }
+}
+
+fn namespaces() -> Finding {
+    match crate::isolation::support::missing() {
+        None => Finding::new(Verdict::Fine, "namespaces", "tasks can be isolated"),
+        Some(reason) => Finding::new(Verdict::Limited, "namespaces", reason),
+    }
+}
+
+/// Creates a bridge in a temporary network namespace.
+fn bridge(data_dir: &Path) -> Finding {
+    let manager = NetworkManager::new(NodeConfig::new(data_dir.to_owned()).bridge);
+    let runtime = tokio::runtime::Builder::new_current_thread().build().map_err(|error| error.to_string());
+    match runtime.and_then(|runtime| runtime.block_on(manager.check()).map_err(|error| error.to_string())) {
+        Ok(()) => Finding::new(Verdict::Fine, "bridge networks", "work"),
+        Err(reason) => Finding::new(Verdict::Limited, "bridge networks", format!("tasks can only use the machine's network: {reason}")),
     }
 }
 

@@ -13,11 +13,15 @@ Exit codes:
 
 Examples:
   pannier doctor
+  sudo ./pannier doctor -join 10.0.0.1
   sudo pannier doctor -data-dir /srv/pannier")]
 pub struct DoctorArgs {
     /// Directory for the agent's data; that of the installed agent or /var/lib/pannier by default
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
+    /// Address of a server to test the connection to, in addition to those of the installed agent; may be given several times
+    #[arg(long, value_name = "ADDR")]
+    pub join: Vec<String>,
     /// Print JSON
     #[arg(long)]
     pub json: bool,

@@ -7,14 +7,18 @@ use nix::unistd::Uid;
 
 use crate::mount_api;
 
+const OLD_KERNEL: &str = "isolating tasks needs Linux 5.12 or later";
+
 /// The reason why tasks cannot be isolated here; `None` if they can.
 pub fn missing() -> Option<&'static str> {
     if !Uid::effective().is_root() {
         return Some("the agent must run as root to isolate tasks");
     }
-    let Ok(tree) = mount_api::copy(Path::new("/"), false) else {
-        return Some("the agent may not mount file systems, which isolating tasks needs (CAP_SYS_ADMIN)");
+    let tree = match mount_api::copy(Path::new("/"), false) {
+        Ok(tree) => tree,
+        Err(error) if error.raw_os_error() == Some(nix::libc::ENOSYS) => return Some(OLD_KERNEL),
+        Err(_) => return Some("the agent may not mount file systems, which isolating tasks needs (CAP_SYS_ADMIN)"),
     };
     let made = mount_api::set_attributes(tree.as_fd(), mount_api::RDONLY, 0, false);
-    made.is_err().then_some("isolating tasks needs Linux 5.12 or later")
+    made.is_err().then_some(OLD_KERNEL)
 }

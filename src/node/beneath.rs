@@ -7,7 +7,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Component, Path, PathBuf};
 
 use nix::errno::Errno;
-use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2, renameat};
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat, openat2, renameat};
 use nix::sys::stat::{Mode, fchmod, fstat, mkdirat};
 use nix::unistd::{Gid, Uid, fchown};
 
@@ -26,7 +26,24 @@ fn open_at(root: impl AsFd, relative: &Path, flags: OFlag, mode: Mode) -> Result
         .flags(flags | OFlag::O_CLOEXEC)
         .mode(mode)
         .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS);
-    openat2(root, relative, how)
+    match openat2(&root, relative, how) {
+        Err(Errno::ENOSYS) => open_without_links(root, relative, flags, mode),
+        opened => opened,
+    }
+}
+
+/// The fallback for kernels before 5.6. It opens one component at a time, and refuses all links and `..`, even those that stay inside.
+fn open_without_links(root: impl AsFd, relative: &Path, flags: OFlag, mode: Mode) -> Result<OwnedFd, Errno> {
+    if relative.components().any(|component| !matches!(component, Component::Normal(_) | Component::CurDir)) {
+        return Err(Errno::EXDEV);
+    }
+    let always = OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+    let directory = always | OFlag::O_PATH | OFlag::O_DIRECTORY;
+    let mut names = relative.iter();
+    let last = names.next_back().ok_or(Errno::ENOENT)?;
+    let parent =
+        names.try_fold(openat(root, ".", directory, Mode::empty())?, |parent, name| openat(parent, name, directory, Mode::empty()))?;
+    openat(parent, last, flags | always, mode)
 }
 
 /// Writes a file below `root` and creates its parent directories. Replaces an existing file. `owner`: the new owner of the file; `None`:
@@ -90,9 +107,11 @@ mod tests {
         symlink("../secret", root.join("relative")).unwrap();
         symlink(dir.path().join("secret"), root.join("absolute")).unwrap();
         symlink("..", root.join("up")).unwrap();
-        for path in ["../secret", "relative", "absolute", "up/secret", "a/../../secret", "/../secret"] {
+        for path in ["../secret", "relative", "absolute", "up/secret", "up/./secret/", "relative/.", "a/../../secret", "/../secret"] {
             let read = open_beneath(&root, Path::new(path), OFlag::O_RDONLY, Mode::empty());
             assert!(read.is_err(), "{path}");
+            let on_old_kernels = open_without_links(File::open(&root).unwrap(), Path::new(path), OFlag::O_RDONLY, Mode::empty());
+            assert!(on_old_kernels.is_err(), "{path}");
             assert!(write_beneath(&root, Path::new(path), b"x", 0o644, None).is_err(), "{path}");
         }
         assert_eq!(std::fs::read(dir.path().join("secret")).unwrap(), b"s");

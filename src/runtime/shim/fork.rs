@@ -107,7 +107,10 @@ fn plain_fork(role: Role, plan: &ChildPlan, channels: &Channels, gates: &[i32]) 
         -1 => Err(io::Error::last_os_error()),
         // SAFETY: this is the freshly forked child.
         0 => unsafe { begin(role, plan, channels, gates) },
-        pid => Ok((pid, Pidfd::open(pid)?)),
+        pid => match Pidfd::open(pid) {
+            Err(error) if error.raw_os_error() == Some(libc::ENOSYS) => Err(io::Error::other("tasks need Linux 5.3 or later")),
+            opened => Ok((pid, opened?)),
+        },
     }
 }
 

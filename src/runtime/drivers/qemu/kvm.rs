@@ -13,6 +13,7 @@ pub const DEVICE: &str = "/dev/kvm";
 pub enum Kvm {
     Works,
     /// KVM works, but is slower than emulation.
+    #[cfg_attr(not(target_arch = "x86_64"), expect(dead_code, reason = "the speed is only measured on x86-64"))]
     Slow,
     Absent,
 }
