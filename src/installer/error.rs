@@ -21,7 +21,11 @@ pub enum InstallError {
     NoRole,
     #[error("to join a cluster, a token is needed: run `pannier token join create` on one of its servers, and pass it here with -token")]
     NoToken,
-    #[error("{}: `pannier install` did not write this service, and does not overwrite it: move the file away, and pass the agent's configuration file with -config", .0.display())]
+    #[error(
+        "{}: `pannier install` did not write this service, and does not overwrite it: move the file away, and pass the agent's \
+         configuration file with -config",
+        .0.display()
+    )]
     ForeignService(PathBuf),
     #[error("-bin-dir {0:?}: choose a path with only letters, digits and the characters / . _ - +")]
     BinDirName(PathBuf),
@@ -37,7 +41,8 @@ pub enum InstallError {
     #[error("the agent does not start, so program, service and configuration are as they were before:\n{reason}")]
     Refused { reason: String },
     #[error(
-        "nothing was removed: tasks are running, and the agent that must stop them does not start. Correct this, or restart the machine:\n{reason}"
+        "nothing was removed: tasks are running, and the agent that must stop them does not start. Correct this, or restart the \
+         machine:\n{reason}"
     )]
     TasksLeft { reason: String },
     #[error(

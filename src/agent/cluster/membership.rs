@@ -40,12 +40,12 @@ pub struct Membership {
 impl Membership {
     /// Admits a machine with a valid token.
     pub async fn join(&self, caller: Caller, mut request: JoinRequest) -> Result<Admission, RpcError> {
-        let is_proxied = caller.identity.is_some_and(|identity| identity.is_server());
-        if !is_proxied {
+        let is_forwarded = caller.identity.is_some_and(|identity| identity.is_server());
+        if !is_forwarded {
             request.observed = Some(caller.address.ip().to_canonical());
         }
         if !self.server.raft().is_leader() {
-            return self.leader(is_proxied)?.call(JOIN, request, FORWARD_TIMEOUT).await;
+            return self.leader(is_forwarded)?.call(JOIN, request, FORWARD_TIMEOUT).await;
         }
         let state = self.server.store().load();
         let key = public_key_digest_of_request(&request.request).map_err(bad_request)?;
@@ -114,8 +114,8 @@ impl Membership {
         let raft = self.server.raft();
         self.addresses.note(announcement.id, &announcement.address);
         if !raft.is_leader() {
-            let is_proxied = caller.identity != Some(Identity::server(announcement.id));
-            return self.leader(is_proxied)?.call(ANNOUNCE, announcement, FORWARD_TIMEOUT).await;
+            let is_forwarded = caller.identity != Some(Identity::server(announcement.id));
+            return self.leader(is_forwarded)?.call(ANNOUNCE, announcement, FORWARD_TIMEOUT).await;
         }
         // The server that forwarded the announcement may not know of the revocation yet.
         if !self.server.store().load().security().admits(&Identity::server(announcement.id)) {
@@ -155,9 +155,9 @@ impl Membership {
         trust::authorities(&self.security())
     }
 
-    fn leader(&self, is_proxied: bool) -> Result<Channel, RpcError> {
+    fn leader(&self, is_forwarded: bool) -> Result<Channel, RpcError> {
         let raft = self.server.raft();
-        if is_proxied {
+        if is_forwarded {
             return Err(RpcError::NoLeader);
         }
         raft.leader().and_then(|(id, address)| raft.channel_to(id, &address)).ok_or(RpcError::NoLeader)
