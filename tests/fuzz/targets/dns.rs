@@ -14,6 +14,14 @@ struct Everything;
 type Future<'a, T> = std::pin::Pin<Box<dyn std::future::Future<Output = Lookup<T>> + Send + 'a>>;
 
 impl Catalogue for Everything {
+    fn version(&self) -> u64 {
+        0
+    }
+
+    fn service_at_hand(&self, _: ServiceQuery<'_>) -> Option<Arc<[ServiceAddress]>> {
+        None
+    }
+
     fn service<'a>(&'a self, query: ServiceQuery<'a>) -> Future<'a, Arc<[ServiceAddress]>> {
         let hosts = [Host::Address([10, 0, 0, 1].into()), Host::Address([0u16; 8].into()), Host::Name(query.name.to_owned())];
         let instances = hosts.into_iter().cycle().take(100).map(|host| ServiceAddress {
