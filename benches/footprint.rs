@@ -11,7 +11,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use support::{TestAgent, agent_program};
+use support::{TestAgent, program};
 
 fn main() {
     let seconds = std::env::var("PANNIER_IDLE_SECONDS").ok().and_then(|text| text.parse().ok()).unwrap_or(60);
@@ -36,7 +36,7 @@ fn main() {
     let shims: Vec<u64> = shims_of(&agent).into_iter().map(|pid| memory(pid, "smaps_rollup", "Pss:")).collect();
     let largest = shims.iter().max().copied().unwrap_or(0);
     let rss = memory(pid, "status", "VmRSS:");
-    let binary = fs::metadata(agent_program()).map(|meta| meta.len()).unwrap_or(0);
+    let binary = fs::metadata(program()).map(|meta| meta.len()).unwrap_or(0);
     println!("{:<44} {:>12}", "agent RSS (kB)", rss);
     println!("{:<44} {:>12}", format!("largest PSS of {} shims (kB)", shims.len()), largest);
     println!("{:<44} {:>12}", format!("bytes written by the agent in {seconds} s"), written);

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use support::containers::{Registry, can_run, enter_own_network, write_image};
-use support::{TestAgent, agent_program};
+use support::{TestAgent, program};
 
 const ROUNDS: usize = 50;
 const CONTAINERS: usize = 20;
@@ -75,7 +75,7 @@ fn main() {
         "agent_rss_kb",
         memory(agent.pid(), "status", "VmRSS:") as f64,
     );
-    single("size of the program (bytes)", "program_bytes", fs::metadata(agent_program()).map_or(0, |data| data.len()) as f64);
+    single("size of the program (bytes)", "program_bytes", fs::metadata(program()).map_or(0, |data| data.len()) as f64);
     large_image(&agent);
 }
 

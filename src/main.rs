@@ -71,13 +71,14 @@ mod early {
     #[unsafe(link_section = ".init_array.00100")]
     static START: extern "C" fn() = start;
 
-    #[allow(clippy::disallowed_methods)] // `main` has not started, and no value here needs to be dropped.
     extern "C" fn start() {
         super::take_small_pages();
         #[cfg(target_feature = "crt-static")]
         super::look_up_without_plugins();
         if let Some(code) = super::small_mode() {
-            std::process::exit(code.into());
+            let _ = std::io::Write::flush(&mut std::io::stdout());
+            // `exit` would run the finalizers of constructors that have not run. In a static program, one of them aborts.
+            pannier::agent::leave(code);
         }
     }
 }

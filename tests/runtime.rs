@@ -18,6 +18,10 @@ use pannier::runtime::launcher::{Launcher, LauncherConfig};
 use pannier::runtime::shim::identity::start_time;
 use pannier::runtime::shim::record::{self, STATE_FILE, ShimState};
 
+#[path = "support/program.rs"]
+mod program;
+use program::program;
+
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A directory and a parent group of its own; both are gone with it, and so are the processes.
@@ -41,7 +45,7 @@ impl Bench {
 
     /// An agent: what is lost when it is killed is only this value.
     fn launcher(&self) -> Launcher {
-        let shim_binary = PathBuf::from(env!("CARGO_BIN_EXE_pannier"));
+        let shim_binary = PathBuf::from(program());
         Launcher::new(LauncherConfig { shim_binary, cgroup: self.layer.clone() })
     }
 
@@ -386,7 +390,7 @@ async fn a_new_agent_finds_running_and_ended_tasks() {
 async fn an_agent_that_is_killed() {
     let Ok(plan) = std::env::var("PANNIER_TEST_PLAN") else { return };
     let layer = CgroupLayer::detect(&std::env::var("PANNIER_TEST_PARENT").unwrap());
-    let shim_binary = PathBuf::from(env!("CARGO_BIN_EXE_pannier"));
+    let shim_binary = PathBuf::from(program());
     let launcher = Launcher::new(LauncherConfig { shim_binary, cgroup: layer });
     let _task = launcher.launch(&serde_json::from_str(&plan).unwrap()).await.unwrap();
     kill(Pid::this(), Signal::SIGKILL).unwrap();
@@ -578,7 +582,7 @@ async fn a_shim_is_small_and_holds_none_of_the_agents_files() {
 async fn the_binary_cannot_be_overwritten_through_a_shim() {
     let bench = Bench::new();
     let binary = bench.root.path().join("pannier");
-    fs::copy(env!("CARGO_BIN_EXE_pannier"), &binary).unwrap();
+    fs::copy(program(), &binary).unwrap();
     if let Err(error) = pannier::runtime::shim::sealed::SealedBinary::open(&binary) {
         return pannier::util::skipped::skipped(format_args!("no detached mounts here: {error}"));
     }

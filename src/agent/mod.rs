@@ -48,7 +48,6 @@ use tracing::{error, info, warn};
 
 #[cfg(test)]
 pub(crate) use self::cluster::membership;
-/// The messages that joining machines and servers exchange.
 pub use self::cluster::messages;
 use self::data_dir::DataDir;
 use self::process::End;
@@ -56,6 +55,8 @@ use self::upgrade::Upgrade;
 pub use self::upgrade::roll_back_unless_started;
 use crate::cli::AgentArgs;
 use crate::util::open_files;
+/// The messages that joining machines and servers exchange.
+pub use leave::leave;
 
 /// The reason why the agent did not start or had to stop. The operator sees this text.
 #[derive(Debug, thiserror::Error)]
@@ -152,7 +153,7 @@ pub fn run(args: AgentArgs) -> ExitCode {
             1
         }
     };
-    leave::leave(exit_code)
+    leave(exit_code)
 }
 
 /// At least two, so that one blocking decision never stops the agent. Few, because small machines need their cores for tasks.

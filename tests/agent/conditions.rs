@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use crate::support::{BINARY, TestAgent, signal};
+use crate::support::{TestAgent, program, signal};
 
 const CRASHING: &str = r#"
 job "crashing" {
@@ -61,7 +61,7 @@ fn a_crash_loop_is_told_everywhere_with_its_cause() {
     let path = agent.dir.path().join("crashing.nomad.hcl");
     fs::write(&path, CRASHING).expect("the jobspec");
     let output = fs::File::create(agent.dir.path().join("output")).expect("a file");
-    let mut command = Command::new(BINARY);
+    let mut command = Command::new(program());
     command.args(["job", "run"]).arg(&path).env("NOMAD_ADDR", agent.address()).stdin(Stdio::null()).stdout(output);
     let mut following = command.spawn().expect("the command starts");
     let said = || fs::read_to_string(agent.dir.path().join("output")).unwrap_or_default();

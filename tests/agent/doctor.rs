@@ -5,13 +5,13 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::support::BINARY;
+use crate::support::program;
 
 #[test]
 fn the_kernel_and_a_server_are_checked_before_the_installation() {
     let server = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = server.local_addr().expect("an address").to_string();
-    let output = Command::new(BINARY).args(["doctor", "-json", "-join", &address]).output().expect("the CLI runs");
+    let output = Command::new(program()).args(["doctor", "-json", "-join", &address]).output().expect("the CLI runs");
     let findings: Vec<Value> = serde_json::from_slice(&output.stdout).expect("JSON");
     let finding = |subject: &str| findings.iter().find(|finding| finding["Subject"] == subject).expect("the subject is checked");
 

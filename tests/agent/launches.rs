@@ -101,7 +101,7 @@ fn a_parameterized_job_runs_with_what_it_is_given() {
     assert_eq!(agent.get("/v1/job/greet/allocations").as_array().map(Vec::len), Some(0), "it does not run by itself");
 
     // The payload comes from standard input.
-    let mut dispatch = Command::new(crate::support::BINARY)
+    let mut dispatch = Command::new(crate::support::program())
         .args(["job", "dispatch", "-detach", "-meta", "who=you", "-id-prefix-template", "one", "greet", "-"])
         .env("NOMAD_ADDR", agent.address())
         .stdin(Stdio::piped())

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::support::{BINARY, TestAgent, is_root};
+use crate::support::{TestAgent, is_root, program};
 
 fn script(id: &str, script: &str, memory: u64) -> Value {
     json!({"Job": {"ID": id, "Type": "service", "Datacenters": ["*"], "TaskGroups": [{
@@ -107,7 +107,7 @@ fn logs_are_followed_until_the_task_ends() {
     agent.wait("the allocation", || !agent.allocations("counts").is_empty());
     let id = only_allocation(&agent, "counts");
     agent.wait("the start", || events_of(&agent, &id).iter().any(|event| event["Type"] == "Started"));
-    let follower = Command::new(BINARY)
+    let follower = Command::new(program())
         .args(["alloc", "logs", "-f", &id])
         .env("NOMAD_ADDR", agent.address())
         .stdin(Stdio::null())

@@ -5,7 +5,7 @@ use std::process::Command;
 use pannier::auth::Secret;
 use serde_json::Value;
 
-use crate::support::{BINARY, TestAgent, free_port, is_alive, is_root};
+use crate::support::{TestAgent, free_port, is_alive, is_root, program};
 
 const CONFIGURATION: &str = r#"
 datacenter = "edge-1"
@@ -111,7 +111,7 @@ fn with_acl_enabled_this_machine_needs_a_token_too() {
 
 /// Runs `pannier agent` with arguments that it must reject. Returns its output.
 fn refusal(arguments: &[&str]) -> String {
-    let output = Command::new(BINARY).arg("agent").args(arguments).output().expect("it runs");
+    let output = Command::new(program()).arg("agent").args(arguments).output().expect("it runs");
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(1), "{text}");
     text

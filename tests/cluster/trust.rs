@@ -57,7 +57,7 @@ fn the_command_line_trusts_the_authority_it_is_given_and_no_other() {
     let other = CertificateAuthority::create(Timestamp::now()).expect("an authority");
     fs::write(&stranger, pannier::tls::pem_of(other.certificate())).expect("a file");
     let run = |arguments: &[&str], environment: &[(&str, &str)]| {
-        let mut command = cluster.agent("c1").within(crate::support::BINARY);
+        let mut command = cluster.agent("c1").within(crate::support::program());
         command.args(arguments).args(["-address", &address]).env("NOMAD_TOKEN", &secret).envs(environment.iter().copied());
         let output = command.output().expect("the CLI runs");
         (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())

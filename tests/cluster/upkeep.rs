@@ -106,7 +106,7 @@ fn leadership_moves_when_asked_to_and_peers_leave_when_told_to() {
     assert!(members(&cluster).lines().any(|line| line.starts_with(&others[1]) && line.contains("failed")), "{}", members(&cluster));
     let refused = cluster.cli_refused(&leader, &["node", "status"]);
     assert!(refused.contains(&format!("1 of 2 servers do not answer ({}.global", others[1])), "{refused}");
-    let status = cluster.agent(&leader).within(crate::support::BINARY).arg("status").output().expect("the CLI runs");
+    let status = cluster.agent(&leader).within(crate::support::program()).arg("status").output().expect("the CLI runs");
     assert!(!status.status.success() && String::from_utf8_lossy(&status.stdout).contains("two-are-left"), "{status:?}");
 }
 

@@ -171,7 +171,7 @@ fn an_interrupted_upgrade_is_rolled_back_and_can_be_repeated() {
     fs::remove_file(&configuration).expect("the file is removed");
     nix::unistd::mkfifo(&configuration, nix::sys::stat::Mode::S_IRWXU).expect("a named pipe");
     let arguments = ["operator", "upgrade", new.to_str().expect("UTF-8")];
-    let mut command = cluster.agent("s1").within(crate::support::BINARY).args(arguments).spawn().expect("the command starts");
+    let mut command = cluster.agent("s1").within(crate::support::program()).args(arguments).spawn().expect("the command starts");
     let mut pipe = None;
     cluster.wait("the node's new program to start", |_| {
         pipe = fs::File::options().write(true).custom_flags(libc::O_NONBLOCK).open(&configuration).ok();
@@ -198,7 +198,7 @@ fn an_interrupted_upgrade_is_rolled_back_and_can_be_repeated() {
 
 /// Copies this build without its symbols. Returns false if that is impossible, which is reported.
 fn strip_into(file: &Path) -> bool {
-    let is_done = Command::new("strip").args([crate::support::BINARY, "-o"]).arg(file).status().is_ok_and(|status| status.success());
+    let is_done = Command::new("strip").args([crate::support::program(), "-o"]).arg(file).status().is_ok_and(|status| status.success());
     if !is_done {
         pannier::util::skipped::skipped("an upgrade by `operator upgrade`: `strip` is missing");
     }

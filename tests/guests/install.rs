@@ -10,8 +10,8 @@ use std::process::{Command, Output, Stdio};
 use pannier::util::skipped::skipped;
 use serde_json::json;
 
-use crate::support::agent_program;
 use crate::support::containers::write_image;
+use crate::support::program;
 
 /// The time limit in seconds for each start of the guest. One takes about a minute on two cores.
 const TIME_LIMIT: &str = "600";
@@ -98,7 +98,7 @@ fn run_in_guest(script: &str, prepare: impl FnOnce(&Path)) {
     }
     fs::write(files.join("node.hcl"), NODE).expect("a configuration file");
     fs::write(files.join("job.nomad.hcl"), JOB).expect("a job file");
-    must(Command::new("strip").arg(agent_program()).arg("-o").arg(work.path().join("pannier")));
+    must(Command::new("strip").arg(program()).arg("-o").arg(work.path().join("pannier")));
     prepare(work.path());
 
     let built = output(Command::new("scripts/build-systemd-guest").arg(&files).arg(work.path()));

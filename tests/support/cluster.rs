@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::preload::Preload;
 use super::remote::{Remote, within};
-use super::{BINARY, is_root, pause, signal};
+use super::{is_root, pause, program, signal};
 
 const TIMEOUT: Duration = Duration::from_secs(150);
 
@@ -350,7 +350,7 @@ impl Cluster {
 
     /// Runs the CLI in an agent's namespace. It must succeed.
     pub fn cli(&self, name: &str, arguments: &[&str]) -> String {
-        let output = self.agent(name).within(BINARY).args(arguments).output().expect("the CLI runs");
+        let output = self.agent(name).within(program()).args(arguments).output().expect("the CLI runs");
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(output.status.success(), "{arguments:?}: {text}{}", String::from_utf8_lossy(&output.stderr));
         text
@@ -358,7 +358,7 @@ impl Cluster {
 
     /// Returns the first line of output of a command that does not end by itself.
     pub fn first_line(&self, name: &str, arguments: &[&str]) -> String {
-        let mut child = self.agent(name).within(BINARY).args(arguments).stdout(Stdio::piped()).spawn().expect("the CLI runs");
+        let mut child = self.agent(name).within(program()).args(arguments).stdout(Stdio::piped()).spawn().expect("the CLI runs");
         let mut line = String::new();
         BufReader::new(child.stdout.take().expect("a pipe")).read_line(&mut line).expect("it writes text");
         let _ = child.kill();
@@ -368,7 +368,7 @@ impl Cluster {
 
     /// Runs a command that must fail. Returns its error output.
     pub fn cli_refused(&self, name: &str, arguments: &[&str]) -> String {
-        let output = self.agent(name).within(BINARY).args(arguments).output().expect("the CLI runs");
+        let output = self.agent(name).within(program()).args(arguments).output().expect("the CLI runs");
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(!output.status.success(), "{arguments:?}: {text}");
         text
@@ -441,7 +441,7 @@ impl ClusterAgent {
         let second = self.dir.join("more.hcl");
         fs::write(&second, more).expect("the configuration is written");
         let log = File::options().create(true).append(true).open(self.dir.join("agent.log")).expect("the log opens");
-        let binary = self.binary.as_ref().map_or(BINARY, |path| path.to_str().expect("UTF-8"));
+        let binary = self.binary.as_ref().map_or(super::program_for(&self.env), |path| path.to_str().expect("UTF-8"));
         let mut command = self.within(binary);
         command
             .args(["agent", "-config"])

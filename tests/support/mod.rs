@@ -10,6 +10,7 @@ pub mod containers;
 pub mod faults;
 pub mod leftovers;
 pub mod preload;
+mod program;
 pub mod remote;
 pub mod sleepers;
 
@@ -26,12 +27,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-pub const BINARY: &str = env!("CARGO_BIN_EXE_pannier");
-
-/// The program of test agents: this build, or the one that `PANNIER_PROGRAM` names, such as a released one.
-pub fn agent_program() -> PathBuf {
-    std::env::var_os("PANNIER_PROGRAM").map_or_else(|| BINARY.into(), PathBuf::from)
-}
+pub use program::{program, program_for};
 
 /// Long, since CI machines are busy, and some tests emulate several virtual machines. Waits end as soon as their condition holds.
 const TIMEOUT: Duration = Duration::from_secs(150);
@@ -152,7 +148,7 @@ impl TestAgent {
     /// The agent's command line, for tests that want it to fail.
     pub fn command(&self) -> Command {
         let log = File::options().create(true).append(true).open(self.log_path()).expect("the log opens");
-        let mut command = Command::new(agent_program());
+        let mut command = Command::new(program_for(&self.env));
         command
             .arg("agent")
             .args(&self.mode)
@@ -217,7 +213,7 @@ impl TestAgent {
 
     /// Runs the CLI against this agent.
     pub fn cli(&self, args: &[&str]) -> Output {
-        Command::new(BINARY).args(args).env("NOMAD_ADDR", self.address()).stdin(Stdio::null()).output().expect("the CLI runs")
+        Command::new(program()).args(args).env("NOMAD_ADDR", self.address()).stdin(Stdio::null()).output().expect("the CLI runs")
     }
 
     /// Runs the CLI and returns its standard output; it must succeed.

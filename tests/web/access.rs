@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 
-use crate::support::{BINARY, TestAgent};
+use crate::support::{TestAgent, program};
 use crate::{browser, check, script};
 
 /// Returns the agent, its address and the operator's token.
@@ -85,7 +85,7 @@ fn the_command_line_serves_the_pages_to_its_own_user() {
     agent.run_job(&script("web", 1, "sleep 1000"));
     agent.wait_count("web", "running", 1);
     let command = |token: &str| {
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(program());
         command.args(["ui", "-authenticate", "-show-url", "-address", &home, "-ca-cert"]).arg(agent.data_dir().join("server/tls/ca.pem"));
         command.env("NOMAD_TOKEN", token);
         command
