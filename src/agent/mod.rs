@@ -48,15 +48,15 @@ use tracing::{error, info, warn};
 
 #[cfg(test)]
 pub(crate) use self::cluster::membership;
+/// The messages that joining machines and servers exchange.
 pub use self::cluster::messages;
 use self::data_dir::DataDir;
+pub use self::leave::leave;
 use self::process::End;
 use self::upgrade::Upgrade;
 pub use self::upgrade::roll_back_unless_started;
 use crate::cli::AgentArgs;
 use crate::util::open_files;
-/// The messages that joining machines and servers exchange.
-pub use leave::leave;
 
 /// The reason why the agent did not start or had to stop. The operator sees this text.
 #[derive(Debug, thiserror::Error)]
