@@ -38,6 +38,7 @@ pub async fn place(program: &[OsString], placement: &Placement, input: Input) ->
     let pipe = child.stdin.take().map(tokio::process::ChildStdin::into_owned_fd).transpose().map_err(|error| failed(error.to_string()))?;
     let sending = directory.zip(pipe).map(|(directory, pipe)| tokio::task::spawn_blocking(move || send(&directory, File::from(pipe))));
     let output = child.wait_with_output().await.map_err(|error| failed(error.to_string()))?;
+    pannier_util::crash::report("unpacker of an artifact", output.status);
     if !output.status.success() {
         let message = if output.stdout.is_empty() { &output.stderr } else { &output.stdout };
         let message: String = String::from_utf8_lossy(message).trim().chars().take(500).collect();

@@ -9,6 +9,8 @@ pub mod blocking;
 pub mod byte_size;
 pub mod clock;
 pub mod cpu_list;
+#[cfg(target_os = "linux")]
+pub mod crash;
 pub mod cron;
 pub mod default_route;
 pub mod errors;

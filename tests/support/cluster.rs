@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::preload::Preload;
 use super::remote::{Remote, within};
-use super::{is_root, pause, program, signal};
+use super::{crash, is_root, pause, program, signal};
 
 const TIMEOUT: Duration = Duration::from_secs(150);
 
@@ -64,6 +64,8 @@ pub struct ClusterAgent {
     /// Variables for the agent's process.
     env: Vec<(String, String)>,
     child: Option<Child>,
+    /// How its earlier processes ended.
+    exits: Vec<ExitStatus>,
 }
 
 impl Cluster {
@@ -117,6 +119,7 @@ impl Cluster {
             binary: None,
             env: Vec::new(),
             child: None,
+            exits: Vec::new(),
         };
         self.agents.insert(name.to_owned(), agent);
     }
@@ -350,7 +353,7 @@ impl Cluster {
 
     /// Runs the CLI in an agent's namespace. It must succeed.
     pub fn cli(&self, name: &str, arguments: &[&str]) -> String {
-        let output = self.agent(name).within(program()).args(arguments).output().expect("the CLI runs");
+        let output = crash::output(self.agent(name).within(program()).args(arguments));
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(output.status.success(), "{arguments:?}: {text}{}", String::from_utf8_lossy(&output.stderr));
         text
@@ -368,7 +371,7 @@ impl Cluster {
 
     /// Runs a command that must fail. Returns its error output.
     pub fn cli_refused(&self, name: &str, arguments: &[&str]) -> String {
-        let output = self.agent(name).within(program()).args(arguments).output().expect("the CLI runs");
+        let output = crash::output(self.agent(name).within(program()).args(arguments));
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(!output.status.success(), "{arguments:?}: {text}");
         text
@@ -411,6 +414,10 @@ impl Drop for Cluster {
             let _ = ip(&["netns", "del", &agent.namespace]);
         }
         let _ = ip(&["netns", "del", &self.hub()]);
+        for agent in self.agents.values() {
+            crash::check_log(&agent.log());
+            agent.exits.iter().for_each(|status| crash::check_status(*status, || agent.log()));
+        }
     }
 }
 
@@ -461,8 +468,9 @@ impl ClusterAgent {
 
     fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            signal(child.id(), "KILL");
-            let _ = child.wait();
+            // An agent that has ended is reaped already, and its id may be another process's.
+            let _ = child.kill();
+            self.exits.extend(child.wait());
         }
     }
 

@@ -60,7 +60,7 @@ pub fn write_image(path: &Path, name: &str, config: &Value) {
     archive.finish().expect("the archive is written");
 }
 
-fn layer() -> Vec<u8> {
+pub(super) fn layer() -> Vec<u8> {
     let mut layer = tar::Builder::new(Vec::new());
     for (dir, mode, owner) in [("bin", 0o755, 0), ("data", 0o700, 1000), ("etc", 0o755, 0), ("tmp", 0o1777, 0)] {
         entry(&mut layer, tar::EntryType::Directory, dir, mode, owner, b"");

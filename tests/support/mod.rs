@@ -7,7 +7,9 @@
 pub mod browser;
 pub mod cluster;
 pub mod containers;
+pub mod crash;
 pub mod faults;
+pub mod hub;
 pub mod leftovers;
 pub mod preload;
 mod program;
@@ -137,6 +139,7 @@ impl TestAgent {
     pub fn ended(&mut self) -> Option<ExitStatus> {
         let status = self.child.as_mut()?.try_wait().expect("the agent can be waited for")?;
         self.child = None;
+        crash::check_status(status, || self.log());
         Some(status)
     }
 
@@ -187,7 +190,7 @@ impl TestAgent {
     pub fn kill_agent(&mut self) {
         let mut child = self.child.take().expect("the agent runs");
         child.kill().expect("SIGKILL");
-        child.wait().expect("the agent is reaped");
+        crash::check_status(child.wait().expect("the agent is reaped"), || self.log());
     }
 
     /// Sends SIGINT, like Ctrl-C.
@@ -197,6 +200,7 @@ impl TestAgent {
         let started = Instant::now();
         loop {
             if let Some(status) = child.try_wait().expect("the agent can be waited for") {
+                crash::check_status(status, || self.log());
                 return status;
             }
             if started.elapsed() > TIMEOUT {
@@ -213,7 +217,7 @@ impl TestAgent {
 
     /// Runs the CLI against this agent.
     pub fn cli(&self, args: &[&str]) -> Output {
-        Command::new(program()).args(args).env("NOMAD_ADDR", self.address()).stdin(Stdio::null()).output().expect("the CLI runs")
+        crash::output(Command::new(program()).args(args).env("NOMAD_ADDR", self.address()).stdin(Stdio::null()))
     }
 
     /// Runs the CLI and returns its standard output; it must succeed.
@@ -318,16 +322,20 @@ fn hierarchies() -> Vec<PathBuf> {
 
 impl Drop for TestAgent {
     fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
+        let status = self.child.take().and_then(|mut child| {
             signal(child.id(), "INT");
             let started = Instant::now();
             while matches!(child.try_wait(), Ok(None)) && started.elapsed() < Duration::from_secs(20) {
                 pause();
             }
             let _ = child.kill();
-            let _ = child.wait();
-        }
+            child.wait().ok()
+        });
         sweep(&self.cgroup_parent, self.dir.path());
+        crash::check_log(&self.log());
+        if let Some(status) = status {
+            crash::check_status(status, || self.log());
+        }
     }
 }
 

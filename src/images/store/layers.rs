@@ -106,6 +106,7 @@ impl Layers {
         command.env_clear().stdin(Stdio::from(layer)).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         let child = command.spawn().map_err(|error| Cause::Store(format!("cannot start {}: {error}", program.display())))?;
         let output = child.wait_with_output().await?;
+        pannier_util::crash::report("unpacker of a layer", output.status);
         match Report::parse(&output.stdout) {
             Some(Report::Unpacked { digest, implied }) => Ok(Unpacked { scratch, digest, implied }),
             Some(Report::Invalid(reason)) => Err(Cause::Invalid(reason)),

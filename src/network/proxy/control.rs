@@ -60,7 +60,7 @@ impl Proxies {
             BufReader::new(output).read_line(&mut answer).map_err(start_error)?;
         }
         if answer != "\n" {
-            let _ = child.wait();
+            reap(&mut child);
             return Err(ProxyError::Refused(answer.trim().to_owned()));
         }
         self.children.insert(alloc.to_owned(), child);
@@ -80,7 +80,7 @@ impl Proxies {
             }
         }
         if let Some(mut child) = self.children.remove(alloc) {
-            let _ = child.wait();
+            reap(&mut child);
         }
         // A proxy that was killed leaves its socket behind.
         let _ = fs::remove_file(socket_path(&self.state_dir, alloc));
@@ -91,6 +91,12 @@ impl Proxies {
         let mut description = String::new();
         BufReader::new(connect(&self.state_dir, alloc)?).read_line(&mut description).ok()?;
         serde_json::from_str(&description).ok()
+    }
+}
+
+fn reap(proxy: &mut Child) {
+    if let Ok(status) = proxy.wait() {
+        pannier_util::crash::report("proxy for published ports", status);
     }
 }
 

@@ -77,8 +77,8 @@ impl ShimStarter {
     /// Starts the process that runs a command beside a task. Returns its socket. Closing the socket ends the command.
     pub fn exec(&self, run_dir: &Path) -> io::Result<UnixStream> {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
-        let mut helper = self.command(run_dir, Some(EXEC))?.stdin(OwnedFd::from(theirs)).spawn()?;
-        tokio::spawn(async move { helper.wait().await });
+        let helper = self.command(run_dir, Some(EXEC))?.stdin(OwnedFd::from(theirs)).spawn()?;
+        tokio::spawn(reap(helper));
         ours.set_nonblocking(true)?;
         UnixStream::from_std(ours)
     }
@@ -110,7 +110,13 @@ async fn settle_and_reap(mut shim: Child, group: Option<PathBuf>) {
         // The shim is not reaped yet, so the pid is still valid. If the move fails, the shim works in the agent's cgroup as well.
         let _ = tokio::task::spawn_blocking(move || cgroup::enter(&group, pid)).await;
     }
-    let _ = shim.wait().await;
+    reap(shim).await;
+}
+
+async fn reap(mut shim: Child) {
+    if let Ok(status) = shim.wait().await {
+        pannier_util::crash::report("shim of a task", status);
+    }
 }
 
 async fn read_readiness(shim: &mut Child) -> Result<Readiness, ShimFailure> {
