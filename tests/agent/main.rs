@@ -9,6 +9,7 @@ mod deployments;
 mod doctor;
 mod examples;
 mod faults;
+mod first_job;
 mod launches;
 mod live;
 mod main_path;
