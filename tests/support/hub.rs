@@ -40,7 +40,8 @@ pub fn serve_image(config: &Value) -> String {
             let token = json!({"token": TOKEN, "access_token": TOKEN, "expires_in": 300, "issued_at": "2026-01-01T00:00:00.123456789Z"});
             (200, "Content-Type: application/json\r\n".to_owned(), token.to_string().into_bytes())
         } else if authorization != Some(&format!("Bearer {TOKEN}")) {
-            let challenge = format!(r#"Bearer realm="http://{own}/token",service="registry.docker.io",scope="repository:library/web:pull""#);
+            let challenge =
+                format!(r#"Bearer realm="http://{own}/token",service="registry.docker.io",scope="repository:library/web:pull""#);
             let errors = json!({"errors": [{"code": "UNAUTHORIZED", "message": "authentication required", "detail": null}]});
             (401, format!("Www-Authenticate: {challenge}\r\n"), errors.to_string().into_bytes())
         } else if target.contains("/blobs/") {
@@ -93,7 +94,8 @@ fn listen(respond: impl Fn(&str, &str, Option<&str>) -> Response + Send + 'stati
         let head: Vec<String> = BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
         let mut words = head.first()?.split(' ');
         let (method, target) = (words.next()?, words.next()?);
-        let authorization = head.iter().filter_map(|line| line.split_once(": ")).find(|(name, _)| name.eq_ignore_ascii_case("authorization"));
+        let authorization =
+            head.iter().filter_map(|line| line.split_once(": ")).find(|(name, _)| name.eq_ignore_ascii_case("authorization"));
         let Response { status, headers, body } = respond(&own, target, authorization.map(|(_, value)| value));
         write!(stream, "HTTP/1.1 {status} -\r\nConnection: close\r\n{headers}Content-Length: {}\r\n\r\n", body.len()).ok()?;
         stream.write_all(if method == "HEAD" { &[] } else { &body }).ok()
