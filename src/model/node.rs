@@ -10,6 +10,9 @@ use crate::util::clock::Timestamp;
 /// The attribute that describes a problem with the node's disk. It is missing if there is none.
 pub const DISK_PROBLEM: &str = "unique.storage.problem";
 
+/// The attribute that describes a problem with the networks of the node's allocations, and its remedy. It is missing if there is none.
+pub const NETWORK_PROBLEM: &str = "unique.network.problem";
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Node {
     pub id: NodeId,
@@ -76,7 +79,7 @@ impl Node {
     /// The reason for its status, or the problem that it has although it is ready.
     pub fn description(&self) -> &str {
         if self.status_description.is_empty() {
-            self.attributes.get(DISK_PROBLEM).map_or("", |problem| problem)
+            self.attributes.get(DISK_PROBLEM).or_else(|| self.attributes.get(NETWORK_PROBLEM)).map_or("", |problem| problem)
         } else {
             &self.status_description
         }
