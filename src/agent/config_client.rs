@@ -1,7 +1,7 @@
 //! The block `client` of the agent's configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -11,6 +11,8 @@ use serde::Deserialize;
 use super::config_address;
 use super::config_server::{ServerJoin, Servers};
 use crate::artifacts::ArtifactOptions;
+use crate::network::{MTU_RANGE, NetworkConfig};
+use crate::node::NodeConfig;
 use crate::util::settings;
 
 settings! {
@@ -52,12 +54,16 @@ settings! {
         pub cgroup_parent: String = "pannier".to_owned();
         /// Name of the bridge for groups in `bridge` mode.
         pub bridge_network_name: String = "pannier".to_owned();
-        /// IPv4 subnet of the bridge; by default `172.26.64.0/20`.
+        /// IPv4 subnet of the bridge; by default a free one.
         pub bridge_network_subnet: Option<Ipv4Net> = None, from parse_subnet;
         /// IPv6 subnet of the bridge; by default none.
         pub bridge_network_subnet_ipv6: Option<Ipv6Net> = None, from parse_subnet;
         /// Whether allocations can use their own published ports.
         pub bridge_network_hairpin_mode: bool = true;
+        /// MTU of the bridge; by default the uplink's, up to 1500.
+        pub bridge_network_mtu: Option<u32> = None, from check_mtu;
+        /// Whether the node may route between its other networks.
+        pub bridge_network_allow_routing: bool = false;
         /// Directories with CNI plugins, separated by colons.
         pub cni_path: String = "/opt/cni/bin".to_owned();
         /// Directory with the configuration of CNI networks.
@@ -163,6 +169,31 @@ impl TryFrom<String> for DeviceName {
 
 fn parse_interface(text: String) -> Result<Option<String>, String> {
     config_address::expand(&text).map(|name| Some(name).filter(|name| !name.is_empty()))
+}
+
+impl ClientSection {
+    /// The settings for the networks of allocations. Reads the machine's routes if no subnet is set.
+    pub fn network(&self, data_dir: &Path) -> NetworkConfig {
+        let config = NetworkConfig {
+            bridge: self.bridge_network_name.clone(),
+            subnet_v6: self.bridge_network_subnet_ipv6,
+            hairpin: self.bridge_network_hairpin_mode,
+            mtu: self.bridge_network_mtu,
+            allow_routing: self.bridge_network_allow_routing,
+            cni_path: std::env::split_paths(&self.cni_path).collect(),
+            cni_config_dir: self.cni_config_dir.clone(),
+            ..NodeConfig::new(data_dir.to_owned()).bridge
+        };
+        NetworkConfig { subnet: self.bridge_network_subnet.unwrap_or_else(|| config.default_subnet()), ..config }
+    }
+}
+
+fn check_mtu(mtu: u32) -> Result<Option<u32>, String> {
+    if MTU_RANGE.contains(&mtu) {
+        Ok(Some(mtu))
+    } else {
+        Err(format!("{mtu} is not between {} and {}", MTU_RANGE.start(), MTU_RANGE.end()))
+    }
 }
 
 fn parse_subnet<T: FromStr>(text: String) -> Result<Option<T>, String> {

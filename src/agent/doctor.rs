@@ -5,7 +5,7 @@ use std::io;
 use std::net::{TcpListener, TcpStream, ToSocketAddrs as _};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::process::{Command, ExitCode, Stdio};
+use std::process::ExitCode;
 use std::time::Duration;
 
 use nix::sys::statvfs::statvfs;
@@ -16,8 +16,7 @@ use super::config::{AgentConfig, DEFAULT_DATA_DIR, DEFAULT_RPC_PORT};
 use super::{AgentError, config_file};
 use crate::api::ROOT_SOCKET;
 use crate::cli::{AgentArgs, DoctorArgs};
-use crate::network::NetworkManager;
-use crate::node::NodeConfig;
+use crate::network::{Inspection, NetworkConfig, NetworkManager};
 use crate::runtime::cgroup::{CgroupLayer, CgroupMode, Controller};
 use crate::runtime::drivers::raw_exec::RawExecOptions;
 use crate::runtime::drivers::{self, DriversConfig};
@@ -61,7 +60,9 @@ pub fn run(args: &DoctorArgs) -> ExitCode {
     let (installed, defaults) = (installed_config(), AgentConfig::default());
     let config = installed.as_ref().and_then(|config| config.as_ref().ok()).unwrap_or(&defaults);
     let data_dir = args.data_dir.as_deref().or(config.data_dir.as_deref()).unwrap_or(Path::new(DEFAULT_DATA_DIR));
-    let mut findings = vec![kernel(), cgroups(), namespaces(), bridge(data_dir), firewall(), clock(), resolver(), disk(data_dir)];
+    let mut findings = vec![kernel(), cgroups(), namespaces()];
+    findings.extend(network(config.client.network(data_dir)));
+    findings.extend([clock(), resolver(), disk(data_dir)]);
     findings.extend(ports(config, data_dir));
     findings.extend(task_drivers());
     findings.extend(with_ports(&args.join).iter().map(|address| server(address)));
@@ -107,14 +108,31 @@ fn namespaces() -> Finding {
     }
 }
 
-/// Creates a bridge in a temporary network namespace.
-fn bridge(data_dir: &Path) -> Finding {
-    let manager = NetworkManager::new(NodeConfig::new(data_dir.to_owned()).bridge);
+/// Creates a bridge in a temporary network namespace, and examines the machine's own routes and firewalls.
+fn network(config: NetworkConfig) -> Vec<Finding> {
+    let has_nft = config.nft.is_some();
+    let manager = NetworkManager::new(config);
+    let inspect = async {
+        manager.check().await?;
+        manager.inspect().await
+    };
     let runtime = tokio::runtime::Builder::new_current_thread().build().map_err(|error| error.to_string());
-    match runtime.and_then(|runtime| runtime.block_on(manager.check()).map_err(|error| error.to_string())) {
-        Ok(()) => Finding::new(Verdict::Fine, "bridge networks", "work"),
+    let inspection = runtime.and_then(|runtime| runtime.block_on(inspect).map_err(|error| error.to_string()));
+    let bridge = match &inspection {
+        Ok(Inspection { subnet, mtu, .. }) => {
+            Finding::new(Verdict::Fine, "bridge networks", format!("work, in {subnet} with an MTU of {mtu}"))
+        }
         Err(reason) => Finding::new(Verdict::Limited, "bridge networks", format!("tasks can only use the machine's network: {reason}")),
-    }
+    };
+    [bridge, published_ports(has_nft)].into_iter().chain(inspection.iter().flat_map(firewalls)).collect()
+}
+
+fn firewalls(inspection: &Inspection) -> Vec<Finding> {
+    let obstacles = inspection.obstacles.iter().map(|obstacle| {
+        Finding::new(if obstacle.is_removed_by_agent() { Verdict::Fine } else { Verdict::Limited }, "firewall", obstacle.to_string())
+    });
+    let text = "off between the machine's other networks; `client { bridge_network_allow_routing = true }` allows it";
+    obstacles.chain(inspection.prevents_routing.then(|| Finding::new(Verdict::Fine, "routing", text))).collect()
 }
 
 fn cgroups() -> Finding {
@@ -136,14 +154,13 @@ fn cgroups() -> Finding {
     Finding::new(Verdict::Fine, "cgroups", format!("{}, with limits for CPU and memory", layer.mode().name()))
 }
 
-fn firewall() -> Finding {
-    let found = Command::new("nft").arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
-    match found {
-        Ok(status) if status.success() => Finding::new(Verdict::Fine, "published ports", "by nftables"),
-        _ => Finding::new(
+fn published_ports(has_nft: bool) -> Finding {
+    match has_nft {
+        true => Finding::new(Verdict::Fine, "published ports", "by nftables"),
+        false => Finding::new(
             Verdict::Limited,
             "published ports",
-            "by a process of pannier, which is slower: install nftables (on Debian, `apt-get install nftables`)",
+            "by a process of pannier, and bridge networks do not reach the outside: install nftables (on Debian, `apt-get install nftables`)",
         ),
     }
 }

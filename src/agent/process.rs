@@ -37,7 +37,6 @@ use crate::api::events::EventBroker;
 use crate::api::handles::{ClusterHandle, ServerHandle};
 use crate::api::{self, ApiContext};
 use crate::model::{DeviceGroup, DeviceInstance, HostVolume, MebiBytes, MegaHertz, NodeId, Text};
-use crate::network::NetworkConfig;
 use crate::node::config::{HostNetwork, Reserved};
 use crate::node::{FollowedData, Node, NodeConfig, NodeHandle, OtherNodes};
 use crate::raft::{Raft, RaftConfig};
@@ -404,18 +403,9 @@ fn node_config(config: &AgentConfig, data_dir: &Path, address: SocketAddr) -> No
     let defaults = NodeConfig::new(data_dir.to_owned());
     // A dev agent on loopback cannot be reached from other machines, so its tasks are not reachable either.
     let loopback = (config.dev && !config.is_reachable()).then_some("lo");
-    let bridge = NetworkConfig {
-        bridge: section.bridge_network_name.clone(),
-        subnet: section.bridge_network_subnet.unwrap_or(defaults.bridge.subnet),
-        subnet_v6: section.bridge_network_subnet_ipv6,
-        hairpin: section.bridge_network_hairpin_mode,
-        cni_path: std::env::split_paths(&section.cni_path).collect(),
-        cni_config_dir: section.cni_config_dir.clone(),
-        ..defaults.bridge.clone()
-    };
     let ports_of_networks = section.host_network.values().flat_map(|network| &network.reserved_ports);
     NodeConfig {
-        bridge,
+        bridge: section.network(data_dir),
         name: Some(config.node_name().into()),
         region: config.region.as_str().into(),
         datacenter: config.datacenter.as_str().into(),

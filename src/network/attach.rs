@@ -32,6 +32,7 @@ pub fn attach(
     namespace: &mut Namespace,
     bridge: &Link,
     address: Ipv4Addr,
+    mtu: u32,
     config: &NetworkConfig,
 ) -> Result<bool, NetworkError> {
     let port = port_name(address);
@@ -45,11 +46,16 @@ pub fn attach(
                 netlink.attach(outside.index, bridge.index).attempt(context)?;
                 netlink.set_hairpin(outside.index, config.hairpin).attempt(context)?;
             }
+            // The bridge takes the smallest MTU of its ports.
+            if (outside.mtu, inside.mtu) != (mtu, mtu) {
+                namespace.netlink.set_mtu(inside.index, mtu).attempt(context)?;
+                netlink.set_mtu(outside.index, mtu).attempt(context)?;
+            }
             configure(&mut namespace.netlink, inside.index, address, config)?;
             return Ok(!connected);
         }
     }
-    create(netlink, namespace, &port, bridge, Mac::for_address(address)).attempt(context)?;
+    create(netlink, namespace, &port, bridge, Mac::for_address(address), mtu).attempt(context)?;
     let missing = || io::Error::from(io::ErrorKind::NotFound);
     let outside = netlink.link(&port).and_then(|link| link.ok_or_else(missing)).attempt(context)?;
     netlink.set_hairpin(outside.index, config.hairpin).attempt(context)?;
@@ -58,13 +64,13 @@ pub fn attach(
     Ok(true)
 }
 
-fn create(netlink: &mut Netlink, namespace: &Namespace, port: &str, bridge: &Link, mac: Mac) -> io::Result<()> {
+fn create(netlink: &mut Netlink, namespace: &Namespace, port: &str, bridge: &Link, mac: Mac, mtu: u32) -> io::Result<()> {
     let peer = VethPeer { name: INTERFACE, mac, namespace: namespace.file.as_fd() };
-    match netlink.create_veth(port, bridge.index, peer) {
+    match netlink.create_veth(port, bridge.index, mtu, peer) {
         // A crash left this interface. The namespace with its other end can no longer be found.
         Err(error) if error.raw_os_error() == Some(libc::EEXIST) => {
             netlink.delete_links(&[port.to_owned()])?;
-            netlink.create_veth(port, bridge.index, peer)
+            netlink.create_veth(port, bridge.index, mtu, peer)
         }
         result => result,
     }

@@ -2,14 +2,22 @@
 
 use std::env;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::error::NetworkError;
+use crate::subnet;
 
 /// Length limit of interface names, in bytes.
 const NAME_LIMIT: usize = 15;
+
+/// From the packet size that every IPv4 host must accept, to the limit of a veth pair.
+pub const MTU_RANGE: RangeInclusive<u32> = 576..=65_535;
+
+/// Linux removes IPv6 from an interface with a smaller MTU.
+const MIN_MTU_V6: u32 = 1280;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NetworkConfig {
@@ -22,6 +30,10 @@ pub struct NetworkConfig {
     /// Whether the bridge may send a packet back to the allocation that it came from. Without this, an allocation may not reach its own
     /// published ports.
     pub hairpin: bool,
+    /// The MTU of the allocations' interfaces. `None`: that of the node's uplink, at most 1500.
+    pub mtu: Option<u32>,
+    /// Whether the node may route between its other networks, even if only pannier turned on IP forwarding.
+    pub allow_routing: bool,
     /// Contains the namespaces (`netns/<alloc>`) and the addresses (`leases/<alloc>.json`).
     pub state_dir: PathBuf,
     /// The path of `nft`. Without it, a proxy process for each allocation publishes its ports, and allocations cannot connect to other
@@ -40,16 +52,28 @@ impl NetworkConfig {
     pub fn new(state_dir: PathBuf) -> Self {
         Self {
             bridge: "pannier".to_owned(),
-            subnet: Ipv4Net::new_assert(Ipv4Addr::new(172, 26, 64, 0), 20),
+            subnet: subnet::DEFAULTS[0],
             subnet_v6: None,
             hairpin: true,
+            mtu: None,
+            allow_routing: false,
             state_dir,
-            nft: find_nft(),
+            nft: find_program("nft"),
             // This path works even after an upgrade has replaced the binary.
             proxy: PathBuf::from("/proc/self/exe"),
             cni_path: vec![PathBuf::from("/opt/cni/bin")],
             cni_config_dir: PathBuf::from("/opt/cni/config"),
         }
+    }
+
+    /// The subnet for a node without a setting: the usual one, unless the node has other uses for its addresses.
+    pub fn default_subnet(&self) -> Ipv4Net {
+        // The same error is reported when the bridge is needed.
+        subnet::choose(self).unwrap_or(subnet::DEFAULTS[0])
+    }
+
+    pub(crate) fn min_mtu(&self) -> u32 {
+        if self.subnet_v6.is_some() { MIN_MTU_V6 } else { *MTU_RANGE.start() }
     }
 
     pub(crate) fn check(&self) -> Result<(), NetworkError> {
@@ -64,6 +88,9 @@ impl NetworkConfig {
         }
         if self.subnet.prefix_len() > 30 {
             return invalid(format!("the bridge's subnet {} has no room for allocations; use a prefix of /30 or shorter", self.subnet));
+        }
+        if let Some(mtu) = self.mtu.filter(|mtu| *mtu < self.min_mtu() || mtu > MTU_RANGE.end()) {
+            return invalid(format!("the bridge's MTU {mtu} must be between {} and {}", self.min_mtu(), MTU_RANGE.end()));
         }
         match self.subnet_v6 {
             Some(subnet) if 128 - subnet.prefix_len() < 32 - self.subnet.prefix_len() => {
@@ -102,11 +129,11 @@ impl NetworkConfig {
     }
 }
 
-/// Finds `nft`. The `PATH` of a service often lacks the directories for root's programs.
-fn find_nft() -> Option<PathBuf> {
+/// Finds a program. The `PATH` of a service often lacks the directories for root's programs.
+pub(crate) fn find_program(name: &str) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
     let directories = env::split_paths(&path).chain(["/usr/sbin", "/sbin", "/usr/local/sbin"].map(PathBuf::from));
-    directories.map(|directory| directory.join("nft")).find(|program| program.is_file())
+    directories.map(|directory| directory.join(name)).find(|program| program.is_file())
 }
 
 #[cfg(test)]
@@ -134,6 +161,7 @@ mod tests {
         assert!(refused(|config| config.bridge = "a\" accept".into()).contains("must start with a letter"));
         assert!(refused(|config| config.bridge = "a-bridge-with-a-long-name".into()).contains("at most 15"));
         assert!(refused(|config| config.subnet = "10.0.0.0/31".parse().unwrap()).contains("no room"));
+        assert!(refused(|config| config.mtu = Some(100)).contains("between 576 and 65535"));
         assert!(refused(|config| config.subnet_v6 = Some("fd00::/120".parse().unwrap())).contains("as many addresses"));
     }
 }

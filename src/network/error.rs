@@ -30,9 +30,13 @@ pub enum NetworkError {
     PortInUse { port: u16, process: String },
     #[error("all addresses of {subnet} are in use; set a larger subnet for the bridge")]
     AddressesExhausted { subnet: IpNet },
-    #[error("the bridge's subnet {subnet} overlaps the route to {route} by {link}; set another subnet for the bridge")]
+    #[error("the bridge's subnet {subnet} overlaps the route to {route} by {link}; set another bridge_network_subnet")]
     SubnetInUse { subnet: IpNet, route: IpNet, link: String },
-    #[error("an interface {name} exists that this agent did not make; remove it, or set another name for the bridge")]
+    #[error(
+        "Nomad's bridge uses the subnet {subnet}; if Nomad no longer runs here, run `ip link delete nomad`, else set another bridge_network_subnet"
+    )]
+    SubnetOfNomad { subnet: IpNet },
+    #[error("an interface {name} exists that this agent did not make; remove it, or set another bridge_network_name")]
     BridgeNotOurs { name: String },
     #[error("allocations have addresses outside of the bridge's subnet {subnet}; set the former subnet until this node is drained")]
     SubnetChanged { subnet: IpNet },

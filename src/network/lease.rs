@@ -72,6 +72,12 @@ impl Leases {
         Ok(serde_json::from_slice(&text)?)
     }
 
+    /// The addresses in the readable leases. Changes nothing, so another process may be using them.
+    pub fn addresses(state_dir: &Path) -> Vec<Ipv4Addr> {
+        let files = fs::read_dir(state_dir.join(DIRECTORY)).into_iter().flatten().flatten();
+        files.filter_map(|file| serde_json::from_slice::<Lease>(&fs::read(file.path()).ok()?).ok()).map(|lease| lease.address).collect()
+    }
+
     pub fn get(&self, alloc: &str) -> Option<&Lease> {
         self.by_alloc.get(alloc)
     }

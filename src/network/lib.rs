@@ -20,8 +20,12 @@
 //! | `manager`, `steps` | the steps of each call, and their order |
 //! | `lease` | which allocation has which address and ports |
 //! | `namespace`, `bridge`, `attach` | namespaces, the bridge, and the veth pairs between them |
-//! | `firewall` | nftables rules and published ports |
-//! | `proxy` | published ports without nftables |
+//! | `subnet`, `uplink` | the bridge's subnet and MTU |
+//! | `firewall`, `udp_flows` | nftables rules and published ports; firewalls of other programs |
+//! | `forwarding` | IP forwarding, without making the node a router |
+//! | `watch` | when to repair what other programs have changed |
+//! | `probe`, `inspect` | whether bridge networks work on this machine |
+//! | `proxy` | published ports that nftables cannot translate |
 //! | `cni` | networks of CNI plugins |
 //! | `guest`, `tap`, `dhcp` | virtual machines in an allocation's network |
 //! | `files` | `resolv.conf` and `hosts` of an allocation |
@@ -35,8 +39,10 @@ mod dhcp;
 mod error;
 mod files;
 mod firewall;
+mod forwarding;
 mod guest;
 mod host_ports;
+mod inspect;
 mod lease;
 mod mac;
 mod manager;
@@ -46,15 +52,20 @@ mod probe;
 mod proxy;
 mod request;
 mod steps;
+mod subnet;
 mod sysctl;
 mod tap;
+mod udp_flows;
+mod uplink;
+mod watch;
 
 pub use cni::CniError;
-pub use config::NetworkConfig;
+pub use config::{MTU_RANGE, NetworkConfig};
 pub use error::NetworkError;
 pub use files::{Dns, write_hosts, write_resolv_conf};
-pub use firewall::FirewallError;
+pub use firewall::{FirewallError, Obstacle};
 pub use guest::{Guest, GuestRequest};
+pub use inspect::Inspection;
 pub use mac::Mac;
 pub use manager::NetworkManager;
 pub use proxy::{PROXY_MODE, ProxyError, proxy_main};

@@ -3,18 +3,22 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use tokio::task::{self, AbortHandle};
+use tokio::time::Instant;
 
 use crate::cni::Cni;
 use crate::config::NetworkConfig;
 use crate::dhcp;
 use crate::error::NetworkError;
 use crate::guest::{Guest, GuestRequest};
+use crate::inspect::{self, Inspection};
 use crate::namespace::{self, namespace_path};
 use crate::probe;
 use crate::request::{AllocNetwork, Mode, NetworkRequest, check_alloc};
 use crate::steps::{Node, Repaired};
+use crate::udp_flows;
+use crate::watch::Watch;
 
 /// Creates, repairs and removes the networks of a node's allocations. Each node has one manager.
 ///
@@ -29,6 +33,8 @@ pub struct NetworkManager {
     removals: Arc<Mutex<Vec<Removal>>>,
     /// DHCP servers of virtual machines, by allocation and name.
     guests: Arc<Mutex<BTreeMap<(String, String), AbortHandle>>>,
+    /// Notified when an allocation needs the bridge.
+    bridge_needed: Arc<Notify>,
 }
 
 /// An allocation, and the channel that is notified when its network is removed.
@@ -37,7 +43,14 @@ type Removal = (String, oneshot::Sender<Result<(), NetworkError>>);
 impl NetworkManager {
     /// Changes nothing on the machine.
     pub fn new(config: NetworkConfig) -> Self {
-        Self { cni: Cni::new(&config), config, node: Arc::default(), removals: Arc::default(), guests: Arc::default() }
+        Self {
+            cni: Cni::new(&config),
+            config,
+            node: Arc::default(),
+            removals: Arc::default(),
+            guests: Arc::default(),
+            bridge_needed: Arc::default(),
+        }
     }
 
     /// Checks whether bridge networks work on this machine. `Err` contains the reason if they do not. The check runs in a temporary
@@ -47,12 +60,53 @@ impl NetworkManager {
         blocking(move || probe::check(config)).await
     }
 
+    /// Examines the machine's interfaces, routes and firewalls, and changes nothing. Fails if the bridge's name or subnet is in use.
+    pub async fn inspect(&self) -> Result<Inspection, NetworkError> {
+        let config = self.config.clone();
+        blocking(move || inspect::inspect(&config)).await
+    }
+
+    /// Restores the bridge and the rules whenever other programs change them. Does nothing until the bridge is needed, and never returns.
+    /// `report` is called when the node's problem changes: what the operator has to do, or `None`.
+    pub async fn watch(&self, report: impl Fn(Option<String>)) {
+        if !inspect::prevents_routing(&self.config) {
+            self.bridge_needed.notified().await;
+        }
+        let mut watch = Watch::start(&self.config);
+        let mut reported = None;
+        loop {
+            let started = Instant::now();
+            let result = self.with_node(|node| Ok((node.maintain()?, node.obstacles().to_vec()))).await;
+            let problem = match &result {
+                Ok((repaired, obstacles)) => {
+                    if *repaired != Repaired::default() {
+                        tracing::info!(rules = repaired.rules, connected = ?repaired.connected, "restored what another program removed from the network");
+                    }
+                    obstacles.iter().map(ToString::to_string).reduce(|all, next| format!("{all}; {next}"))
+                }
+                Err(error) => Some(format!("the bridge cannot be restored: {error}")),
+            };
+            if problem != reported {
+                match &problem {
+                    Some(problem) => tracing::warn!("allocations may not reach the outside, nor be reached: {problem}"),
+                    None => tracing::info!("the problem with the network of allocations is solved"),
+                }
+                report(problem.clone());
+                reported = problem;
+            }
+            watch.next(started.elapsed(), result.is_err()).await;
+        }
+    }
+
     /// Creates the network of an allocation, or completes it. Further calls return the same result; other ports replace the previous ones.
     /// A failed call leaves nothing behind.
     pub async fn create(&self, request: &NetworkRequest) -> Result<AllocNetwork, NetworkError> {
         let shared = request.clone();
         let is_new = !namespace::exists(&namespace_path(&self.config.state_dir, &request.alloc));
         let mut network = self.with_node(move |node| node.create(&shared)).await?;
+        if request.mode == Mode::Bridge {
+            self.bridge_needed.notify_one();
+        }
         if let Mode::Cni { name, arguments } = &request.mode {
             // Plugins may take long, so this runs without the lock, and other allocations need not wait.
             let interface = self.cni.create(&request.alloc, &network.namespace, name, arguments, &request.ports).await;
@@ -84,7 +138,9 @@ impl NetworkManager {
         check_alloc(alloc)?;
         // An open socket would keep the namespace alive.
         lock(&self.guests).extract_if(.., |(owner, _), _| owner == alloc).for_each(|(_, serving)| serving.abort());
+        let ports_of_plugins = self.cni.ports(alloc);
         self.cni.remove(alloc, &namespace_path(&self.config.state_dir, alloc)).await?;
+        udp_flows::forget_ports(ports_of_plugins, &self.config);
         let (done, result) = oneshot::channel();
         lock(&self.removals).push((alloc.to_owned(), done));
         let removals = Arc::clone(&self.removals);
@@ -101,9 +157,11 @@ impl NetworkManager {
     }
 
     /// Restores everything that other programs removed: the bridge, firewall rules, published ports. Removes the networks of allocations
-    /// that are not in `known`, except those that this manager created. Call this at the start of the agent, before the first `create`, and
-    /// then regularly.
+    /// that are not in `known`, except those that this manager created. Call this at the start of the agent, before the first `create`.
     pub async fn repair(&self, known: &[NetworkRequest]) -> Result<Repaired, NetworkError> {
+        if known.iter().any(|request| request.mode == Mode::Bridge) {
+            self.bridge_needed.notify_one();
+        }
         let requests = known.to_vec();
         let strangers = self.with_node(move |node| node.leftovers(&requests)).await?;
         let mut removed = Vec::new();

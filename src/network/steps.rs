@@ -2,22 +2,24 @@
 
 use std::collections::BTreeSet;
 use std::net::UdpSocket;
-use std::thread;
 
 use crate::attach::{INTERFACE, attach, is_port_name, port_name};
 use crate::bridge;
 use crate::config::NetworkConfig;
 use crate::dhcp::Offer;
 use crate::error::{Attempt as _, NetworkError};
-use crate::firewall::{Firewall, Nft, Published};
+use crate::firewall::{Firewall, Nft, Obstacle, Published};
+use crate::forwarding::{self, Forwarding};
 use crate::guest::{self, Guest, GuestRequest};
 use crate::host_ports;
 use crate::lease::{Lease, Leases};
 use crate::mac::Mac;
 use crate::namespace::{self, namespace_path};
-use crate::netlink::{Link, Netlink, forget_udp};
-use crate::proxy::Proxies;
+use crate::netlink::{Link, Netlink};
+use crate::proxy::{Proxies, Scope};
 use crate::request::{AllocNetwork, Interface, Mode, NetworkRequest, PortMapping};
+use crate::udp_flows;
+use crate::uplink::{USUAL_MTU, Uplink};
 
 /// The repairs that [`NetworkManager::repair`](crate::NetworkManager::repair) made.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -30,19 +32,19 @@ pub struct Repaired {
     pub removed: Vec<String>,
 }
 
-/// Publishes the ports of allocations on the node.
-#[derive(Debug)]
-enum Publisher {
-    Firewall(Firewall),
-    Proxies(Proxies),
-}
-
 #[derive(Debug)]
 pub struct Node {
     config: NetworkConfig,
     netlink: Netlink,
-    publisher: Publisher,
+    /// `None` without the program `nft`.
+    firewall: Option<Firewall>,
+    proxies: Proxies,
+    forwarding: Forwarding,
     leases: Leases,
+    /// The MTU of the allocations' interfaces.
+    mtu: u32,
+    /// Firewalls that the operator has to open.
+    obstacles: Vec<Obstacle>,
     /// Whether this process has already set up the bridge and the rules.
     ready: bool,
     /// Allocations whose networks this process created. `repair` does not remove them, because its list of known allocations may be older.
@@ -52,18 +54,22 @@ pub struct Node {
 impl Node {
     pub fn open(config: NetworkConfig) -> Result<Self, NetworkError> {
         config.check()?;
-        let publisher = match Firewall::new(&config) {
-            Some(firewall) => Publisher::Firewall(firewall),
-            None => {
-                tracing::warn!(
-                    "the program nft was not found: allocations with a bridge network do not reach the outside; install nftables"
-                );
-                Publisher::Proxies(Proxies::new(config.proxy.clone(), config.state_dir.clone()))
-            }
+        let firewall = Firewall::new(&config);
+        let scope = if firewall.is_none() {
+            tracing::warn!("the program nft was not found: allocations with a bridge network do not reach the outside; install nftables");
+            Scope::All
+        } else if config.subnet_v6.is_none() {
+            Scope::Ipv6
+        } else {
+            Scope::Nothing
         };
         Ok(Self {
             netlink: Netlink::open().attempt(|| "open a netlink socket".to_owned())?,
-            publisher,
+            firewall,
+            proxies: Proxies::new(config.proxy.clone(), config.state_dir.clone(), scope),
+            forwarding: Forwarding::default(),
+            mtu: USUAL_MTU,
+            obstacles: Vec::new(),
             leases: Leases::load(&config.state_dir)?,
             config,
             ready: false,
@@ -125,16 +131,10 @@ impl Node {
     fn disconnect(&mut self, allocs: &[String]) -> Result<(), NetworkError> {
         let leases: Vec<&Lease> = allocs.iter().filter_map(|alloc| self.leases.get(alloc)).collect();
         let ports: Vec<Published> = leases.iter().flat_map(|lease| published(&self.config, lease)).collect();
-        let removing = match &mut self.publisher {
-            Publisher::Firewall(firewall) if !ports.is_empty() => Some(firewall.start_removing(&ports)?),
-            Publisher::Firewall(_) => None,
-            Publisher::Proxies(proxies) => {
-                for alloc in allocs {
-                    proxies.withdraw(alloc)?;
-                }
-                None
-            }
-        };
+        for alloc in allocs {
+            self.proxies.withdraw(alloc)?;
+        }
+        let removing = self.firewall.as_ref().filter(|_| !ports.is_empty()).map(|firewall| firewall.start_removing(&ports)).transpose()?;
         let links: Vec<String> = leases.iter().map(|lease| port_name(lease.address)).collect();
         if !links.is_empty() {
             self.netlink.delete_links(&links).attempt(|| format!("remove the interfaces {}", links.join(", ")))?;
@@ -143,6 +143,7 @@ impl Node {
             // Another program removed the ports or the whole table.
             self.replace_rules(allocs)?;
         }
+        self.forget_flows(ports.iter().map(|port| port.mapping).collect());
         Ok(())
     }
 
@@ -159,26 +160,68 @@ impl Node {
 
     /// Restores the bridge, its connections and the published ports.
     pub fn repair(&mut self) -> Result<Repaired, NetworkError> {
-        let mut repaired = Repaired::default();
         self.remove_stray_links()?;
         if self.leases.iter().next().is_none() {
-            return Ok(repaired);
+            return Ok(Repaired::default());
         }
-        let bridge = self.ensure_bridge()?;
+        self.restore(true)
+    }
+
+    /// Like [`Self::repair`], but quick: it does not look into the namespaces of allocations whose ports of the bridge are as they should be.
+    pub fn maintain(&mut self) -> Result<Repaired, NetworkError> {
+        if self.ready || self.leases.iter().next().is_some() {
+            return self.restore(false);
+        }
+        // This agent does not use the bridge, and another one may. But the node must not become a router.
+        let (Some(firewall), Some(bridge)) = (&mut self.firewall, bridge::find(&mut self.netlink, &self.config.bridge)?) else {
+            return Ok(Repaired::default());
+        };
+        firewall.set_isolation(self.forwarding.isolation(&mut self.netlink, &bridge, &self.config)?);
+        let rules = firewall.lacks_isolation()?;
+        if rules {
+            firewall.replace(&[])?;
+        }
+        Ok(Repaired { rules, ..Repaired::default() })
+    }
+
+    /// The firewalls that dropped packets of allocations at the last repair.
+    pub fn obstacles(&self) -> &[Obstacle] {
+        &self.obstacles
+    }
+
+    fn restore(&mut self, is_thorough: bool) -> Result<Repaired, NetworkError> {
+        let (bridge, rules) = self.set_up()?;
+        let mut repaired = Repaired { rules, ..Repaired::default() };
+        let links = self.netlink.links().attempt(|| "read the interfaces".to_owned())?;
+        let is_intact = |link: &&Link| link.master == Some(bridge.index) && link.up && link.mtu == self.mtu;
+        let intact: BTreeSet<&str> = links.iter().filter(is_intact).map(|link| link.name.as_str()).collect();
+        // A failure for one allocation must not affect the others.
+        let mut failure = None;
         let leases: Vec<(String, Lease)> = self.leases.iter().map(|(alloc, lease)| (alloc.clone(), lease.clone())).collect();
         for (alloc, lease) in leases {
-            let path = namespace_path(&self.config.state_dir, &alloc);
-            // A missing namespace means that the machine was rebooted, so the allocation's tasks are gone too. `create` makes a new one.
-            if namespace::exists(&path) {
-                let mut namespace = namespace::open_or_create(&path, self.config.subnet_v6.is_some())?;
-                if attach(&mut self.netlink, &mut namespace, &bridge, lease.address, &self.config)? {
-                    repaired.connected.push(alloc);
+            if is_thorough || !intact.contains(port_name(lease.address).as_str()) {
+                match self.reattach(&alloc, &lease, &bridge) {
+                    Ok(was_missing) => repaired.connected.extend(was_missing.then(|| alloc.clone())),
+                    Err(error) => failure = Some(error),
                 }
             }
+            match self.proxies.publish(&alloc, &lease) {
+                Ok(was_started) => repaired.rules |= was_started,
+                Err(error) => failure = Some(error.into()),
+            }
         }
-        repaired.rules = self.restore_ports()?;
-        self.ready = true;
-        Ok(repaired)
+        failure.map_or(Ok(repaired), Err)
+    }
+
+    /// Returns whether something was missing.
+    fn reattach(&mut self, alloc: &str, lease: &Lease, bridge: &Link) -> Result<bool, NetworkError> {
+        let path = namespace_path(&self.config.state_dir, alloc);
+        // A missing namespace means that the machine was rebooted, so the allocation's tasks are gone too. `create` makes a new one.
+        if !namespace::exists(&path) {
+            return Ok(false);
+        }
+        let mut namespace = namespace::open_or_create(&path, self.config.subnet_v6.is_some())?;
+        attach(&mut self.netlink, &mut namespace, bridge, lease.address, self.mtu, &self.config)
     }
 
     fn check_ports(&self, request: &NetworkRequest, former: Option<&Lease>) -> Result<(), NetworkError> {
@@ -197,53 +240,31 @@ impl Node {
         let ports = published(&self.config, lease);
         let ports_changed = former.is_some_and(|former| former.ports != lease.ports);
         // `nft` takes as long as all the other steps together, so both run at the same time.
-        let adding = match &self.publisher {
-            Publisher::Firewall(firewall) if self.ready && !ports_changed => Some(firewall.start_adding(&ports)?),
-            _ => None,
-        };
+        let adding = self.firewall.as_ref().filter(|_| !ports_changed).map(|firewall| firewall.start_adding(&ports)).transpose()?;
         let mut namespace = namespace::open_or_create(&namespace_path(&self.config.state_dir, alloc), self.config.subnet_v6.is_some())?;
-        attach(&mut self.netlink, &mut namespace, bridge, lease.address, &self.config)?;
-        if let Publisher::Proxies(proxies) = &mut self.publisher {
-            proxies.publish(alloc, lease)?;
-        } else if adding.is_none_or(|adding| adding.finish().is_err()) {
+        attach(&mut self.netlink, &mut namespace, bridge, lease.address, self.mtu, &self.config)?;
+        if adding.is_none_or(|adding| adding.finish().is_err()) {
             self.replace_rules(&[])?;
         }
-        self.ready = true;
-        let is_new = |port: &&PortMapping| !former.is_some_and(|former| former.ports.contains(port));
-        let new_ports: Vec<u16> = lease.ports.iter().filter(is_new).map(|port| port.host_port).collect();
-        if !new_ports.is_empty() && matches!(self.publisher, Publisher::Firewall(_)) {
-            forget_udp_soon(new_ports, self.config.subnet_v6.is_some());
-        }
+        self.proxies.publish(alloc, lease)?;
+        let [before, now] = [former, Some(lease)].map(|lease| lease.iter().flat_map(|lease| lease.ports.clone()).collect::<BTreeSet<_>>());
+        self.forget_flows(before.symmetric_difference(&now).copied().collect());
         Ok(())
+    }
+
+    /// Lets UDP clients follow ports that were published or withdrawn.
+    fn forget_flows(&self, ports: Vec<PortMapping>) {
+        if self.firewall.is_some() {
+            udp_flows::forget_ports(ports, &self.config);
+        }
     }
 
     /// Writes the rules and all published ports, except those of the allocations in `except`.
     fn replace_rules(&self, except: &[String]) -> Result<(), NetworkError> {
-        if let Publisher::Firewall(firewall) = &self.publisher {
+        if let Some(firewall) = &self.firewall {
             firewall.replace(&self.published_ports(except))?;
         }
         Ok(())
-    }
-
-    /// Returns whether something was missing.
-    fn restore_ports(&mut self) -> Result<bool, NetworkError> {
-        let ports = self.published_ports(&[]);
-        match &mut self.publisher {
-            Publisher::Firewall(firewall) => {
-                let is_complete = firewall.is_complete(&ports)?;
-                if !is_complete {
-                    firewall.replace(&ports)?;
-                }
-                Ok(!is_complete)
-            }
-            Publisher::Proxies(proxies) => {
-                let mut started = false;
-                for (alloc, lease) in self.leases.iter() {
-                    started |= proxies.publish(alloc, lease)?;
-                }
-                Ok(started)
-            }
-        }
     }
 
     /// Returns the bridge. It is set up again if this process has not done that yet, or if another program removed it.
@@ -253,20 +274,40 @@ impl Node {
         {
             return Ok(bridge);
         }
-        self.ensure_bridge()
+        Ok(self.set_up()?.0)
     }
 
-    fn ensure_bridge(&mut self) -> Result<Link, NetworkError> {
+    /// Sets up what all allocations share. Returns the bridge, and whether rules were missing.
+    fn set_up(&mut self) -> Result<(Link, bool), NetworkError> {
         if self.leases.iter().any(|(_, lease)| !self.config.subnet.contains(&lease.address)) {
             return Err(NetworkError::SubnetChanged { subnet: self.config.subnet.into() });
         }
         let bridge = bridge::ensure(&mut self.netlink, &self.config)?;
-        if let Publisher::Firewall(firewall) = &self.publisher
-            && !self.ready
-        {
-            warn_of_dropping_chains(&firewall.dropping_chains()?, &bridge.name);
+        let uplink = Uplink::find(&mut self.netlink, &self.config)?;
+        self.mtu = uplink.mtu;
+        let ports = self.published_ports(&[]);
+        let mut were_missing = false;
+        // Without rules for address translation, forwarding would be of no use.
+        if let Some(firewall) = &mut self.firewall {
+            self.forwarding.record(&mut self.netlink, &bridge, &self.config)?;
+            let has_changed = firewall.set_isolation(self.forwarding.isolation(&mut self.netlink, &bridge, &self.config)?);
+            were_missing = !firewall.is_complete(&ports)?;
+            // The rules of another agent can differ, even if their number is the same.
+            if were_missing || has_changed || !self.ready {
+                firewall.replace(&ports)?;
+            }
+            forwarding::enable(&mut self.netlink, &self.config)?;
+            if were_missing && self.leases.iter().next().is_some() {
+                udp_flows::forget_untranslated(ports.iter().map(|port| port.mapping).collect(), &self.config);
+            }
+            // Allocations start even if the rules of other programs cannot be read or changed.
+            match firewall.clear_obstacles(&uplink.name) {
+                Ok(obstacles) => self.obstacles = obstacles,
+                Err(error) => tracing::warn!(%error, "cannot examine the machine's firewall"),
+            }
         }
-        Ok(bridge)
+        self.ready = true;
+        Ok((bridge, were_missing))
     }
 
     fn interface(&self, lease: &Lease) -> Interface {
@@ -301,27 +342,6 @@ impl Node {
             self.netlink.delete_links(&stray).attempt(|| format!("remove the interfaces {}", stray.join(", ")))?;
         }
         Ok(())
-    }
-}
-
-/// Runs in the background, because it takes longer than all other steps. It only matters to clients that keep sending from the same socket.
-fn forget_udp_soon(ports: Vec<u16>, ipv6: bool) {
-    let forget = move || {
-        if let Err(error) = forget_udp(&ports, ipv6) {
-            tracing::warn!(?ports, %error, "UDP clients of the ports' former allocation may not reach the new one");
-        }
-    };
-    if let Err(error) = thread::Builder::new().name("conntrack".to_owned()).spawn(forget) {
-        tracing::warn!(%error, "cannot start a thread");
-    }
-}
-
-fn warn_of_dropping_chains(chains: &[String], bridge: &str) {
-    for chain in chains {
-        tracing::warn!(
-            "the firewall chain \"{chain}\" drops forwarded packets: allocations may not reach the outside, nor be reached, until it accepts those \
-             from and to the interface {bridge}; with Docker: iptables -I DOCKER-USER -i {bridge} -j ACCEPT, and the same with -o"
-        );
     }
 }
 

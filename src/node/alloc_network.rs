@@ -6,9 +6,15 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use arc_swap::ArcSwapOption;
+use tokio::sync::Notify;
+
+use super::cni_args;
 use crate::model::network::{self, NetworkMode};
-use crate::model::{AllocId, Allocation, AssignedPort, Task, TaskGroup};
+use crate::model::node::NETWORK_PROBLEM;
+use crate::model::{AllocId, Allocation, AssignedPort, Node, Task, TaskGroup};
 use crate::network::{
     AllocNetwork, Dns, Guest, GuestRequest, Mode, NetworkConfig, NetworkError, NetworkManager, NetworkRequest, PortMapping, write_hosts,
     write_resolv_conf,
@@ -52,7 +58,7 @@ impl NetworkPlan {
             Some(mode) => {
                 let ports = allocation.ports.iter().flat_map(|port| mappings(port, mapped(port))).collect();
                 let mode = match mode {
-                    NetworkMode::Cni(name) => Mode::Cni { name: name.to_string(), arguments: Vec::new() },
+                    NetworkMode::Cni(name) => Mode::Cni { name: name.to_string(), arguments: cni_args::of(group) },
                     _ => Mode::Bridge,
                 };
                 NetworkRequest { alloc: allocation.id.to_string(), mode, ports }
@@ -168,17 +174,34 @@ pub struct AllocNetworks {
     files: PathBuf,
     /// Answers on the bridge. `None`: allocations ask the machine's own name servers.
     name_server: Option<IpAddr>,
+    /// What the operator has to do so that the networks work.
+    problem: ArcSwapOption<String>,
 }
 
 impl AllocNetworks {
     /// Touches nothing yet.
     pub fn new(config: NetworkConfig, name_server: Option<IpAddr>) -> Self {
-        Self { name_server, files: config.state_dir.join("files"), manager: NetworkManager::new(config) }
+        Self { name_server, files: config.state_dir.join("files"), manager: NetworkManager::new(config), problem: ArcSwapOption::empty() }
     }
 
     /// Why allocations cannot have networks of their own on this machine; `None`: they can.
     pub async fn missing(&self) -> Option<String> {
         self.manager.check().await.err().map(|error| error.to_string())
+    }
+
+    /// Repairs what other programs change, and notifies `facts_changed` when the problem changes. Runs until it is aborted.
+    pub async fn watch(&self, facts_changed: &Notify) {
+        let report = |problem: Option<String>| {
+            self.problem.store(problem.map(Arc::new));
+            facts_changed.notify_one();
+        };
+        self.manager.watch(report).await;
+    }
+
+    /// Adds the current problem to the node's facts, or removes the former one.
+    pub fn update_problem(&self, node: &mut Node) {
+        node.attributes.remove(NETWORK_PROBLEM);
+        node.attributes.extend(self.problem.load_full().map(|problem| (NETWORK_PROBLEM.into(), problem.as_str().into())));
     }
 
     /// Makes a network, or completes it.

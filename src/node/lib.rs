@@ -29,6 +29,7 @@ mod alloc_network;
 pub mod alloc_runner;
 mod beneath;
 pub mod checks;
+mod cni_args;
 pub mod config;
 mod connect;
 mod devices;

@@ -122,7 +122,8 @@ impl Registration {
         let shared = Arc::clone(&self.shared);
         let changed = tokio::task::spawn_blocking(move || {
             let before = shared.node.load_full();
-            let now = fingerprint::refresh(&before, &shared.config, &shared.runtime.drivers());
+            let mut now = fingerprint::refresh(&before, &shared.config, &shared.runtime.drivers());
+            shared.networks.update_problem(&mut now);
             let changed = !now.same_registration(&before);
             if changed {
                 shared.node.store(Arc::new(now));

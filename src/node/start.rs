@@ -112,12 +112,13 @@ impl Node {
             registered: registered_receiver.clone(),
             forgotten: Arc::clone(&forgotten),
         };
-        let reporting = Arc::clone(&shared);
+        let (reporting, watching) = (Arc::clone(&shared), Arc::clone(&shared));
         let following = tokio::spawn(supervisor.run());
         let loops = vec![
             tokio::spawn(registration.run()),
             tokio::spawn(Arc::clone(&shared.followed).run(id, Arc::clone(&link))),
             tokio::spawn(async move { reporting.reports.run(id, link, &forgotten).await }),
+            tokio::spawn(async move { watching.networks.watch(&watching.facts_changed).await }),
             tokio::spawn(disk_watch::watch(Arc::clone(&shared), Arc::clone(&runners))),
         ];
         Ok(NodeHandle::new(shared, runners, following, loops, registered_receiver))

@@ -32,6 +32,8 @@ pub enum CniError {
     MissingPlugin { plugin: String, directories: String },
     #[error("the plugin {plugin:?} failed: {reason}")]
     Plugin { plugin: String, reason: String },
+    #[error("the CNI argument {0:?} cannot be passed to plugins: its name and value must not contain ';', nor its name '='")]
+    Argument(String),
     #[error("the plugins gave the allocation no address")]
     NoAddress,
     #[error("cannot write {}: {source}", path.display())]
@@ -70,6 +72,9 @@ impl Cni {
         arguments: &[(String, String)],
         ports: &[PortMapping],
     ) -> Result<Interface, CniError> {
+        if let Some((name, _)) = arguments.iter().find(|(name, value)| name.contains([';', '=']) || value.contains(';')) {
+            return Err(CniError::Argument(name.clone()));
+        }
         if let Some(record) = self.record(alloc) {
             let unchanged = record.network.name == name && record.ports == ports;
             if unchanged
@@ -107,6 +112,11 @@ impl Cni {
         }
         let path = self.path(alloc);
         fs::remove_file(&path).map_err(|source| CniError::Record { path, source })
+    }
+
+    /// The ports that plugins were asked to publish for an allocation.
+    pub fn ports(&self, alloc: &str) -> Vec<PortMapping> {
+        self.record(alloc).map(|record| record.ports).unwrap_or_default()
     }
 
     /// Runs the plugins in order. Each one gets the result of the previous one.

@@ -26,16 +26,12 @@ pub(super) fn matches(listing: &str, rules: &[(&'static str, String)], ports: &[
     rules_are_there && all_maps && found == expected
 }
 
-/// Chains that drop forwarded packets unless one of their rules accepts them, as `<family> <table> <chain>`.
-pub(super) fn dropping_chains(listing: &str) -> Vec<String> {
-    let objects = objects(listing);
-    let chains = objects.iter().filter_map(|object| object.get("chain"));
-    let dropping = chains.filter(|chain| chain["hook"] == "forward" && chain["policy"] == "drop");
-    let name = |chain: &Value| ["family", "table", "name"].map(|field| chain[field].as_str().unwrap_or_default().to_owned()).join(" ");
-    dropping.map(name).collect()
+/// Whether the listing has any rule in `chain`.
+pub(super) fn has_rules(listing: &str, chain: &str) -> bool {
+    objects(listing).iter().any(|object| object["rule"]["chain"] == chain)
 }
 
-fn objects(listing: &str) -> Vec<Value> {
+pub(super) fn objects(listing: &str) -> Vec<Value> {
     let parsed: Option<Value> = serde_json::from_str(listing).ok();
     parsed.and_then(|mut listing| listing["nftables"].as_array_mut().map(std::mem::take)).unwrap_or_default()
 }
@@ -58,8 +54,6 @@ mod tests {
         {"map": {"name": "ports4", "elem": [[{"concat": ["tcp", 80]}, {"concat": ["10.0.0.2", 8080]}], [{"concat": ["udp", 80]}, {"concat": ["10.0.0.2", 8080]}]]}},
         {"map": {"name": "ports4_at"}}, {"map": {"name": "ports6"}}, {"map": {"name": "ports6_at"}},
         {"chain": {"family": "inet", "table": "pannier", "name": "forward", "hook": "forward", "policy": "accept"}},
-        {"chain": {"family": "ip", "table": "filter", "name": "FORWARD", "hook": "forward", "policy": "drop"}},
-        {"chain": {"family": "ip", "table": "filter", "name": "INPUT", "hook": "input", "policy": "drop"}},
         {"rule": {"chain": "forward", "expr": []}}, {"rule": {"chain": "admin", "expr": []}}]}"#;
 
     #[test]
@@ -72,10 +66,5 @@ mod tests {
         assert!(!matches(LISTING, &rules, &[port(80), port(81)]), "a port is missing");
         assert!(!matches(LISTING, &[rules[0].clone(), ("output", String::new())], &[port(80)]), "a rule is missing");
         assert!(!matches("", &rules, &[]));
-    }
-
-    #[test]
-    fn a_chain_that_drops_forwarded_packets_is_named() {
-        assert_eq!(dropping_chains(LISTING), ["ip filter FORWARD"]);
     }
 }

@@ -3,6 +3,7 @@
 //! All rules are in one table, `inet <bridge>`. Its chain `admin` belongs to the operator: it comes first for every forwarded packet, and
 //! pannier never changes it. The ports are elements of maps, so publishing one changes no rule.
 
+mod foreign;
 mod listing;
 mod nft;
 mod ruleset;
@@ -12,8 +13,10 @@ use std::net::IpAddr;
 use ipnet::{Ipv4Net, Ipv6Net};
 
 use crate::config::NetworkConfig;
+use crate::forwarding::Isolation;
 use crate::request::PortMapping;
 
+pub use foreign::{Obstacle, has_legacy_rules};
 pub use nft::{FirewallError, Nft, Running};
 
 /// A published port, and the address to which its connections go.
@@ -31,27 +34,47 @@ pub struct Firewall {
     bridge: String,
     subnet: Ipv4Net,
     subnet_v6: Option<Ipv6Net>,
+    isolation: Isolation,
 }
 
 impl Firewall {
     /// `None` if the program `nft` is missing.
     pub fn new(config: &NetworkConfig) -> Option<Self> {
         let nft = Nft::new(config.nft.clone()?);
-        Some(Self { nft, bridge: config.bridge.clone(), subnet: config.subnet, subnet_v6: config.subnet_v6 })
+        Some(Self {
+            nft,
+            bridge: config.bridge.clone(),
+            subnet: config.subnet,
+            subnet_v6: config.subnet_v6,
+            isolation: Isolation::default(),
+        })
+    }
+
+    /// Takes effect with the next [`replace`](Self::replace). Returns whether it is a change.
+    pub fn set_isolation(&mut self, isolation: Isolation) -> bool {
+        std::mem::replace(&mut self.isolation, isolation) != self.isolation
     }
 
     /// Replaces all rules and published ports atomically, so that no packet is processed with incomplete rules.
     pub fn replace(&self, ports: &[Published]) -> Result<(), FirewallError> {
-        self.nft.start(&ruleset::complete(&self.table(), &self.bridge, self.subnet, self.subnet_v6, ports))?.finish()
+        self.nft.start(&ruleset::complete(self, ports))?.finish()
     }
 
     /// Whether the kernel still has everything that [`replace`](Self::replace) wrote.
     pub fn is_complete(&self, ports: &[Published]) -> Result<bool, FirewallError> {
+        Ok(listing::matches(&self.listing()?, &ruleset::rules(self), ports))
+    }
+
+    /// Whether the node should be kept from routing, but the kernel has no rules for that.
+    pub fn lacks_isolation(&self) -> Result<bool, FirewallError> {
+        Ok(!self.isolation.families.is_empty() && !listing::has_rules(&self.listing()?, ruleset::TRANSIT))
+    }
+
+    fn listing(&self) -> Result<String, FirewallError> {
         match self.nft.read(&["-j", "list", "table", "inet", &self.table()]) {
-            Ok(found) => Ok(listing::matches(&found, &ruleset::rules(&self.bridge, self.subnet, self.subnet_v6), ports)),
             // The table no longer exists.
-            Err(FirewallError::Refused(_)) => Ok(false),
-            Err(error) => Err(error),
+            Err(FirewallError::Refused { .. }) => Ok(String::new()),
+            result => result,
         }
     }
 
@@ -65,14 +88,12 @@ impl Firewall {
         self.nft.start(&ruleset::elements("delete", &self.table(), ports))
     }
 
-    /// Chains of other programs that drop forwarded packets by default, as Docker's do. No rule in this table can accept a packet that
-    /// another table drops.
-    pub fn dropping_chains(&self) -> Result<Vec<String>, FirewallError> {
-        Ok(listing::dropping_chains(&self.nft.read(&["-j", "list", "chains"])?))
-    }
-
-    /// The bridge's name is not used alone, because `nft` reserves some words, such as `ip`.
     fn table(&self) -> String {
-        if self.bridge == "pannier" { self.bridge.clone() } else { format!("pannier-{}", self.bridge) }
+        table_name(&self.bridge)
     }
+}
+
+/// The bridge's name is not used alone, because `nft` reserves some words, such as `ip`.
+pub fn table_name(bridge: &str) -> String {
+    if bridge == "pannier" { bridge.to_owned() } else { format!("pannier-{bridge}") }
 }

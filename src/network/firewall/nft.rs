@@ -8,8 +8,8 @@ use std::process::{Child, Command, Output, Stdio};
 pub enum FirewallError {
     #[error("cannot run {}: {source}", program.display())]
     Run { program: PathBuf, source: io::Error },
-    #[error("nft refused the rules: {0}")]
-    Refused(String),
+    #[error("{} failed: {reason}", program.display())]
+    Refused { program: PathBuf, reason: String },
 }
 
 #[derive(Debug, Clone)]
@@ -42,10 +42,7 @@ impl Nft {
     }
 
     pub fn read(&self, arguments: &[&str]) -> Result<String, FirewallError> {
-        let output = Command::new(&self.program).args(arguments).stdin(Stdio::null()).output();
-        let output = output.map_err(|source| run_error(&self.program, source))?;
-        success(&output)?;
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        output_of(&self.program, arguments)
     }
 }
 
@@ -53,17 +50,24 @@ impl Running {
     /// Waits until the change is applied.
     pub fn finish(self) -> Result<(), FirewallError> {
         let output = self.child.wait_with_output().map_err(|source| run_error(&self.program, source))?;
-        success(&output)
+        success(&self.program, &output)
     }
 }
 
-fn success(output: &Output) -> Result<(), FirewallError> {
+/// Runs `nft` or `iptables`, and returns what it prints.
+pub(super) fn output_of(program: &Path, arguments: &[&str]) -> Result<String, FirewallError> {
+    let output = Command::new(program).args(arguments).stdin(Stdio::null()).output().map_err(|source| run_error(program, source))?;
+    success(program, &output)?;
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+fn success(program: &Path, output: &Output) -> Result<(), FirewallError> {
     if output.status.success() {
         return Ok(());
     }
     // The first line names the problem; the others repeat the script.
-    let message = String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or("no reason given").to_owned();
-    Err(FirewallError::Refused(message))
+    let reason = String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or("no reason given").to_owned();
+    Err(FirewallError::Refused { program: program.to_owned(), reason })
 }
 
 fn run_error(program: &Path, source: io::Error) -> FirewallError {

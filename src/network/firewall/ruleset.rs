@@ -2,9 +2,8 @@
 
 use std::fmt::Write as _;
 
-use ipnet::{Ipv4Net, Ipv6Net};
-
-use super::Published;
+use super::{Firewall, Published};
+use crate::forwarding::{CONTAINER_LINKS, Isolation};
 
 /// Maps and chains. Declaring an existing one changes nothing, so `admin` keeps its rules. The priorities are numbers because nft before
 /// 1.0.7 does not know their names in every hook.
@@ -15,6 +14,7 @@ const DECLARATIONS: &str = "\
 	map ports6_at { type ipv6_addr . inet_proto . inet_service : ipv6_addr . inet_service; }
 	chain admin { }
 	chain published { }
+	chain transit { }
 	chain loopback { type filter hook prerouting priority -300; }
 	chain prerouting { type nat hook prerouting priority -100; }
 	chain output { type nat hook output priority -100; }
@@ -24,11 +24,15 @@ const DECLARATIONS: &str = "\
 
 pub(super) const MAPS: [&str; 4] = ["ports4", "ports4_at", "ports6", "ports6_at"];
 
+/// The chain that keeps the node from routing between its other networks.
+pub(super) const TRANSIT: &str = "transit";
+
 /// The chains that only pannier changes.
-pub(super) const CHAINS: [&str; 6] = ["published", "loopback", "prerouting", "output", "postrouting", "forward"];
+pub(super) const CHAINS: [&str; 7] = ["published", TRANSIT, "loopback", "prerouting", "output", "postrouting", "forward"];
 
 /// The complete table. It can be applied to any earlier state of the table.
-pub(super) fn complete(table: &str, bridge: &str, subnet: Ipv4Net, subnet_v6: Option<Ipv6Net>, ports: &[Published]) -> String {
+pub(super) fn complete(firewall: &Firewall, ports: &[Published]) -> String {
+    let table = &firewall.table();
     let mut text = format!("table inet {table} {{\n{DECLARATIONS}}}\n");
     for chain in CHAINS {
         let _ = writeln!(text, "flush chain inet {table} {chain}");
@@ -36,14 +40,15 @@ pub(super) fn complete(table: &str, bridge: &str, subnet: Ipv4Net, subnet_v6: Op
     for map in MAPS {
         let _ = writeln!(text, "flush map inet {table} {map}");
     }
-    for (chain, rule) in rules(bridge, subnet, subnet_v6) {
+    for (chain, rule) in rules(firewall) {
         let _ = writeln!(text, "add rule inet {table} {chain} {rule}");
     }
     text + &elements("add", table, ports)
 }
 
 /// Pairs of chain and rule.
-pub(super) fn rules(bridge: &str, subnet: Ipv4Net, subnet_v6: Option<Ipv6Net>) -> Vec<(&'static str, String)> {
+pub(super) fn rules(firewall: &Firewall) -> Vec<(&'static str, String)> {
+    let Firewall { bridge, subnet, subnet_v6, isolation, .. } = firewall;
     let mut rules = vec![
         ("published", "dnat ip to ip daddr . meta l4proto . th dport map @ports4_at".to_owned()),
         ("published", "dnat ip to meta l4proto . th dport map @ports4".to_owned()),
@@ -55,7 +60,10 @@ pub(super) fn rules(bridge: &str, subnet: Ipv4Net, subnet_v6: Option<Ipv6Net>) -
         ("output", "fib daddr type local jump published".to_owned()),
         // For connections from the node's 127.0.0.1: the allocation needs an address to which it can reply.
         ("postrouting", format!("oifname \"{bridge}\" ip saddr 127.0.0.0/8 masquerade")),
-        // The operator's rules come first: a packet that they accept is not dropped by the rule below.
+        // A route may have a smaller MTU than the bridge, such as that of a VPN. TCP then works even if ICMP is dropped on the way.
+        ("forward", format!("iifname \"{bridge}\" tcp flags syn tcp option maxseg size set rt mtu")),
+        ("forward", format!("oifname \"{bridge}\" tcp flags syn tcp option maxseg size set rt mtu")),
+        // The operator's rules come first: a packet that they accept is not dropped by the rules below.
         ("forward", "jump admin".to_owned()),
         // Only published ports can be reached from outside, even by hosts that have a route to the subnet.
         ("forward", format!("oifname \"{bridge}\" iifname != \"{bridge}\" ct state new ct status & dnat == 0 drop")),
@@ -67,6 +75,24 @@ pub(super) fn rules(bridge: &str, subnet: Ipv4Net, subnet_v6: Option<Ipv6Net>) -
         rules.push(("postrouting", format!("oifname \"{bridge}\" {from_subnet} ct status dnat masquerade")));
         rules.push(("postrouting", format!("oifname != \"{bridge}\" {from_subnet} masquerade")));
     }
+    if !isolation.families.is_empty() {
+        rules.extend(isolation.families.iter().map(|family| ("forward", format!("meta nfproto {} jump {TRANSIT}", family.name()))));
+        rules.extend(transit(isolation).into_iter().map(|rule| (TRANSIT, rule)));
+    }
+    rules
+}
+
+/// Drops forwarded packets, except those of containers and virtual machines, and those that a rule has redirected.
+fn transit(isolation: &Isolation) -> Vec<String> {
+    let mut rules = vec!["ct state established,related return".to_owned(), "ct status dnat return".to_owned()];
+    for side in ["iif", "oif"] {
+        let not_own: String = isolation.own_links.iter().map(|name| format!("{side}name != \"{name}\" ")).collect();
+        rules.push(format!("{not_own}meta {side}kind \"bridge\" return"));
+        rules.extend(CONTAINER_LINKS.map(|prefix| format!("{not_own}{side}name \"{prefix}*\" return")));
+    }
+    // With the module br_netfilter, which Docker loads, packets between the ports of one bridge also pass this chain.
+    rules.extend(isolation.own_links.iter().map(|name| format!("iifname \"{name}\" oifname \"{name}\" return")));
+    rules.push("counter drop".to_owned());
     rules
 }
 

@@ -21,6 +21,7 @@ const DELETION_GROUP: u32 = 0x7061_6e00;
 pub enum LinkKind {
     Bridge,
     Veth,
+    Tap,
     Other(String),
 }
 
@@ -33,6 +34,9 @@ pub struct Link {
     /// The index of the bridge to which this port belongs.
     pub master: Option<u32>,
     pub up: bool,
+    pub mtu: u32,
+    /// A text for people. Empty if there is none.
+    pub alias: String,
 }
 
 /// The other end of a new veth pair.
@@ -69,14 +73,16 @@ impl Netlink {
 
     /// Creates a veth pair. One end is a port of the bridge `master` and is up. The other end is in another namespace and is down, because
     /// the kernel can only start it after the pair exists.
-    pub fn create_veth(&mut self, name: &str, master: u32, peer: VethPeer<'_>) -> io::Result<()> {
+    pub fn create_veth(&mut self, name: &str, master: u32, mtu: u32, peer: VethPeer<'_>) -> io::Result<()> {
         self.change(libc::RTM_NEWLINK, CREATE, &header(0, true), |message| {
-            message.text(libc::IFLA_IFNAME, name).number(libc::IFLA_MASTER, master).nested(libc::IFLA_LINKINFO, |info| {
+            let message = message.text(libc::IFLA_IFNAME, name).number(libc::IFLA_MASTER, master).number(libc::IFLA_MTU, mtu);
+            message.nested(libc::IFLA_LINKINFO, |info| {
                 info.text(libc::IFLA_INFO_KIND, "veth").nested(libc::IFLA_INFO_DATA, |data| {
                     data.nested(VETH_INFO_PEER, |end| {
                         end.raw(&header(0, false))
                             .text(libc::IFLA_IFNAME, peer.name)
                             .attribute(libc::IFLA_ADDRESS, &peer.mac.0)
+                            .number(libc::IFLA_MTU, mtu)
                             .number(libc::IFLA_NET_NS_FD, peer.namespace.as_raw_fd().cast_unsigned())
                     })
                 })
@@ -96,6 +102,14 @@ impl Netlink {
         self.change(libc::RTM_SETLINK, REQUEST, &port, |message| {
             message.nested(libc::IFLA_PROTINFO, |info| info.attribute(IFLA_BRPORT_MODE, &[u8::from(on)]))
         })
+    }
+
+    pub fn set_mtu(&mut self, index: u32, mtu: u32) -> io::Result<()> {
+        self.change(libc::RTM_SETLINK, REQUEST, &header(index, false), |message| message.number(libc::IFLA_MTU, mtu))
+    }
+
+    pub fn set_alias(&mut self, index: u32, alias: &str) -> io::Result<()> {
+        self.change(libc::RTM_SETLINK, REQUEST, &header(index, false), |message| message.attribute(libc::IFLA_IFALIAS, alias.as_bytes()))
     }
 
     pub fn set_up(&mut self, index: u32) -> io::Result<()> {
@@ -128,7 +142,7 @@ fn header(index: u32, up: bool) -> [u8; HEADER] {
     header
 }
 
-fn parse(payload: &[u8]) -> Option<Link> {
+pub(super) fn parse(payload: &[u8]) -> Option<Link> {
     let body = payload.get(HEADER..)?;
     let kind = attribute(body, libc::IFLA_LINKINFO).and_then(|info| attribute(info, libc::IFLA_INFO_KIND)).map(text).unwrap_or_default();
     Some(Link {
@@ -137,10 +151,13 @@ fn parse(payload: &[u8]) -> Option<Link> {
         kind: match kind.as_str() {
             "bridge" => LinkKind::Bridge,
             "veth" => LinkKind::Veth,
+            "tun" => LinkKind::Tap,
             _ => LinkKind::Other(kind),
         },
         mac: attribute(body, libc::IFLA_ADDRESS).and_then(|bytes| bytes.try_into().ok()).map(Mac),
         master: attribute(body, libc::IFLA_MASTER).and_then(|value| u32_at(value, 0)),
         up: u32_at(payload, 8)? & libc::IFF_UP.cast_unsigned() != 0,
+        mtu: u32_at(attribute(body, libc::IFLA_MTU)?, 0)?,
+        alias: attribute(body, libc::IFLA_IFALIAS).map(text).unwrap_or_default(),
     })
 }

@@ -6,6 +6,7 @@ mod connection;
 mod conntrack;
 mod link;
 mod message;
+mod monitor;
 mod route;
 mod socket;
 
@@ -16,8 +17,10 @@ use nix::sys::socket::SockProtocol;
 use connection::Connection;
 use message::Message;
 
-pub use conntrack::forget_udp;
+pub use conntrack::{Flow, forget_udp};
 pub use link::{Link, LinkKind, VethPeer};
+pub use monitor::{Change, Monitor};
+pub use route::Route;
 pub use socket::{Listener, listeners};
 
 const REQUEST: i32 = libc::NLM_F_REQUEST;

@@ -1,4 +1,4 @@
-//! Routes of the main routing table.
+//! Routes.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -11,16 +11,33 @@ use super::{DUMP, Netlink, REQUEST};
 /// The length of an `rtmsg`.
 const HEADER: usize = 12;
 
-/// Missing in `libc`.
+// Missing in `libc`.
 const RTPROT_RA: u8 = 9;
+const RTAX_MTU: u16 = 2;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The offset of the interface in an `rtnexthop`.
+const NEXT_HOP_LINK: usize = 4;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Route {
     /// `None` is the default route.
     pub destination: Option<IpNet>,
     pub link: Option<u32>,
     /// Whether the route comes from a router advertisement.
     pub advertised: bool,
+    /// Whether the kernel has added the route for an address of the interface.
+    pub is_connected: bool,
+    /// Whether the route is in the main table. Some VPNs use another one.
+    pub is_main: bool,
+    pub is_ipv4: bool,
+    pub mtu: Option<u32>,
+}
+
+impl Route {
+    /// Includes the two halves with which VPNs override a default route.
+    pub fn is_default(&self) -> bool {
+        self.destination.is_none_or(|destination| destination.prefix_len() <= 1)
+    }
 }
 
 impl Netlink {
@@ -58,18 +75,27 @@ impl Netlink {
     }
 }
 
-/// `None` for routes of other tables, and for types other than unicast, such as broadcast addresses.
-fn parse(payload: &[u8]) -> Option<Route> {
+/// `None` for types other than unicast, such as broadcast addresses.
+pub(super) fn parse(payload: &[u8]) -> Option<Route> {
     let body = payload.get(HEADER..)?;
-    if payload[4] != libc::RT_TABLE_MAIN || payload[7] != libc::RTN_UNICAST {
+    if payload[7] != libc::RTN_UNICAST {
         return None;
     }
     let destination = match attribute(body, libc::RTA_DST) {
         Some(bytes) => Some(IpNet::new(ip(bytes)?, payload[1]).ok()?),
         None => None,
     };
-    let link = attribute(body, libc::RTA_OIF).and_then(|value| u32_at(value, 0));
-    Some(Route { destination, link, advertised: payload[5] == RTPROT_RA })
+    let first_hop = || u32_at(attribute(body, libc::RTA_MULTIPATH)?, NEXT_HOP_LINK);
+    let mtu = attribute(body, libc::RTA_METRICS).and_then(|metrics| u32_at(attribute(metrics, RTAX_MTU)?, 0));
+    Some(Route {
+        destination,
+        link: attribute(body, libc::RTA_OIF).and_then(|value| u32_at(value, 0)).or_else(first_hop),
+        advertised: payload[5] == RTPROT_RA,
+        is_connected: payload[5] == libc::RTPROT_KERNEL,
+        is_main: payload[4] == libc::RT_TABLE_MAIN,
+        is_ipv4: i32::from(payload[0]) == libc::AF_INET,
+        mtu: mtu.filter(|mtu| *mtu > 0),
+    })
 }
 
 pub fn family(address: IpAddr) -> u8 {

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use super::{PROXY_MODE, socket_path};
+use super::{ONLY_IPV6, PROXY_MODE, Scope, by_short_path, socket_path};
 use crate::lease::Lease;
 
 /// Time-out for a proxy's answer. It normally takes microseconds, but the machine may be busy.
@@ -30,18 +30,21 @@ pub enum ProxyError {
 pub struct Proxies {
     program: PathBuf,
     state_dir: PathBuf,
+    scope: Scope,
     /// The proxies that this process started. It has to wait for them when they end.
     children: HashMap<String, Child>,
 }
 
 impl Proxies {
-    pub fn new(program: PathBuf, state_dir: PathBuf) -> Self {
-        Self { program, state_dir, children: HashMap::new() }
+    pub fn new(program: PathBuf, state_dir: PathBuf, scope: Scope) -> Self {
+        Self { program, state_dir, scope, children: HashMap::new() }
     }
 
-    /// Makes sure that a proxy publishes the ports of `lease`. Returns whether it had to be started.
+    /// Makes sure that a proxy publishes the ports of `lease` that are in its scope. Returns whether it had to be started.
     pub fn publish(&mut self, alloc: &str, lease: &Lease) -> Result<bool, ProxyError> {
-        if self.published(alloc).as_ref() == Some(lease) {
+        let lease = self.scope.select(lease);
+        // A new guest changes the lease, but must not end the proxy's connections.
+        if self.published(alloc).is_some_and(|published| (published.address, &published.ports) == (lease.address, &lease.ports)) {
             return Ok(false);
         }
         self.withdraw(alloc)?;
@@ -51,7 +54,7 @@ impl Proxies {
         let start_error = |source| ProxyError::Start { program: self.program.clone(), source };
         fs::create_dir_all(self.state_dir.join("proxies")).map_err(start_error)?;
         let mut command = Command::new(&self.program);
-        command.arg(PROXY_MODE).arg(&self.state_dir).arg(alloc).env_clear();
+        command.arg(PROXY_MODE).arg(&self.state_dir).arg(alloc).args((self.scope == Scope::Ipv6).then_some(ONLY_IPV6)).env_clear();
         // The proxy gets its own process group, so that a signal from the terminal that ends the agent does not reach it.
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).process_group(0);
         let mut child = command.spawn().map_err(start_error)?;
@@ -101,7 +104,7 @@ fn reap(proxy: &mut Child) {
 }
 
 fn connect(state_dir: &Path, alloc: &str) -> Option<UnixStream> {
-    let proxy = UnixStream::connect(socket_path(state_dir, alloc)).ok()?;
+    let proxy = by_short_path(&socket_path(state_dir, alloc), |short| UnixStream::connect(short)).ok()?;
     proxy.set_read_timeout(Some(TIMEOUT)).ok()?;
     Some(proxy)
 }

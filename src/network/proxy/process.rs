@@ -9,14 +9,15 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 
-use super::{routes, socket_path, tcp, udp};
+use super::{ONLY_IPV6, Scope, by_short_path, routes, socket_path, tcp, udp};
 use crate::lease::{Lease, Leases};
 
-/// Runs a proxy until the agent stops it. The arguments are `<state directory> <allocation>`. When it listens, it prints an empty line to
-/// standard output; otherwise it prints the reason. Returns the exit code.
+/// Runs a proxy until the agent stops it. The arguments are `<state directory> <allocation> [ipv6]`. When it listens, it prints an empty
+/// line to standard output; otherwise it prints the reason. Returns the exit code.
 pub fn proxy_main(arguments: &[String]) -> u8 {
     let result = match arguments {
-        [state_dir, alloc] => run(Path::new(state_dir), alloc),
+        [state_dir, alloc] => run(Path::new(state_dir), alloc, Scope::All),
+        [state_dir, alloc, scope] if scope == ONLY_IPV6 => run(Path::new(state_dir), alloc, Scope::Ipv6),
         _ => Err(io::Error::other("the arguments must be a state directory and an allocation")),
     };
     let Err(error) = result else { return 0 };
@@ -24,12 +25,12 @@ pub fn proxy_main(arguments: &[String]) -> u8 {
     1
 }
 
-fn run(state_dir: &Path, alloc: &str) -> io::Result<()> {
+fn run(state_dir: &Path, alloc: &str, scope: Scope) -> io::Result<()> {
     // Each connection needs two file descriptors.
     if let Ok((_, most)) = getrlimit(Resource::RLIMIT_NOFILE) {
         let _ = setrlimit(Resource::RLIMIT_NOFILE, most, most);
     }
-    let lease = Leases::read(state_dir, alloc)?;
+    let lease = scope.select(&Leases::read(state_dir, alloc)?);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let agent = runtime.block_on(serve(state_dir, alloc, &lease))?;
     // The agent waits until this connection is closed, and may then reuse the ports. The listening sockets are therefore closed first.
@@ -52,7 +53,7 @@ async fn serve(state_dir: &Path, alloc: &str, lease: &Lease) -> io::Result<UnixS
     }
     let path = socket_path(state_dir, alloc);
     let _ = fs::remove_file(&path);
-    let control = UnixListener::bind(&path)?;
+    let control = by_short_path(&path, |short| UnixListener::bind(short))?;
     writeln!(io::stdout())?;
     let description = serde_json::to_string(lease)? + "\n";
     loop {

@@ -85,6 +85,10 @@ fn plugins_are_called_by_the_specification() {
         assert_eq!(commands(), ["ADD", "CHECK", "DEL"]);
         assert!(calls().lines().last().unwrap().contains(r#""prevResult":{"cniVersion":"1.0.0","ips":"#));
 
+        let arguments = vec![("IP".to_owned(), "10.1.0.5;MAC=x".to_owned())];
+        let split = NetworkRequest { mode: Mode::Cni { name: "lab".to_owned(), arguments }, ..request("web", &[]) };
+        assert!(machine.manager.create(&split).await.unwrap_err().to_string().contains("must not contain ';'"));
+
         fs::write(plugins.join("broken"), "").unwrap();
         let error = machine.manager.create(&in_network("web", "lab")).await.unwrap_err();
         assert_eq!(error.to_string(), "the plugin \"noted\" failed: no address left: ask the network team");

@@ -17,7 +17,8 @@ use pannier_network::{AllocNetwork, Mode, NetworkConfig, NetworkManager, Network
 use pannier_util::skipped::skipped;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
-use tokio::time::timeout;
+use tokio::sync::watch;
+use tokio::time::{interval, timeout};
 
 /// The address of the machine, and that of a host outside.
 pub const HOST: &str = "198.51.100.1";
@@ -53,24 +54,13 @@ pub fn on_machine<F: Future<Output = ()>>(test: impl FnOnce(Machine) -> F + Send
 impl Machine {
     fn start(directory: &Path) -> Self {
         let host = own_namespace();
-        let outside = thread::scope(|scope| {
-            let other = scope.spawn(|| {
-                unshare(CloneFlags::CLONE_NEWNET).unwrap();
-                own_namespace()
-            });
-            other.join().unwrap()
-        });
-        let namespace = format!("/proc/{}/fd/{}", std::process::id(), outside.as_raw_fd());
+        let outside = behind("wan0");
         ip("link set lo up");
-        ip(&format!("link add wan0 type veth peer name wan0 netns {namespace}"));
         ip(&format!("address add {HOST}/24 dev wan0"));
         ip("address add 2001:db8::1/64 dev wan0 nodad");
-        ip("link set wan0 up");
         inside(&outside, || {
-            ip("link set lo up");
             ip(&format!("address add {OUTSIDE}/24 dev wan0"));
             ip("address add 2001:db8::2/64 dev wan0 nodad");
-            ip("link set wan0 up");
         });
         let config = NetworkConfig::new(directory.join("network"));
         Self { host, outside, manager: NetworkManager::new(config.clone()), config }
@@ -79,6 +69,13 @@ impl Machine {
     /// Creates a new manager, like a restarted agent.
     pub fn restart_agent(&mut self) {
         self.manager = NetworkManager::new(self.config.clone());
+    }
+
+    /// Lets the manager repair the network by itself until the test ends. Returns the node's problem.
+    pub fn watch(&self) -> watch::Receiver<Option<String>> {
+        let (manager, (sender, problem)) = (self.manager.clone(), watch::channel(None));
+        tokio::spawn(async move { manager.watch(move |problem| drop(sender.send_replace(problem))).await });
+        problem
     }
 
     pub async fn create(&self, alloc: &str, ports: &[(u16, u16)]) -> AllocNetwork {
@@ -100,6 +97,37 @@ impl Machine {
         remains.extend(mounts.lines().filter(|line| line.starts_with("nsfs") && line.contains(state_dir)).map(str::to_owned));
         remains
     }
+}
+
+/// A new network namespace, connected by a veth pair whose ends are both named `link`.
+pub fn behind(link: &str) -> File {
+    let create = || {
+        unshare(CloneFlags::CLONE_NEWNET).unwrap();
+        own_namespace()
+    };
+    let other = thread::spawn(create).join().unwrap();
+    ip(&format!("link add {link} up type veth peer name {link} netns /proc/{}/fd/{}", std::process::id(), other.as_raw_fd()));
+    inside(&other, || ["lo", link].map(|link| ip(&format!("link set {link} up"))));
+    other
+}
+
+/// Waits for a condition.
+pub async fn until(mut condition: impl FnMut() -> bool) {
+    until_answered(|| std::future::ready(if condition() { Ok(()) } else { Err(io::ErrorKind::TimedOut.into()) })).await;
+}
+
+/// Repeats a question until it has an answer.
+pub async fn until_answered<T, F: Future<Output = io::Result<T>>>(mut question: impl FnMut() -> F) -> T {
+    let mut ticks = interval(Duration::from_millis(20));
+    let answered = async {
+        loop {
+            ticks.tick().await;
+            if let Ok(answer) = question().await {
+                return answer;
+            }
+        }
+    };
+    timeout(Duration::from_secs(30), answered).await.unwrap()
 }
 
 pub fn request(alloc: &str, ports: &[(u16, u16)]) -> NetworkRequest {

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // A panic fails the test.
 
+mod changes;
 mod cni;
 mod connections;
 mod guests;
@@ -9,3 +10,4 @@ mod machine;
 mod proxies;
 mod recovery;
 mod refusals;
+mod routing;

@@ -7,7 +7,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use pannier_network::{PROXY_MODE, Repaired};
 
-use crate::machine::{HOST, Machine, ask, connect, is_alive, namespace_of, on_machine, output, request, serve};
+use crate::machine::{HOST, Machine, OUTSIDE, ask, connect, is_alive, namespace_of, on_machine, output, request, serve};
 
 pannier_util::test_modes!(proxy);
 
@@ -33,6 +33,26 @@ fn proxies(machine: &Machine) -> Vec<Pid> {
         words.contains(&PROXY_MODE) && words.contains(&state_dir)
     };
     pids.filter(is_proxy).map(Pid::from_raw).collect()
+}
+
+#[test]
+fn a_port_at_an_ipv6_address_reaches_a_bridge_without_ipv6() {
+    on_machine(|mut machine| async move {
+        machine.config.proxy = std::env::current_exe().unwrap();
+        // Longer than the address of a Unix socket.
+        machine.config.state_dir.push("long".repeat(30));
+        machine.restart_agent();
+        let mut wanted = request("web", &[(8080, 80), (8081, 80)]);
+        wanted.ports[0].host_ip = "2001:db8::1".parse().ok();
+        serve(&namespace_of(&machine.manager.create(&wanted).await.unwrap()), 80);
+        assert!(ask(&machine.outside, "[2001:db8::1]:8080").await.is_ok());
+        assert_eq!(ask(&machine.outside, &format!("{HOST}:8081")).await.unwrap(), OUTSIDE, "nftables publishes the other port");
+        machine.restart_agent();
+        assert_eq!(machine.manager.repair(&[wanted]).await.unwrap(), Repaired::default());
+        machine.manager.remove("web").await.unwrap();
+        assert!(ask(&machine.outside, "[2001:db8::1]:8080").await.is_err());
+        assert_eq!(machine.remains(), [""; 0]);
+    });
 }
 
 #[test]

@@ -36,13 +36,13 @@ fn a_port_in_use_is_named() {
 }
 
 #[test]
-fn a_subnet_that_is_routed_elsewhere_is_refused() {
+fn a_subnet_within_a_network_of_the_node_is_refused() {
     on_machine(|machine| async move {
-        ip("route add 172.26.0.0/16 via 198.51.100.2");
+        ip("address add 172.26.0.1/16 dev wan0");
         let error = machine.manager.create(&request("web", &[])).await.unwrap_err();
         assert_eq!(
             error.to_string(),
-            "the bridge's subnet 172.26.64.0/20 overlaps the route to 172.26.0.0/16 by wan0; set another subnet for the bridge"
+            "the bridge's subnet 172.26.64.0/20 overlaps the route to 172.26.0.0/16 by wan0; set another bridge_network_subnet"
         );
         assert!(!output("ip", "-o link").contains("pannier"));
         assert_eq!(machine.remains(), [""; 0]);

@@ -1,0 +1,132 @@
+//! The kernel's notifications about changes of the firewall, the interfaces, the routes and IP forwarding.
+
+use std::future::poll_fn;
+use std::io;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::task::{Context, Poll, ready};
+
+use nix::errno::Errno;
+use nix::sys::socket::{AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, socket};
+use tokio::io::unix::AsyncFd;
+
+use super::link;
+use super::message::{Reply, attribute, replies, text, u32_at};
+
+/// Notifications are smaller than this.
+const BUFFER: usize = 16 * 1024;
+
+/// `NFNLGRP_NFTABLES`.
+const FIREWALL_GROUPS: [u32; 1] = [7];
+
+/// `RTNLGRP_LINK`, `_IPV4_IFADDR`, `_IPV4_ROUTE`, `_IPV6_ROUTE`, `_IPV4_NETCONF` and `_IPV6_NETCONF`.
+const ROUTE_GROUPS: [u32; 6] = [1, 5, 7, 11, 24, 25];
+
+// Message types of nftables, including the number of the subsystem.
+const NEW_ELEMENT: u16 = 0xa0c;
+const DELETE_ELEMENT: u16 = 0xa0e;
+const NEW_GENERATION: u16 = 0xa0f;
+
+const NEW_NETCONF: u16 = 80;
+
+/// The length of an `nfgenmsg`, and of a padded `netconfmsg`.
+const SHORT_HEADER: usize = 4;
+
+/// The first attribute names the table of a set, or the interface of a setting.
+const OWNER: u16 = 1;
+
+/// `NETCONFA_IFINDEX_ALL`.
+const ALL_INTERFACES: u32 = u32::MAX;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Change {
+    /// A table, chain or rule of nftables.
+    Rules,
+    /// An element was removed from a set or map.
+    Element {
+        table: String,
+    },
+    Link {
+        name: String,
+    },
+    Address,
+    DefaultRoute,
+    /// A setting for all interfaces, such as forwarding.
+    Setting,
+    /// The kernel has dropped notifications.
+    Unknown,
+}
+
+/// Receives the notifications of the network namespace in which it was opened.
+#[derive(Debug)]
+pub struct Monitor {
+    firewall: AsyncFd<OwnedFd>,
+    routes: AsyncFd<OwnedFd>,
+    buffer: Vec<u8>,
+}
+
+impl Monitor {
+    pub fn open() -> io::Result<Self> {
+        Ok(Self {
+            firewall: subscribe(SockProtocol::NetlinkNetFilter, &FIREWALL_GROUPS)?,
+            routes: subscribe(SockProtocol::NetlinkRoute, &ROUTE_GROUPS)?,
+            buffer: vec![0; BUFFER],
+        })
+    }
+
+    /// Waits for the next notifications. The list is empty if none of them is a [`Change`]. Cancel safe.
+    pub async fn next(&mut self) -> io::Result<Vec<Change>> {
+        poll_fn(|context| match receive(&self.firewall, &mut self.buffer, firewall_change, context) {
+            Poll::Pending => receive(&self.routes, &mut self.buffer, route_change, context),
+            ready => ready,
+        })
+        .await
+    }
+
+    /// Drops the notifications that have arrived.
+    pub fn clear(&mut self) {
+        for socket in [&self.firewall, &self.routes] {
+            while matches!(recv(socket.as_raw_fd(), &mut self.buffer, MsgFlags::empty()), Ok(_) | Err(Errno::ENOBUFS)) {}
+        }
+    }
+}
+
+fn subscribe(service: SockProtocol, groups: &[u32]) -> io::Result<AsyncFd<OwnedFd>> {
+    let socket = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, service)?;
+    bind(socket.as_raw_fd(), &NetlinkAddr::new(0, groups.iter().map(|group| 1 << (group - 1)).sum()))?;
+    AsyncFd::new(socket)
+}
+
+fn receive(
+    socket: &AsyncFd<OwnedFd>,
+    buffer: &mut [u8],
+    parse: fn(Reply<'_>) -> Option<Change>,
+    context: &mut Context<'_>,
+) -> Poll<io::Result<Vec<Change>>> {
+    loop {
+        let mut readiness = ready!(socket.poll_read_ready(context))?;
+        match recv(socket.as_raw_fd(), buffer, MsgFlags::empty()) {
+            Ok(length) => return Poll::Ready(Ok(replies(&buffer[..length]).filter_map(parse).collect())),
+            Err(Errno::ENOBUFS) => return Poll::Ready(Ok(vec![Change::Unknown])),
+            Err(Errno::EAGAIN) => readiness.clear_ready(),
+            Err(error) => return Poll::Ready(Err(error.into())),
+        }
+    }
+}
+
+fn firewall_change(message: Reply<'_>) -> Option<Change> {
+    match message.kind {
+        NEW_ELEMENT | NEW_GENERATION => None,
+        DELETE_ELEMENT => Some(Change::Element { table: text(attribute(message.payload.get(SHORT_HEADER..)?, OWNER)?) }),
+        _ => Some(Change::Rules),
+    }
+}
+
+fn route_change(message: Reply<'_>) -> Option<Change> {
+    match message.kind {
+        libc::RTM_NEWLINK | libc::RTM_DELLINK => Some(Change::Link { name: link::parse(message.payload)?.name }),
+        libc::RTM_NEWADDR | libc::RTM_DELADDR => Some(Change::Address),
+        libc::RTM_NEWROUTE | libc::RTM_DELROUTE => super::route::parse(message.payload)?.is_default().then_some(Change::DefaultRoute),
+        NEW_NETCONF => (u32_at(attribute(message.payload.get(SHORT_HEADER..)?, OWNER)?, 0)? == ALL_INTERFACES).then_some(Change::Setting),
+        _ => None,
+    }
+}

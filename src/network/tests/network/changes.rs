@@ -1,0 +1,143 @@
+//! Tests of machines whose routes, interfaces and rules differ from the usual, or change while allocations run.
+
+use std::fs;
+
+use pannier_network::NetworkError;
+
+use crate::machine::{
+    HOST, OUTSIDE, ask, ask_by, behind, inside, ip, namespace_of, nft, on_machine, output, request, serve, udp_client, until,
+    until_answered,
+};
+
+#[test]
+fn what_others_remove_comes_back_by_itself() {
+    on_machine(|machine| async move {
+        let problems = machine.watch();
+        let web = machine.create("web", &[(8080, 80)]).await;
+        serve(&namespace_of(&web), 80);
+        let changes: [&dyn Fn(); 5] = [
+            &|| nft("flush ruleset"),
+            &|| nft("flush table inet pannier"),
+            &|| nft("flush map inet pannier ports4"),
+            &|| ip("link delete pannier"),
+            &|| fs::write("/proc/sys/net/ipv4/ip_forward", "0").unwrap(),
+        ];
+        for change in changes {
+            change();
+            until_answered(|| ask(&machine.outside, "198.51.100.1:8080")).await;
+        }
+        assert_eq!(*problems.borrow(), None);
+    });
+}
+
+#[test]
+fn udp_flows_that_began_without_the_rules_are_translated_afterwards() {
+    on_machine(|machine| async move {
+        let web = machine.create("web", &[(8125, 8125)]).await;
+        serve(&namespace_of(&web), 8125);
+        serve(&machine.outside, 53);
+        nft("flush ruleset ; add table inet own ; add chain inet own input { type filter hook input priority 0 ; }");
+        nft("add rule inet own input ct state established accept");
+        let incoming = udp_client(&machine.outside, format!("{HOST}:8125").parse().unwrap()).await.unwrap();
+        let outgoing = udp_client(&namespace_of(&web), format!("{OUTSIDE}:53").parse().unwrap()).await.unwrap();
+        assert!(ask_by(&incoming).await.is_err() && ask_by(&outgoing).await.is_err());
+        machine.manager.repair(&[]).await.unwrap();
+        assert_eq!(until_answered(|| ask_by(&incoming)).await, OUTSIDE);
+        assert_eq!(until_answered(|| ask_by(&outgoing)).await, HOST);
+    });
+}
+
+#[test]
+fn a_udp_client_follows_its_port_to_a_process_of_the_node() {
+    on_machine(|machine| async move {
+        let first = machine.create("first", &[(8125, 8125)]).await;
+        serve(&namespace_of(&first), 8125);
+        let client = udp_client(&machine.outside, format!("{HOST}:8125").parse().unwrap()).await.unwrap();
+        until_answered(|| ask_by(&client)).await;
+        machine.manager.remove("first").await.unwrap();
+        serve(&machine.host, 8125);
+        assert_eq!(until_answered(|| ask_by(&client)).await, OUTSIDE);
+    });
+}
+
+#[test]
+fn the_mtu_follows_the_default_routes() {
+    on_machine(|machine| async move {
+        ip(&format!("route add default via {OUTSIDE}"));
+        ip("link set wan0 mtu 1400");
+        let _problems = machine.watch();
+        let web = namespace_of(&machine.create("web", &[]).await);
+        let has_mtu = |mtu: u32| {
+            let links = [inside(&web, || output("ip", "link show eth0")), output("ip", "link show pannier")];
+            links.iter().all(|link| link.contains(&format!(" mtu {mtu} ")))
+        };
+        assert!(has_mtu(1400));
+        // As wg-quick sets up a tunnel.
+        let _peer = behind("wg0");
+        ip("link set wg0 mtu 1320");
+        ip("route add default dev wg0 table 51820");
+        until(|| has_mtu(1320)).await;
+        ip("link delete wg0");
+        ip("link set wan0 mtu 9000");
+        until(|| has_mtu(1500)).await;
+        ip(&format!("route change default via {OUTSIDE} mtu 1450"));
+        until(|| has_mtu(1450)).await;
+    });
+}
+
+#[test]
+fn wider_routes_do_not_stop_allocations() {
+    on_machine(|machine| async move {
+        for route in ["128.0.0.0/1 dev wan0", "172.16.0.0/12 via 198.51.100.2", "172.26.0.0/16 dev wan0"] {
+            ip(&format!("route add {route}"));
+        }
+        let web = machine.create("web", &[(8080, 80)]).await;
+        serve(&namespace_of(&web), 80);
+        assert_eq!(ask(&machine.outside, &format!("{HOST}:8080")).await.unwrap(), OUTSIDE);
+    });
+}
+
+#[test]
+fn the_bridge_of_nomad_is_avoided_or_named() {
+    on_machine(|mut machine| async move {
+        ip("link add nomad up type bridge");
+        ip("address add 172.26.64.1/20 dev nomad");
+        let error = machine.manager.create(&request("web", &[])).await.unwrap_err();
+        assert!(error.to_string().contains("`ip link delete nomad`"), "{error}");
+        assert!(matches!(machine.manager.inspect().await, Err(NetworkError::SubnetOfNomad { .. })));
+
+        machine.config.subnet = machine.config.default_subnet();
+        machine.restart_agent();
+        assert_eq!(machine.create("web", &[]).await.interface.unwrap().address.to_string(), "172.26.80.2");
+        // A reboot removes both bridges, but not the allocation's address.
+        ip("link delete nomad");
+        ip("link delete pannier");
+        assert_eq!(machine.config.default_subnet(), machine.config.subnet);
+    });
+}
+
+#[test]
+fn a_firewall_is_reported_exactly_while_it_drops_packets() {
+    on_machine(|machine| async move {
+        let web = machine.create("web", &[(8080, 80)]).await;
+        serve(&namespace_of(&web), 80);
+        serve(&machine.outside, 53);
+        let known = "ct state established,related accept ; ct status dnat accept";
+        for (rules, is_open) in [
+            (format!("{known} ; iifname \"pan*\" counter accept"), true),
+            (format!("{known} ; iifname @trusted accept"), true),
+            (format!("{known} ; iifname vmap {{ pannier : accept, wan0 : drop }}"), true),
+            (format!("{known} ; ip saddr 172.16.0.0/12 oifname wan0 accept"), true),
+            (format!("{known} ; iifname != pannier accept ; reject"), false),
+            (format!("{known} ; ip saddr 172.17.0.0/16 accept ; limit rate 1/hour log ; reject"), false),
+            ("ct state established accept ; iifname pannier accept ; reject".to_owned(), false),
+        ] {
+            let chain = format!("chain forward {{ type filter hook forward priority 0 ; policy drop ; {rules} ; }}");
+            nft(&format!("table inet own {{ set trusted {{ type ifname ; elements = {{ pannier }} ; }} ; {chain} ; }}"));
+            let works = ask(&machine.outside, &format!("{HOST}:8080")).await.and(ask(&namespace_of(&web), &format!("{OUTSIDE}:53")).await);
+            let obstacles = machine.manager.inspect().await.unwrap().obstacles;
+            assert_eq!((works.is_ok(), obstacles.is_empty()), (is_open, is_open), "{rules}");
+            nft("delete table inet own");
+        }
+    });
+}

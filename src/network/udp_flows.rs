@@ -1,0 +1,43 @@
+//! Makes the kernel decide again where UDP flows go.
+//!
+//! The kernel chooses the address translation for the first packet of a flow, and keeps it as long as packets follow. A client that keeps
+//! sending from one socket would never notice a change of the rules.
+
+use std::thread;
+
+use crate::config::NetworkConfig;
+use crate::netlink::{Flow, forget_udp};
+use crate::request::PortMapping;
+
+/// For ports that have been published or withdrawn.
+pub fn forget_ports(ports: Vec<PortMapping>, config: &NetworkConfig) {
+    if !ports.is_empty() {
+        let ipv6 = config.subnet_v6.is_some() || ports.iter().any(|port| port.host_ip.is_some_and(|address| address.is_ipv6()));
+        forget_soon(ipv6, move |flow| goes_to(flow, &ports));
+    }
+}
+
+/// For flows that began while the rules were missing: those to `ports`, and those of allocations.
+pub fn forget_untranslated(ports: Vec<PortMapping>, config: &NetworkConfig) {
+    let subnets = config.gateways();
+    let is_concerned = move |flow: &Flow| goes_to(flow, &ports) || subnets.iter().any(|subnet| subnet.contains(&flow.source.ip()));
+    forget_soon(config.subnet_v6.is_some(), move |flow| !flow.is_translated && is_concerned(flow));
+}
+
+fn goes_to(flow: &Flow, ports: &[PortMapping]) -> bool {
+    ports
+        .iter()
+        .any(|port| port.host_port == flow.destination.port() && port.host_ip.is_none_or(|address| address == flow.destination.ip()))
+}
+
+/// Runs in the background, because it takes longer than all other steps.
+fn forget_soon(ipv6: bool, is_stale: impl Fn(&Flow) -> bool + Send + 'static) {
+    let forget = move || {
+        if let Err(error) = forget_udp(ipv6, is_stale) {
+            tracing::warn!(%error, "UDP clients that keep their socket may not reach a port that has moved");
+        }
+    };
+    if let Err(error) = thread::Builder::new().name("conntrack".to_owned()).spawn(forget) {
+        tracing::warn!(%error, "cannot start a thread");
+    }
+}
