@@ -10,6 +10,7 @@ mod doctor;
 mod examples;
 mod faults;
 mod first_job;
+mod hosts;
 mod launches;
 mod live;
 mod main_path;

@@ -9,6 +9,8 @@ pub mod cluster;
 pub mod containers;
 pub mod crash;
 pub mod faults;
+pub mod firewalls;
+pub mod hosts;
 pub mod hub;
 pub mod leftovers;
 pub mod preload;
