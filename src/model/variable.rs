@@ -175,7 +175,7 @@ pub enum RootKeyChange {
 pub enum VariableProblem {
     #[error("missing path")]
     NoPath,
-    #[error("invalid path {0:?}: 1 to {MAX_PATH_LENGTH} letters, digits, '-', '_', '~' and '/'")]
+    #[error("invalid path {0:?}: 1 to {MAX_PATH_LENGTH} letters, digits, '-', '_', '~', '.' and '/', and no part is '.' or '..'")]
     Path(String),
     #[error("invalid path {0:?}: below \"nomad\" there are only \"nomad/jobs\" with its jobs, and \"nomad/job-templates/NAME\"")]
     Reserved(String),
@@ -190,11 +190,14 @@ pub enum VariableProblem {
 /// # Errors
 /// Says why not.
 pub fn check_path(path: &str) -> Result<(), VariableProblem> {
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_~/".contains(c);
+    // Nomad allows no dots. Here, variables also hold Vault's secrets and Consul's keys, whose paths often contain host names.
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_~./".contains(c);
+    // HTTP clients resolve these parts of a URL.
+    let is_relative = path.split('/').any(|part| matches!(part, "." | ".."));
     if path.is_empty() {
         return Err(VariableProblem::NoPath);
     }
-    if path.len() > MAX_PATH_LENGTH || !path.chars().all(is_allowed) {
+    if path.len() > MAX_PATH_LENGTH || !path.chars().all(is_allowed) || is_relative {
         return Err(VariableProblem::Path(path.to_owned()));
     }
     let is_reserved = match path.split('/').collect::<Vec<_>>()[..] {
@@ -224,10 +227,21 @@ mod tests {
 
     #[test]
     fn paths_have_nomads_rules() {
-        for path in ["a", "app/db_1~x", "nomad/jobs", "nomad/jobs/web/group/task", "nomad/job-templates/x", "nomads", "x/nomad/y"] {
+        for path in [
+            "a",
+            "app/db_1~x",
+            "secret/shop.test",
+            "nomad/jobs",
+            "nomad/jobs/web/group/task",
+            "nomad/job-templates/x",
+            "nomads",
+            "x/nomad/y",
+        ] {
             assert_eq!(check_path(path), Ok(()), "{path}");
         }
-        for path in ["", "a.b", "a@b", "a b", "é", &"x".repeat(129), "nomad", "nomad/x", "nomad/job-templates", "nomad/job-templates/"] {
+        for path in
+            ["", "a/../b", "./a", "a@b", "a b", "é", &"x".repeat(129), "nomad", "nomad/x", "nomad/job-templates", "nomad/job-templates/"]
+        {
             assert!(check_path(path).is_err(), "{path}");
         }
     }

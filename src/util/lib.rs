@@ -28,6 +28,7 @@ pub mod signal;
 pub mod skipped;
 pub mod suggest;
 mod test_modes;
+pub mod text_file;
 #[cfg(target_os = "linux")]
 pub mod unix_socket;
 pub mod version;
