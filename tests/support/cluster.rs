@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::preload::Preload;
 use super::remote::{Remote, within};
-use super::{crash, is_root, pause, program, signal};
+use super::{crash, is_root, pause, program};
 
 const TIMEOUT: Duration = Duration::from_secs(150);
 
