@@ -8,10 +8,16 @@ use super::Credentials;
 use super::challenge::Challenge;
 use crate::download::{self, DownloadError, Source};
 
+/// The response of a token service. Docker Hub sends both fields, Harbor leaves one empty, and others send only one.
 #[derive(Deserialize)]
-struct Token {
-    #[serde(alias = "access_token")]
-    token: String,
+struct TokenResponse {
+    token: Option<String>,
+    access_token: Option<String>,
+}
+
+fn parse_token(response: &[u8]) -> Option<String> {
+    let TokenResponse { token, access_token } = serde_json::from_slice(response).ok()?;
+    [access_token, token].into_iter().flatten().find(|token| !token.is_empty())
 }
 
 /// The value of `Authorization` for requests to `repository`. `None`: the registry requires credentials, and there are none.
@@ -49,8 +55,8 @@ pub async fn authorize(
         }
     }
     let (_, answer) = download::to_memory(&TokenRequest { client, url, headers, body }, 1024 * 1024, tries).await?;
-    let token: Token = serde_json::from_slice(&answer).map_err(|_| invalid("answer"))?;
-    header(format!("Bearer {}", token.token)).map(Some)
+    let token = parse_token(&answer).ok_or_else(|| invalid("answer"))?;
+    header(format!("Bearer {token}")).map(Some)
 }
 
 struct TokenRequest<'a> {
@@ -82,4 +88,25 @@ fn header(value: String) -> Result<HeaderValue, DownloadError> {
         HeaderValue::try_from(value).map_err(|_| DownloadError::Other("the credentials are not valid in a header".to_owned()))?;
     value.set_sensitive(true);
     Ok(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_token_is_in_either_field_or_in_both() {
+        for response in [
+            r#"{"token": "T", "access_token": "T", "expires_in": 300, "issued_at": "2026-01-01T00:00:00Z"}"#,
+            r#"{"token": "T", "access_token": "", "expires_in": 1800}"#,
+            r#"{"token": null, "access_token": "T", "expires_in": "60", "refresh_token": null}"#,
+            r#"{"token": "T"}"#,
+            r#"{"access_token": "T"}"#,
+        ] {
+            assert_eq!(parse_token(response.as_bytes()).as_deref(), Some("T"), "{response}");
+        }
+        for response in ["{}", r#"{"token": ""}"#, "<html>"] {
+            assert_eq!(parse_token(response.as_bytes()), None, "{response}");
+        }
+    }
 }
