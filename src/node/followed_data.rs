@@ -1,8 +1,12 @@
 //! Cluster data that this node follows beside its assignments, for templates and name resolution (see `rpc::node_data`).
 //!
 //! One loop asks the servers for all subjects together. While the servers are unreachable, the last answers remain valid.
+//!
+//! A kept answer can be older than the allocation that needs it: assignments arrive by another request, and a refusal depends on which
+//! allocations the node had. So a [`Follower`] only gets answers to requests that began after its creation.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -11,11 +15,15 @@ use tokio::time::Instant;
 
 use crate::model::NodeId;
 use crate::rpc::NodeLink;
-use crate::rpc::node_data::{Data, Followed, Subject};
+use crate::rpc::node_data::{Data, DataBatch, Followed, Subject};
 use crate::util::backoff::Backoff;
 
 const RETRY_BASE: Duration = Duration::from_millis(200);
 const RETRY_MAX: Duration = Duration::from_secs(10);
+
+/// A request that the servers answer at once, and the pause after a failed one, are not interrupted for this long. Otherwise no answer
+/// would arrive while many tasks start.
+const MIN_WAIT: Duration = Duration::from_secs(1);
 
 /// How long a subject without followers is kept up to date after its last use.
 const IDLE_TTL: Duration = Duration::from_secs(300);
@@ -23,7 +31,9 @@ const IDLE_TTL: Duration = Duration::from_secs(300);
 /// The followed subjects and their last answers.
 pub struct FollowedData {
     entries: Mutex<BTreeMap<Subject, Entry>>,
-    /// Counts added subjects.
+    /// The number of the latest request.
+    requests: AtomicU64,
+    /// Counts subjects that need an answer at once.
     wanted: watch::Sender<u64>,
     /// Counts answers.
     changed: watch::Sender<u64>,
@@ -34,11 +44,22 @@ struct Entry {
     last_used: Instant,
     version: Option<u64>,
     data: Option<Arc<Data>>,
+    /// The number of the request that returned `data`.
+    answered_by: u64,
+    /// A follower needs the answer to a request with a higher number.
+    needed_after: u64,
+}
+
+impl Entry {
+    /// The version to send to the servers. `None` makes them answer at once.
+    fn known_version(&self) -> Option<u64> {
+        self.version.filter(|_| self.answered_by > self.needed_after)
+    }
 }
 
 impl Default for FollowedData {
     fn default() -> Self {
-        Self { entries: Mutex::default(), wanted: watch::Sender::new(0), changed: watch::Sender::new(0) }
+        Self { entries: Mutex::default(), requests: AtomicU64::new(0), wanted: watch::Sender::new(0), changed: watch::Sender::new(0) }
     }
 }
 
@@ -65,7 +86,7 @@ impl FollowedData {
     /// returns at once.
     pub async fn fetch(&self, subject: &Subject, timeout: Duration) -> Option<Arc<Data>> {
         let mut changes = self.changes();
-        self.add(subject, 0);
+        self.add(subject, 0, 0);
         let answered = async {
             loop {
                 changes.mark_unchanged();
@@ -80,14 +101,19 @@ impl FollowedData {
         tokio::time::timeout(timeout, answered).await.ok()
     }
 
-    fn add(&self, subject: &Subject, followers: usize) {
+    fn add(&self, subject: &Subject, followers: usize, needed_after: u64) {
         let mut entries = self.entries();
+        let last_used = Instant::now();
         if let Some(entry) = entries.get_mut(subject) {
             entry.followers += followers;
-            entry.last_used = Instant::now();
-            return;
+            entry.last_used = last_used;
+            if needed_after <= entry.needed_after {
+                return;
+            }
+            entry.needed_after = needed_after;
+        } else {
+            entries.insert(subject.clone(), Entry { followers, last_used, version: None, data: None, answered_by: 0, needed_after });
         }
-        entries.insert(subject.clone(), Entry { followers, last_used: Instant::now(), version: None, data: None });
         drop(entries);
         self.wanted.send_modify(|count| *count += 1);
     }
@@ -95,6 +121,7 @@ impl FollowedData {
     fn release(&self, subject: &Subject) {
         if let Some(entry) = self.entries().get_mut(subject) {
             entry.followers -= 1;
+            entry.last_used = Instant::now();
         }
     }
 
@@ -104,38 +131,41 @@ impl FollowedData {
         let mut wanted = self.wanted.subscribe();
         loop {
             wanted.mark_unchanged();
-            let followed = self.followed();
+            let (request, followed) = self.next_request();
             if followed.is_empty() {
                 if wanted.changed().await.is_err() {
                     return;
                 }
                 continue;
             }
+            let is_immediate = followed.iter().any(|(_, version)| version.is_none());
             let answered = tokio::select! {
                 answered = link.follow(node, followed) => answered,
-                _ = wanted.changed() => continue,
+                () = changed_after(&mut wanted, if is_immediate { MIN_WAIT } else { Duration::ZERO }) => continue,
             };
             match answered {
                 Ok(batch) => {
                     backoff.reset();
-                    self.take(batch);
+                    self.take(request, batch);
                 }
                 Err(error) => {
                     let delay = backoff.next_delay();
                     tracing::debug!(%error, ?delay, "cannot ask for services, will try again");
-                    tokio::time::sleep(delay).await;
+                    let _ = tokio::time::timeout(delay, changed_after(&mut wanted, MIN_WAIT)).await;
                 }
             }
         }
     }
 
-    fn followed(&self) -> Followed {
+    /// The number and the subjects of the next request.
+    fn next_request(&self) -> (u64, Followed) {
         let mut entries = self.entries();
+        let request = self.requests.fetch_add(1, Ordering::SeqCst) + 1;
         entries.retain(|_, entry| entry.followers > 0 || entry.last_used.elapsed() < IDLE_TTL);
-        entries.iter().map(|(subject, entry)| (subject.clone(), entry.version)).collect()
+        (request, entries.iter().map(|(subject, entry)| (subject.clone(), entry.known_version())).collect())
     }
 
-    fn take(&self, batch: crate::rpc::node_data::DataBatch) {
+    fn take(&self, request: u64, batch: DataBatch) {
         if batch.is_empty() {
             return;
         }
@@ -144,6 +174,7 @@ impl FollowedData {
             if let Some(entry) = entries.get_mut(&subject) {
                 entry.version = Some(version);
                 entry.data = Some(Arc::new(data));
+                entry.answered_by = request;
             }
         }
         drop(entries);
@@ -155,15 +186,39 @@ impl FollowedData {
     }
 }
 
+async fn changed_after(wanted: &mut watch::Receiver<u64>, delay: Duration) {
+    if !delay.is_zero() {
+        tokio::time::sleep(delay).await;
+    }
+    let _ = wanted.changed().await;
+}
+
 /// Follows subjects until it is dropped.
 pub struct Follower {
     data: Arc<FollowedData>,
     subjects: BTreeSet<Subject>,
+    /// The number of the latest request when this was created.
+    created_after: u64,
+    accepts_old: bool,
 }
 
 impl Follower {
     pub fn new(data: Arc<FollowedData>) -> Self {
-        Self { data, subjects: BTreeSet::new() }
+        let created_after = data.requests.load(Ordering::SeqCst);
+        Self { data, subjects: BTreeSet::new(), created_after, accepts_old: false }
+    }
+
+    /// The last answer, unless it is older than this follower.
+    pub fn get(&self, subject: &Subject) -> Option<Arc<Data>> {
+        let entries = self.data.entries();
+        let entry = entries.get(subject)?;
+        let is_current = entry.answered_by > self.created_after;
+        entry.data.clone().filter(|data| is_current || (self.accepts_old && !matches!(**data, Data::Refused(_))))
+    }
+
+    /// Makes [`Self::get`] return older answers too, except refusals. For use while the servers do not answer.
+    pub fn accept_old(&mut self) {
+        self.accepts_old = true;
     }
 
     pub fn data(&self) -> &Arc<FollowedData> {
@@ -172,7 +227,7 @@ impl Follower {
 
     /// Replaces the set of followed subjects.
     pub fn follow(&mut self, subjects: BTreeSet<Subject>) {
-        subjects.difference(&self.subjects).for_each(|subject| self.data.add(subject, 1));
+        subjects.difference(&self.subjects).for_each(|subject| self.data.add(subject, 1, self.created_after));
         self.subjects.difference(&subjects).for_each(|subject| self.data.release(subject));
         self.subjects = subjects;
     }

@@ -35,6 +35,13 @@ pub enum Subject {
     Secret { namespace: Text, path: Text },
 }
 
+impl Subject {
+    /// Whether the data consists of variables, which a node only gets for its own allocations.
+    pub fn is_of_variables(&self) -> bool {
+        !matches!(self, Self::Service { .. } | Self::ServiceNames { .. } | Self::Node { .. } | Self::NodeAt { .. })
+    }
+}
+
 /// The current data of a subject.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Data {

@@ -17,6 +17,9 @@ use crate::state::{FoundInstance, State, Table};
 /// How long a request waits for a change.
 const POLL: Duration = Duration::from_secs(60);
 
+/// How long variables are held back for the leader's confirmation that they are current.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
+
 impl Server {
     /// Returns when one of the subjects has another version than the node knows, or with an empty answer after a minute.
     pub async fn follow(self: &Arc<Self>, node: NodeId, followed: Followed) -> Result<DataBatch, LinkError> {
@@ -30,22 +33,24 @@ impl Server {
             _ => false,
         };
         let follows_nodes = followed.iter().any(|(subject, _)| is_of_nodes(subject));
-        if followed.iter().any(|(subject, _)| !may_have(&store.load(), node, subject)) {
-            // The allocation that allows the access may be newer than this server's state.
-            self.raft().read_barrier(Consistency::Lease).await.map_err(|_| LinkError::NoLeader)?;
-        }
+        // The node's allocations decide which variables it may have.
+        let mut allocations = store.watch_node(node);
+        let follows_variables = followed.iter().any(|(subject, _)| subject.is_of_variables());
+        self.catch_up_on_variables(node, &followed).await?;
         let deadline = tokio::time::Instant::now() + POLL;
         loop {
             services.mark_unchanged();
             nodes.mark_unchanged();
             variables.mark_unchanged();
+            allocations.mark_unchanged();
             let news = self.news(&store.load(), node, &followed)?;
             if !news.is_empty() {
                 return Ok(news);
             }
             let changed = tokio::select! {
                 changed = services.changed() => changed,
-                changed = variables.changed() => changed,
+                changed = variables.changed(), if follows_variables => changed,
+                changed = allocations.changed(), if follows_variables => changed,
                 changed = nodes.changed(), if follows_nodes => changed,
                 () = tokio::time::sleep_until(deadline) => return Ok(DataBatch::new()),
             };
@@ -53,6 +58,23 @@ impl Server {
                 return Err(LinkError::Unreachable("the server is shutting down".to_owned()));
             }
         }
+    }
+
+    /// A variable, or the allocation that allows the access, may be newer than this server's state. Without a leader, variables are sent
+    /// as this server has them, so that tasks can start. A refusal is never sent unconfirmed, because it fails a task.
+    async fn catch_up_on_variables(&self, node: NodeId, followed: &Followed) -> Result<(), LinkError> {
+        let state = self.store().load();
+        let is_news = |subject: &Subject, known| subject.is_of_variables() && known != Some(self.version(&state, node, subject));
+        let news: Vec<&Subject> = followed.iter().filter(|(subject, known)| is_news(subject, *known)).map(|(subject, _)| subject).collect();
+        if news.is_empty() {
+            return Ok(());
+        }
+        let barrier = self.raft().read_barrier(Consistency::Lease);
+        if news.iter().any(|subject| !may_have(&state, node, subject)) {
+            return barrier.await.map_err(|_| LinkError::NoLeader);
+        }
+        let _ = tokio::time::timeout(CONFIRMATION_TIMEOUT, barrier).await;
+        Ok(())
     }
 
     fn news(&self, state: &State, node: NodeId, followed: &Followed) -> Result<DataBatch, LinkError> {
@@ -123,7 +145,11 @@ impl Server {
                 nodes.wrapping_add(version_of(&self.servers(state, subject)))
             }
             _ if !may_have(state, node, subject) => u64::MAX,
-            _ => variables(state, node, subject).iter().fold(0, |sum, row| sum.wrapping_add(row.modify_index)),
+            // Indexes alone are not enough: two sets can have the same sum, and a restored snapshot reuses indexes.
+            _ => {
+                let rows = variables(state, node, subject);
+                version_of(&rows.iter().map(|row| (&row.key.path, row.modify_index, row.modify_time.0)).collect::<Vec<_>>())
+            }
         }
     }
 

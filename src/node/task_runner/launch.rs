@@ -290,6 +290,7 @@ impl LaunchRequest {
             namespace: self.assignment.job.key.namespace.clone(),
             environment: env.clone(),
             places: Places::new(self.dirs.root(), &self.task, owner),
+            ran_before: self.ran_before,
         };
         Ok(TaskTemplates::prepare(self.task()?, scope, &self.shared.followed)?)
     }

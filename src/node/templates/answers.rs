@@ -12,7 +12,7 @@ use super::places::Places;
 use super::socket_address;
 use crate::model::{Node, Text, attributes};
 use crate::node::beneath;
-use crate::node::followed_data::FollowedData;
+use crate::node::followed_data::Follower;
 use crate::rpc::node_data::{CatalogueEntry, Data, NodeEntry, Subject, VariableEntry};
 use crate::template::{self, Answer, Answers, Query, ServiceInstance, ServiceName, paths};
 use crate::util::clock::Timestamp;
@@ -22,7 +22,7 @@ const MAX_FILE_SIZE: u64 = 8 << 20;
 
 /// The data that a task's templates can access.
 pub struct TaskAnswers<'a> {
-    pub data: &'a FollowedData,
+    pub data: &'a Follower,
     pub node: &'a Node,
     pub namespace: &'a Text,
     pub environment: &'a BTreeMap<String, String>,

@@ -31,7 +31,8 @@ pub use places::Places;
 
 const DEFAULT_MODE: u32 = 0o644;
 
-/// A task that waits for its templates' data for this long reports the missing data in an event.
+/// A task that waits for its templates' data for this long reports the missing data in an event. A task that restarts then
+/// uses the data that the node has kept.
 const REPORT_DELAY: Duration = Duration::from_secs(3);
 
 /// The maximum number of queries named in that event.
@@ -69,6 +70,8 @@ pub struct Scope {
     pub namespace: Text,
     pub environment: BTreeMap<String, String>,
     pub places: Places,
+    /// Whether the task ran on this node before.
+    pub ran_before: bool,
 }
 
 /// The templates of one start of a task.
@@ -115,7 +118,13 @@ impl TaskTemplates {
                 _ = changes.changed() => {}
                 () = async { tokio::time::sleep_until(silence.unwrap_or_else(tokio::time::Instant::now)).await }, if silence.is_some() => {
                     silence = None;
-                    events.send(missing_text(&missing));
+                    if self.scope.ran_before {
+                        self.follower.accept_old();
+                    }
+                    let (_, missing) = self.render()?;
+                    if !missing.is_empty() {
+                        events.send(missing_text(&missing));
+                    }
                 }
             }
         }
@@ -124,7 +133,7 @@ impl TaskTemplates {
     /// Renders all templates. Returns the texts and the queries without an answer. Follows the data that the templates ask for.
     fn render(&mut self) -> Result<(Vec<Vec<u8>>, BTreeSet<Query>), TemplateError> {
         let answers = TaskAnswers {
-            data: self.follower.data(),
+            data: &self.follower,
             node: &self.scope.node,
             namespace: &self.scope.namespace,
             environment: &self.scope.environment,
@@ -268,6 +277,7 @@ mod tests {
             namespace: "default".into(),
             environment: BTreeMap::new(),
             places: Places::new(dir, "web", None),
+            ran_before: false,
         };
         let mut task = testing::service_job("web").groups.remove(0).tasks.remove(0);
         task.templates = vec![template(data, destination)];

@@ -25,6 +25,7 @@ mod files;
 mod life;
 mod servers;
 mod services;
+mod variables;
 
 /// The time limit for events that should happen at once.
 const TIMEOUT: Duration = Duration::from_secs(10);
