@@ -92,6 +92,12 @@ fn enter(namespace: &Path) -> io::Result<()> {
     Ok(setns(File::open(namespace)?, CloneFlags::CLONE_NEWNET)?)
 }
 
+/// Moves the calling thread into a network namespace, and creates a runtime for it.
+pub fn runtime_inside(namespace: &Path) -> io::Result<tokio::runtime::Runtime> {
+    enter(namespace)?;
+    tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build()
+}
+
 async fn serve(listener: TcpListener, upstream: Upstream, data: Arc<FollowedData>) {
     let subject = Subject::Service { name: upstream.service.clone(), namespace: None };
     let mut follower = Follower::new(Arc::clone(&data));
@@ -138,8 +144,7 @@ async fn pass_on(mut client: TcpStream, mut server: TcpStream) {
 
 /// Serves the assigned ports in the namespace. Connections to the services have to be made there as well, so this thread never leaves it.
 fn lead_in(namespace: &Path, ports: &[(u16, u16)], ready: oneshot::Sender<io::Result<()>>, stopped: oneshot::Receiver<()>) {
-    let runtime = enter(namespace).and_then(|()| tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build());
-    let runtime = match runtime {
+    let runtime = match runtime_inside(namespace) {
         Ok(runtime) => runtime,
         Err(error) => return drop(ready.send(Err(error))),
     };

@@ -101,9 +101,9 @@ fn note(other: &Other, path: &str, warnings: &mut Vec<Problem>) {
     }
 }
 
-/// Fields of checks, which nodes use. The exception is `Expose`, which needs a proxy that does not exist.
+/// Fields of checks, which nodes use.
 fn is_of_check(key: &str) -> bool {
-    key.split_once(".Checks[").is_some_and(|(_, rest)| !rest.ends_with("].Expose"))
+    key.contains(".Checks[")
 }
 
 /// The warning for keys of a `vault` block that have no effect, because pannier's own variables replace Vault.

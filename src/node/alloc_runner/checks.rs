@@ -121,7 +121,7 @@ impl AllocRunner {
         self.checks.0.retain(|key, check| is_same(key, check));
         for (key, Wanted { spec, run, event_task, is_adopted }) in wanted {
             self.checks.0.entry(key).or_insert_with(|| {
-                let machine = CheckMachine::new(&spec, if is_adopted { ServiceStatus::Passing } else { spec.initial }, now);
+                let machine = if is_adopted { CheckMachine::adopted(&spec, now) } else { CheckMachine::new(&spec, spec.initial, now) };
                 Check { spec, run, event_task, machine, finding: None, running_probe: None }
             });
         }
@@ -152,7 +152,8 @@ impl AllocRunner {
             let (run, is_adopted) = starts.fold((0, true), |(sum, adopted), start| (sum + start, adopted && start == 0));
             for (place, check) in service.checks.iter().enumerate() {
                 let other = if is_of_task { &task.other } else { &group.other };
-                let source = Source { service, check, places: (index, place), other, task: &task.name };
+                let network = environment.network.as_ref().map(|network| network.made.namespace.as_path());
+                let source = Source { service, check, places: (index, place), other, task: &task.name, network };
                 let spec = source.resolve(|text| interpolation.text(text), |mode, port| addresses.address(mode, port, task));
                 let key = CheckKey { task: if is_of_task { task.name.clone() } else { "".into() }, places: Some((index, place)) };
                 wanted.insert(key, Wanted { spec, run, event_task: task.name.clone(), is_adopted });

@@ -37,6 +37,7 @@ pub struct CheckMachine {
     since: Timestamp,
     successes: u32,
     failures: u32,
+    /// Whether probes have made it pass.
     has_passed: bool,
     /// `None` while a probe is running.
     next_probe: Option<Timestamp>,
@@ -48,7 +49,6 @@ pub struct CheckMachine {
 impl CheckMachine {
     /// `status`: the status before the first probe.
     pub fn new(spec: &CheckSpec, status: ServiceStatus, now: Timestamp) -> Self {
-        let has_passed = status == ServiceStatus::Passing;
         Self {
             interval: spec.interval,
             start_period: spec.start_period,
@@ -59,12 +59,17 @@ impl CheckMachine {
             since: now,
             successes: 0,
             failures: 0,
-            has_passed,
-            next_probe: Some(if has_passed { now } else { now + INITIAL_INTERVAL.min(spec.interval / 2) }),
+            has_passed: false,
+            next_probe: Some(now + INITIAL_INTERVAL.min(spec.interval / 2)),
             pause: INITIAL_INTERVAL,
             probed_at: now,
             failing_since: None,
         }
+    }
+
+    /// The check of tasks that an earlier agent started. It counts as passing until its first probe, which is due at once.
+    pub fn adopted(spec: &CheckSpec, now: Timestamp) -> Self {
+        Self { start_period: Duration::ZERO, next_probe: Some(now), ..Self::new(spec, ServiceStatus::Passing, now) }
     }
 
     pub fn status(&self) -> ServiceStatus {
@@ -90,7 +95,8 @@ impl CheckMachine {
     pub fn take(&mut self, found: ServiceStatus, now: Timestamp) -> bool {
         let is_success = matches!(found, ServiceStatus::Passing | ServiceStatus::Warning);
         (self.successes, self.failures) = if is_success { (self.successes + 1, 0) } else { (0, self.failures + 1) };
-        if !self.has_passed && now < self.began + self.start_period {
+        let start_ends = Some(self.began + self.start_period).filter(|end| !self.has_passed && now < *end);
+        if start_ends.is_some() {
             self.failures = 0;
         }
         let Thresholds { successes_before_passing, failures_before_warning, failures_before_critical } = self.thresholds;
@@ -100,10 +106,11 @@ impl CheckMachine {
             false if self.failures > 0 && self.failures >= failures_before_warning => ServiceStatus::Warning,
             _ => self.status,
         };
-        self.has_passed |= status == ServiceStatus::Passing;
+        self.has_passed |= is_success && status == ServiceStatus::Passing;
         let pause = if self.has_passed { self.interval } else { self.pause.min(self.interval) };
         self.pause = self.pause.saturating_mul(2);
-        self.next_probe = Some((self.probed_at + pause).max(now));
+        let next_probe = (self.probed_at + pause).max(now);
+        self.next_probe = Some(start_ends.filter(|_| !is_success).map_or(next_probe, |end| end.min(next_probe)));
 
         let ignores_warnings = self.restart.as_ref().is_some_and(|restart| restart.ignore_warnings);
         let is_failing = match status {
@@ -186,6 +193,26 @@ mod tests {
         assert!(!check.take(Critical, at(29)) && check.take(Critical, at(30)));
         let mut check = CheckMachine::new(&CheckSpec { start_period: Duration::from_secs(30), ..spec(10) }, Pending, at(0));
         assert!(check.take(Passing, at(5)) && check.take(Critical, at(6)), "it was up already");
+    }
+
+    #[test]
+    fn an_initial_status_lasts_until_a_probe_passes_or_the_start_period_ends() {
+        let spec = CheckSpec { start_period: Duration::from_secs(180), ..spec(180) };
+        let run = |listens_from: u64| {
+            let mut check = CheckMachine::new(&spec, Passing, at(0));
+            (0..400).find(|second| {
+                let found = if *second >= listens_from { Passing } else { Critical };
+                check.begin(at(*second)) && check.take(found, at(*second))
+            })
+        };
+        assert_eq!([run(3), run(170), run(1000)], [None, None, Some(180)]);
+    }
+
+    #[test]
+    fn an_adopted_check_that_fails_is_repeated_soon() {
+        let mut check = CheckMachine::adopted(&spec(180), at(0));
+        assert!(check.begin(at(0)) && check.take(Critical, at(0)));
+        assert!(check.begin(at(1)) && check.take(Passing, at(1)));
     }
 
     #[test]

@@ -1,16 +1,21 @@
 //! Runs one probe of a service.
 
+use std::io;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use reqwest::{Client, ClientBuilder, Method, StatusCode, Url};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpStream, lookup_host};
+use tokio::sync::oneshot;
 
 use super::grpc;
 use super::spec::{HttpProbe, Probe, TlsProbe};
 use crate::model::endpoint::ServiceStatus;
+use crate::node::connect::runtime_inside;
 use crate::runtime::driver::TaskHandle;
 use crate::runtime::exec::{ExecError, ExecRequest, ExecSession, Stream};
 use crate::util::errors::root_cause;
@@ -54,6 +59,10 @@ pub async fn run_probe(probe: Probe, timeout: Duration, task: Option<Arc<dyn Tas
                 Some(task) => script(task.as_ref(), argv.clone()).await.unwrap_or_else(|error| Finding::critical(error.to_string())),
                 None => Finding::critical(format!("task {name:?} does not run")),
             },
+            Probe::Inside { namespace, probe } => {
+                let found = inside(namespace.clone(), Probe::clone(probe), timeout).await;
+                found.unwrap_or_else(|error| Finding::critical(format!("cannot enter the allocation's network: {error}")))
+            }
             Probe::Impossible(reason) => Finding::critical(reason.clone()),
         }
     };
@@ -61,6 +70,17 @@ pub async fn run_probe(probe: Probe, timeout: Duration, task: Option<Arc<dyn Tas
         Ok(finding) => finding,
         Err(_) => Finding::critical(format!("no answer within {timeout:?}")),
     }
+}
+
+/// A thread cannot leave a network namespace safely, so each probe gets a new one.
+fn inside(namespace: PathBuf, probe: Probe, timeout: Duration) -> BoxFuture<'static, io::Result<Finding>> {
+    let (sender, found) = oneshot::channel();
+    let run = move || drop(sender.send(runtime_inside(&namespace).map(|runtime| runtime.block_on(run_probe(probe, timeout, None)))));
+    let spawned = std::thread::Builder::new().name("check".to_owned()).spawn(run);
+    Box::pin(async move {
+        spawned?;
+        found.await.map_err(io::Error::other)?
+    })
 }
 
 async fn http(probe: &HttpProbe) -> reqwest::Result<Finding> {

@@ -1,6 +1,7 @@
 //! A check that is ready to run: addresses resolved, variables replaced, defaults applied.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::machine::Thresholds;
@@ -74,6 +75,11 @@ pub enum Probe {
         task: Text,
         argv: Vec<String>,
     },
+    /// A probe from inside a network namespace.
+    Inside {
+        namespace: PathBuf,
+        probe: Box<Probe>,
+    },
     /// The check cannot run, and fails with this reason.
     Impossible(String),
 }
@@ -107,6 +113,8 @@ pub struct Source<'a> {
     pub other: &'a BTreeMap<Text, ConfigValue>,
     /// The task whose variables the check may use. Scripts run in it, unless the check names another task.
     pub task: &'a Text,
+    /// `None`: the task uses the host's network.
+    pub network: Option<&'a Path>,
 }
 
 impl Source<'_> {
@@ -130,7 +138,8 @@ impl Source<'_> {
             probe: self.probe(&fill, address),
             interval: check.interval,
             timeout: check.timeout,
-            start_period: Duration::ZERO,
+            // Consul's first probe may come a whole interval after the start, and jobs rely on the initial status until then.
+            start_period: if matches!(&*check.initial_status, "passing" | "warning") { check.interval } else { Duration::ZERO },
             initial: match &*check.initial_status {
                 "passing" => ServiceStatus::Passing,
                 "warning" => ServiceStatus::Warning,
@@ -155,10 +164,35 @@ impl Source<'_> {
             return Probe::Script { task: task.clone(), argv };
         }
         let label = fill(if check.port_label.is_empty() { &service.port_label } else { &check.port_label });
+        if let Some((namespace, port)) = self.network.zip(self.exposed_port(&label, &fill)) {
+            // The service may listen on loopback only, as it would behind a sidecar.
+            let probe = self.network_probe(fill, "127.0.0.1", address("alloc", &port).1, &port);
+            return Probe::Inside { namespace: namespace.to_owned(), probe: Box::new(probe) };
+        }
         let named = self.text("AddressMode");
         let (found, port) = address(if named.is_empty() { "host" } else { named }, &label);
         let own = fill(&service.address);
         let host = if named.is_empty() && !own.is_empty() { own } else { found.to_string() };
+        self.network_probe(fill, &host, port, &label)
+    }
+
+    /// The label or number of the port that a sidecar would forward the check to. `label`: the port that the check names.
+    fn exposed_port(&self, label: &str, fill: impl Fn(&str) -> String) -> Option<String> {
+        let connect = self.other.get(format!("Services[{}].Connect", self.places.0).as_str());
+        let proxy = connect.and_then(|connect| connect.get("SidecarService")?.get("Proxy"));
+        let number = |value: Option<&ConfigValue>| match value {
+            Some(ConfigValue::Int(port @ 1..)) => Some(port.to_string()),
+            _ => None,
+        };
+        if matches!(self.extra("Expose"), Some(ConfigValue::Bool(true))) {
+            return number(proxy.and_then(|proxy| proxy.get("LocalServicePort"))).or_else(|| Some(fill(&self.service.port_label)));
+        }
+        let ConfigValue::List(paths) = proxy?.get("Expose")?.get("Paths")? else { return None };
+        number(paths.iter().find(|path| path.text("ListenerPort") == label)?.get("LocalPathPort"))
+    }
+
+    fn network_probe(&self, fill: impl Fn(&str) -> String, host: &str, port: u16, label: &str) -> Probe {
+        let Self { service, check, .. } = self;
         if port == 0 {
             return Probe::Impossible(format!("the check has no port: {label:?} is none of its group's"));
         }
@@ -213,7 +247,7 @@ mod tests {
         change(&mut service);
         let other = other.iter().map(|(name, value)| (format!("Services[0].Checks[0].{name}").into(), value.clone())).collect();
         let task = "web".into();
-        let source = Source { service: &service, check: &service.checks[0], places: (0, 0), other: &other, task: &task };
+        let source = Source { service: &service, check: &service.checks[0], places: (0, 0), other: &other, task: &task, network: None };
         source.resolve(
             |text| text.replace("${WHO}", "me"),
             |mode, port| (if mode == "alloc" { "fd00::2" } else { "10.0.0.7" }.into(), if port == "http" { 20_001 } else { 0 }),
