@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 
 use nix::errno::Errno;
@@ -12,6 +13,8 @@ use nix::sys::stat::{Mode, fchmod, fstat, mkdirat};
 use nix::unistd::{Gid, Uid, fchown};
 
 use crate::runtime::shim::plan::Credentials;
+
+const DIRECTORY_MODE: Mode = Mode::from_bits_truncate(0o755);
 
 /// Opens `relative` below `root`; a leading `/` means `root` itself. Fails with `EXDEV` if the path leads outside.
 pub fn open_beneath(root: &Path, relative: &Path, flags: OFlag, mode: Mode) -> io::Result<OwnedFd> {
@@ -57,10 +60,13 @@ pub fn write_beneath(root: &Path, relative: &Path, content: &[u8], mode: u32, ow
             return Err(Errno::EXDEV.into());
         };
         let parent = open_at(&root, &on_the_way, OFlag::O_PATH | OFlag::O_DIRECTORY, Mode::empty())?;
-        match mkdirat(&parent, name, Mode::from_bits_truncate(0o755)) {
-            Ok(()) | Err(Errno::EEXIST) => on_the_way.push(name),
+        match mkdirat(&parent, name, DIRECTORY_MODE) {
+            // The task must be able to enter it whatever the agent's umask.
+            Ok(()) => fchmod(open_at(&parent, Path::new(name), OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW, Mode::empty())?, DIRECTORY_MODE)?,
+            Err(Errno::EEXIST) => {}
             Err(error) => return Err(error.into()),
         }
+        on_the_way.push(name);
     }
     let mode = Mode::from_bits_truncate(mode);
     let fd = open_at(&root, relative, OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_TRUNC | OFlag::O_NOFOLLOW, mode)?;
@@ -86,6 +92,21 @@ pub fn replace_beneath(root: &Path, relative: &Path, content: &[u8], mode: u32, 
     let parent = relative.parent().unwrap_or(Path::new(""));
     let parent = open_beneath(root, parent, OFlag::O_PATH | OFlag::O_DIRECTORY, Mode::empty())?;
     Ok(renameat(&parent, temporary.as_os_str(), &parent, name)?)
+}
+
+/// Like [`replace_beneath`], but an existing file keeps its inode, so that a mount of this single file shows the new content. Readers may
+/// see a mix of both contents for a moment.
+pub fn overwrite_beneath(root: &Path, relative: &Path, content: &[u8], mode: u32, owner: Option<&Credentials>) -> io::Result<()> {
+    let existing = open_beneath(root, relative, OFlag::O_WRONLY | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK, Mode::empty()).map(File::from);
+    // The task may have put something else here, such as a hard link to a file that it must not change.
+    let is_plain = |file: &File| file.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.nlink() == 1);
+    let Some(mut file) = existing.ok().filter(is_plain) else { return replace_beneath(root, relative, content, mode, owner) };
+    file.write_all(content)?;
+    file.set_len(content.len() as u64)?;
+    if let Some(owner) = owner {
+        fchown(&file, Some(Uid::from_raw(owner.uid)), Some(Gid::from_raw(owner.gid)))?;
+    }
+    Ok(fchmod(&file, Mode::from_bits_truncate(mode))?)
 }
 
 /// Whether the error means that the path leads outside.

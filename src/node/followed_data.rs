@@ -216,6 +216,11 @@ impl Follower {
         entry.data.clone().filter(|data| is_current || (self.accepts_old && !matches!(**data, Data::Refused(_))))
     }
 
+    /// The answers for all followed subjects.
+    pub fn all(&self) -> Vec<Arc<Data>> {
+        self.subjects.iter().filter_map(|subject| self.get(subject)).collect()
+    }
+
     /// Makes [`Self::get`] return older answers too, except refusals. For use while the servers do not answer.
     pub fn accept_old(&mut self) {
         self.accepts_old = true;

@@ -11,6 +11,10 @@ use serde::{Deserialize, Serialize};
 use crate::model::Text;
 use crate::util::clock::Timestamp;
 
+/// The name in [`Subject::Node`] that stands for all nodes. Servers of earlier releases answer it with an empty list, whereas an unknown
+/// variant would fail the request for all subjects.
+pub const ALL_NODES: &str = "";
+
 /// Something that a node can follow.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Subject {

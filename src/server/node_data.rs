@@ -11,7 +11,7 @@ use crate::model::variable::Variable;
 use crate::model::{Node, NodeId, Text};
 use crate::raft::Consistency;
 use crate::rpc::LinkError;
-use crate::rpc::node_data::{CatalogueEntry, Data, DataBatch, Followed, NodeEntry, ServiceName, Subject, VariableEntry};
+use crate::rpc::node_data::{ALL_NODES, CatalogueEntry, Data, DataBatch, Followed, NodeEntry, ServiceName, Subject, VariableEntry};
 use crate::state::{FoundInstance, State, Table};
 
 /// How long a request waits for a change.
@@ -100,9 +100,7 @@ impl Server {
                 Data::Names(own.chain(of_jobs.iter().cloned()).collect())
             }
             Subject::ServiceNames { namespace } => Data::Names(names(state, namespace.as_deref())),
-            Subject::Node { .. } | Subject::NodeAt { .. } => {
-                Data::Nodes(nodes(state, subject).map(node_entry).chain(self.servers(state, subject)).collect())
-            }
+            Subject::Node { .. } | Subject::NodeAt { .. } => Data::Nodes(self.node_entries(state, subject)),
             Subject::Variable { path, .. } if !may_have(state, node, subject) => Data::Refused(
                 format!("{path:?} is not for this task: it reads nomad/jobs and the paths of its own job, group and tasks").into(),
             ),
@@ -125,6 +123,12 @@ impl Server {
         }
     }
 
+    fn node_entries(&self, state: &State, subject: &Subject) -> Vec<NodeEntry> {
+        let mut entries: Vec<NodeEntry> = nodes(state, subject).map(node_entry).chain(self.servers(state, subject)).collect();
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        entries
+    }
+
     fn servers(&self, state: &State, subject: &Subject) -> Vec<NodeEntry> {
         match subject {
             Subject::Node { name } => self.servers_named(state, |other, _| other.eq_ignore_ascii_case(name)),
@@ -140,10 +144,7 @@ impl Server {
                 state.service_version(name, namespace.as_deref()).wrapping_add(version_of(&self.own(state, subject)))
             }
             Subject::ServiceNames { .. } => state.services_version(),
-            Subject::Node { .. } | Subject::NodeAt { .. } => {
-                let nodes = nodes(state, subject).fold(0u64, |sum, node| sum.wrapping_add(node.modify_index));
-                nodes.wrapping_add(version_of(&self.servers(state, subject)))
-            }
+            Subject::Node { .. } | Subject::NodeAt { .. } => version_of(&self.node_entries(state, subject)),
             _ if !may_have(state, node, subject) => u64::MAX,
             // Indexes alone are not enough: two sets can have the same sum, and a restored snapshot reuses indexes.
             _ => {
@@ -169,7 +170,7 @@ impl Server {
 /// The nodes that the subject names.
 fn nodes<'a>(state: &'a State, subject: &'a Subject) -> impl Iterator<Item = &'a Arc<Node>> {
     state.nodes().filter(move |node| match subject {
-        Subject::Node { name } => node.name.eq_ignore_ascii_case(name),
+        Subject::Node { name } => **name == *ALL_NODES || node.name.eq_ignore_ascii_case(name),
         Subject::NodeAt { address } => address_of(node) == *address,
         _ => false,
     })

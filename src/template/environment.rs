@@ -38,14 +38,15 @@ fn variable(line: &str) -> Result<(&str, String), &'static str> {
     if !is_good_start || !key.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'/' | b'.')) {
         return Err("the key must begin with a letter or _, and go on with letters, digits, _, . and /");
     }
-    Ok((key, unquote(value.trim())?))
+    let value = unquote(value.trim())?;
+    if value.contains('\0') {
+        return Err("the value has a zero byte, which no environment can hold");
+    }
+    Ok((key, value))
 }
 
 /// Adjacent parts with and without quotes are joined: `a"b"'c'` is `abc`.
 fn unquote(value: &str) -> Result<String, &'static str> {
-    if value.contains('\0') {
-        return Err("the value has a zero byte, which no environment can hold");
-    }
     let mut unquoted = String::with_capacity(value.len());
     let mut rest = value;
     while let Some(at) = rest.find(['\'', '"', '#']) {
@@ -124,6 +125,7 @@ mod tests {
             ("A=\"a", "a \" without an end"),
             ("A=\"a\\$b\"", "an escape between \""),
             ("A=a\0b", "a zero byte"),
+            (r#"A="a\u0000b""#, "a zero byte"),
         ];
         for (text, expected) in cases {
             let error = value(text).unwrap_err();

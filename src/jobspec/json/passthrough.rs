@@ -129,7 +129,7 @@ fn is_refused(key: &str, other: &Other) -> bool {
 
 /// Fields of templates, which nodes use.
 fn is_of_template(key: &str) -> bool {
-    key.starts_with("Templates[") && (key.ends_with(".Wait") || key.ends_with(".ChangeScript"))
+    key.starts_with("Templates[") && [".Wait", ".ChangeScript", ".Uid", ".Gid"].iter().any(|field| key.ends_with(field))
 }
 
 /// The effect of the missing support.

@@ -79,6 +79,13 @@ pub fn task(rules: &mut Rules<'_>, task: &Task) {
         let mut at = rules.inside(&format!("secret[{}]", text(secret, "Name")));
         at.refuse_if(text(secret, "Provider").is_empty(), "provider", || "is required".to_owned());
     }
+    for index in 0..task.templates.len() {
+        for (field, name) in [("Uid", "uid"), ("Gid", "gid")] {
+            // Nomad's clients send -1 for an unset id.
+            let is_id = matches!(task.other.get(format!("Templates[{index}].{field}").as_str()), None | Some(ConfigValue::Int(-1..0xffff_ffff)));
+            rules.refuse_if(!is_id, &format!("template[{index}].{name}"), || "must be a number from 0 to 4294967294".to_owned());
+        }
+    }
     for device in &task.resources.numa.devices {
         let is_asked = task.resources.devices.iter().any(|asked| asked.name == *device);
         rules.refuse_if(!is_asked, "resources.numa.devices", || format!("the task asks for no device {device:?}"));

@@ -22,7 +22,7 @@ use crate::node::ephemeral_disk;
 use crate::node::interpolate::Interpolation;
 use crate::node::shared::Shared;
 use crate::node::task_api;
-use crate::node::templates::{Places, Scope, TaskTemplates, TemplateError};
+use crate::node::templates::{Access, Places, Scope, TaskTemplates, TemplateError};
 use crate::node::volumes;
 use crate::node::workload_tokens::TaskTokens;
 use crate::rpc::Assignment;
@@ -287,12 +287,12 @@ impl LaunchRequest {
         let scope = Scope {
             node: self.shared.node.load_full(),
             region: self.shared.config.region.clone(),
-            namespace: self.assignment.job.key.namespace.clone(),
+            access: Access::of(&self.assignment.job, &self.assignment.allocation.group, self.task()?),
             environment: env.clone(),
             places: Places::new(self.dirs.root(), &self.task, owner),
             ran_before: self.ran_before,
         };
-        Ok(TaskTemplates::prepare(self.task()?, scope, &self.shared.followed)?)
+        Ok(TaskTemplates::prepare(self.group()?, self.task()?, scope, &self.shared.followed)?)
     }
 
     pub(super) fn context(&self, set_up: &SetUp) -> Result<TaskContext, LaunchFailure> {

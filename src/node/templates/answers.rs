@@ -8,12 +8,13 @@ use std::sync::Arc;
 use nix::fcntl::OFlag;
 use nix::sys::stat::Mode;
 
+use super::access::Access;
 use super::places::Places;
 use super::socket_address;
 use crate::model::{Node, Text, attributes};
 use crate::node::beneath;
 use crate::node::followed_data::Follower;
-use crate::rpc::node_data::{CatalogueEntry, Data, NodeEntry, Subject, VariableEntry};
+use crate::rpc::node_data::{ALL_NODES, CatalogueEntry, Data, NodeEntry, Subject, VariableEntry};
 use crate::template::{self, Answer, Answers, Query, ServiceInstance, ServiceName, paths};
 use crate::util::clock::Timestamp;
 
@@ -24,7 +25,7 @@ const MAX_FILE_SIZE: u64 = 8 << 20;
 pub struct TaskAnswers<'a> {
     pub data: &'a Follower,
     pub node: &'a Node,
-    pub namespace: &'a Text,
+    pub access: &'a Access,
     pub environment: &'a BTreeMap<String, String>,
     pub places: &'a Places,
 }
@@ -51,6 +52,7 @@ pub fn subject_of(query: &Query, namespace: &Text) -> Option<Subject> {
             Some(Subject::Secret { namespace: namespace.clone(), path: paths::variable_of_secret(path).into() })
         }
         Query::Node { name: Some(name), .. } => Some(Subject::Node { name: name.as_str().into() }),
+        Query::Nodes { .. } => Some(Subject::Node { name: ALL_NODES.into() }),
         _ => None,
     }
 }
@@ -61,9 +63,12 @@ fn in_namespace(other: &Option<String>, own: &Text) -> Text {
 
 impl Answers for TaskAnswers<'_> {
     fn answer(&self, query: &Query) -> Option<Answer> {
-        if let Some(subject) = subject_of(query, self.namespace) {
+        if let Some(subject) = subject_of(query, &self.access.namespace) {
+            if let Some(reason) = self.access.refusal(&subject) {
+                return Some(Answer::Refused(reason));
+            }
             let data = self.data.get(&subject)?;
-            return Some(answer_of(&data, query));
+            return Some(answer_of(&data, query, self.access));
         }
         Some(match query {
             Query::File { path } => self.file(path),
@@ -113,9 +118,9 @@ impl TaskAnswers<'_> {
     }
 }
 
-fn answer_of(data: &Arc<Data>, query: &Query) -> Answer {
+fn answer_of(data: &Arc<Data>, query: &Query, access: &Access) -> Answer {
     let datacenter = match query {
-        Query::Service { place, .. } => place.datacenter.as_deref(),
+        Query::Service { place, .. } | Query::Nodes { place } => place.datacenter.as_deref(),
         _ => None,
     };
     match &**data {
@@ -126,16 +131,26 @@ fn answer_of(data: &Arc<Data>, query: &Query) -> Answer {
         Data::Names(names) => Answer::Services(
             names.iter().map(|service| ServiceName { name: service.name.to_string(), tags: strings(&service.tags) }).collect(),
         ),
-        Data::Nodes(nodes) => Answer::Nodes(nodes.iter().map(other_node).collect()),
-        Data::Variables(found) => variable_answer(found, query),
+        // The list of all nodes contains at least this one.
+        Data::Nodes(nodes) if nodes.is_empty() && matches!(query, Query::Nodes { .. }) => {
+            Answer::Refused("the servers are too old to list nodes; upgrade them first".to_owned())
+        }
+        Data::Nodes(nodes) => {
+            let here = nodes.iter().filter(|node| datacenter.is_none_or(|datacenter| *node.datacenter == *datacenter));
+            Answer::Nodes(here.map(other_node).collect())
+        }
+        Data::Variables(found) => variable_answer(found, query, access),
         Data::Refused(reason) => Answer::Refused(reason.to_string()),
     }
 }
 
-fn variable_answer(found: &[VariableEntry], query: &Query) -> Answer {
+fn variable_answer(found: &[VariableEntry], query: &Query, access: &Access) -> Answer {
     let first = found.first();
     match query {
-        Query::Variables { .. } => Answer::Variables(found.iter().map(|entry| Arc::new(variable(entry))).collect()),
+        Query::Variables { .. } => {
+            let own = found.iter().filter(|entry| access.owns(&entry.namespace, &entry.path));
+            Answer::Variables(own.map(|entry| Arc::new(variable(entry))).collect())
+        }
         Query::Keys { .. } => Answer::Keys(found.iter().flat_map(keys).collect()),
         Query::Key { path, .. } => match first.and_then(|entry| entry.items.get(paths::variable_of_key(path).1)) {
             Some(value) => Answer::Text(value.as_bytes().into()),

@@ -1,7 +1,10 @@
 //! The templates of a task: rendered before it starts, and again whenever their data changes.
 
+mod access;
 mod answers;
 mod change;
+mod env_file;
+mod mounted;
 mod places;
 mod socket_address;
 mod watch;
@@ -15,15 +18,19 @@ use std::time::Duration;
 
 use nix::fcntl::OFlag;
 use nix::sys::stat::Mode;
+use nix::unistd::{getegid, geteuid};
 
 use crate::model::task::Template;
-use crate::model::{Node, Task, Text};
+use crate::model::{ConfigValue, Node, Task, TaskGroup, Text, event_kind};
 use crate::node::beneath;
 use crate::node::followed_data::{FollowedData, Follower};
 use crate::node::interpolate::Interpolation;
+use crate::rpc::node_data::Data;
 use crate::runtime::driver::EventSink;
+use crate::runtime::shim::plan::Credentials;
 use crate::template::{self, Outcome, Query};
 
+pub use access::Access;
 use answers::{TaskAnswers, subject_of};
 use change::{Blocks, Unwritten};
 pub use change::{ChangeAction, ChangeScript};
@@ -47,6 +54,8 @@ pub enum TemplateError {
     Failed { destination: String, source: template::TemplateError },
     #[error("template for {destination:?}: permissions {perms:?} are not an octal mode")]
     BadPermissions { destination: String, perms: String },
+    #[error("template for {destination:?}: `uid` and `gid` must be numbers from 0 to 4294967294")]
+    BadOwner { destination: String },
     #[error("template path {0:?} is outside of the task's directory")]
     Outside(String),
     #[error("template for {destination:?}: {source}")]
@@ -67,11 +76,17 @@ impl TemplateError {
 pub struct Scope {
     pub node: Arc<Node>,
     pub region: Text,
-    pub namespace: Text,
+    pub access: Access,
     pub environment: BTreeMap<String, String>,
     pub places: Places,
     /// Whether the task ran on this node before.
     pub ran_before: bool,
+}
+
+impl Scope {
+    fn interpolation(&self) -> Interpolation<'_> {
+        Interpolation { env: &self.environment, node: &self.node, region: &self.region }
+    }
 }
 
 /// The templates of one start of a task.
@@ -86,6 +101,10 @@ struct Prepared {
     /// Relative to the allocation's directory.
     destination: PathBuf,
     mode: u32,
+    /// `None`: the agent's user.
+    owner: Option<Credentials>,
+    /// Whether a container mounts this single file.
+    is_mounted: bool,
     parsed: template::Template,
     blocks: Blocks,
     /// The current content of the file.
@@ -95,8 +114,9 @@ struct Prepared {
 
 impl TaskTemplates {
     /// Reads and parses the templates. Writes nothing yet.
-    pub fn prepare(task: &Task, scope: Scope, data: &Arc<FollowedData>) -> Result<Self, TemplateError> {
-        let templates = (0..task.templates.len()).map(|index| Prepared::new(task, index, &scope)).collect::<Result<_, _>>()?;
+    pub fn prepare(group: &TaskGroup, task: &Task, scope: Scope, data: &Arc<FollowedData>) -> Result<Self, TemplateError> {
+        let mounted = mounted::mounted_paths(group, scope.places.alloc_dir(), &scope.interpolation());
+        let templates = (0..task.templates.len()).map(|index| Prepared::new(task, index, &scope, &mounted)).collect::<Result<_, _>>()?;
         Ok(Self { scope, templates, follower: Follower::new(Arc::clone(data)) })
     }
 
@@ -112,7 +132,7 @@ impl TaskTemplates {
             changes.mark_unchanged();
             let (texts, missing) = self.render()?;
             if missing.is_empty() {
-                return self.write_all(texts);
+                return self.write_all(texts, events);
             }
             tokio::select! {
                 _ = changes.changed() => {}
@@ -135,7 +155,7 @@ impl TaskTemplates {
         let answers = TaskAnswers {
             data: &self.follower,
             node: &self.scope.node,
-            namespace: &self.scope.namespace,
+            access: &self.scope.access,
             environment: &self.scope.environment,
             places: &self.scope.places,
         };
@@ -145,7 +165,7 @@ impl TaskTemplates {
         let mut failed = None;
         for template in &self.templates {
             let rendered = template.parsed.render(&answers);
-            subjects.extend(rendered.queries.iter().filter_map(|query| subject_of(query, &self.scope.namespace)));
+            subjects.extend(rendered.queries.iter().filter_map(|query| subject_of(query, &self.scope.access.namespace)));
             match rendered.outcome {
                 Outcome::Text(text) => texts.push(text),
                 Outcome::Missing(queries) => missing.extend(queries),
@@ -154,6 +174,7 @@ impl TaskTemplates {
                 }
             }
         }
+        subjects.retain(|subject| self.scope.access.refusal(subject).is_none());
         self.follower.follow(subjects);
         match failed {
             // With data missing, an error may be temporary.
@@ -162,11 +183,13 @@ impl TaskTemplates {
         }
     }
 
-    fn write_all(&mut self, texts: Vec<Vec<u8>>) -> Result<BTreeMap<String, String>, TemplateError> {
+    fn write_all(&mut self, texts: Vec<Vec<u8>>, events: &EventSink) -> Result<BTreeMap<String, String>, TemplateError> {
+        let inputs = self.follower.all();
         let mut defined = BTreeMap::new();
         for (template, text) in self.templates.iter_mut().zip(texts) {
             if template.spec.env {
                 defined.extend(template.variables(&text)?);
+                template.warn_of_changed_values(&text, &inputs, events);
             }
             template.write(text, &self.scope.places)?;
         }
@@ -182,9 +205,9 @@ fn missing_text(missing: &BTreeSet<Query>) -> String {
 }
 
 impl Prepared {
-    fn new(task: &Task, index: usize, scope: &Scope) -> Result<Self, TemplateError> {
+    fn new(task: &Task, index: usize, scope: &Scope, mounted: &BTreeSet<PathBuf>) -> Result<Self, TemplateError> {
         let spec = &task.templates[index];
-        let interpolation = Interpolation { env: &scope.environment, node: &scope.node, region: &scope.region };
+        let interpolation = scope.interpolation();
         let shown = || spec.destination.to_string();
         let destination = scope.places.below(&interpolation.text(&spec.destination))?;
         let source = interpolation.text(&spec.source);
@@ -206,7 +229,15 @@ impl Prepared {
         let parsed =
             template::Template::parse(&content, &options).map_err(|source| TemplateError::Invalid { destination: shown(), source })?;
         let blocks = Blocks::of(task, index, &interpolation);
-        Ok(Self { spec: spec.clone(), destination, mode, parsed, blocks, written: None, unwritten: None })
+        let id = |name: &str| match task.other.get(format!("Templates[{index}].{name}").as_str()) {
+            // Nomad's clients send -1 for an unset id.
+            None | Some(ConfigValue::Int(-1)) => Ok(None),
+            Some(ConfigValue::Int(id @ 0..0xffff_ffff)) => Ok(u32::try_from(*id).ok()),
+            Some(_) => Err(TemplateError::BadOwner { destination: shown() }),
+        };
+        let owner = owner(id("Uid")?, id("Gid")?, scope.places.owner_of(&destination));
+        let is_mounted = mounted.contains(&destination);
+        Ok(Self { spec: spec.clone(), destination, mode, owner, is_mounted, parsed, blocks, written: None, unwritten: None })
     }
 
     fn variables(&self, text: &[u8]) -> Result<BTreeMap<String, String>, TemplateError> {
@@ -216,9 +247,24 @@ impl Prepared {
         Ok(variables.into_iter().collect())
     }
 
+    fn warn_of_changed_values(&self, text: &[u8], inputs: &[Arc<Data>], events: &EventSink) {
+        let variables = inputs.iter().flat_map(|data| match &**data {
+            Data::Variables(variables) => variables.as_slice(),
+            _ => &[],
+        });
+        let values = variables.flat_map(|variable| variable.items.values().map(String::as_str));
+        let names: Vec<String> = env_file::changed_variables(&String::from_utf8_lossy(text), values).into_iter().collect();
+        if !names.is_empty() {
+            let (destination, names) = (&self.spec.destination, names.join(", "));
+            let advice = "`#` starts a comment, and quotes and blanks are removed. Write NAME={{ .item | toJSON }}";
+            events.send_as(event_kind::TEMPLATE, format!("Warning: {destination} cuts the value of {names}: {advice}"));
+        }
+    }
+
     fn write(&mut self, text: Vec<u8>, places: &Places) -> Result<(), TemplateError> {
         let shown = || self.spec.destination.to_string();
-        beneath::replace_beneath(places.alloc_dir(), &self.destination, &text, self.mode, places.owner_of(&self.destination)).map_err(
+        let write = if self.is_mounted { beneath::overwrite_beneath } else { beneath::replace_beneath };
+        write(places.alloc_dir(), &self.destination, &text, self.mode, self.owner.as_ref()).map_err(
             |source| {
                 if beneath::is_escape(&source) {
                     TemplateError::Outside(shown())
@@ -238,6 +284,13 @@ impl Prepared {
         File::from(fd).read_to_end(&mut content).ok()?;
         Some(content)
     }
+}
+
+/// The owner of a file. An id that the template does not set is that of `default`, or else the agent's.
+fn owner(uid: Option<u32>, gid: Option<u32>, default: Option<&Credentials>) -> Option<Credentials> {
+    let (uid, gid) = (uid.or(default.map(|owner| owner.uid)), gid.or(default.map(|owner| owner.gid)));
+    uid.or(gid)?;
+    Some(Credentials { uid: uid.unwrap_or(geteuid().as_raw()), gid: gid.unwrap_or(getegid().as_raw()), groups: Vec::new() })
 }
 
 fn read(places: &Places, source: &str) -> io::Result<String> {
@@ -271,17 +324,18 @@ mod tests {
     }
 
     async fn render(dir: &Path, data: &str, destination: &str) -> Result<BTreeMap<String, String>, TemplateError> {
+        let mut job = testing::service_job("web");
+        job.groups[0].tasks[0].templates = vec![template(data, destination)];
+        let (group, task) = (&job.groups[0], &job.groups[0].tasks[0]);
         let scope = Scope {
             node: Arc::new(testing::node()),
             region: "global".into(),
-            namespace: "default".into(),
+            access: Access::of(&job, &group.name, task),
             environment: BTreeMap::new(),
             places: Places::new(dir, "web", None),
             ran_before: false,
         };
-        let mut task = testing::service_job("web").groups.remove(0).tasks.remove(0);
-        task.templates = vec![template(data, destination)];
-        TaskTemplates::prepare(&task, scope, &Arc::default())?.render_first(&EventSink::default()).await
+        TaskTemplates::prepare(group, task, scope, &Arc::default())?.render_first(&EventSink::default()).await
     }
 
     #[tokio::test]
