@@ -6,6 +6,7 @@ use std::path::Path;
 use super::alloc_dir::AllocDir;
 use super::alloc_network::AttachedNetwork;
 use super::interpolate::Interpolation;
+use super::task_runner::secrets::TaskSecrets;
 use crate::model::{Allocation, AssignedDevice, AssignedPort, Job, MebiBytes, Node, Task, TaskGroup, Text};
 use crate::util::cpu_list;
 
@@ -50,6 +51,8 @@ pub struct EnvironmentSource<'a> {
     pub network: Option<&'a AttachedNetwork>,
     /// The agent's own environment.
     pub agent: &'a BTreeMap<String, String>,
+    /// Only the task's own variables can refer to them. Metadata cannot, because a dispatch may set it.
+    pub secrets: &'a TaskSecrets,
 }
 
 impl EnvironmentSource<'_> {
@@ -69,8 +72,8 @@ impl EnvironmentSource<'_> {
         self.add_meta(&mut env);
 
         let mut own = BTreeMap::new();
+        let interpolation = Interpolation { env: &self.secrets.beside(&env), node: self.node, region: self.region };
         for (name, value) in &self.task.env {
-            let interpolation = Interpolation { env: &env, node: self.node, region: self.region };
             own.insert(interpolation.text(name), interpolation.text(value));
         }
         env.extend(own);
@@ -241,6 +244,7 @@ mod tests {
             dirs: &dirs,
             network: network.as_ref(),
             agent: &agent,
+            secrets: &TaskSecrets::default(),
         };
         source.build()
     }

@@ -47,6 +47,9 @@ pub fn finish(finish: Finish, body: &Body, scope: &Scope<'_>, object: &mut Objec
         }
         Finish::Group => {
             inherit_vault(object);
+            if let Some(secrets) = object.remove("Secrets") {
+                give_secrets(object, &secrets);
+            }
             Ok(())
         }
         Finish::Job => {
@@ -55,6 +58,9 @@ pub fn finish(finish: Finish, body: &Body, scope: &Scope<'_>, object: &mut Objec
                 for group in list(object, "TaskGroups") {
                     give_vault(group, &vault);
                 }
+            }
+            if let Some(secrets) = object.remove("Secrets") {
+                list(object, "TaskGroups").for_each(|group| give_secrets(group, &secrets));
             }
             Ok(())
         }
@@ -116,6 +122,16 @@ fn inherit_vault(group: &mut Object) {
 fn give_vault(group: &mut Object, vault: &Json) {
     for task in list(group, "Tasks") {
         task.entry("Vault").or_insert_with(|| vault.clone());
+    }
+}
+
+/// Copies `secret` blocks to every task of the group. A block of the task with the same name takes precedence.
+fn give_secrets(group: &mut Object, secrets: &Json) {
+    for task in list(group, "Tasks") {
+        let Json::Array(own) = task.entry("Secrets").or_insert_with(|| json!([])) else { continue };
+        let is_new = |secret: &&Json| own.iter().all(|other| other.get("Name") != secret.get("Name"));
+        let inherited: Vec<Json> = secrets.as_array().into_iter().flatten().filter(is_new).cloned().collect();
+        own.extend(inherited);
     }
 }
 

@@ -37,6 +37,7 @@ pub static JOB: Stanza = Stanza::of(&[
         refused: Some("a job runs in one region; register it in each region instead"),
     },
     one("vault", "Vault", &VAULT),
+    labelled("secret", "Secrets", "Name", &SECRET),
     labelled("group", "TaskGroups", "Name", &GROUP),
     labelled("task", "Tasks", "Name", &TASK),
 ])
@@ -67,6 +68,7 @@ pub static GROUP: Stanza = Stanza::of(&[
     one("scaling", "Scaling", &SCALING),
     one("consul", "Consul", &CONSUL),
     one("vault", "Vault", &VAULT),
+    labelled("secret", "Secrets", "Name", &SECRET),
     labelled("task", "Tasks", "Name", &TASK),
 ])
 .finished_by(Finish::Group);

@@ -76,7 +76,7 @@ fn note(other: &Other, path: &str, warnings: &mut Vec<Problem>) {
     // Fields without a warning: they are only for display or obsolete.
     const SILENT: [&str; 5] = ["UI", "VersionTag", "StatusDescription", "Resources.IOPS", "Resources.DiskMB"];
     // Nodes and the API use these values.
-    const HONOURED: [&str; 3] = ["Identity", "Identities", "Actions"];
+    const HONOURED: [&str; 4] = ["Identity", "Identities", "Actions", "Secrets"];
     if let Some(vault) = other.get("Vault") {
         warnings.extend(without_effect(vault).map(|message| Problem::warning(format!("{path}.vault"), message)));
     }
@@ -137,7 +137,6 @@ fn consequence(key: &str) -> Option<&'static str> {
     Some(match key.rsplit('.').next().unwrap_or_default() {
         "Consul" => "the task gets no Consul token",
         "Identity" => "the service has no token of its own",
-        "Secrets" => "`${secret...}` stays as it is",
         "ScalingPolicies" => "nothing resizes the task",
         "CSIPluginConfig" => "the task runs, but offers no volumes",
         "Schedule" => "the task runs at all hours",
@@ -162,7 +161,6 @@ fn jobspec_name(part: &str) -> String {
         "Volumes" => "volume",
         "Networks" => "network",
         "Identities" | "Identity" => "identity",
-        "Secrets" => "secret",
         "SecretsMB" => "secrets",
         "Actions" => "action",
         "ScalingPolicies" => "scaling",

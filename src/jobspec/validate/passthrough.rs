@@ -75,10 +75,7 @@ pub fn task(rules: &mut Rules<'_>, task: &Task) {
     }
     named(rules, task, "Secrets", "secret", &|c| c.is_ascii_alphanumeric() || c == '_', "letters, digits and `_`");
     named(rules, task, "Actions", "action", &|c| !c.is_whitespace() && c != '\0', "anything but spaces");
-    for secret in items(task.other.get("Secrets")) {
-        let mut at = rules.inside(&format!("secret[{}]", text(secret, "Name")));
-        at.refuse_if(text(secret, "Provider").is_empty(), "provider", || "is required".to_owned());
-    }
+    secrets(rules, task);
     for index in 0..task.templates.len() {
         for (field, name) in [("Uid", "uid"), ("Gid", "gid")] {
             // Nomad's clients send -1 for an unset id.
@@ -95,6 +92,33 @@ pub fn task(rules: &mut Rules<'_>, task: &Task) {
         rules.refuse_if(secrets > task.resources.memory, "resources.secrets", || {
             format!("{secrets} is more than memory {}", task.resources.memory)
         });
+    }
+}
+
+fn secrets(rules: &mut Rules<'_>, task: &Task) {
+    let mut names = BTreeSet::new();
+    for secret in items(task.other.get("Secrets")) {
+        let name = text(secret, "Name");
+        let path = format!("secret[{name}]");
+        rules.refuse_if(!names.insert(name), &path, || format!("there are two secrets named {name:?}"));
+        let mut at = rules.inside(&path);
+        at.refuse_if(text(secret, "Path").is_empty(), "path", || "is required".to_owned());
+        match text(secret, "Provider") {
+            "" => at.refuse("provider", "is required".to_owned()),
+            "vault" => at.refuse_if(task.vault().is_none(), "provider", || "\"vault\" needs a `vault {}` block in the task".to_owned()),
+            other => at.warn_if(other != "nomad", "provider", || {
+                format!("there is no provider {other:?}, so the task will not start; use \"nomad\" or \"vault\"")
+            }),
+        }
+        let has_env = matches!(secret.get("Env"), Some(ConfigValue::Map(env)) if !env.is_empty());
+        at.warn_if(has_env, "env", || "has no effect: it is for plugins".to_owned());
+    }
+    let in_env = task.env.iter().map(|(name, value)| (format!("env.{name}"), &**value));
+    for (place, value) in in_env.chain(task.config.texts("args").map(|value| ("config.args".to_owned(), value))) {
+        let used = value.split("${secret.").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0.split_once(['.', '['])?.0));
+        for name in used {
+            rules.warn_if(!names.contains(name), &place, || format!("the task has no `secret {name:?}` block, so the reference stays as it is"));
+        }
     }
 }
 

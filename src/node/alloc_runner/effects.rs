@@ -10,8 +10,9 @@ use super::handle::{AllocMessage, TaskReport};
 use super::runner::AllocRunner;
 use crate::model::Text;
 use crate::node::task_runner::launch::{LaunchOutcome, LaunchRequest, launch};
+use crate::node::task_runner::secrets::TaskSecrets;
 use crate::node::task_runner::{TaskEffect, TaskInput};
-use crate::runtime::driver::{EventSink, TaskHandle, TaskStats};
+use crate::runtime::driver::{EventSink, LaunchEvent, TaskHandle, TaskStats};
 
 impl AllocRunner {
     /// Does at once what needs no journal, and notes the rest for [`AllocRunner::settle`].
@@ -96,9 +97,13 @@ impl AllocRunner {
             let (cancel, cancelled) = oneshot::channel();
             slot.cancel = Some(cancel);
             let (task, start, sender) = (name.clone(), slot.start, self.sender.clone());
+            let secrets = TaskSecrets::default();
             let events = EventSink::new({
-                let (task, sender) = (task.clone(), sender.clone());
-                move |event| drop(sender.send(AllocMessage::Task { task: task.clone(), start, report: TaskReport::Progress(event) }))
+                let (task, sender, secrets) = (task.clone(), sender.clone(), secrets.clone());
+                move |event: LaunchEvent| {
+                    let report = TaskReport::Progress(LaunchEvent { message: secrets.redact(&event.message), ..event });
+                    let _ = sender.send(AllocMessage::Task { task: task.clone(), start, report });
+                }
             });
             let request = LaunchRequest {
                 shared: Arc::clone(&self.shared),
@@ -109,6 +114,7 @@ impl AllocRunner {
                 inherited: Arc::clone(&self.inherited),
                 proxies: Arc::clone(&self.proxies),
                 ran_before: slot.machine.state().started_at.is_some(),
+                secrets: secrets.clone(),
                 events,
             };
             let launching: BoxFuture<'static, LaunchOutcome> = launch(request, cancelled).boxed();
@@ -118,8 +124,11 @@ impl AllocRunner {
                 if let Some(released) = releasing {
                     let _ = released.await;
                 }
-                let report = TaskReport::Launched(launching.await);
-                let _ = sender.send(AllocMessage::Task { task, start, report });
+                let mut outcome = launching.await;
+                if let LaunchOutcome::Failed(failure) = &mut outcome {
+                    failure.problem = secrets.redact(&failure.problem);
+                }
+                let _ = sender.send(AllocMessage::Task { task, start, report: TaskReport::Launched(outcome) });
             });
         }
     }

@@ -61,6 +61,7 @@ impl AllocRunner {
                 ran_before: true,
                 inherited: Arc::clone(&self.inherited),
                 proxies: Arc::clone(&self.proxies),
+                secrets: Default::default(),
                 events: EventSink::default(),
             };
             let (task, start, sender) = (name.clone(), slot.start, self.sender.clone());

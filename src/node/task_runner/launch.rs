@@ -11,6 +11,7 @@ use tokio::sync::{OnceCell, oneshot};
 use super::artifacts;
 use super::event::FailureKind;
 use super::guest;
+use super::secrets::{self, TaskSecrets};
 use crate::model::{Task, TaskGroup};
 use crate::node::alloc_dir::AllocDir;
 use crate::node::alloc_network::{AllocNetworkError, AttachedNetwork, NetworkPlan};
@@ -45,6 +46,8 @@ pub struct LaunchRequest {
     pub inherited: Arc<OnceCell<()>>,
     /// The proxies of the group's `connect` blocks.
     pub proxies: Arc<OnceCell<Proxies>>,
+    /// Empty until the launch has read them.
+    pub secrets: TaskSecrets,
     /// Receives the events of the driver's preparations.
     pub events: EventSink,
 }
@@ -158,6 +161,7 @@ pub async fn launch(request: LaunchRequest, mut cancel: oneshot::Receiver<()>) -
 /// The facts of a task that an earlier agent started.
 pub async fn facts_of_running(request: LaunchRequest) -> Result<TaskFacts, LaunchFailure> {
     let network = connect(&request).await?;
+    secrets::adopt(&request);
     let set_up = request.describe(network)?;
     guest::reconnect(&request, &set_up).await;
     let SetUp { env, owner, network, .. } = set_up;
@@ -211,6 +215,9 @@ async fn set_up_blocking(request: &Arc<LaunchRequest>, network: Option<AttachedN
 
 async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPlan, TaskFacts), LaunchFailure> {
     let task = request.task()?;
+    if secrets::read(request, &set_up.env).await? {
+        set_up.env = request.describe(set_up.network.clone())?.env;
+    }
     let mut tokens = request.tokens(&set_up.env, set_up.owner.clone())?;
     set_up.env.extend(tokens.deliver(&request.events).await?);
     // As in Nomad, the address is set only if there is a token, because the API needs one.
@@ -218,7 +225,7 @@ async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPl
         let address = task_api::address(set_up.env.get("NOMAD_SECRETS_DIR").map_or("", String::as_str));
         set_up.env.insert("NOMAD_UNIX_ADDR".to_owned(), address);
     }
-    artifacts::fetch(request, &set_up.env, set_up.owner.as_ref()).await?;
+    artifacts::fetch(request, &request.secrets.beside(&set_up.env), set_up.owner.as_ref()).await?;
     let mut templates = request.templates(&set_up.env, set_up.owner.clone())?;
     set_up.env.extend(templates.render_first(&request.events).await?);
     let mut context = request.context(&set_up)?;
@@ -255,7 +262,7 @@ impl LaunchRequest {
         let region = &*shared.config.region;
         let attached = network.as_ref();
         let source =
-            EnvironmentSource { node: &node, region, job, group, task, allocation, dirs, network: attached, agent: &shared.agent_env };
+            EnvironmentSource { node: &node, region, job, group, task, allocation, dirs, network: attached, agent: &shared.agent_env, secrets: &self.secrets };
         let mut env = source.build();
         let assigned: Vec<_> = allocation.devices.iter().filter(|device| device.task == task.name).collect();
         let devices = devices::given(&node, &shared.config.cdi_dirs, &assigned);
@@ -318,7 +325,7 @@ impl LaunchRequest {
             job_id: job.key.id.to_string(),
             group: group.name.to_string(),
             task: task.name.to_string(),
-            config: Interpolation { env, node: &node, region: &shared.config.region }.config(&task.config),
+            config: Interpolation { env: &self.secrets.beside(env), node: &node, region: &shared.config.region }.config(&task.config),
             user: user.clone(),
             env: env.clone(),
             resources: task.resources.clone(),

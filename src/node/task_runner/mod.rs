@@ -10,6 +10,7 @@ pub mod launch;
 pub mod machine;
 pub mod policy;
 pub mod restart;
+pub mod secrets;
 
 pub use machine::{KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine, TaskRecord};
 pub use policy::TaskPolicy;
