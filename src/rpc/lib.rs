@@ -25,6 +25,7 @@ mod message;
 pub mod node_data;
 pub mod node_link;
 mod remote_link;
+pub mod restart_turn;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]

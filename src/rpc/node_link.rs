@@ -14,6 +14,7 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::node_data::{DataBatch, Followed};
+use super::restart_turn::TurnRequest;
 use super::{Message, RpcError, body};
 use crate::codec::Persisted;
 use crate::model::workload_identity::TokenName;
@@ -28,6 +29,7 @@ pub mod path {
     pub const UPDATE: &str = "/v1/node/update";
     pub const DATA: &str = "/v1/node/data";
     pub const TOKEN: &str = "/v1/node/token";
+    pub const RESTART_TURN: &str = "/v1/node/restart-turn";
 }
 
 /// An allocation that the node has to run, with its job specification.
@@ -163,6 +165,9 @@ pub trait NodeLink: Send + Sync + 'static {
 
     /// Signs a new token for a task on this node.
     fn token(&self, node: NodeId, request: TokenRequest) -> BoxFuture<'_, Result<WorkloadToken, LinkError>>;
+
+    /// Returns whether the allocation holds its turn to restart. Waits some seconds for that. Servers of earlier releases refuse the call.
+    fn restart_turn(&self, node: NodeId, request: TurnRequest) -> BoxFuture<'_, Result<bool, LinkError>>;
 
     /// Reports the status of allocations. Durable when it returns.
     fn update_allocations(&self, node: NodeId, updates: Vec<AllocationUpdate>) -> BoxFuture<'_, Result<(), LinkError>>;

@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 
 use super::node_data::{DataBatch, Followed};
 use super::node_link::path;
+use super::restart_turn::TurnRequest;
 use super::{AssignmentBatch, Channel, HeartbeatReply, LinkError, NodeLink, PackedBatch, RpcError, TokenRequest, WorkloadToken};
 use crate::model::{AllocationUpdate, Node, NodeId};
 use crate::tls::TlsContext;
@@ -166,6 +167,10 @@ impl NodeLink for RemoteLink {
 
     fn token(&self, node: NodeId, request: TokenRequest) -> BoxFuture<'_, Result<WorkloadToken, LinkError>> {
         self.call(path::TOKEN, (node, request), CALL_TIMEOUT).boxed()
+    }
+
+    fn restart_turn(&self, node: NodeId, request: TurnRequest) -> BoxFuture<'_, Result<bool, LinkError>> {
+        self.call(path::RESTART_TURN, (node, request), CALL_TIMEOUT).boxed()
     }
 
     fn update_allocations(&self, node: NodeId, updates: Vec<AllocationUpdate>) -> BoxFuture<'_, Result<(), LinkError>> {

@@ -26,6 +26,7 @@ pub(super) async fn lead(server: Arc<Server>) {
         }
         info!("this server is now the leader");
         replacements.mark_unchanged();
+        server.restart_turns.step_up(server.store().load().index());
         tokio::select! {
             biased;
             stepped_down = leadership.wait_for(|leads| !*leads) => {
@@ -34,6 +35,7 @@ pub(super) async fn lead(server: Arc<Server>) {
                 }
                 info!("this server is no longer the leader");
                 server.with_heartbeats(Heartbeats::step_down);
+                server.restart_turns.step_down();
             }
             // The loops have cached data from the replaced state, so they are restarted.
             Ok(()) = replacements.changed() => {

@@ -28,6 +28,7 @@ mod push_limiter;
 mod repeated_request;
 mod reports;
 pub mod request_id;
+mod restart_turns;
 mod root_keys;
 mod scheduling;
 mod security;
@@ -114,6 +115,7 @@ pub struct Server {
     /// Incremented to start garbage collection at once, independent of the thresholds.
     force_garbage: watch::Sender<u64>,
     reports: reports::Queue,
+    restart_turns: restart_turns::RestartTurns,
     pushes: Mutex<push_limiter::PushLimiter>,
     packed_jobs: Mutex<packed_jobs::PackedJobs>,
     /// Held while an RSA key is created.
@@ -132,6 +134,7 @@ impl Server {
             health: Mutex::default(),
             force_garbage: watch::Sender::new(0),
             reports,
+            restart_turns: Default::default(),
             pushes: Mutex::new(push_limiter::PushLimiter::new(tokio::time::Instant::now())),
             packed_jobs: Mutex::default(),
             making_key: Default::default(),

@@ -18,6 +18,7 @@ use crate::model::{Allocation, AllocationUpdate, Node, NodeId, NodeStatus};
 use crate::raft::Consistency;
 use crate::rpc::node_data::{DataBatch, Followed};
 use crate::rpc::node_link::path;
+use crate::rpc::restart_turn::TurnRequest;
 use crate::rpc::{
     self, Assignment, AssignmentBatch, Body, HeartbeatReply, Inbound, LinkError, MAX_MESSAGE, NodeLink, PackedBatch, RpcError,
     TokenRequest, WorkloadToken,
@@ -113,6 +114,16 @@ impl NodeLink for LocalLink {
         .boxed()
     }
 
+    fn restart_turn(&self, node: NodeId, request: TurnRequest) -> BoxFuture<'_, Result<bool, LinkError>> {
+        async move {
+            if !self.0.raft().is_leader() {
+                return self.forward(path::RESTART_TURN, (node, request)).await;
+            }
+            self.0.restart_turn(node, request).await
+        }
+        .boxed()
+    }
+
     fn update_allocations(&self, node: NodeId, updates: Vec<AllocationUpdate>) -> BoxFuture<'_, Result<(), LinkError>> {
         async move {
             if !self.0.raft().is_leader() {
@@ -184,6 +195,16 @@ impl LocalLink {
                 };
                 rpc::answer(request, 4096, token).await
             }
+            path::RESTART_TURN => {
+                let turn = |(node, request): (NodeId, TurnRequest)| async move {
+                    may_speak_for(node)?;
+                    Ok(match here(self) {
+                        Ok(()) => self.restart_turn(node, request).await,
+                        Err(error) => Err(error),
+                    })
+                };
+                rpc::answer(request, 1024, turn).await
+            }
             path::UPDATE => {
                 let update = |(node, updates): (NodeId, Vec<AllocationUpdate>)| async move {
                     may_speak_for(node)?;
@@ -207,6 +228,7 @@ impl LocalLink {
         let leader = raft.leader().and_then(|(id, address)| raft.channel_to(id, &address)).ok_or(LinkError::NoLeader)?;
         leader.call(path, message, FORWARD_TIMEOUT).await.map_err(|error| match error {
             RpcError::Failed(reason) => LinkError::Refused(reason),
+            error @ RpcError::Unknown(_) => LinkError::Refused(format!("the leader: {error}")),
             // This includes a revoked server: its nodes have to find another one.
             _ => LinkError::NoLeader,
         })?

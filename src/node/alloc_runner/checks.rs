@@ -85,6 +85,20 @@ impl Checks {
         })
     }
 
+    /// Whether there are services with checks, and each has one that failed in a probe that began at `since` or later.
+    pub fn all_services_failed_after(&self, since: Timestamp) -> bool {
+        let mut services: BTreeMap<(&Text, Option<usize>), bool> = BTreeMap::new();
+        for (key, check) in self.0.iter().filter(|(_, check)| check.spec.on_update != OnUpdate::Ignore) {
+            let is_satisfied = |status| check.spec.on_update.is_satisfied_by(status);
+            let has_failed = check.running_probe.is_none()
+                && check.machine.probed_at() >= since
+                && check.finding.as_ref().is_some_and(|finding| !is_satisfied(finding.status))
+                && !is_satisfied(check.machine.status());
+            *services.entry((&key.task, key.places.map(|(service, _)| service))).or_default() |= has_failed;
+        }
+        !services.is_empty() && services.values().all(|has_failed| *has_failed)
+    }
+
     pub fn deadline(&self) -> Option<Timestamp> {
         self.0.values().filter_map(|check| check.machine.deadline()).min()
     }
@@ -191,7 +205,7 @@ impl AllocRunner {
         };
         let has_changed = check.machine.take(found, now);
         let first_line = finding.output.lines().next().unwrap_or_default().to_owned();
-        check.finding = Some(finding);
+        (check.finding, check.running_probe) = (Some(finding), None);
         if has_changed {
             let status = if check.machine.status() == ServiceStatus::Pending { "pending" } else { check.machine.status().name() };
             let event_task = check.event_task.clone();

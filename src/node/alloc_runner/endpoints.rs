@@ -34,8 +34,10 @@ impl AllocRunner {
         let TaskFacts { env, network, templates, tokens, socket } = facts;
         slot.environment = Some(TaskEnvironment { env, network });
         let (task, start, sender) = (name.clone(), slot.start, self.sender.clone());
-        let on_change = move |action| {
-            let _ = sender.send(AllocMessage::Task { task: task.clone(), start, report: TaskReport::TemplateChanged(action) });
+        let report = move |report| drop(sender.send(AllocMessage::Task { task: task.clone(), start, report }));
+        let on_change = {
+            let report = report.clone();
+            move |action| report(TaskReport::TemplateChanged(action))
         };
         if let Some(socket) = socket {
             slot.templates.spawn(task_api::serve(socket, self.shared.task_api.subscribe()));
@@ -44,7 +46,7 @@ impl AllocRunner {
             slot.templates.spawn(tokens.renew(on_change.clone()));
         }
         if !templates.is_empty() {
-            slot.templates.spawn(templates.watch(on_change));
+            slot.templates.spawn(templates.watch(on_change, move |is_outdated| report(TaskReport::Outdated(is_outdated))));
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::checks::{CheckKey, CheckView};
+use super::turn_requests::TurnAnswer;
 use crate::model::{AllocClientStatus, MebiBytes, TaskState, Text};
 use crate::node::checks::Finding;
 use crate::node::error::NodeError;
@@ -63,6 +64,11 @@ pub enum AllocMessage {
         run: u64,
         finding: Finding,
     },
+    /// The servers' answer to the request for a turn to restart.
+    Turn {
+        id: u64,
+        answer: TurnAnswer,
+    },
     /// A report about one start of a task.
     Task {
         task: Text,
@@ -77,7 +83,9 @@ pub enum TaskReport {
     Launched(LaunchOutcome),
     /// The properties of a task that an earlier agent started.
     Described(Box<TaskFacts>),
-    /// A template's file has changed.
+    /// Whether a template with `change_mode = "restart"` has another text than the task started with.
+    Outdated(bool),
+    /// The file of a template or a token has changed.
     TemplateChanged(ChangeAction),
     /// The script of a template has ended. `None` means success.
     ScriptEnded {

@@ -10,9 +10,11 @@ mod effects;
 mod endpoints;
 pub mod handle;
 pub mod health;
+mod rolling_restart;
 pub mod runner;
 pub mod status;
 pub mod tasks;
+mod turn_requests;
 
 pub use checks::CheckView;
 pub use handle::{AllocMessage, AllocRunnerHandle, AllocView};

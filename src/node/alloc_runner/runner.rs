@@ -21,6 +21,7 @@ use super::checks::Checks;
 use super::coordinator::{Coordinator, Decision};
 use super::handle::{AllocMessage, AllocView};
 use super::health::HealthWatcher;
+use super::rolling_restart::Turn;
 use super::status;
 use super::tasks::Tasks;
 use crate::model::{AllocClientStatus, AllocId, AllocationUpdate, Task, TaskGroup, TaskState, Text};
@@ -60,6 +61,8 @@ pub struct AllocRunner {
     pub(super) tasks: Tasks,
     health: Option<HealthWatcher>,
     pub(super) checks: Checks,
+    /// The turn to restart for a changed template.
+    pub(super) turn: Option<Turn>,
     /// The networks are removed as soon as all tasks have ended.
     are_networks_removed: bool,
     is_disk_exceeded: bool,
@@ -75,7 +78,7 @@ pub struct AllocRunner {
     /// The node stopped the allocation because it ran for too long.
     timed_out: bool,
     may_start: bool,
-    forget: bool,
+    pub(super) forget: bool,
     journal_retry: Option<Timestamp>,
     /// When the health of its tasks has to be checked again.
     health_due: Option<Timestamp>,
@@ -178,6 +181,7 @@ impl AllocRunner {
         self.ran_since = self.ran_since.or_else(|| self.tasks.slots.values().filter_map(|slot| slot.machine.state().started_at).min());
         self.decide();
         self.follow_checks();
+        self.roll_restarts();
         self.judge_health();
         if let Err(error) = self.journal().await {
             tracing::error!(alloc = %self.id(), %error, "cannot journal; nothing of this allocation starts until that works");
@@ -359,6 +363,7 @@ impl AllocRunner {
         let deadlines = [
             self.tasks.deadline(),
             self.checks.deadline(),
+            self.turn.as_ref().and_then(Turn::deadline),
             self.journal_retry,
             self.health_due,
             self.disconnect_deadline(),

@@ -33,6 +33,8 @@ pub struct TaskSlot {
     pub environment: Option<TaskEnvironment>,
     /// Background work for the running task: templates, tokens and its API socket. Dropping the set ends the work.
     pub templates: JoinSet<()>,
+    /// The task has to restart because a template has changed.
+    pub is_outdated: bool,
     /// Resolves (with an error) when the previous start is cleaned up.
     pub releasing: Option<oneshot::Receiver<()>>,
     /// Counts starts. Messages of an earlier start carry a lower number and are ignored.
@@ -51,6 +53,7 @@ impl TaskSlot {
             cancel: None,
             environment: None,
             templates: JoinSet::new(),
+            is_outdated: false,
             releasing: None,
             start: 0,
             run_dir: None,
@@ -124,6 +127,7 @@ impl TaskSlot {
         self.cancel = None;
         self.environment = None;
         self.templates = JoinSet::new();
+        self.is_outdated = false;
         self.handle.take()
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::RestartReason;
 use crate::model::event_kind;
 use crate::model::task_event::{EventBody, TaskEvent, Usual};
 use crate::runtime::driver::{ExitRecord, LaunchEvent};
@@ -123,6 +124,10 @@ pub fn restart_signaled(at: Timestamp, reason: &str) -> TaskEvent {
 
 pub fn is_restart_signal(event: &TaskEvent) -> bool {
     *event.kind == *event_kind::RESTART_SIGNALED
+}
+
+pub fn is_template_restart(event: &TaskEvent) -> bool {
+    is_restart_signal(event) && *event.message == *RestartReason::Template.text()
 }
 
 pub fn signaling(at: Timestamp, signal: &str) -> TaskEvent {

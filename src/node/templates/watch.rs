@@ -11,10 +11,15 @@ use crate::util::random::random_u128;
 /// Changes within this time are rendered together.
 const BATCH_WINDOW: Duration = Duration::from_millis(20);
 
+/// Signals and scripts wait this long when a restart is due. If the restart follows at once, they are not needed.
+const RESTART_WINDOW: Duration = Duration::from_millis(500);
+
 /// The result of rendering again.
 #[derive(Default)]
 struct Rendered {
     actions: Vec<ChangeAction>,
+    /// Whether the task has to restart to get a new text.
+    is_outdated: bool,
     splay: Duration,
     /// When the next waiting text is due.
     next: Option<Instant>,
@@ -41,17 +46,29 @@ impl TaskTemplates {
     }
 
     /// Keeps the files up to date until the future is dropped. Calls `on_change` with each action that the task needs.
-    pub async fn watch(mut self, on_change: impl Fn(ChangeAction) + Send) {
+    ///
+    /// A file whose change restarts the task is left to the next start, and `on_outdated` is called whenever the need for that restart
+    /// begins or ends. The restart may wait for minutes; meanwhile the old file shows the next agent that it is still needed.
+    pub async fn watch(mut self, on_change: impl Fn(ChangeAction) + Send, on_outdated: impl Fn(bool) + Send) {
         let first = self.templates.iter().filter(|template| template.blocks.runs_script_first);
         first.filter_map(|template| template.blocks.script.clone()).for_each(|script| on_change(ChangeAction::Script(script)));
         let mut changes = self.follower.data().changes();
+        let mut was_outdated = false;
         loop {
             changes.mark_unchanged();
-            let Rendered { actions, splay, next } = self.render_again();
-            if !actions.is_empty() {
+            let unchanged = || Rendered { is_outdated: was_outdated, ..Rendered::default() };
+            let Rendered { actions, is_outdated, splay, next } = self.render_again().unwrap_or_else(unchanged);
+            let becomes_outdated = is_outdated && !was_outdated;
+            if becomes_outdated || !actions.is_empty() {
                 tokio::time::sleep(splay.mul_f64((random_u128() % 1024) as f64 / 1024.0)).await;
-                actions.into_iter().for_each(&on_change);
             }
+            if std::mem::replace(&mut was_outdated, is_outdated) != is_outdated {
+                on_outdated(is_outdated);
+            }
+            if becomes_outdated && !actions.is_empty() {
+                tokio::time::sleep(RESTART_WINDOW).await;
+            }
+            actions.into_iter().for_each(&on_change);
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() { return },
                 () = tokio::time::sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => continue,
@@ -60,15 +77,15 @@ impl TaskTemplates {
         }
     }
 
-    /// Writes changed texts. If a template fails or its data is missing, all files stay as they are.
-    fn render_again(&mut self) -> Rendered {
+    /// Writes changed texts. `None`: a template fails or its data is missing, so all files stay as they are.
+    fn render_again(&mut self) -> Option<Rendered> {
         let mut rendered = Rendered::default();
         let texts = match self.render() {
             Ok((texts, missing)) if missing.is_empty() => texts,
-            Ok(_) => return rendered,
+            Ok(_) => return None,
             Err(error) => {
                 tracing::warn!(%error, "a template keeps its file");
-                return rendered;
+                return None;
             }
         };
         let now = Instant::now();
@@ -78,19 +95,22 @@ impl TaskTemplates {
                 rendered.next = rendered.next.into_iter().chain([due]).min();
                 continue;
             }
+            let action = template.blocks.action(&template.spec);
+            if action == Some(ChangeAction::Restart) {
+                rendered.is_outdated = true;
+                rendered.splay = rendered.splay.max(template.spec.splay);
+                continue;
+            }
             if let Err(error) = template.write(text, &self.scope.places) {
                 tracing::warn!(%error, "a template keeps its file");
                 continue;
             }
-            let Some(action) = template.blocks.action(&template.spec) else { continue };
+            let Some(action) = action else { continue };
             rendered.splay = rendered.splay.max(template.spec.splay);
             if !rendered.actions.contains(&action) {
                 rendered.actions.push(action);
             }
         }
-        if rendered.actions.contains(&ChangeAction::Restart) {
-            rendered.actions = vec![ChangeAction::Restart];
-        }
-        rendered
+        Some(rendered)
     }
 }

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use crate::model::{AllocId, AllocationUpdate, Node, NodeId};
 use crate::rpc::node_data::{Data, DataBatch, Followed, Subject};
+use crate::rpc::restart_turn::{TurnRequest, TurnStep};
 use crate::rpc::{Assignment, AssignmentBatch, HeartbeatReply, LinkError, NodeLink, TokenRequest, WorkloadToken};
 
 /// Servers whose answers the test determines.
@@ -20,6 +21,10 @@ pub struct FakeServers {
     pub reachable: watch::Sender<bool>,
     /// The data that nodes can follow.
     pub data: watch::Sender<BTreeMap<Subject, (u64, Data)>>,
+    /// Whether turns to restart are granted; `None`: the servers are of a release without them.
+    pub grants_turns: watch::Sender<Option<bool>>,
+    /// The latest request for a turn.
+    pub turn_step: watch::Sender<Option<TurnStep>>,
     /// Number of calls that failed because the servers were unreachable.
     pub refused: watch::Sender<u32>,
     /// Number of signed tokens.
@@ -37,6 +42,8 @@ impl FakeServers {
             known: Mutex::new(false),
             reachable: watch::Sender::new(true),
             data: watch::Sender::default(),
+            grants_turns: watch::Sender::new(Some(true)),
+            turn_step: watch::Sender::new(None),
             refused: watch::Sender::new(0),
             tokens: Default::default(),
             signing_key: Default::default(),
@@ -137,6 +144,18 @@ impl NodeLink for FakeServers {
             let number = self.tokens.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             let key = self.signing_key.lock().unwrap_or_else(PoisonError::into_inner).clone();
             Ok(WorkloadToken { token: format!("{key}.{:?} {number}", request.name), ttl: Some(Duration::from_secs(3600)) })
+        }
+        .boxed()
+    }
+
+    fn restart_turn(&self, _node: NodeId, request: TurnRequest) -> BoxFuture<'_, Result<bool, LinkError>> {
+        async move {
+            self.reach()?;
+            self.grants_turns.borrow().ok_or_else(|| LinkError::Refused("unknown path".to_owned()))?;
+            self.turn_step.send_replace(Some(request.step));
+            let mut grants = self.grants_turns.subscribe();
+            let granted = grants.wait_for(|grants| *grants == Some(true) || request.step != TurnStep::Wait);
+            Ok(tokio::time::timeout(Duration::from_secs(1), granted).await.is_ok())
         }
         .boxed()
     }

@@ -23,6 +23,7 @@ mod checks;
 mod crashes;
 mod files;
 mod life;
+mod rolling_restarts;
 mod servers;
 mod services;
 mod variables;

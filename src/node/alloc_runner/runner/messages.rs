@@ -42,6 +42,7 @@ impl AllocRunner {
             AllocMessage::Checks { reply } => drop(reply.send(self.checks.views())),
             AllocMessage::Checked { key, run, finding } => self.record_finding(&key, run, finding),
             AllocMessage::Task { task, start, report } => self.on_task(&task, start, report),
+            AllocMessage::Turn { id, answer } => self.on_turn_answer(id, answer),
             AllocMessage::Detach => {}
         }
     }
@@ -137,6 +138,10 @@ impl AllocRunner {
                 TaskInput::LaunchCancelled
             }
             TaskReport::Described(facts) => return self.take_facts(name, *facts),
+            TaskReport::Outdated(is_outdated) => {
+                slot.is_outdated = is_outdated && slot.machine.is_running();
+                return;
+            }
             TaskReport::TemplateChanged(_) if !slot.machine.is_running() => return,
             TaskReport::TemplateChanged(ChangeAction::Restart) => TaskInput::Restart(RestartReason::Template),
             TaskReport::TemplateChanged(ChangeAction::Signal(signal)) => TaskInput::Signal(signal),

@@ -72,6 +72,7 @@ impl AllocRunner {
             runner.feed(&name, TaskInput::Exited(exit));
         }
         runner.describe_running();
+        runner.resume_turn();
         // The agent's start removes the networks of those that are over.
         runner.are_networks_removed = runner.is_over();
         runner.publish();
@@ -99,6 +100,7 @@ impl AllocRunner {
             tasks: Tasks::default(),
             health: None,
             checks: Checks::default(),
+            turn: None,
             are_networks_removed: false,
             is_disk_exceeded: false,
             inherited: Arc::default(),

@@ -60,7 +60,7 @@ pub enum RestartReason {
 }
 
 impl RestartReason {
-    pub(super) fn text(self) -> &'static str {
+    pub fn text(self) -> &'static str {
         match self {
             Self::User => "User requested task to restart",
             Self::Template => "Template with change_mode restart re-rendered",

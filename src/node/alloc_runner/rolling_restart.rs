@@ -1,0 +1,180 @@
+//! Restarts tasks whose templates have changed, at most `update.max_parallel` instances of the group at a time.
+//!
+//! The allocation waits for a turn, restarts, and holds the turn until it is healthy again or `healthy_deadline` has passed. It does not wait
+//! if it serves nobody anyway: the new data may be what all instances need to become healthy.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::handle::AllocMessage;
+use super::runner::AllocRunner;
+use super::turn_requests::{TurnAnswer, TurnRequests};
+use crate::model::policy::{HealthCheck, UpdateStrategy};
+use crate::model::{JobType, Text, event_kind};
+use crate::node::task_runner::{RestartReason, TaskInput, event};
+use crate::runtime::driver::LaunchEvent;
+use crate::util::clock::Timestamp;
+use crate::util::random::random_u128;
+
+/// While the servers do not answer, the first `max_parallel` instances restart after this time, the next ones after twice this time, and so
+/// on.
+const SILENCE_STEP: Duration = Duration::from_secs(30);
+
+/// A turn that the allocation waits for or holds. Dropping it releases the turn.
+pub struct Turn {
+    id: u64,
+    phase: Phase,
+    /// When the phase began.
+    since: Timestamp,
+    /// When the health has to be checked again.
+    due: Option<Timestamp>,
+    is_held: watch::Sender<bool>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Waiting,
+    Granted,
+    Holding,
+}
+
+impl Turn {
+    pub fn deadline(&self) -> Option<Timestamp> {
+        self.due
+    }
+
+    fn hold(&mut self, now: Timestamp) {
+        (self.phase, self.since) = (Phase::Holding, now);
+        self.is_held.send_replace(true);
+    }
+}
+
+impl AllocRunner {
+    /// Asks for a turn, restarts the outdated tasks, and releases the turn, each when it is due.
+    pub(super) fn roll_restarts(&mut self) {
+        let outdated = self.outdated_tasks();
+        if outdated.is_empty() && self.turn.is_none() {
+            return;
+        }
+        let Some(update) = self.rolling_update() else {
+            self.turn = None;
+            return self.restart(&outdated);
+        };
+        let now = self.shared.now();
+        let mut turn = self.turn.take().unwrap_or_else(|| self.new_turn(&update, now));
+        if turn.phase != Phase::Holding {
+            if outdated.is_empty() {
+                return;
+            }
+            if turn.phase == Phase::Granted || self.is_out_of_service(&update, turn.since) {
+                turn.hold(now);
+            }
+        }
+        if turn.phase == Phase::Holding {
+            // Further changes do not move the deadline, so data that changes all the time cannot hold up the others for ever.
+            self.restart(&outdated);
+            turn.due = self.hold_until(&update, turn.since, now);
+            if turn.due.is_none() {
+                return;
+            }
+        }
+        self.turn = Some(turn);
+    }
+
+    /// Holds the turn again if an earlier agent restarted a task a short time ago.
+    pub(super) fn resume_turn(&mut self) {
+        let Some(update) = self.rolling_update().filter(|_| self.stop.is_none()) else { return };
+        let events = self.tasks.slots.values().flat_map(|slot| &slot.machine.state().events);
+        let restarted_at = events.filter(|event| event::is_template_restart(event)).map(|event| event.time).max();
+        let now = self.shared.now();
+        if let Some(at) = restarted_at.filter(|at| now < *at + update.healthy_deadline) {
+            let mut turn = self.new_turn(&update, now);
+            turn.hold(at.min(now));
+            self.turn = Some(turn);
+        }
+    }
+
+    pub(super) fn on_turn_answer(&mut self, id: u64, answer: TurnAnswer) {
+        let Some(turn) = self.turn.as_mut().filter(|turn| turn.id == id && turn.phase == Phase::Waiting) else { return };
+        match answer {
+            TurnAnswer::Granted => turn.phase = Phase::Granted,
+            TurnAnswer::Delayed => {
+                let message = "A template has changed; waiting for the turn to restart (update.max_parallel)";
+                self.note(&self.outdated_tasks(), message);
+            }
+        }
+    }
+
+    fn outdated_tasks(&self) -> Vec<Text> {
+        let outdated = self.tasks.slots.iter().filter(|(_, slot)| slot.is_outdated && slot.machine.is_running());
+        outdated.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The group's `update` block; `None`: all instances may restart at once.
+    fn rolling_update(&self) -> Option<UpdateStrategy> {
+        let group = self.group()?;
+        let is_system = self.assignment.job.job_type == JobType::System;
+        group.update.clone().filter(|update| update.max_parallel > 0 && (is_system || group.count > update.max_parallel))
+    }
+
+    fn new_turn(&mut self, update: &UpdateStrategy, now: Timestamp) -> Turn {
+        let id = random_u128() as u64;
+        let requests = TurnRequests {
+            link: Arc::clone(&self.shared.link),
+            node: self.shared.node.load().id,
+            allocation: self.id(),
+            turn: id,
+            silence_limit: SILENCE_STEP.saturating_mul(self.assignment.allocation.index / update.max_parallel + 1),
+        };
+        let (is_held, receiver) = watch::channel(false);
+        let sender = self.sender.clone();
+        self.work.spawn(requests.run(receiver, move |answer| drop(sender.send(AllocMessage::Turn { id, answer }))));
+        Turn { id, phase: Phase::Waiting, since: now, due: None, is_held }
+    }
+
+    /// Only probes from `since` on count: an earlier one may be from before the task listened.
+    fn is_out_of_service(&self, update: &UpdateStrategy, since: Timestamp) -> bool {
+        let mut main = self.group().into_iter().flat_map(|group| &group.tasks).filter(|task| task.is_main());
+        let is_running = main.any(|task| self.tasks.slots.get(&task.name).is_some_and(|slot| slot.machine.is_running()));
+        !is_running || (update.health_check != HealthCheck::TaskStates && self.checks.all_services_failed_after(since))
+    }
+
+    /// When to look again at an allocation that restarted at `since`; `None`: its turn is over.
+    fn hold_until(&mut self, update: &UpdateStrategy, since: Timestamp, now: Timestamp) -> Option<Timestamp> {
+        // A failed allocation keeps its turn: the new data may make the others fail, too.
+        let has_failed = self.tasks.slots.values().any(|slot| slot.machine.state().failed);
+        let healthy_at = self.running_since(update).map(|since| since + update.min_healthy_time);
+        if self.forget || (self.stop.is_some() && !has_failed) || healthy_at.is_some_and(|at| at <= now) {
+            return None;
+        }
+        let deadline = since + update.healthy_deadline;
+        if deadline <= now {
+            let running = self.tasks.slots.iter().filter(|(_, slot)| slot.machine.is_running()).map(|(name, _)| name.clone());
+            self.note(&running.collect::<Vec<_>>(), "Not healthy within healthy_deadline after the restart; the next instance may restart");
+            return None;
+        }
+        Some(healthy_at.map_or(deadline, |at| at.min(deadline)))
+    }
+
+    /// Since when all main tasks and sidecars run and their checks pass.
+    fn running_since(&self, update: &UpdateStrategy) -> Option<Timestamp> {
+        let passing = if update.health_check == HealthCheck::TaskStates { Timestamp::default() } else { self.checks.satisfied_since()? };
+        let mut lasting = self.group()?.tasks.iter().filter(|task| task.is_main() || task.is_sidecar());
+        lasting.try_fold(passing, |latest, task| {
+            // The checks of a task begin when its environment is known.
+            let slot = self.tasks.slots.get(&task.name).filter(|slot| slot.machine.is_running() && slot.environment.is_some())?;
+            Some(latest.max(slot.machine.state().started_at?))
+        })
+    }
+
+    fn restart(&mut self, tasks: &[Text]) {
+        tasks.iter().for_each(|task| self.feed(task, TaskInput::Restart(RestartReason::Template)));
+    }
+
+    fn note(&mut self, tasks: &[Text], message: &str) {
+        let event = LaunchEvent { kind: event_kind::TEMPLATE, message: message.to_owned() };
+        tasks.iter().for_each(|task| self.feed(task, TaskInput::Progress(event.clone())));
+    }
+}

@@ -1,0 +1,105 @@
+//! The requests to the servers for one turn to restart (see `rpc::restart_turn`).
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use crate::model::{AllocId, NodeId};
+use crate::rpc::restart_turn::{RENEWAL_INTERVAL, TurnRequest, TurnStep};
+use crate::rpc::{LinkError, NodeLink};
+
+const RETRY: Duration = Duration::from_secs(1);
+
+/// What a waiting allocation learns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TurnAnswer {
+    /// Other instances come first, or the servers do not answer. Reported once.
+    Delayed,
+    Granted,
+}
+
+pub struct TurnRequests {
+    pub link: Arc<dyn NodeLink>,
+    pub node: NodeId,
+    pub allocation: AllocId,
+    pub turn: u64,
+    /// The turn counts as granted when the servers have not answered for this long.
+    pub silence_limit: Duration,
+}
+
+impl TurnRequests {
+    /// Waits for the turn while `is_held` is false, renews it while it is true, and releases it when its sender is dropped.
+    pub async fn run(self, mut is_held: watch::Receiver<bool>, on_answer: impl Fn(TurnAnswer) + Send + Sync) {
+        if !*is_held.borrow_and_update() {
+            let waiting = async {
+                self.wait(&on_answer).await;
+                on_answer(TurnAnswer::Granted);
+                pending::<()>().await;
+            };
+            tokio::select! {
+                () = waiting => {}
+                _ = is_held.changed() => {}
+            }
+        }
+        tokio::select! {
+            biased;
+            () = async { while is_held.changed().await.is_ok() {} } => {}
+            () = self.renew() => {}
+        }
+        // A turn that is not released expires.
+        let _ = self.send(TurnStep::Release).await;
+    }
+
+    async fn wait(&self, on_answer: &(impl Fn(TurnAnswer) + Sync)) {
+        let mut answered_at = Instant::now();
+        let mut is_reported = false;
+        loop {
+            match self.send(TurnStep::Wait).await {
+                // Servers of earlier releases refuse the request: there are no turns.
+                Ok(true) | Err(LinkError::Refused(_)) => return,
+                Ok(false) => answered_at = Instant::now(),
+                Err(error) if answered_at.elapsed() >= self.silence_limit => {
+                    return tracing::warn!(alloc = %self.allocation, %error, "restarting for a changed template without the servers' consent");
+                }
+                Err(_) => sleep(RETRY).await,
+            }
+            if !std::mem::replace(&mut is_reported, true) {
+                on_answer(TurnAnswer::Delayed);
+            }
+        }
+    }
+
+    async fn renew(&self) {
+        loop {
+            let _ = self.send(TurnStep::Hold).await;
+            sleep(RENEWAL_INTERVAL).await;
+        }
+    }
+
+    async fn send(&self, step: TurnStep) -> Result<bool, LinkError> {
+        self.link.restart_turn(self.node, TurnRequest { allocation: self.allocation, turn: self.turn, step }).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::FakeServers;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_servers_that_answer_can_delay_a_restart_for_long() {
+        for (is_reachable, grants, expected) in [(true, Some(false), None), (false, Some(false), Some(30)), (true, None, Some(0))] {
+            let servers = FakeServers::new();
+            servers.reachable.send_replace(is_reachable);
+            servers.grants_turns.send_replace(grants);
+            let requests =
+                TurnRequests { link: servers, node: NodeId(1), allocation: AllocId(1), turn: 1, silence_limit: Duration::from_secs(30) };
+            let begun = Instant::now();
+            let waited = tokio::time::timeout(Duration::from_secs(600), requests.wait(&|_| ())).await;
+            assert_eq!(waited.ok().map(|()| begun.elapsed().as_secs()), expected, "{is_reachable} {grants:?}");
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! Turns to restart. When a template changes, the instances of a group restart one after another, and the leader decides whose turn it is.
+//!
+//! A node repeats its request while it waits for a turn and while it holds one. The leader keeps turns in memory only: those of a silent
+//! node expire, and a new leader learns of the others from the repeated requests.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::AllocId;
+
+/// How often a node repeats [`TurnStep::Hold`].
+pub const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How long the leader keeps a turn after its last request. It is longer than a call to a server that hangs.
+pub const TURN_TTL: Duration = Duration::from_secs(15);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TurnRequest {
+    pub allocation: AllocId,
+    /// A random number. A late request for an earlier turn of the allocation has another one.
+    pub turn: u64,
+    pub step: TurnStep,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TurnStep {
+    /// The allocation wants to restart.
+    Wait,
+    /// The allocation has restarted and is not healthy yet. This is always granted.
+    Hold,
+    Release,
+}
