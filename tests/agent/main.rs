@@ -19,6 +19,7 @@ mod persistent;
 mod rounds;
 mod services;
 mod task_files;
+mod variables;
 
 #[path = "../support/mod.rs"]
 mod support;
