@@ -56,7 +56,8 @@ fn put(agent: &TestAgent, path: &str, items: &Value) {
 
 /// Runs a job. Returns the id of its new allocation when that is no longer pending.
 fn run(agent: &TestAgent, id: &str, hcl: &str) -> String {
-    let rows = || agent.try_get(&format!("/v1/job/{id}/allocations")).ok().and_then(|(_, rows)| rows.as_array().cloned()).unwrap_or_default();
+    let rows =
+        || agent.try_get(&format!("/v1/job/{id}/allocations")).ok().and_then(|(_, rows)| rows.as_array().cloned()).unwrap_or_default();
     let before: Vec<Value> = rows().iter().map(|row| row["ID"].clone()).collect();
     agent.run_job(hcl);
     let new = || rows().into_iter().find(|row| !before.contains(&row["ID"]) && row["ClientStatus"] != "pending");
@@ -156,7 +157,9 @@ fn secret_blocks_reach_the_task_and_nothing_else() {
     assert_eq!(read(), "hidden-3 new");
 
     let source = format!("artifact {{\n source = \"{}/v1/${{secret.db.password}}\"\n }}", agent.address());
-    for (id, block, reason) in [("url", &*source, "/v1/<redacted>"), ("slip", "env {\n A = \"${secret.db.pasword}\"\n }", "has no item \"pasword\"")] {
+    for (id, block, reason) in
+        [("url", &*source, "/v1/<redacted>"), ("slip", "env {\n A = \"${secret.db.pasword}\"\n }", "has no item \"pasword\"")]
+    {
         let alloc = run(&agent, id, &job(id, "batch", "", "true", &format!("{of_vault}{block}")));
         assert!(events(&agent, &alloc).contains(reason), "{}", events(&agent, &alloc));
         assert!(!agent.get(&format!("/v1/allocation/{alloc}")).to_string().contains("hidden-"));
@@ -171,7 +174,8 @@ fn instances_restart_one_after_another() {
     put(&agent, "nomad/jobs/web", &json!({"v": "1"}));
     // An instance is healthy when it has written its second line.
     let script = format!("rm -f up; echo begin $V >>{dir}/order; sleep 0.5; echo up $V >>{dir}/order; touch up; exec sleep 1000");
-    let check = "check {\n type = \"script\"\n command = \"/bin/test\"\n args = [\"-e\", \"up\"]\n interval = \"1s\"\n timeout = \"10s\"\n }";
+    let check =
+        "check {\n type = \"script\"\n command = \"/bin/test\"\n args = [\"-e\", \"up\"]\n interval = \"1s\"\n timeout = \"10s\"\n }";
     let group = "count = 3\n update {\n max_parallel = 1\n min_healthy_time = \"1s\"\n }";
     agent.run_job(&job("web", "service", group, &script, &format!("service {{\n name = \"web\"\n {check}\n }}\n{ENV}")));
     let order = || fs::read_to_string(format!("{dir}/order")).unwrap_or_default();

@@ -79,7 +79,8 @@ pub fn task(rules: &mut Rules<'_>, task: &Task) {
     for index in 0..task.templates.len() {
         for (field, name) in [("Uid", "uid"), ("Gid", "gid")] {
             // Nomad's clients send -1 for an unset id.
-            let is_id = matches!(task.other.get(format!("Templates[{index}].{field}").as_str()), None | Some(ConfigValue::Int(-1..0xffff_ffff)));
+            let is_id =
+                matches!(task.other.get(format!("Templates[{index}].{field}").as_str()), None | Some(ConfigValue::Int(-1..0xffff_ffff)));
             rules.refuse_if(!is_id, &format!("template[{index}].{name}"), || "must be a number from 0 to 4294967294".to_owned());
         }
     }
@@ -117,7 +118,9 @@ fn secrets(rules: &mut Rules<'_>, task: &Task) {
     for (place, value) in in_env.chain(task.config.texts("args").map(|value| ("config.args".to_owned(), value))) {
         let used = value.split("${secret.").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0.split_once(['.', '['])?.0));
         for name in used {
-            rules.warn_if(!names.contains(name), &place, || format!("the task has no `secret {name:?}` block, so the reference stays as it is"));
+            rules.warn_if(!names.contains(name), &place, || {
+                format!("the task has no `secret {name:?}` block, so the reference stays as it is")
+            });
         }
     }
 }

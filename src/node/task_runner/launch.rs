@@ -261,8 +261,18 @@ impl LaunchRequest {
         let node = shared.node.load();
         let region = &*shared.config.region;
         let attached = network.as_ref();
-        let source =
-            EnvironmentSource { node: &node, region, job, group, task, allocation, dirs, network: attached, agent: &shared.agent_env, secrets: &self.secrets };
+        let source = EnvironmentSource {
+            node: &node,
+            region,
+            job,
+            group,
+            task,
+            allocation,
+            dirs,
+            network: attached,
+            agent: &shared.agent_env,
+            secrets: &self.secrets,
+        };
         let mut env = source.build();
         let assigned: Vec<_> = allocation.devices.iter().filter(|device| device.task == task.name).collect();
         let devices = devices::given(&node, &shared.config.cdi_dirs, &assigned);

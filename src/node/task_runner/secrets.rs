@@ -96,7 +96,9 @@ pub async fn read(request: &LaunchRequest, env: &BTreeMap<String, String>) -> Re
         for (name, (subject, path)) in &subjects {
             match follower.get(subject).as_deref() {
                 Some(Data::Variables(found)) if !found.is_empty() => drop(items.insert(*name, found[0].items.clone())),
-                Some(Data::Refused(reason)) => return Err(LaunchFailure::transient(FailureKind::Setup, format!("secret {name:?}: {reason}"))),
+                Some(Data::Refused(reason)) => {
+                    return Err(LaunchFailure::transient(FailureKind::Setup, format!("secret {name:?}: {reason}")));
+                }
                 _ => missing.push(format!("the variable {path} of secret {name:?}")),
             }
         }
@@ -134,7 +136,8 @@ fn stored_path(request: &LaunchRequest) -> PathBuf {
 }
 
 fn stored(request: &LaunchRequest) -> Option<Values> {
-    let file = beneath::open_beneath(request.dirs.root(), &stored_path(request), OFlag::O_RDONLY | OFlag::O_NONBLOCK, Mode::empty()).ok()?;
+    let file =
+        beneath::open_beneath(request.dirs.root(), &stored_path(request), OFlag::O_RDONLY | OFlag::O_NONBLOCK, Mode::empty()).ok()?;
     let mut content = Vec::new();
     File::from(file).take(MAX_STORED_SIZE).read_to_end(&mut content).ok()?;
     let mut values: Values = serde_json::from_slice(&content).ok()?;
@@ -150,7 +153,11 @@ fn blocks(task: &Task) -> &[ConfigValue] {
 }
 
 /// The subject and the variable's path for the name of each block.
-fn subjects<'a>(request: &LaunchRequest, task: &'a Task, env: &BTreeMap<String, String>) -> Result<BTreeMap<&'a str, (Subject, String)>, String> {
+fn subjects<'a>(
+    request: &LaunchRequest,
+    task: &'a Task,
+    env: &BTreeMap<String, String>,
+) -> Result<BTreeMap<&'a str, (Subject, String)>, String> {
     let node = request.shared.node.load();
     let interpolation = Interpolation { env, node: &node, region: &request.shared.config.region };
     let access = Access::of(&request.assignment.job, &request.assignment.allocation.group, task);
@@ -158,7 +165,8 @@ fn subjects<'a>(request: &LaunchRequest, task: &'a Task, env: &BTreeMap<String, 
         let (name, path) = (block.text("Name"), interpolation.text(block.text("Path")));
         let (subject, path) = match block.text("Provider") {
             "nomad" => {
-                let named = block.get("Config").map(|config| interpolation.text(config.text("namespace"))).filter(|named| !named.is_empty());
+                let named =
+                    block.get("Config").map(|config| interpolation.text(config.text("namespace"))).filter(|named| !named.is_empty());
                 let (namespace, path) = (named.map_or_else(|| access.namespace.clone(), Into::into), path.trim_matches('/'));
                 (Subject::Variable { namespace, path: path.into() }, path.to_owned())
             }
@@ -217,7 +225,8 @@ mod tests {
     #[test]
     fn messages_lose_every_form_of_a_value() {
         let values = ["a \"b\"ä", "https://me:pw@files.example/private?key=1", "", "red"];
-        let secrets = TaskSecrets(Arc::new(OnceLock::from(values.map(|value| (value.to_owned(), value.to_owned())).into_iter().collect::<Values>())));
+        let secrets =
+            TaskSecrets(Arc::new(OnceLock::from(values.map(|value| (value.to_owned(), value.to_owned())).into_iter().collect::<Values>())));
         for (message, expected) in [
             (format!("ö {0} and {0:?}", values[0]), "ö <redacted> and \"<redacted>\""),
             ("http://host/a%20%22b%22%C3%A4: 404".to_owned(), "http://host/<redacted>: 404"),

@@ -264,15 +264,9 @@ impl Prepared {
     fn write(&mut self, text: Vec<u8>, places: &Places) -> Result<(), TemplateError> {
         let shown = || self.spec.destination.to_string();
         let write = if self.is_mounted { beneath::overwrite_beneath } else { beneath::replace_beneath };
-        write(places.alloc_dir(), &self.destination, &text, self.mode, self.owner.as_ref()).map_err(
-            |source| {
-                if beneath::is_escape(&source) {
-                    TemplateError::Outside(shown())
-                } else {
-                    TemplateError::Io { destination: shown(), source }
-                }
-            },
-        )?;
+        write(places.alloc_dir(), &self.destination, &text, self.mode, self.owner.as_ref()).map_err(|source| {
+            if beneath::is_escape(&source) { TemplateError::Outside(shown()) } else { TemplateError::Io { destination: shown(), source } }
+        })?;
         (self.written, self.unwritten) = (Some(text), None);
         Ok(())
     }

@@ -52,7 +52,8 @@ async fn a_restart_waits_for_its_turn_and_holds_it_also_under_the_next_agent() {
 
     let node = machine.boot().await;
     machine.servers.grants_turns.send_replace(Some(true));
-    let is_back = |update: &AllocationUpdate| update.task_states["task"].restarts == 1 && update.task_states["task"].state == TaskRunState::Running;
+    let is_back =
+        |update: &AllocationUpdate| update.task_states["task"].restarts == 1 && update.task_states["task"].state == TaskRunState::Running;
     machine.servers.update(web.allocation.id, is_back).await;
     assert_eq!(rendered(&node, &web), "2");
     machine.turn_step(TurnStep::Hold).await;

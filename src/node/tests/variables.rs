@@ -43,7 +43,9 @@ fn change_unnoticed(machine: &Machine, version: u64, new: Data) {
 
 #[tokio::test]
 async fn a_new_allocation_gets_neither_a_kept_refusal_nor_a_kept_value() {
-    for (kept, end) in [(Data::Refused("not for this task".into()), AllocClientStatus::Failed), (variable("old"), AllocClientStatus::Running)] {
+    for (kept, end) in
+        [(Data::Refused("not for this task".into()), AllocClientStatus::Failed), (variable("old"), AllocClientStatus::Running)]
+    {
         let machine = Machine::new();
         let node = machine.boot().await;
         let once = |job: &mut Job| job.groups[0].tasks[0].templates[0].once = true;
