@@ -3,6 +3,7 @@
 mod effort;
 mod flush;
 mod line;
+mod repeated_keys;
 mod sequences;
 mod structure;
 
@@ -42,7 +43,9 @@ pub fn parse(source: &Source<'_>) -> Result<Body, Vec<Diagnostic>> {
         vec![source.diagnostic(Severity::Error, "too-deep", Some(span), TOO_DEEP).with_help("name its parts in `locals`")]
     })?;
     let (text, contents) = flush::plain(source.text);
-    let mut body = parser::parse_body(&text).map_err(|error| syntax_errors(source, &error, effort))?;
+    let (mut body, mut keys) =
+        repeated_keys::parse(&text, effort, parser::parse_body).map_err(|error| syntax_errors(source, &error, effort))?;
+    keys.visit_body_mut(&mut body);
     flush::Flush(contents).visit_body_mut(&mut body);
     Ok(body)
 }
@@ -52,9 +55,10 @@ pub fn parse(source: &Source<'_>) -> Result<Body, Vec<Diagnostic>> {
 /// # Errors
 /// Why the text is not an expression.
 pub fn parse_expression(text: &str) -> Result<Expression, String> {
-    effort::of(text).map_err(|_| TOO_DEEP.to_owned())?;
+    let effort = effort::of(text).map_err(|_| TOO_DEEP.to_owned())?;
     let (text, contents) = flush::plain(text);
-    let mut expression = parser::parse_expr(&text).map_err(|error| error.message().to_owned())?;
+    let (mut expression, mut keys) = repeated_keys::parse(&text, effort, parser::parse_expr).map_err(|error| error.message().to_owned())?;
+    keys.visit_expr_mut(&mut expression);
     flush::Flush(contents).visit_expr_mut(&mut expression);
     Ok(expression)
 }
@@ -115,7 +119,8 @@ fn explain(text: &str, offset: usize, expected: &str) -> Option<Explanation> {
             format!("{}{line}{}", &text[..start], &text[start + line.len()..])
         }),
     };
-    sequences::foreign(text, offset)
+    structure::key_repeated(offset, expected)
+        .or_else(|| sequences::foreign(text, offset))
         .or_else(|| structure::open_comment(text))
         .or_else(|| structure::open_text(text, offset))
         .or_else(|| line::common_mistake(line, offset - start).map(on_its_line))

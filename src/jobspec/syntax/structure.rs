@@ -1,6 +1,6 @@
 //! Detects mistakes that affect more than one line, such as unclosed brackets.
 
-use super::{Explanation, place};
+use super::{Explanation, place, repeated_keys};
 use crate::jobspec::format::lexer::{self, Kind, Token};
 
 fn explanation(at: usize, length: usize, message: impl Into<String>, help: impl Into<String>) -> Explanation {
@@ -210,4 +210,9 @@ pub fn defined_twice(text: &str, offset: usize, expected: &str) -> Option<Explan
     let name = &text[offset..];
     let name = &name[..name.find(|c: char| !(c.is_alphanumeric() || matches!(c, '_' | '-'))).unwrap_or(name.len())];
     Some(explanation(offset, name.len(), format!("`{name}` is there twice in this block"), "keep one of the two"))
+}
+
+/// Detects a key of a map that is repeated more often than [`repeated_keys`] allows.
+pub fn key_repeated(offset: usize, expected: &str) -> Option<Explanation> {
+    repeated_keys::is_about_a_key(expected).then(|| explanation(offset, 1, "this key is in the map several times", "keep the last one"))
 }
