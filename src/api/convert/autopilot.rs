@@ -31,18 +31,22 @@ const MIN_DEAD_AFTER: Duration = Duration::from_secs(5);
 
 /// The settings in a request. The error names an invalid one.
 pub fn from_request(request: &AutopilotConfiguration) -> Result<AutopilotConfig, String> {
-    let duration = |name: &str, text: &str| go_duration::parse(text).map_err(|error| format!("{name}: {error}"));
+    let default = AutopilotConfig::default();
+    let duration = |name: &str, text: &str, default: Duration| match text {
+        "" => Ok(default),
+        text => go_duration::parse(text).map_err(|error| format!("{name}: {error}")),
+    };
     if request.enable_redundancy_zones || request.enable_custom_upgrades {
         return Err("redundancy zones and custom upgrades are not supported".to_owned());
     }
     let config = AutopilotConfig {
         cleanup_dead_servers: request.cleanup_dead_servers,
-        last_contact_threshold: duration("LastContactThreshold", &request.last_contact_threshold)?,
+        last_contact_threshold: duration("LastContactThreshold", &request.last_contact_threshold, default.last_contact_threshold)?,
         max_trailing_logs: request.max_trailing_logs,
         min_quorum: request.min_quorum,
-        server_stabilization: duration("ServerStabilizationTime", &request.server_stabilization_time)?,
-        dead_after: duration("DeadServerThreshold", &request.dead_server_threshold)?,
-        ..AutopilotConfig::default()
+        server_stabilization: duration("ServerStabilizationTime", &request.server_stabilization_time, default.server_stabilization)?,
+        dead_after: duration("DeadServerThreshold", &request.dead_server_threshold, default.dead_after)?,
+        ..default
     };
     if config.last_contact_threshold.is_zero() {
         return Err("LastContactThreshold must be more than nothing".to_owned());

@@ -1,9 +1,8 @@
 //! Tokens of the HTTP API, under Nomad's names.
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
-use super::null_as_default;
-use crate::util::go_duration;
+use super::{duration, null_as_default};
 
 /// A policy that a token can have.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -45,23 +44,8 @@ pub struct AclToken {
     pub create_time: String,
     pub expiration_time: Option<String>,
     /// For how long it is to be good, such as `8h`; empty: until it is revoked.
-    #[serde(rename = "ExpirationTTL", deserialize_with = "duration_text", skip_serializing_if = "String::is_empty")]
+    #[serde(rename = "ExpirationTTL", deserialize_with = "duration::nonzero_text", skip_serializing_if = "String::is_empty")]
     pub expiration_ttl: String,
     pub create_index: u64,
     pub modify_index: u64,
-}
-
-/// Nomad's clients send a duration as text, but its API types have nanoseconds.
-fn duration_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(untagged)]
-    enum Written {
-        Text(String),
-        Nanos(u64),
-    }
-    Ok(match Option::<Written>::deserialize(deserializer)? {
-        None | Some(Written::Nanos(0)) => String::new(),
-        Some(Written::Text(text)) => text,
-        Some(Written::Nanos(nanos)) => go_duration::format(std::time::Duration::from_nanos(nanos)),
-    })
 }

@@ -10,6 +10,7 @@ pub mod allocation;
 pub mod check;
 pub mod deployment;
 pub mod diff;
+mod duration;
 pub mod evaluation;
 pub mod event;
 pub mod exec;

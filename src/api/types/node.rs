@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::null_as_default;
 use super::resources::{NodeReservedResources, NodeResources, Resources};
+use super::{duration, null_as_default};
 
 /// A node pool, as it is read and written.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ pub struct NodePool {
     pub meta: Option<BTreeMap<String, String>>,
     pub scheduler_configuration: Option<NodePoolSchedulerConfiguration>,
     /// Nanoseconds. Kept, and without effect here.
-    #[serde(rename = "NodeIdentityTTL")]
+    #[serde(rename = "NodeIdentityTTL", deserialize_with = "duration::nanoseconds")]
     pub node_identity_ttl: i64,
     pub create_index: u64,
     pub modify_index: u64,
@@ -265,6 +265,7 @@ pub struct NodeDrainRequest {
 #[serde(rename_all = "PascalCase", default)]
 pub struct DrainSpec {
     /// Nanoseconds.
+    #[serde(deserialize_with = "duration::nanoseconds")]
     pub deadline: i64,
     pub ignore_system_jobs: bool,
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::null_as_default;
+use super::{duration, null_as_default};
 
 /// Settings of the scheduler, cluster-wide.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -166,11 +166,14 @@ pub struct OperatorToken {
 #[serde(rename_all = "PascalCase", default)]
 pub struct AutopilotConfiguration {
     pub cleanup_dead_servers: bool,
+    #[serde(deserialize_with = "duration::text")]
     pub last_contact_threshold: String,
     pub max_trailing_logs: u64,
     pub min_quorum: u32,
+    #[serde(deserialize_with = "duration::text")]
     pub server_stabilization_time: String,
     /// How long a server must have been silent to count as dead; not in Nomad, where the gossip knows.
+    #[serde(deserialize_with = "duration::text")]
     pub dead_server_threshold: String,
     pub enable_redundancy_zones: bool,
     pub disable_upgrade_migration: bool,
@@ -230,7 +233,7 @@ pub struct JoinTokenRequest {
     /// `server` or `client`.
     pub role: String,
     /// How long it is good, `1h30m`.
-    #[serde(rename = "TTL")]
+    #[serde(rename = "TTL", deserialize_with = "duration::nonzero_text")]
     pub ttl: String,
     pub uses: Option<u32>,
 }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::null_as_default;
+use super::{duration, null_as_default};
 
 /// `/v1/var/:path`.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -56,9 +56,9 @@ pub struct VariableLock {
     /// Whoever knows it holds the lock.
     #[serde(rename = "ID", deserialize_with = "null_as_default")]
     pub id: String,
-    #[serde(rename = "TTL", deserialize_with = "null_as_default")]
+    #[serde(rename = "TTL", deserialize_with = "duration::nonzero_text")]
     pub ttl: String,
-    #[serde(deserialize_with = "null_as_default")]
+    #[serde(deserialize_with = "duration::nonzero_text")]
     pub lock_delay: String,
 }
 

@@ -5,6 +5,7 @@
 
 mod attribute_value;
 mod connect;
+pub mod durations;
 mod finish;
 mod obsolete;
 mod passthrough;

@@ -15,7 +15,7 @@ use self::types::ApiJob;
 use super::diagnostic::{Diagnostic, Severity, Source};
 use super::reading::Path;
 use super::validate::{Problem, validate};
-use super::{KeptVariables, MAX_SOURCE, Parsed, Place, defaults, hcl_json};
+use super::{KeptVariables, MAX_SOURCE, Parsed, Place, decode, defaults, hcl_json};
 use crate::model::Job;
 
 /// Reads `{"Job": {...}}`, or the job itself. `file` is its name in messages.
@@ -41,7 +41,8 @@ pub fn job_from_value(value: Json) -> Result<Parsed, Vec<Diagnostic>> {
 
 /// `place` has the text that `value` was read from, if there is one.
 fn from_value(value: Json, place: &Place) -> Result<Parsed, Vec<Diagnostic>> {
-    let (value, outer) = unwrapped(value);
+    let (mut value, outer) = unwrapped(value);
+    decode::durations::to_nanoseconds(&decode::JOB, &mut value);
     let (api, unknown) = unknown::read(&value).map_err(|error| {
         let message = format!("{}: {}", Path::of("job").then(error.path.clone()), error.message);
         let mut diagnostic = Diagnostic::without_position(Severity::Error, "wrong-type", &place.file, message);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use clap::Args;
 use serde::Deserialize;
 
@@ -11,6 +11,7 @@ use crate::cli::connection::Connection;
 use crate::cli::exit::{Exit, Outcome};
 use crate::cli::output::print;
 use crate::cli::specification::{self, Specification};
+use crate::util::go_duration;
 
 /// Create or update a node pool
 #[derive(Args)]
@@ -49,6 +50,7 @@ pub struct Blocks {
 pub struct Pool {
     description: String,
     meta: BTreeMap<String, String>,
+    node_identity_ttl: Option<String>,
     scheduler_config: Option<SchedulerConfig>,
 }
 
@@ -72,7 +74,22 @@ impl Specification for NodePool {
             scheduler_algorithm: config.scheduler_algorithm,
             memory_oversubscription_enabled: config.memory_oversubscription_enabled,
         });
-        Ok(Self { name, description: pool.description, meta: Some(pool.meta), scheduler_configuration, ..Self::default() })
+        let ttl = pool
+            .node_identity_ttl
+            .as_deref()
+            .filter(|ttl| !ttl.is_empty())
+            .map(go_duration::parse)
+            .transpose()
+            .context("node_identity_ttl")?;
+        let node_identity_ttl = i64::try_from(ttl.unwrap_or_default().as_nanos())?;
+        Ok(Self {
+            name,
+            description: pool.description,
+            meta: Some(pool.meta),
+            scheduler_configuration,
+            node_identity_ttl,
+            ..Self::default()
+        })
     }
 }
 
