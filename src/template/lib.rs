@@ -19,6 +19,7 @@ mod error;
 mod format;
 mod functions;
 mod limits;
+mod literal_queries;
 pub mod paths;
 mod run;
 mod syntax;
@@ -93,6 +94,11 @@ impl Template {
         let right = or_default(&options.right_delimiter, "}}");
         let tree = syntax::parse(source, &left, &right).map_err(|fault| fault.locate(source))?;
         Ok(Self { source: source.into(), tree, error_on_missing_key: options.error_on_missing_key })
+    }
+
+    /// The variables and secrets whose paths are literal text, in all branches. Paths that are computed are only known in a run.
+    pub fn literal_queries(&self) -> Vec<Query> {
+        literal_queries::of(&self.tree).into_iter().collect()
     }
 
     pub fn render(&self, answers: &dyn Answers) -> Rendered {

@@ -5,6 +5,7 @@ mod group;
 mod passthrough;
 mod policy;
 mod task;
+mod template_access;
 mod unsupported;
 
 use std::cell::Cell;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Rules, affinities, constraints, passthrough, plain_values, policy};
+use super::{Rules, affinities, constraints, passthrough, plain_values, policy, template_access};
 use crate::jobspec::drivers::{self, closest_name};
 use crate::model::artifact_checksum::ArtifactChecksum;
 use crate::model::artifact_source::ArtifactSource;
@@ -47,7 +47,7 @@ pub fn check(rules: &mut Rules<'_>, task: &Task, group: &TaskGroup) {
     for (index, spec) in task.templates.iter().enumerate() {
         let mut at = rules.inside(&format!("template[{index}]"));
         at.refuse_if(!destinations.insert(&spec.destination), "destination", || format!("two templates write {:?}", spec.destination));
-        template(&mut at, spec, &task.name, task.other.contains_key(format!("Templates[{index}].ChangeScript").as_str()));
+        template(&mut at, spec, group, task, task.other.contains_key(format!("Templates[{index}].ChangeScript").as_str()));
     }
     for (index, artifact) in task.artifacts.iter().enumerate() {
         let mut at = rules.inside(&format!("artifact[{index}]"));
@@ -131,17 +131,18 @@ fn logs(rules: &mut Rules<'_>, task: &Task, group: &TaskGroup) {
     });
 }
 
-fn template(at: &mut Rules<'_>, template: &Template, task: &str, has_script: bool) {
+fn template(at: &mut Rules<'_>, template: &Template, group: &TaskGroup, task: &Task, has_script: bool) {
     at.refuse_if(template.source.is_empty() == template.data.is_empty(), "source", || "give exactly one of `source` and `data`".to_owned());
     at.refuse_if(template.destination.is_empty(), "destination", || "is required".to_owned());
-    at.refuse_if(leaves(&template.destination, task), "destination", || outside(&template.destination));
+    at.refuse_if(leaves(&template.destination, &task.name), "destination", || outside(&template.destination));
     let options = crate::template::Options {
         left_delimiter: template.left_delimiter.to_string(),
         right_delimiter: template.right_delimiter.to_string(),
         error_on_missing_key: template.error_on_missing_key,
     };
-    if let Err(error) = crate::template::Template::parse(&template.data, &options) {
-        at.refuse_if(true, "data", || error.to_string());
+    match crate::template::Template::parse(&template.data, &options) {
+        Ok(parsed) => template_access::warn(at, &parsed, group, task),
+        Err(error) => at.refuse("data", error.to_string()),
     }
     match &*template.change_mode {
         "signal" => at.refuse_if(template.change_signal.is_empty(), "change_signal", || "is required by change_mode \"signal\"".to_owned()),

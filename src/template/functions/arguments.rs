@@ -14,6 +14,12 @@ pub(super) fn text(arguments: &[Value], index: usize) -> Result<&str, String> {
     arguments.get(index).and_then(Value::as_str).ok_or_else(|| wrong(arguments, index, "a string"))
 }
 
+/// A path or name to query, without the spaces around it. As in consul-template, most functions query nothing for an empty one, such as the
+/// value of an environment variable that is not set.
+pub(super) fn subject(arguments: &[Value], index: usize) -> Result<&str, String> {
+    text(arguments, index).map(str::trim)
+}
+
 /// A string, which need not be valid UTF-8.
 pub(super) fn bytes(arguments: &[Value], index: usize) -> Result<&[u8], String> {
     arguments.get(index).and_then(Value::as_bytes).ok_or_else(|| wrong(arguments, index, "a string"))

@@ -2,7 +2,7 @@
 
 use sha2::{Digest, Sha256};
 
-use super::arguments::{bytes, count, text};
+use super::arguments::{bytes, count, subject, text};
 use super::records::{self, optional_after};
 use super::{Arity, Function, Outcome};
 use crate::answers::{Answer, Key, Parameters, Place, Query, ServiceInstance};
@@ -19,19 +19,22 @@ pub(super) const FUNCTIONS: &[Function] = &[
         Ok(run.answers.environment(text(arguments, 0)?).unwrap_or_else(|| default.to_owned()).into())
     }),
     Function::stateful("file", Arity::exactly(1), |run, arguments| {
-        let query = Query::File { path: text(arguments, 0)?.to_owned() };
-        match run.ask(query, false)? {
+        let path = subject(arguments, 0)?.to_owned();
+        if path.is_empty() {
+            return Ok(Value::text(""));
+        }
+        match run.ask(Query::File { path }, false)? {
             Some(Answer::Nothing) => Err("there is no such file in the task's directory".to_owned()),
             answer => Ok(content(answer)),
         }
     }),
-    Function::stateful("key", Arity::exactly(1), |run, arguments| Ok(content(run.ask(key_query(arguments)?, true)?))),
+    Function::stateful("key", Arity::exactly(1), |run, arguments| Ok(content(key(run, arguments, true)?))),
     Function::stateful("keyExists", Arity::exactly(1), |run, arguments| {
-        Ok(matches!(run.ask(key_query(arguments)?, false)?, Some(Answer::Text(_))).into())
+        Ok(matches!(key(run, arguments, false)?, Some(Answer::Text(_))).into())
     }),
     Function::stateful("keyOrDefault", Arity::exactly(2), |run, arguments| {
         let default = Value::from_bytes(bytes(arguments, 1)?.to_vec());
-        let value = content(run.ask(key_query(arguments)?, false)?);
+        let value = content(key(run, arguments, false)?);
         Ok(if value.is_true() { value } else { default })
     }),
     Function::stateful("ls", Arity::exactly(1), |run, arguments| keys(run, arguments, Keys { nested: false, must_exist: false })),
@@ -75,9 +78,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
             _ => Ok(Value::Nil),
         }
     }),
-    Function::stateful("secrets", Arity::exactly(1), |run, arguments| {
-        let path = text(arguments, 0)?.trim_matches('/').to_owned();
-        names(run, Query::Secrets { path })
+    Function::stateful("secrets", Arity::exactly(1), |run, arguments| match subject(arguments, 0)? {
+        "" => Value::list(Vec::new()),
+        path => names(run, Query::Secrets { path: path.trim_matches('/').to_owned() }),
     }),
     Function::stateful("service", Arity::between(1, 2), service),
     Function::stateful("services", Arity::between(0, 1), |run, arguments| {
@@ -92,7 +95,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
 
 /// Parses `name?ns=x@datacenter~near`. `~near` has no effect, because distances between nodes are unknown.
 fn place(text: &str) -> (String, Place) {
-    let (text, _) = optional_after(text, '~');
+    let (text, _) = optional_after(text.trim(), '~');
     let (text, datacenter) = optional_after(&text, '@');
     let (name, parameters) = optional_after(&text, '?');
     let parameters = parameters.unwrap_or_default();
@@ -121,9 +124,13 @@ fn services(run: &mut Run<'_>, query: Query) -> Outcome {
     Value::list(sorted.into_iter().map(records::service).collect::<Result<_, _>>()?)
 }
 
-fn key_query(arguments: &[Value]) -> Result<Query, String> {
-    let (path, place) = place(text(arguments, 0)?);
-    Ok(Query::Key { path: path.trim_start_matches('/').to_owned(), place })
+fn key(run: &mut Run<'_>, arguments: &[Value], must_exist: bool) -> Result<Option<Answer>, String> {
+    let text = subject(arguments, 0)?;
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let (path, place) = place(text);
+    run.ask(Query::Key { path: path.trim_start_matches('/').to_owned(), place }, must_exist)
 }
 
 struct Keys {
@@ -133,7 +140,11 @@ struct Keys {
 }
 
 fn keys(run: &mut Run<'_>, arguments: &[Value], wanted: Keys) -> Outcome {
-    let (prefix, place) = place(text(arguments, 0)?);
+    let text = subject(arguments, 0)?;
+    if text.is_empty() {
+        return Value::list(Vec::new());
+    }
+    let (prefix, place) = place(text);
     let prefix = prefix.trim_matches('/').to_owned();
     let query = Query::Keys { prefix: prefix.clone(), place };
     let Some(Answer::Keys(keys)) = run.ask(query.clone(), wanted.must_exist)? else { return Value::list(Vec::new()) };
@@ -150,9 +161,12 @@ fn keys(run: &mut Run<'_>, arguments: &[Value], wanted: Keys) -> Outcome {
 
 /// The path of a secret, and `key=value` pairs to write there.
 fn secret_arguments(arguments: &[Value]) -> Result<(String, Parameters), String> {
-    let path = text(arguments, 0)?.trim_matches('/').to_owned();
+    let path = subject(arguments, 0)?.trim_matches('/').to_owned();
     if path.is_empty() {
         return Err("the path of the secret is missing".to_owned());
+    }
+    if path.contains('?') {
+        return Err("secrets are variables, which have no versions: remove `?` and what follows it from the path".to_owned());
     }
     let mut parameters = Parameters::default();
     for index in 1..arguments.len() {
@@ -175,7 +189,11 @@ fn tag_and_name(text: &str) -> Result<(Option<&str>, &str), String> {
 
 /// `service "tag.name@datacenter|passing,warning"`. The filter may also be the second argument.
 fn service(run: &mut Run<'_>, arguments: &[Value]) -> Outcome {
-    let (selector, filter) = optional_after(text(arguments, 0)?, '|');
+    let selector = subject(arguments, 0)?;
+    if selector.is_empty() {
+        return Value::list(Vec::new());
+    }
+    let (selector, filter) = optional_after(selector, '|');
     let filter = if arguments.len() > 1 { text(arguments, 1)?.to_owned() } else { filter.unwrap_or_else(|| "passing".to_owned()) };
     let statuses: Vec<&str> = filter.split(',').map(str::trim).collect();
     if let Some(unknown) = statuses.iter().find(|status| !["any", "passing", "warning", "critical", "maintenance"].contains(status)) {
@@ -203,7 +221,11 @@ fn nomad_service(run: &mut Run<'_>, arguments: &[Value]) -> Outcome {
         3 => Some((count(arguments, 0)?, text(arguments, 1)?)),
         _ => return Err("takes a name, or a number, a key and a name".to_owned()),
     };
-    let (selector, region) = optional_after(text(arguments, arguments.len() - 1)?, '@');
+    let selector = subject(arguments, arguments.len() - 1)?;
+    if selector.is_empty() {
+        return Value::list(Vec::new());
+    }
+    let (selector, region) = optional_after(selector, '@');
     let (tag, name) = tag_and_name(&selector)?;
     let Some(Answer::Instances(instances)) = run.ask(Query::NomadService { name: name.to_owned(), region }, false)? else {
         return Value::list(Vec::new());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::arguments::text;
+use super::arguments::subject;
 use super::records::{self, optional_after};
 use super::{Arity, Function, Outcome};
 use crate::answers::{Answer, Query, Variable};
@@ -10,12 +10,12 @@ use crate::run::Run;
 use crate::value::{MapKind, Value};
 
 pub(super) const FUNCTIONS: &[Function] = &[
-    Function::stateful("nomadVar", Arity::exactly(1), |run, arguments| match run.ask(variable_query(arguments)?, true)? {
+    Function::stateful("nomadVar", Arity::exactly(1), |run, arguments| match variable(run, arguments, true)? {
         Some(Answer::Variable(variable)) => items(&variable),
         _ => Value::map_of(MapKind::Variable(Arc::default()), Default::default()),
     }),
     Function::stateful("nomadVarExists", Arity::exactly(1), |run, arguments| {
-        Ok(matches!(run.ask(variable_query(arguments)?, false)?, Some(Answer::Variable(_))).into())
+        Ok(matches!(variable(run, arguments, false)?, Some(Answer::Variable(_))).into())
     }),
     Function::stateful("nomadVarList", Arity::between(0, 1), |run, arguments| list(run, arguments, false)),
     Function::stateful("nomadVarListSafe", Arity::between(0, 1), |run, arguments| list(run, arguments, true)),
@@ -28,19 +28,23 @@ fn path(text: &str) -> (String, Option<String>, Option<String>) {
         let (namespace, region) = optional_after(place, '.');
         (Some(namespace).filter(|namespace| !namespace.is_empty()), region)
     });
-    (path.trim_matches('/').to_owned(), namespace, region)
+    (path.trim_end().trim_matches('/').to_owned(), namespace, region)
 }
 
-fn variable_query(arguments: &[Value]) -> Result<Query, String> {
-    let (path, namespace, region) = path(text(arguments, 0)?);
+fn variable(run: &mut Run<'_>, arguments: &[Value], must_exist: bool) -> Result<Option<Answer>, String> {
+    let text = subject(arguments, 0)?;
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let (path, namespace, region) = path(text);
     if path.is_empty() {
         return Err("the path of the variable is missing".to_owned());
     }
-    Ok(Query::Variable { path, namespace, region })
+    run.ask(Query::Variable { path, namespace, region }, must_exist)
 }
 
 fn list(run: &mut Run<'_>, arguments: &[Value], must_exist: bool) -> Outcome {
-    let prefix = if arguments.is_empty() { "" } else { text(arguments, 0)? };
+    let prefix = if arguments.is_empty() { "" } else { subject(arguments, 0)? };
     let (prefix, namespace, region) = path(prefix);
     let query = Query::Variables { prefix, namespace, region };
     let answer = run.ask(query.clone(), must_exist)?;

@@ -6,6 +6,7 @@ mod idioms;
 mod language;
 mod limits;
 mod output;
+mod paths;
 mod speed;
 
 use std::collections::{BTreeMap, HashMap};

@@ -1,0 +1,84 @@
+//! Warns about templates that name a variable which their task may not read. The servers enforce these rules when the task starts.
+//!
+//! This is not an error, because the call may be in a branch that is never taken.
+
+use super::{Problem, Rules};
+use crate::model::{Job, Task, TaskGroup};
+use crate::template::{Query, Template, paths};
+
+const JOBS: &str = "nomad/jobs";
+
+pub fn warn(rules: &mut Rules<'_>, template: &Template, group: &TaskGroup, task: &Task) {
+    for query in template.literal_queries() {
+        if let Some((message, help)) = refusal(&query, rules.job, group, task) {
+            let message = format!("{message}: the task fails when the template reads it");
+            rules.problems.push(Problem::warning(format!("{}.data", rules.path), message).with_help(Some(help)));
+        }
+    }
+}
+
+/// Why the query would be refused, and a way out.
+fn refusal(query: &Query, job: &Job, group: &TaskGroup, task: &Task) -> Option<(String, String)> {
+    // Children of a periodic or parameterized job read the variables of their parent.
+    let of_job = format!("{JOBS}/{}", job.parent_id.as_ref().unwrap_or(&job.key.id));
+    match query {
+        Query::Variable { path, namespace: Some(namespace), .. } if **namespace != *job.key.namespace => Some((
+            format!("the variable {path:?} is in the namespace {namespace:?}, and the job is in {:?}", &*job.key.namespace),
+            "a job reads only variables of its own namespace".to_owned(),
+        )),
+        Query::Variable { path, .. } => {
+            let of_group = format!("{of_job}/{}", group.name);
+            let of_task = format!("{of_group}/{}", task.name);
+            let help = format!(
+                "`nomadVar` reads {JOBS}, {of_job}, {of_group} and {of_task}; jobs share other variables with `key` or `secret`, see `pannier docs variables`"
+            );
+            let is_own = [JOBS, &of_job, &of_group, &of_task].contains(&path.as_str());
+            (!is_own).then(|| (format!("the variable {path:?} is not for this task"), help))
+        }
+        Query::Secret { path, parameters } if parameters.0.is_empty() => {
+            let variable = paths::variable_of_secret(path);
+            if variable.split('/').next() == Some("nomad") {
+                return Some((format!("`secret` may not read {variable:?}"), format!("read {of_job} with `nomadVar`")));
+            }
+            let message = format!("the secret {path:?} is only for tasks with a `vault` block");
+            (!task.other.contains_key("Vault")).then(|| (message, "add `vault {}` to the task".to_owned()))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::jobspec::{VariableSources, parse_hcl, validate};
+
+    fn warnings(data: &str, more: &str) -> Vec<String> {
+        let template = format!("template {{\n destination = \"local/a\"\n data = <<EOT\n{data}\nEOT\n }}");
+        let task = format!("task \"t\" {{\n driver = \"exec\"\n config {{\n command = \"a\"\n }}\n {template}\n }}");
+        let text = format!("job \"web\" {{\n group \"g\" {{\n {more}\n {task}\n }}\n}}");
+        let job = parse_hcl(&text, "j.hcl", &VariableSources::default()).unwrap().job;
+        validate(&job).into_iter().inspect(|problem| assert!(!problem.is_error(), "{problem}")).map(|problem| problem.message).collect()
+    }
+
+    #[test]
+    fn what_the_task_may_not_read_is_named() {
+        for (data, more, part) in [
+            (r#"{{ with nomadVar "nomad/jobs/db" }}{{ .a }}{{ end }}"#, "", "\"nomad/jobs/db\" is not for this task"),
+            (r#"{{ if env "A" }}{{ (nomadVar "nomad/jobs/web/h").a }}{{ end }}"#, "", "\"nomad/jobs/web/h\" is not for"),
+            (r#"{{ define "a" }}{{ "shared/db" | nomadVarExists }}{{ end }}"#, "", "\"shared/db\" is not for"),
+            (r#"{{ nomadVar "nomad/jobs/web@prod" }}"#, "", "in the namespace \"prod\""),
+            (r#"{{ secret "secret/data/db" }}"#, "", "`vault` block"),
+            (r#"{{ secret "nomad/jobs/db" }}"#, "vault {}", "may not read \"nomad/jobs/db\""),
+        ] {
+            let found = warnings(data, more);
+            assert!(found.len() == 1 && found[0].contains(part), "{data}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn own_variables_and_computed_paths_are_not_questioned() {
+        let data = r#"{{ nomadVar "nomad/jobs" }}{{ nomadVar " nomad/jobs/web@default" }}{{ nomadVar "/nomad/jobs/web/g/t" }}
+            {{ nomadVar (printf "nomad/jobs/%s" (env "NOMAD_JOB_NAME")) }}{{ "A" | env | nomadVar }}{{ nomadVarList "app" }}
+            {{ key "app/level" }}{{ secret "secret/db" }}"#;
+        assert_eq!(warnings(data, "vault {}"), [""; 0]);
+    }
+}
