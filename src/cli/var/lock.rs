@@ -1,17 +1,18 @@
 //! `var lock`: runs a command while holding a variable's lock.
 
-use std::io::{IsTerminal as _, stdin};
-use std::os::unix::process::ExitStatusExt as _;
-use std::process::ExitStatus;
+mod processes;
+mod signals;
+
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use rustix::process::{Pid, Signal, kill_process};
-use tokio::process::{Child, Command};
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::Instant;
+use rustix::process::Signal;
+use tokio::time::{Instant, timeout};
 
+use self::processes::Processes;
+use self::signals::{Request, Signals};
 use crate::api::client::{Client, ClientError, VariableChanged};
 use crate::api::types::variable::{Variable, VariableLock};
 use crate::cli::connection::Connection;
@@ -21,6 +22,11 @@ use crate::util::go_duration;
 
 /// Time between attempts to acquire a lock that another process holds.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Time between two rounds of SIGKILL. A process may have started another one just before it was killed.
+const KILL_INTERVAL: Duration = Duration::from_millis(100);
+/// A process that survives this many rounds belongs to another user, or hangs in the kernel.
+const KILL_ROUNDS: usize = 50;
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Hold a variable's lock while a command runs
 #[derive(Args)]
@@ -30,7 +36,8 @@ Examples:
   pannier var lock -ttl=60s locks/leader -- pannier job status web
   pannier var lock -shell=false locks/backup rsync -a src dst
 
-Waits until the lock is free. The exit code is that of the command. If the lock is lost, the command is stopped.")]
+Waits until the lock is free. The exit code is that of the command. On SIGTERM, SIGHUP or SIGINT, and if the lock is
+lost, the command and all processes that it started are stopped first.")]
 pub struct LockArgs {
     /// Path of the variable, which is created if it does not exist
     #[arg(value_name = "PATH")]
@@ -44,6 +51,9 @@ pub struct LockArgs {
     /// Additional time after the TTL has expired before others can acquire the lock
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = duration)]
     delay: Duration,
+    /// How long the command may take to stop before it is killed; at most half of -delay if the lock is lost
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration)]
+    kill_timeout: Duration,
     /// Whether to run the command with /bin/sh
     #[arg(long, value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     shell: bool,
@@ -64,18 +74,22 @@ impl LockArgs {
         let lock =
             VariableLock { ttl: go_duration::format(self.ttl), lock_delay: go_duration::format(self.delay), ..VariableLock::default() };
         let wanted = Variable { path: self.path.clone(), lock: Some(lock), ..Variable::default() };
-        let mut signals = Signals::install()?;
+        let mut signals = Signals::install().context("cannot listen for signals")?;
         let acquired = tokio::select! {
             acquired = self.acquire(&client, &wanted) => acquired?,
             _ = signals.next() => return Ok(Exit::Interrupted),
         };
         let held = Variable { lock: acquired.lock, ..wanted };
         self.log("lock acquired");
-        let outcome = self.run_locked(&client, &held, &mut signals).await;
+        let outcome = match Processes::start(&mut self.command()).with_context(|| format!("cannot run {:?}", self.command[0])) {
+            Ok(processes) => self.supervise(processes, renew_until_lost(&client, &held, self.ttl), &mut signals).await?,
+            Err(error) => Err(error),
+        };
         // Others wait for the lock, so it is released before any error of the command is reported.
-        match client.change_variable_lock("release", &held).await {
-            Ok(_) => self.log("lock released"),
-            Err(error) => note(&format!("The lock could not be released and will expire: {error}")),
+        match timeout(RELEASE_TIMEOUT, client.change_variable_lock("release", &held)).await {
+            Ok(Ok(_)) => self.log("lock released"),
+            Ok(Err(error)) => note(&format!("The lock could not be released and will expire: {error}")),
+            Err(_) => note("The lock could not be released and will expire: the agent does not answer"),
         }
         outcome
     }
@@ -99,24 +113,44 @@ impl LockArgs {
         }
     }
 
-    async fn run_locked(&self, client: &Client, held: &Variable, signals: &mut Signals) -> Outcome {
-        let mut child = self.command().spawn().with_context(|| format!("cannot run {:?}", self.command[0]))?;
-        let lost = renew_until_lost(client, held, self.ttl);
+    /// Waits until the command has ended, or stops it. Returns its outcome.
+    ///
+    /// # Errors
+    /// Processes are left, so the lock must not be released.
+    async fn supervise(&self, mut processes: Processes, lost: impl Future<Output = ()>, signals: &mut Signals) -> anyhow::Result<Outcome> {
         tokio::pin!(lost);
-        loop {
+        let mut was_interrupted = false;
+        let signal = loop {
             tokio::select! {
-                ended = child.wait() => return Ok(exit_of(ended?)),
-                () = &mut lost => {
-                    send(&child, Signal::TERM);
-                    child.wait().await?;
-                    bail!("the lock on {:?} was lost, so the command was stopped", self.path);
-                }
-                // A terminal sends Ctrl-C to the command as well, so it is not forwarded.
-                signal = signals.next() => if signal != Signal::INT || !stdin().is_terminal() {
-                    send(&child, signal);
+                // Ctrl-C and the end of the command that it causes may be ready together.
+                biased;
+                request = signals.next() => match request {
+                    // An interactive program goes on after Ctrl-C, so the command decides.
+                    Request::Interrupt => was_interrupted = true,
+                    Request::End(signal) => break Some(signal),
                 },
+                () = &mut lost => break None,
+                exit = processes.command_ended() => if was_interrupted { break Some(Signal::TERM) } else { return Ok(Ok(exit)) },
             }
-        }
+        };
+        // Others get the lock when its delay is over.
+        let after_loss = self.kill_timeout.min(self.delay / 2);
+        let limit = async {
+            if signal.is_some() {
+                // The lock is renewed while the command stops.
+                lost.await;
+            }
+            tokio::time::sleep(after_loss).await;
+        };
+        let ended = tokio::select! {
+            ended = timeout(self.kill_timeout, stop(&mut processes, signal.unwrap_or(Signal::TERM))) => ended.ok(),
+            () = limit => None,
+        };
+        let exit = match ended {
+            Some(exit) => exit,
+            None => kill(&mut processes).await?,
+        };
+        Ok(signal.map(|_| exit).with_context(|| format!("the lock on {:?} was lost, so the command was stopped", self.path)))
     }
 
     fn command(&self) -> Command {
@@ -135,7 +169,7 @@ impl LockArgs {
 async fn renew_until_lost(client: &Client, held: &Variable, ttl: Duration) {
     let mut renewed = Instant::now();
     loop {
-        tokio::time::sleep(ttl / 3).await;
+        tokio::time::sleep((ttl / 3).min(ttl.saturating_sub(renewed.elapsed()))).await;
         let attempt = Instant::now();
         let left = ttl.saturating_sub(renewed.elapsed());
         match tokio::time::timeout(left, client.change_variable_lock("renew", held)).await {
@@ -147,35 +181,24 @@ async fn renew_until_lost(client: &Client, held: &Variable, ttl: Duration) {
     }
 }
 
-fn send(child: &Child, signal: Signal) {
-    let id = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-    if let Some(id) = id {
-        // An error means that it has ended.
-        let _ = kill_process(id, signal);
+/// Asks all processes to end, and waits for them.
+async fn stop(processes: &mut Processes, signal: Signal) -> Exit {
+    processes.signal(signal);
+    if signal != Signal::TERM {
+        // The background processes of a shell ignore SIGINT, and many servers survive SIGHUP.
+        processes.command_ended().await;
+        processes.signal(Signal::TERM);
     }
+    processes.all_ended().await
 }
 
-fn exit_of(status: ExitStatus) -> Exit {
-    let code = status.code().or(status.signal().map(|signal| 128 + signal)).unwrap_or(1);
-    Exit::OfCommand(u8::try_from(code).unwrap_or(Exit::ERROR))
-}
-
-/// Catches the signals that would otherwise end this process without releasing the lock.
-struct Signals {
-    interrupt: tokio::signal::unix::Signal,
-    terminate: tokio::signal::unix::Signal,
-}
-
-impl Signals {
-    fn install() -> anyhow::Result<Self> {
-        let install = |kind| signal(kind).context("cannot listen for signals");
-        Ok(Self { interrupt: install(SignalKind::interrupt())?, terminate: install(SignalKind::terminate())? })
-    }
-
-    async fn next(&mut self) -> Signal {
-        tokio::select! {
-            _ = self.interrupt.recv() => Signal::INT,
-            _ = self.terminate.recv() => Signal::TERM,
+async fn kill(processes: &mut Processes) -> Outcome {
+    note("The command has not stopped in time (-kill-timeout), and is killed");
+    for _ in 0..KILL_ROUNDS {
+        processes.signal(Signal::KILL);
+        if let Ok(exit) = timeout(KILL_INTERVAL, processes.all_ended()).await {
+            return Ok(exit);
         }
     }
+    bail!("the processes {:?} of the command cannot be killed: end them before the lock expires", processes.all())
 }
