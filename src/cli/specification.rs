@@ -1,10 +1,13 @@
 //! Reads the specifications of namespaces, node pools and variables: files in HCL, or in the API's JSON.
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow};
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use super::jobspec_input::{read_source, report};
-use crate::jobspec;
+use super::output::note;
+use crate::jobspec::json::unknown;
+use crate::jobspec::{self, reading};
 
 /// An object of the API that can be written in HCL.
 pub trait Specification: DeserializeOwned {
@@ -17,20 +20,31 @@ pub trait Specification: DeserializeOwned {
     fn from_blocks(blocks: Self::Hcl) -> anyhow::Result<Self>;
 }
 
-/// Reads a file, or standard input for `-`.
+/// Reads a file, or standard input for `-`. Without `is_json`, the content decides on the format.
 pub fn read<T: Specification>(file: &str, is_json: bool) -> anyhow::Result<T> {
     let source = read_source(file, &format!("{} specification", T::NOUN))?;
-    if is_json { from_json(&source) } else { from_hcl(&source, file) }
+    if is_json || is_api_json(&source) { from_json(&source) } else { from_hcl(&source, file) }
+}
+
+/// Names in the API's JSON begin with a capital letter, unlike those in HCL's JSON form.
+fn is_api_json(source: &str) -> bool {
+    let object = serde_json::from_str::<serde_json::Map<String, Value>>(source);
+    object.is_ok_and(|object| object.keys().any(|name| name.starts_with(char::is_uppercase)))
 }
 
 pub fn from_json<T: Specification>(source: &str) -> anyhow::Result<T> {
-    serde_json::from_str(source).context("the specification cannot be used")
+    let value: Value = serde_json::from_str(source).context("the specification cannot be used")?;
+    let (read, unknown) = unknown::read_noting(&value, &[]).map_err(|wrong| anyhow!("the specification cannot be used: {wrong}"))?;
+    for sentence in unknown {
+        note(&format!("Warning: {sentence}"));
+    }
+    Ok(read)
 }
 
 /// # Errors
 /// When the specification is invalid. Syntax errors name the file and the line.
 pub fn from_hcl<T: Specification>(source: &str, file: &str) -> anyhow::Result<T> {
     let value = jobspec::config_from_hcl(source, file).map_err(|problems| report("the specification", &problems))?;
-    let blocks = serde_json::from_value(value).with_context(|| format!("{file} cannot be used"))?;
+    let blocks = reading::read_weakly(&value).map_err(|wrong| anyhow!("{file} cannot be used: {wrong}"))?;
     T::from_blocks(blocks).with_context(|| format!("{file} cannot be used"))
 }

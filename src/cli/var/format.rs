@@ -37,8 +37,12 @@ pub struct FormatArgs {
 impl FormatArgs {
     /// `None` means that the command prints its default text for a terminal.
     pub fn chosen(&self) -> Option<Format> {
-        let by_template = self.template.as_ref().map(|_| Format::GoTemplate);
-        self.out.or(by_template).or((!stdout().is_terminal()).then_some(Format::Json))
+        self.requested().or((!stdout().is_terminal()).then_some(Format::Json))
+    }
+
+    /// The format that the flags ask for.
+    pub fn requested(&self) -> Option<Format> {
+        self.out.or(self.template.as_ref().map(|_| Format::GoTemplate))
     }
 
     pub fn print(&self, format: Format, variable: &Variable, style: Style) -> anyhow::Result<()> {

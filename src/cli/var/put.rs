@@ -11,8 +11,9 @@ use crate::api::client::VariableChanged;
 use crate::api::types::variable::Variable;
 use crate::cli::connection::Connection;
 use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
-use crate::cli::specification;
+use crate::cli::output::{note, print};
+use crate::cli::{specification, stdin};
+use crate::util::text_file;
 
 /// Write a variable; an existing one is changed only with -force or -check-index
 #[derive(Args)]
@@ -21,12 +22,17 @@ Examples:
   pannier var put nomad/jobs/web user=web password=@password.txt
   pannier var put -force nomad/jobs/web user=web
   pannier var put @web.nv.hcl password=new
-  pannier var get -out=json app/db | pannier var put - port=5433")]
+  pannier var put nomad/jobs/web @items.nv.hcl
+  cat password.txt | pannier var put nomad/jobs/web password=-
+  pannier var get -out=json app/db | pannier var put - port=5433
+
+The items are printed only with -out or -template.")]
 pub struct PutArgs {
     /// The variable's path, or its specification: @FILE, or - for standard input
     #[arg(value_name = "PATH")]
     target: String,
-    /// Items of the variable. KEY=@FILE reads the value from a file, KEY= removes an item of the specification
+    /// Items of the variable. KEY=@FILE and KEY=- read the value from a file or standard input, KEY= removes an item of the
+    /// specification. After a path, the first one may be a specification
     #[arg(value_name = "KEY=VALUE")]
     items: Vec<String>,
     /// Overwrite an existing variable
@@ -35,7 +41,7 @@ pub struct PutArgs {
     /// Write only if the variable was last changed at this index; 0: only if there is none
     #[arg(long, value_name = "INDEX")]
     check_index: Option<u64>,
-    /// Format of the specification [default: by the file's name; json for standard input]
+    /// Format of the specification [default: by its content]
     #[arg(long, value_name = "FORMAT", value_enum)]
     r#in: Option<Input>,
     #[command(flatten)]
@@ -52,12 +58,16 @@ enum Input {
 
 impl PutArgs {
     pub async fn run(self) -> Outcome {
-        let mut variable = self.specified()?;
+        let reads_stdin = |argument: &&String| [Some("-"), Some("@-")].contains(&argument.splitn(2, '=').last());
+        if self.items.iter().chain([&self.target]).filter(reads_stdin).count() > 1 {
+            bail!("only one argument can read standard input");
+        }
+        let (mut variable, changes) = self.specified()?;
         if variable.path.is_empty() {
-            bail!("the specification has no path");
+            bail!("the specification has no path: add `path` to it, or write the path before it");
         }
         let items = variable.items.get_or_insert_default();
-        change(items, &self.items)?;
+        change(items, changes).await?;
         if items.is_empty() {
             bail!("nothing to write: add KEY=VALUE");
         }
@@ -68,10 +78,14 @@ impl PutArgs {
             // As for jobs, the namespace in the file takes precedence.
             namespace => session.client.in_namespace(namespace),
         };
-        let written = match client.write_variable(&variable, check_index).await? {
+        let mut written = match client.write_variable(&variable, check_index).await? {
             VariableChanged::Done(written) => written,
             VariableChanged::Conflict(present) => return Err(conflict(check_index, &present)),
         };
+        // Redirected output often ends up in the log of a pipeline.
+        if self.format.requested().is_none() {
+            written.items = None;
+        }
         match self.format.chosen() {
             Some(format) => self.format.print(format, &written, session.style)?,
             None => {
@@ -82,28 +96,39 @@ impl PutArgs {
         Ok(Exit::Ok)
     }
 
-    fn specified(&self) -> anyhow::Result<Variable> {
-        let file = match self.target.strip_prefix('@') {
-            Some(file) => file,
-            None if self.target == "-" => "-",
-            None => return Ok(Variable { path: self.target.clone(), ..Variable::default() }),
+    /// The variable that the path and the specification describe, and the remaining arguments.
+    fn specified(&self) -> anyhow::Result<(Variable, &[String])> {
+        let read = |file| specification::read::<Variable>(file, self.r#in == Some(Input::Json));
+        if let Some(file) = file_of(&self.target) {
+            return Ok((read(file)?, &self.items));
+        }
+        let path = self.target.clone();
+        // A key may begin with `@`.
+        let is_item = |file: &str| file.contains('=') && !std::path::Path::new(file).exists();
+        let Some(file) = self.items.first().and_then(|first| file_of(first)).filter(|file| !is_item(file)) else {
+            return Ok((Variable { path, ..Variable::default() }, &self.items));
         };
-        let is_json = match self.r#in {
-            Some(format) => format == Input::Json,
-            None => file == "-" || std::path::Path::new(file).extension().is_some_and(|extension| extension == "json"),
-        };
-        specification::read(file, is_json)
+        let specified = read(file)?;
+        // The index of another variable says nothing about this one.
+        let is_copy = !specified.path.is_empty() && specified.path != path;
+        let modify_index = if is_copy { 0 } else { specified.modify_index };
+        Ok((Variable { path, modify_index, ..specified }, &self.items[1..]))
     }
 }
 
-fn change(items: &mut BTreeMap<String, String>, changes: &[String]) -> anyhow::Result<()> {
+/// The file that `@FILE` or `-` names.
+fn file_of(argument: &str) -> Option<&str> {
+    if argument == "-" { Some(argument) } else { argument.strip_prefix('@') }
+}
+
+async fn change(items: &mut BTreeMap<String, String>, changes: &[String]) -> anyhow::Result<()> {
     for change in changes {
         let Some((key, value)) = change.split_once('=').filter(|(key, _)| !key.is_empty()) else {
             // The argument may contain a secret, so the error does not include it.
-            bail!("items are written as KEY=VALUE");
+            bail!("items are written as KEY=VALUE; a specification comes before them");
         };
-        let value = match (value.strip_prefix('@'), value.strip_prefix(r"\@")) {
-            (Some(file), _) => std::fs::read_to_string(file).with_context(|| format!("cannot read {file:?}"))?,
+        let value = match (file_of(value), value.strip_prefix(r"\@")) {
+            (Some(file), _) => read_value(key, file).await?,
             (_, Some(literal)) => format!("@{literal}"),
             _ => value.to_owned(),
         };
@@ -116,22 +141,36 @@ fn change(items: &mut BTreeMap<String, String>, changes: &[String]) -> anyhow::R
     Ok(())
 }
 
+/// Reads a value. Its line ends stay as they are, also the last one.
+async fn read_value(key: &str, file: &str) -> anyhow::Result<String> {
+    let is_stdin = file == "-";
+    let origin = if is_stdin { "standard input".to_owned() } else { format!("{file:?}") };
+    let bytes = if is_stdin { stdin::read_to_end().await } else { std::fs::read(file) };
+    let value = bytes.and_then(|bytes| Ok(text_file::decode(&bytes)?)).with_context(|| format!("cannot read {key:?} from {origin}"))?;
+    if value.is_empty() {
+        // The program before the pipe has probably failed.
+        anyhow::ensure!(!is_stdin, "standard input has no value for {key:?}, so nothing was written");
+        note(&format!("{origin} is empty, so the variable gets no item {key:?}"));
+    }
+    Ok(value)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn items_are_added_replaced_and_removed() {
+    #[tokio::test]
+    async fn items_are_added_replaced_and_removed() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("secret");
         std::fs::write(&file, "from a file").unwrap();
         let mut items = BTreeMap::from([("old".to_owned(), "1".to_owned()), ("gone".to_owned(), "1".to_owned())]);
         let changes = ["old=2=3", "gone=", &format!("file=@{}", file.display()), r"at=\@home"].map(str::to_owned);
-        change(&mut items, &changes).unwrap();
+        change(&mut items, &changes).await.unwrap();
         let expected = [("at", "@home"), ("file", "from a file"), ("old", "2=3")];
         assert_eq!(items, expected.map(|(key, value)| (key.to_owned(), value.to_owned())).into());
         for bad in ["password", "=x"] {
-            let problem = change(&mut items, &[bad.to_owned()]).unwrap_err().to_string();
+            let problem = change(&mut items, &[bad.to_owned()]).await.unwrap_err().to_string();
             assert!(!problem.contains("password"), "{problem}");
         }
     }
