@@ -20,7 +20,12 @@ fn main() -> ExitCode {
     {
         return ExitCode::from(proxy_main(rest));
     }
-    let exit = pannier::cli::main(pannier::agent::run, pannier::agent::doctor::run, pannier::agent::bundle::save_image);
+    let exit = pannier::cli::main(
+        pannier::agent::run,
+        pannier::agent::doctor::run,
+        pannier::agent::bundle::save_image,
+        pannier::agent::check_drivers,
+    );
     pannier::agent::roll_back_unless_started();
     exit
 }

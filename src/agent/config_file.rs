@@ -11,9 +11,10 @@ use super::{AgentError, config_address, nomad_keys};
 use crate::auth::JoinTokenText;
 use crate::cli::AgentArgs;
 use crate::jobspec::reading::{self, Step, WrongField};
-use crate::jobspec::{self, ConfigText, Diagnostic};
+use crate::jobspec::{ConfigText, Diagnostic};
 use crate::model::security::Role;
 use crate::tls::{self, Credentials};
+use crate::util::text_file;
 
 /// At most this many mistakes are reported at once.
 const MAX_PROBLEMS: usize = 20;
@@ -24,8 +25,7 @@ pub fn load(args: &AgentArgs) -> Result<AgentConfig, AgentError> {
     let mut problems = Vec::new();
     for path in args.config.iter().map(|path| files_of(path)).collect::<Result<Vec<_>, _>>()?.into_iter().flatten() {
         let name = path.display().to_string();
-        let text = fs::read(&path).map_err(|error| error.to_string()).and_then(jobspec::text::decode);
-        let text = text.map_err(|problem| wrong(&path, &problem))?;
+        let text = text_file::read(&path).map_err(|error| wrong(&path, &error.to_string()))?;
         problems.extend(apply_text(&mut config, &text, &name));
     }
     if !problems.is_empty() {
@@ -80,10 +80,8 @@ fn files_of(path: &Path) -> Result<Vec<PathBuf>, AgentError> {
         return Ok(vec![path.to_owned()]);
     }
     let entries = fs::read_dir(path).map_err(|error| wrong(path, &error.to_string()))?;
-    let mut files: Vec<PathBuf> = entries
-        .filter_map(|entry| Some(entry.ok()?.path()))
-        .filter(|file| file.extension().is_some_and(|extension| extension == "hcl" || extension == "json"))
-        .collect();
+    let mut files: Vec<PathBuf> =
+        entries.filter_map(|entry| Some(entry.ok()?.path())).filter(|file| text_file::has_extension(file, &["hcl", "json"])).collect();
     files.sort();
     Ok(files)
 }
@@ -215,7 +213,7 @@ fn join_token(args: &AgentArgs, joins: bool) -> Result<Option<String>, AgentErro
         return Ok(None);
     };
     let Some(path) = text.strip_prefix('@') else { return Ok(Some(text)) };
-    let read = fs::read_to_string(path).map_err(|error| AgentError::Configuration(vec![format!("-token @{path}: {error}")]))?;
+    let read = text_file::read(path).map_err(|error| AgentError::Configuration(vec![format!("-token @{path}: {error}")]))?;
     Ok(Some(read.trim().to_owned()))
 }
 

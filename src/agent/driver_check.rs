@@ -13,6 +13,11 @@ pub fn all_drivers() -> DriverRegistry {
     })
 }
 
+/// What a server would say about the job, for `job validate` without an agent.
+pub fn check_drivers(job: &Job) -> Vec<String> {
+    problems(&all_drivers(), job)
+}
+
 /// Returns all problems, each with its path (`job.group[web].task[app].config.comand: ...`).
 pub fn problems(drivers: &DriverRegistry, job: &Job) -> Vec<String> {
     let mut problems = Vec::new();

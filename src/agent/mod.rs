@@ -51,6 +51,7 @@ pub(crate) use self::cluster::membership;
 /// The messages that joining machines and servers exchange.
 pub use self::cluster::messages;
 use self::data_dir::DataDir;
+pub use self::driver_check::check_drivers;
 pub use self::leave::leave;
 use self::process::End;
 use self::upgrade::Upgrade;

@@ -21,6 +21,7 @@ use crate::auth::Secret;
 use crate::jobspec::json::unknown;
 use crate::model::{JobKey, Text};
 use crate::state::State;
+use crate::util::text_file;
 
 /// The result of a handler.
 pub type Answer = Result<Response, ApiError>;
@@ -97,7 +98,10 @@ impl Call {
             return Err(ApiError::bad_request("Request body is empty"));
         }
         let wrong = |problem: String| ApiError::bad_request(format!("failed to decode the request body: {problem}"));
-        let value = serde_json::from_slice(&self.body).map_err(|error| wrong(format!("{error}{}", other_format(&self.body))))?;
+        // The body may be a file that was saved on Windows, as with `curl -d @job.json`.
+        let as_file = |error| text_file::source(&self.body).map_or(Err(error), |text| serde_json::from_str(&text));
+        let value = serde_json::from_slice(&self.body).or_else(as_file);
+        let value = value.map_err(|error| wrong(format!("{error}{}", other_format(&self.body))))?;
         let (read, unread) = unknown::read_noting(&value, &ENVELOPE).map_err(|problem| wrong(problem.to_string()))?;
         self.warnings.add(unread);
         Ok(read)

@@ -1,15 +1,17 @@
 //! `fmt`: job files in the canonical layout.
 
 use std::fmt::Write as _;
-use std::io::{IsTerminal as _, Read as _};
+use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::{ArgAction, Args};
 
 use super::exit::{Exit, Outcome};
+use super::jobspec_input::read_source;
 use super::output::print;
 use crate::jobspec::format::format;
+use crate::util::text_file;
 
 const EXTENSIONS: [&str; 3] = ["hcl", "nomad", "pannier"];
 
@@ -74,8 +76,7 @@ impl FmtArgs {
     }
 
     fn standard_input(&self) -> Outcome {
-        let mut text = String::new();
-        std::io::stdin().read_to_string(&mut text).context("cannot read standard input")?;
+        let text = read_source("-", "job file")?;
         let formatted = formatted(&text, "<stdin>")?;
         if self.check {
             return self.check_result(usize::from(formatted != text));
@@ -86,7 +87,9 @@ impl FmtArgs {
 
     /// Formats one file. Returns true if it was not in the canonical layout.
     fn file(&self, path: &Path) -> anyhow::Result<bool> {
-        let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {:?}", path.display()))?;
+        let saved = std::fs::read(path).and_then(|bytes| Ok(text_file::decode(&bytes)?));
+        let saved = saved.with_context(|| format!("cannot read {:?}", path.display()))?;
+        let text = text_file::normalize(&saved);
         let formatted = formatted(&text, &path.display().to_string())?;
         if formatted == text {
             return Ok(false);
@@ -98,6 +101,8 @@ impl FmtArgs {
             print(&line_diff(&text, &formatted))?;
         }
         if self.write && !self.check {
+            // Otherwise version control would show every line as changed.
+            let formatted = if text_file::has_windows_line_ends(&saved) { formatted.replace('\n', "\r\n") } else { formatted };
             std::fs::write(path, formatted).with_context(|| format!("cannot write {:?}", path.display()))?;
         }
         Ok(true)
@@ -122,7 +127,7 @@ impl FmtArgs {
                     if self.recursive && !is_hidden {
                         waiting.push(entry.path());
                     }
-                } else if entry.path().extension().is_some_and(|extension| EXTENSIONS.iter().any(|known| extension == *known)) {
+                } else if text_file::has_extension(entry.path(), &EXTENSIONS) {
                     found.push(entry.path());
                 }
             }

@@ -176,7 +176,7 @@ impl InstallArgs {
         let from_environment = || std::env::var("PANNIER_JOIN_TOKEN").ok().filter(|_| !self.join.is_empty());
         let Some(text) = self.token.as_ref().map(|text| text.0.clone()).or_else(from_environment) else { return Ok(None) };
         let text = match text.strip_prefix('@') {
-            Some(path) => std::fs::read_to_string(path).with_context(|| format!("-token @{path}"))?,
+            Some(path) => crate::util::text_file::read(path).with_context(|| format!("-token @{path}"))?,
             None => text,
         };
         Ok(Some(text.trim().to_owned()).filter(|text| !text.is_empty()))

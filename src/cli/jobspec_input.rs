@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Read as _};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
 use serde_json::Value;
 
@@ -13,7 +13,9 @@ use super::output::note;
 use crate::api::client::Client;
 use crate::api::types::job::JobSubmission;
 use crate::jobspec::{self, Diagnostic, KeptVariables, Severity, VariableFile, VariableSources};
+use crate::model::Job;
 use crate::util::shell::quoted;
+use crate::util::text_file;
 
 /// A longer source is not stored with the job.
 const MAX_SOURCE_BYTES: usize = 1_000_000;
@@ -54,11 +56,11 @@ impl JobspecArgs {
 /// A parsed job with the text it came from.
 pub struct JobspecInput {
     pub job: Value,
+    /// The same job as the servers see it.
+    pub model: Job,
     pub submission: Option<JobSubmission>,
     /// Messages of the warnings that were printed already.
     printed: Vec<String>,
-    /// Whether the file sets the job's namespace.
-    names_namespace: bool,
 }
 
 impl JobspecInput {
@@ -68,12 +70,9 @@ impl JobspecInput {
         self.job.get("ID").and_then(Value::as_str).filter(|id| !id.is_empty()).context("the job has no ID")
     }
 
-    /// Puts the job into the namespace of the command line, unless the file names one. Returns a client for the job's namespace.
-    pub fn choose_namespace(&mut self, client: &Client) -> Client {
-        if let Some(namespace) = client.namespace().filter(|name| !self.names_namespace && *name != "*") {
-            self.job["Namespace"] = Value::from(namespace);
-        }
-        client.in_namespace(self.job["Namespace"].as_str().unwrap_or("default"))
+    /// A client for the job's namespace.
+    pub fn client(&self, client: &Client) -> Client {
+        client.in_namespace(&self.model.key.namespace)
     }
 
     /// The lines of an agent's warnings that this command line has not printed itself.
@@ -83,17 +82,15 @@ impl JobspecInput {
     }
 }
 
-/// Reads, parses and validates the file that `args` name; warnings go to standard error.
+/// Reads, parses and validates the file that `args` name; warnings go to standard error. The job is put into `namespace`,
+/// unless the file names one.
 ///
 /// # Errors
 /// When a file cannot be read, a variable is malformed, or the job is invalid. The error lists all problems with their locations.
-pub fn read(args: &JobspecArgs) -> anyhow::Result<JobspecInput> {
+pub fn read(args: &JobspecArgs, namespace: Option<&str>) -> anyhow::Result<JobspecInput> {
     let source = read_source(&args.path, "job file")?;
     let (env, flags) = variables_of(&args.var, std::env::vars())?;
     let files = args.var_file.iter().map(read_variable_file).collect::<anyhow::Result<Vec<_>>>()?;
-    if let Some((tool, page)) = other_tool(&source) {
-        anyhow::bail!("{:?} is a file for {tool}; `pannier docs {page}` shows how to write the same as a job file", args.path);
-    }
     let is_json = args.json || is_api_job(&source);
     let name = if args.path == "-" { "<stdin>" } else { &args.path };
     let parsed = if is_json {
@@ -102,7 +99,16 @@ pub fn read(args: &JobspecArgs) -> anyhow::Result<JobspecInput> {
         let variables = VariableSources { env, files, flags, lenient: !args.hcl2_strict };
         jobspec::parse(&jobspec::Input { source: &source, file: name, variables: &variables, files: Some(&LocalFiles) })
     };
-    let parsed = parsed.map_err(|problems| report("the job file", &problems))?;
+    let mut parsed = parsed.map_err(|problems| match other_tool(&source) {
+        Some((tool, page)) => {
+            anyhow!("{:?} is a file for {tool}; `pannier docs {page}` shows how to write the same as a job file", args.path)
+        }
+        None => report("the job file", &problems),
+    })?;
+    let names_namespace = parsed.as_written["Namespace"].is_string() || &*parsed.job.key.namespace != "default";
+    if let Some(namespace) = namespace.filter(|name| !names_namespace && *name != "*") {
+        parsed.job.key.namespace = namespace.into();
+    }
     let located = parsed.locate(&jobspec::validate(&parsed.job));
     let (mut errors, warnings): (Vec<_>, Vec<_>) = located.into_iter().partition(|problem| problem.severity == Severity::Error);
     if !errors.is_empty() {
@@ -119,12 +125,15 @@ pub fn read(args: &JobspecArgs) -> anyhow::Result<JobspecInput> {
     let format = if is_json { "json" } else { "hcl2" }.to_owned();
     let KeptVariables { flags: variable_flags, text: variables } = parsed.variables;
     let submission = (source.len() <= MAX_SOURCE_BYTES).then_some(JobSubmission { source, format, variable_flags, variables });
-    let names_namespace = parsed.as_written["Namespace"].is_string() || &*parsed.job.key.namespace != "default";
-    Ok(JobspecInput { job: jobspec::json::job_to_value(&parsed.job), submission, printed, names_namespace })
+    Ok(JobspecInput { job: jobspec::json::job_to_value(&parsed.job), model: parsed.job, submission, printed })
 }
 
-/// Detects the YAML of Kubernetes or Docker Compose. Returns the tool's name and the manual page about it.
+/// Detects the YAML of Kubernetes or Docker Compose in a text that is no valid job. Returns the tool's name and the manual page about it.
 fn other_tool(source: &str) -> Option<(&'static str, &'static str)> {
+    // A job may have such YAML in a template.
+    if source.lines().map(str::trim_start).any(|line| line.starts_with("job ") && line.contains('{')) {
+        return None;
+    }
     let begins = |key: &str| source.lines().any(|line| line.starts_with(key));
     if begins("apiVersion:") {
         return Some(("Kubernetes", "from-kubernetes"));
@@ -143,12 +152,11 @@ fn is_api_job(source: &str) -> bool {
 pub fn report(file: &str, problems: &[Diagnostic]) -> anyhow::Error {
     let colour = std::io::stderr().is_terminal();
     let rendered: Vec<String> = problems.iter().map(|problem| problem.render(colour)).collect();
-    anyhow::anyhow!("{file} cannot be used\n\n{}", rendered.join("\n\n"))
+    anyhow!("{file} cannot be used\n\n{}", rendered.join("\n\n"))
 }
 
 fn read_variable_file(path: &String) -> anyhow::Result<VariableFile> {
-    let bytes = std::fs::read(path).with_context(|| format!("cannot read variable file {path:?}"))?;
-    let text = to_text(bytes).with_context(|| format!("cannot read variable file {path:?}"))?;
+    let text = text_file::read(path).with_context(|| format!("cannot read variable file {path:?}"))?;
     Ok(VariableFile { name: path.clone(), text })
 }
 
@@ -163,11 +171,7 @@ pub fn read_source(path: &str, noun: &str) -> anyhow::Result<String> {
     };
     let problem =
         || if path == "-" { format!("cannot read the {noun} from standard input") } else { format!("cannot read {noun} {path:?}") };
-    to_text(read().with_context(problem)?).with_context(problem)
-}
-
-fn to_text(bytes: Vec<u8>) -> anyhow::Result<String> {
-    jobspec::text::decode(bytes).map_err(anyhow::Error::msg)
+    text_file::source(&read().with_context(problem)?).with_context(problem)
 }
 
 type Flags = Vec<(String, String)>;
@@ -193,6 +197,12 @@ mod tests {
     fn the_two_kinds_of_json_are_distinguished() {
         assert!(is_api_job(" {\"Job\": {}}") && is_api_job("{\"ID\": \"x\"}"));
         assert!(!is_api_job("{\"job\": {\"x\": {}}}") && !is_api_job("job \"x\" {}") && !is_api_job("{"));
+    }
+
+    #[test]
+    fn yaml_in_a_job_is_not_another_tools_file() {
+        assert_eq!(other_tool("services:\n  job :\n    image: a\n"), Some(("Docker Compose", "from-docker")));
+        assert_eq!(other_tool("job \"a\" {\n  data = <<EOT\napiVersion: 1\nservices:\n"), None);
     }
 
     #[test]

@@ -72,6 +72,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 pub use agent::AgentArgs;
 pub use doctor::DoctorArgs;
 use exit::{Exit, Outcome};
+use job::validate::CheckDrivers;
 
 /// A cluster scheduler in one binary, in the style of Nomad
 #[derive(Parser)]
@@ -196,7 +197,12 @@ enum ClientCommand {
 }
 
 /// Parses the process's arguments and runs the command. The caller provides `agent`, `doctor` and the function that saves images.
-pub fn main(run_agent: fn(AgentArgs) -> ExitCode, run_doctor: fn(&DoctorArgs) -> ExitCode, save_image: bundle::SaveImage) -> ExitCode {
+pub fn main(
+    run_agent: fn(AgentArgs) -> ExitCode,
+    run_doctor: fn(&DoctorArgs) -> ExitCode,
+    save_image: bundle::SaveImage,
+    check_drivers: CheckDrivers,
+) -> ExitCode {
     let commands = Cli::command();
     let argv = argv::normalize(&commands, std::env::args_os());
     let parsed = commands.try_get_matches_from(&argv).and_then(|matches| Cli::from_arg_matches(&matches));
@@ -218,7 +224,7 @@ pub fn main(run_agent: fn(AgentArgs) -> ExitCode, run_doctor: fn(&DoctorArgs) ->
         Command::Doctor(args) => return run_doctor(&args),
         Command::Bundle(args) => return args.run(save_image),
         Command::Config(command) => return run_agent(command.into()),
-        Command::Client(command) => run_client(*command),
+        Command::Client(command) => run_client(*command, check_drivers),
     };
     match outcome {
         Ok(exit) => exit.into(),
@@ -231,12 +237,12 @@ pub fn main(run_agent: fn(AgentArgs) -> ExitCode, run_doctor: fn(&DoctorArgs) ->
 }
 
 /// Runs a command until it ends or Ctrl-C is pressed.
-fn run_client(command: ClientCommand) -> Outcome {
+fn run_client(command: ClientCommand, check_drivers: CheckDrivers) -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
     let handles_interrupts = matches!(&command, ClientCommand::Var(command) if command.handles_interrupts());
     let outcome = runtime.block_on(async {
         tokio::select! {
-            outcome = Box::pin(command.run()) => outcome,
+            outcome = Box::pin(command.run(check_drivers)) => outcome,
             interrupted = tokio::signal::ctrl_c(), if !handles_interrupts => {
                 interrupted.context("cannot listen for Ctrl-C")?;
                 Ok(Exit::Interrupted)
@@ -249,9 +255,9 @@ fn run_client(command: ClientCommand) -> Outcome {
 }
 
 impl ClientCommand {
-    async fn run(self) -> Outcome {
+    async fn run(self, check_drivers: CheckDrivers) -> Outcome {
         match self {
-            Self::Job(command) => command.run().await,
+            Self::Job(command) => command.run(check_drivers).await,
             Self::Alloc(command) => command.run().await,
             Self::Node(command) => command.run().await,
             Self::Image(command) => command.run().await,
@@ -273,7 +279,7 @@ impl ClientCommand {
             Self::Monitor(args) => args.run().await,
             Self::Run(args) => args.run().await,
             Self::Plan(args) => args.run().await,
-            Self::Validate(args) => args.run().await,
+            Self::Validate(args) => args.run(check_drivers).await,
             Self::Init(args) => args.run(),
             Self::Inspect(args) => args.run().await,
             Self::Stop(args) => args.run().await,

@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::jobspec::config_from_hcl;
+use crate::util::text_file;
 
 const DEFAULT_DATA_DIR: &str = "/var/lib/pannier";
 
@@ -18,7 +19,7 @@ impl ConfigFiles {
     pub fn read(directory: &Path) -> Self {
         let mut files = Self::default();
         for path in fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()) {
-            if path.extension().is_some_and(|extension| extension == "hcl" || extension == "json") {
+            if text_file::has_extension(&path, &["hcl", "json"]) {
                 files.add(&path, &fs::read(&path).unwrap_or_default());
             }
         }
@@ -28,7 +29,7 @@ impl ConfigFiles {
     /// Adds a file or replaces the one of the same name. The agent will say what is wrong with a file that cannot be read.
     pub fn add(&mut self, path: &Path, content: &[u8]) {
         let name = path.file_name().unwrap_or_default().to_owned();
-        let config = config_from_hcl(&String::from_utf8_lossy(content), "").unwrap_or_default();
+        let config = config_from_hcl(&text_file::source(content).unwrap_or_default(), "").unwrap_or_default();
         match config["data_dir"].as_str() {
             Some(data_dir) => self.0.insert(name, data_dir.into()),
             None => self.0.remove(&name),

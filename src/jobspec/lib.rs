@@ -25,7 +25,6 @@ mod kept_variables;
 pub mod reading;
 pub mod schema;
 mod syntax;
-pub mod text;
 mod validate;
 
 #[cfg(test)]
@@ -47,6 +46,7 @@ use self::hcl::variables::Variables;
 use self::hcl::{EvalError, Meter, Scope};
 use crate::model::Job;
 use crate::util::suggest::did_you_mean;
+use crate::util::text_file;
 
 /// The largest jobspec that is looked at, in bytes.
 pub const MAX_SOURCE: usize = 1 << 20;
@@ -138,8 +138,8 @@ pub fn parse_hcl(source: &str, file: &str, variables: &VariableSources) -> Resul
 /// All problems that can be found in one pass.
 pub fn parse(input: &Input<'_>) -> Result<Parsed, Vec<Diagnostic>> {
     let Input { source, file, .. } = *input;
-    // What some editors put in front of a text, to say that it is UTF-8.
-    let source = source.strip_prefix('\u{feff}').unwrap_or(source);
+    // Browsers and other clients pass on the line ends of Windows, which would reach the scripts in heredocs.
+    let source = &text_file::normalize(source);
     if source.len() > MAX_SOURCE {
         let message = format!("the jobspec has {} bytes, more than the {MAX_SOURCE} allowed", source.len());
         return Err(vec![Diagnostic::without_position(Severity::Error, "too-big", file, message)]);

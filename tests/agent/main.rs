@@ -11,6 +11,7 @@ mod examples;
 mod faults;
 mod first_job;
 mod hosts;
+mod input_files;
 mod launches;
 mod live;
 mod main_path;
@@ -19,6 +20,7 @@ mod persistent;
 mod rounds;
 mod services;
 mod task_files;
+mod var_commands;
 mod variables;
 
 #[path = "../support/mod.rs"]

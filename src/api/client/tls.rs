@@ -46,9 +46,9 @@ impl Tls {
                 ClientError::Tls("an https:// address needs the cluster's authority: -ca-cert FILE or NOMAD_CACERT".to_owned())
             })?;
             let unusable = |error: &dyn fmt::Display| ClientError::Tls(format!("{}: {error}", path.display()));
-            let pem = std::fs::read(path).map_err(|error| unusable(&error))?;
+            let pem = crate::util::text_file::read(path).map_err(|error| unusable(&error))?;
             let mut roots = RootCertStore::empty();
-            for certificate in CertificateDer::pem_slice_iter(&pem) {
+            for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
                 roots.add(certificate.map_err(|error| unusable(&error))?).map_err(|error| unusable(&error))?;
             }
             if roots.is_empty() {

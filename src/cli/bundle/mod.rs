@@ -76,7 +76,7 @@ impl BundleArgs {
             // The variables are shared by all job files, so one file need not declare all of them.
             let args =
                 JobspecArgs { path: path.clone(), json: false, var: self.var.clone(), var_file: self.var_file.clone(), hcl2_strict: false };
-            let input = jobspec_input::read(&args)?;
+            let input = jobspec_input::read(&args, None)?;
             images.extend(images_of(&input.job, !self.image.is_empty()).with_context(|| path.clone())?);
             jobs.push((input.id()?.to_owned(), input.job));
         }

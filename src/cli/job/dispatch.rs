@@ -25,7 +25,7 @@ Examples:
   pannier job dispatch -idempotency-token order-17 encode order.json
   pannier job dispatch -wait -batch films.txt encode
 
-A file for -batch has one run per line: its metadata as `key=value key=value`, or
+A file for -batch has one run per line: its metadata as `key=value key=\"two words\"`, or
 `{\"Meta\": {\"key\": \"value\"}, \"Payload\": \"text\"}`.")]
 pub struct DispatchArgs {
     /// Id of the parameterized job, or the beginning of it

@@ -7,8 +7,8 @@ use anyhow::{Context as _, bail};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::children;
 use super::dispatch::meta_of;
+use super::{batch_line, children};
 use crate::api::types::job::{JobDispatchBatchRequest, JobDispatchRequest, JobListStub};
 use crate::cli::connection::Session;
 use crate::cli::exit::{Exit, Outcome};
@@ -48,8 +48,8 @@ pub fn runs(source: &str, template: &JobDispatchRequest) -> anyhow::Result<Vec<J
         let run = if line.starts_with('{') {
             serde_json::from_str::<Run>(line).with_context(|| format!("line {number}"))?
         } else {
-            let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-            Run { meta: meta_of(&words).with_context(|| format!("line {number}"))?, ..Run::default() }
+            let meta = batch_line::words(line).and_then(|words| meta_of(&words));
+            Run { meta: meta.with_context(|| format!("line {number}"))?, ..Run::default() }
         };
         let mut request = JobDispatchRequest { payload: run.payload.into_bytes(), ..template.clone() };
         request.meta.extend(run.meta);

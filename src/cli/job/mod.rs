@@ -2,7 +2,8 @@
 
 pub mod action;
 pub mod allocs;
-pub mod children;
+pub mod batch_line;
+mod children;
 pub mod deployments;
 pub mod dispatch;
 mod dispatch_batch;
@@ -64,7 +65,7 @@ pub enum JobCommand {
 }
 
 impl JobCommand {
-    pub async fn run(self) -> Outcome {
+    pub async fn run(self, check_drivers: validate::CheckDrivers) -> Outcome {
         match self {
             Self::Run(args) => args.run().await,
             Self::Plan(args) => args.run().await,
@@ -74,7 +75,7 @@ impl JobCommand {
             Self::Restart(args) => args.run().await,
             Self::Inspect(args) => args.run().await,
             Self::History(args) => args.run().await,
-            Self::Validate(args) => args.run().await,
+            Self::Validate(args) => args.run(check_drivers).await,
             Self::Template(args) => args.run().await,
             Self::Init(args) => args.run(),
             Self::Scale(args) => args.run().await,

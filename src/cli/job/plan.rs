@@ -58,8 +58,8 @@ impl PlanArgs {
 
     async fn plan(self) -> Outcome {
         let Session { client, style } = self.connection.open()?;
-        let mut input = jobspec_input::read(&self.jobspec)?;
-        let client = input.choose_namespace(&client);
+        let input = jobspec_input::read(&self.jobspec, client.namespace())?;
+        let client = input.client(&client);
         let id = input.id()?.to_owned();
         // The diff is requested even with `-diff=false`. It shows whether a periodic or parameterized job is new or changed.
         let request = JobPlanRequest { job: input.job.clone(), diff: true, policy_override: self.policy_override, ..Default::default() };

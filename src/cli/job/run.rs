@@ -65,8 +65,8 @@ pub struct RunArgs {
 impl RunArgs {
     pub async fn run(self) -> Outcome {
         let mut session = self.connection.open()?;
-        let mut input = jobspec_input::read(&self.jobspec)?;
-        session.client = input.choose_namespace(&session.client);
+        let input = jobspec_input::read(&self.jobspec, session.client.namespace())?;
+        session.client = input.client(&session.client);
         if self.output {
             print_json(&serde_json::json!({ "Job": input.job }))?;
             return Ok(Exit::Ok);

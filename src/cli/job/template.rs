@@ -35,8 +35,8 @@ pub struct TemplateArgs {
 impl TemplateArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
-        let mut input = jobspec_input::read(&self.jobspec)?;
-        let mut answers = ClusterAnswers::new(input.choose_namespace(&session.client));
+        let input = jobspec_input::read(&self.jobspec, session.client.namespace())?;
+        let mut answers = ClusterAnswers::new(input.client(&session.client));
         let job = &input.job;
         let mut count = 0;
         for group in list(&job["TaskGroups"]) {

@@ -1,6 +1,6 @@
 //! `job validate`: checks whether the cluster would accept a job file.
 
-use anyhow::bail;
+use anyhow::{anyhow, bail};
 use clap::Args;
 
 use crate::api::client::ClientError;
@@ -8,6 +8,10 @@ use crate::cli::connection::Connection;
 use crate::cli::exit::{Exit, Outcome};
 use crate::cli::jobspec_input::{self, JobspecArgs};
 use crate::cli::output::{note, print};
+use crate::model::Job;
+
+/// Returns the problems that the task drivers find in a job. The drivers are not a part of this crate.
+pub type CheckDrivers = fn(&Job) -> Vec<String>;
 
 /// Check a job file without submitting it
 #[derive(Args)]
@@ -23,15 +27,19 @@ pub struct ValidateArgs {
 }
 
 impl ValidateArgs {
-    pub async fn run(self) -> Outcome {
+    pub async fn run(self, check_drivers: CheckDrivers) -> Outcome {
         let session = self.connection.open()?;
-        let mut input = jobspec_input::read(&self.jobspec)?;
-        let client = input.choose_namespace(&session.client);
+        let input = jobspec_input::read(&self.jobspec, session.client.namespace())?;
+        let client = input.client(&session.client);
         let answer = match client.validate_job(input.job.clone()).await {
             Ok(answer) => answer,
-            // The local validation has already passed.
             Err(error @ ClientError::Connect { .. }) => {
+                let problems = check_drivers(&input.model);
+                if !problems.is_empty() {
+                    return Err(invalid(&problems));
+                }
                 note(&format!("Validated only locally, not by the cluster: {error}"));
+                note("The rules of its namespace and the cluster's limits were not checked.");
                 print("Job validation successful")?;
                 return Ok(Exit::Ok);
             }
@@ -42,8 +50,7 @@ impl ValidateArgs {
             note(&format!("Warnings:\n{warnings}"));
         }
         if !answer.validation_errors.is_empty() {
-            let listed: Vec<String> = answer.validation_errors.iter().map(|error| format!("  * {error}")).collect();
-            bail!("the job is not valid:\n{}", listed.join("\n"));
+            return Err(invalid(&answer.validation_errors));
         }
         if !answer.error.is_empty() {
             bail!("the job is not valid: {}", answer.error.trim_end());
@@ -51,4 +58,9 @@ impl ValidateArgs {
         print("Job validation successful")?;
         Ok(Exit::Ok)
     }
+}
+
+fn invalid(problems: &[String]) -> anyhow::Error {
+    let listed: Vec<String> = problems.iter().map(|problem| format!("  * {problem}")).collect();
+    anyhow!("the job is not valid:\n{}", listed.join("\n"))
 }

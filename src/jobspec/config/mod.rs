@@ -9,6 +9,7 @@ use serde_json::{Map, Value as Json};
 use super::diagnostic::{Diagnostic, Severity, Source};
 use super::hcl_json::{self, Node, Value, Wrong};
 use super::reading::WrongField;
+use crate::util::text_file;
 
 /// A configuration file.
 pub struct ConfigText {
@@ -23,7 +24,7 @@ impl ConfigText {
     /// # Errors
     /// The problems in the text, with their positions.
     pub fn read(text: &str, name: &str) -> Result<Self, Vec<Diagnostic>> {
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let text = &text_file::normalize(text);
         let parsed = if text.trim_start().starts_with('{') { hcl_json::parse(text) } else { reader::parse(text) };
         let root = parsed.map_err(|wrong| vec![syntax_error(name, text, wrong)])?;
         Ok(Self { name: name.to_owned(), text: text.to_owned(), root })

@@ -271,7 +271,7 @@ impl<'a> Variables<'a> {
 
     fn read_file(&mut self, file: &VariableFile) -> Vec<(String, Value)> {
         let source = Source::new(&file.name, &file.text);
-        if file.is_json() || file.name.ends_with(".json") {
+        if file.is_json() || crate::util::text_file::has_extension(&file.name, &["json"]) {
             let parsed = serde_json::from_str(&file.text).map_err(|error| error.to_string());
             let map = parsed.and_then(|json: serde_json::Value| Value::from_json(&json).map_err(|error| error.to_string()));
             return match map {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use pannier_util::text_file;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -29,12 +30,11 @@ fn oldest() -> String {
 /// Finds the network whose file contains the name `name`. Files are read in the order of their names.
 pub fn load(directory: &Path, name: &str) -> Result<NetworkList, CniError> {
     let files = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
-    let is_network =
-        |path: &Path| path.extension().is_some_and(|extension| extension == "conflist" || extension == "conf" || extension == "json");
+    let is_network = |path: &Path| text_file::has_extension(path, &["conflist", "conf", "json"]);
     let mut paths: Vec<_> = files.filter(|path| is_network(path)).collect();
     paths.sort();
     for path in paths {
-        let Ok(text) = fs::read_to_string(&path) else { continue };
+        let Ok(text) = text_file::read(&path) else { continue };
         // An invalid file may belong to another network, so it is skipped.
         let Ok(value) = serde_json::from_str::<Value>(&text) else { continue };
         if value["name"] == name {

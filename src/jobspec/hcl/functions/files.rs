@@ -7,6 +7,7 @@ use regex::RegexBuilder;
 use super::{Args, Problem};
 use crate::jobspec::files::FileAccess;
 use crate::jobspec::hcl::value::{MAX_WEIGHT, Value};
+use crate::util::text_file;
 
 /// All functions of this module, with their number of arguments.
 pub const NAMES: [(&str, usize); 8] =
@@ -24,7 +25,7 @@ pub fn call(name: &str, args: &Args<'_>, files: &dyn FileAccess) -> Result<Value
         "fileset" => fileset(&expand(&path, files)?, &args.text(1)?, files)?,
         "pathexpand" => expand(&path, files)?.into(),
         "filebase64" => STANDARD.encode(read(&path, files)?).into(),
-        _ => String::from_utf8(read(&path, files)?).map_err(|_| wrong("the file is not UTF-8; use filebase64()".to_owned()))?.into(),
+        _ => text_file::content(&read(&path, files)?).map_err(|error| wrong(format!("{error}, or use filebase64()")))?.into(),
     })
 }
 
