@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use super::condition::Problems;
 use super::connection::Session;
 use super::exit::{Exit, Outcome};
+use super::failing_checks::FailingChecks;
 use super::output::print;
 use super::progress::{Line, Progress, deployment_ended_or_waits, evaluation_ended, is_unplaced, lacks_only_capacity, settled};
 use super::style::Style;
@@ -181,6 +182,7 @@ impl<'a> Follower<'a> {
         let shown = self.progress.id(id).to_owned();
         self.print(vec![Line::Headline(format!("Monitoring deployment {shown:?}"))])?;
         let mut index = 0;
+        let mut checks = FailingChecks::default();
         let mut unplaced_since: Option<Instant> = None;
         loop {
             let answer = self.client.await_deployment(id, index, POLL_INTERVAL).await?;
@@ -196,6 +198,7 @@ impl<'a> Follower<'a> {
             if deployment_ended_or_waits(&answer.value) {
                 return Ok(answer.value);
             }
+            self.print(checks.news(self.client, &answer.value).await)?;
             // Missing capacity can be temporary: a node may be about to join, or another job may end.
             unplaced_since = problems.iter().any(is_unplaced).then(|| unplaced_since.unwrap_or_else(Instant::now));
             let waited = unplaced_since.map(|since| since.elapsed());

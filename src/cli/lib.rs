@@ -27,6 +27,7 @@ mod docs;
 mod doctor;
 mod eval;
 mod exit;
+mod failing_checks;
 mod failures;
 mod fmt;
 mod follow;

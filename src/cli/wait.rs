@@ -1,28 +1,34 @@
-//! Waits until a batch job has ended, and prints its result.
+//! `-wait`: waits for the result of a job, and prints it. An unknown result is never a success.
+
+mod service;
+mod watch;
 
 use std::time::Duration;
 
+use anyhow::bail;
 use clap::Args;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use self::watch::Watch;
 use super::condition::{self, Problems};
 use super::connection::Session;
 use super::exit::{Exit, Outcome};
 use super::instances::newest_per_instance;
-use super::output::{note, print, print_json};
-use super::progress::{is_unplaced, short};
+use super::output::{is_closed_pipe, note, print, print_json};
+use super::progress::short;
 use super::table::{Cell, Table};
 use crate::api::types::allocation::AllocationListStub;
 use crate::api::types::job::JobCondition;
 use crate::api::types::task::TaskState;
 use crate::util::go_duration;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long to ask for the state of a job after the timeout.
+const LAST_ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 pub struct WaitFlags {
-    /// Wait until a batch job has ended, and exit with its task's exit code
+    /// Wait until a batch job has ended, and exit with its task's exit code; for other jobs, until they are healthy
     #[arg(long)]
     wait: bool,
     /// Stop waiting after this time; the job continues
@@ -63,41 +69,77 @@ impl WaitFlags {
     /// When the agent cannot be asked, or the timeout expires.
     pub async fn until_ended(&self, session: &Session, job: &str) -> Outcome {
         let client = &session.client;
-        let deadline = self.deadline();
-        let mut was_unplaced = false;
-        let condition = loop {
-            let condition = client.job_summary(job).await?.condition.unwrap_or_default();
-            if has_ended(&condition) {
-                break condition;
+        let mut watch = Watch::new(session, job);
+        let waiting = async {
+            loop {
+                match watch.next().await? {
+                    Some(condition) if condition.status == "template" => bail!("job {job:?} only launches other jobs, so it has no result"),
+                    // Without instances, the status stays `running`.
+                    Some(condition) if has_ended(&condition) || (condition.status == "running" && condition.wanted == 0) => {
+                        return Ok(condition);
+                    }
+                    _ => {}
+                }
             }
-            // Report missing capacity once, because the wait may then never end.
-            if !was_unplaced && condition.problems.iter().any(is_unplaced) {
-                was_unplaced = true;
-                note(&Problems::of(client, &condition).await.render(None, session.style));
-            }
-            if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                anyhow::bail!("job {job:?} has not ended in time: {}", condition::sentence(&condition));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
         };
+        let condition = self.in_time(session, job, "has not ended", waiting).await?;
         let results = results(&client.job_allocations(job, false).await?);
         // If several tasks failed, the exit code of the first one is used.
-        let exit = results.iter().filter_map(|result| result.exit_code).find(|code| *code != 0);
-        if self.result_json {
-            print_json(&serde_json::json!({ "JobID": job, "Status": condition.status, "Tasks": results }))?;
-        } else {
+        let exit = match results.iter().filter_map(|result| result.exit_code).find(|code| *code != 0) {
+            _ if has_succeeded(&condition) => Exit::Ok,
+            Some(code) => Exit::OfCommand(u8::try_from(code).unwrap_or(1)),
+            None => {
+                note(&format!(
+                    "Job {job:?} has ended, but {} of {} instances are known to have finished",
+                    condition.complete, condition.wanted
+                ));
+                Exit::NotAchieved
+            }
+        };
+        let printed = async {
+            if self.result_json {
+                return print_json(&serde_json::json!({ "JobID": job, "Status": condition.status, "Tasks": results }));
+            }
             print(&table(&results).render(session.style))?;
             let problems = Problems::of(client, &condition).await;
             if !problems.is_empty() {
                 print(&problems.render(None, session.style))?;
             }
-        }
-        Ok(match (condition.status.as_str(), exit) {
-            ("complete" | "running", _) => Exit::Ok,
-            (_, Some(code)) => Exit::OfCommand(u8::try_from(code).unwrap_or(1)),
-            (_, None) => Exit::NotAchieved,
-        })
+            Ok(())
+        };
+        keep_exit(exit, printed.await)
     }
+
+    /// Runs `waiting` until the timeout. `failure` says what the job has not done then.
+    async fn in_time<T>(
+        &self,
+        session: &Session,
+        job: &str,
+        failure: &str,
+        waiting: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<T> {
+        let Some(limit) = self.timeout else { return waiting.await };
+        if let Ok(result) = tokio::time::timeout(limit, waiting).await {
+            return result;
+        }
+        let summary = tokio::time::timeout(LAST_ANSWER_TIMEOUT, session.client.job_summary(job)).await;
+        let condition = summary.ok().and_then(|summary| summary.ok()?.condition);
+        let state = condition.as_ref().map_or_else(|| "the agent does not answer".to_owned(), condition::sentence);
+        bail!("job {job:?} {failure} in time: {state}")
+    }
+}
+
+/// Other commands succeed if their reader closes the output, as `| head` does. A job's result does not depend on that.
+pub fn keep_exit(exit: Exit, printed: anyhow::Result<()>) -> Outcome {
+    match printed {
+        Err(error) if !is_closed_pipe(&error) => Err(error),
+        _ => Ok(exit),
+    }
+}
+
+/// True when every instance of a batch job has finished its work.
+pub fn has_succeeded(condition: &JobCondition) -> bool {
+    condition.status == "complete" && condition.complete >= condition.wanted
 }
 
 /// True when nothing of the job runs and no retry is pending.

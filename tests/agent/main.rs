@@ -22,6 +22,7 @@ mod services;
 mod task_files;
 mod var_commands;
 mod variables;
+mod waiting;
 
 #[path = "../support/mod.rs"]
 mod support;

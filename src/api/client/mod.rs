@@ -281,7 +281,8 @@ impl Client {
         self.broken(error)
     }
 
-    fn to_http(&self, mut call: ApiRequest) -> Result<Request<Full<Bytes>>, ClientError> {
+    /// The request as it is sent: with this client's namespace and region.
+    pub fn scoped(&self, mut call: ApiRequest) -> ApiRequest {
         for (name, value) in [("namespace", &self.options.namespace), ("region", &self.options.region)] {
             if let Some(value) = value
                 && !call.has_query(name)
@@ -289,7 +290,11 @@ impl Client {
                 call = call.query(name, value);
             }
         }
-        call = call.flag("stale", self.is_stale);
+        call.flag("stale", self.is_stale)
+    }
+
+    fn to_http(&self, call: ApiRequest) -> Result<Request<Full<Bytes>>, ClientError> {
+        let call = self.scoped(call);
         let target = call.target();
         let invalid_path = || ClientError::InvalidPath { path: target.clone() };
         let path_and_query: PathAndQuery = target.parse().map_err(|_| invalid_path())?;

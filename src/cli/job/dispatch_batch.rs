@@ -14,10 +14,14 @@ use crate::cli::connection::Session;
 use crate::cli::exit::{Exit, Outcome};
 use crate::cli::failures::plural;
 use crate::cli::output::{note, print, print_json};
-use crate::cli::wait::{WaitFlags, has_ended};
+use crate::cli::wait::{WaitFlags, has_ended, has_succeeded, keep_exit};
 use crate::util::clock::Timestamp;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Shortest pause between two polls. A run that ends and is collected within one pause has no known result.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The pause is at least this many times as long as a poll takes, so that a large batch does not keep the server busy.
+const PAUSE_PER_POLL: u32 = 4;
 
 /// Maximum number of rejected runs, and of failed runs, that are listed.
 const MAX_LISTED: usize = 10;
@@ -83,44 +87,91 @@ pub async fn dispatch(session: &Session, job: &str, runs: Vec<JobDispatchRequest
         note(line);
     }
     if !wait.is_set() {
-        print(&format!("{} of {count} run{} dispatched; `pannier job status {job}` shows them", ids.len(), plural(count as u64)))?;
-        return Ok(if refused.is_empty() { Exit::Ok } else { Exit::OfCommand(Exit::ERROR) });
+        let printed =
+            print(&format!("{} of {count} run{} dispatched; `pannier job status {job}` shows them", ids.len(), plural(count as u64)));
+        return keep_exit(exit_of(refused.is_empty()), printed.map_err(Into::into));
     }
-    let ids: BTreeSet<String> = ids.into_iter().collect();
-    let ended = until_ended(session, job, &ids, deadline).await?;
-    let failed: Vec<&JobListStub> = ended.iter().filter(|child| children::status(child) != "complete").collect();
-    if wait.result_json {
-        let states: BTreeMap<&str, &str> = ended.iter().map(|child| (child.id.as_str(), children::status(child))).collect();
-        print_json(&serde_json::json!({ "JobID": job, "Runs": states, "Refused": refused }))?;
-    } else {
-        let complete = ended.len() - failed.len();
-        print(&format!("{complete} of {count} run{} complete, {} failed", plural(count as u64), failed.len() + refused.len()))?;
-        if !failed.is_empty() {
-            let listed: Vec<JobListStub> = failed.iter().take(MAX_LISTED).map(|child| (*child).clone()).collect();
-            print(&children::table(&listed, Timestamp::now()).render(session.style))?;
-        }
-    }
-    Ok(if failed.is_empty() && refused.is_empty() { Exit::Ok } else { Exit::OfCommand(Exit::ERROR) })
-}
-
-async fn until_ended(session: &Session, job: &str, ids: &BTreeSet<String>, deadline: Option<Instant>) -> anyhow::Result<Vec<JobListStub>> {
+    let mut results = Results { open: ids.into_iter().collect(), refused, ..Results::default() };
     loop {
-        let mut runs = children::list(&session.client, job).await?;
-        runs.retain(|child| ids.contains(&child.id));
-        let open = runs.iter().filter(|child| children::condition(child).is_none_or(|condition| !has_ended(condition))).count();
-        if open == 0 {
-            return Ok(runs);
+        let started = Instant::now();
+        results.record(children::list(&session.client, job).await?);
+        if results.open.is_empty() {
+            return keep_exit(exit_of(results.complete.len() == count), results.print(session, job, wait));
         }
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            bail!("{open} of {} runs have not ended in time; they continue", ids.len());
+            bail!("{} of {count} runs have not ended in time; they continue", results.open.len());
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL.max(started.elapsed() * PAUSE_PER_POLL)).await;
+    }
+}
+
+fn exit_of(is_success: bool) -> Exit {
+    if is_success { Exit::Ok } else { Exit::OfCommand(Exit::ERROR) }
+}
+
+/// The results of a batch. Each is kept when it is first seen, because the garbage collection removes runs that have ended.
+#[derive(Default)]
+struct Results {
+    open: BTreeSet<String>,
+    complete: Vec<String>,
+    failed: Vec<JobListStub>,
+    /// Runs that were removed before their end was seen.
+    unknown: Vec<String>,
+    refused: Vec<String>,
+}
+
+impl Results {
+    /// `runs` are all runs of the job that still exist.
+    fn record(&mut self, runs: Vec<JobListStub>) {
+        let mut unseen = std::mem::take(&mut self.open);
+        for run in runs.into_iter().filter(|run| unseen.remove(&run.id)) {
+            match children::condition(&run) {
+                Some(condition) if has_succeeded(condition) => self.complete.push(run.id),
+                // Instances that were stopped, such as by a drain, are still to be replaced.
+                Some(condition) if condition.status == "complete" && run.status != "dead" => _ = self.open.insert(run.id),
+                Some(condition) if has_ended(condition) => self.failed.push(run),
+                _ => _ = self.open.insert(run.id),
+            }
+        }
+        self.unknown.extend(unseen);
+    }
+
+    fn print(&self, session: &Session, job: &str, wait: &WaitFlags) -> anyhow::Result<()> {
+        if wait.result_json {
+            let mut states: BTreeMap<&str, &str> = self.complete.iter().map(|id| (id.as_str(), "complete")).collect();
+            let status = |run: &JobListStub| if children::status(run) == "stopped" { "stopped" } else { "failed" };
+            states.extend(self.failed.iter().map(|run| (run.id.as_str(), status(run))));
+            states.extend(self.unknown.iter().map(|id| (id.as_str(), "unknown")));
+            return print_json(&serde_json::json!({ "JobID": job, "Runs": states, "Refused": self.refused }));
+        }
+        let (complete, failed, unknown) = (self.complete.len(), self.failed.len() + self.refused.len(), self.unknown.len());
+        let count = complete + failed + unknown;
+        let unknown =
+            if unknown == 0 { String::new() } else { format!(", {unknown} unknown (purged or collected before their end was seen)") };
+        print(&format!("{complete} of {count} run{} complete, {failed} failed{unknown}", plural(count as u64)))?;
+        if !self.failed.is_empty() {
+            print(&children::table(&self.failed[..self.failed.len().min(MAX_LISTED)], Timestamp::now()).render(session.style))?;
+        }
+        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_result_outlives_its_run() {
+        let run = |id: &str, status: &str| -> JobListStub {
+            let condition = serde_json::json!({"Status": status, "Wanted": 1, "Complete": u8::from(status == "complete")});
+            serde_json::from_value(serde_json::json!({"ID": id, "JobSummary": {"Condition": condition}})).unwrap()
+        };
+        let mut results = Results { open: ["a", "b", "c", "d"].map(str::to_owned).into(), ..Results::default() };
+        results.record(vec![run("a", "failed"), run("b", "complete"), run("c", "running"), run("d", "running"), run("other", "failed")]);
+        results.record(vec![run("d", "complete")]);
+        assert_eq!((results.open.len(), results.failed.len(), results.failed[0].id.as_str()), (0, 1, "a"));
+        assert_eq!([results.complete.join(" "), results.unknown.join(" ")], ["b d", "c"]);
+    }
 
     #[test]
     fn each_line_is_a_run() {

@@ -44,7 +44,7 @@ pub struct InitArgs {
     #[arg(value_name = "FILE")]
     file: Option<String>,
     /// Kind of the job
-    #[arg(long, value_name = "NAME", value_enum, conflicts_with = "short")]
+    #[arg(long, value_name = "NAME", value_enum)]
     template: Option<Template>,
     /// Leave out the comments
     #[arg(long)]
@@ -58,7 +58,8 @@ impl InitArgs {
             None => ("example.nomad.hcl", if self.short { SHORT_EXAMPLE } else { EXAMPLE }),
         };
         let file = self.file.as_deref().unwrap_or(name);
-        local_files::write_new(file, text)?;
+        let is_kept = |line: &&str| !self.short || !line.trim_start().starts_with('#');
+        local_files::write_new(file, &text.split_inclusive('\n').filter(is_kept).collect::<String>())?;
         print(&format!("Example job file written to {file}"))?;
         Ok(Exit::Ok)
     }
@@ -76,6 +77,20 @@ mod tests {
         InitArgs { file: Some(file.clone()), template: None, short: true }.run().unwrap();
         assert!(InitArgs { file: Some(file.clone()), template: Some(Template::Web), short: false }.run().is_err());
         assert_eq!(std::fs::read_to_string(file).unwrap(), SHORT_EXAMPLE);
+    }
+
+    #[test]
+    fn a_short_template_is_the_same_job_without_comments() {
+        let directory = tempfile::tempdir().unwrap();
+        for template in Template::value_variants() {
+            let (name, long) = template.file();
+            let file = directory.path().join(name).to_str().unwrap().to_owned();
+            InitArgs { file: Some(file.clone()), template: Some(*template), short: true }.run().unwrap();
+            let short = std::fs::read_to_string(file).unwrap();
+            let job = |text: &str| jobspec::parse_hcl(text, name, &VariableSources::default()).unwrap().as_written;
+            assert!(!short.contains('#') && job(&short) == job(long), "{short}");
+            assert_eq!(jobspec::format::format(&short, name).as_ref(), Ok(&short), "{name}");
+        }
     }
 
     #[test]

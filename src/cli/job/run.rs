@@ -21,7 +21,7 @@ Exit codes:
   0  the job was accepted, and its deployment was successful or waits for promotion; without one, all allocations were placed
   1  an error, or the deployment failed
   2  the job was accepted, but allocations could not be placed
-  With -wait, the exit code of the job's task.
+  With -wait, the exit code of a batch job's task. For other jobs, 0 means that all instances are healthy.
 
 Examples:
   pannier job run web.nomad.hcl
@@ -93,9 +93,21 @@ impl RunArgs {
             if let Some(next) = children::next_launch(&request.job, Timestamp::now()) {
                 print(&format!("Approximate next launch time: {next}"))?;
             }
+            if self.wait.is_set() {
+                note("There is no run to wait for: this job only launches other jobs");
+            }
             return Ok(Exit::Ok);
         }
         if self.wait.is_set() {
+            if !input.model.job_type.is_batch() {
+                return Box::pin(self.wait.until_healthy(&session, input.id()?, &answer.eval_id, self.verbose)).await;
+            }
+            if answer.job_modify_index < answer.eval_create_index {
+                note(&format!(
+                    "Job {0:?} is unchanged, so this is the result of its last run; `pannier job start {0}` runs it again",
+                    input.id()?
+                ));
+            }
             return self.wait.until_ended(&session, input.id()?).await;
         }
         if self.detach {

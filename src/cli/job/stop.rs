@@ -1,18 +1,28 @@
 //! `job stop`: stop jobs and follow the resulting evaluations.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{anyhow, bail};
 use clap::Args;
 
-use crate::api::client::StopOptions;
+use crate::api::client::{Client, ClientError, StopOptions};
 use crate::cli::connection::{Connection, Session};
 use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
+use crate::cli::output::{is_closed_pipe, note, print};
+use crate::cli::progress::short;
+use crate::cli::resolve::JobTarget;
 use crate::cli::{follow, resolve};
+use crate::util::go_duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Stop one job or several
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
   pannier job stop web
+  pannier job stop -wait -timeout 2m web
   pannier job stop -purge -detach web api")]
 pub struct StopArgs {
     /// Ids of the jobs, or the beginnings of them
@@ -30,6 +40,12 @@ pub struct StopArgs {
     /// Return as soon as the request is accepted, printing the evaluation's id
     #[arg(long)]
     detach: bool,
+    /// Return only when all tasks have ended
+    #[arg(long, conflicts_with = "detach")]
+    wait: bool,
+    /// Stop waiting after this time, with an error
+    #[arg(long, value_name = "DURATION", requires = "wait", value_parser = go_duration::parse)]
+    timeout: Option<Duration>,
     /// Show ids in full
     #[arg(long)]
     verbose: bool,
@@ -60,17 +76,68 @@ impl StopArgs {
             };
             targets.push(target);
         }
-        for target in targets {
+        let mut stopping = Vec::new();
+        for target in &targets {
+            // After the stop, an allocation on a node that does not answer counts as lost.
+            stopping.push(if self.wait { live_allocations(target).await? } else { BTreeSet::new() });
             let answer = target.client.stop_job(&target.id, &options).await?;
-            if answer.eval_id.is_empty() {
-                print(&format!("Job {:?} stopped", target.id))?;
-            } else if self.detach {
-                print(&answer.eval_id)?;
-            } else {
-                let scoped = Session { client: target.client, style: session.style };
-                follow::evaluation(&scoped, &answer.eval_id, self.verbose).await?;
+            match self.report(&session, target, &answer.eval_id).await {
+                Err(error) if !is_closed_pipe(&error) => return Err(error),
+                _ => {}
             }
         }
+        if !self.wait {
+            return Ok(Exit::Ok);
+        }
+        let waiting = async {
+            for (target, before) in targets.iter().zip(stopping) {
+                until_ended(target, before).await?;
+            }
+            anyhow::Ok(())
+        };
+        let late = |_| anyhow!("the tasks have not ended in time; they are still being stopped");
+        tokio::time::timeout(self.timeout.unwrap_or(Duration::MAX), waiting).await.map_err(late)??;
+        print("All tasks have ended")?;
         Ok(Exit::Ok)
     }
+
+    async fn report(&self, session: &Session, target: &JobTarget, evaluation: &str) -> anyhow::Result<()> {
+        if evaluation.is_empty() {
+            print(&format!("Job {:?} stopped", target.id))?;
+        } else if self.detach {
+            print(evaluation)?;
+        } else {
+            follow::evaluation(&Session { client: target.client.clone(), style: session.style }, evaluation, self.verbose).await?;
+            if !self.wait && !live_allocations(target).await?.is_empty() {
+                note(&format!("Tasks of job {:?} are still stopping; -wait waits until they have ended", target.id));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The allocations whose tasks may run.
+async fn live_allocations(target: &JobTarget) -> Result<BTreeSet<String>, ClientError> {
+    let rows = target.client.job_allocations(&target.id, true).await?.into_iter();
+    Ok(rows.filter(|row| !matches!(row.client_status.as_str(), "complete" | "failed" | "lost")).map(|row| row.id).collect())
+}
+
+/// `seen` are the allocations that were live before the stop.
+async fn until_ended(target: &JobTarget, mut seen: BTreeSet<String>) -> anyhow::Result<()> {
+    loop {
+        let live = live_allocations(target).await?;
+        if live.is_empty() {
+            return refuse_lost(&target.client, &target.id, &seen).await;
+        }
+        seen.extend(live);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn refuse_lost(client: &Client, job: &str, seen: &BTreeSet<String>) -> anyhow::Result<()> {
+    let rows = client.job_allocations(job, true).await?;
+    if let Some(row) = rows.iter().find(|row| row.client_status == "lost" && seen.contains(&row.id)) {
+        bail!("allocation {:?} may still run: its node {:?} does not answer, and stops it when it is back", short(&row.id), row.node_name);
+    }
+    Ok(())
 }

@@ -126,10 +126,6 @@ impl ApiArgs {
             let Some((name, value)) = header.split_once(':') else { bail!("invalid header {header:?}: expected name: value") };
             headers.push((name.trim(), value.trim()));
         }
-        if self.dryrun {
-            print(&self.curl(&method, session.client.address(), &path))?;
-            return Ok(Exit::Ok);
-        }
         let mut request = ApiRequest::raw(method.clone(), path.as_str()).bytes(body.unwrap_or_default());
         for (name, value) in headers {
             request = request.header(name, value);
@@ -137,8 +133,13 @@ impl ApiArgs {
         if let Some(filter) = &self.filter {
             request = request.query("filter", filter);
         }
+        let target = session.client.scoped(request.clone()).target();
+        if self.dryrun {
+            print(&self.curl(&method, session.client.address(), &target))?;
+            return Ok(Exit::Ok);
+        }
         if self.verbose {
-            note(&format!("> {method} {}{path}", session.client.address()));
+            note(&format!("> {method} {}{target}", session.client.address()));
         }
         let response = session.client.send(request).await?;
         let status = response.status();

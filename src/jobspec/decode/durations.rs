@@ -3,14 +3,14 @@
 
 use serde_json::Value as Json;
 
-use super::schema::{Child, Kind, Shape, Stanza};
+use super::schema::{Attribute, Child, Kind, Shape, Stanza};
 use crate::util::go_duration;
 
 /// Converts text such as `"30s"`. An empty text means that the duration is not set. Invalid texts stay, so that they are reported.
 pub fn to_nanoseconds(stanza: &Stanza, value: &mut Json) {
     let Json::Object(fields) = value else { return };
     let durations: Vec<String> =
-        stanza.attributes.iter().filter(|attribute| matches!(attribute.kind, Kind::Duration)).map(|attribute| attribute.field()).collect();
+        stanza.attributes.iter().filter(|attribute| matches!(attribute.kind, Kind::Duration)).map(Attribute::field).collect();
     for (name, value) in fields {
         if durations.iter().any(|field| field.eq_ignore_ascii_case(name)) {
             convert(value);

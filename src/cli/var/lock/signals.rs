@@ -31,7 +31,7 @@ impl Signals {
         // SAFETY: the handler only stores to an atomic, which is async-signal-safe.
         unsafe {
             signal_hook_registry::register_sigaction(Signal::INT.as_raw(), |info| {
-                IS_FROM_TERMINAL.store(info.si_code > 0, Ordering::SeqCst)
+                IS_FROM_TERMINAL.store(info.si_code > 0, Ordering::SeqCst);
             })
         }?;
         Ok(Self {
