@@ -10,7 +10,8 @@ use serde::Deserialize;
 
 use crate::error::Cause;
 use crate::install::{Layer, install};
-use crate::manifest::{Descriptor, Manifest, Platform, select};
+use crate::manifest::{Descriptor, Manifest, select};
+use crate::platform::Machine;
 use crate::reference::Reference;
 use crate::store::{Image, LayerId, Shared};
 
@@ -67,15 +68,28 @@ fn find(files: &Files) -> Result<Vec<Archived>, Cause> {
         ));
     };
     match Manifest::parse(&index)? {
-        Manifest::Index(manifests) => manifests.iter().map(|descriptor| from_layout(files, descriptor)).collect(),
+        Manifest::Index(manifests) => for_this_machine(&manifests)?.into_iter().map(|descriptor| from_layout(files, descriptor)).collect(),
         Manifest::Image { .. } => Err(Cause::Invalid("its index.json is not an index".to_owned())),
     }
+}
+
+/// The entries of a layout's index to load. Entries with a platform and the same name are alternatives.
+fn for_this_machine(manifests: &[Descriptor]) -> Result<Vec<&Descriptor>, Cause> {
+    let machine = Machine::host();
+    let is_best = |entry: &Descriptor| {
+        let alternatives: Vec<Descriptor> =
+            manifests.iter().filter(|other| names(&other.annotations) == names(&entry.annotations)).cloned().collect();
+        alternatives.len() == 1 || select(&alternatives, &machine).is_ok_and(|best| best == entry)
+    };
+    let wanted: Vec<&Descriptor> =
+        manifests.iter().filter(|entry| !entry.is_attachment() && (entry.platform.is_none() || is_best(entry))).collect();
+    if wanted.is_empty() { select(manifests, &machine).map(|entry| vec![entry]) } else { Ok(wanted) }
 }
 
 fn from_layout(files: &Files, descriptor: &Descriptor) -> Result<Archived, Cause> {
     let mut manifest = Manifest::parse(&files.read(&blob(descriptor))?)?;
     if let Manifest::Index(manifests) = &manifest {
-        manifest = Manifest::parse(&files.read(&blob(select(manifests, &Platform::host())?))?)?;
+        manifest = Manifest::parse(&files.read(&blob(select(manifests, &Machine::host())?))?)?;
     }
     let Manifest::Image { config, layers } = manifest else {
         return Err(Cause::Invalid("its index leads to another index".to_owned()));

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::download::DownloadError;
+use crate::download::{DownloadError, shown_reason};
 
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ImageError {
@@ -27,8 +27,11 @@ impl ImageError {
 
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Cause {
-    #[error("unauthorized: {0}; set them in the task's `auth` block or in the node's configuration")]
-    Unauthorized(&'static str),
+    #[error(
+        "unauthorized: {problem}{}; set them in the task's `auth` block or in the node's configuration",
+        shown_reason(reason.as_deref())
+    )]
+    Unauthorized { problem: &'static str, reason: Option<String> },
     #[error("{0}")]
     Credentials(String),
     #[error("the registry has no such image")]
@@ -50,13 +53,18 @@ impl Cause {
         match self {
             Self::Download(error) => error.is_temporary(),
             Self::TimedOut(_) | Self::Store(_) => true,
-            Self::Unauthorized(_) | Self::Credentials(_) | Self::NotFound | Self::Invalid(_) => false,
+            Self::Unauthorized { .. } | Self::Credentials(_) | Self::NotFound | Self::Invalid(_) => false,
         }
     }
 
     /// Whether another registry may provide the image.
     pub(crate) fn is_registrys(&self) -> bool {
-        matches!(self, Self::Unauthorized(_) | Self::Credentials(_) | Self::NotFound | Self::Download(_))
+        matches!(self, Self::Unauthorized { .. } | Self::Credentials(_) | Self::NotFound | Self::Download(_) | Self::TimedOut(_))
+    }
+
+    /// Whether other credentials may help.
+    pub(crate) fn is_about_credentials(&self) -> bool {
+        matches!(self, Self::Unauthorized { .. } | Self::Credentials(_))
     }
 }
 

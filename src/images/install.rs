@@ -8,6 +8,7 @@ use tokio::sync::SetOnce;
 use crate::config;
 use crate::digest::Digest;
 use crate::error::Cause;
+use crate::platform::{Machine, Platform};
 use crate::reference::Reference;
 use crate::store::{Claim, Image, LayerId, Shared};
 
@@ -23,6 +24,8 @@ pub trait Layer {
 /// Unpacks the missing layers in parallel, then adds the image to the index.
 pub async fn install<L: Layer + Sync>(store: &Shared, config: &[u8], layers: Vec<L>, names: &[Reference]) -> Result<Image, Cause> {
     let (_, digests) = config::parse(config)?;
+    // Not part of `config::parse`, which also reads the images that are in the store already.
+    Machine::host().check(&serde_json::from_slice::<Platform>(config).unwrap_or_default())?;
     if digests.len() != layers.len() {
         let reason = format!("its configuration names {} layers, its manifest {}", digests.len(), layers.len());
         return Err(Cause::Invalid(reason));

@@ -8,7 +8,7 @@
 //! | [`reference`](Reference) | names |
 //! | `registry` | requests to registries, credentials |
 //! | [`download`] | downloads that go on after failures; job artifacts use it, too |
-//! | `manifest`, `config` | the documents that describe an image |
+//! | `manifest`, `config`, `platform` | the documents that describe an image, and whether it runs here |
 //! | `pull`, `archive` | where layers come from |
 //! | `install` | brings them into the store |
 //! | `store` | what is on disk, and its garbage |
@@ -21,17 +21,19 @@ pub mod download;
 mod error;
 mod install;
 mod manifest;
+mod platform;
 mod pull;
 mod reference;
 mod registry;
 mod save;
 mod store;
+pub mod text;
 pub mod unpack;
 
 pub use config::{HealthCheck, ImageConfig};
 pub use digest::{Digest, InvalidDigest};
 pub use error::{Cause, ImageError};
-pub use pull::{Progress, ProgressCallback, PullPolicy, PullRequest};
+pub use pull::{FallbackCallback, Progress, ProgressCallback, PullPolicy, PullRequest};
 pub use reference::{DOCKER_HUB, InvalidReference, Reference};
 pub use registry::{Credentials, RegistryConfig, RegistryOptions};
 pub use save::save;

@@ -1,9 +1,12 @@
 //! Manifests and indexes of OCI and of Docker's schema 2.
 
-use serde::Deserialize;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Deserializer};
 
 use crate::digest::Digest;
 use crate::error::Cause;
+use crate::platform::{Machine, Platform};
 
 /// For the `Accept` header. Registries convert or reject other formats.
 pub const ACCEPTED: &str = "application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, \
@@ -15,21 +18,28 @@ pub const MAX_LAYERS: usize = 127;
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Descriptor {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "or_default")]
     pub media_type: String,
     pub digest: Digest,
     pub size: u64,
     pub platform: Option<Platform>,
-    #[serde(default)]
-    pub annotations: std::collections::BTreeMap<String, String>,
+    #[serde(default, deserialize_with = "or_default")]
+    pub annotations: BTreeMap<String, String>,
+    pub artifact_type: Option<String>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct Platform {
-    pub architecture: String,
-    pub os: String,
-    #[serde(default)]
-    pub variant: String,
+/// Programs in Go write `null` for empty values.
+fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(deserializer: D) -> Result<T, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
+}
+
+impl Descriptor {
+    /// Whether this entry of an index is an attestation, a signature or the like, rather than an image.
+    pub fn is_attachment(&self) -> bool {
+        self.platform.as_ref().is_some_and(Platform::is_unknown)
+            || self.annotations.contains_key("vnd.docker.reference.type")
+            || self.artifact_type.as_deref().is_some_and(|kind| !is_image_config(kind))
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,13 +84,20 @@ pub fn check_layer_count(count: usize) -> Result<(), Cause> {
     Err(Cause::Invalid(format!("it has {count} layers, and {MAX_LAYERS} are possible: build it with fewer steps, or squash it")))
 }
 
+/// Old versions of Docker and of registries gave the general types to configurations.
+fn is_image_config(media_type: &str) -> bool {
+    matches!(
+        media_type,
+        "" | "application/vnd.oci.image.config.v1+json"
+            | "application/vnd.docker.container.image.v1+json"
+            | "application/octet-stream"
+            | "application/json"
+    )
+}
+
 /// Registries also store other content than images, and layers can be encrypted.
 fn check_media_types(config: &Descriptor, layers: &[Descriptor]) -> Result<(), Cause> {
-    let is_image = matches!(
-        config.media_type.as_str(),
-        "" | "application/vnd.oci.image.config.v1+json" | "application/vnd.docker.container.image.v1+json"
-    );
-    if !is_image {
+    if !is_image_config(&config.media_type) {
         return Err(Cause::Invalid(format!("it is not a container image but has the type {}", config.media_type)));
     }
     match layers.iter().find(|layer| layer.media_type.ends_with("+encrypted")) {
@@ -89,71 +106,59 @@ fn check_media_types(config: &Descriptor, layers: &[Descriptor]) -> Result<(), C
     }
 }
 
-/// Selects the manifest for this machine from an index.
-pub fn select<'a>(manifests: &'a [Descriptor], host: &Platform) -> Result<&'a Descriptor, Cause> {
-    // Manifests without a platform are valid for all platforms. Attestations have the platform "unknown".
-    let matches = |descriptor: &&Descriptor| {
-        descriptor.platform.as_ref().is_none_or(|platform| platform.os == host.os && platform.architecture == host.architecture)
-    };
-    let variant = |descriptor: &Descriptor| descriptor.platform.as_ref().map(|platform| platform.variant.clone()).unwrap_or_default();
-    // Selects the newest variant that runs here (v5 to v8 on ARM).
-    let runs = |descriptor: &&Descriptor| host.variant.is_empty() || variant(descriptor) <= host.variant;
-    let best = manifests.iter().filter(matches).filter(runs).reduce(|best, next| if variant(next) > variant(best) { next } else { best });
-    best.ok_or_else(|| {
-        let platforms = manifests.iter().filter_map(|descriptor| descriptor.platform.as_ref()).filter(|platform| platform.os != "unknown");
-        let platforms: Vec<String> = platforms.map(|platform| format!("{}/{}", platform.os, platform.architecture)).collect();
-        Cause::Invalid(format!("it is not made for {}/{}, only for {}", host.os, host.architecture, platforms.join(", ")))
-    })
-}
-
-impl Platform {
-    /// The platform of this machine, with Go's names for architectures.
-    pub fn host() -> Self {
-        let (architecture, variant) = match std::env::consts::ARCH {
-            "x86_64" => ("amd64", ""),
-            "x86" => ("386", ""),
-            "aarch64" => ("arm64", "v8"),
-            "arm" => ("arm", "v7"),
-            "powerpc64" => ("ppc64le", ""),
-            "loongarch64" => ("loong64", ""),
-            other => (other, ""),
-        };
-        Self { architecture: architecture.to_owned(), os: "linux".to_owned(), variant: variant.to_owned() }
-    }
+/// Selects the manifest for a machine from an index. Of equally good ones, the first is taken.
+pub fn select<'a>(manifests: &'a [Descriptor], machine: &Machine) -> Result<&'a Descriptor, Cause> {
+    let images = || manifests.iter().filter(|descriptor| !descriptor.is_attachment());
+    let ranked = images().filter_map(|descriptor| Some((machine.rank(descriptor.platform.as_ref())?, descriptor)));
+    let best = ranked.min_by_key(|(rank, _)| *rank).map(|(_, descriptor)| descriptor);
+    best.ok_or_else(|| machine.refusal(images().filter_map(|descriptor| descriptor.platform.as_ref())))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn platform(text: &str) -> Platform {
-        let parts: Vec<&str> = text.split('/').collect();
-        Platform { os: parts[0].into(), architecture: parts[1].into(), variant: parts.get(2).copied().unwrap_or_default().into() }
-    }
-
-    fn index(platforms: &[&str]) -> Vec<Descriptor> {
-        let descriptor = |(index, text): (usize, &&str)| Descriptor {
-            media_type: String::new(),
-            digest: Digest::of(text.as_bytes()),
-            size: index as u64,
-            platform: Some(platform(text)),
-            annotations: Default::default(),
+    /// The platform that a machine selects from those offered, or the error.
+    fn selected(architecture: &str, amd64_level: u8, offered: &[&str]) -> String {
+        let entry = |(index, text): (usize, &&str)| {
+            let parts: Vec<&str> = text.split('/').collect();
+            let platform = parts.get(1).map(|name| serde_json::json!({"os": parts[0], "architecture": name, "variant": parts.get(2)}));
+            serde_json::json!({"digest": Digest::of(b""), "size": index, "platform": platform, "annotations": null})
         };
-        platforms.iter().enumerate().map(descriptor).collect()
+        let manifests: Vec<Descriptor> = serde_json::from_value(offered.iter().enumerate().map(entry).collect()).expect("valid");
+        let selected = select(&manifests, &Machine::new(architecture, amd64_level));
+        selected.map_or_else(|error| error.to_string(), |descriptor| offered[descriptor.size as usize].to_owned())
     }
 
     #[test]
     fn the_manifest_for_this_machine_is_selected() {
-        let manifests =
-            index(&["linux/arm/v5", "linux/arm/v7", "linux/arm/v6", "unknown/unknown", "linux/amd64", "windows/amd64", "linux/arm64/v8"]);
-        let selected = |host: &str| select(&manifests, &platform(host)).map(|descriptor| descriptor.size).ok();
-        assert_eq!(selected("linux/amd64"), Some(4));
-        assert_eq!(selected("linux/arm64/v8"), Some(6));
-        assert_eq!(selected("linux/arm/v7"), Some(1));
-        assert_eq!(selected("linux/arm/v6"), Some(2));
-        assert_eq!(selected("linux/s390x"), None);
-        let error = select(&manifests[4..5], &platform("linux/s390x")).expect_err("no such platform");
-        assert!(error.to_string().contains("not made for linux/s390x, only for linux/amd64"), "{error}");
+        let usual = [
+            "linux/arm/v5",
+            "linux/arm/v7",
+            "linux/arm/v6",
+            "unknown/unknown",
+            "windows/amd64",
+            "linux/386",
+            "linux/amd64",
+            "linux/arm64/v8",
+        ];
+        let levels = ["linux/amd64/v2", "linux/amd64/v4", "linux/amd64/v3"];
+        for (architecture, level, offered, expected) in [
+            ("x86_64", 3, &usual[..], "linux/amd64"),
+            ("aarch64", 1, &usual[..], "linux/arm64/v8"),
+            ("arm", 1, &usual[..], "linux/arm/v7"),
+            ("x86_64", 4, &["linux/amd64/v4", "linux/amd64/v1"][..], "linux/amd64/v1"),
+            ("x86_64", 3, &levels[..], "linux/amd64/v3"),
+            ("x86_64", 2, &levels[..], "linux/amd64/v2"),
+            ("x86_64", 1, &["any", "linux/x86_64"][..], "linux/x86_64"),
+            ("x86_64", 1, &["linux/arm64", "any"][..], "any"),
+            ("aarch64", 1, &["linux/arm64/v9", "linux/arm/v7", "linux/arm64"][..], "linux/arm64"),
+            ("arm", 1, &["linux/arm/v8", "linux/arm/v5", "linux/arm/v6"][..], "linux/arm/v6"),
+        ] {
+            assert_eq!(selected(architecture, level, offered), expected, "{architecture} {level}");
+        }
+        let error = selected("x86_64", 2, &["linux/amd64/v3", "unknown/unknown", "linux/arm64"]);
+        assert!(error.contains("not made for linux/amd64/v2, only for linux/amd64/v3, linux/arm64:"), "{error}");
     }
 
     #[test]

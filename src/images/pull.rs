@@ -9,17 +9,25 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::digest::Digest;
+use crate::download::DownloadError;
 use crate::error::{Cause, ImageError};
 use crate::install::{Layer, install};
-use crate::manifest::{Descriptor, Manifest, Platform, select};
+use crate::manifest::{Descriptor, Manifest, select};
+use crate::platform::Machine;
 use crate::reference::Reference;
-use crate::registry::{Credentials, Repository};
+use crate::registry::{Credentials, Endpoint, Login, Repository};
 use crate::store::{Image, LayerId, Shared};
 
 const MAX_CONFIG: usize = 8 * 1024 * 1024;
 
+/// How many indexes may lie between a name and its image.
+const MAX_INDEXES: usize = 4;
+
+/// How long a registry may take to say what a tag means, if the image on the node will do.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// When the registry is asked.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum PullPolicy {
     #[default]
     IfMissing,
@@ -34,11 +42,17 @@ pub struct PullRequest {
     pub image: Reference,
     /// In place of what the node is configured with.
     pub credentials: Option<Credentials>,
+    /// Whether to go on when credentials are refused or cannot be read: with those of the node, and then without any.
+    pub auth_soft_fail: bool,
     pub policy: PullPolicy,
     pub timeout: Duration,
     /// Called with each change, often.
     pub progress: Option<ProgressCallback>,
+    /// Called with the error if the pull fails and the image on the node is used instead.
+    pub on_fallback: Option<FallbackCallback>,
 }
+
+pub type FallbackCallback = Arc<dyn Fn(&ImageError) + Send + Sync>;
 
 pub type ProgressCallback = Arc<dyn Fn(&Progress) + Send + Sync>;
 
@@ -55,7 +69,15 @@ pub type ProgressSender = watch::Sender<Progress>;
 impl PullRequest {
     /// With docker's defaults, and five minutes.
     pub fn new(image: Reference) -> Self {
-        Self { image, credentials: None, policy: PullPolicy::default(), timeout: Duration::from_secs(300), progress: None }
+        Self {
+            image,
+            credentials: None,
+            auth_soft_fail: false,
+            policy: PullPolicy::default(),
+            timeout: Duration::from_secs(300),
+            progress: None,
+            on_fallback: None,
+        }
     }
 
     pub(crate) fn error(&self, cause: Cause) -> ImageError {
@@ -65,15 +87,14 @@ impl PullRequest {
 
 /// Asks the mirrors of the image's registry, then the registry itself.
 pub(crate) async fn pull(store: Arc<Shared>, request: PullRequest, progress: ProgressSender) -> Result<Image, ImageError> {
-    let registry = request.image.registry();
-    let endpoints = store.config.endpoints(registry);
-    for host in endpoints {
-        let is_mirror = host != registry;
-        // Credentials of the request are those of its registry.
-        let credentials = if is_mirror { None } else { request.credentials.clone() };
-        match pull_from(&store, &request.image, &host, credentials, &progress).await {
-            Err(cause) if is_mirror && cause.is_registrys() => {
-                tracing::warn!(image = %request.image, mirror = host, %cause, "cannot pull from a mirror");
+    for endpoint in store.config.endpoints(request.image.registry()) {
+        let pulled = Pull { store: &store, request: &request, endpoint: &endpoint, progress: &progress }.run().await;
+        if matches!(pulled, Err(Cause::Download(DownloadError::Certificate(_)))) {
+            store.clients.forget(&endpoint.host);
+        }
+        match pulled {
+            Err(cause) if endpoint.is_mirror && cause.is_registrys() => {
+                tracing::warn!(image = %request.image, mirror = endpoint.host, %cause, "cannot pull from a mirror");
             }
             pulled => return pulled.map_err(|cause| request.error(cause)),
         }
@@ -81,42 +102,115 @@ pub(crate) async fn pull(store: Arc<Shared>, request: PullRequest, progress: Pro
     Err(request.error(Cause::NotFound))
 }
 
-async fn pull_from(
-    store: &Shared,
-    image: &Reference,
-    host: &str,
-    credentials: Option<Credentials>,
-    progress: &ProgressSender,
-) -> Result<Image, Cause> {
-    let repository = Repository::new(&store.clients, &store.config, host, image.repository(), credentials).await?;
-    let (manifest, digest) = manifest_for_this_machine(&repository, image).await?;
-    let Manifest::Image { config, layers } = Manifest::parse(&manifest)? else {
-        return Err(Cause::Invalid("its index leads to another index".to_owned()));
-    };
-    let content = repository.small_blob(&config, MAX_CONFIG).await?;
-    let download = Download { store, repository: &repository, progress, received: AtomicU64::new(0) };
-    let layers = layers.into_iter().map(|blob| RemoteLayer { download: &download, blob }).collect();
-    let names = [image.clone(), image.with_digest(digest)];
-    install(store, &content, layers, &names).await
+/// A pull from one server.
+struct Pull<'a> {
+    store: &'a Shared,
+    request: &'a PullRequest,
+    endpoint: &'a Endpoint,
+    progress: &'a ProgressSender,
 }
 
-/// An image's manifest, and the digest of what its name stands for: that manifest, or an index with those for other machines.
-pub(crate) async fn manifest_for_this_machine(repository: &Repository, image: &Reference) -> Result<(Vec<u8>, Digest), Cause> {
-    let mut manifest = repository.manifest(&image.manifest()).await?;
-    let digest = Digest::of(&manifest);
+/// What a name means at present.
+enum Lookup {
+    Present(Image),
+    Missing(Resolved),
+}
+
+impl Pull<'_> {
+    /// Tries the sources of credentials in order. Without `auth_soft_fail`, the first credentials that are found decide.
+    async fn run(&self) -> Result<Image, Cause> {
+        // Credentials of the request are those of its registry.
+        let given = self.request.credentials.clone().filter(|_| !self.endpoint.is_mirror).map(Login::Given);
+        let mut tried: Vec<Option<Credentials>> = Vec::new();
+        let mut refusal = None;
+        for login in given.into_iter().chain([Login::Node, Login::User, Login::Anonymous]) {
+            let found = login.find(&self.store.config, &self.endpoint.host).await;
+            let is_anonymous = matches!(found, Ok(None));
+            let pulled = match found {
+                Ok(credentials) if tried.contains(&credentials) => continue,
+                Ok(credentials) => {
+                    tried.push(credentials.clone());
+                    Box::pin(self.run_with(credentials)).await
+                }
+                Err(cause) => Err(cause),
+            };
+            match pulled {
+                Err(cause) if cause.is_about_credentials() && is_anonymous => refusal = refusal.or(Some(cause)),
+                Err(cause) if cause.is_about_credentials() && self.request.auth_soft_fail => {
+                    tracing::warn!(image = %self.request.image, %cause, "trying without these credentials");
+                    refusal = Some(cause);
+                }
+                pulled => return pulled,
+            }
+        }
+        Err(refusal.unwrap_or(Cause::NotFound))
+    }
+
+    async fn run_with(&self, credentials: Option<Credentials>) -> Result<Image, Cause> {
+        let Self { store, request, endpoint, progress } = *self;
+        let image = &request.image;
+        let repository = Repository::new(&store.clients, &store.config, endpoint, image.repository(), credentials)?;
+        let is_present = store.find(image).is_some();
+        let has_fallback = is_present && request.policy == PullPolicy::IfChanged;
+        let tries = if has_fallback || endpoint.is_mirror { 1 } else { store.config.tries };
+        let limit = if has_fallback { CHECK_TIMEOUT } else { Duration::MAX };
+        let lookup = tokio::time::timeout(limit, self.look_up(&repository, is_present, tries)).await;
+        let Resolved { digest, config, layers, .. } = match lookup.map_err(|_| Cause::TimedOut(limit))?? {
+            Lookup::Present(image) => return Ok(image),
+            Lookup::Missing(resolved) => resolved,
+        };
+        let content = repository.small_blob(&config, MAX_CONFIG).await?;
+        let download = Download { store, repository: &repository, progress, received: AtomicU64::new(0) };
+        let layers = layers.into_iter().map(|blob| RemoteLayer { download: &download, blob }).collect();
+        install(store, &content, layers, &[image.clone(), image.with_digest(digest)]).await
+    }
+
+    /// Avoids requests for manifests, which count towards rate limits.
+    async fn look_up(&self, repository: &Repository, is_present: bool, tries: u32) -> Result<Lookup, Cause> {
+        let image = &self.request.image;
+        if is_present
+            && let Some(digest) = repository.digest(&image.manifest(), tries).await?
+            && let Some(present) = self.store.find_by_manifest(image, digest)?
+        {
+            return Ok(Lookup::Present(present));
+        }
+        let root = repository.manifest(&image.manifest(), tries).await?;
+        if let Some(present) = self.store.find_by_manifest(image, Digest::of(&root))? {
+            return Ok(Lookup::Present(present));
+        }
+        resolve(repository, image, root, tries).await.map(Lookup::Missing)
+    }
+}
+
+/// The image for this machine.
+pub(crate) struct Resolved {
+    /// The digest of what the image's name stands for: its manifest, or an index with those for other machines.
+    pub digest: Digest,
+    pub manifest: Vec<u8>,
+    pub config: Descriptor,
+    pub layers: Vec<Descriptor>,
+}
+
+/// Follows indexes. `root`: the manifest or index that the registry has under the image's name.
+pub(crate) async fn resolve(repository: &Repository, image: &Reference, root: Vec<u8>, tries: u32) -> Result<Resolved, Cause> {
+    let digest = Digest::of(&root);
     if let Some(expected) = image.digest() {
         check_digest(expected, digest)?;
     }
-    if let Manifest::Index(manifests) = Manifest::parse(&manifest)? {
-        let selected = select(&manifests, &Platform::host())?;
-        manifest = repository.manifest(&selected.digest.to_string()).await?;
-        check_digest(selected.digest, Digest::of(&manifest))?;
+    let mut manifest = root;
+    for _ in 0..=MAX_INDEXES {
+        let selected = match Manifest::parse(&manifest)? {
+            Manifest::Image { config, layers } => return Ok(Resolved { digest, manifest, config, layers }),
+            Manifest::Index(manifests) => select(&manifests, &Machine::host())?.digest,
+        };
+        manifest = repository.manifest(&selected.to_string(), tries).await?;
+        check_digest(selected, Digest::of(&manifest))?;
     }
-    Ok((manifest, digest))
+    Err(Cause::Invalid(format!("its index leads through more than {MAX_INDEXES} other indexes")))
 }
 
 fn check_digest(expected: Digest, received: Digest) -> Result<(), Cause> {
-    if expected == received { Ok(()) } else { Err(crate::download::DownloadError::WrongDigest { expected, received }.into()) }
+    if expected == received { Ok(()) } else { Err(DownloadError::WrongDigest { expected, received }.into()) }
 }
 
 struct Download<'a> {

@@ -9,10 +9,9 @@ use serde_json::json;
 
 use crate::digest::Digest;
 use crate::error::{Cause, ImageError};
-use crate::manifest::Manifest;
-use crate::pull::{PullRequest, manifest_for_this_machine};
+use crate::pull::{PullRequest, Resolved, resolve};
 use crate::reference::Reference;
-use crate::registry::{Clients, RegistryConfig, Repository};
+use crate::registry::{Clients, Endpoint, Login, RegistryConfig, Repository};
 
 const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 
@@ -22,11 +21,11 @@ pub async fn save(image: &Reference, archive: &Path, scratch: &Path, config: &Re
 }
 
 async fn save_from_registry(image: &Reference, archive: &Path, scratch: &Path, config: &RegistryConfig) -> Result<(), Cause> {
-    let repository = Repository::new(&Clients::default(), config, image.registry(), image.repository(), None).await?;
-    let (manifest, _) = manifest_for_this_machine(&repository, image).await?;
-    let Manifest::Image { config, layers } = Manifest::parse(&manifest)? else {
-        return Err(Cause::Invalid("its index leads to another index".to_owned()));
-    };
+    let endpoint = Endpoint::of_registry(config, image.registry());
+    let credentials = Login::Node.find(config, &endpoint.host).await?;
+    let repository = Repository::new(&Clients::default(), config, &endpoint, image.repository(), credentials)?;
+    let root = repository.manifest(&image.manifest(), config.tries).await?;
+    let Resolved { manifest, config, layers, .. } = resolve(&repository, image, root, config.tries).await?;
     let blobs = scratch.join("blobs/sha256");
     fs::create_dir_all(&blobs)?;
     for blob in layers.iter().chain([&config]) {

@@ -9,17 +9,22 @@
 mod client;
 mod error;
 mod part;
+mod response;
+mod trust;
 
 use std::path::Path;
 use std::time::Duration;
 
-use reqwest::header::{CONTENT_RANGE, ETAG, HeaderMap, HeaderValue, IF_RANGE, RANGE, RETRY_AFTER};
+use reqwest::header::{CONTENT_RANGE, ETAG, HeaderMap, HeaderValue, IF_RANGE, RANGE};
 use reqwest::{Client, Response, StatusCode};
 
 pub use client::{ClientOptions, client, is_loopback};
 pub use error::DownloadError;
+pub(crate) use error::shown_reason;
 use pannier_util::backoff::Backoff;
 use part::Part;
+pub(crate) use response::is_same_server;
+pub use response::{send, success, success_or_reason};
 
 use crate::digest::Digest;
 
@@ -27,7 +32,7 @@ use crate::digest::Digest;
 const FIRST_DELAY: Duration = Duration::from_millis(250);
 const MAX_DELAY: Duration = Duration::from_secs(15);
 
-/// The maximum delay that a server can request.
+/// How long a server can ask to wait, in total. A rate limit that lasts longer is reported at once.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 
 /// A source of content.
@@ -45,7 +50,7 @@ pub struct Location<'a> {
 
 impl Source for Location<'_> {
     async fn open(&self, headers: HeaderMap) -> Result<Response, DownloadError> {
-        success(self.client.get(self.url).headers(self.headers.clone()).headers(headers).send().await?)
+        success(send(self.client.get(self.url).headers(self.headers.clone()).headers(headers)).await?)
     }
 }
 
@@ -195,39 +200,36 @@ struct Failures {
     count: u32,
     limit: u32,
     backoff: Backoff,
+    /// The sum of the delays that the server has asked for.
+    requested: Duration,
 }
 
 impl Failures {
     fn new(limit: u32) -> Self {
-        Self { count: 0, limit, backoff: Backoff::new(FIRST_DELAY, MAX_DELAY) }
+        Self { count: 0, limit, backoff: Backoff::new(FIRST_DELAY, MAX_DELAY), requested: Duration::ZERO }
     }
 
     fn reset(&mut self) {
         self.count = 0;
         self.backoff.reset();
+        self.requested = Duration::ZERO;
     }
 
     /// Waits before the next attempt. Returns the error if there should be none.
     async fn wait_after(&mut self, error: DownloadError) -> Result<(), DownloadError> {
         self.count += 1;
-        if !error.is_temporary() || self.count >= self.limit {
+        let requested = error.retry_after().unwrap_or_default();
+        self.requested = self.requested.saturating_add(requested);
+        // Certificates and clocks are not corrected within seconds.
+        let is_brief = error.is_temporary() && !matches!(error, DownloadError::Certificate(_)) && self.requested <= MAX_RETRY_AFTER;
+        if !is_brief || self.count >= self.limit {
             return Err(error);
         }
-        let delay = self.backoff.next_delay();
-        let delay = error.retry_after().map_or(delay, |wanted| wanted.clamp(delay, MAX_RETRY_AFTER));
+        let delay = self.backoff.next_delay().max(requested);
         tracing::debug!(%error, ?delay, "a download is tried again");
         tokio::time::sleep(delay).await;
         Ok(())
     }
-}
-
-/// Returns the response if its status is a success, else an error with the status.
-pub fn success(response: Response) -> Result<Response, DownloadError> {
-    if response.status().is_success() {
-        return Ok(response);
-    }
-    let retry_after = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-    Err(DownloadError::Status { code: response.status().as_u16(), retry_after: retry_after.map(Duration::from_secs) })
 }
 
 /// The first number of a range such as `bytes 100-199/200`.

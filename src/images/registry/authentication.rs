@@ -4,8 +4,8 @@ use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::{Client, Response, Url};
 use serde::Deserialize;
 
-use super::Credentials;
 use super::challenge::Challenge;
+use super::{Credentials, refusal};
 use crate::download::{self, DownloadError, Source};
 
 /// The response of a token service. Docker Hub sends both fields, Harbor leaves one empty, and others send only one.
@@ -20,43 +20,81 @@ fn parse_token(response: &[u8]) -> Option<String> {
     [access_token, token].into_iter().flatten().find(|token| !token.is_empty())
 }
 
-/// The value of `Authorization` for requests to `repository`. `None`: the registry requires credentials, and there are none.
+/// The value of `Authorization` for requests to `repository`. `None`: the registry requires credentials, and there are none. `origin`: the
+/// URL that sent the challenge.
+///
+/// The lifetime of a token is not tracked: a registry challenges an expired one.
 pub async fn authorize(
     client: &Client,
-    challenge: &Challenge,
+    (origin, challenge): (&Url, &Challenge),
     repository: &str,
     credentials: Option<&Credentials>,
-    tries: u32,
 ) -> Result<Option<HeaderValue>, DownloadError> {
-    let (realm, service) = match challenge {
-        Challenge::Basic => return credentials.and_then(basic).transpose(),
-        Challenge::Bearer { realm, service } => (realm, service.as_deref().unwrap_or_default()),
+    let (realm, service, named_scopes) = match (challenge, credentials) {
+        (_, Some(Credentials::RegistryToken(token))) => return header(format!("Bearer {token}")).map(Some),
+        (Challenge::Basic, Some(Credentials::Password { username, password })) => return basic(username, password).map(Some),
+        (Challenge::Basic, _) => return Ok(None),
+        (Challenge::Bearer { realm, service, scope }, _) => (realm, service.as_deref(), scope.as_deref().unwrap_or_default()),
     };
-    let invalid = |what: &str| DownloadError::Other(format!("the registry names an invalid {what} for tokens"));
-    let mut url = Url::parse(realm).map_err(|_| invalid("address"))?;
-    let scope = format!("repository:{repository}:pull");
-    let mut headers = HeaderMap::new();
-    let mut body = None;
-    if let Some(Credentials::IdentityToken(token)) = credentials {
-        let mut form = Url::parse("form:").map_err(|_| invalid("form"))?;
-        form.query_pairs_mut().extend_pairs([
-            ("grant_type", "refresh_token"),
-            ("client_id", "pannier"),
-            ("service", service),
-            ("scope", &scope),
-            ("refresh_token", token),
-        ]);
-        body = form.query().map(str::to_owned);
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
-    } else {
-        url.query_pairs_mut().extend_pairs([("service", service), ("scope", &scope)]);
-        if let Some(header) = credentials.and_then(basic).transpose()? {
-            headers.insert(AUTHORIZATION, header);
+    let url = origin.join(realm).map_err(|_| DownloadError::Other("the registry names an invalid address for tokens".to_owned()))?;
+    // Behind a proxy, the repository may have another name than the one that was asked for.
+    let own_scope = format!("repository:{repository}:pull");
+    let scopes = [own_scope.as_str()].into_iter().chain(named_scopes.split_whitespace().filter(|scope| *scope != own_scope)).collect();
+    let tokens = TokenService { client, url, service, scopes };
+    let response = match credentials {
+        Some(Credentials::Password { username, password }) => tokens.get(Some((username.as_str(), password.as_str()))).await,
+        Some(Credentials::IdentityToken(token)) => match tokens.refresh(token).await {
+            // Not all services support OAuth 2.
+            Err(DownloadError::Status { code: 404 | 405, .. }) => tokens.get(Some(("<token>", token.as_str()))).await,
+            response => response,
+        },
+        Some(Credentials::RegistryToken(_)) | None => tokens.get(None).await,
+    };
+    let response = response.map_err(|error| match error {
+        // OAuth 2 refuses a grant with 400.
+        DownloadError::Status { code: 400, reason, .. } if credentials.is_some() => {
+            DownloadError::Status { code: 401, retry_after: None, reason }
         }
-    }
-    let (_, answer) = download::to_memory(&TokenRequest { client, url, headers, body }, 1024 * 1024, tries).await?;
-    let token = parse_token(&answer).ok_or_else(|| invalid("answer"))?;
+        // This does not mean that the image is missing.
+        DownloadError::Status { code: 404, .. } => DownloadError::Other(format!("the registry's token service is missing: {error}")),
+        error => error,
+    })?;
+    let token = parse_token(&response).ok_or_else(|| DownloadError::Other("the registry's token service sent no token".to_owned()))?;
     header(format!("Bearer {token}")).map(Some)
+}
+
+struct TokenService<'a> {
+    client: &'a Client,
+    url: Url,
+    service: Option<&'a str>,
+    scopes: Vec<&'a str>,
+}
+
+impl TokenService<'_> {
+    /// The request that all services support. `login`: user name and password.
+    async fn get(&self, login: Option<(&str, &str)>) -> Result<Vec<u8>, DownloadError> {
+        let mut url = self.url.clone();
+        url.query_pairs_mut()
+            .extend_pairs(self.service.map(|service| ("service", service)))
+            .extend_pairs(self.scopes.iter().map(|scope| ("scope", *scope)));
+        let mut headers = HeaderMap::new();
+        if let Some((username, password)) = login {
+            headers.insert(AUTHORIZATION, basic(username, password)?);
+        }
+        TokenRequest { client: self.client, url, headers, body: None }.send().await
+    }
+
+    /// Exchanges a refresh token by OAuth 2.
+    async fn refresh(&self, token: &str) -> Result<Vec<u8>, DownloadError> {
+        let mut form = self.url.clone();
+        form.query_pairs_mut()
+            .clear()
+            .extend_pairs([("grant_type", "refresh_token"), ("client_id", "pannier"), ("refresh_token", token)])
+            .extend_pairs(self.service.map(|service| ("service", service)))
+            .append_pair("scope", &self.scopes.join(" "));
+        let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"))]);
+        TokenRequest { client: self.client, url: self.url.clone(), headers, body: form.query().map(str::to_owned) }.send().await
+    }
 }
 
 struct TokenRequest<'a> {
@@ -66,21 +104,26 @@ struct TokenRequest<'a> {
     body: Option<String>,
 }
 
+impl TokenRequest<'_> {
+    /// Makes one attempt: the request that needs the token is repeated as a whole.
+    async fn send(self) -> Result<Vec<u8>, DownloadError> {
+        download::to_memory(&self, 1024 * 1024, 1).await.map(|(_, response)| response)
+    }
+}
+
 impl Source for TokenRequest<'_> {
     async fn open(&self, _: HeaderMap) -> Result<Response, DownloadError> {
         let request = match &self.body {
             Some(body) => self.client.post(self.url.clone()).body(body.clone()),
             None => self.client.get(self.url.clone()),
         };
-        download::success(request.headers(self.headers.clone()).send().await?)
+        download::success_or_reason(download::send(request.headers(self.headers.clone())).await?, refusal::reason).await
     }
 }
 
-fn basic(credentials: &Credentials) -> Option<Result<HeaderValue, DownloadError>> {
+fn basic(username: &str, password: &str) -> Result<HeaderValue, DownloadError> {
     use base64::Engine as _;
-    let Credentials::Password { username, password } = credentials else { return None };
-    let encoded = base64::engine::general_purpose::STANDARD.encode(format!("{username}:{password}"));
-    Some(header(format!("Basic {encoded}")))
+    header(format!("Basic {}", base64::engine::general_purpose::STANDARD.encode(format!("{username}:{password}"))))
 }
 
 fn header(value: String) -> Result<HeaderValue, DownloadError> {

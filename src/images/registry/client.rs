@@ -5,13 +5,13 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use reqwest::header::{ACCEPT, AUTHORIZATION, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
-use reqwest::{Client, Response, StatusCode};
+use reqwest::{Client, Method, Response, StatusCode, Url};
 
 use super::authentication::authorize;
 use super::challenge::Challenge;
-use super::{Credentials, RegistryConfig, credentials};
+use super::{Credentials, Endpoint, RegistryConfig, refusal};
 use crate::digest::Digest;
-use crate::download::{self, ClientOptions, DownloadError, Expected, Source, is_loopback};
+use crate::download::{self, ClientOptions, DownloadError, Expected, Source, is_loopback, is_same_server};
 use crate::error::Cause;
 use crate::manifest::{self, Descriptor};
 
@@ -28,16 +28,22 @@ impl Clients {
         if let Some(client) = clients.get(host) {
             return Ok(client.clone());
         }
-        let ca = config.registries.get(host).and_then(|options| options.ca.clone());
+        let ca = config.options(host).and_then(|options| options.ca.clone());
         let client = download::client(&ClientOptions { ca, proxies: !is_loopback(host), insecure: false, inactivity: config.inactivity })?;
         clients.insert(host.to_owned(), client.clone());
         Ok(client)
+    }
+
+    /// The next client for this host reads the trusted certificates again.
+    pub fn forget(&self, host: &str) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(host);
     }
 }
 
 pub struct Repository {
     client: Client,
-    base_url: String,
+    /// The URL of the API, with a final slash.
+    api: Url,
     name: String,
     credentials: Option<Credentials>,
     /// The header that the registry last accepted.
@@ -46,32 +52,38 @@ pub struct Repository {
 }
 
 impl Repository {
-    /// `own_credentials` take precedence over the credentials in the node's configuration.
-    pub async fn new(
+    pub fn new(
         clients: &Clients,
         config: &RegistryConfig,
-        host: &str,
+        endpoint: &Endpoint,
         name: &str,
-        own_credentials: Option<Credentials>,
+        credentials: Option<Credentials>,
     ) -> Result<Self, Cause> {
-        let credentials = match own_credentials {
-            Some(credentials) => Some(credentials),
-            None => credentials::find(config, host).await.map_err(Cause::Credentials)?,
-        };
+        let api = format!("{}/", endpoint.api).parse::<Url>();
         Ok(Self {
-            client: clients.get(config, host)?,
-            base_url: config.base_url(host),
-            name: name.to_owned(),
+            client: clients.get(config, &endpoint.host)?,
+            api: api.map_err(|error| DownloadError::Other(format!("its address is not valid: {error}")))?,
+            name: format!("{}{name}", endpoint.prefix),
             credentials,
             authorization: Mutex::default(),
             tries: config.tries,
         })
     }
 
+    /// The digest of the manifest or index with this tag. Docker Hub does not count this request as a pull. `None`: the registry does not
+    /// tell; a request for the manifest then gets it, or an error with an explanation.
+    pub async fn digest(&self, reference: &str, tries: u32) -> Result<Option<Digest>, Cause> {
+        let resource = Resource { method: Method::HEAD, ..self.manifest_resource(reference) };
+        match download::to_memory(&resource, MAX_MANIFEST, tries).await {
+            Ok((headers, _)) => Ok(headers.get("docker-content-digest").and_then(|value| value.to_str().ok()?.parse().ok())),
+            Err(DownloadError::Status { code, .. }) if code != 429 => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// The manifest or index with this tag or digest.
-    pub async fn manifest(&self, reference: &str) -> Result<Vec<u8>, Cause> {
-        let resource = Resource { repository: self, path: format!("manifests/{reference}"), accept: Some(manifest::ACCEPTED) };
-        match download::to_memory(&resource, MAX_MANIFEST, self.tries).await {
+    pub async fn manifest(&self, reference: &str, tries: u32) -> Result<Vec<u8>, Cause> {
+        match download::to_memory(&self.manifest_resource(reference), MAX_MANIFEST, tries).await {
             Ok((_, content)) => Ok(content),
             Err(DownloadError::Status { code: 404, .. }) => Err(Cause::NotFound),
             Err(error) => Err(self.explain(error)),
@@ -80,7 +92,7 @@ impl Repository {
 
     /// Downloads a blob to `target`. Resumes an earlier download.
     pub async fn blob(&self, blob: &Descriptor, target: &Path, progress: &(dyn Fn(u64) + Sync)) -> Result<(), Cause> {
-        let resource = Resource { repository: self, path: format!("blobs/{}", blob.digest), accept: None };
+        let resource = self.blob_resource(blob);
         let expected = Expected { digest: Some(blob.digest), size: Some(blob.size), max_size: blob.size, tries: self.tries };
         download::to_file(&resource, target, &expected, progress).await.map_err(|error| self.explain(error))?;
         Ok(())
@@ -88,19 +100,36 @@ impl Repository {
 
     /// Downloads a small blob to memory.
     pub async fn small_blob(&self, blob: &Descriptor, max_size: usize) -> Result<Vec<u8>, Cause> {
-        let resource = Resource { repository: self, path: format!("blobs/{}", blob.digest), accept: None };
+        let resource = self.blob_resource(blob);
         let (_, content) = download::to_memory(&resource, max_size, self.tries).await.map_err(|error| self.explain(error))?;
         let received = Digest::of(&content);
         if received == blob.digest { Ok(content) } else { Err(DownloadError::WrongDigest { expected: blob.digest, received }.into()) }
     }
 
+    fn manifest_resource(&self, reference: &str) -> Resource<'_> {
+        Resource { repository: self, method: Method::GET, path: format!("manifests/{reference}"), accept: Some(manifest::ACCEPTED) }
+    }
+
+    fn blob_resource(&self, blob: &Descriptor) -> Resource<'_> {
+        Resource { repository: self, method: Method::GET, path: format!("blobs/{}", blob.digest), accept: None }
+    }
+
     fn explain(&self, error: DownloadError) -> Cause {
-        match error {
-            DownloadError::Status { code: 401 | 403, .. } if self.credentials.is_some() => {
-                Cause::Unauthorized("the registry refuses the credentials")
-            }
-            DownloadError::Status { code: 401 | 403, .. } => Cause::Unauthorized("the image is missing, or the registry wants credentials"),
-            error => error.into(),
+        let DownloadError::Status { code: 401 | 403, reason, .. } = error else { return error.into() };
+        let problem = match self.credentials {
+            Some(_) => "the registry refuses the credentials",
+            None => "the image is missing, or the registry wants credentials",
+        };
+        Cause::Unauthorized { problem, reason }
+    }
+
+    /// The challenge of the API's root. Some registries send none for a private repository, but pretend that it does not exist.
+    async fn general_challenge(&self) -> Option<Challenge> {
+        let response = download::send(self.client.get(self.api.clone())).await.ok()?;
+        match challenge(&response).filter(|_| is_same_server(&self.api, response.url()))? {
+            // The scope is only an example.
+            Challenge::Bearer { realm, service, .. } => Some(Challenge::Bearer { realm, service, scope: None }),
+            Challenge::Basic => Some(Challenge::Basic),
         }
     }
 
@@ -109,42 +138,58 @@ impl Repository {
     }
 }
 
+fn challenge(response: &Response) -> Option<Challenge> {
+    let headers = response.headers().get_all(WWW_AUTHENTICATE).iter().map(|header| String::from_utf8_lossy(header.as_bytes()));
+    Challenge::parse(&headers.collect::<Vec<_>>().join(",")).filter(|_| response.status() == StatusCode::UNAUTHORIZED)
+}
+
 struct Resource<'a> {
     repository: &'a Repository,
+    method: Method,
     path: String,
     accept: Option<&'static str>,
 }
 
 impl Resource<'_> {
-    async fn send(&self, headers: &HeaderMap) -> Result<Response, DownloadError> {
-        let Repository { client, base_url, name, .. } = self.repository;
-        let mut request = client.get(format!("{base_url}/v2/{name}/{}", self.path)).headers(headers.clone());
+    async fn send(&self, url: &str, headers: &HeaderMap, authorization: Option<HeaderValue>) -> Result<Response, DownloadError> {
+        let mut request = self.repository.client.request(self.method.clone(), url).headers(headers.clone());
         if let Some(accept) = self.accept {
             request = request.header(ACCEPT, accept);
         }
-        if let Some(authorization) = self.repository.authorization() {
+        if let Some(authorization) = authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        Ok(request.send().await?)
+        download::send(request).await
+    }
+
+    /// Tokens expire during long downloads, so any request may be challenged.
+    async fn send_authorized(&self, headers: &HeaderMap) -> Result<Response, DownloadError> {
+        let Repository { client, api, name, credentials, .. } = self.repository;
+        let url = format!("{api}{name}/{}", self.path);
+        let previous = self.repository.authorization();
+        let has_unused_credentials = previous.is_none() && credentials.is_some();
+        let response = self.send(&url, headers, previous).await?;
+        let mut challenge = challenge(&response);
+        let origin = response.url().clone();
+        if !is_same_server(api, &origin) {
+            // Vanity domains redirect to another registry. It does not get the credentials.
+            let Some(challenge) = challenge else { return Ok(response) };
+            let Some(authorization) = authorize(client, (&origin, &challenge), name, None).await? else { return Ok(response) };
+            return self.send(origin.as_str(), headers, Some(authorization)).await;
+        }
+        if challenge.is_none() && has_unused_credentials && matches!(response.status().as_u16(), 401 | 403 | 404) {
+            challenge = self.repository.general_challenge().await;
+        }
+        let Some(challenge) = challenge else { return Ok(response) };
+        let Some(authorization) = authorize(client, (&origin, &challenge), name, credentials.as_ref()).await? else { return Ok(response) };
+        *self.repository.authorization.lock().unwrap_or_else(PoisonError::into_inner) = Some(authorization.clone());
+        self.send(&url, headers, Some(authorization)).await
     }
 }
 
 impl Source for Resource<'_> {
-    /// Tokens expire during long downloads, so any request may be challenged.
     async fn open(&self, headers: HeaderMap) -> Result<Response, DownloadError> {
-        let response = self.send(&headers).await?;
-        if response.status() != StatusCode::UNAUTHORIZED {
-            return download::success(response);
-        }
-        let challenges = response.headers().get_all(WWW_AUTHENTICATE);
-        let Some(challenge) = challenges.iter().find_map(|header| Challenge::parse(header.to_str().ok()?)) else {
-            return download::success(response);
-        };
-        let Repository { client, name, credentials, tries, .. } = self.repository;
-        let Some(authorization) = authorize(client, &challenge, name, credentials.as_ref(), *tries).await? else {
-            return download::success(response);
-        };
-        *self.repository.authorization.lock().unwrap_or_else(PoisonError::into_inner) = Some(authorization);
-        download::success(self.send(&headers).await?)
+        // Boxed, since the future is large and part of many others.
+        download::success_or_reason(Box::pin(self.send_authorized(&headers)).await?, refusal::reason).await
     }
 }

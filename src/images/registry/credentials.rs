@@ -1,5 +1,7 @@
 //! Finds the credentials for a registry.
 
+use std::env;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -8,27 +10,53 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
 use super::docker_config::{DOCKER_HUB_KEY, DockerConfig};
-use super::{Credentials, RegistryConfig};
+use super::{Credentials, RegistryConfig, registry_of};
+use crate::error::Cause;
 use crate::reference::DOCKER_HUB;
 
 const HELPER_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// A source of credentials.
+#[derive(Debug, Clone)]
+pub enum Login {
+    Given(Credentials),
+    /// The node's configuration.
+    Node,
+    /// What `docker login` has stored for this user, unless the node's configuration names another file.
+    User,
+    Anonymous,
+}
+
+impl Login {
+    pub async fn find(&self, config: &RegistryConfig, registry: &str) -> Result<Option<Credentials>, Cause> {
+        let found = match self {
+            Self::Given(credentials) => Ok(Some(credentials.clone())),
+            Self::Node => of_node(config, registry).await,
+            Self::User => match users_file().filter(|_| config.docker_config.is_none()) {
+                Some(path) => of_docker(&path, registry).await,
+                None => Ok(None),
+            },
+            Self::Anonymous => Ok(None),
+        };
+        found.map_err(Cause::Credentials)
+    }
+}
+
+fn users_file() -> Option<PathBuf> {
+    let directory = env::var_os("DOCKER_CONFIG").map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(".docker")))?;
+    Some(directory.join("config.json"))
+}
+
 /// Looks for credentials in this order: the node's configuration for the registry, Docker's `config.json` (its helpers first, as in
 /// Docker), and the node's helper.
-pub async fn find(config: &RegistryConfig, registry: &str) -> Result<Option<Credentials>, String> {
-    if let Some(credentials) = config.registries.get(registry).and_then(|options| options.credentials.clone()) {
+async fn of_node(config: &RegistryConfig, registry: &str) -> Result<Option<Credentials>, String> {
+    if let Some(credentials) = config.options(registry).and_then(|options| options.credentials.clone()) {
         return Ok(Some(credentials));
     }
-    if let Some(path) = &config.docker_config {
-        let docker = DockerConfig::read(path)?;
-        if let Some(helper) = docker.helper(registry)
-            && let Some(credentials) = ask(helper, registry).await?
-        {
-            return Ok(Some(credentials));
-        }
-        if let Some(credentials) = docker.credentials(registry) {
-            return Ok(Some(credentials));
-        }
+    if let Some(path) = &config.docker_config
+        && let Some(credentials) = of_docker(path, registry).await?
+    {
+        return Ok(Some(credentials));
     }
     match &config.credential_helper {
         Some(helper) => ask(helper, registry).await,
@@ -36,10 +64,21 @@ pub async fn find(config: &RegistryConfig, registry: &str) -> Result<Option<Cred
     }
 }
 
+async fn of_docker(path: &Path, registry: &str) -> Result<Option<Credentials>, String> {
+    let docker = DockerConfig::read(path)?;
+    if let Some(helper) = docker.helper(registry)
+        && let Some(credentials) = ask(helper, registry).await?
+    {
+        return Ok(Some(credentials));
+    }
+    Ok(docker.credentials(registry))
+}
+
 /// The output of a credential helper.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Answer {
+    #[serde(default)]
     username: String,
     secret: String,
 }
@@ -48,10 +87,12 @@ struct Answer {
 /// credentials.
 async fn ask(helper: &str, registry: &str) -> Result<Option<Credentials>, String> {
     let program = format!("docker-credential-{helper}");
-    let key = if registry == DOCKER_HUB { DOCKER_HUB_KEY } else { registry };
+    let key = if registry_of(registry) == DOCKER_HUB { DOCKER_HUB_KEY } else { registry };
     let run = async {
         let mut command = Command::new(&program);
-        command.arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
+        command.arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        // Helpers keep their settings there, and systemd does not set the variable for services.
+        command.envs(env::home_dir().map(|home| ("HOME", home)));
         let mut child = command.spawn()?;
         if let Some(mut input) = child.stdin.take() {
             // Errors are ignored: the helper may answer without reading its input.
@@ -64,12 +105,16 @@ async fn ask(helper: &str, registry: &str) -> Result<Option<Credentials>, String
         Err(_) => return Err(format!("{program} did not answer within {} s", HELPER_TIMEOUT.as_secs())),
     };
     if !output.status.success() {
-        let message: String = String::from_utf8_lossy(&output.stdout).trim().chars().take(200).collect();
+        let message = if output.stdout.is_empty() { &output.stderr } else { &output.stdout };
+        let message: String = String::from_utf8_lossy(message).trim().chars().take(200).collect();
         // Docker's protocol defines this message.
         return if message.contains("credentials not found") { Ok(None) } else { Err(format!("{program} failed: {message}")) };
     }
     let answer: Answer = serde_json::from_slice(&output.stdout).map_err(|_| format!("{program} did not answer with credentials"))?;
-    Ok(Some(if answer.username == "<token>" {
+    if answer.secret.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(if matches!(answer.username.as_str(), "<token>" | "") {
         Credentials::IdentityToken(answer.secret)
     } else {
         Credentials::Password { username: answer.username, password: answer.secret }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
 use serde::Deserialize;
 
-use super::Credentials;
-use crate::reference::DOCKER_HUB;
+use super::{Credentials, find_registry};
+use crate::text;
 
 /// The name of Docker Hub in this file and for credential helpers.
 pub const DOCKER_HUB_KEY: &str = "https://index.docker.io/v1/";
@@ -16,19 +16,20 @@ pub const DOCKER_HUB_KEY: &str = "https://index.docker.io/v1/";
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct DockerConfig {
-    auths: BTreeMap<String, Auth>,
-    cred_helpers: BTreeMap<String, String>,
-    creds_store: String,
+    auths: Option<BTreeMap<String, Auth>>,
+    cred_helpers: Option<BTreeMap<String, String>>,
+    creds_store: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Auth {
     /// `username:password` in base64.
-    auth: String,
-    username: String,
-    password: String,
-    identitytoken: String,
+    auth: Option<String>,
+    username: Option<String>,
+    password: Option<String>,
+    identitytoken: Option<String>,
+    registrytoken: Option<String>,
 }
 
 impl std::fmt::Debug for Auth {
@@ -41,9 +42,10 @@ impl DockerConfig {
     /// Reads the file. A missing file counts as empty.
     pub fn read(path: &Path) -> Result<Self, String> {
         let error = |reason: String| format!("cannot read the credentials in {}: {reason}", path.display());
-        match std::fs::read(path) {
+        match text::read(path) {
+            Ok(content) if content.trim().is_empty() => Ok(Self::default()),
             // The parser's message may quote secrets from the file, so only the position is reported.
-            Ok(content) => serde_json::from_slice(&content)
+            Ok(content) => serde_json::from_str(&content)
                 .map_err(|fault| error(format!("invalid JSON at line {}, column {}", fault.line(), fault.column()))),
             Err(fault) if fault.kind() == std::io::ErrorKind::NotFound => Ok(Self::default()),
             Err(fault) => Err(error(fault.to_string())),
@@ -52,30 +54,28 @@ impl DockerConfig {
 
     /// The credential helper for this registry.
     pub fn helper(&self, registry: &str) -> Option<&str> {
-        let own = self.cred_helpers.iter().find(|(key, _)| host(key) == registry).map(|(_, helper)| helper.as_str());
-        own.or_else(|| Some(self.creds_store.as_str()).filter(|store| !store.is_empty()))
+        // An empty name exempts a registry from the general helper.
+        let own = self.cred_helpers.as_ref().and_then(|helpers| find_registry(helpers, registry));
+        own.or(self.creds_store.as_ref()).map(String::as_str).filter(|helper| !helper.is_empty())
     }
 
     pub fn credentials(&self, registry: &str) -> Option<Credentials> {
-        let (_, auth) = self.auths.iter().find(|(key, _)| host(key) == registry)?;
-        if !auth.identitytoken.is_empty() {
-            return Some(Credentials::IdentityToken(auth.identitytoken.clone()));
+        let auth = find_registry(self.auths.as_ref()?, registry)?;
+        let given = |field: &Option<String>| field.clone().filter(|value| !value.is_empty());
+        if let Some(token) = given(&auth.registrytoken) {
+            return Some(Credentials::RegistryToken(token));
         }
-        if !auth.username.is_empty() {
-            return Some(Credentials::Password { username: auth.username.clone(), password: auth.password.clone() });
+        if let Some(token) = given(&auth.identitytoken) {
+            return Some(Credentials::IdentityToken(token));
         }
-        let decoded = String::from_utf8(STANDARD.decode(&auth.auth).ok()?).ok()?;
-        let (username, password) = decoded.split_once(':')?;
-        Some(Credentials::Password { username: username.to_owned(), password: password.trim_end_matches('\0').to_owned() })
-    }
-}
-
-/// The registry's host. Keys are hosts; in old files, they are URLs.
-fn host(key: &str) -> &str {
-    let key = key.strip_prefix("https://").or_else(|| key.strip_prefix("http://")).unwrap_or(key);
-    match key.split('/').next().unwrap_or(key) {
-        "index.docker.io" | "registry-1.docker.io" => DOCKER_HUB,
-        host => host,
+        let Some(encoded) = given(&auth.auth) else {
+            return Some(Credentials::Password { username: given(&auth.username)?, password: given(&auth.password).unwrap_or_default() });
+        };
+        // `base64` wraps lines, and `echo` adds a line end.
+        let encoded: String = encoded.chars().filter(|c| !c.is_whitespace() && *c != '=').collect();
+        let decoded = String::from_utf8(STANDARD_NO_PAD.decode(encoded).ok()?).ok()?;
+        let (username, password) = decoded.trim_end_matches(['\0', '\r', '\n']).split_once(':')?;
+        Some(Credentials::Password { username: username.to_owned(), password: password.to_owned() })
     }
 }
 
@@ -93,6 +93,7 @@ mod tests {
         let password =
             |username: &str, password: &str| Some(Credentials::Password { username: username.into(), password: password.into() });
         assert!(config.credentials("docker.io") == password("me", "se:cret"));
+        assert!(config.credentials("registry-1.docker.io") == password("me", "se:cret"));
         assert!(config.credentials("ghcr.io") == Some(Credentials::IdentityToken("t".to_owned())));
         assert!(config.credentials("quay.io") == password("u", "p"));
         assert!(config.credentials("empty").is_none());

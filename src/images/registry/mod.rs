@@ -8,6 +8,8 @@ mod challenge;
 mod client;
 mod credentials;
 mod docker_config;
+mod endpoint;
+mod refusal;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,16 +17,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub(crate) use client::{Clients, Repository};
-
-use crate::download::is_loopback;
-use crate::reference::DOCKER_HUB;
+pub(crate) use credentials::Login;
+pub(crate) use endpoint::Endpoint;
+use endpoint::registry_of;
 
 /// The node's settings for registries.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RegistryConfig {
     /// Settings by host, with the port if image names include one: `docker.io`, `registry.example:5000`.
     pub registries: BTreeMap<String, RegistryOptions>,
-    /// Docker's `config.json`, used for `auths`, `credHelpers` and `credsStore`. Read for each pull.
+    /// Docker's `config.json`, used for `auths`, `credHelpers` and `credsStore`. Read for each pull. `None`: the file of this user is read
+    /// if a registry demands credentials.
     pub docker_config: Option<PathBuf>,
     /// The suffix of a program `docker-credential-<suffix>`, which is asked for credentials that are not configured elsewhere.
     pub credential_helper: Option<String>,
@@ -47,7 +50,7 @@ pub struct RegistryOptions {
     /// A PEM file with certificates to trust in addition to those of the system.
     pub ca: Option<PathBuf>,
     pub credentials: Option<Credentials>,
-    /// Registries (host and port) to try first, in this order. Their own settings are in [`RegistryConfig::registries`].
+    /// Registries (host and port, or a URL) to try first, in this order. Their own settings are in [`RegistryConfig::registries`].
     pub mirrors: Vec<String>,
 }
 
@@ -59,6 +62,8 @@ pub enum Credentials {
     },
     /// The token that `docker login` stores for some registries instead of a password.
     IdentityToken(String),
+    /// A token that is sent to the registry as it is.
+    RegistryToken(String),
 }
 
 impl fmt::Debug for Credentials {
@@ -68,20 +73,20 @@ impl fmt::Debug for Credentials {
 }
 
 impl RegistryConfig {
-    /// The hosts to try for an image of `registry`: its mirrors, then the registry itself.
-    pub(crate) fn endpoints(&self, registry: &str) -> Vec<String> {
-        let mirrors = self.registries.get(registry).map(|options| options.mirrors.clone()).unwrap_or_default();
-        mirrors.into_iter().chain([registry.to_owned()]).collect()
+    /// The servers to try for an image of `registry`: its mirrors, then the registry itself.
+    pub(crate) fn endpoints(&self, registry: &str) -> Vec<Endpoint> {
+        let mirrors = self.options(registry).into_iter().flat_map(|options| &options.mirrors);
+        mirrors.map(|mirror| Endpoint::of_mirror(self, mirror)).chain([Endpoint::of_registry(self, registry)]).collect()
     }
 
-    /// The URL of a registry's API.
-    fn base_url(&self, host: &str) -> String {
-        let plain = self.registries.get(host).and_then(|options| options.plain_http.or(options.ca.as_ref().map(|_| false)));
-        let scheme = if plain.unwrap_or_else(|| is_loopback(host)) { "http" } else { "https" };
-        // Docker Hub has a separate host for its API.
-        let host = if host == DOCKER_HUB { "registry-1.docker.io" } else { host };
-        format!("{scheme}://{host}")
+    fn options(&self, host: &str) -> Option<&RegistryOptions> {
+        find_registry(&self.registries, host)
     }
+}
+
+/// The value for a registry, under its own name or under another spelling.
+fn find_registry<'a, T>(values: &'a BTreeMap<String, T>, host: &str) -> Option<&'a T> {
+    values.get(host).or_else(|| values.iter().find(|(key, _)| registry_of(key) == registry_of(host)).map(|(_, value)| value))
 }
 
 #[cfg(test)]
@@ -108,7 +113,7 @@ mod tests {
             ("localhost.example", "https://localhost.example"),
             ("lab:5000", "http://lab:5000"),
         ] {
-            assert_eq!(config.base_url(host), url);
+            assert_eq!(Endpoint::of_registry(&config, host).api, format!("{url}/v2"));
         }
     }
 

@@ -83,11 +83,17 @@ impl Index {
                 record
             }
         };
+        self.name(digest, names)?;
+        Ok(record)
+    }
+
+    /// Gives names to an image of the index.
+    pub fn name(&mut self, digest: Digest, names: Vec<String>) -> io::Result<()> {
         if names.iter().any(|name| self.names.get(name) != Some(&digest)) {
             self.names.extend(names.into_iter().map(|name| (name, digest)));
             self.write_names()?;
         }
-        Ok(record)
+        Ok(())
     }
 
     pub fn remove(&mut self, digest: Digest) -> io::Result<()> {

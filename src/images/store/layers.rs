@@ -1,6 +1,6 @@
 //! The unpacked layers in the store.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io;
@@ -11,9 +11,9 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use tokio::process::Command;
 use tokio::sync::Semaphore;
 
-use super::implicit_directories;
 use super::layer_id::LayerId;
 use super::scratch::Scratch;
+use super::{implicit_directories, lower_links};
 use crate::digest::Digest;
 use crate::error::Cause;
 use crate::unpack::UnpackArgs;
@@ -42,6 +42,7 @@ pub struct Unpacked {
     scratch: Scratch,
     pub digest: Digest,
     implied: BTreeSet<PathBuf>,
+    lower_links: BTreeMap<PathBuf, PathBuf>,
 }
 
 impl Unpacked {
@@ -108,7 +109,7 @@ impl Layers {
         let output = child.wait_with_output().await?;
         pannier_util::crash::report("unpacker of a layer", output.status);
         match Report::parse(&output.stdout) {
-            Some(Report::Unpacked { digest, implied }) => Ok(Unpacked { scratch, digest, implied }),
+            Some(Report::Unpacked { digest, implied, lower_links }) => Ok(Unpacked { scratch, digest, implied, lower_links }),
             Some(Report::Invalid(reason)) => Err(Cause::Invalid(reason)),
             Some(Report::Failed(reason)) => Err(Cause::Store(reason)),
             None => {
@@ -122,15 +123,16 @@ impl Layers {
     pub async fn add(&self, id: &LayerId, below: &[LayerId], unpacked: Unpacked) -> Result<(), Cause> {
         let target = self.path(id);
         let below: Vec<PathBuf> = below.iter().map(|id| self.path(id)).collect();
-        let add = move || {
-            let Unpacked { scratch, implied, .. } = unpacked;
+        let add = move || -> Result<(), Cause> {
+            let Unpacked { scratch, implied, lower_links: links, .. } = unpacked;
+            lower_links::create(scratch.path(), &links, &below)?;
             implicit_directories::adopt(scratch.path(), implied, &below)?;
             // Syncs the whole file system: syncing each of the layer's files takes far longer.
-            rustix::fs::syncfs(File::open(scratch.path())?)?;
+            rustix::fs::syncfs(File::open(scratch.path())?).map_err(io::Error::from)?;
             fs::rename(scratch.path(), &target)?;
-            sync_directory(target.parent().unwrap_or(Path::new("/")))
+            Ok(sync_directory(target.parent().unwrap_or(Path::new("/")))?)
         };
-        tokio::task::spawn_blocking(add).await.map_err(|error| Cause::Store(error.to_string()))?.map_err(Cause::from)
+        tokio::task::spawn_blocking(add).await.map_err(|error| Cause::Store(error.to_string()))?
     }
 }
 

@@ -14,6 +14,7 @@ mod implicit_directories;
 mod index;
 mod layer_id;
 mod layers;
+mod lower_links;
 mod scratch;
 mod shared_pulls;
 
@@ -102,6 +103,9 @@ impl ImageStore {
             Err(error) if request.policy == PullPolicy::IfChanged => {
                 let present = self.shared.find(&request.image).ok_or(error.clone())?;
                 tracing::warn!(%error, "using the image that is already on this node");
+                if let Some(callback) = &request.on_fallback {
+                    callback(&error);
+                }
                 Ok(present)
             }
             pulled => pulled,
@@ -121,13 +125,25 @@ impl ImageStore {
 }
 
 impl Shared {
-    fn find(&self, name: &Reference) -> Option<Image> {
+    pub fn find(&self, name: &Reference) -> Option<Image> {
         let index = self.index();
         let record = index.find(&stored_name(name))?;
         if let Err(error) = index.touch(record.digest, garbage::now()) {
             tracing::warn!(%error, "cannot record that an image is used");
         }
         Some(self.image(&index, &record))
+    }
+
+    /// The image that was pulled from the repository of `name` by the manifest or index with this digest. It gets the name.
+    pub fn find_by_manifest(&self, name: &Reference, manifest: Digest) -> Result<Option<Image>, Cause> {
+        if name.digest().is_some_and(|digest| digest != manifest) {
+            return Ok(None);
+        }
+        let mut index = self.index();
+        let Some(record) = index.find(&stored_name(&name.with_digest(manifest))) else { return Ok(None) };
+        index.name(record.digest, vec![stored_name(name)])?;
+        index.touch(record.digest, garbage::now())?;
+        Ok(Some(self.image(&index, &record)))
     }
 
     /// Adds an image whose layers are in the store.

@@ -10,14 +10,14 @@ use tokio::sync::watch;
 
 use super::Image;
 use crate::error::{Cause, ImageError};
-use crate::pull::{Progress, ProgressSender, PullRequest};
+use crate::pull::{Progress, ProgressSender, PullPolicy, PullRequest};
 use crate::reference::Reference;
 use crate::registry::Credentials;
 
 type Pull = BoxFuture<'static, Result<Image, ImageError>>;
 
-/// Includes the credentials, since the same request may fail with others.
-type Key = (Reference, Option<Credentials>);
+/// All that decides whether a pull fails: the image, the credentials, `auth_soft_fail` and the policy.
+type Key = (Reference, Option<Credentials>, bool, PullPolicy);
 
 #[derive(Default)]
 pub struct SharedPulls(Mutex<HashMap<Key, SharedPull>>);
@@ -53,7 +53,7 @@ impl SharedPulls {
     where
         F: Future<Output = Result<Image, ImageError>> + Send + 'static,
     {
-        let key = (request.image.clone(), request.credentials.clone());
+        let key = (request.image.clone(), request.credentials.clone(), request.auth_soft_fail, request.policy);
         let mut shared_pulls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // A pull that has ended is not reused: the tag may refer to a new image by now.
         if let Some((pull, progress)) = shared_pulls.get(&key)

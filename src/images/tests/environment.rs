@@ -1,10 +1,12 @@
-//! Tests for settings from the environment: proxies and credential helpers.
+//! Tests for settings from the environment: proxies, certificates and credentials.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Output;
 
+use crate::certificates::serve_issued;
 use crate::modes::PULL_MODE;
 use crate::support::image::{Archive, TestImage};
+use crate::support::providers::{Hosted, PASSWORD, PRIVATE, PUBLIC, Provider};
 use crate::support::server::{Response, Server, serve_image};
 use crate::support::store;
 
@@ -52,7 +54,7 @@ async fn credential_helpers_are_asked() {
     let directory = tempfile::tempdir().unwrap();
     let helper = directory.path().join("docker-credential-test");
     let script = format!(
-        "#!/bin/sh\nread -r host\n[ \"$1 $host\" = 'get {}' ] || exit 1\necho '{{\"Username\": \"me\", \"Secret\": \"secret\"}}'\n",
+        "#!/bin/sh\nread -r host\n[ \"$1 $host\" = 'get {}' ] && [ -n \"$HOME\" ] || exit 1\necho '{{\"Username\": \"me\", \"Secret\": \"secret\"}}'\n",
         server.address
     );
     std::fs::write(&helper, script).unwrap();
@@ -64,4 +66,31 @@ async fn credential_helpers_are_asked() {
     let output = pull(&server.name("a"), "missing", ("PATH", path)).await;
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && error.contains("cannot run docker-credential-missing"), "{error}");
+}
+
+#[tokio::test]
+async fn the_login_of_docker_is_used_when_a_registry_demands_one() {
+    if store().await.is_none() {
+        return;
+    }
+    let hub = Hosted::start(Provider::DockerHub, TestImage::new(&[Archive::new().file("a", b"x").finish()])).await;
+    let home = tempfile::tempdir().unwrap();
+    std::fs::create_dir(home.path().join(".docker")).unwrap();
+    for (repository, password) in [(PRIVATE, PASSWORD), (PUBLIC, "expired")] {
+        let config = format!(r#"{{"auths": {{"{}": {{"username": "me", "password": "{password}"}}}}}}"#, hub.registry.address);
+        std::fs::write(home.path().join(".docker/config.json"), config).unwrap();
+        let output = pull(&hub.registry.name(repository), "", ("HOME", home.path().to_str().unwrap())).await;
+        assert!(output.status.success(), "{output:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_machine_without_certificates_is_told_what_to_install() {
+    if store().await.is_none() {
+        return;
+    }
+    let (address, _) = serve_issued();
+    let output = pull(&format!("{address}/a"), "", ("SSL_CERT_FILE", "/dev/null")).await;
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(error.contains("install the package ca-certificates"), "{error}");
 }

@@ -87,6 +87,29 @@ async fn directories_that_a_layer_leaves_out_keep_their_attributes() {
 }
 
 #[tokio::test]
+async fn hard_links_may_lead_into_lower_layers() {
+    let lowest =
+        || Archive::new().entry(EntryType::Regular, "bin/tool", "", 0o4755, b"tool").file("changed", b"old").file("removed", b"").finish();
+    let middle = || Archive::new().file("changed", b"new").file(".wh.removed", b"").finish();
+    let upper = Archive::new()
+        .hard_link("usr/a", "bin/tool")
+        .hard_link("b", "usr/a")
+        .hard_link("c", "changed")
+        .hard_link("replaced", "bin/tool")
+        .file("replaced", b"own");
+    let Some((store, image)) = image(&[lowest(), middle(), upper.finish()]).await else { return };
+    let read = |path: &str| std::fs::read_to_string(image.layers[2].join(path)).unwrap();
+    assert_eq!(["usr/a", "b", "c", "replaced"].map(read), ["tool", "tool", "new", "own"]);
+    assert_eq!(image.layers[2].join("b").metadata().unwrap().mode() & 0o7777, 0o4755);
+
+    for target in ["removed", "bin"] {
+        let server = Server::with_image(TestImage::new(&[lowest(), middle(), Archive::new().hard_link("a", target).finish()])).await;
+        let error = store.ensure(&request(&server.name("a"))).await.expect_err(target).to_string();
+        assert!(error.contains("not in the layer"), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn attributes_are_kept() {
     // Capabilities 1 and 3 result in a byte that is a line feed.
     let capabilities = [1, 0, 0, 2, 0x0a, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];

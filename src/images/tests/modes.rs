@@ -6,6 +6,7 @@ use pannier_images::unpack::{self, UnpackArgs};
 use pannier_images::{ImageStore, PullRequest, Reference, RegistryConfig, RegistryOptions};
 
 /// `pull-image <store> <image> <credential helper>` pulls in a separate process, because a test cannot change its own environment.
+/// It uses TLS only if `SSL_CERT_FILE` is set.
 pub const PULL_MODE: &str = "pull-image";
 
 pannier_util::test_modes!(run);
@@ -24,7 +25,7 @@ fn run() -> Option<u8> {
 
 fn pull(root: &str, image: &str, helper: &str) -> Result<(), Box<dyn std::error::Error>> {
     let image: Reference = image.parse()?;
-    let options = RegistryOptions { plain_http: Some(true), ..RegistryOptions::default() };
+    let options = RegistryOptions { plain_http: Some(std::env::var_os("SSL_CERT_FILE").is_none()), ..RegistryOptions::default() };
     let config = RegistryConfig {
         registries: BTreeMap::from([(image.registry().to_owned(), options)]),
         credential_helper: Some(helper.to_owned()).filter(|helper| !helper.is_empty()),

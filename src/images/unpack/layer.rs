@@ -32,6 +32,8 @@ const WHITEOUT_PREFIX: &[u8] = b".wh.";
 pub struct Layer {
     /// Directories that are needed for entries but have no entry of their own. They get their attributes from the layer below.
     implied: BTreeSet<PathBuf>,
+    /// Hard links to files of the layers below, with their targets. An empty file stands in for each.
+    lower_links: BTreeMap<PathBuf, PathBuf>,
     /// Modification times of directories. They are set at the end, since adding entries changes them.
     directories: BTreeMap<PathBuf, Time>,
     /// The last parent directory: its path in the layer, and the path without symbolic links.
@@ -61,12 +63,13 @@ impl Layer {
         self.create(&parent.join(name), entry, data)
     }
 
-    /// Sets the times of directories. Returns the directories that get their attributes from the layer below.
-    pub fn finish(self) -> io::Result<BTreeSet<PathBuf>> {
+    /// Sets the times of directories. Returns the directories that get their attributes from the layer below, and the hard links to
+    /// files there.
+    pub fn finish(self) -> io::Result<(BTreeSet<PathBuf>, BTreeMap<PathBuf, PathBuf>)> {
         for (path, time) in self.directories {
             set_times(&path, time)?;
         }
-        Ok(self.implied)
+        Ok((self.implied, self.lower_links))
     }
 
     fn create(&mut self, path: &Path, entry: &Entry, data: &mut Reader<impl Read>) -> io::Result<()> {
@@ -95,9 +98,7 @@ impl Layer {
         }
         match entry.kind {
             Kind::File => return write_file(path, entry, data),
-            Kind::HardLink => {
-                return fs::hard_link(source.unwrap_or_default(), path);
-            }
+            Kind::HardLink => return self.hard_link(&source.unwrap_or_default(), path),
             Kind::Symlink => unix_fs::symlink(&entry.target, path)?,
             Kind::CharDevice => make_node(path, FileType::CharacterDevice, entry.device)?,
             Kind::BlockDevice => make_node(path, FileType::BlockDevice, entry.device)?,
@@ -107,6 +108,17 @@ impl Layer {
         set_owner_and_mode(path, entry)?;
         set_attributes(path, entry)?;
         set_times(path, entry.modified)
+    }
+
+    fn hard_link(&mut self, source: &Path, path: &Path) -> io::Result<()> {
+        let below = match self.lower_links.get(source) {
+            Some(target) => target.clone(),
+            None if existing(source)?.is_some() => return fs::hard_link(source, path),
+            None => source.to_owned(),
+        };
+        OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+        self.lower_links.insert(path.to_owned(), below);
+        Ok(())
     }
 
     fn describe_directory(&mut self, path: &Path, entry: &Entry) -> io::Result<()> {
@@ -119,6 +131,11 @@ impl Layer {
 
     fn remove(&mut self, path: &Path, metadata: &fs::Metadata) -> io::Result<()> {
         self.last_parent = None;
+        while let Some(link) =
+            self.lower_links.range(path.to_owned()..).next().map(|(link, _)| link.clone()).filter(|p| p.starts_with(path))
+        {
+            self.lower_links.remove(&link);
+        }
         if !metadata.is_dir() {
             return fs::remove_file(path);
         }
@@ -156,16 +173,16 @@ impl Layer {
         Ok(real)
     }
 
+    /// The path of a link's target without symbolic links. The target may be missing, since it can be in a layer below.
     fn link_source(&self, target: &Path) -> io::Result<PathBuf> {
         let missing = || invalid(format!("it is a hard link to {target:?}, which is not in the layer"));
         let target_in_layer = normalise(target).map_err(|_| missing())?;
         let name = target_in_layer.file_name().ok_or_else(missing)?;
-        let parent = resolve(target_in_layer.parent().unwrap_or(Path::new("")), |_, _| Err(missing()))?;
+        let parent = resolve(target_in_layer.parent().unwrap_or(Path::new("")), |_, hidden| if hidden { Err(missing()) } else { Ok(()) })?;
         let source = parent.join(name);
         match existing(&source)? {
-            None => Err(missing()),
             Some(metadata) if metadata.is_dir() => Err(invalid(format!("it is a hard link to the directory {target:?}"))),
-            Some(_) => Ok(source),
+            _ => Ok(source),
         }
     }
 }

@@ -92,8 +92,8 @@ fn run(args: &UnpackArgs) -> io::Result<Report> {
         let applied = layer.apply(&entry, &mut reader).map_err(truncated);
         applied.map_err(|error| io::Error::new(error.kind(), format!("{:?}: {error}", entry.path)))?;
     }
-    let implied = layer.finish()?;
-    Ok(Report::Unpacked { digest: reader.into_inner().finish().map_err(truncated)?, implied })
+    let (implied, lower_links) = layer.finish()?;
+    Ok(Report::Unpacked { digest: reader.into_inner().finish().map_err(truncated)?, implied, lower_links })
 }
 
 /// Fails if the agent has ended: the next agent removes unfinished directories, so nothing may write to them any more.

@@ -1,6 +1,6 @@
 //! The result of the unpacking process.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::path::PathBuf;
@@ -14,6 +14,8 @@ pub enum Report {
         digest: Digest,
         /// Absolute paths of directories that the layer needs but has no entries for.
         implied: BTreeSet<PathBuf>,
+        /// Absolute paths of hard links whose targets are not in the layer, with those targets.
+        lower_links: BTreeMap<PathBuf, PathBuf>,
     },
     /// Why the layer is invalid.
     Invalid(String),
@@ -26,12 +28,13 @@ const INVALID: &str = "invalid ";
 const FAILED: &str = "failed ";
 
 impl Report {
-    /// The format is a line, then the paths, each terminated by a NUL.
+    /// The format is a line, then paths, each terminated by a NUL: the directories, an empty path, and the links with their targets.
     pub fn to_bytes(&self) -> Vec<u8> {
         match self {
-            Self::Unpacked { digest, implied } => {
+            Self::Unpacked { digest, implied, lower_links } => {
                 let mut bytes = format!("{UNPACKED}{digest}\n").into_bytes();
-                for path in implied {
+                let separator = PathBuf::new();
+                for path in implied.iter().chain([&separator]).chain(lower_links.iter().flat_map(|(link, target)| [link, target])) {
                     bytes.extend_from_slice(path.as_os_str().as_bytes());
                     bytes.push(0);
                 }
@@ -52,8 +55,10 @@ impl Report {
             return Some(Self::Invalid(reason.to_owned()));
         }
         let digest = line.strip_prefix(UNPACKED)?.parse().ok()?;
-        let paths = bytes[end + 1..].split(|byte| *byte == 0).filter(|path| !path.is_empty());
-        Some(Self::Unpacked { digest, implied: paths.map(|path| PathBuf::from(OsString::from_vec(path.to_vec()))).collect() })
+        let mut paths = bytes[end + 1..].split(|byte| *byte == 0).map(|path| PathBuf::from(OsString::from_vec(path.to_vec())));
+        let implied = paths.by_ref().take_while(|path| !path.as_os_str().is_empty()).collect();
+        let lower_links = std::iter::from_fn(|| paths.next().zip(paths.next())).collect();
+        Some(Self::Unpacked { digest, implied, lower_links })
     }
 }
 
@@ -65,8 +70,12 @@ mod tests {
     fn a_report_is_read_as_it_was_written() {
         let odd = PathBuf::from(OsString::from_vec(b"/a\n\xff".to_vec()));
         for report in [
-            Report::Unpacked { digest: Digest::of(b"x"), implied: BTreeSet::from([PathBuf::from("/"), odd]) },
-            Report::Unpacked { digest: Digest::of(b""), implied: BTreeSet::new() },
+            Report::Unpacked {
+                digest: Digest::of(b"x"),
+                implied: BTreeSet::from([PathBuf::from("/"), odd.clone()]),
+                lower_links: BTreeMap::from([(odd, "/b".into())]),
+            },
+            Report::Unpacked { digest: Digest::of(b""), implied: BTreeSet::new(), lower_links: BTreeMap::new() },
             Report::Invalid("a\"b".to_owned()),
             Report::Failed("no space".to_owned()),
         ] {

@@ -65,6 +65,11 @@ pub fn gzip(content: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
+/// The architecture of this machine, as images name it.
+pub fn architecture() -> &'static str {
+    if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" }
+}
+
 /// An image as a registry stores it.
 #[derive(Clone)]
 pub struct TestImage {
@@ -82,8 +87,13 @@ impl TestImage {
 
     /// Builds an image from compressed layers. The configuration contains the given digests.
     pub fn from_parts(layers: &[(Digest, Vec<u8>)], config: Value) -> Self {
+        Self::for_architecture(layers, config, architecture())
+    }
+
+    pub fn for_architecture(layers: &[(Digest, Vec<u8>)], config: Value, architecture: &str) -> Self {
         let diff_ids: Vec<String> = layers.iter().map(|(digest, _)| digest.to_string()).collect();
-        let config = json!({"architecture": "amd64", "os": "linux", "config": config, "rootfs": {"type": "layers", "diff_ids": diff_ids}});
+        let config =
+            json!({"architecture": architecture, "os": "linux", "config": config, "rootfs": {"type": "layers", "diff_ids": diff_ids}});
         let config = config.to_string().into_bytes();
         let descriptor = |kind: &str, content: &[u8]| json!({"mediaType": format!("application/vnd.oci.image.{kind}"), "digest": Digest::of(content).to_string(), "size": content.len()});
         let descriptors: Vec<Value> = layers.iter().map(|(_, layer)| descriptor("layer.v1.tar+gzip", layer)).collect();

@@ -1,4 +1,5 @@
 pub mod image;
+pub mod providers;
 pub mod server;
 
 use std::ffi::OsString;

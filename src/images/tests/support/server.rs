@@ -144,6 +144,7 @@ async fn serve(stream: TcpStream, answer: impl Fn(Request) -> Response) -> std::
     stream.read_exact(&mut body).await?;
 
     let body = String::from_utf8_lossy(&body).into_owned();
+    let is_head = method == "HEAD";
     let response = answer(Request { method, path, headers, body });
     let mut head = format!("HTTP/1.1 {} X\r\nConnection: close\r\nContent-Length: {}\r\n", response.status, response.body.len());
     for (name, value) in &response.headers {
@@ -154,7 +155,7 @@ async fn serve(stream: TcpStream, answer: impl Fn(Request) -> Response) -> std::
         stream.flush().await?;
         tokio::time::sleep(response.pause).await;
     }
-    let end = response.cut.unwrap_or(response.body.len());
+    let end = if is_head { 0 } else { response.cut.unwrap_or(response.body.len()) };
     stream.write_all(&response.body[..end]).await?;
     stream.shutdown().await
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::places::within;
 use super::settings::Settings;
-use crate::images::{Cause, Image, ImageError, ImageStore, Progress, ProgressCallback, PullPolicy, PullRequest, Reference};
+use crate::images::{Image, ImageError, ImageStore, Progress, ProgressCallback, PullPolicy, PullRequest, Reference};
 use crate::runtime::driver::{StartError, TaskContext};
 use crate::util::clock::Timestamp;
 
@@ -35,18 +35,15 @@ pub async fn ensure(
     };
     let mut request = PullRequest::new(name.clone());
     request.credentials = settings.credentials.clone();
+    request.auth_soft_fail = settings.auth_soft_fail;
     request.policy = policy;
     request.timeout = settings.pull_timeout.unwrap_or(timeout);
     request.progress = Some(reporter(name, context));
-    let pulled = match store.ensure(&request).await {
-        Err(error) if settings.auth_soft_fail && request.credentials.is_some() && is_unauthorized(&error) => {
-            tracing::warn!(%error, "trying without the task's credentials");
-            request.credentials = None;
-            store.ensure(&request).await
-        }
-        pulled => pulled,
-    };
-    pulled.map_err(start_error)
+    let events = context.events.clone();
+    request.on_fallback = Some(Arc::new(move |error: &ImageError| {
+        events.send(format!("Using the image that is already on this node: {error}"));
+    }));
+    store.ensure(&request).await.map_err(start_error)
 }
 
 async fn load(store: &ImageStore, name: &Reference, archive: &Path, context: &TaskContext) -> Result<Image, StartError> {
@@ -64,10 +61,6 @@ async fn load(store: &ImageStore, name: &Reference, archive: &Path, context: &Ta
             Err(StartError::Permanent(problem))
         }
     }
-}
-
-fn is_unauthorized(error: &ImageError) -> bool {
-    matches!(error, ImageError::Pull { cause: Cause::Unauthorized(_) | Cause::Credentials(_), .. })
 }
 
 fn start_error(error: ImageError) -> StartError {
