@@ -32,26 +32,30 @@ pub fn hexadecimal(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Finds the checksum of the file `name` in a list in the format of `sha256sum`, with or without `--tag`. The list may also be a single
-/// checksum without a name.
+/// Finds the checksum of the file `name` in a list in the format of `sha256sum`, with or without `--tag`, or of `openssl dgst`. The
+/// list may also be a single checksum without a name.
 pub fn find(list: &str, name: &str) -> Option<ArtifactChecksum> {
     let mut unnamed = Vec::new();
     for line in list.lines() {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let (digits, file) = match words[..] {
-            [digits] => (digits, None),
-            [digits, file] => (digits, Some(file.trim_start_matches('*'))),
-            [_, file, "=", digits] => (digits, file.strip_prefix('(').and_then(|file| file.strip_suffix(')'))),
-            _ => continue,
-        };
-        let Some(checksum) = ArtifactChecksum::of_digits(digits) else { continue };
+        let Some((checksum, file)) = parse_line(line.trim()) else { continue };
         match file {
-            Some(file) if file.rsplit('/').next() == Some(name) => return Some(checksum),
+            Some(file) if file.rsplit(['/', '\\']).next() == Some(name) => return Some(checksum),
             Some(_) => {}
             None => unnamed.push(checksum),
         }
     }
     if unnamed.len() == 1 { unnamed.pop() } else { None }
+}
+
+/// A checksum, and the name of its file if there is one.
+fn parse_line(line: &str) -> Option<(ArtifactChecksum, Option<&str>)> {
+    let (first, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+    if let Some(checksum) = ArtifactChecksum::of_digits(first) {
+        return Some((checksum, Some(rest.trim_start().trim_start_matches('*')).filter(|file| !file.is_empty())));
+    }
+    let (tag, digits) = line.rsplit_once('=')?;
+    let file = tag.trim_end().strip_suffix(')')?.split_once('(')?.1;
+    Some((ArtifactChecksum::of_digits(digits.trim_start())?, Some(file)))
 }
 
 #[cfg(test)]
@@ -65,6 +69,8 @@ mod tests {
         assert_eq!(find(&list, "tool.tgz"), ArtifactChecksum::of_digits(&a));
         assert_eq!(find(&list, "old.zip"), ArtifactChecksum::of_digits(&b));
         assert_eq!(find(&list, "tool"), None);
+        assert_eq!(find(&format!("{a} *dist\\my tool.zip\r\n"), "my tool.zip"), ArtifactChecksum::of_digits(&a));
+        assert_eq!(find(&format!("SHA2-256(tool)= {a}"), "tool"), ArtifactChecksum::of_digits(&a));
         assert_eq!(find(&format!("{a}\n"), "any"), ArtifactChecksum::of_digits(&a));
         assert_eq!(find(&format!("{a}\n{a}\n"), "any"), None);
     }

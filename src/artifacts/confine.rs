@@ -10,10 +10,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use landlock::{ABI, Access as _, AccessFs, Ruleset, RulesetAttr as _, RulesetCreatedAttr as _, path_beneath_rules};
+use rustix::fs::Mode;
+use rustix::process::umask;
 use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
 use tokio::process::Command;
 
-const PROGRAMS_AND_SETTINGS: [&str; 14] = [
+const PROGRAMS_AND_SETTINGS: [&str; 17] = [
     "/usr",
     "/bin",
     "/sbin",
@@ -25,25 +27,43 @@ const PROGRAMS_AND_SETTINGS: [&str; 14] = [
     "/opt",
     "/nix",
     "/gnu",
+    "/snap",
+    "/var/lib/ca-certificates",
+    "/var/lib/sss/pubconf",
     "/run/systemd/resolve",
     "/proc",
     "/dev",
 ];
 
+/// Files that are often links to other directories, such as `/run/NetworkManager`. A rule for a link applies to its target.
+const OFTEN_LINKED: [&str; 10] = [
+    "/etc/resolv.conf",
+    "/etc/hosts",
+    "/etc/nsswitch.conf",
+    "/etc/passwd",
+    "/etc/gitconfig",
+    "/etc/ssh/ssh_config",
+    "/etc/ssh/ssh_known_hosts",
+    "/etc/ssl/certs",
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/ssl/cert.pem",
+];
+
 /// Relative to the agent's home directory.
-const OF_THE_AGENT: [&str; 5] = [".gitconfig", ".config/git", ".git-credentials", ".netrc", ".ssh"];
+const OF_THE_AGENT: [&str; 7] = [".gitconfig", ".config/git", ".git-credentials", ".netrc", ".ssh", ".ssh/config", ".ssh/known_hosts"];
 
 const WRITABLE: [&str; 2] = ["/dev/null", "/dev/tty"];
 
 /// Restricts the program that `command` starts. `readable`: paths that it may read in addition to those that every `git` needs.
 pub fn confine(command: &mut Command, scratch: &Path, readable: &[PathBuf]) -> io::Result<()> {
     let abi = ABI::V3;
-    let home = env::var_os("HOME").map(PathBuf::from);
+    let home = env::home_dir();
     let of_the_agent = home.iter().flat_map(|home| OF_THE_AGENT.map(|path| home.join(path)));
     let path = env::var_os("PATH").unwrap_or_default();
     let read = PROGRAMS_AND_SETTINGS
         .map(PathBuf::from)
         .into_iter()
+        .chain(OFTEN_LINKED.map(PathBuf::from))
         .chain(of_the_agent)
         .chain(env::split_paths(&path))
         .chain(readable.iter().cloned());
@@ -59,6 +79,8 @@ pub fn confine(command: &mut Command, scratch: &Path, readable: &[PathBuf]) -> i
     // SAFETY: the closure only makes system calls on data that was prepared before the fork.
     unsafe {
         command.pre_exec(move || {
+            // The files keep their modes in the task's directory, where other users need them.
+            umask(Mode::from_raw_mode(0o022));
             // Errors are ignored: this needs CAP_SETPCAP, which an agent that does not run as root usually lacks.
             for capability in CapabilitySet::all() {
                 let _ = remove_capability_from_bounding_set(capability);

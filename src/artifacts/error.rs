@@ -30,6 +30,8 @@ pub enum Problem {
     TooSlow(String),
     #[error("{0}")]
     Checksum(String),
+    #[error("the files in ~/.aws on this node have no keys for the profile {0:?}")]
+    NoProfile(String),
     #[error("git: {0}")]
     Git(String),
     #[error("cannot put it into the task's directory: {0}")]

@@ -10,6 +10,7 @@ use rustix::fs::{Mode, OFlags, ResolveFlags, open, openat2};
 
 use crate::error::{ArtifactError, Problem, shown};
 use crate::images::download::{self, Expected, Location, Source};
+use crate::images::text;
 use crate::model::artifact_checksum::ArtifactChecksum;
 use crate::model::artifact_source::Getter;
 use crate::options::ArtifactOptions;
@@ -55,6 +56,20 @@ pub struct Destination {
     pub owner: Option<(u32, u32)>,
 }
 
+/// An artifact that is downloaded and verified, but not yet in the task's directory.
+pub struct Downloaded {
+    /// The source, for messages.
+    shown: String,
+    /// `None`: the file is at its destination already.
+    content: Option<Staged>,
+}
+
+struct Staged {
+    placement: Placement,
+    input: Input,
+    scratch: Scratch,
+}
+
 /// Fetches the artifacts of a node.
 pub struct Fetcher {
     options: ArtifactOptions,
@@ -74,13 +89,22 @@ impl Fetcher {
         Self { options, scratch, placer }
     }
 
-    /// Fetches an artifact. `progress` is called with the number of bytes so far. Dropping the future cancels the download.
-    pub async fn fetch(&self, request: &Request, progress: &(dyn Fn(u64) + Sync)) -> Result<(), ArtifactError> {
-        let fetched = match plan(&request.source, &request.mode, &request.options) {
-            Ok(plan) => self.fetch_planned(request, &plan, progress).await,
+    /// Downloads an artifact. `progress` is called with the number of bytes so far. Dropping the future cancels the download.
+    pub async fn download(&self, request: &Request, progress: &(dyn Fn(u64) + Sync)) -> Result<Downloaded, ArtifactError> {
+        let staged = match plan(&request.source, &request.mode, &request.options) {
+            Ok(plan) => Box::pin(self.stage(request, &plan, progress)).await,
             Err(reason) => Err(Problem::Invalid(reason)),
         };
-        fetched.map_err(|problem| ArtifactError { artifact: request.shown(), problem })
+        match staged {
+            Ok(content) => Ok(Downloaded { shown: request.shown(), content }),
+            Err(problem) => Err(ArtifactError { artifact: request.shown(), problem }),
+        }
+    }
+
+    /// Puts an artifact into the task's directory. It replaces files of the same name.
+    pub async fn place(&self, downloaded: Downloaded) -> Result<(), ArtifactError> {
+        let Some(Staged { placement, input, scratch: _scratch }) = downloaded.content else { return Ok(()) };
+        place(&self.placer, &placement, input).await.map_err(|problem| ArtifactError { artifact: downloaded.shown, problem })
     }
 
     /// Unpacks a tar archive of another agent into `directory`. Keeps the owners of the files.
@@ -99,10 +123,10 @@ impl Fetcher {
         place(&self.placer, &placement, Input::File(archive)).await.map_err(|problem| problem.to_string())
     }
 
-    async fn fetch_planned(&self, request: &Request, plan: &Plan, progress: &(dyn Fn(u64) + Sync)) -> Result<(), Problem> {
+    async fn stage(&self, request: &Request, plan: &Plan, progress: &(dyn Fn(u64) + Sync)) -> Result<Option<Staged>, Problem> {
         let expected = self.checksum(request, plan).await?;
         if plan.content == Content::File && is_there(request.destination.root.clone(), target(request, plan), expected.clone()).await {
-            return Ok(());
+            return Ok(None);
         }
         let scratch =
             Scratch::create(&self.scratch).map_err(|error| Problem::Scratch { directory: self.scratch.display().to_string(), error })?;
@@ -133,7 +157,7 @@ impl Fetcher {
             max_bytes: if matches!(content, Content::File | Content::Tree) { u64::MAX } else { self.options.decompression_size_limit },
             max_entries: self.options.decompression_file_count_limit,
         };
-        place(&self.placer, &placement, input).await
+        Ok(Some(Staged { placement, input, scratch }))
     }
 
     async fn obtain(&self, request: &Request, plan: &Plan, scratch: &Scratch, progress: &(dyn Fn(u64) + Sync)) -> Result<Input, Problem> {
@@ -155,18 +179,18 @@ impl Fetcher {
             Getter::Http => {
                 let client = http::client(&plan.url, request.insecure)?;
                 let headers = http::headers(&plan.url, &request.headers)?;
-                self.download(&Location { client: &client, url: plan.url.as_str(), headers }, &file, progress).await?;
+                self.receive(&Location { client: &client, url: plan.url.as_str(), headers }, &file, progress).await?;
             }
             Getter::S3 => {
                 let client = http::client(&plan.url, request.insecure)?;
                 let object = s3::Object::new(client, plan.url.clone(), &plan.options, variables)?;
-                self.download(&object, &file, progress).await?;
+                self.receive(&object, &file, progress).await?;
             }
         }
         opened(&file).map(Input::File)
     }
 
-    async fn download(&self, source: &impl Source, file: &Path, progress: &(dyn Fn(u64) + Sync)) -> Result<(), Problem> {
+    async fn receive(&self, source: &impl Source, file: &Path, progress: &(dyn Fn(u64) + Sync)) -> Result<(), Problem> {
         let expected = Expected { digest: None, size: None, max_size: self.options.http_max_size, tries: MAX_ATTEMPTS };
         download::to_file(source, file, &expected, progress).await?;
         Ok(())
@@ -180,9 +204,9 @@ impl Fetcher {
         let client = http::client(&url, request.insecure)?;
         let location = Location { client: &client, url: url.as_str(), headers: http::headers(&url, &BTreeMap::new())? };
         let received = download::to_memory(&location, MAX_LIST, MAX_ATTEMPTS).await;
-        let (_, text) = received.map_err(|error| Problem::Checksum(format!("the list of checksums {}: {error}", shown(list))))?;
+        let (_, content) = received.map_err(|error| Problem::Checksum(format!("the list of checksums {}: {error}", shown(list))))?;
         let name = decode(plan.url.path().rsplit('/').next().unwrap_or_default());
-        let found = checksum::find(&String::from_utf8_lossy(&text), &name);
+        let found = checksum::find(&text::decode(&content), &name);
         found.map(Some).ok_or_else(|| Problem::Checksum(format!("{} lists no checksum of {name:?}", shown(list))))
     }
 }

@@ -20,10 +20,19 @@ use tokio::process::Command;
 
 use crate::confine::confine;
 use crate::error::Problem;
+use crate::images::download::is_loopback;
+use crate::images::text;
+use crate::netrc::{self, Login};
 use crate::plan::decode;
 
 /// Variables of the agent's environment that `git` always gets.
-const PASSED_ON: [&str; 8] = ["PATH", "HOME", "http_proxy", "https_proxy", "no_proxy", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE"];
+const PASSED_ON: [&str; 3] = ["PATH", "SSL_CERT_FILE", "SSL_CERT_DIR"];
+
+/// `git` gets them in lower case, since it ignores `HTTP_PROXY`.
+const PROXIES: [&str; 4] = ["http_proxy", "https_proxy", "all_proxy", "no_proxy"];
+
+/// Variables that name trusted certificates, and git's own names for them.
+const CERTIFICATES: [(&str, &str); 2] = [("SSL_CERT_FILE", "GIT_SSL_CAINFO"), ("SSL_CERT_DIR", "GIT_SSL_CAPATH")];
 
 /// Clones into a new directory below `scratch`. Returns the directory.
 pub async fn clone(
@@ -42,6 +51,7 @@ pub async fn clone(
     let Ok(depth) = depth.transpose() else { return invalid("depth is not a number".to_owned()) };
     let depth: Vec<String> = depth.filter(|depth| *depth > 0).map(|depth| format!("--depth={depth}")).into_iter().collect();
 
+    let url = &with_login(url);
     let git = Git {
         environment: environment(url, options, insecure, variables, scratch)?,
         secrets: secrets(url),
@@ -66,6 +76,20 @@ pub async fn clone(
         git.run(&target, &updating).await?;
     }
     Ok(target)
+}
+
+/// Adds the login from `.netrc` to a URL without one. `git` would not find the file by `NETRC`, nor read it with a byte order mark.
+fn with_login(url: &Url) -> Url {
+    let mut url = url.clone();
+    if url.scheme().starts_with("http")
+        && url.username().is_empty()
+        && let Some(Login { user, password }) = netrc::login(&url)
+    {
+        // These fail only for URLs without a host.
+        let _ = url.set_username(&user.replace('%', "%25"));
+        let _ = url.set_password(Some(&password.replace('%', "%25")));
+    }
+    url
 }
 
 fn without_credentials(url: &Url) -> Url {
@@ -94,6 +118,22 @@ fn environment(
 ) -> Result<BTreeMap<OsString, OsString>, Problem> {
     let passed_on = PASSED_ON.into_iter().chain(variables.iter().map(String::as_str));
     let mut environment: BTreeMap<OsString, OsString> = passed_on.filter_map(|name| Some((name.into(), env::var_os(name)?))).collect();
+    for (general, own) in CERTIFICATES {
+        if let Some(path) = env::var_os(general) {
+            environment.entry(own.into()).or_insert(path);
+        }
+    }
+    let value = |name: &str| env::var_os(name.to_ascii_uppercase()).or_else(|| env::var_os(name));
+    environment.extend(PROXIES.into_iter().filter_map(|name| Some((OsString::from(name), value(name)?))));
+    if let Some(host) = url.host_str().filter(|host| is_loopback(host)) {
+        // A `*` counts only if it is the whole list.
+        let exceptions = environment.entry("no_proxy".into()).or_default();
+        if *exceptions != "*" {
+            exceptions.push(format!(",{}", host.trim_matches(['[', ']'])));
+        }
+    }
+    // systemd does not set the variable for services.
+    environment.extend(env::home_dir().map(|home| (OsString::from("HOME"), home.into_os_string())));
     let mut set = |name: &str, value: OsString| environment.insert(name.into(), value);
     set("TMPDIR", scratch.into());
     set("GIT_TERMINAL_PROMPT", "0".into());
@@ -127,7 +167,11 @@ fn path_start(url: &Url) -> usize {
 }
 
 fn write_key(key: &str, path: &Path) -> Result<(), Problem> {
-    let key = STANDARD.decode(key.trim()).map_err(|_| Problem::Invalid("sshkey is not a private key in base64".to_owned()))?;
+    // `base64` wraps lines, and a `+` in a URL arrives as a space.
+    let key = key.trim().replace(['\r', '\n'], "").replace(' ', "+");
+    let key = STANDARD.decode(key).map_err(|_| Problem::Invalid("sshkey is not a private key in base64".to_owned()))?;
+    // `ssh` refuses a key with CRLF, or without a final line end.
+    let key = format!("{}\n", text::decode(&key).trim()).into_bytes();
     let written = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).and_then(|mut file| file.write_all(&key));
     written.map_err(|error| Problem::Scratch { directory: path.display().to_string(), error })
 }
@@ -146,7 +190,7 @@ impl Git {
         let mut command = Command::new("git");
         command.args(args).current_dir(directory).env_clear().envs(&self.environment);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).process_group(0).kill_on_drop(true);
-        let certificates = self.environment.get(OsStr::new("SSL_CERT_FILE")).map(PathBuf::from);
+        let certificates = CERTIFICATES.iter().filter_map(|(_, name)| self.environment.get(OsStr::new(name))).map(PathBuf::from);
         let readable: Vec<PathBuf> = self.source.iter().cloned().chain(certificates).collect();
         confine(&mut command, &self.scratch, &readable).map_err(|error| Problem::Git(format!("cannot be confined: {error}")))?;
         let child = command.spawn().map_err(|error| match error.kind() {

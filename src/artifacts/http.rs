@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Client, Url};
 
 use crate::error::Problem;
 use crate::images::download::{self, ClientOptions, DownloadError, is_loopback};
-use crate::netrc;
+use crate::netrc::{self, Login};
 
 /// How long a server may send nothing before the request fails.
 const INACTIVITY: Duration = Duration::from_secs(60);
@@ -31,9 +33,10 @@ pub fn headers(url: &Url, wanted: &BTreeMap<String, String>) -> Result<HeaderMap
     }
     if url.username().is_empty()
         && !headers.contains_key(AUTHORIZATION)
-        && let Some(value) = netrc::authorization(url.host_str().unwrap_or_default())
-        && let Ok(value) = HeaderValue::try_from(value)
+        && let Some(Login { user, password }) = netrc::login(url)
+        && let Ok(mut value) = HeaderValue::try_from(format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
     {
+        value.set_sensitive(true);
         headers.insert(AUTHORIZATION, value);
     }
     Ok(headers)

@@ -1,6 +1,6 @@
 //! Fetches the artifacts of tasks, verifies their checksums and puts them into the tasks' directories.
 //!
-//! [`Fetcher::fetch`] uses these modules:
+//! [`Fetcher`] uses these modules:
 //!
 //! | module | purpose |
 //! |---|---|
@@ -31,5 +31,5 @@ use pannier_model as model;
 use pannier_util as util;
 
 pub use error::ArtifactError;
-pub use fetch::{Destination, Fetcher, Request};
+pub use fetch::{Destination, Downloaded, Fetcher, Request};
 pub use options::ArtifactOptions;

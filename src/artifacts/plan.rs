@@ -11,6 +11,7 @@ use reqwest::Url;
 use crate::model::artifact_checksum::ArtifactChecksum;
 use crate::model::artifact_source::{ArtifactSource, Getter};
 use crate::place::Content;
+use crate::s3;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
@@ -61,7 +62,8 @@ const S3_OPTIONS: [&str; 6] = ["aws_access_key_id", "aws_access_key_secret", "aw
 
 /// Interprets a block. Errors describe what is wrong with it.
 pub fn plan(source: &str, mode: &str, options: &BTreeMap<String, String>) -> Result<Plan, String> {
-    let ArtifactSource { getter, url, mut directory } = ArtifactSource::parse(source).map_err(|error| error.to_string())?;
+    let source = s3::with_protocol(source);
+    let ArtifactSource { getter, url, mut directory } = ArtifactSource::parse(&source).map_err(|error| error.to_string())?;
     let mut url = Url::parse(&url).map_err(|error| format!("its address is not valid: {error}"))?;
     let mut parameters = Parameters::new(&url, options);
     let archive = parameters.take("archive");
@@ -80,20 +82,30 @@ pub fn plan(source: &str, mode: &str, options: &BTreeMap<String, String>) -> Res
     let own = own.iter().filter_map(|name| Some(((*name).to_owned(), parameters.take(name)?))).collect();
     parameters.write(&mut url);
 
-    let content = if getter == Getter::Git { Content::Tree } else { content(url.path(), archive.as_deref())? };
+    let mut content = if getter == Getter::Git { Content::Tree } else { content_of(url.path(), archive.as_deref())? };
     if content == Content::Tree && checksum.is_some() {
         return Err("a repository has no checksum: name the commit with `ref`".to_owned());
     }
-    if !directory.is_empty() && matches!(content, Content::File | Content::Compressed) {
+    if matches!(content, Content::File | Content::Compressed)
+        && let Some(rest) = from_double_slash(&source)
+    {
         // Only archives have directories, so the double slash is part of the URL.
-        url.set_path(&format!("{}//{directory}", url.path()));
+        url.set_path(&format!("{}{rest}", url.path().trim_end_matches('/')));
         directory.clear();
+        content = content_of(url.path(), archive.as_deref())?;
     }
     let landing = landing(mode, (getter, content), url.path(), filename.as_deref())?;
     Ok(Plan { getter, url, options: own, checksum, content, directory, landing })
 }
 
-fn content(path: &str, archive: Option<&str>) -> Result<Content, String> {
+/// The path of a source from its first double slash on.
+fn from_double_slash(source: &str) -> Option<&str> {
+    let address = source.split('?').next()?;
+    let address = address.split_once("://").map_or(address, |(_, rest)| rest);
+    address.find("//").map(|start| &address[start..])
+}
+
+fn content_of(path: &str, archive: Option<&str>) -> Result<Content, String> {
     let by_name = || ARCHIVES.iter().find(|(ending, _)| path.strip_suffix(ending).is_some_and(|rest| rest.ends_with('.')));
     match archive {
         Some("false" | "FALSE" | "False" | "f" | "F" | "0") => Ok(Content::File),
@@ -150,31 +162,31 @@ pub fn decode(text: &str) -> String {
 
 /// The parameters of the URL and the options of the block.
 struct Parameters {
-    pairs: Vec<(String, String)>,
-    /// Whether the parameters differ from those of the URL. If not, the URL keeps its exact text, since it may be signed.
-    changed: bool,
+    /// The parameters of the URL keep their exact text, since it may be signed.
+    written: Vec<String>,
+    options: BTreeMap<String, String>,
 }
 
 impl Parameters {
     fn new(url: &Url, options: &BTreeMap<String, String>) -> Self {
-        let pairs = url.query_pairs().into_owned().chain(options.iter().map(|(name, value)| (name.clone(), value.clone())));
-        Self { pairs: pairs.collect(), changed: !options.is_empty() }
+        Self { written: url.query().into_iter().flat_map(|query| query.split('&')).map(str::to_owned).collect(), options: options.clone() }
     }
 
+    /// Removes a parameter and returns its value. The URL takes precedence.
     fn take(&mut self, name: &str) -> Option<String> {
-        let found = self.pairs.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone())?;
-        self.pairs.retain(|(known, _)| known != name);
-        self.changed = true;
-        Some(found)
+        let value = |parameter: &String| {
+            let (key, value) = parameter.split_once('=').unwrap_or((parameter.as_str(), ""));
+            (decode(key) == name).then(|| decode(&value.replace('+', " ")))
+        };
+        let found = self.written.iter().find_map(value);
+        self.written.retain(|parameter| value(parameter).is_none());
+        found.or(self.options.remove(name))
     }
 
     fn write(self, url: &mut Url) {
-        if !self.changed {
-            return;
-        }
-        url.set_query(None);
-        if !self.pairs.is_empty() {
-            url.query_pairs_mut().extend_pairs(self.pairs);
+        url.set_query((!self.written.is_empty()).then(|| self.written.join("&")).as_deref());
+        if !self.options.is_empty() {
+            url.query_pairs_mut().extend_pairs(self.options);
         }
     }
 }
@@ -221,6 +233,11 @@ mod tests {
         assert_eq!((plan.url.as_str(), plan.options.len()), ("https://a.b/c", 2));
         // A signed URL is not changed.
         assert_eq!(planned("https://a.b/c?x=a%2fb+c", "any", &[]).unwrap().url.as_str(), "https://a.b/c?x=a%2fb+c");
+        let signed = "https://a.b/c?x=a%2fb%20c~&flag&y=1/2==";
+        assert_eq!(planned(signed, "any", &[("archive", "false")]).unwrap().url.as_str(), signed);
+        assert_eq!(planned(&format!("{signed}&filename=n"), "any", &[]).unwrap().url.as_str(), signed);
+        let plan = planned("https://a.b//c///d.zip", "any", &[]).unwrap();
+        assert_eq!((plan.url.as_str(), plan.content), ("https://a.b//c///d.zip", Content::Zip));
         assert_eq!(planned("https://a.b/c//d", "any", &[]).unwrap().url.as_str(), "https://a.b/c//d");
     }
 

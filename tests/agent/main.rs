@@ -7,6 +7,7 @@ mod containers;
 mod crashes;
 mod deployments;
 mod doctor;
+mod downloads;
 mod examples;
 mod faults;
 mod first_job;

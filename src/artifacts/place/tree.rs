@@ -74,9 +74,14 @@ impl Tree {
         fs::set_permissions(path, fs::Permissions::from_mode(mode & 0o777 | 0o600))
     }
 
-    /// Writes content that is a single file. Programs are detected and made executable, since a download has no file mode.
+    /// Writes content that is a single file.
     pub fn only_file(&mut self, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
-        let path = self.next_file(Path::new("file"))?;
+        self.file_without_mode(Path::new("file"), write)
+    }
+
+    /// Writes a file that comes without a mode. Programs are detected and made executable.
+    pub fn file_without_mode(&mut self, path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+        let path = self.next_file(path)?;
         let file = self.write(&path, write)?;
         let mut start = [0; 4];
         let is_program = file.read_at(&mut start, 0).is_ok() && (start == *b"\x7fELF" || start.starts_with(b"#!"));

@@ -4,8 +4,8 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
-use zip::ZipArchive;
 use zip::result::ZipError;
+use zip::{System, ZipArchive};
 
 use super::tree::Tree;
 use super::{Limited, Placement, about, check_count, too_large};
@@ -19,20 +19,27 @@ pub fn unpack(input: File, tree: &mut Tree, placement: &Placement) -> io::Result
     let mut left = placement.max_bytes;
     for index in 0..archive.len() {
         let mut entry = archive.by_index(index).map_err(damaged)?;
+        // Windows has no modes, and PowerShell separates directories by backslashes.
+        let is_from_windows = matches!(entry.system(), System::Dos);
         let name = entry.name().map_err(damaged)?.into_owned();
+        let name = if is_from_windows { name.replace('\\', "/") } else { name };
         let Some(path) = tree.select(Path::new(&name), entry.is_dir())? else { continue };
-        let mode = entry.unix_mode().filter(|mode| mode & 0o777 != 0);
+        let mode = entry.unix_mode().filter(|mode| mode & 0o777 != 0 && !is_from_windows);
         let placed = if entry.is_dir() {
             tree.directory(&path, mode.unwrap_or(0o755))
         } else if entry.is_symlink() {
             let mut target = String::new();
             entry.by_ref().take(MAX_LINK).read_to_string(&mut target).and_then(|_| tree.symlink(&path, Path::new(&target)))
         } else {
-            tree.file(&path, mode.unwrap_or(0o644), |file| {
+            let write = |file: &mut File| -> io::Result<()> {
                 let count = io::copy(&mut Limited::new(&mut entry, left), file)?;
                 left = left.checked_sub(count).ok_or_else(|| too_large(placement.max_bytes))?;
                 Ok(())
-            })
+            };
+            match mode {
+                Some(mode) => tree.file(&path, mode, write),
+                None => tree.file_without_mode(&path, write),
+            }
         };
         placed.map_err(|error| about(Path::new(&name), &error))?;
     }

@@ -53,7 +53,8 @@ impl Place {
     }
 
     pub async fn run(&self, request: &Request) -> Result<(), String> {
-        let fetched = self.fetcher.fetch(request, &|_| {}).await.map_err(|error| error.to_string());
+        let fetching = async { self.fetcher.place(self.fetcher.download(request, &|_| {}).await?).await };
+        let fetched = fetching.await.map_err(|error| error.to_string());
         let left = fs::read_dir(self.dir.path().join("scratch")).map_or(0, Iterator::count);
         assert_eq!(left, 0, "nothing stays behind");
         fetched

@@ -48,11 +48,15 @@ pub async fn fetch(request: &LaunchRequest, env: &BTreeMap<String, String>, owne
                 request.events.send_as(DOWNLOADING_ARTIFACTS, format!("{}: {} MiB so far", wanted.shown(), bytes >> 20));
             }
         };
-        request.shared.artifacts.fetch(wanted, &progress).await
+        request.shared.artifacts.download(wanted, &progress).await
     });
     // Collected into a vector: inside the stream, the closure would have to be valid for any lifetime.
     let fetching: Vec<_> = fetching.collect();
-    stream::iter(fetching).buffer_unordered(CONCURRENCY).try_collect::<Vec<()>>().await?;
+    let downloads: Vec<_> = stream::iter(fetching).buffered(CONCURRENCY).try_collect().await?;
+    // In the order of the job, since artifacts may share a directory and replace each other's files.
+    for downloaded in downloads {
+        request.shared.artifacts.place(downloaded).await?;
+    }
     Ok(())
 }
 

@@ -1,33 +1,29 @@
 //! Fetches objects from S3 and compatible servers. Requests are signed with AWS Signature Version 4.
 
-use std::collections::BTreeMap;
-use std::env;
-use std::fs;
-use std::path::PathBuf;
+mod address;
+mod profile;
 
+use std::collections::BTreeMap;
+
+pub use address::with_protocol;
 use hmac::{Hmac, Mac as _};
+use profile::{Credentials, Profile};
 use reqwest::header::HeaderMap;
 use reqwest::{Client, Response, Url};
 use sha2::{Digest as _, Sha256};
 
 use crate::checksum::hexadecimal;
 use crate::error::Problem;
-use crate::images::download::{DownloadError, Source, success};
+use crate::images::download::{DownloadError, Source, send, success_or_reason};
 use crate::plan::decode;
 
 const DEFAULT_REGION: &str = "us-east-1";
 
-pub struct Credentials {
-    key: String,
-    secret: String,
-    token: Option<String>,
-}
-
 pub struct Object {
     client: Client,
     url: Url,
-    region: String,
-    /// `None`: the request is not signed, which is sufficient for public objects.
+    /// `None`: nothing names it.
+    region: Option<String>,
     credentials: Option<Credentials>,
 }
 
@@ -40,63 +36,51 @@ impl Object {
         if let Some(version) = options.get("version") {
             url.query_pairs_mut().append_pair("versionId", version);
         }
-        let region = options.get("region").cloned().unwrap_or_else(|| region(url.host_str().unwrap_or_default()));
-        Ok(Self { client, url, region, credentials: credentials(options, variables) })
+        let Profile { credentials, region } = profile::find(options, variables)?;
+        // The profile's region is Amazon's. Other servers have their own.
+        let region = region.filter(|_| url.host_str().is_some_and(|host| host.ends_with(".amazonaws.com")));
+        let region = options.get("region").cloned().or_else(|| address::region(&url)).or(region);
+        Ok(Self { client, url, region, credentials })
     }
-}
 
-impl Source for Object {
-    async fn open(&self, headers: HeaderMap) -> Result<Response, DownloadError> {
-        let mut request = self.client.get(self.url.clone()).headers(headers);
+    async fn request(&self, region: Option<&str>, headers: HeaderMap) -> Result<Response, DownloadError> {
+        // A presigned URL needs no other signature, and must not be changed.
+        if self.url.query_pairs().any(|(name, _)| matches!(&*name, "X-Amz-Signature" | "Signature")) {
+            return send(self.client.get(self.url.clone()).headers(headers)).await;
+        }
+        let url = address::request_url(&self.url, region);
+        let mut request = self.client.get(url.clone()).headers(headers);
         if let Some(credentials) = &self.credentials {
             let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
             let mut signed = BTreeMap::from([("x-amz-content-sha256", hexadecimal(&Sha256::digest(b""))), ("x-amz-date", time)]);
             signed.extend(credentials.token.clone().map(|token| ("x-amz-security-token", token)));
-            let authorization = sign(&self.url, &signed, &self.region, credentials);
+            let authorization = sign(&url, &signed, region.unwrap_or(DEFAULT_REGION), credentials);
             for (name, value) in signed {
                 request = request.header(name, value);
             }
             request = request.header("authorization", authorization);
         }
-        success(request.send().await?)
+        send(request).await
     }
 }
 
-/// The region in a host name such as `bucket.s3.eu-west-1.amazonaws.com`, or its older forms.
-fn region(host: &str) -> String {
-    let Some((service, _)) = host.split_once(".amazonaws.com") else { return DEFAULT_REGION.to_owned() };
-    let last = service.rsplit('.').next().unwrap_or_default();
-    match last.strip_prefix("s3-") {
-        Some(region) => region.to_owned(),
-        None if last == "s3" => DEFAULT_REGION.to_owned(),
-        None => last.to_owned(),
+impl Source for Object {
+    /// Repeats the request if the server refuses it and names another region for the bucket.
+    async fn open(&self, headers: HeaderMap) -> Result<Response, DownloadError> {
+        let mut response = self.request(self.region.as_deref(), headers.clone()).await?;
+        let named = response.headers().get("x-amz-bucket-region").and_then(|region| region.to_str().ok()).map(str::to_owned);
+        if !response.status().is_success()
+            && let Some(region) = named.filter(|region| region != self.region.as_deref().unwrap_or(DEFAULT_REGION))
+        {
+            response = self.request(Some(&region), headers).await?;
+        }
+        success_or_reason(response, error_code).await
     }
 }
 
-/// Credentials from the block, else from the variables, else from the files of the agent's user.
-fn credentials(options: &BTreeMap<String, String>, variables: &[String]) -> Option<Credentials> {
-    let option = |name: &str| options.get(name).cloned();
-    let variable = |name: &str| variables.iter().any(|allowed| allowed == name).then(|| env::var(name).ok()).flatten();
-    if let (Some(key), Some(secret)) = (option("aws_access_key_id"), option("aws_access_key_secret")) {
-        return Some(Credentials { key, secret, token: option("aws_access_token") });
-    }
-    if let (Some(key), Some(secret)) = (variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY")) {
-        return Some(Credentials { key, secret, token: variable("AWS_SESSION_TOKEN") });
-    }
-    let path = PathBuf::from(env::var_os("HOME")?).join(".aws/credentials");
-    let profile = option("aws_profile").or_else(|| variable("AWS_PROFILE")).unwrap_or_else(|| "default".to_owned());
-    of_profile(&fs::read_to_string(path).ok()?, &profile)
-}
-
-fn of_profile(text: &str, profile: &str) -> Option<Credentials> {
-    let section = text.lines().skip_while(|line| line.trim() != format!("[{profile}]")).skip(1);
-    let values: BTreeMap<&str, &str> = section
-        .take_while(|line| !line.trim_start().starts_with('['))
-        .filter_map(|line| line.split_once('='))
-        .map(|(name, value)| (name.trim(), value.trim()))
-        .collect();
-    let value = |name: &str| values.get(name).map(|value| (*value).to_owned());
-    Some(Credentials { key: value("aws_access_key_id")?, secret: value("aws_secret_access_key")?, token: value("aws_session_token") })
+/// The code of an error, such as `SignatureDoesNotMatch`. The rest of the document may quote secrets.
+fn error_code(body: &[u8]) -> Option<String> {
+    Some(std::str::from_utf8(body).ok()?.split_once("<Code>")?.1.split_once("</Code>")?.0.to_owned())
 }
 
 /// The `Authorization` header for a GET request without a body. `headers`: the headers to sign in addition to the host, with names in lower
@@ -159,24 +143,5 @@ mod tests {
         let url = Url::parse("https://examplebucket.s3.amazonaws.com/test.txt").unwrap();
         let signed = sign(&url, &headers, "us-east-1", &credentials);
         assert!(signed.ends_with("Signature=f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41"), "{signed}");
-    }
-
-    #[test]
-    fn regions_are_part_of_the_host() {
-        for (host, expected) in [
-            ("b.s3.eu-west-1.amazonaws.com", "eu-west-1"),
-            ("s3-eu-west-1.amazonaws.com", "eu-west-1"),
-            ("b.s3.amazonaws.com", "us-east-1"),
-            ("127.0.0.1", "us-east-1"),
-        ] {
-            assert_eq!(region(host), expected, "{host}");
-        }
-    }
-
-    #[test]
-    fn credentials_come_from_the_profile() {
-        let text = "[default]\naws_access_key_id = a\naws_secret_access_key=b\n[other]\naws_access_key_id=c\naws_secret_access_key=d=\n";
-        let found = |profile| of_profile(text, profile).map(|found| found.key + &found.secret);
-        assert_eq!((found("default"), found("other"), found("x")), (Some("ab".into()), Some("cd=".into()), None));
     }
 }
