@@ -9,6 +9,7 @@ use nix::fcntl::{Flock, FlockArg};
 
 use super::AgentError;
 use super::config::AgentConfig;
+use crate::node::{NodeConfig, unmount_secrets};
 use crate::util::random::random_u128;
 
 /// Version of the directory's layout. A newer one is refused.
@@ -61,9 +62,11 @@ impl DataDir {
 
 impl Drop for DataDir {
     fn drop(&mut self) {
-        if self.temporary.is_some()
-            && let Err(error) = fs::remove_dir_all(&self.path)
-        {
+        if self.temporary.is_none() {
+            return;
+        }
+        unmount_secrets(&NodeConfig::new(self.path.clone()).alloc_root());
+        if let Err(error) = fs::remove_dir_all(&self.path) {
             tracing::warn!(path = %self.path.display(), %error, "the temporary data directory could not be removed");
         }
     }

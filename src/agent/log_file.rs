@@ -3,6 +3,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -54,7 +55,9 @@ impl LogWriter {
 }
 
 fn append_to(path: &Path) -> io::Result<File> {
-    OpenOptions::new().create(true).append(true).open(path)
+    // The operator's umask decides who can read the log.
+    let mode = 0o666 & !crate::runtime::umask::before().unwrap_or(0);
+    OpenOptions::new().create(true).append(true).mode(mode).open(path)
 }
 
 /// Turns `pannier.log` into `pannier-<stamp>.log`.

@@ -116,6 +116,7 @@ pub fn run(args: AgentArgs) -> ExitCode {
         if config.data_dir.is_some() && !config.dev {
             upgrade.enable()?;
         }
+        crate::runtime::umask::set_usual();
         let data_dir = DataDir::open(&config)?;
         open_files::raise();
         let runtime = tokio::runtime::Builder::new_multi_thread()

@@ -27,6 +27,7 @@ pub async fn remove_all(config: &AgentConfig) {
         if let Err(error) = NetworkManager::new(node.bridge.clone()).repair(&[]).await {
             tracing::debug!(path = %dir.display(), "its networks cannot be removed: {error}");
         }
+        crate::node::unmount_secrets(&node.alloc_root());
         if let Err(error) = fs::remove_dir_all(&dir) {
             tracing::warn!(path = %dir.display(), %error, "its directory cannot be removed");
         }

@@ -107,16 +107,15 @@ impl Fetcher {
         place(&self.placer, &placement, input).await.map_err(|problem| ArtifactError { artifact: downloaded.shown, problem })
     }
 
-    /// Unpacks a tar archive of another agent into `directory`. Keeps the owners of the files.
+    /// Unpacks a tar archive of another agent into `directory`. Keeps the owners, modes and times of the files.
     pub async fn unpack(&self, archive: File, directory: &Path) -> Result<(), String> {
         let placement = Placement {
             root: directory.to_owned(),
             destination: PathBuf::new(),
             one_file: false,
-            content: Content::Tree,
+            content: Content::AllocationData,
             directory: String::new(),
             owner: None,
-            keeps_owners: true,
             max_bytes: u64::MAX,
             max_entries: u64::MAX,
         };
@@ -152,7 +151,6 @@ impl Fetcher {
             content,
             directory: plan.directory.clone(),
             owner: request.destination.owner,
-            keeps_owners: false,
             // Downloads have a separate limit.
             max_bytes: if matches!(content, Content::File | Content::Tree) { u64::MAX } else { self.options.decompression_size_limit },
             max_entries: self.options.decompression_file_count_limit,

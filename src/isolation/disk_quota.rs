@@ -11,6 +11,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use nix::libc::{self, c_int, c_long, c_ulong};
+use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 
 const PROJECT_QUOTA: c_int = 2;
 const BLOCK: u64 = 1024;
@@ -69,6 +70,10 @@ impl Project {
         // Without O_NONBLOCK, opening a FIFO would wait for a writer.
         let file = OpenOptions::new().read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(path)?;
         let is_dir = file.metadata()?.is_dir();
+        // The secrets of tasks use no disk space.
+        if fstatfs(&file)?.filesystem_type() == TMPFS_MAGIC {
+            return Ok(());
+        }
         let mut changed = attributes(&file)?;
         if changed.project == self.0 {
             return Ok(());

@@ -22,8 +22,6 @@ pub struct IsolationPlan {
     pub mounts: Vec<MountPlan>,
     /// Symbolic links. They are created after the mounts, unless the path exists.
     pub links: Vec<LinkPlan>,
-    /// Directories inside that stay writable, with their contents, when the root is read-only.
-    pub writable: Vec<PathBuf>,
     pub network: NetworkPlan,
     pub pid: Namespace,
     pub ipc: Namespace,
@@ -48,6 +46,8 @@ pub struct IsolationPlan {
     pub devices: Vec<DevicePlan>,
     /// Kernel parameters, such as `net.core.somaxconn` -> `1024`. Only those of the task's own namespaces are allowed.
     pub sysctls: BTreeMap<String, String>,
+    /// Whether every user may send pings and listen on ports below 1024, as in Docker. Never changes the host's network.
+    pub unprivileged_network: bool,
     /// Size of `/dev/shm` in bytes; `None`: 64 MiB.
     pub shm_size: Option<u64>,
     /// Runs a small init as process 1, which reaps orphaned processes. Without it the task's program is process 1, and the kernel ignores
@@ -63,7 +63,6 @@ impl Default for IsolationPlan {
             root: RootPlan::default(),
             mounts: Vec::new(),
             links: Vec::new(),
-            writable: Vec::new(),
             network: NetworkPlan::Host,
             pid: Namespace::Private,
             ipc: Namespace::Private,
@@ -79,6 +78,7 @@ impl Default for IsolationPlan {
             open_system_paths: false,
             devices: Vec::new(),
             sysctls: BTreeMap::new(),
+            unprivileged_network: false,
             shm_size: None,
             init: false,
             privileged: false,
@@ -134,6 +134,11 @@ impl MountPlan {
     pub fn bind(source: impl AsRef<Path>, destination: impl AsRef<Path>, read_only: bool) -> Self {
         let kind = MountKind::Bind { source: source.as_ref().to_owned(), recursive: true, propagation: Propagation::Private };
         Self { destination: destination.as_ref().to_owned(), kind, read_only }
+    }
+
+    /// Orders mounts so that none covers one below it. Of two with the same destination, the later one still applies.
+    pub fn sort(mounts: &mut [Self]) {
+        mounts.sort_by_key(|mount| mount.destination.components().count());
     }
 
     pub fn tmpfs(destination: impl AsRef<Path>, size: Option<u64>, mode: u32) -> Self {

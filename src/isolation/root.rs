@@ -12,8 +12,8 @@ use nix::sys::stat::Mode;
 use nix::unistd::{chdir, chroot, pivot_root};
 
 use crate::error::{Context as _, IsolationError};
+use crate::mount_api;
 use crate::plan::RootPlan;
-use crate::{mount_api, mount_point};
 
 const NONE: Option<&str> = None;
 
@@ -56,12 +56,6 @@ pub(crate) fn protect() -> Result<(), IsolationError> {
     let root = open("/", OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty());
     let root = root.context(|| "cannot open the task's root".to_owned())?;
     mount_api::set_attributes(root.as_fd(), mount_api::RDONLY, 0, false).context(|| "cannot make the task's root read-only".to_owned())
-}
-
-/// Mounts a directory of the root at its own path, so that [`protect`] does not affect it.
-pub(crate) fn keep_writable(dir: &Path) -> Result<(), IsolationError> {
-    let place = mount_point::make(dir, false).at("cannot make", dir)?;
-    mount(Some(&place), &place, NONE, MsFlags::MS_BIND, NONE).at("cannot mount", dir)
 }
 
 fn mount_layers(lower: &[impl AsRef<Path>], upper: &Path, work: &Path, allow_devices: bool) -> Result<(), IsolationError> {

@@ -53,6 +53,7 @@ impl Sandbox {
         let host_files = HostFiles::take(plan)?;
         let original = OriginalNamespaces::leave()?;
         enter_namespaces(plan, host_files.network.as_ref())?;
+        sysctl::set_defaults(plan);
         sysctl::set(&sysctls)?;
         root::enter(&plan.root, plan.privileged)?;
         host_files.root.iter().try_for_each(HostMount::attach)?;
@@ -61,7 +62,6 @@ impl Sandbox {
         let place = open(&proc, flags, Mode::empty()).context(|| "cannot open /proc".to_owned())?;
         system_files::mount_dev(plan, host_files.dev.as_ref())?;
         system_files::mount_sys(plan)?;
-        plan.writable.iter().try_for_each(|dir| root::keep_writable(dir))?;
         host_files.devices.iter().chain(&host_files.mounts).try_for_each(HostMount::attach)?;
         plan.links.iter().try_for_each(make_link)?;
         let user = match &program.user {

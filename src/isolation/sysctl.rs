@@ -9,6 +9,31 @@ use crate::plan::{IsolationPlan, Namespace, NetworkPlan};
 
 const OF_IPC: [&str; 8] = ["msgmax", "msgmnb", "msgmni", "sem", "shmall", "shmmax", "shmmni", "shm_rmid_forced"];
 
+/// The parameters of [`IsolationPlan::unprivileged_network`]: name, the kernel's value for a new namespace, and Docker's value.
+const DEFAULTS: [(&str, &str, &str); 2] =
+    [("net.ipv4.ip_unprivileged_port_start", "1024", "0"), ("net.ipv4.ping_group_range", "1\t0", "0 2147483647")];
+
+fn defaults(plan: &IsolationPlan) -> &'static [(&'static str, &'static str, &'static str)] {
+    if plan.unprivileged_network && plan.network != NetworkPlan::Host { &DEFAULTS } else { &[] }
+}
+
+/// All parameters, for an OCI runtime.
+pub(crate) fn with_defaults(plan: &IsolationPlan) -> BTreeMap<&str, &str> {
+    let defaults = defaults(plan).iter().map(|(name, _, value)| (*name, *value));
+    defaults.chain(plan.sysctls.iter().map(|(name, value)| (name.as_str(), value.as_str()))).collect()
+}
+
+/// Sets the defaults like [`set`], but keeps values that another task of the same network has set.
+pub(crate) fn set_defaults(plan: &IsolationPlan) {
+    for (name, initial, value) in defaults(plan) {
+        let path = PathBuf::from("/proc/sys").join(name.replace('.', "/"));
+        if fs::read_to_string(&path).is_ok_and(|current| current.trim() == *initial) {
+            // Errors are ignored: the job has not asked for this, and `/proc/sys` is read-only if the agent is in a container.
+            let _ = fs::write(&path, value);
+        }
+    }
+}
+
 /// Checks the parameters. Returns their files below `/proc/sys` with the new contents.
 pub(crate) fn check(plan: &IsolationPlan) -> Result<BTreeMap<PathBuf, &str>, IsolationError> {
     let refused = |name: &str, problem| IsolationError::Sysctl { name: name.to_owned(), problem };

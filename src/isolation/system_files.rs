@@ -10,7 +10,8 @@ use crate::error::{Context as _, IsolationError};
 use crate::plan::{IsolationPlan, Namespace};
 use crate::{mount_api, mount_point};
 
-const LINKS: [(&str, &str); 5] = [
+const LINKS: [(&str, &str); 6] = [
+    ("/proc/kcore", "core"),
     ("/proc/self/fd", "fd"),
     ("/proc/self/fd/0", "stdin"),
     ("/proc/self/fd/1", "stdout"),

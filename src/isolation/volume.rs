@@ -6,6 +6,10 @@ use std::os::fd::BorrowedFd;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, lchown, symlink};
 use std::path::Path;
 
+use nix::fcntl::AT_FDCWD;
+use nix::sys::stat::{UtimensatFlags, utimensat};
+use nix::sys::time::TimeSpec;
+
 use crate::mount_api;
 
 /// Temporary mount point of a volume in the new root. No image contains this name.
@@ -49,7 +53,9 @@ fn copy_dir(from: &Path, to: &Path) -> io::Result<()> {
 fn copy_attributes(from: &Path, to: &Path) -> io::Result<()> {
     let found = fs::metadata(from)?;
     chown(to, Some(found.uid()), Some(found.gid()))?;
-    fs::set_permissions(to, fs::Permissions::from_mode(found.mode() & 0o7777))
+    fs::set_permissions(to, fs::Permissions::from_mode(found.mode() & 0o7777))?;
+    let modified = TimeSpec::new(found.mtime(), found.mtime_nsec());
+    Ok(utimensat(AT_FDCWD, to, &modified, &modified, UtimensatFlags::NoFollowSymlink)?)
 }
 
 #[cfg(test)]

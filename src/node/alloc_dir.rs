@@ -3,7 +3,7 @@
 //! ```text
 //! <alloc root>/<allocation id>/
 //!   alloc/{logs,tmp,data}          shared by its tasks
-//!   <task>/{local,secrets,tmp}     one task's own; secrets are its user's alone
+//!   <task>/{local,secrets,tmp}     one task's own; the node's other users cannot reach its secrets
 //! ```
 
 use std::fs::{self, File, OpenOptions, Permissions};
@@ -13,13 +13,30 @@ use std::path::{Component, Path, PathBuf};
 
 use nix::libc;
 
-use crate::model::AllocId;
+use super::secrets_dir;
+use crate::model::{AllocId, MebiBytes};
+use crate::runtime::driver::FileView;
 use crate::runtime::shim::plan::Credentials;
 
 /// Name of the shared directory. No task may have this name.
 pub const SHARED: &str = "alloc";
 /// Directories of a task that the API does not open.
 pub const PRIVATE_DIRS: [&str; 2] = ["secrets", "private"];
+
+/// What the directories of a task depend on.
+#[derive(Clone, Copy, Debug)]
+pub struct TaskDirs<'a> {
+    /// The owner of its files; `None`: the agent's user.
+    pub owner: Option<&'a Credentials>,
+    pub view: FileView,
+    pub secrets_size: MebiBytes,
+}
+
+#[cfg(test)]
+impl TaskDirs<'_> {
+    /// Mounts nothing.
+    pub const SAMPLE: Self = Self { owner: None, view: FileView::Simulated, secrets_size: MebiBytes(1) };
+}
 
 /// The paths of an allocation's directories. Creating the value creates no files.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,14 +90,24 @@ impl AllocDir {
         make_inside(&self.shared().join("data"), 0o777).map(drop)
     }
 
-    /// Creates a task's directories. `owner`: the owner of its files; `None`: the agent's user. Idempotent.
-    pub fn create_task(&self, task: &str, owner: Option<&Credentials>) -> io::Result<()> {
+    /// Creates a task's directories. Idempotent.
+    pub fn create_task(&self, task: &str, wanted: TaskDirs<'_>) -> io::Result<()> {
+        let TaskDirs { owner, view, secrets_size } = wanted;
+        let (task_mode, local_mode, secrets_mode) = match view {
+            // The task may switch to any user of its root, as the images of most databases do. It does not pass through its directory on the
+            // host, so that one keeps the node's users out.
+            FileView::OwnRoot => (0o700, 0o777, 0o777),
+            // A task without a configured user may switch to another user itself, and must still be able to write to `local`.
+            FileView::Host | FileView::Simulated => (0o755, if owner.is_some() { 0o755 } else { 0o777 }, 0o700),
+        };
         self.create()?;
         let dir = self.task(task);
-        make_inside(&dir, 0o755)?;
+        let task_dir = make_inside(&dir, task_mode)?;
         make_inside(&dir.join("tmp"), 0o1777)?;
-        // A task without a configured user may switch to another user itself, and must still be able to write to `local`.
-        for (name, mode) in [("local", if owner.is_some() { 0o755 } else { 0o777 }), ("secrets", 0o700)] {
+        if view != FileView::Simulated {
+            secrets_dir::keep_in_memory(&task_dir, &open_inside(&dir.join(secrets_dir::NAME))?, secrets_size)?;
+        }
+        for (name, mode) in [("local", local_mode), (secrets_dir::NAME, secrets_mode)] {
             let made = make_inside(&dir.join(name), mode)?;
             if let Some(owner) = owner {
                 fchown(&made, Some(owner.uid), Some(owner.gid))?;
@@ -91,6 +118,7 @@ impl AllocDir {
 
     /// Removes everything. Idempotent.
     pub fn remove(&self) -> io::Result<()> {
+        secrets_dir::unmount(&self.root);
         match fs::remove_dir_all(&self.root) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
@@ -131,13 +159,18 @@ pub fn make(path: &Path, mode: u32) -> io::Result<()> {
 /// Like [`make`], for a directory inside of an allocation's. A task that runs as root can replace it by a link. That is refused: a directory of
 /// the host would get these permissions.
 fn make_inside(path: &Path, mode: u32) -> io::Result<File> {
+    let dir = open_inside(path)?;
+    dir.set_permissions(Permissions::from_mode(mode))?;
+    Ok(dir)
+}
+
+/// Opens a directory, and creates it if it is missing. Refuses a link.
+fn open_inside(path: &Path) -> io::Result<File> {
     match fs::create_dir(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         _ => {}
     }
-    let dir = OpenOptions::new().read(true).custom_flags(libc::O_DIRECTORY | libc::O_NOFOLLOW).open(path)?;
-    dir.set_permissions(Permissions::from_mode(mode))?;
-    Ok(dir)
+    OpenOptions::new().read(true).custom_flags(libc::O_DIRECTORY | libc::O_NOFOLLOW).open(path)
 }
 
 #[cfg(test)]
@@ -148,8 +181,8 @@ mod tests {
     fn makes_what_tasks_expect_and_removes_it() {
         let root = tempfile::tempdir().unwrap();
         let dir = AllocDir::new(root.path(), AllocId(1));
-        dir.create_task("web", None).unwrap();
-        dir.create_task("web", None).unwrap();
+        dir.create_task("web", TaskDirs::SAMPLE).unwrap();
+        dir.create_task("web", TaskDirs::SAMPLE).unwrap();
         for path in ["alloc/logs", "alloc/tmp", "alloc/data", "web/local", "web/tmp", "web/secrets"] {
             assert!(dir.root().join(path).is_dir(), "{path}");
         }
@@ -161,15 +194,28 @@ mod tests {
     }
 
     #[test]
+    fn secrets_that_an_older_release_wrote_to_the_disk_are_not_hidden() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = AllocDir::new(root.path(), AllocId(1));
+        dir.create_task("web", TaskDirs::SAMPLE).unwrap();
+        let key = dir.task("web").join("secrets/key");
+        fs::write(&key, "k").unwrap();
+        dir.create_task("web", TaskDirs { view: FileView::OwnRoot, ..TaskDirs::SAMPLE }).unwrap();
+        let is_kept = key.exists();
+        dir.remove().unwrap();
+        assert!(is_kept);
+    }
+
+    #[test]
     fn a_link_in_place_of_a_directory_changes_no_other_one() {
         let root = tempfile::tempdir().unwrap();
         let dir = AllocDir::new(root.path(), AllocId(1));
-        dir.create_task("web", None).unwrap();
+        dir.create_task("web", TaskDirs::SAMPLE).unwrap();
         let other = root.path().join("other");
         make(&other, 0o700).unwrap();
         fs::remove_dir(dir.shared().join("data")).unwrap();
         std::os::unix::fs::symlink(&other, dir.shared().join("data")).unwrap();
-        dir.create_task("web", None).unwrap_err();
+        dir.create_task("web", TaskDirs::SAMPLE).unwrap_err();
         assert_eq!(other.metadata().unwrap().permissions().mode() & 0o777, 0o700);
     }
 

@@ -10,6 +10,10 @@ use super::shared::Shared;
 use crate::isolation::disk_quota::Project;
 use crate::model::AllocId;
 use crate::rpc::Assignment;
+use crate::runtime::driver::EventSink;
+
+/// The type of the event for data that does not arrive.
+const MIGRATION_FAILED: &str = "Migration Failed";
 
 /// The allocation whose data this allocation takes over.
 pub fn predecessor(assignment: &Assignment) -> Option<AllocId> {
@@ -18,9 +22,9 @@ pub fn predecessor(assignment: &Assignment) -> Option<AllocId> {
 }
 
 /// Prepares the allocation's directories: they get the data of the predecessor, then their limit.
-pub async fn begin(shared: &Shared, assignment: &Assignment, dirs: &AllocDir) {
+pub async fn begin(shared: &Shared, assignment: &Assignment, dirs: &AllocDir, events: &EventSink) {
     // First, because data is only fetched from another node as long as there are no directories.
-    inherit(shared, assignment, dirs).await;
+    inherit(shared, assignment, dirs, events).await;
     if shared.config.enforce_ephemeral_disk
         && let Some(group) = assignment.job.group(&assignment.allocation.group)
     {
@@ -54,7 +58,7 @@ pub fn remove(dirs: &AllocDir) -> io::Result<()> {
 
 /// Gives an allocation the data of its predecessor, which has ended if it ran on this node. The journal must already have the allocation:
 /// otherwise a crash could lose the moved data.
-async fn inherit(shared: &Shared, assignment: &Assignment, dirs: &AllocDir) {
+async fn inherit(shared: &Shared, assignment: &Assignment, dirs: &AllocDir, events: &EventSink) {
     let Some(predecessor) = predecessor(assignment) else { return };
     let from = AllocDir::new(&shared.config.alloc_root(), predecessor);
     let migrates = assignment.job.group(&assignment.allocation.group).is_some_and(|group| group.ephemeral_disk.migrate);
@@ -69,6 +73,7 @@ async fn inherit(shared: &Shared, assignment: &Assignment, dirs: &AllocDir) {
     };
     if let Err(reason) = inherited {
         tracing::warn!(%predecessor, reason, "cannot get the data of the earlier allocation: its replacement starts without it");
+        events.send_as(MIGRATION_FAILED, format!("Starting without the data of allocation {}: {reason}", predecessor.short()));
     }
 }
 
@@ -98,6 +103,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+    use crate::node::alloc_dir::TaskDirs;
     use crate::node::testing;
 
     #[test]
@@ -112,13 +118,13 @@ mod tests {
             crate::model::allocation::History { previous: Some(AllocId(1)), ..Default::default() }.into();
         assert_eq!(predecessor(&assignment), Some(AllocId(1)));
 
-        old.create_task("task", None).unwrap();
+        old.create_task("task", TaskDirs::SAMPLE).unwrap();
         for file in ["alloc/data/rows", "task/local/cache", "task/secrets/key", "alloc/logs/task.stdout.0"] {
             fs::write(old.root().join(file), "x").unwrap();
         }
         take_over(&old, &new, &assignment).unwrap();
         take_over(&old, &new, &assignment).unwrap();
-        new.create_task("task", None).unwrap();
+        new.create_task("task", TaskDirs::SAMPLE).unwrap();
         let is_there = |file: &str| new.root().join(file).exists();
         assert!(is_there("alloc/data/rows") && is_there("task/local/cache"));
         assert!(!is_there("task/secrets/key") && !is_there("alloc/logs/task.stdout.0"));

@@ -4,9 +4,8 @@
 //! moves the complete data in, so that a crash at any point leaves nothing half done.
 
 use std::fs::{self, File};
-use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::io;
 use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -15,7 +14,8 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use tokio::io::AsyncWriteExt as _;
 
-use super::alloc_dir::{AllocDir, SHARED};
+use super::alloc_dir::AllocDir;
+use super::disk_archive;
 use super::ephemeral_disk::take_over;
 use super::shared::Shared;
 use crate::model::AllocId;
@@ -24,9 +24,6 @@ use crate::rpc::Assignment;
 /// A node that is unreachable for this long counts as lost, with its data. A node that only reconnects to another server is back sooner.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A tar archive ends with two blocks of zeros. Without them it is truncated.
-const END: [u8; 1024] = [0; 1024];
 
 /// Why an allocation's data is not available.
 #[derive(Debug, thiserror::Error)]
@@ -53,7 +50,11 @@ pub async fn fetch(shared: &Shared, predecessor: AllocId, assignment: &Assignmen
             return Ok(());
         }
         let stream = ask(shared, predecessor).await?;
-        unpack(shared, stream, &incoming).await?;
+        if let Err(reason) = unpack(shared, stream, &incoming).await {
+            // The disk may be full. If this fails too, the next agent removes the directory.
+            let _ = tokio::task::spawn_blocking(move || incoming.partial().remove()).await;
+            return Err(reason);
+        }
     }
     let (to, assignment) = (dirs.clone(), assignment.clone());
     let moved = tokio::task::spawn_blocking(move || take_over(&incoming, &to, &assignment).and_then(|()| incoming.remove()));
@@ -91,11 +92,8 @@ async fn unpack(shared: &Shared, mut stream: DataStream, incoming: &AllocDir) ->
         let mut file = File::open(&path)?;
         // The open file stays readable after its removal.
         fs::remove_file(path)?;
-        let mut end = [1; END.len()];
-        file.seek(SeekFrom::End(-(END.len() as i64)))?;
-        file.read_exact(&mut end)?;
-        file.rewind()?;
-        if end == END { Ok(file) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+        disk_archive::check(&mut file)?;
+        Ok(file)
     };
     let file = received.await.map_err(|error: io::Error| format!("cannot receive it: {error}"))?;
     shared.artifacts.unpack(file, partial.root()).await?;
@@ -107,23 +105,9 @@ pub fn archive(dirs: &AllocDir) -> io::Result<File> {
     let (reading, writing) = io::pipe()?;
     let root = dirs.root().to_owned();
     tokio::task::spawn_blocking(move || {
-        // On an error the end marker is missing, which the reader detects.
-        if let Err(error) = write_archive(&root, File::from(OwnedFd::from(writing))) {
+        if let Err(error) = disk_archive::write(&root, &mut io::BufWriter::new(writing)) {
             tracing::warn!(path = %root.display(), %error, "cannot copy the data of an allocation to its replacement");
         }
     });
     Ok(File::from(OwnedFd::from(reading)))
-}
-
-fn write_archive(root: &Path, writing: File) -> io::Result<()> {
-    let mut archive = tar::Builder::new(io::BufWriter::new(writing));
-    archive.follow_symlinks(false);
-    for entry in fs::read_dir(root)? {
-        let name = entry?.file_name();
-        let part = PathBuf::from(&name).join(if name == SHARED { "data" } else { "local" });
-        if fs::symlink_metadata(root.join(&part)).is_ok_and(|found| found.is_dir()) {
-            archive.append_dir_all(&part, root.join(&part))?;
-        }
-    }
-    archive.into_inner()?.into_inner().map(drop).map_err(io::IntoInnerError::into_error)
 }

@@ -22,6 +22,7 @@ use super::journal::Journal;
 use super::offline_start::LastContact;
 use super::registration::Registration;
 use super::reporter::Reports;
+use super::secrets_dir;
 use super::shared::Shared;
 use super::supervisor::{Runners, Supervisor};
 use super::task_runtime::Runtime;
@@ -88,6 +89,10 @@ impl Node {
         let known_allocs: BTreeSet<AllocId> = restored.iter().map(|(runner, _)| runner.id()).collect();
         shared.runtime.sweep(&shared.config.run_root(), &known_runs).await;
         sweep_directories(&shared.config.alloc_root(), &known_allocs);
+        // An earlier agent may have been killed between the end of an allocation and the removal of its secrets.
+        for (runner, _) in restored.iter().filter(|(_, handle)| handle.view().over) {
+            secrets_dir::unmount(AllocDir::new(&shared.config.alloc_root(), runner.id()).root());
+        }
         let networks: Vec<NetworkRequest> = restored.iter().flat_map(|(runner, _)| runner.networks()).collect();
         shared.networks.repair(&networks).await;
 
@@ -143,6 +148,7 @@ fn sweep_directories(root: &Path, known: &BTreeSet<AllocId>) {
         if id.is_none_or(|id| known.contains(&id)) {
             continue;
         }
+        secrets_dir::unmount(&entry.path());
         if let Err(error) = std::fs::remove_dir_all(entry.path()) {
             tracing::warn!(path = %entry.path().display(), %error, "cannot remove the directories of a forgotten allocation");
         }

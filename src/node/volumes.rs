@@ -2,28 +2,34 @@
 
 use std::path::PathBuf;
 
+use super::interpolate::Interpolation;
 use crate::isolation::plan::{MountKind, MountPlan, Propagation};
-use crate::model::{Node, Task, TaskGroup};
+use crate::model::{Task, TaskGroup};
 
 /// The mounts of a task, in the job's order. `index`: the index of the allocation, for volumes with `per_alloc`.
 ///
 /// # Errors
 /// This node cannot mount a volume; the text says which and why.
-pub fn mounts(node: &Node, group: &TaskGroup, task: &Task, index: u32) -> Result<Vec<MountPlan>, String> {
+pub fn mounts(interpolation: &Interpolation<'_>, group: &TaskGroup, task: &Task, index: u32) -> Result<Vec<MountPlan>, String> {
     let mount = |mount: &crate::model::task::VolumeMount| {
-        let request = group.volumes.get(&mount.volume).ok_or_else(|| format!("the group has no volume {:?}", mount.volume))?;
+        let name = interpolation.text(&mount.volume);
+        let request = group.volumes.get(&*name).ok_or_else(|| format!("the group has no volume {name:?}"))?;
+        let destination = interpolation.text(&mount.destination);
+        if destination.contains("${") {
+            return Err(format!("the destination {destination:?} of volume {name:?} refers to a variable that the task does not have"));
+        }
         // A volume of type `csi` is the node's host volume of that name: see the scheduler.
         let source = if request.per_alloc { format!("{}[{index}]", request.source) } else { request.source.to_string() };
-        let Some(volume) = node.host_volumes.get(&*source) else {
+        let Some(volume) = interpolation.node.host_volumes.get(&*source) else {
             return Err(format!("this node has no host volume {source:?}"));
         };
-        let propagation = match &*mount.propagation_mode {
+        let propagation = match &*interpolation.text(&mount.propagation_mode) {
             "host-to-task" => Propagation::Slave,
             "bidirectional" => Propagation::Shared,
             _ => Propagation::Private,
         };
         Ok(MountPlan {
-            destination: PathBuf::from(&*mount.destination),
+            destination: destination.into(),
             kind: MountKind::Bind { source: PathBuf::from(&*volume.path), recursive: true, propagation },
             read_only: mount.read_only || request.read_only || volume.read_only,
         })
@@ -38,6 +44,10 @@ mod tests {
     use crate::model::group::VolumeRequest;
     use crate::model::task::VolumeMount;
     use crate::node::testing;
+
+    fn mounts(node: &crate::model::Node, group: &TaskGroup, task: &Task, index: u32) -> Result<Vec<MountPlan>, String> {
+        super::mounts(&Interpolation { env: &Default::default(), node, region: "global" }, group, task, index)
+    }
 
     #[test]
     fn a_mount_is_as_restricted_as_its_most_restricted_part() {

@@ -2,7 +2,7 @@
 //! files while it runs.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::beneath;
 use super::interpolate::Interpolation;
+use super::secrets_dir;
 use super::templates::{ChangeAction, Places, TemplateError};
 use crate::model::workload_identity::{OnRenewal, TokenName};
 use crate::model::{AllocId, NodeId, Task, Text};
@@ -169,7 +170,10 @@ impl TaskTokens {
 
     fn write(&self, at: usize, text: &str) -> Result<(), TemplateError> {
         let Some(file) = &self.tokens[at].file else { return Ok(()) };
-        beneath::replace_beneath(self.places.alloc_dir(), file, text.as_bytes(), 0o600, self.places.owner())
+        // A container can run as any user of its image. The node's other users cannot enter the directory.
+        let is_for_any_user = self.places.owner().is_none() && file.starts_with(Path::new(&*self.task).join(secrets_dir::NAME));
+        let mode = if is_for_any_user { 0o644 } else { 0o600 };
+        beneath::replace_beneath(self.places.alloc_dir(), file, text.as_bytes(), mode, self.places.owner())
             .map_err(|source| TemplateError::Io { destination: file.display().to_string(), source })
     }
 }
@@ -213,7 +217,7 @@ mod tests {
         let read = |name: &str| std::fs::read_to_string(secrets.join(name)).unwrap();
         assert_eq!(read("vault_token"), env["VAULT_TOKEN"]);
         let first = read("nomad_aws.jwt");
-        assert_eq!(secrets.join("nomad_aws.jwt").metadata().unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(secrets.join("nomad_aws.jwt").metadata().unwrap().permissions().mode() & 0o777, 0o644);
         assert!(!secrets.join("nomad_token").exists(), "nobody asked for it");
 
         let begun = Instant::now();

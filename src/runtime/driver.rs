@@ -1,7 +1,8 @@
 //! The seam between the node and what runs tasks.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -90,6 +91,8 @@ pub struct SandboxContext {
     pub network_namespace: Option<PathBuf>,
     /// The allocation's name in its network.
     pub hostname: Option<String>,
+    /// The node's address in that network.
+    pub gateway: Option<IpAddr>,
     /// Volumes, in the job's order.
     pub volumes: Vec<MountPlan>,
     /// Files of the host that the task sees as `/etc/hosts` and `/etc/resolv.conf`; `None`: those that its root has.
@@ -137,7 +140,9 @@ impl TaskContext {
         let own = own.into_iter().map(|(source, destination)| MountPlan::bind(source, destination, false));
         let files = [(hosts_file, "/etc/hosts"), (resolv_conf, "/etc/resolv.conf")];
         let files = files.into_iter().filter_map(|(source, destination)| Some(MountPlan::bind(source.as_ref()?, destination, false)));
-        own.chain(files).chain(device_mounts.iter().chain(volumes).cloned()).collect()
+        // A relative destination is below the root, which is the task's directory in Nomad.
+        let volumes = volumes.iter().map(|volume| MountPlan { destination: Path::new("/").join(&volume.destination), ..volume.clone() });
+        own.chain(files).chain(device_mounts.iter().cloned()).chain(volumes).collect()
     }
 }
 
@@ -179,6 +184,17 @@ pub enum TaskNetwork {
     Task(String),
 }
 
+/// Which files the tasks of a driver see.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileView {
+    /// The host's. A task reaches its directories by their paths on the host.
+    Host,
+    /// A separate root file system, into which the task's directories are mounted.
+    OwnRoot,
+    /// None: the task is simulated and has no process.
+    Simulated,
+}
+
 /// A kind of task.
 pub trait TaskDriver: Send + Sync + 'static {
     fn name(&self) -> &'static str;
@@ -192,6 +208,10 @@ pub trait TaskDriver: Send + Sync + 'static {
     /// The signal a stop begins with unless the task names another; may be [`OWN_STOP_SIGNAL`].
     fn default_kill_signal(&self) -> &'static str {
         "SIGINT"
+    }
+
+    fn file_view(&self) -> FileView {
+        FileView::Host
     }
 
     /// Which network the task wants when its group names no mode. `config` is resolved.

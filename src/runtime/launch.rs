@@ -70,6 +70,9 @@ pub struct ProcessPlan {
     /// The OCI runtime that isolates the process; `None`: the shim does.
     #[serde(default)]
     pub oci_runtime: Option<PathBuf>,
+    /// `None`: the umask that the shim was started with.
+    #[serde(default)]
+    pub umask: Option<u32>,
 }
 
 /// How a virtual machine is controlled. See [`crate::runtime::machine`].

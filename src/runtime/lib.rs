@@ -18,4 +18,5 @@ pub mod launcher;
 pub mod log_times;
 pub mod machine;
 pub mod shim;
+pub mod umask;
 pub mod user;

@@ -3,6 +3,7 @@
 mod bad_input;
 mod clock;
 mod conditions;
+mod container_defaults;
 mod containers;
 mod crashes;
 mod deployments;
@@ -20,6 +21,7 @@ mod old_kernels;
 mod persistent;
 mod rounds;
 mod services;
+mod task_directories;
 mod task_files;
 mod var_commands;
 mod variables;

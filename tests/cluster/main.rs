@@ -6,6 +6,7 @@ mod faults;
 mod features;
 mod linearizability;
 mod membership;
+mod migration;
 mod rolling_restarts;
 mod strain;
 mod trust;

@@ -16,6 +16,7 @@ pub mod leftovers;
 pub mod preload;
 mod program;
 pub mod remote;
+pub mod scripts;
 pub mod sleepers;
 
 use nix::sys::signal::{Signal, kill};

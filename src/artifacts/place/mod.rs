@@ -5,6 +5,7 @@
 //!
 //! The standard input is the content. The standard output is an error message, if there is one.
 
+mod restore;
 mod tree;
 mod zip;
 
@@ -35,6 +36,8 @@ pub enum Content {
     Zip,
     /// A directory, sent as a tar archive.
     Tree,
+    /// A tar archive with the data of an allocation. Owners, modes and times are kept.
+    AllocationData,
 }
 
 /// The parameters of the child process, passed as JSON on the command line.
@@ -50,8 +53,6 @@ pub struct Placement {
     pub directory: String,
     /// Owner of the created files, as user and group; `None`: the agent's user.
     pub owner: Option<(u32, u32)>,
-    /// Whether the owners in the archive are kept.
-    pub keeps_owners: bool,
     pub max_bytes: u64,
     pub max_entries: u64,
 }
@@ -101,6 +102,7 @@ fn run(placement: &Placement) -> io::Result<()> {
             tree.only_file(|file| io::copy(&mut content, file).map(drop).map_err(truncated))?;
         }
         Content::Tar | Content::Tree => untar(input, &mut tree, placement)?,
+        Content::AllocationData => restore::unpack(input)?,
         Content::Zip => zip::unpack(input, &mut tree, placement)?,
     }
     tree.finish()
@@ -117,9 +119,6 @@ fn untar(input: File, tree: &mut Tree, placement: &Placement) -> io::Result<()> 
             return Err(too_large(placement.max_bytes));
         }
         let Some(path) = tree.select(&entry.path, entry.kind == Kind::Directory)? else { continue };
-        if placement.keeps_owners {
-            tree.set_owner((entry.uid, entry.gid));
-        }
         let placed = match entry.kind {
             Kind::File => tree.file(&path, entry.mode, |file| reader.write_data(&entry, file).map_err(truncated)),
             Kind::Directory => tree.directory(&path, entry.mode),

@@ -29,11 +29,6 @@ impl Tree {
         Self { only, filter, selected: None, owner, files: 0 }
     }
 
-    /// Sets the owner of files that are created from now on.
-    pub fn set_owner(&mut self, owner: (u32, u32)) {
-        self.owner = Some(owner);
-    }
-
     /// The destination of an archive's entry. `None`: the entry is not wanted, or is the destination itself.
     pub fn select(&mut self, path: &Path, is_directory: bool) -> io::Result<Option<PathBuf>> {
         let names = names(path)?;

@@ -11,6 +11,7 @@ use super::{ROOT, devices, system_calls};
 use crate::capability::Capabilities;
 use crate::init_process;
 use crate::plan::{IsolationPlan, Namespace, NetworkPlan, RootPlan, SeccompPlan};
+use crate::sysctl;
 use crate::system_files::{HIDDEN_IN_SYS, SHM_SIZE};
 use crate::user::User;
 
@@ -46,7 +47,7 @@ fn config(plan: &IsolationPlan, process: &ProcessConfig<'_>) -> io::Result<Value
         "namespaces": namespaces(plan),
         "maskedPaths": masked,
         "readonlyPaths": read_only,
-        "sysctl": plan.sysctls,
+        "sysctl": sysctl::with_defaults(plan),
         "devices": found.iter().map(devices::Device::to_json).collect::<Vec<_>>(),
         "resources": {"devices": devices::rules(&found, plan.privileged)},
     });

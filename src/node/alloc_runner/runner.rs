@@ -31,6 +31,8 @@ use crate::node::alloc_network::NetworkPlan;
 use crate::node::connect::Proxies;
 use crate::node::ephemeral_disk;
 use crate::node::journal::JournalError;
+use crate::node::network_fields;
+use crate::node::secrets_dir;
 use crate::node::shared::Shared;
 use crate::node::task_runner::event::FailureKind;
 use crate::node::task_runner::{KillReason, TaskInput};
@@ -194,7 +196,7 @@ impl AllocRunner {
         self.journal_retry = None;
         self.release_ended();
         self.launch_wanted();
-        self.remove_networks();
+        self.release_when_over();
         self.report();
     }
 
@@ -316,6 +318,7 @@ impl AllocRunner {
 
     fn all_networks(&self) -> Vec<NetworkRequest> {
         let Some(group) = self.group() else { return Vec::new() };
+        let group = &*network_fields::resolve(&self.shared, &self.assignment, group);
         let plan = |task: &Task| {
             let driver = self.shared.runtime.driver(&task.driver);
             NetworkPlan::of(&self.assignment.allocation, group, task, driver.as_deref()).ok().flatten()
@@ -326,12 +329,15 @@ impl AllocRunner {
         requests
     }
 
-    fn remove_networks(&mut self) {
+    /// Removes the networks and the secrets of an allocation that has ended.
+    fn release_when_over(&mut self) {
         if self.are_networks_removed || !self.is_over() {
             return;
         }
         self.are_networks_removed = true;
         self.proxies = Arc::default();
+        let dirs = self.dirs.clone();
+        self.work.spawn_blocking(move || secrets_dir::unmount(dirs.root()));
         let names: BTreeSet<String> = self.all_networks().into_iter().map(|request| request.alloc).collect();
         if !names.is_empty() {
             let shared = Arc::clone(&self.shared);

@@ -12,6 +12,7 @@ pub fn add(facts: &mut Facts, config: &NodeConfig) {
         CgroupMode::Hybrid | CgroupMode::Legacy => "v1",
         CgroupMode::None => return,
     };
+    facts.set("os.cgroups.version", version.trim_start_matches('v'));
     facts.set("unique.cgroup.version", version);
     facts.set("unique.cgroup.mountpoint", "/sys/fs/cgroup");
     facts.set("unique.cgroup.parent", &config.cgroup_parent);

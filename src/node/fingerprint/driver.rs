@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use super::Facts;
+use crate::node::config::NodeConfig;
 use crate::runtime::driver::TaskDriver;
 
-pub fn add(facts: &mut Facts, drivers: &[Arc<dyn TaskDriver>]) {
+pub fn add(facts: &mut Facts, config: &NodeConfig, drivers: &[Arc<dyn TaskDriver>]) {
     for driver in drivers {
         let info = driver.fingerprint();
         if info.detected {
@@ -13,5 +14,8 @@ pub fn add(facts: &mut Facts, drivers: &[Arc<dyn TaskDriver>]) {
             facts.set(&format!("driver.{}", driver.name()), &1);
         }
         facts.drivers.insert(driver.name().into(), info);
+    }
+    if facts.attributes.contains_key("driver.docker") {
+        facts.set("driver.docker.bridge_ip", &config.bridge.gateway());
     }
 }

@@ -47,16 +47,20 @@ pub fn fingerprint(config: &NodeConfig, id: NodeId, drivers: &[Arc<dyn TaskDrive
     network::add(&mut facts, config);
     cgroup::add(&mut facts, config);
     device::add(&mut facts, config);
-    driver::add(&mut facts, drivers);
+    driver::add(&mut facts, config, drivers);
 
     facts.resources.reserved_cpu = config.reserved.cpu;
     facts.resources.reserved_memory = config.reserved.memory;
     facts.resources.reserved_disk = config.reserved.disk;
     facts.resources.reserved_ports.clone_from(&config.reserved.ports);
     let host_name = facts.attributes.get("unique.hostname").cloned();
+    let name = config.name.clone().or(host_name).unwrap_or_else(|| "localhost".into());
+    // The agent answers in place of Consul, under the node's own names.
+    facts.set("unique.consul.name", &name);
+    facts.set("consul.datacenter", &config.datacenter);
     Node {
         id,
-        name: config.name.clone().or(host_name).unwrap_or_else(|| "localhost".into()),
+        name,
         datacenter: config.datacenter.clone(),
         class: config.class.clone(),
         pool: config.pool.clone(),
@@ -82,7 +86,7 @@ pub fn fingerprint(config: &NodeConfig, id: NodeId, drivers: &[Arc<dyn TaskDrive
 /// measured again: they vary too much to be offered to the scheduler.
 pub fn refresh(node: &Node, config: &NodeConfig, drivers: &[Arc<dyn TaskDriver>]) -> Node {
     let mut facts = Facts::default();
-    driver::add(&mut facts, drivers);
+    driver::add(&mut facts, config, drivers);
     storage::add_problem(&mut facts, config);
     let mut fresh = node.clone();
     fresh.attributes.retain(|name, _| !name.starts_with("driver.") && &**name != DISK_PROBLEM);
@@ -125,6 +129,9 @@ mod tests {
             "cpu.totalcompute",
             "memory.totalbytes",
             "nomad.version",
+            "nomad.bridge.hairpin_mode",
+            "unique.advertise.address",
+            "unique.consul.name",
         ] {
             assert!(node.attributes.contains_key(name), "{name}");
         }

@@ -15,6 +15,8 @@ use crate::node::config::{HostNetwork, NodeConfig};
 use crate::util::default_route;
 
 pub fn add(facts: &mut Facts, config: &NodeConfig) {
+    facts.set("unique.advertise.address", &config.http_address);
+    facts.set("nomad.bridge.hairpin_mode", &config.bridge.hairpin);
     let interfaces: Vec<InterfaceAddress> = match getifaddrs() {
         Ok(interfaces) => interfaces.collect(),
         Err(error) => {

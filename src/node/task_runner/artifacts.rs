@@ -1,6 +1,7 @@
-//! Fetches a task's artifacts before its templates are written, unless the task ran here before.
+//! Fetches a task's artifacts before its templates are written, unless they are there from an earlier start.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
@@ -13,9 +14,14 @@ use crate::model::Text;
 use crate::model::event_kind::DOWNLOADING_ARTIFACTS;
 use crate::model::task::Artifact;
 use crate::node::alloc_dir::locate;
+use crate::node::beneath::replace_beneath;
 use crate::node::interpolate::Interpolation;
+use crate::node::secrets_dir;
 use crate::runtime::shim::plan::Credentials;
 use crate::util::clock::Timestamp;
+
+/// A file in `secrets` that exists as long as the artifacts there do. A reboot empties the directory.
+const FETCHED: &str = ".artifacts";
 
 /// Parallel downloads per task, as in Nomad.
 const CONCURRENCY: usize = 3;
@@ -34,10 +40,16 @@ impl From<ArtifactError> for LaunchFailure {
 
 /// Requires that the task's directories exist.
 pub async fn fetch(request: &LaunchRequest, env: &BTreeMap<String, String>, owner: Option<&Credentials>) -> Result<(), LaunchFailure> {
-    if request.ran_before || request.task()?.artifacts.is_empty() {
+    let mut wanted = resolve(request, env, owner)?;
+    let secrets = Path::new(&request.task).join(secrets_dir::NAME);
+    let is_secret = |wanted: &Request| wanted.destination.path.starts_with(&secrets);
+    let marker = secrets.join(FETCHED);
+    if request.ran_before {
+        wanted.retain(|wanted| is_secret(wanted) && !request.dirs.root().join(&marker).exists());
+    }
+    if wanted.is_empty() {
         return Ok(());
     }
-    let wanted = resolve(request, env, owner)?;
     request.events.send_as(DOWNLOADING_ARTIFACTS, "Client is downloading artifacts".to_owned());
     let fetching = wanted.iter().map(|wanted| async move {
         let last = AtomicI64::new(Timestamp::now().0);
@@ -56,6 +68,10 @@ pub async fn fetch(request: &LaunchRequest, env: &BTreeMap<String, String>, owne
     // In the order of the job, since artifacts may share a directory and replace each other's files.
     for downloaded in downloads {
         request.shared.artifacts.place(downloaded).await?;
+    }
+    if wanted.iter().any(is_secret) {
+        let noted = replace_beneath(request.dirs.root(), &marker, b"", 0o600, None);
+        noted.map_err(|error| LaunchFailure::transient(FailureKind::Artifact, format!("cannot write {}: {error}", marker.display())))?;
     }
     Ok(())
 }

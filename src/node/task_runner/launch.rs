@@ -13,7 +13,7 @@ use super::event::FailureKind;
 use super::guest;
 use super::secrets::{self, TaskSecrets};
 use crate::model::{Task, TaskGroup};
-use crate::node::alloc_dir::AllocDir;
+use crate::node::alloc_dir::{AllocDir, TaskDirs};
 use crate::node::alloc_network::{AllocNetworkError, AttachedNetwork, NetworkPlan};
 use crate::node::beneath;
 use crate::node::connect::Proxies;
@@ -21,13 +21,16 @@ use crate::node::devices::{self, GivenDevices};
 use crate::node::environment::EnvironmentSource;
 use crate::node::ephemeral_disk;
 use crate::node::interpolate::Interpolation;
+use crate::node::network_fields;
+use crate::node::secrets_dir;
 use crate::node::shared::Shared;
 use crate::node::task_api;
+use crate::node::task_user;
 use crate::node::templates::{Access, Places, Scope, TaskTemplates, TemplateError};
 use crate::node::volumes;
 use crate::node::workload_tokens::TaskTokens;
 use crate::rpc::Assignment;
-use crate::runtime::driver::{EventSink, Recovered, SandboxContext, StartError, TaskContext, TaskHandle};
+use crate::runtime::driver::{EventSink, FileView, Recovered, SandboxContext, StartError, TaskContext, TaskHandle};
 use crate::runtime::launch::LaunchPlan;
 use crate::runtime::shim::plan::Credentials;
 use crate::runtime::user::{self, UserError};
@@ -130,7 +133,7 @@ pub async fn launch(request: LaunchRequest, mut cancel: oneshot::Receiver<()>) -
     tokio::select! {
         biased;
         _ = &mut cancel => return LaunchOutcome::Cancelled,
-        _ = request.inherited.get_or_init(|| ephemeral_disk::begin(&request.shared, &request.assignment, &request.dirs)) => {}
+        _ = request.inherited.get_or_init(|| ephemeral_disk::begin(&request.shared, &request.assignment, &request.dirs, &request.events)) => {}
     }
     // This is not cancelled. Otherwise files could be created after the cancelling code has removed them.
     let set_up = async { set_up_blocking(&request, connect(&request).await?).await };
@@ -181,7 +184,9 @@ async fn connect(request: &LaunchRequest) -> Result<Option<AttachedNetwork>, Lau
     let task = request.task()?;
     let Some(group) = assignment.job.group(&assignment.allocation.group) else { return Ok(None) };
     let driver = shared.runtime.driver(&task.driver);
-    let network = match NetworkPlan::of(&assignment.allocation, group, task, driver.as_deref())? {
+    let resolved = network_fields::resolve(shared, assignment, group);
+    let task = resolved.task(&task.name).unwrap_or(task);
+    let network = match NetworkPlan::of(&assignment.allocation, &resolved, task, driver.as_deref())? {
         Some(plan) => Some(shared.networks.make(plan).await?),
         None => None,
     };
@@ -253,6 +258,11 @@ impl LaunchRequest {
         self.group()?.task(&self.task).ok_or_else(|| invalid(format!("the job has no task {:?} in its group", self.task)))
     }
 
+    fn file_view(&self) -> FileView {
+        let driver = self.task().ok().and_then(|task| self.shared.runtime.driver(&task.driver));
+        driver.map_or(FileView::Host, |driver| driver.file_view())
+    }
+
     /// Computes the data without any changes to the machine.
     fn describe(&self, network: Option<AttachedNetwork>) -> Result<SetUp, LaunchFailure> {
         let Self { shared, assignment, dirs, .. } = self;
@@ -274,6 +284,14 @@ impl LaunchRequest {
             secrets: &self.secrets,
         };
         let mut env = source.build();
+        let user = Interpolation { env: &env, node: &node, region }.text(&task.user);
+        let driver = shared.runtime.driver(&task.driver);
+        let host_user = driver.as_ref().map_or(&*user, |driver| driver.host_user(&user));
+        let owner = user::resolve(host_user)?;
+        if !host_user.is_empty() {
+            let agent = task_user::inherited(&shared.agent_env, user::account(host_user)?, self.file_view());
+            env = EnvironmentSource { agent: &agent, ..source }.build();
+        }
         let assigned: Vec<_> = allocation.devices.iter().filter(|device| device.task == task.name).collect();
         let devices = devices::given(&node, &shared.config.cdi_dirs, &assigned);
         let devices = devices.map_err(|problem| LaunchFailure::transient(FailureKind::Setup, problem))?;
@@ -281,9 +299,6 @@ impl LaunchRequest {
         for (name, value) in &devices.env {
             env.entry(name.clone()).or_insert_with(|| value.clone());
         }
-        let user = Interpolation { env: &env, node: &node, region }.text(&task.user);
-        let driver = shared.runtime.driver(&task.driver);
-        let owner = user::resolve(driver.as_ref().map_or(&*user, |driver| driver.host_user(&user)))?;
         Ok(SetUp { env, user, owner, network, devices, socket: None })
     }
 
@@ -319,12 +334,14 @@ impl LaunchRequest {
         let SetUp { env, user, network, devices, .. } = set_up;
         let node = shared.node.load();
         let network = network.as_ref();
+        let interpolation = Interpolation { env: &self.secrets.beside(env), node: &node, region: &shared.config.region };
         let sandbox = SandboxContext {
             network_namespace: network.map(|network| network.made.namespace.clone()),
             hostname: network.map(|network| network.plan.hostname.clone()),
+            gateway: network.and_then(|network| network.made.interface.as_ref()?.gateway),
             hosts_file: network.map(|network| network.hosts.clone()),
             resolv_conf: network.map(|network| network.resolv_conf.clone()),
-            volumes: volumes::mounts(&node, group, task, allocation.index).map_err(invalid)?,
+            volumes: volumes::mounts(&Interpolation { env, ..interpolation }, group, task, allocation.index).map_err(invalid)?,
             devices: devices.files.clone(),
             device_mounts: devices.mounts.clone(),
             device_links: devices.links.clone(),
@@ -335,7 +352,7 @@ impl LaunchRequest {
             job_id: job.key.id.to_string(),
             group: group.name.to_string(),
             task: task.name.to_string(),
-            config: Interpolation { env: &self.secrets.beside(env), node: &node, region: &shared.config.region }.config(&task.config),
+            config: interpolation.config(&task.config),
             user: user.clone(),
             env: env.clone(),
             resources: task.resources.clone(),
@@ -354,7 +371,8 @@ impl LaunchRequest {
 fn make_directories(request: &LaunchRequest, set_up: &SetUp) -> Result<(), LaunchFailure> {
     let failed = |problem: String| LaunchFailure::transient(FailureKind::Setup, problem);
     let task = request.task()?;
-    let made = request.dirs.create_task(&task.name, set_up.owner.as_ref());
+    let wanted = TaskDirs { owner: set_up.owner.as_ref(), view: request.file_view(), secrets_size: secrets_dir::size(task) };
+    let made = request.dirs.create_task(&task.name, wanted);
     made.map_err(|error| failed(format!("cannot make the task's directories: {error}")))?;
     if let Some(file) = &task.dispatch_payload_file {
         let path = PathBuf::from("local").join(&**file);

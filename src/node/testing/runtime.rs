@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use crate::model::{ConfigValue, DriverInfo};
 use crate::node::Runtime;
 use crate::runtime::driver::{
-    ConfigProblem, ExitRecord, Recovered, StartError, TaskContext, TaskDriver, TaskHandle, TaskNetwork, TaskStats,
+    ConfigProblem, ExitRecord, FileView, Recovered, StartError, TaskContext, TaskDriver, TaskHandle, TaskNetwork, TaskStats,
 };
 use crate::runtime::launch::{LaunchKind, LaunchPlan, LogPlan, MockPlan};
 
@@ -210,6 +210,10 @@ impl TaskDriver for FakeDriver {
     fn check_config(&self, config: &ConfigValue) -> Vec<ConfigProblem> {
         let bad = config.get("bad").map(|_| ConfigProblem { path: "config.bad".to_owned(), problem: "unknown key".to_owned() });
         bad.into_iter().collect()
+    }
+
+    fn file_view(&self) -> FileView {
+        FileView::Simulated
     }
 
     fn prepare<'a>(&'a self, context: &'a TaskContext) -> BoxFuture<'a, Result<LaunchPlan, StartError>> {

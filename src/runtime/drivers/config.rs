@@ -75,6 +75,16 @@ fn as_duration(value: &ConfigValue) -> Option<Duration> {
     }
 }
 
+/// Whether a text in the value, at any depth, contains `${`.
+pub fn has_reference(value: &ConfigValue) -> bool {
+    match value {
+        ConfigValue::String(text) => text.contains("${"),
+        ConfigValue::List(items) => items.iter().any(has_reference),
+        ConfigValue::Map(items) => items.values().any(has_reference),
+        ConfigValue::Null | ConfigValue::Bool(_) | ConfigValue::Int(_) | ConfigValue::Float(_) => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

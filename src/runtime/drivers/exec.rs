@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use super::config;
 use super::isolated::{self, IsolationOptions};
 use crate::model::{ConfigValue, DriverInfo};
-use crate::runtime::driver::{ConfigProblem, StartError, TaskContext, TaskDriver};
+use crate::runtime::driver::{ConfigProblem, FileView, StartError, TaskContext, TaskDriver};
 use crate::runtime::launch::LaunchPlan;
 
 /// The driver with the operator's settings.
@@ -37,6 +37,10 @@ impl TaskDriver for ExecDriver {
 
     fn host_user<'a>(&self, named: &'a str) -> &'a str {
         isolated::user(named)
+    }
+
+    fn file_view(&self) -> FileView {
+        FileView::OwnRoot
     }
 
     fn prepare<'a>(&'a self, context: &'a TaskContext) -> BoxFuture<'a, Result<LaunchPlan, StartError>> {

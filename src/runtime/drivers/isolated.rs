@@ -110,6 +110,7 @@ pub(super) fn plan(driver: &str, options: &IsolationOptions, context: &TaskConte
     let view = view(options);
     let mut mounts = own_mounts(context, &view);
     mounts.extend(context.mounts());
+    MountPlan::sort(&mut mounts);
     let isolation = IsolationPlan {
         root: RootPlan::Host { binds: view },
         mounts,
@@ -189,7 +190,7 @@ pub(super) fn find_command(command: &str, context: &TaskContext) -> String {
         if let crate::isolation::plan::MountKind::Bind { source, .. } = &volume.kind
             && source.join(relative).is_file()
         {
-            return volume.destination.join(relative).display().to_string();
+            return Path::new("/").join(&volume.destination).join(relative).display().to_string();
         }
     }
     command.to_owned()

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use super::config;
 use super::isolated::{self, IsolationOptions};
 use crate::model::{ConfigValue, DriverInfo};
-use crate::runtime::driver::{ConfigProblem, StartError, TaskContext, TaskDriver};
+use crate::runtime::driver::{ConfigProblem, FileView, StartError, TaskContext, TaskDriver};
 use crate::runtime::launch::LaunchPlan;
 
 const NO_JAVA: &str = "there is no java in the agent's $PATH";
@@ -52,6 +52,10 @@ impl TaskDriver for JavaDriver {
 
     fn host_user<'a>(&self, named: &'a str) -> &'a str {
         isolated::user(named)
+    }
+
+    fn file_view(&self) -> FileView {
+        FileView::OwnRoot
     }
 
     fn prepare<'a>(&'a self, context: &'a TaskContext) -> BoxFuture<'a, Result<LaunchPlan, StartError>> {

@@ -12,7 +12,7 @@ use tokio::task::AbortHandle;
 use super::config;
 use super::resources::launch_plan;
 use crate::model::{ConfigValue, DriverInfo};
-use crate::runtime::driver::{ConfigProblem, ExitRecord, StartError, TaskContext, TaskDriver, TaskHandle, TaskStats};
+use crate::runtime::driver::{ConfigProblem, ExitRecord, FileView, StartError, TaskContext, TaskDriver, TaskHandle, TaskStats};
 use crate::runtime::launch::{LaunchKind, LaunchPlan, LogPlan, MockPlan};
 use crate::runtime::shim::log_files::LogFiles;
 use crate::util::clock::Timestamp;
@@ -33,6 +33,10 @@ impl TaskDriver for MockDriver {
 
     fn check_config(&self, config: &ConfigValue) -> Vec<ConfigProblem> {
         config::check(self.name(), config)
+    }
+
+    fn file_view(&self) -> FileView {
+        FileView::Simulated
     }
 
     fn prepare<'a>(&'a self, context: &'a TaskContext) -> BoxFuture<'a, Result<LaunchPlan, StartError>> {

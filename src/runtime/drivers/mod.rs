@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+pub use self::config::has_reference;
 use self::docker::{DockerDriver, DockerOptions, Images};
 use self::exec::ExecDriver;
 use self::isolated::IsolationOptions;

@@ -17,7 +17,7 @@ use crate::isolation::support;
 use crate::model::{ConfigValue, DriverInfo};
 use crate::runtime::driver::{ConfigProblem, StartError, TaskContext, TaskDriver};
 use crate::runtime::launch::{LaunchKind, LaunchPlan, ProcessPlan};
-use crate::runtime::user;
+use crate::runtime::{umask, user};
 use crate::util::settings;
 
 /// The search path for programs if the task's environment has no `PATH`.
@@ -85,6 +85,8 @@ impl RawExecDriver {
             oom_score_adj,
             network_namespace: context.sandbox.network_namespace.clone(),
             mounts,
+            // The task creates files of the node, so the operator's umask applies.
+            umask: umask::before(),
             ..ProcessPlan::default()
         };
         Ok(launch_plan(self.name(), context, LaunchKind::Process(process), Some(cgroup_plan(context, hard_limit))))
@@ -123,7 +125,9 @@ fn volumes(context: &TaskContext) -> Result<Vec<MountPlan>, StartError> {
         return Err(StartError::Permanent(format!("volumes cannot be mounted: {reason}")));
     }
     let placed = |volume: &MountPlan| MountPlan { destination: context.task_dir.join(&volume.destination), ..volume.clone() };
-    Ok(volumes.iter().map(placed).collect())
+    let mut mounts: Vec<MountPlan> = volumes.iter().map(placed).collect();
+    MountPlan::sort(&mut mounts);
+    Ok(mounts)
 }
 
 fn allowed(env: &BTreeMap<String, String>, denied: &[String]) -> BTreeMap<String, String> {

@@ -27,6 +27,9 @@ use super::user;
 use crate::isolation::plan::RootPlan;
 use crate::util::open_files;
 
+/// Docker's limit on open files, which images rely on. The agent's hard limit applies if it is lower.
+const CONTAINER_OPEN_FILES: u64 = 1 << 20;
+
 /// What a launcher works with.
 #[derive(Debug)]
 pub struct LauncherConfig {
@@ -77,7 +80,8 @@ impl Launcher {
         let (layer, launch, user) = (Arc::clone(&self.cgroup), plan.clone(), process.user.clone());
         let made = tokio::task::spawn_blocking(move || {
             let credentials = if is_image { None } else { user::resolve(&user)? };
-            let mut shim_plan = ShimPlan { launch, cgroup: None, credentials, open_files: open_files::before() };
+            let open_files = if is_image { Some(CONTAINER_OPEN_FILES) } else { open_files::before() };
+            let mut shim_plan = ShimPlan { launch, cgroup: None, credentials, open_files };
             let written = make_run_dir(&layer, &mut shim_plan);
             Ok::<_, StartError>((shim_plan, written))
         });

@@ -185,7 +185,7 @@ impl Forked {
             None => (Some(host_view::enter(&process.mounts, credentials.is_none())?), None),
         };
         let is_own = output.is_own;
-        let mut child = prepare(process, &program, &env, output, umask)?;
+        let mut child = prepare(process, &program, &env, output, process.umask.unwrap_or(umask))?;
         child.has_terminal = has_terminal;
         if let Some(credentials) = credentials {
             // Some programs open `/dev/stdout` again, as their own user.

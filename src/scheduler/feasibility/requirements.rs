@@ -8,7 +8,7 @@ use super::glob;
 use super::nearby::NearbyCheck;
 use super::unmet_requirement::UnmetRequirement;
 use super::volumes::{MISSING_VOLUMES, VolumeRequirement};
-use crate::model::{Affinity, Constraint, Job, JobKey, NetworkMode, Node, Operand, TaskGroup, Text, neighbours, node_pool};
+use crate::model::{Affinity, Constraint, Job, JobKey, NetworkMode, Node, Operand, TaskGroup, Text, attributes, neighbours, node_pool};
 
 /// What a group's requirements say about a class of nodes, or one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,7 +142,10 @@ impl Requirements {
     }
 
     fn missing_networks(&self, node: &Node) -> impl Iterator<Item = &Text> {
-        self.host_networks.iter().filter(|name| !node.resources.networks.iter().any(|network| network.device == **name))
+        self.host_networks.iter().filter(|name| {
+            let has = |name: &str| name == "default" || node.resources.networks.iter().any(|network| *network.device == *name);
+            !attributes::resolve(node, name).is_some_and(|name| has(&name))
+        })
     }
 
     pub fn volumes(&self) -> &[VolumeRequirement] {

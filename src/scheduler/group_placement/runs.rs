@@ -192,6 +192,7 @@ fn assign_devices(request: &GroupRequest<'_>, node: &Node, picked: &[(usize, Dev
 /// The address of the host network that the port names, else of the node's first.
 fn host_ip(node: &Node, port: &Port) -> crate::model::Text {
     let networks = &node.resources.networks;
-    let named = networks.iter().find(|network| network.device == port.host_network);
+    let name = crate::model::attributes::resolve(node, &port.host_network);
+    let named = networks.iter().find(|network| Some(&*network.device) == name.as_deref());
     named.or(networks.first()).map_or_else(|| "".into(), |network| network.ip.clone())
 }

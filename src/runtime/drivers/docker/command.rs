@@ -19,10 +19,12 @@ impl TaskCommand {
     /// The complete command line. Empty if neither the image nor the task sets one.
     ///
     /// `command` and `args` replace the image's command. An entrypoint in the task replaces the image's entrypoint and command.
+    /// The entrypoint `[""]` means none.
     pub fn with_image(&self, image: &ImageConfig) -> Vec<String> {
         let own: Vec<String> = self.command.iter().chain(&self.args).cloned().collect();
         let entrypoint = if self.entrypoint.is_empty() { &image.entrypoint } else { &self.entrypoint };
-        let command = if own.is_empty() && self.entrypoint.is_empty() { &image.command } else { &own };
+        let entrypoint = if *entrypoint == [""] { &[][..] } else { entrypoint };
+        let command = if own.is_empty() && (self.entrypoint.is_empty() || entrypoint.is_empty()) { &image.command } else { &own };
         entrypoint.iter().chain(command).cloned().collect()
     }
 }
@@ -42,7 +44,7 @@ mod tests {
     use super::*;
 
     fn words(text: &str) -> Vec<String> {
-        text.split_whitespace().map(str::to_owned).collect()
+        text.split_whitespace().map(|word| word.replace("''", "")).collect()
     }
 
     #[test]
@@ -59,6 +61,9 @@ mod tests {
             ("/bin/echo a", "", "", "/init", "serve", "/bin/echo a"),
             ("/bin/echo", "", "b", "/init", "serve", "/bin/echo b"),
             ("/bin/echo", "a", "b", "", "serve", "/bin/echo a b"),
+            ("''", "sh", "-c x", "/init", "serve", "sh -c x"),
+            ("''", "", "", "/init", "serve", "serve"),
+            ("", "", "", "''", "serve", "serve"),
             ("", "", "", "", "", ""),
         ] {
             let command = Some(command.to_owned()).filter(|command| !command.is_empty());

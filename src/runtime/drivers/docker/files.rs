@@ -3,10 +3,10 @@
 
 use std::fs;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
-use super::settings::Resolver;
+use super::settings::{HostAddress, Resolver};
 use crate::runtime::driver::SandboxContext;
 
 /// Writes the files. Returns their paths, each with its destination in the container.
@@ -14,13 +14,19 @@ pub fn write(
     run_dir: &Path,
     sandbox: &SandboxContext,
     hostname: Option<&str>,
-    extra_hosts: &[(String, IpAddr)],
+    extra_hosts: &[(String, HostAddress)],
     resolver: &Resolver,
 ) -> io::Result<Vec<(PathBuf, &'static str)>> {
     // The files of the task's network. Without one, the task uses the host's network and files.
     let base = |made: &Option<PathBuf>, of_host| fs::read_to_string(made.as_deref().unwrap_or(Path::new(of_host))).unwrap_or_default();
+    let gateway = sandbox.gateway.unwrap_or(Ipv4Addr::LOCALHOST.into());
+    let resolve = |(name, address): &(String, HostAddress)| match address {
+        HostAddress::Fixed(address) => (name.clone(), *address),
+        HostAddress::Gateway => (name.clone(), gateway),
+    };
+    let extra_hosts: Vec<(String, IpAddr)> = extra_hosts.iter().map(resolve).collect();
     let mut files = vec![
-        ("hosts", "/etc/hosts", hosts(base(&sandbox.hosts_file, "/etc/hosts"), hostname, extra_hosts)),
+        ("hosts", "/etc/hosts", hosts(base(&sandbox.hosts_file, "/etc/hosts"), hostname, sandbox.hostname.as_deref(), &extra_hosts)),
         ("resolv.conf", "/etc/resolv.conf", resolv_conf(&base(&sandbox.resolv_conf, "/etc/resolv.conf"), resolver)),
     ];
     files.extend(hostname.map(|name| ("hostname", "/etc/hostname", format!("{name}\n"))));
@@ -35,15 +41,23 @@ pub fn write(
     Ok(written)
 }
 
-fn hosts(mut text: String, hostname: Option<&str>, extra: &[(String, IpAddr)]) -> String {
-    let is_known = |name: &str| {
-        text.lines().any(|line| line.split('#').next().unwrap_or_default().split_whitespace().skip(1).any(|word| word == name))
+/// Adds names to the network's file. `of_network`: the name that the container's addresses have in it.
+fn hosts(base: String, hostname: Option<&str>, of_network: Option<&str>, extra: &[(String, IpAddr)]) -> String {
+    let addresses = |name: &str| -> Vec<&str> {
+        let lines = base.lines().map(|line| line.split('#').next().unwrap_or_default().split_whitespace());
+        lines.filter_map(|mut words| words.next().filter(|_| words.any(|word| word == name))).collect()
     };
-    let own = hostname.filter(|name| !is_known(name)).map(|name| format!("127.0.1.1\t{name}\n"));
+    // The host name comes first, so that it is also the name of its addresses.
+    let mut text = String::new();
+    if let Some(name) = hostname.filter(|name| addresses(name).is_empty()) {
+        let short = name.split_once('.').map(|(short, _)| format!(" {short}")).unwrap_or_default();
+        let own = of_network.map(addresses).filter(|own| !own.is_empty()).unwrap_or_else(|| vec!["127.0.1.1"]);
+        text.extend(own.iter().map(|address| format!("{address}\t{name}{short}\n")));
+    }
+    text += &base;
     if !text.is_empty() && !text.ends_with('\n') {
         text.push('\n');
     }
-    text.extend(own);
     text.extend(extra.iter().map(|(name, address)| format!("{address}\t{name}\n")));
     text
 }
@@ -58,7 +72,8 @@ fn resolv_conf(text: &str, resolver: &Resolver) -> String {
     };
     let mut lines: Vec<String> = text.lines().filter(|line| !is_replaced(line)).map(str::to_owned).collect();
     lines.extend(servers.iter().map(|server| format!("nameserver {server}")));
-    lines.extend((!searches.is_empty()).then(|| format!("search {}", searches.join(" "))));
+    // Docker's notation for no search domains.
+    lines.extend((!searches.is_empty() && *searches != ["."]).then(|| format!("search {}", searches.join(" "))));
     lines.extend((!options.is_empty()).then(|| format!("options {}", options.join(" "))));
     lines.iter().map(|line| format!("{line}\n")).collect()
 }
@@ -71,10 +86,11 @@ mod tests {
     fn hosts_are_added() {
         let extra = [("db".to_owned(), "10.0.0.7".parse().unwrap())];
         assert_eq!(
-            hosts("127.0.0.1 localhost # web".into(), Some("web"), &extra),
-            "127.0.0.1 localhost # web\n127.0.1.1\tweb\n10.0.0.7\tdb\n"
+            hosts("127.0.0.1 localhost # web".into(), Some("web"), None, &extra),
+            "127.0.1.1\tweb\n127.0.0.1 localhost # web\n10.0.0.7\tdb\n"
         );
-        assert_eq!(hosts("10.1.1.1 web\n".into(), Some("web"), &[]), "10.1.1.1 web\n");
+        assert_eq!(hosts("10.1.1.1 web\n".into(), Some("web"), Some("web"), &[]), "10.1.1.1 web\n");
+        assert_eq!(hosts("10.1.1.1 abc\n".into(), Some("db.lan"), Some("abc"), &[]), "10.1.1.1\tdb.lan db\n10.1.1.1 abc\n");
     }
 
     #[test]

@@ -32,10 +32,13 @@ use self::settings::Settings;
 use super::isolated;
 use crate::isolation::support;
 use crate::model::{ConfigValue, DriverInfo};
-use crate::runtime::driver::{ConfigProblem, OWN_STOP_SIGNAL, StartError, TaskContext, TaskDriver, TaskNetwork};
+use crate::runtime::driver::{ConfigProblem, FileView, OWN_STOP_SIGNAL, StartError, TaskContext, TaskDriver, TaskNetwork};
 use crate::runtime::launch::LaunchPlan;
 
 const NAME: &str = "docker";
+
+/// Attributes of Nomad's driver that jobs use in constraints. The version is the release of Docker whose defaults containers have.
+const DOCKER_ATTRIBUTES: [(&str, &str); 3] = [("os_type", "linux"), ("runtimes", "runc"), ("version", "28.0.0")];
 
 /// The driver with the operator's settings.
 pub struct DockerDriver {
@@ -66,6 +69,12 @@ impl DockerDriver {
         if let Some(refusal) = refusal {
             return Err(StartError::Permanent(refusal));
         }
+        // The options of log drivers may contain such text, and have no effect on the container.
+        if let Some(key) = settings.unresolved.iter().find(|key| !key.starts_with("logging")) {
+            return Err(StartError::Permanent(format!(
+                "config.{key}: `${{...}}` names no variable of the task and no attribute of this node"
+            )));
+        }
         if let Some(driver) = &settings.log.instead_of {
             context.events.send(format!("The output goes to the task's log files: there is no log driver {driver:?}"));
         }
@@ -95,6 +104,13 @@ impl TaskDriver for DockerDriver {
     fn fingerprint(&self) -> DriverInfo {
         let attribute = if self.name == NAME { "driver.docker" } else { "driver.podman" };
         let mut info = isolated::fingerprint(attribute);
+        if info.detected {
+            let allowed = [("privileged.enabled", self.options.allow_privileged), ("volumes.enabled", self.options.volumes.enabled)];
+            let allowed = allowed.into_iter().filter(|(_, is_allowed)| *is_allowed).map(|(name, _)| (name, "true"));
+            let own: &[_] = if self.name == NAME { &DOCKER_ATTRIBUTES } else { &[("rootless", "false")] };
+            let all = own.iter().copied().chain(allowed);
+            info.attributes.extend(all.map(|(name, value)| (format!("{attribute}.{name}").into(), value.into())));
+        }
         if let Some(runtime) = self.options.oci_runtime.as_ref().filter(|_| info.detected) {
             info.attributes.insert(format!("{attribute}.oci_runtime").into(), runtime.display().to_string().into());
             if let Err(error) = nix::unistd::access(runtime, nix::unistd::AccessFlags::X_OK) {
@@ -125,6 +141,10 @@ impl TaskDriver for DockerDriver {
             true => Ok(settings.network),
             false => Err(problems.swap_remove(0)),
         }
+    }
+
+    fn file_view(&self) -> FileView {
+        FileView::OwnRoot
     }
 
     fn prepare<'a>(&'a self, context: &'a TaskContext) -> BoxFuture<'a, Result<LaunchPlan, StartError>> {

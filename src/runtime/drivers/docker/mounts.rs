@@ -1,8 +1,9 @@
 //! Reads `volumes`, `mount` and `mounts` of a job. [`super::places`] resolves the sources on the node.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
-use super::reader::{Reader, inner, scalar};
+use super::reader::{Reader, inner, pairs, scalar};
 use crate::isolation::plan::Propagation;
 use crate::model::ConfigValue;
 
@@ -31,13 +32,19 @@ pub enum Source {
         subpath: PathBuf,
         copy: bool,
     },
+    /// A volume whose driver options bind a directory of the node.
+    BoundVolume {
+        directory: PathBuf,
+        subpath: PathBuf,
+        copy: bool,
+    },
     Tmpfs {
         size: Option<u64>,
         mode: u32,
     },
 }
 
-/// The mounts of all three keys. A mount precedes the mounts below it.
+/// The mounts of all three keys.
 pub fn read(reader: &mut Reader<'_>) -> Vec<Mount> {
     let uses_driver = reader.text("volume_driver").is_some();
     let mut mounts = reader.parse_all("volumes", |text| short(text, uses_driver));
@@ -46,8 +53,17 @@ pub fn read(reader: &mut Reader<'_>) -> Vec<Mount> {
             mounts.extend(reader.parse_block(&path, block, long));
         }
     }
-    mounts.sort_by_key(|mount| mount.target.components().count());
     mounts
+}
+
+/// A new volume for each `VOLUME` of an image, unless that directory is in one of the task's other mounts.
+pub fn of_image(volumes: &[String], others: &[&Path]) -> Vec<Mount> {
+    let targets = volumes.iter().filter_map(|volume| target(&format!("/{}", volume.trim_start_matches('/'))).ok());
+    let system = ["/dev", "/proc", "/sys"].map(Path::new);
+    let targets: BTreeSet<PathBuf> =
+        targets.filter(|target| !others.iter().chain(&system).any(|other| target.starts_with(other))).collect();
+    let volume = Source::Volume { name: None, subpath: PathBuf::new(), copy: true };
+    targets.into_iter().map(|target| Mount { target, source: volume.clone(), read_only: false }).collect()
 }
 
 /// Parses `source:target[:options]`. Without a volume driver, `source` is always a path, as in Nomad.
@@ -79,6 +95,7 @@ fn long(block: &ConfigValue) -> Result<Mount, String> {
     let text = |key: &str| block.get(key).and_then(scalar).filter(|text| !text.is_empty());
     let is_true = |block: &ConfigValue, key: &str| block.get(key).and_then(scalar).is_some_and(|value| value == "true");
     let kind = text("type").unwrap_or_else(|| "volume".to_owned());
+    let mut read_only = is_true(block, "readonly");
     let source = match kind.as_str() {
         "bind" => {
             let path = text("source").ok_or("a mount of type \"bind\" needs a `source`")?.into();
@@ -100,7 +117,16 @@ fn long(block: &ConfigValue) -> Result<Mount, String> {
                 return Err(format!("volume_options.subpath must be a path below the volume, not {}", subpath.display()));
             }
             let copy = !options.is_some_and(|options| is_true(options, "no_copy"));
-            Source::Volume { name: text("source").map(|name| volume_name(&name)).transpose()?, subpath, copy }
+            let name = text("source").map(|name| volume_name(&name)).transpose()?;
+            let driver_options = pairs(options.and_then(|options| inner(options, "driver_config")?.get("options")));
+            if driver_options.is_empty() {
+                Source::Volume { name, subpath, copy }
+            } else {
+                let bound = bound_directory(&driver_options);
+                let (directory, is_read_only) = bound.map_err(|problem| format!("volume_options.driver_config.options: {problem}"))?;
+                read_only |= is_read_only;
+                Source::BoundVolume { directory, subpath, copy }
+            }
         }
         "tmpfs" => {
             let option = |key: &str| match inner(block, "tmpfs_options").and_then(|options| scalar(options.get(key)?)) {
@@ -109,15 +135,40 @@ fn long(block: &ConfigValue) -> Result<Mount, String> {
                 }
                 None => Ok(None),
             };
-            let mode = option("mode")?.map_or(Ok(TMPFS_MODE), |mode| {
+            let mode = option("mode")?.filter(|mode| *mode != 0).map_or(Ok(TMPFS_MODE), |mode| {
                 u32::try_from(mode).ok().filter(|mode| *mode <= 0o7777).ok_or_else(|| format!("tmpfs_options.mode: {mode} is no file mode"))
             });
             Source::Tmpfs { size: option("size")?.filter(|size| *size > 0), mode: mode? }
         }
         other => return Err(format!("type must be bind, volume or tmpfs, not {other:?}")),
     };
-    let read_only = is_true(block, "readonly");
     Ok(Mount { target: target(&text("target").ok_or("a mount needs a `target`")?)?, source, read_only })
+}
+
+/// Reads the options of the volume driver `local`. Returns the directory that they bind, and whether it is read-only. The errors do not quote
+/// `o`, which may contain a password.
+fn bound_directory(options: &BTreeMap<String, String>) -> Result<(PathBuf, bool), String> {
+    let option = |key: &str| options.get(key).map_or("", String::as_str);
+    if let Some(key) = options.keys().find(|key| !matches!(key.as_str(), "device" | "o" | "type")) {
+        return Err(format!("{key:?} is not supported; there are type, device and o"));
+    }
+    let flags: Vec<&str> = option("o").split(',').map(str::trim).filter(|flag| !flag.is_empty()).collect();
+    if !flags.iter().any(|flag| matches!(*flag, "bind" | "rbind")) {
+        return Err(match option("type") {
+            "tmpfs" => "use a mount with `type = \"tmpfs\"` instead".to_owned(),
+            "" | "none" | "bind" => "a directory of the node needs `o = \"bind\"`".to_owned(),
+            kind => {
+                format!("pannier mounts no {kind} file systems: mount it on the node, and use a `host_volume` or a mount of type \"bind\"")
+            }
+        });
+    }
+    if !flags.iter().all(|flag| matches!(*flag, "bind" | "rbind" | "defaults" | "ro" | "rw")) {
+        return Err("`o` can only have bind, rbind, ro and rw".to_owned());
+    }
+    match Path::new(option("device")) {
+        directory if directory.is_absolute() => Ok((directory.to_owned(), flags.contains(&"ro"))),
+        _ => Err("`device` must be the absolute path of a directory of the node".to_owned()),
+    }
 }
 
 fn target(text: &str) -> Result<PathBuf, String> {
@@ -167,6 +218,30 @@ mod tests {
             assert!(short(wrong, false).is_err(), "{wrong}");
         }
         assert!(short("..:/data", true).unwrap_err().contains("no volume's name"));
+    }
+
+    #[test]
+    fn driver_options_bind_a_directory_or_are_refused() {
+        let read = |kind: &str, flags: &str, device: &str| {
+            bound_directory(
+                &[("type", kind), ("o", flags), ("device", device)].map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+            )
+        };
+        assert_eq!(read("none", "bind", "/srv"), Ok(("/srv".into(), false)));
+        assert_eq!(read("", "ro, bind", "/srv"), Ok(("/srv".into(), true)));
+        assert!(read("nfs", "addr=10.0.0.1,rw", ":/export").unwrap_err().contains("host_volume"));
+        assert!(!read("cifs", "password=hidden", "//nas/share").unwrap_err().contains("hidden"));
+        for (kind, flags, device) in [("none", "", "/srv"), ("none", "bind", "srv"), ("none", "bind,uid=7", "/srv"), ("tmpfs", "", "tmpfs")]
+        {
+            assert!(read(kind, flags, device).is_err(), "{kind} {flags} {device}");
+        }
+    }
+
+    #[test]
+    fn volumes_of_an_image_never_cover_the_tasks_mounts() {
+        let volumes = ["/db/data", "/db", "cache", "/cache/", "/", "/sys/fs/cgroup", "/var"].map(str::to_owned);
+        let mounts = of_image(&volumes, &[Path::new("/db"), Path::new("/var/log")]);
+        assert_eq!(mounts.iter().map(|mount| &*mount.target).collect::<Vec<_>>(), ["/cache", "/var"].map(Path::new));
     }
 
     #[test]

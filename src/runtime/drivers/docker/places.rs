@@ -31,6 +31,19 @@ pub fn mounts(mounts: &[Mount], context: &TaskContext, options: &DockerOptions, 
                     return Err(format!("cannot mount {}: {VOLUMES_ARE_OFF}", path.display()));
                 }
             }
+            Source::BoundVolume { directory, .. } if !options.volumes.enabled => {
+                return Err(format!("cannot mount {}: {VOLUMES_ARE_OFF}", directory.display()));
+            }
+            Source::BoundVolume { directory, subpath, copy } => {
+                if !directory.is_dir() {
+                    return Err(format!(
+                        "cannot mount the volume at {}: this node has no directory {}",
+                        mount.target.display(),
+                        directory.display()
+                    ));
+                }
+                MountKind::Plain { source: within(directory, subpath, true)?, propagation: Default::default(), copy: *copy }
+            }
             Source::Volume { name, subpath, copy } => {
                 let volume = match name {
                     Some(name) if options.volumes.enabled => store.volumes.join(name),

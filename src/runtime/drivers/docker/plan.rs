@@ -3,14 +3,16 @@
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, chown};
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+use nix::unistd::gethostname;
 
 use super::options::{DockerOptions, StorePlace};
 use super::settings::{Limits, Settings};
-use super::{command, files, health, places};
+use super::{command, files, health, mounts, places};
 use crate::images::{Image, ImageConfig};
 use crate::isolation::Capabilities;
-use crate::isolation::plan::{IsolationPlan, MountPlan, Namespace, NetworkPlan, RootPlan};
+use crate::isolation::plan::{IsolationPlan, LinkPlan, MountPlan, Namespace, NetworkPlan, RootPlan};
 use crate::runtime::cgroup::limits::CPU_PERIOD_US;
 use crate::runtime::driver::{SandboxContext, StartError, TaskContext, TaskNetwork};
 use crate::runtime::drivers::resources::{cgroup_plan, launch_plan, oom_score_adj};
@@ -47,7 +49,7 @@ pub fn refusal(settings: &Settings, options: &DockerOptions) -> Option<String> {
     if settings.init && options.oci_runtime.is_some() {
         return Some("config.init: this node's containers are run by an OCI runtime (`oci_runtime`), which has no init".to_owned());
     }
-    let refused = settings.cap_add.without(options.allow_caps);
+    let refused = capabilities(settings, options.allow_caps).without(options.allow_caps);
     let names = refused.names().join(", ");
     (!refused.is_empty())
         .then(|| format!("config.cap_add: this node does not allow {names}; its docker plugin's `allow_caps` says what it does"))
@@ -63,8 +65,14 @@ pub fn build(settings: &Settings, image: &Image, context: &TaskContext, node: &N
     let hostname = hostname(settings, context);
     let failed = |error: io::Error| StartError::Transient(format!("cannot prepare the container's directory: {error}"));
     DirBuilder::new().recursive(true).mode(0o700).create(&context.run_dir).map_err(failed)?;
-    let mut mounts = network_files(settings, context, hostname.as_deref()).map_err(failed)?;
-    mounts.extend(places::mounts(&settings.mounts, context, node.options, node.store).map_err(permanent)?);
+    let seen_hostname = hostname.clone().or_else(|| gethostname().ok()?.into_string().ok());
+    let mut mounts = network_files(settings, context, seen_hostname.as_deref()).map_err(failed)?;
+    let taken: Vec<&Path> =
+        mounts.iter().map(|mount| &*mount.destination).chain(settings.mounts.iter().map(|mount| &*mount.target)).collect();
+    let wanted = [&settings.mounts[..], &mounts::of_image(&image.config.volumes, &taken)].concat();
+    mounts.extend(places::mounts(&wanted, context, node.options, node.store).map_err(permanent)?);
+    MountPlan::sort(&mut mounts);
+    let mount_table = LinkPlan { path: "/etc/mtab".into(), target: "/proc/mounts".into() };
     let mut devices = context.sandbox.devices.clone();
     for device in &settings.devices {
         devices.push(places::device(device, node.options).map_err(permanent)?);
@@ -72,8 +80,7 @@ pub fn build(settings: &Settings, image: &Image, context: &TaskContext, node: &N
     let isolation = IsolationPlan {
         root: root(settings, image, &context.run_dir).map_err(failed)?,
         mounts,
-        links: context.sandbox.device_links.clone(),
-        writable: if settings.read_only_root { image.config.volumes.iter().map(PathBuf::from).collect() } else { Vec::new() },
+        links: context.sandbox.device_links.iter().cloned().chain([mount_table]).collect(),
         network: network(settings, context)?,
         pid: namespace(settings.host_pid),
         ipc: namespace(settings.host_ipc),
@@ -89,13 +96,14 @@ pub fn build(settings: &Settings, image: &Image, context: &TaskContext, node: &N
         open_system_paths: settings.security.open_system_paths,
         devices,
         sysctls: settings.sysctls.clone(),
+        unprivileged_network: true,
         shm_size: settings.shm_size,
         init: settings.init,
         privileged: settings.privileged,
     };
     let ImageConfig { user, work_dir, stop_signal, .. } = &image.config;
     let work_dir = settings.work_dir.clone().unwrap_or_else(|| Path::new("/").join(work_dir));
-    let mut env = command::environment(&image.config, &context.env, hostname.as_deref());
+    let mut env = command::environment(&image.config, &context.env, seen_hostname.as_deref());
     if settings.terminal {
         env.entry("TERM".to_owned()).or_insert_with(|| "xterm".to_owned());
     }
@@ -131,7 +139,7 @@ fn namespace(is_host: bool) -> Namespace {
 fn hostname(settings: &Settings, context: &TaskContext) -> Option<String> {
     let is_hosts = settings.host_uts || context.sandbox.network_namespace.is_none() && settings.network == TaskNetwork::Host;
     let own = || context.alloc_id.to_string().chars().filter(|letter| *letter != '-').take(HOST_NAME_LENGTH).collect();
-    settings.hostname.clone().or_else(|| context.sandbox.hostname.clone()).or_else(|| (!is_hosts).then(own))
+    settings.hostname.clone().or_else(|| (!is_hosts).then(|| context.sandbox.hostname.clone().unwrap_or_else(own)))
 }
 
 fn network(settings: &Settings, context: &TaskContext) -> Result<NetworkPlan, StartError> {
@@ -158,6 +166,8 @@ fn network_files(settings: &Settings, context: &TaskContext, hostname: Option<&s
 fn root(settings: &Settings, image: &Image, run_dir: &Path) -> io::Result<RootPlan> {
     let (upper, work) = (run_dir.join("upper"), run_dir.join("work"));
     fs::create_dir(&upper)?;
+    // Programs detect a container by this file.
+    fs::write(upper.join(".dockerenv"), "")?;
     if let Some(top) = image.layers.last() {
         // The root directory of the container gets its attributes from `upper`.
         let top = fs::metadata(top)?;
@@ -167,8 +177,11 @@ fn root(settings: &Settings, image: &Image, run_dir: &Path) -> io::Result<RootPl
     Ok(RootPlan::Layers { lower: image.layers.iter().rev().cloned().collect(), upper, work, read_only: settings.read_only_root })
 }
 
-/// As in Docker, `cap_add` takes precedence over `cap_drop`.
+/// As in Docker, `cap_add` takes precedence over `cap_drop`, unless it is `all`.
 fn capabilities(settings: &Settings, allowed: Capabilities) -> Capabilities {
+    if settings.cap_add == Capabilities::ALL && settings.cap_drop != Capabilities::ALL {
+        return Capabilities::ALL.without(settings.cap_drop);
+    }
     Capabilities::STANDARD.both(allowed).without(settings.cap_drop).with(settings.cap_add)
 }
 
@@ -230,5 +243,7 @@ mod tests {
     fn capabilities_are_dropped_before_they_are_added() {
         let settings = settings(&[("cap_drop", texts(&["all"])), ("cap_add", texts(&["chown"]))]);
         assert_eq!(capabilities(&settings, Capabilities::STANDARD).names(), ["chown"]);
+        let settings = self::settings(&[("cap_add", texts(&["all"])), ("cap_drop", texts(&["kill"]))]);
+        assert_eq!(capabilities(&settings, Capabilities::ALL), Capabilities::ALL.without(Capabilities::KILL));
     }
 }

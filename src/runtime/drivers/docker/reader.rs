@@ -11,11 +11,13 @@ pub use crate::runtime::drivers::config::scalar;
 pub struct Reader<'a> {
     config: &'a ConfigValue,
     pub problems: Vec<ConfigProblem>,
+    /// The keys whose values were skipped because they contain references.
+    pub unresolved: Vec<String>,
 }
 
 impl<'a> Reader<'a> {
     pub fn new(config: &'a ConfigValue, problems: Vec<ConfigProblem>) -> Self {
-        Self { config, problems }
+        Self { config, problems, unresolved: Vec::new() }
     }
 
     pub fn refuse(&mut self, key: &str, problem: impl Into<String>) {
@@ -65,6 +67,7 @@ impl<'a> Reader<'a> {
     /// Parses `text`. `None`: it is invalid, which is added to the problems, or has unresolved references.
     pub fn parse<T>(&mut self, key: &str, text: &str, parse: impl FnOnce(&str) -> Result<T, String>) -> Option<T> {
         if text.contains("${") {
+            self.unresolved.push(key.to_owned());
             return None;
         }
         parse(text).map_err(|problem| self.refuse(key, problem)).ok()
@@ -72,12 +75,8 @@ impl<'a> Reader<'a> {
 
     /// Parses a block, like [`Self::parse`].
     pub fn parse_block<T>(&mut self, path: &str, block: &ConfigValue, parse: impl FnOnce(&ConfigValue) -> Result<T, String>) -> Option<T> {
-        let is_open = |value: &ConfigValue| pairs(Some(value)).values().any(|text| text.contains("${"));
-        let inner = match block {
-            ConfigValue::Map(values) => values.values().any(is_open),
-            _ => false,
-        };
-        if is_open(block) || inner {
+        if config::has_reference(block) {
+            self.unresolved.push(path.to_owned());
             return None;
         }
         parse(block).map_err(|problem| self.refuse(path, problem)).ok()

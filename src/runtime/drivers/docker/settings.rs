@@ -33,8 +33,7 @@ pub struct Settings {
     pub network: TaskNetwork,
     pub hostname: Option<String>,
     pub resolver: Resolver,
-    /// Name and address.
-    pub extra_hosts: Vec<(String, IpAddr)>,
+    pub extra_hosts: Vec<(String, HostAddress)>,
     pub mounts: Vec<Mount>,
     pub devices: Vec<DevicePlan>,
     pub read_only_root: bool,
@@ -59,6 +58,16 @@ pub struct Settings {
     pub limits: Limits,
     pub oom_score_adj: Option<i32>,
     pub log: Log,
+    /// The keys whose values are missing here because they contain references.
+    pub unresolved: Vec<String>,
+}
+
+/// The address of a name in `extra_hosts`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HostAddress {
+    Fixed(IpAddr),
+    /// `host-gateway`: the address at which the container reaches its node.
+    Gateway,
 }
 
 /// `dns_*`. Empty lists keep the default.
@@ -144,6 +153,7 @@ impl Settings {
             limits: limits(r),
             oom_score_adj: oom_score(r),
             log: log(r),
+            unresolved: std::mem::take(&mut r.unresolved),
         };
         if settings.host_uts && settings.hostname.is_some() {
             r.refuse("hostname", "cannot be set with uts_mode = \"host\"");
@@ -172,9 +182,12 @@ fn parse_address(text: &str) -> Result<IpAddr, String> {
 }
 
 /// Parses `name:address`. The address may contain colons.
-fn parse_host(text: &str) -> Result<(String, IpAddr), String> {
+fn parse_host(text: &str) -> Result<(String, HostAddress), String> {
     let (name, address) = text.split_once([':', '=']).ok_or_else(|| format!("{text:?} must be \"name:address\""))?;
-    Ok((parse_hostname(name)?, parse_address(address)?))
+    let address = if address == "host-gateway" { HostAddress::Gateway } else { HostAddress::Fixed(parse_address(address)?) };
+    // Docker writes the names as they are, so jobs list several for one address.
+    let names = name.split(' ').map(|name| parse_hostname(name.strip_suffix('.').unwrap_or(name)));
+    Ok((names.collect::<Result<Vec<_>, _>>()?.join(" "), address))
 }
 
 fn credentials(reader: &mut Reader<'_>) -> Option<Credentials> {
@@ -195,7 +208,8 @@ fn devices(reader: &mut Reader<'_>) -> Vec<DevicePlan> {
         let text = |key: &str| block.get(key).and_then(scalar).filter(|text| !text.is_empty());
         let source = text("host_path").ok_or("needs a `host_path`")?;
         let permissions = text("cgroup_permissions").unwrap_or_default();
-        if !matches!(permissions.as_str(), "" | "rw" | "rwm") {
+        let is_known = permissions.chars().all(|letter| "rwm".contains(letter));
+        if !(permissions.is_empty() || is_known && permissions.contains('r') && permissions.contains('w')) {
             return Err(format!(
                 "cgroup_permissions: a device can be read and written, or not be had: must be \"rwm\", not {permissions:?}"
             ));
@@ -218,14 +232,16 @@ fn security(reader: &mut Reader<'_>) -> Security {
         let (name, value) = option.split_once(['=', ':']).unwrap_or((&option, ""));
         match (name, value) {
             ("seccomp", "unconfined") => security.seccomp = SeccompPlan::Unconfined,
-            ("no-new-privileges", "" | "true") => security.no_new_privileges = true,
+            ("no-new-privileges", "" | "true" | "1") => security.no_new_privileges = true,
             ("systempaths", "unconfined") => security.open_system_paths = true,
             // These options only lift restrictions that do not exist here.
-            ("no-new-privileges", "false") | ("seccomp", "builtin") | ("apparmor", "unconfined") | ("label", "disable") => {}
+            ("no-new-privileges", "false" | "0") | ("seccomp", "builtin") | ("apparmor", "unconfined") => {}
+            // Containers have no SELinux labels. The validation of a job warns about it.
+            ("label", _) | ("disable", "") => {}
             _ => {
                 reader.parse("security_opt", &option, |option| {
                     Err::<(), _>(format!(
-                        "{option:?} is not supported; there are no-new-privileges, seccomp=unconfined, apparmor=unconfined, label=disable and systempaths=unconfined"
+                        "{option:?} is not supported; there are no-new-privileges, seccomp=unconfined, apparmor=unconfined, label=... and systempaths=unconfined"
                     ))
                 });
             }
@@ -308,6 +324,8 @@ fn log(reader: &mut Reader<'_>) -> Log {
                 match name.as_str() {
                     "max-size" => log.max_file_size = Some(parse_size(&value).ok_or_else(wrong)?),
                     "max-file" => log.max_files = Some(value.parse().ok().filter(|count| *count > 0).ok_or_else(wrong)?),
+                    // They add fields to Docker's log records, or change how these are stored.
+                    "compress" | "env" | "env-regex" | "labels" | "labels-regex" | "max-buffer-size" | "mode" | "tag" => {}
                     _ => return Err(format!("config.{name} is not supported; there are max-size and max-file")),
                 }
             }
@@ -321,7 +339,7 @@ fn log(reader: &mut Reader<'_>) -> Log {
 /// Parses a size in Docker's notation, such as `10m`.
 pub fn parse_size(text: &str) -> Option<u64> {
     let text = text.trim().to_ascii_lowercase();
-    let text = text.strip_suffix('b').unwrap_or(&text);
+    let text = text.strip_suffix("ib").or_else(|| text.strip_suffix('b')).unwrap_or(&text);
     let (number, unit) = match text.split_at_checked(text.len().checked_sub(1)?)? {
         (number, "k") => (number, 1 << 10),
         (number, "m") => (number, 1 << 20),

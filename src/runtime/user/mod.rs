@@ -1,12 +1,23 @@
 //! Resolves a task's user, given by name or number, to the ids that the shim switches to.
 
-use std::ffi::CString;
+mod getent;
 
-use nix::errno::Errno;
+use std::ffi::CString;
+use std::path::PathBuf;
+
 use nix::unistd::{Gid, Uid, User, geteuid, getgrouplist};
 
 use super::driver::StartError;
 use super::shim::plan::Credentials;
+
+/// A user of the node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Account {
+    pub name: String,
+    pub uid: u32,
+    pub gid: u32,
+    pub home: PathBuf,
+}
 
 /// Why a task cannot run as a user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -15,8 +26,8 @@ pub enum UserError {
     Unknown(String),
     #[error("only an agent that runs as root can start a task as user {0:?}")]
     NeedsRoot(String),
-    #[error("cannot look up user {user:?}: {}", errno.desc())]
-    LookUp { user: String, errno: Errno },
+    #[error("cannot look up user {user:?}: {reason}")]
+    LookUp { user: String, reason: String },
 }
 
 impl UserError {
@@ -32,22 +43,26 @@ impl From<UserError> for StartError {
     }
 }
 
+/// Finds the entry of a name or number. `None`: there is none.
+pub fn account(user: &str) -> Result<Option<Account>, UserError> {
+    let failed = |reason: String| UserError::LookUp { user: user.to_owned(), reason };
+    let by_number = || User::from_uid(Uid::from_raw(user.parse().ok()?)).ok().flatten();
+    match User::from_name(user).map_err(|errno| failed(errno.desc().to_owned()))?.or_else(by_number) {
+        Some(found) => Ok(Some(Account { name: found.name, uid: found.uid.as_raw(), gid: found.gid.as_raw(), home: found.dir })),
+        None => getent::account(user).map_err(|error| failed(error.to_string())),
+    }
+}
+
 /// Resolves a name or number. `None`: this process already runs as that user.
 pub fn resolve(user: &str) -> Result<Option<Credentials>, UserError> {
     if user.is_empty() {
         return Ok(None);
     }
-    let by_number = || user.parse().ok().map(Uid::from_raw);
-    let found = match User::from_name(user) {
-        Ok(Some(found)) => Some(found),
-        Ok(None) => by_number().and_then(|uid| User::from_uid(uid).ok().flatten()),
-        Err(errno) => return Err(UserError::LookUp { user: user.to_owned(), errno }),
-    };
-    let credentials = match (found, by_number()) {
-        (Some(found), _) => Credentials { uid: found.uid.as_raw(), gid: found.gid.as_raw(), groups: groups(&found.name, found.gid) },
+    let credentials = match (account(user)?, user.parse()) {
+        (Some(found), _) => Credentials { uid: found.uid, gid: found.gid, groups: groups(&found)? },
         // A number without an entry is a valid user. Its group has the same number.
-        (None, Some(uid)) => Credentials { uid: uid.as_raw(), gid: uid.as_raw(), groups: vec![uid.as_raw()] },
-        (None, None) => return Err(UserError::Unknown(user.to_owned())),
+        (None, Ok(uid)) => Credentials { uid, gid: uid, groups: vec![uid] },
+        (None, Err(_)) => return Err(UserError::Unknown(user.to_owned())),
     };
     if geteuid().as_raw() == credentials.uid {
         return Ok(None);
@@ -58,9 +73,17 @@ pub fn resolve(user: &str) -> Result<Option<Credentials>, UserError> {
     Ok(Some(credentials))
 }
 
-fn groups(name: &str, gid: Gid) -> Vec<u32> {
-    let listed = CString::new(name).ok().and_then(|name| getgrouplist(&name, gid).ok());
-    listed.map_or_else(|| vec![gid.as_raw()], |groups| groups.into_iter().map(Gid::as_raw).collect())
+fn groups(account: &Account) -> Result<Vec<u32>, UserError> {
+    let listed = CString::new(&*account.name).ok().and_then(|name| getgrouplist(&name, Gid::from_raw(account.gid)).ok());
+    let mut groups: Vec<u32> = listed.map_or_else(|| vec![account.gid], |groups| groups.into_iter().map(Gid::as_raw).collect());
+    let is_local = User::from_name(&account.name).is_ok_and(|found| found.is_some());
+    if !is_local || getent::has_remote_groups() {
+        let more = getent::groups(&account.name);
+        groups.extend(more.map_err(|error| UserError::LookUp { user: account.name.clone(), reason: error.to_string() })?);
+        groups.sort_unstable();
+        groups.dedup();
+    }
+    Ok(groups)
 }
 
 #[cfg(test)]
