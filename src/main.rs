@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use pannier::agent::network_services::{NAME_SERVER_MODE, name_server_main};
 use pannier::artifacts::place::{self, Placement};
 use pannier::images::unpack::{self, UnpackArgs};
 use pannier::network::{PROXY_MODE, proxy_main};
@@ -13,12 +14,12 @@ fn main() -> ExitCode {
     if let Some(code) = small_mode() {
         return ExitCode::from(code);
     }
-    // The proxy has an async runtime, so it cannot be started from `early`.
+    // These modes have an async runtime, so they cannot be started from `early`.
     let arguments: Vec<String> = texts().skip(1).collect();
-    if let [mode, rest @ ..] = arguments.as_slice()
-        && mode == PROXY_MODE
-    {
-        return ExitCode::from(proxy_main(rest));
+    match arguments.as_slice() {
+        [mode, rest @ ..] if mode == PROXY_MODE => return ExitCode::from(proxy_main(rest)),
+        [mode, rest @ ..] if mode == NAME_SERVER_MODE => return ExitCode::from(name_server_main(rest)),
+        _ => {}
     }
     let exit = pannier::cli::main(
         pannier::agent::run,

@@ -5,13 +5,17 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::body::Body;
+use axum::http::{Method, Request, Response};
+use axum::middleware::Next;
 use futures_util::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
+use super::callers::is_of_task;
 use super::config::AgentConfig;
-use crate::consul::{Agent, Catalogue, Instance, router};
+use crate::consul::{Agent, Catalogue, Instance, Registrant, router};
 use crate::model::NodeId;
 use crate::node::FollowedData;
 use crate::rpc::node_data::{CatalogueEntry, Data, Subject};
@@ -42,7 +46,14 @@ pub fn service(config: &AgentConfig, node: Option<NodeId>, followed: &Arc<Follow
         node_id: node.map(|node| node.to_string()).unwrap_or_default(),
         address: config.bind_addr().to_string(),
     };
-    router(agent, Arc::new(Services(Arc::clone(followed))))
+    router(agent, Arc::new(Services(Arc::clone(followed)))).layer(axum::middleware::from_fn(add_registrant))
+}
+
+async fn add_registrant(mut request: Request<Body>, next: Next) -> Response<Body> {
+    if request.method() != Method::GET && !is_of_task(&request).await {
+        request.extensions_mut().insert(Registrant::Operator);
+    }
+    next.run(request).await
 }
 
 struct Services(Arc<FollowedData>);

@@ -6,10 +6,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
 use super::config::AgentConfig;
-use crate::dns::{Catalogue, DnsServer, Host, Lookup, NodeRecord, Resolver, ServiceAddress, ServiceQuery, Settings, name_servers};
+use crate::dns::{Catalogue, DnsServer, Host, Lookup, NameServers, NodeRecord, Resolver, ServiceAddress, ServiceQuery, Settings};
 use crate::node::FollowedData;
 use crate::rpc::node_data::{CatalogueEntry, Data, NodeEntry, Subject};
 
@@ -18,48 +19,49 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 
-/// The DNS servers of this agent, one for each address.
+/// The settings that decide where other names are resolved.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Recursors {
+    configured: Option<Vec<SocketAddr>>,
+    /// The address of the agent's own server.
+    own: SocketAddr,
+}
+
+impl Recursors {
+    pub fn settings(&self) -> Settings {
+        let of_machine = || NameServers::File { path: RESOLV_CONF.into(), own: Some(self.own) };
+        Settings { upstream: self.configured.clone().map_or_else(of_machine, NameServers::Fixed), ..Settings::default() }
+    }
+}
+
+/// The DNS server of this agent.
 pub struct Dns {
-    servers: Vec<DnsServer>,
-    /// Whether allocations on the node's bridge can use DNS.
-    pub serves_bridge: bool,
+    pub recursors: Recursors,
+    pub resolver: Arc<Resolver>,
+    server: Option<DnsServer<Resolver>>,
 }
 
 impl Dns {
-    /// The agent starts even if an address is in use: another resolver may run there.
-    pub async fn bind(config: &AgentConfig, bridge: Option<IpAddr>, followed: &Arc<FollowedData>) -> Self {
-        let mut addresses = Vec::new();
-        if let Some(port) = config.ports.dns.0 {
-            addresses.push(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port));
+    /// `None` if DNS is off. The agent starts even if the address is in use: another resolver may run there.
+    pub async fn bind(config: &AgentConfig, followed: &Arc<FollowedData>) -> Option<Self> {
+        let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), config.ports.dns.0?);
+        let recursors = Recursors { configured: config.recursors.clone(), own: address };
+        let names = Names { followed: Arc::clone(followed), cache: Mutex::default() };
+        let resolver = Arc::new(Resolver::new(recursors.settings(), Arc::new(names)));
+        let server = DnsServer::bind(address, Arc::clone(&resolver)).await;
+        match &server {
+            Ok(_) => info!(%address, "DNS answers"),
+            Err(error) => warn!(%address, %error, "cannot answer DNS there; `ports {{ dns = N }}` chooses another port, 0 none"),
         }
-        let bridge = bridge.filter(|_| config.ports.dns.0.is_some()).map(|address| SocketAddr::new(address, 53));
-        addresses.extend(bridge);
-        let upstream = match &config.recursors {
-            Some(recursors) => recursors.clone(),
-            None => name_servers(&std::fs::read_to_string(RESOLV_CONF).unwrap_or_default(), &addresses),
-        };
-        let resolver = Arc::new(Resolver::new(
-            Settings { upstream, ..Settings::default() },
-            Arc::new(Names { followed: Arc::clone(followed), cache: Mutex::default() }),
-        ));
-        let mut dns = Self { servers: Vec::new(), serves_bridge: false };
-        for address in addresses {
-            match DnsServer::bind(address, Arc::clone(&resolver)).await {
-                Ok(server) => {
-                    info!(%address, "DNS answers");
-                    dns.serves_bridge |= Some(address) == bridge;
-                    dns.servers.push(server);
-                }
-                Err(error) => warn!(%address, %error, "cannot answer DNS there; `ports {{ dns = N }}` chooses another port, 0 none"),
-            }
-        }
-        dns
+        Some(Self { recursors, resolver, server: server.ok() })
     }
 
     /// Answers queries until the future is dropped.
     pub async fn run(self) {
-        futures_util::future::join_all(self.servers.into_iter().map(DnsServer::run)).await;
-        std::future::pending::<()>().await;
+        match self.server {
+            Some(server) => server.run().await,
+            None => std::future::pending().await,
+        }
     }
 }
 

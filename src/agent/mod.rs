@@ -5,6 +5,7 @@
 
 mod browser_guard;
 pub mod bundle;
+mod callers;
 mod cluster;
 mod cluster_handle;
 mod config;
@@ -23,6 +24,7 @@ mod log_file;
 mod logging;
 #[cfg(test)]
 mod manual_tests;
+pub mod network_services;
 mod no_server;
 mod node_checks;
 mod node_exec;

@@ -14,6 +14,7 @@ use tower::ServiceExt as _;
 use tracing::{info, warn};
 
 use super::AgentError;
+use super::callers::{self, Callers};
 use super::cluster;
 use super::cluster::local_api::{self, TokenCheck};
 use super::cluster::trust::TrustDirectory;
@@ -24,6 +25,7 @@ use super::consul_api;
 use super::dns::Dns;
 use super::local_agent::LocalAgent;
 use super::logging::LogLines;
+use super::network_services::{BridgeServices, ConsulApi, Supervisor};
 use super::node_handle::{LocalNode, LocalNodes};
 use super::reload::Reload;
 use super::server_handle::LocalServer;
@@ -103,12 +105,14 @@ async fn start_standalone(config: &AgentConfig, data_dir: &Path, lines: LogLines
     let context =
         parts.context(Arc::new(handle), Arc::new(LocalCluster { server: Arc::clone(&server), trust: None }), agent, server.store());
     let is_dev = config.dev;
+    let limits_tasks = !is_dev && config.needs_token();
     let pages = Arc::new(config.http_api_response_headers.clone());
     let guard = Arc::clone(&pages);
     let config = config.serve_config();
     let api = api::router(context).layer(axum::middleware::from_fn(cluster::forward::with_request_id));
     // `api.sock` shows variables without a token. Here any user of this machine could read them.
     let open = if is_dev { api.clone() } else { api.clone().layer(axum::middleware::from_fn(cluster::edge::reject_root_secrets)) };
+    let open = if limits_tasks { open.layer(axum::middleware::from_fn(callers::limit_tasks)) } else { open };
     let answers = open.clone();
     let answering: web::ApiHandler =
         Arc::new(move |request| answers.clone().oneshot(request).map(|answer| answer.unwrap_or_else(|never| match never {})).boxed());
@@ -116,12 +120,15 @@ async fn start_standalone(config: &AgentConfig, data_dir: &Path, lines: LogLines
     // The sockets do not serve the web pages: their forms may do everything that is allowed to anybody on this machine.
     parts.serve_local_api(data_dir, api.clone(), local_api::for_tasks(api.clone(), token_check));
     // A single server is its own leader, so its state is never stale.
-    let router = web::router(web::Site::new(Arc::clone(server.store()), answering, Arc::new(|| Duration::ZERO), form_key))
+    let site = web::router(web::Site::new(Arc::clone(server.store()), answering, Arc::new(|| Duration::ZERO), form_key));
+    let site = if limits_tasks { site.layer(axum::middleware::from_fn(callers::limit_pages)) } else { site };
+    let router = site
         .merge(open)
         .layer(axum::middleware::from_fn(move |request, next| Arc::clone(&guard).reject_cross_origin(request, next)))
         .layer(axum::middleware::from_fn(move |request, next| Arc::clone(&pages).add_headers(request, next)));
     for listener in listeners {
-        parts.serving.spawn(api::serve(listener, router.clone(), config.clone(), parts.stopped()));
+        let callers = limits_tasks.then(|| Arc::new(parts.callers.clone()) as _);
+        parts.serving.spawn(api::serve_guarded(listener, router.clone(), config.clone(), callers, parts.stopped()));
     }
     info!(%address, node = parts.node_id().map(tracing::field::display), "the HTTP API answers");
     info!("the web interface: http://{address}/ui/");
@@ -133,6 +140,7 @@ pub struct Parts {
     pub raft: Option<Raft>,
     node: Option<Arc<NodeHandle>>,
     runtime: Arc<TaskRuntime>,
+    pub callers: Callers,
     /// Background tasks. They run until they are stopped.
     pub tasks: JoinSet<()>,
     /// The listeners of the API.
@@ -144,10 +152,12 @@ pub struct Parts {
 
 impl Parts {
     pub fn new(config: &AgentConfig, data_dir: &Path) -> Result<Self, AgentError> {
+        let runtime = Arc::new(TaskRuntime::new(config, data_dir)?);
         Ok(Self {
             raft: None,
             node: None,
-            runtime: Arc::new(TaskRuntime::new(config, data_dir)?),
+            callers: Callers::new(runtime.cgroups().disabled_reason().is_none()),
+            runtime,
             tasks: JoinSet::new(),
             serving: JoinSet::new(),
             event_buffer_size: config.server.event_buffer_size,
@@ -166,13 +176,20 @@ impl Parts {
     ) -> Result<(), AgentError> {
         let followed = Arc::new(FollowedData::default());
         let mut node_config = node_config(config, data_dir, address);
-        let gateway = IpAddr::from(node_config.bridge.gateway());
-        let dns = Dns::bind(config, Some(gateway).filter(|_| config.client.enabled), &followed).await;
-        node_config.name_server = Some(gateway).filter(|_| dns.serves_bridge);
-        self.tasks.spawn(dns.run());
+        let mut name_server = None;
+        if let Some(dns) = Dns::bind(config, &followed).await {
+            let (resolver, cgroup) = (Arc::clone(&dns.resolver), self.runtime.cgroups().shims_group());
+            let (supervisor, handle) = Supervisor::new(&node_config.bridge, dns.recursors.clone(), resolver, cgroup);
+            self.tasks.spawn(supervisor.run());
+            self.tasks.spawn(dns.run());
+            name_server = Some(handle);
+        }
         let consul = consul_api::bind(config).await;
+        let (consul_router, router) = watch::channel(None);
         let answers = Arc::clone(&followed);
         if config.client.enabled {
+            let consul = config.ports.consul.0.filter(|_| consul.is_some()).map(|port| ConsulApi { port, router });
+            node_config.network_services = Some(Arc::new(BridgeServices::start(&node_config.bridge, name_server, consul).await));
             let node = Node::start(node_config, link, Arc::clone(&self.runtime) as _, followed).await?;
             self.node = Some(Arc::new(node));
         } else {
@@ -181,7 +198,9 @@ impl Parts {
         }
         if let Some(listener) = consul {
             let router = consul_api::service(config, self.node_id(), &answers);
-            self.serving.spawn(api::serve(listener, router, api::ServeConfig::default(), self.stopped()));
+            consul_router.send_replace(Some(router.clone()));
+            let guard = Arc::new(self.callers.clone());
+            self.serving.spawn(api::serve_guarded(listener, router, api::ServeConfig::default(), Some(guard), self.stopped()));
         }
         Ok(())
     }

@@ -51,6 +51,10 @@ impl TaskRuntime {
         self.images.clone().map(|images| Arc::new(LocalImages(images)))
     }
 
+    pub fn cgroups(&self) -> &CgroupLayer {
+        self.launcher.cgroup()
+    }
+
     /// Removes the parent cgroups if they are empty. Blocks.
     pub fn remove_groups(&self) {
         self.launcher.cgroup().remove_parent();

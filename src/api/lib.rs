@@ -78,5 +78,5 @@ pub use jobs::actions::as_command as action_as_command;
 pub use known_error::{KnownError, NO_LEADER, NO_PATH_TO_NODE, PERMISSION_DENIED};
 pub use matching::{find as find_route, route_of};
 pub use router::{MAX_BODY, body_limit, router, token_of};
-pub use serve::{Guard, Remote, ServeConfig, Stream, serve, serve_guarded};
+pub use serve::{Caller, Guard, Remote, ServeConfig, Stream, serve, serve_guarded};
 pub use serve_unix::{DATA_DIR_HEADER, ROOT_SOCKET, serve_unix};

@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::Extension;
-use futures_util::future::BoxFuture;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Shared};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::GracefulShutdown;
@@ -62,11 +63,28 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 pub trait Guard: Send + Sync + 'static {
     /// Returns the decrypted connection for HTTP. An error closes it. The guard has to limit the time that this takes.
     fn admit(&self, stream: TcpStream, remote: SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn Stream>>>;
+
+    /// Finds out who has connected. The future is only polled if a request depends on the result.
+    fn caller(&self, _stream: &TcpStream, _remote: SocketAddr) -> BoxFuture<'static, Caller> {
+        std::future::ready(Caller::Task).boxed()
+    }
 }
 
-/// The remote address of a request. Requests over connections that a [`Guard`] accepted have this extension.
-#[derive(Clone, Copy, Debug)]
-pub struct Remote(pub SocketAddr);
+/// Who is at the other end of a connection over loopback.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Caller {
+    /// A user or a program of this machine that is no task.
+    Operator,
+    /// A task, or anybody who cannot be told from one.
+    Task,
+}
+
+/// The other end of a request's connection. Requests over connections that a [`Guard`] accepted have this extension.
+#[derive(Clone)]
+pub struct Remote {
+    pub address: SocketAddr,
+    pub caller: Shared<BoxFuture<'static, Caller>>,
+}
 
 /// Serves `router` until `shutdown` resolves. Running requests can then finish within the drain time-out.
 pub async fn serve(listener: TcpListener, router: axum::Router, config: ServeConfig, shutdown: impl Future<Output = ()>) {
@@ -106,7 +124,8 @@ pub async fn serve_guarded(
         };
         let header_read_timeout = config.header_read_timeout;
         if let Some(guard) = &guard {
-            let service = TowerToHyperService::new(router.clone().layer(Extension(Remote(remote))));
+            let caller = guard.caller(&stream, remote).shared();
+            let service = TowerToHyperService::new(router.clone().layer(Extension(Remote { address: remote, caller })));
             let (admitted, builder, watcher) = (guard.admit(stream, remote), builder.clone(), graceful.watcher());
             tasks.spawn(async move {
                 let _admission = admission;

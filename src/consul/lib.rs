@@ -1,6 +1,6 @@
 //! The part of Consul's HTTP API that load balancers and monitoring use: fabio, Traefik's `consulCatalog`, Prometheus' `consul_sd`.
 //!
-//! Clients connect to 127.0.0.1:8500, as to a Consul agent. All responses are computed from a [`Catalogue`]. The only stored data are the
+//! Clients connect to port 8500, as to a Consul agent. All responses are computed from a [`Catalogue`]. The only stored data are the
 //! services that programs on this machine register themselves; only `/v1/agent/…` returns them.
 //!
 //! | path | answer |
@@ -26,6 +26,7 @@ use std::collections::BTreeMap;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
+pub use local::Registrant;
 pub use routes::router;
 
 /// The services of the cluster.

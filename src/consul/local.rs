@@ -7,11 +7,28 @@ use std::sync::{Mutex, PoisonError};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// Limit of registered services, so that a program that keeps registering new names cannot fill the memory.
+/// Limit of services for each kind of registrant, so that a program that keeps registering new names cannot fill the memory.
 const MAX_SERVICES: usize = 1_000;
 
+/// Who registers or removes a service. The agent adds this to a request as an extension.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Registrant {
+    /// May only change what tasks have registered.
+    #[default]
+    Task,
+    Operator,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Refusal {
+    Invalid(String),
+    Unknown,
+    /// The service was registered by a program that is no task.
+    NotOfTask,
+}
+
 #[derive(Default)]
-pub struct Registered(Mutex<BTreeMap<String, Value>>);
+pub struct Registered(Mutex<BTreeMap<String, (Registrant, Value)>>);
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -26,33 +43,40 @@ struct Registration {
 }
 
 impl Registered {
-    /// # Errors
-    /// The reason why the request is invalid.
-    pub fn add(&self, body: &[u8]) -> Result<(), String> {
+    pub fn add(&self, by: Registrant, body: &[u8]) -> Result<(), Refusal> {
         let Registration { id, name, tags, address, port, meta } =
-            serde_json::from_slice(body).map_err(|error| format!("Request decode failed: {error}"))?;
+            serde_json::from_slice(body).map_err(|error| Refusal::Invalid(format!("Request decode failed: {error}")))?;
         if name.is_empty() {
-            return Err("Missing service name".to_owned());
+            return Err(Refusal::Invalid("Missing service name".to_owned()));
         }
         let id = if id.is_empty() { name.clone() } else { id };
         let mut services = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if services.len() >= MAX_SERVICES && !services.contains_key(&id) {
-            return Err(format!("{MAX_SERVICES} services are registered already"));
+        match services.get(&id) {
+            Some((owner, _)) if *owner > by => return Err(Refusal::NotOfTask),
+            None if services.values().filter(|(owner, _)| *owner == by).count() >= MAX_SERVICES => {
+                return Err(Refusal::Invalid(format!("{MAX_SERVICES} services are registered already")));
+            }
+            _ => {}
         }
         let service = json!({
             "ID": id, "Service": name, "Tags": tags.unwrap_or_default(), "Meta": meta.unwrap_or_default(), "Port": port, "Address": address,
             "Weights": { "Passing": 1, "Warning": 1 }, "EnableTagOverride": false,
         });
-        services.insert(id, service);
+        services.insert(id, (by, service));
         Ok(())
     }
 
-    /// Returns whether the service existed.
-    pub fn remove(&self, id: &str) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(id).is_some()
+    pub fn remove(&self, by: Registrant, id: &str) -> Result<(), Refusal> {
+        let mut services = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if services.get(id).ok_or(Refusal::Unknown)?.0 > by {
+            return Err(Refusal::NotOfTask);
+        }
+        services.remove(id);
+        Ok(())
     }
 
     pub fn list(&self) -> Value {
-        json!(*self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        let services = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        Value::Object(services.iter().map(|(id, (_, service))| (id.clone(), service.clone())).collect())
     }
 }

@@ -4,15 +4,18 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
-use axum::extract::{self, Path, State};
-use axum::http::{Method, Response, StatusCode, Uri};
+use axum::extract::{self, DefaultBodyLimit, Path, State};
+use axum::http::{Extensions, Method, Response, StatusCode, Uri};
 use axum::routing::{get, put};
 use serde_json::json;
 
 use crate::blocking::{Query, answer, json as respond, text};
-use crate::local::Registered;
+use crate::local::{Refusal, Registered};
 use crate::question::{Question, Subject};
 use crate::{Agent, Catalogue, answers};
+
+/// In bytes. Registrations stay in memory, and every task may send them.
+const MAX_REGISTRATION_SIZE: usize = 64 << 10;
 
 struct Context {
     agent: Agent,
@@ -28,7 +31,7 @@ pub fn router(agent: Agent, catalogue: Arc<dyn Catalogue>) -> Router {
     Router::new()
         .route("/v1/agent/self", get(own))
         .route("/v1/agent/services", get(registered))
-        .route("/v1/agent/service/register", put(register))
+        .route("/v1/agent/service/register", put(register).layer(DefaultBodyLimit::max(MAX_REGISTRATION_SIZE)))
         .route("/v1/agent/service/deregister/{id}", put(deregister))
         .route("/v1/catalog/datacenters", get(datacenters))
         .route("/v1/catalog/services", get(services))
@@ -54,18 +57,20 @@ async fn registered(State(context): Shared) -> Response<Body> {
     respond(context.registered.list().to_string())
 }
 
-async fn register(State(context): Shared, body: Bytes) -> Response<Body> {
-    match context.registered.add(&body) {
-        Ok(()) => text(StatusCode::OK, ""),
-        Err(problem) => text(StatusCode::BAD_REQUEST, problem),
-    }
+async fn register(State(context): Shared, extensions: Extensions, body: Bytes) -> Response<Body> {
+    changed(context.registered.add(extensions.get().copied().unwrap_or_default(), &body), "")
 }
 
-async fn deregister(State(context): Shared, Path(id): Path<String>) -> Response<Body> {
-    if context.registered.remove(&id) {
-        text(StatusCode::OK, "")
-    } else {
-        text(StatusCode::NOT_FOUND, format!("Unknown service ID {id:?}"))
+async fn deregister(State(context): Shared, extensions: Extensions, Path(id): Path<String>) -> Response<Body> {
+    changed(context.registered.remove(extensions.get().copied().unwrap_or_default(), &id), &id)
+}
+
+fn changed(result: Result<(), Refusal>, id: &str) -> Response<Body> {
+    match result {
+        Ok(()) => text(StatusCode::OK, ""),
+        Err(Refusal::Invalid(problem)) => text(StatusCode::BAD_REQUEST, problem),
+        Err(Refusal::Unknown) => text(StatusCode::NOT_FOUND, format!("Unknown service ID {id:?}")),
+        Err(Refusal::NotOfTask) => text(StatusCode::FORBIDDEN, "Permission denied: a task may only change services that tasks registered"),
     }
 }
 

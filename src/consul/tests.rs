@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tower::ServiceExt as _;
 
-use crate::{Agent, Catalogue, Instance, router};
+use crate::local::{Refusal, Registered};
+use crate::{Agent, Catalogue, Instance, Registrant, router};
 
 struct Fixture {
     instances: Mutex<Option<Vec<Instance>>>,
@@ -135,4 +136,16 @@ async fn a_program_finds_what_it_registered() {
     for bad in [json!({}), json!("x")] {
         assert_eq!(world.send("PUT", "/v1/agent/service/register", bad).await.0, StatusCode::BAD_REQUEST);
     }
+}
+
+#[test]
+fn a_task_changes_only_what_tasks_registered() {
+    let registered = Registered::default();
+    let (own, other) = (br#"{"Name": "own"}"#, br#"{"Name": "other"}"#);
+    registered.add(Registrant::Task, own).unwrap();
+    registered.add(Registrant::Operator, other).unwrap();
+    assert_eq!(registered.add(Registrant::Task, other), Err(Refusal::NotOfTask));
+    assert_eq!(registered.remove(Registrant::Task, "other"), Err(Refusal::NotOfTask));
+    assert_eq!(registered.add(Registrant::Task, own), Ok(()));
+    assert_eq!(registered.remove(Registrant::Operator, "own"), Ok(()));
 }

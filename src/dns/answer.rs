@@ -82,7 +82,10 @@ pub(crate) fn error(query: &Message<[u8]>, code: OptRcode) -> Vec<u8> {
 pub(crate) fn truncated(query: &Message<[u8]>) -> Vec<u8> {
     let mut reply = error(query, OptRcode::NOERROR);
     if let Some(reply) = reply.first_chunk_mut::<12>() {
-        Header::for_message_slice_mut(reply).set_tc(true);
+        let header = Header::for_message_slice_mut(reply);
+        header.set_tc(true);
+        // Without this flag, glibc takes an empty answer for a failure of the server.
+        header.set_ra(true);
     }
     reply
 }

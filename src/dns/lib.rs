@@ -20,7 +20,8 @@
 //! | `query`, `answer` | decode queries and encode answers; pure |
 //! | `cache` | caches encoded answers |
 //! | `resolver` | asks the catalogue or the name servers |
-//! | `upstream` | the name servers for everything else |
+//! | `name_servers`, `upstream` | the name servers for everything else, and how they are asked |
+//! | `relay` | a name server in another process, which outlives the resolver |
 //! | `server` | UDP and TCP |
 
 use pannier_util as util;
@@ -28,8 +29,10 @@ use pannier_util as util;
 mod answer;
 mod cache;
 mod catalogue;
+mod name_servers;
 mod names;
 mod query;
+mod relay;
 mod resolver;
 mod server;
 mod upstream;
@@ -38,7 +41,8 @@ mod upstream;
 mod tests;
 
 pub use catalogue::{Catalogue, Host, Lookup, NodeRecord, ServiceAddress, ServiceQuery};
+pub use name_servers::NameServers;
 pub use query::Transport;
+pub use relay::{Relay, serve_relays};
 pub use resolver::{Resolver, Settings};
-pub use server::DnsServer;
-pub use upstream::name_servers;
+pub use server::{DnsServer, DnsSockets, Responder};

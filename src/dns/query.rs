@@ -28,6 +28,8 @@ pub(crate) struct Query<'a> {
     pub(crate) edns: bool,
     /// Size limit of the answer, in bytes.
     pub(crate) room: usize,
+    /// The largest answer that the client accepts. Forwarded answers may be that large.
+    pub(crate) accepted: usize,
 }
 
 /// Why a message gets no answer with records.
@@ -56,13 +58,14 @@ impl<'a> Query<'a> {
         if opt.as_ref().is_some_and(|opt| opt.version() != 0) {
             return Err(Refusal::Reply(answer::error(message, OptRcode::BADVERS)));
         }
-        let room = match (transport, &opt) {
+        let accepted = match (transport, &opt) {
             (Transport::Tcp, _) => u16::MAX,
             (Transport::Udp, None) => PLAIN,
-            (Transport::Udp, Some(opt)) => opt.udp_payload_size().clamp(PLAIN, MAX_DATAGRAM_SIZE),
+            (Transport::Udp, Some(opt)) => opt.udp_payload_size().max(PLAIN),
         };
+        let room = if transport == Transport::Udp { accepted.min(MAX_DATAGRAM_SIZE) } else { accepted };
         let labels = question.qname().iter_labels().filter(|label| !label.is_root()).map(text).collect();
-        Ok(Self { message, labels, record_type: question.qtype(), edns: opt.is_some(), room: room.into() })
+        Ok(Self { message, labels, record_type: question.qtype(), edns: opt.is_some(), room: room.into(), accepted: accepted.into() })
     }
 }
 

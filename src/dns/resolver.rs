@@ -1,20 +1,21 @@
 //! Turns an encoded query into an encoded answer.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use domain::base::Rtype;
 use domain::base::iana::OptRcode;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::answer::{self, Flags, Found};
 use crate::cache::AnswerCache;
 use crate::catalogue::{Catalogue, Host, Lookup, ServiceAddress};
+use crate::name_servers::NameServers;
 use crate::names::{self, Asked, Owner};
 use crate::query::{Query, Refusal, Transport};
+use crate::server::Responder;
 use crate::upstream::Upstream;
 use crate::util::random::{random_u128, split_mix};
 
@@ -23,9 +24,9 @@ use crate::util::random::{random_u128, split_mix};
 pub struct Settings {
     /// The top-level domains for Consul's names, in lower case. SRV records use the first one.
     pub domains: Vec<String>,
-    /// Name servers for all other domains. If there are none, such queries are refused.
-    pub upstream: Vec<SocketAddr>,
-    /// Time-out for the name servers.
+    /// Name servers for all other domains.
+    pub upstream: NameServers,
+    /// Time-out for all name servers together. glibc and musl wait 5 seconds.
     pub upstream_timeout: Duration,
     /// Time-out for the catalogue.
     pub lookup_timeout: Duration,
@@ -37,8 +38,8 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             domains: vec!["consul".to_owned(), "pannier".to_owned()],
-            upstream: Vec::new(),
-            upstream_timeout: Duration::from_secs(2),
+            upstream: NameServers::Fixed(Vec::new()),
+            upstream_timeout: Duration::from_millis(4_500),
             lookup_timeout: Duration::from_secs(2),
             forwarded: 1_000,
         }
@@ -49,8 +50,7 @@ impl Default for Settings {
 pub struct Resolver {
     catalogue: Arc<dyn Catalogue>,
     settings: Settings,
-    upstream: Option<Upstream>,
-    forwarded: Semaphore,
+    upstream: Upstream,
     /// Together with the number of answers, this determines the order of the records in the next answer.
     seed: u64,
     answers: AtomicU64,
@@ -59,17 +59,8 @@ pub struct Resolver {
 
 impl Resolver {
     pub fn new(settings: Settings, catalogue: Arc<dyn Catalogue>) -> Self {
-        let upstream = Upstream::new(settings.upstream.clone(), settings.upstream_timeout);
-        let forwarded = Semaphore::new(settings.forwarded);
-        Self {
-            catalogue,
-            settings,
-            upstream,
-            forwarded,
-            seed: random_u128() as u64,
-            answers: AtomicU64::new(0),
-            cache: AnswerCache::default(),
-        }
+        let upstream = Upstream::new(&settings);
+        Self { catalogue, settings, upstream, seed: random_u128() as u64, answers: AtomicU64::new(0), cache: AnswerCache::default() }
     }
 
     /// Answers a message. `None` if it is not a query.
@@ -79,22 +70,21 @@ impl Resolver {
             Err(Refusal::Silence) => return None,
             Err(Refusal::Reply(reply)) => return Some(reply),
         };
-        let fail = |code| answer::error(query.message, code);
         let owner = names::read(&query.labels, &self.settings.domains);
         let found = match &owner {
             Owner::Zone(_, asked) => timeout(self.settings.lookup_timeout, self.look_up(asked)).await.unwrap_or(Lookup::Unavailable),
             Owner::Reverse(address) => match timeout(self.settings.lookup_timeout, self.catalogue.node_of(*address)).await {
                 Ok(Lookup::Found(node)) => Lookup::Found(Found::Reverse(node)),
                 // No node has this address, or no server can be reached.
-                _ => return Some(self.forward(&query, transport).await.unwrap_or_else(fail)),
+                _ => return Some(self.upstream.forward(&query, transport).await),
             },
-            Owner::Other => return Some(self.forward(&query, transport).await.unwrap_or_else(fail)),
+            Owner::Other => return Some(self.upstream.forward(&query, transport).await),
         };
         let found = match found {
             Lookup::Found(Found::Service(instances)) => self.follow_alias(instances, query.record_type).await,
             Lookup::Found(found) => found,
             Lookup::Missing => Found::Nothing,
-            Lookup::Unavailable => return Some(fail(OptRcode::SERVFAIL)),
+            Lookup::Unavailable => return Some(answer::error(query.message, OptRcode::SERVFAIL)),
         };
         let zone = match &owner {
             Owner::Zone(zone, _) => zone.as_slice(),
@@ -127,7 +117,7 @@ impl Resolver {
 
     fn write(&self, query: &Query<'_>, zone: &[String], found: &Found) -> Vec<u8> {
         let domain = self.settings.domains.iter().find(|domain| zone == [domain.as_str()]).or(self.settings.domains.first());
-        let flags = Flags { recursion: self.upstream.is_some() };
+        let flags = Flags { recursion: self.upstream.is_configured() };
         answer::answer(query, zone, domain.map_or("consul", String::as_str), found, flags, self.order())
     }
 
@@ -174,19 +164,19 @@ impl Resolver {
                 Ok(Lookup::Found(Found::Address(address))) => vec![address],
                 _ => Vec::new(),
             },
-            _ => match (&self.upstream, self.forwarded.try_acquire()) {
-                (Some(upstream), Ok(_permit)) => upstream.addresses(name, record_type).await,
-                _ => Vec::new(),
-            },
+            _ => timeout(self.settings.lookup_timeout, self.upstream.addresses(name, record_type)).await.unwrap_or_default(),
         };
         addresses.retain(|address| address.is_ipv4() == (record_type == Rtype::A));
         addresses
     }
+}
 
-    async fn forward(&self, query: &Query<'_>, transport: Transport) -> Result<Vec<u8>, OptRcode> {
-        let upstream = self.upstream.as_ref().ok_or(OptRcode::REFUSED)?;
-        let _permit = self.forwarded.try_acquire().map_err(|_| OptRcode::SERVFAIL)?;
-        let reply = upstream.ask(query.message.as_slice(), transport).await.ok_or(OptRcode::SERVFAIL)?;
-        Ok(if reply.len() > query.room { answer::truncated(query.message) } else { reply })
+impl Responder for Resolver {
+    fn respond_at_once(&self, query: &[u8]) -> Option<Vec<u8>> {
+        self.answer_at_once(query, Transport::Udp)
+    }
+
+    async fn respond(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
+        self.answer(query, transport).await
     }
 }

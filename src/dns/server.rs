@@ -14,7 +14,6 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::query::Transport;
-use crate::resolver::Resolver;
 
 /// Limit of concurrent UDP queries. It is higher than the limit of forwarded queries, so that slow name servers do not block the others.
 const QUERIES: usize = 4_000;
@@ -26,25 +25,66 @@ const BACKLOG: i32 = 128;
 const PIPELINED: usize = 16;
 /// Time-out for the next query on a connection, and for sending an answer.
 const IDLE: Duration = Duration::from_secs(10);
+/// Size limit of a query in a datagram.
+const MAX_QUERY_SIZE: usize = 4096;
 
-/// A DNS server on one address, for UDP and TCP.
-pub struct DnsServer {
-    udp: Arc<UdpSocket>,
-    tcp: TcpListener,
-    resolver: Arc<Resolver>,
+/// Answers the queries that a [`DnsServer`] receives.
+pub trait Responder: Send + Sync + 'static {
+    /// The answer to a datagram, if it is known without waiting.
+    fn respond_at_once(&self, _query: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// `None` if the message is not a query.
+    fn respond(&self, query: &[u8], transport: Transport) -> impl Future<Output = Option<Vec<u8>>> + Send;
 }
 
-impl DnsServer {
-    /// Listens on `address`. This machine need not have the address yet: a bridge is created with the first network on it. For port 0, a
-    /// port is chosen that is free for both protocols.
+/// The two sockets of a server that does not run yet.
+pub struct DnsSockets {
+    udp: Socket,
+    tcp: Socket,
+}
+
+impl DnsSockets {
+    /// Listens on `address` in the network namespace of the calling thread. Another process of this user may listen there too, so that one
+    /// can replace the other without a gap.
     ///
     /// # Errors
     /// One of the two ports is in use or not permitted.
-    pub async fn bind(address: SocketAddr, resolver: Arc<Resolver>) -> io::Result<Self> {
+    pub fn shared(address: SocketAddr) -> io::Result<Self> {
+        Ok(Self { udp: bound(address, Type::DGRAM, Port::Shared)?, tcp: bound(address, Type::STREAM, Port::Shared)? })
+    }
+}
+
+#[derive(PartialEq)]
+enum Port {
+    Exclusive,
+    Shared,
+}
+
+/// A DNS server on one address, for UDP and TCP.
+pub struct DnsServer<R> {
+    udp: Arc<UdpSocket>,
+    tcp: TcpListener,
+    resolver: Arc<R>,
+}
+
+impl<R: Responder> DnsServer<R> {
+    /// # Errors
+    /// The runtime cannot watch the sockets.
+    pub fn new(sockets: DnsSockets, resolver: Arc<R>) -> io::Result<Self> {
+        Ok(Self { udp: Arc::new(UdpSocket::from_std(sockets.udp.into())?), tcp: TcpListener::from_std(sockets.tcp.into())?, resolver })
+    }
+
+    /// Listens on `address`. For port 0, a port is chosen that is free for both protocols.
+    ///
+    /// # Errors
+    /// One of the two ports is in use or not permitted.
+    pub async fn bind(address: SocketAddr, resolver: Arc<R>) -> io::Result<Self> {
         let mut attempts = 0;
         loop {
-            let tcp = TcpListener::from_std(bound(address, Type::STREAM)?.into())?;
-            match bound(tcp.local_addr()?, Type::DGRAM).and_then(|socket| UdpSocket::from_std(socket.into())) {
+            let tcp = TcpListener::from_std(bound(address, Type::STREAM, Port::Exclusive)?.into())?;
+            match bound(tcp.local_addr()?, Type::DGRAM, Port::Exclusive).and_then(|socket| UdpSocket::from_std(socket.into())) {
                 Ok(udp) => return Ok(Self { udp: Arc::new(udp), tcp, resolver }),
                 Err(error) if address.port() == 0 && error.kind() == io::ErrorKind::AddrInUse && attempts < 10 => attempts += 1,
                 Err(error) => return Err(error),
@@ -62,9 +102,11 @@ impl DnsServer {
     }
 }
 
-fn bound(address: SocketAddr, kind: Type) -> io::Result<Socket> {
+fn bound(address: SocketAddr, kind: Type, port: Port) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), kind, None)?;
     socket.set_nonblocking(true)?;
+    socket.set_reuse_port(port == Port::Shared)?;
+    // The interface of an allocation may be missing until its network is repaired.
     #[cfg(target_os = "linux")]
     if address.is_ipv4() {
         socket.set_freebind_v4(true)?;
@@ -80,10 +122,10 @@ fn bound(address: SocketAddr, kind: Type) -> io::Result<Socket> {
     Ok(socket)
 }
 
-async fn datagrams(socket: Arc<UdpSocket>, resolver: Arc<Resolver>) {
+async fn datagrams(socket: Arc<UdpSocket>, resolver: Arc<impl Responder>) {
     let free = Arc::new(Semaphore::new(QUERIES));
     let mut answers = JoinSet::new();
-    let mut buffer = vec![0; usize::from(u16::MAX)];
+    let mut buffer = vec![0; MAX_QUERY_SIZE];
     loop {
         let (length, client) = match socket.recv_from(&mut buffer).await {
             Ok(received) => received,
@@ -94,7 +136,7 @@ async fn datagrams(socket: Arc<UdpSocket>, resolver: Arc<Resolver>) {
                 continue;
             }
         };
-        if let Some(answer) = resolver.answer_at_once(&buffer[..length], Transport::Udp) {
+        if let Some(answer) = resolver.respond_at_once(&buffer[..length]) {
             let _ = socket.send_to(&answer, client).await;
             continue;
         }
@@ -104,7 +146,7 @@ async fn datagrams(socket: Arc<UdpSocket>, resolver: Arc<Resolver>) {
         let query = buffer[..length].to_vec();
         let (socket, resolver) = (Arc::clone(&socket), Arc::clone(&resolver));
         answers.spawn(async move {
-            if let Some(answer) = resolver.answer(&query, Transport::Udp).await {
+            if let Some(answer) = resolver.respond(&query, Transport::Udp).await {
                 let _ = socket.send_to(&answer, client).await;
             }
             drop(permit);
@@ -112,7 +154,7 @@ async fn datagrams(socket: Arc<UdpSocket>, resolver: Arc<Resolver>) {
     }
 }
 
-async fn connections(listener: TcpListener, resolver: Arc<Resolver>) {
+async fn connections(listener: TcpListener, resolver: Arc<impl Responder>) {
     let free = Arc::new(Semaphore::new(CONNECTIONS));
     let mut open = JoinSet::new();
     loop {
@@ -136,13 +178,13 @@ async fn connections(listener: TcpListener, resolver: Arc<Resolver>) {
 }
 
 /// Sends each answer as soon as it is ready, so that a forwarded query does not delay the others.
-async fn connection(stream: TcpStream, resolver: Arc<Resolver>) {
+async fn connection(stream: TcpStream, resolver: Arc<impl Responder>) {
     let (reader, writer) = stream.into_split();
     let (answers, ready) = mpsc::channel(PIPELINED);
     tokio::join!(read(reader, resolver, answers), write(writer, ready));
 }
 
-async fn read(mut reader: OwnedReadHalf, resolver: Arc<Resolver>, answers: mpsc::Sender<Vec<u8>>) {
+async fn read(mut reader: OwnedReadHalf, resolver: Arc<impl Responder>, answers: mpsc::Sender<Vec<u8>>) {
     let free = Arc::new(Semaphore::new(PIPELINED));
     let mut pending = JoinSet::new();
     while let Ok(permit) = Arc::clone(&free).acquire_owned().await {
@@ -153,7 +195,7 @@ async fn read(mut reader: OwnedReadHalf, resolver: Arc<Resolver>, answers: mpsc:
         while pending.try_join_next().is_some() {}
         let (resolver, answers) = (Arc::clone(&resolver), answers.clone());
         pending.spawn(async move {
-            if let Some(answer) = resolver.answer(&query, Transport::Tcp).await {
+            if let Some(answer) = resolver.respond(&query, Transport::Tcp).await {
                 let _ = answers.send(answer).await;
             }
             drop(permit);

@@ -1,40 +1,74 @@
 //! Forwards queries for other domains to the machine's name servers.
+//!
+//! The servers are asked in their order, as glibc does: often only the first one knows the internal names.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
+use domain::base::iana::{OptRcode, Rcode};
 use domain::base::{Header, Message, MessageBuilder, Rtype};
 use domain::rdata::AllRecordData;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
+use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-use crate::answer::host_name;
-use crate::query::Transport;
+use crate::answer::{self, host_name};
+use crate::name_servers::{Current, NameServers};
+use crate::query::{Query, Transport};
+use crate::resolver::Settings;
 use crate::util::random::random_u128;
 
-/// If a name server has not answered after this time, the next one is asked too.
-const TIMEOUT: Duration = Duration::from_millis(400);
+/// A datagram is sent again after this time without an answer.
+const REPEAT: Duration = Duration::from_millis(1500);
+
+/// How long a server that left a query unanswered has before the next one is asked too.
+const SHORT_WAIT: Duration = Duration::from_millis(100);
+
+/// After this time such a server gets its full share of the time-out again.
+const SILENCE_MEMORY: Duration = Duration::from_secs(30);
+
+/// A query ends this much earlier than its client gives up.
+const MARGIN: Duration = Duration::from_millis(500);
 
 pub(crate) struct Upstream {
-    servers: Vec<SocketAddr>,
+    servers: NameServers,
     limit: Duration,
-    /// Index of the server that answered last. It is asked first.
-    preferred: AtomicUsize,
+    free: Semaphore,
+    /// The servers that left a query unanswered, and when.
+    silent: Mutex<BTreeMap<SocketAddr, Instant>>,
 }
 
 impl Upstream {
-    /// `None` if there are no servers.
-    pub(crate) fn new(servers: Vec<SocketAddr>, limit: Duration) -> Option<Self> {
-        (!servers.is_empty()).then(|| Self { servers, limit, preferred: AtomicUsize::new(0) })
+    pub(crate) fn new(settings: &Settings) -> Self {
+        let free = Semaphore::new(settings.forwarded);
+        Self { servers: settings.upstream.clone(), limit: settings.upstream_timeout, free, silent: Mutex::default() }
     }
 
-    /// Returns the first answer of any server. The query is forwarded unchanged.
-    pub(crate) async fn ask(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        timeout(self.limit, self.ask_in_turn(query, transport)).await.ok().flatten()
+    pub(crate) fn is_configured(&self) -> bool {
+        !matches!(&self.servers, NameServers::Fixed(servers) if servers.is_empty())
+    }
+
+    /// Returns the answer of a server, or an error for the client. The query is forwarded unchanged.
+    pub(crate) async fn forward(&self, query: &Query<'_>, transport: Transport) -> Vec<u8> {
+        match self.ask(query.message.as_slice(), transport).await {
+            Ok(reply) if reply.len() > query.accepted => answer::truncated(query.message),
+            Ok(reply) => reply,
+            Err(code) => answer::error(query.message, code),
+        }
+    }
+
+    async fn ask(&self, query: &[u8], transport: Transport) -> Result<Vec<u8>, OptRcode> {
+        let _permit = self.free.try_acquire().map_err(|_| OptRcode::SERVFAIL)?;
+        let Current { servers, timeout: configured } = self.servers.current();
+        // Allocations have the node's options, so their programs wait that long, too.
+        let limit = self.limit.max(configured.unwrap_or_default().saturating_sub(MARGIN));
+        let share = limit.checked_div(u32::try_from(servers.len()).unwrap_or(u32::MAX)).ok_or(OptRcode::REFUSED)?;
+        timeout(limit, self.ask_in_turn(&servers, share, query, transport)).await.ok().flatten().ok_or(OptRcode::SERVFAIL)
     }
 
     /// The addresses of a host name, including those behind aliases.
@@ -46,7 +80,7 @@ impl Upstream {
             Some(question.finish())
         };
         let Some(query) = query() else { return Vec::new() };
-        let Some(reply) = self.ask(&query, Transport::Udp).await else { return Vec::new() };
+        let Ok(reply) = self.ask(&query, Transport::Udp).await else { return Vec::new() };
         let Some(answers) = Message::from_slice(&reply).ok().and_then(|reply| reply.answer().ok()) else { return Vec::new() };
         let address = |data: AllRecordData<_, _>| match data {
             AllRecordData::A(record) => Some(IpAddr::V4(record.addr())),
@@ -56,29 +90,60 @@ impl Upstream {
         answers.limit_to::<AllRecordData<_, _>>().filter_map(|record| address(record.ok()?.into_data())).collect()
     }
 
-    async fn ask_in_turn(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        let first = self.preferred.load(Ordering::Relaxed);
-        let mut waiting = (0..self.servers.len()).map(|offset| (first + offset) % self.servers.len());
+    /// The next server is asked when one fails, or is silent for `share`. A late answer still counts. If all fail, this returns the last
+    /// failure.
+    async fn ask_in_turn(&self, servers: &[SocketAddr], share: Duration, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
+        let mut waiting = servers.iter().copied();
         let mut asked = FuturesUnordered::new();
+        let mut failure = None;
         loop {
-            match waiting.next() {
-                Some(position) => asked.push(async move { (position, exchange(self.servers[position], query, transport).await) }),
-                None if asked.is_empty() => return None,
-                None => {}
-            }
-            let answered = if waiting.len() == 0 {
-                asked.next().await
-            } else {
-                tokio::select! {
+            let next = waiting.next();
+            asked.extend(next.map(|server| async move { (server, exchange(server, query, transport).await) }));
+            let answered = match next.filter(|_| waiting.len() > 0) {
+                None => asked.next().await,
+                Some(server) => tokio::select! {
                     answered = asked.next() => answered,
-                    () = sleep(TIMEOUT) => None,
-                }
+                    () = self.wait_for(server, share) => continue,
+                },
             };
-            if let Some((position, Ok(reply))) = answered {
-                self.preferred.store(position, Ordering::Relaxed);
-                return Some(reply);
+            match answered {
+                None => return failure,
+                Some((_, Err(_))) => {}
+                Some((server, Ok(reply))) => {
+                    self.silent().remove(&server);
+                    if !is_failure(&reply) {
+                        return Some(reply);
+                    }
+                    failure = Some(reply);
+                }
             }
         }
+    }
+
+    /// Resolves when it is time to ask the server after this one.
+    async fn wait_for(&self, server: SocketAddr, share: Duration) {
+        let is_silent = self.silent().get(&server).is_some_and(|since| since.elapsed() < SILENCE_MEMORY);
+        if is_silent {
+            return sleep(SHORT_WAIT.min(share)).await;
+        }
+        sleep(share).await;
+        self.silent().insert(server, Instant::now());
+    }
+
+    fn silent(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, Instant>> {
+        self.silent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether glibc would ask the next server after this reply.
+fn is_failure(reply: &[u8]) -> bool {
+    let Ok(reply) = Message::from_slice(reply) else { return true };
+    let (header, counts) = (reply.header(), reply.header_counts());
+    match header.rcode() {
+        Rcode::SERVFAIL | Rcode::NOTIMP | Rcode::REFUSED => true,
+        // A server without recursion only refers to others.
+        Rcode::NOERROR => counts.ancount() == 0 && !header.aa() && !header.ra() && !header.tc(),
+        _ => false,
     }
 }
 
@@ -101,13 +166,20 @@ async fn by_datagram(server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
     let any: IpAddr = if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(server).await?;
-    socket.send(query).await?;
-    let mut reply = vec![0; usize::from(u16::MAX)];
+    let mut reply = Vec::with_capacity(usize::from(u16::MAX));
+    // The caller's time-out ends this.
     loop {
-        let length = socket.recv(&mut reply).await?;
-        if answers(&reply[..length], query) {
-            reply.truncate(length);
-            return Ok(reply);
+        socket.send(query).await?;
+        let receive = async {
+            while !answers(&reply, query) {
+                reply.clear();
+                socket.recv_buf(&mut reply).await?;
+            }
+            io::Result::Ok(())
+        };
+        if let Ok(received) = timeout(REPEAT, receive).await {
+            reply.shrink_to_fit();
+            return received.map(|()| reply);
         }
     }
 }
@@ -140,14 +212,4 @@ fn answers(reply: &[u8], query: &[u8]) -> bool {
         }
         _ => false,
     }
-}
-
-/// The name servers in a `resolv.conf`. Those at one of the `own` addresses are left out, so that a query is never forwarded back to this
-/// server.
-pub fn name_servers(resolv_conf: &str, own: &[SocketAddr]) -> Vec<SocketAddr> {
-    let addresses = resolv_conf.lines().filter_map(|line| {
-        let mut words = line.split_whitespace();
-        (words.next() == Some("nameserver")).then(|| words.next()?.parse::<IpAddr>().ok()).flatten()
-    });
-    addresses.map(|address| SocketAddr::new(address, 53)).filter(|server| !own.contains(server)).collect()
 }

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::fs;
 use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use crate::error::{Attempt as _, NetworkError};
@@ -21,25 +22,30 @@ pub struct Dns {
     pub options: Vec<String>,
 }
 
-/// Writes the `resolv.conf` of an allocation with a bridge network.
-pub fn write_resolv_conf(path: &Path, dns: &Dns) -> Result<(), NetworkError> {
+/// Writes the `resolv.conf` of an allocation. Like Docker, this leaves out the node's name servers that the network cannot reach.
+pub fn write_resolv_conf(path: &Path, network: &AllocNetwork, dns: &Dns) -> Result<(), NetworkError> {
     check_words(dns.searches.iter().chain(&dns.options))?;
-    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-    let node = Resolver::parse(&read(HOST_FILE));
-    let node = if node.servers.is_empty() { Resolver::parse(&read(SYSTEMD_FILE)) } else { node };
-    let resolver = node.with(dns);
-    if resolver.servers.is_empty() {
-        tracing::warn!(
-            "the node's name servers listen on its loopback interface alone, where allocations cannot reach them; set servers in the group's dns block"
-        );
+    let has_ipv6 = network.interface.as_ref().is_some_and(|interface| interface.address_v6.is_some());
+    let resolver = Resolver::of_node(Path::new(HOST_FILE), Path::new(SYSTEMD_FILE), has_ipv6).with(dns);
+    if resolver.servers.is_empty() && network.interface.is_some() {
+        tracing::warn!("the node has no name server that the allocation's network can reach; set servers in the group's dns block");
     }
-    fs::write(path, resolver.to_string()).attempt(|| format!("write {}", path.display()))
+    write(path, &resolver.to_string())
+}
+
+/// Running tasks have the file mounted, so it is changed in place, and only if it has to be. Every user may read it, whatever the umask.
+fn write(path: &Path, text: &str) -> Result<(), NetworkError> {
+    let context = || format!("write {}", path.display());
+    if !fs::read(path).is_ok_and(|present| present == text.as_bytes()) {
+        fs::write(path, text).attempt(context)?;
+    }
+    fs::set_permissions(path, fs::Permissions::from_mode(0o644)).attempt(context)
 }
 
 /// Writes the `hosts` file of an allocation: the loopback interface, its own name, and the names in `extra`.
 pub fn write_hosts(path: &Path, network: &AllocNetwork, hostname: Option<&str>, extra: &[(String, IpAddr)]) -> Result<(), NetworkError> {
     check_words(hostname.into_iter().chain(extra.iter().map(|(name, _)| name.as_str())))?;
-    fs::write(path, hosts(network, hostname, extra)).attempt(|| format!("write {}", path.display()))
+    write(path, &hosts(network, hostname, extra))
 }
 
 fn hosts(network: &AllocNetwork, hostname: Option<&str>, extra: &[(String, IpAddr)]) -> String {
@@ -69,22 +75,35 @@ pub struct Resolver {
 impl Resolver {
     /// Empty without the file.
     pub fn read(path: &Path) -> Self {
-        Self::parse(&fs::read_to_string(path).unwrap_or_default())
+        Self::parse(&String::from_utf8_lossy(&fs::read(path).unwrap_or_default()))
+    }
+
+    /// The settings in `host`. If that has no reachable server, the servers are those in `systemd`.
+    fn of_node(host: &Path, systemd: &Path, has_ipv6: bool) -> Self {
+        let read = |path| {
+            let mut resolver = Self::read(path);
+            resolver.servers.retain(|server| has_ipv6 || server.is_ipv4());
+            resolver
+        };
+        let node = read(host);
+        if node.servers.is_empty() { Self { servers: read(systemd).servers, ..node } } else { node }
     }
 
     /// Parses the text. Servers that only the node itself can reach are left out, including those with an interface name (`fe80::1%eth0`).
     fn parse(text: &str) -> Self {
         let mut resolver = Self::default();
         for line in text.lines() {
-            let mut words = line.split_ascii_whitespace();
+            let mut words = line.split(['#', ';']).next().unwrap_or_default().split_ascii_whitespace();
             let keyword = words.next().unwrap_or_default();
             let values = words.map(str::to_owned);
             match keyword {
-                "nameserver" => resolver
-                    .servers
-                    .extend(values.take(1).filter_map(|server| server.parse().ok()).filter(|server: &IpAddr| !server.is_loopback())),
+                "nameserver" => {
+                    let server = values.take(1).filter_map(|server| Some(server.parse::<IpAddr>().ok()?.to_canonical()));
+                    resolver.servers.extend(server.filter(|server| !server.is_loopback() && !server.is_unspecified()));
+                }
                 // The last line takes precedence.
-                "search" | "domain" => resolver.searches = values.collect(),
+                "search" => resolver.searches = values.collect(),
+                "domain" => resolver.searches = values.take(1).collect(),
                 "options" => resolver.options.extend(values),
                 _ => {}
             }
@@ -98,7 +117,8 @@ impl Resolver {
         }
         Self {
             servers: or(&dns.servers, self.servers),
-            searches: or(&dns.searches, self.searches),
+            // `search .` means no domains. musl before 1.2.4 resolves no short names with it.
+            searches: or(&dns.searches, self.searches).into_iter().filter(|domain| domain != ".").collect(),
             options: or(&dns.options, self.options),
         }
     }
@@ -142,6 +162,22 @@ mod tests {
     }
 
     #[test]
+    fn only_reachable_servers_are_passed_on() {
+        let directory = tempfile::tempdir().unwrap();
+        let (host, systemd) = (directory.path().join("host"), directory.path().join("systemd"));
+        let of = |text: &[u8], has_ipv6| {
+            fs::write(&host, text).unwrap();
+            Resolver::of_node(&host, &systemd, has_ipv6).with(&Dns::default()).to_string()
+        };
+        assert_eq!(of(b"nameserver 127.0.0.1\nsearch lan # B\xfcro\noptions ndots:2\n", false), "search lan\noptions ndots:2\n");
+        assert_eq!(of(b"nameserver fd00::1\r\nnameserver 192.0.2.1\r\nnameserver 0.0.0.0\r\n", false), "nameserver 192.0.2.1\n");
+        assert_eq!(of(b"nameserver fd00::1\ndomain a b\n", true), "nameserver fd00::1\nsearch a\n");
+        fs::write(&systemd, "nameserver 192.0.2.53\nsearch .\n").unwrap();
+        let stub = b"nameserver 127.0.0.53\noptions edns0 trust-ad\nsearch .\n";
+        assert_eq!(of(stub, false), "nameserver 192.0.2.53\noptions edns0 trust-ad\n");
+    }
+
+    #[test]
     fn an_allocation_knows_its_own_name() {
         let interface = Interface {
             name: "eth0".into(),
@@ -161,10 +197,11 @@ mod tests {
     fn a_name_does_not_add_lines() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("resolv.conf");
+        let network = AllocNetwork { namespace: "/n".into(), interface: None };
         let dns = Dns { searches: vec!["a\nnameserver 192.0.2.1".into()], ..Dns::default() };
-        assert!(matches!(write_resolv_conf(&path, &dns), Err(NetworkError::Name(_))));
+        assert!(matches!(write_resolv_conf(&path, &network, &dns), Err(NetworkError::Name(_))));
         assert!(!path.exists());
-        write_resolv_conf(&path, &Dns { servers: vec!["192.0.2.1".parse().unwrap()], ..Dns::default() }).unwrap();
+        write_resolv_conf(&path, &network, &Dns { servers: vec!["192.0.2.1".parse().unwrap()], ..Dns::default() }).unwrap();
         assert!(fs::read_to_string(path).unwrap().starts_with("nameserver 192.0.2.1\n"));
     }
 }

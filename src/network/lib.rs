@@ -28,11 +28,13 @@
 //! | `proxy` | published ports that nftables cannot translate |
 //! | `cni` | networks of CNI plugins |
 //! | `guest`, `tap`, `dhcp` | virtual machines in an allocation's network |
+//! | `bridge_network` | the agent's sockets inside an allocation's namespace |
 //! | `files` | `resolv.conf` and `hosts` of an allocation |
 //! | `netlink` | requests to the kernel |
 
 mod attach;
 mod bridge;
+mod bridge_network;
 mod cni;
 mod config;
 mod dhcp;
@@ -59,6 +61,7 @@ mod udp_flows;
 mod uplink;
 mod watch;
 
+pub use bridge_network::BridgeNetwork;
 pub use cni::CniError;
 pub use config::{MTU_RANGE, NetworkConfig};
 pub use error::NetworkError;
@@ -68,6 +71,7 @@ pub use guest::{Guest, GuestRequest};
 pub use inspect::Inspection;
 pub use mac::Mac;
 pub use manager::NetworkManager;
+pub use netlink::{Protocol, Redirect, TcpSocket};
 pub use proxy::{PROXY_MODE, ProxyError, proxy_main};
 pub use request::{AllocNetwork, Interface, Mode, NetworkRequest, PortMapping};
 pub use steps::Repaired;

@@ -19,6 +19,7 @@ use crate::network::{
     AllocNetwork, Dns, Guest, GuestRequest, Mode, NetworkConfig, NetworkError, NetworkManager, NetworkRequest, PortMapping, write_hosts,
     write_resolv_conf,
 };
+use crate::node::config::NetworkServices;
 use crate::runtime::driver::{GuestNetwork, TaskDriver, TaskNetwork};
 
 /// The length of a host name that is made of an allocation's id.
@@ -172,16 +173,15 @@ pub struct AllocNetworks {
     manager: NetworkManager,
     /// Holds a directory for each network, with its `hosts` and `resolv.conf`.
     files: PathBuf,
-    /// Answers on the bridge. `None`: allocations ask the machine's own name servers.
-    name_server: Option<IpAddr>,
     /// What the operator has to do so that the networks work.
     problem: ArcSwapOption<String>,
+    services: Option<Arc<dyn NetworkServices>>,
 }
 
 impl AllocNetworks {
     /// Touches nothing yet.
-    pub fn new(config: NetworkConfig, name_server: Option<IpAddr>) -> Self {
-        Self { name_server, files: config.state_dir.join("files"), manager: NetworkManager::new(config), problem: ArcSwapOption::empty() }
+    pub fn new(config: NetworkConfig, services: Option<Arc<dyn NetworkServices>>) -> Self {
+        Self { services, files: config.state_dir.join("files"), manager: NetworkManager::new(config), problem: ArcSwapOption::empty() }
     }
 
     /// Why allocations cannot have networks of their own on this machine; `None`: they can.
@@ -212,10 +212,11 @@ impl AllocNetworks {
         let (hosts, resolv_conf) = (dir.join("hosts"), dir.join("resolv.conf"));
         write_hosts(&hosts, &made, Some(&plan.hostname), &[])?;
         let mut dns = plan.dns.clone();
-        if dns.servers.is_empty() && plan.request.mode == Mode::Bridge {
-            dns.servers.extend(self.name_server);
+        if let Some(services) = self.services.as_ref().filter(|_| plan.request.mode == Mode::Bridge) {
+            let name_server = services.attach(&plan.request.alloc).await?;
+            dns.servers.extend(name_server.filter(|_| plan.dns.servers.is_empty()));
         }
-        write_resolv_conf(&resolv_conf, &dns)?;
+        write_resolv_conf(&resolv_conf, &made, &dns)?;
         Ok(AttachedNetwork { plan, made, hosts, resolv_conf })
     }
 
@@ -245,10 +246,17 @@ impl AllocNetworks {
     /// Removes an allocation's networks. Those that are not there are no error.
     pub async fn remove(&self, names: &BTreeSet<String>) {
         for name in names {
+            self.detach(name).await;
             if let Err(error) = self.manager.remove(name).await {
                 tracing::warn!(network = name, %error, "cannot remove a network; the agent's next start tries again");
             }
             remove_files(&self.files.join(name));
+        }
+    }
+
+    async fn detach(&self, name: &str) {
+        if let Some(services) = &self.services {
+            services.detach(name).await;
         }
     }
 
@@ -264,6 +272,7 @@ impl AllocNetworks {
         }
         for entry in entries.into_iter().flatten().flatten() {
             if !wanted.iter().any(|request| entry.file_name() == *request.alloc) {
+                self.detach(&entry.file_name().to_string_lossy()).await;
                 remove_files(&entry.path());
             }
         }

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ipnet::IpNet;
 
 use crate::artifacts::ArtifactOptions;
 use crate::model::{DeviceGroup, HostVolume, MebiBytes, MegaHertz, Text};
-use crate::network::NetworkConfig;
+use crate::network::{NetworkConfig, NetworkError};
 use crate::node::devices::CDI_DIRS;
 
 #[derive(Clone, Debug)]
@@ -44,13 +46,22 @@ pub struct NodeConfig {
     pub max_kill_timeout: Duration,
     /// For allocations with their own network namespace. Its state is below [`NodeConfig::client_dir`].
     pub bridge: NetworkConfig,
-    /// The name server for allocations on the bridge, unless their group sets another. `None`: the machine's name servers.
-    pub name_server: Option<IpAddr>,
+    /// `None`: allocations on the bridge use the machine's name servers.
+    pub network_services: Option<Arc<dyn NetworkServices>>,
     pub artifacts: ArtifactOptions,
     /// Whether to end allocations that use more disk space than their group's `ephemeral_disk`.
     pub enforce_ephemeral_disk: bool,
     /// The cgroup, relative to the cgroup mounts, below which tasks run.
     pub cgroup_parent: Text,
+}
+
+/// The services that the agent offers inside each network on the bridge. Both calls can be repeated.
+pub trait NetworkServices: std::fmt::Debug + Send + Sync {
+    /// Starts the services in a network that exists. Returns the address of its name server, if it has one.
+    fn attach<'a>(&'a self, network: &'a str) -> BoxFuture<'a, Result<Option<IpAddr>, NetworkError>>;
+
+    /// Stops them. Until then, their sockets keep the network's namespace alive.
+    fn detach<'a>(&'a self, network: &'a str) -> BoxFuture<'a, ()>;
 }
 
 /// Addresses of the node that ports can request by name: those in a subnet, on an interface, or both.
@@ -77,7 +88,7 @@ impl NodeConfig {
     pub fn new(data_dir: PathBuf) -> Self {
         Self {
             bridge: NetworkConfig::new(data_dir.join("client/network")),
-            name_server: None,
+            network_services: None,
             data_dir,
             alloc_dir: None,
             name: None,

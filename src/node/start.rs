@@ -50,7 +50,7 @@ impl Node {
         make_directories(&config)?;
         let id = identity::load_or_create(&config.client_dir())?;
         let (journal, entries) = Journal::open(config.client_dir().join("journal")).await?;
-        let networks = AllocNetworks::new(config.bridge.clone(), config.name_server);
+        let networks = AllocNetworks::new(config.bridge.clone(), config.network_services.clone());
         let mut node = fingerprint::fingerprint(&config, id, &runtime.drivers());
         match networks.missing().await {
             None => drop(node.attributes.insert("network.bridge".into(), config.bridge.bridge.as_str().into())),

@@ -97,7 +97,7 @@ impl FromRequestParts<Arc<Site>> for PageContext {
             state: site.store.load(),
             viewer: parts.extensions.get().cloned().unwrap_or_default(),
             done: query.split('&').find_map(|pair| pair.strip_prefix("done=")).unwrap_or_default().to_owned(),
-            remote: parts.extensions.get().copied(),
+            remote: parts.extensions.get().cloned(),
         })
     }
 }
@@ -138,7 +138,7 @@ impl PageContext {
             value.set_sensitive(true);
             request.headers_mut().insert(HeaderName::from_static("x-nomad-token"), value);
         }
-        if let Some(remote) = self.remote {
+        if let Some(remote) = self.remote.clone() {
             request.extensions_mut().insert(remote);
         }
         let response = (self.site.api)(request).await;

@@ -20,9 +20,10 @@ use super::gateway::{Gateway, Place, served_by};
 use super::local_api::servers_allow;
 use super::web_access::WebAccess;
 use crate::agent::browser_guard::Pages;
+use crate::agent::callers::{self, Callers};
 use crate::api::query::{Namespace, Query};
 use crate::api::routes::{Permission, ServedBy, Verb};
-use crate::api::{self, Guard, PERMISSION_DENIED, Remote, Stream, percent};
+use crate::api::{self, Caller, Guard, PERMISSION_DENIED, Remote, Stream, percent};
 use crate::auth::Secret;
 use crate::model::Text;
 use crate::model::security::Access;
@@ -41,6 +42,7 @@ pub struct EdgeGuard {
     pub tls: TlsContext,
     /// The operator disabled TLS for the API.
     pub plain_everywhere: bool,
+    pub callers: Callers,
 }
 
 impl Guard for EdgeGuard {
@@ -61,6 +63,10 @@ impl Guard for EdgeGuard {
         };
         async move { tokio::time::timeout(HANDSHAKE_TIMEOUT, admitting).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) }
             .boxed()
+    }
+
+    fn caller(&self, stream: &TcpStream, remote: SocketAddr) -> BoxFuture<'static, Caller> {
+        self.callers.caller(stream, remote)
     }
 }
 
@@ -155,14 +161,19 @@ impl Edge {
         // An agent without a server cannot check tokens. The servers check the requests that it forwards.
         let knows_tokens = matches!(self.gateway.place, Place::Server { .. });
         let needs_token = self.token_needed && (is_secret(&request) || (knows_tokens && holder.is_limit()));
-        if !is_open && is_trusted && !is_proxied(&request) && !needs_token {
+        let needs_loopback = !is_open && is_trusted && !is_proxied(&request) && !needs_token;
+        let is_beyond_task = needs_loopback && self.token_needed && callers::is_beyond_task(&request).await;
+        if needs_loopback && !is_beyond_task {
             if let Some(refusal) = self.pages.refusal(&request) {
                 return refusal;
             }
         } else if !is_open && self.token_needed {
             let is_checked_by_servers = !knows_tokens && matches!(served_by(&request), ServedBy::Server | ServedBy::Leader);
-            let may_ask = is_here && !knows_tokens && self.token_on_loopback;
+            let may_ask = is_here && !knows_tokens && (self.token_on_loopback || is_beyond_task);
             let is_allowed = is_checked_by_servers || (may_ask && servers_allow(Arc::clone(&self.gateway), &request).await);
+            if is_beyond_task && !is_allowed {
+                return callers::task_refusal("send a token, as NOMAD_TOKEN; `pannier acl token create` makes one");
+            }
             if !(is_here && is_allowed) {
                 return self.refusal(is_here && !is_proxied(&request));
             }
@@ -209,7 +220,7 @@ pub fn is_page(path: &str) -> bool {
 
 /// Whether the request arrived over loopback.
 pub fn is_from_loopback(request: &Request<Body>) -> bool {
-    request.extensions().get::<Remote>().is_some_and(|remote| is_local(remote.0))
+    request.extensions().get::<Remote>().is_some_and(|remote| is_local(remote.address))
 }
 
 /// Whether a proxy on this machine forwarded the request for somebody else.

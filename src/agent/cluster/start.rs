@@ -154,7 +154,7 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
         pages: config.http_api_response_headers.clone(),
     });
     let router = Arc::clone(&edge).router(Some(Arc::new(WebAccess::new(edge, session_key))));
-    let guard = Arc::new(EdgeGuard { tls: tls.clone(), plain_everywhere: !config.tls.http });
+    let guard = Arc::new(EdgeGuard { tls: tls.clone(), plain_everywhere: !config.tls.http, callers: parts.callers.clone() });
     for listener in api_listeners {
         let (router, guard, stopped) = (router.clone(), Arc::clone(&guard), parts.stopped());
         parts.serving.spawn(api::serve_guarded(listener, router, config.serve_config(), Some(guard), stopped));
@@ -384,7 +384,7 @@ async fn start_client(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     let place = Place::Client { link: Arc::clone(&link) };
     let gateway = Arc::new(Gateway { router: api::router(context), local_node: parts.node_id(), place });
     parts.connect_node(Arc::clone(&gateway) as _);
-    let guard = Arc::new(EdgeGuard { tls: tls.clone(), plain_everywhere: false });
+    let guard = Arc::new(EdgeGuard { tls: tls.clone(), plain_everywhere: false, callers: parts.callers.clone() });
     let for_tasks = local_api::for_tasks(local_api::forward_all(Arc::clone(&gateway)), TokenCheck::Servers(Arc::clone(&gateway)));
     parts.serve_local_api(data_dir, local_api::for_root(Arc::clone(&gateway)), for_tasks);
     // The servers check the requests that this agent forwards.

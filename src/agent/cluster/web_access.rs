@@ -1,5 +1,5 @@
 //! Access control for the web interface. On this machine it is open to everybody, like the API, unless `acl { enabled = true }` is set.
-//! From other machines, users log in with a token.
+//! Tasks may only read. From other machines, users log in with a token.
 //!
 //! The session is a cookie that contains the token, sealed with a key that every server has. Every server therefore accepts it, even
 //! without a leader. It has the same permissions as the token, and ends with it. There is no session on loopback, because browsers send
@@ -25,6 +25,7 @@ use tower::ServiceExt as _;
 use super::edge::{Edge, is_from_loopback, is_proxied};
 use super::forward;
 use super::gateway::Place;
+use crate::agent::callers::{is_of_task, task_viewer};
 use crate::api::types::acl::AclToken;
 use crate::api::{self, Remote, percent};
 use crate::auth::Secret;
@@ -74,6 +75,7 @@ impl WebAccess {
             return match self.edge.pages.refusal(&request) {
                 Some(refusal) if is_from_loopback(&request) => refusal,
                 _ if is_of_another_site(&request) => another_site(),
+                _ if self.edge.token_needed && is_of_task(&request).await => self.show(request, task_viewer()).await,
                 _ => self.show(request, Viewer::default()).await,
             };
         }
@@ -166,7 +168,7 @@ impl WebAccess {
     }
 
     async fn log_in(&self, request: Request<Body>) -> Response<Body> {
-        let remote = request.extensions().get::<Remote>().map(|remote| remote.0.ip().to_canonical());
+        let remote = request.extensions().get::<Remote>().map(|remote| remote.address.ip().to_canonical());
         // Browsers store this cookie only on encrypted connections.
         let is_plain = request.headers().get(header::ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"http://"));
         let Ok(body) = axum::body::to_bytes(request.into_body(), MAX_LOGIN_SIZE).await else {

@@ -7,8 +7,10 @@ mod conntrack;
 mod link;
 mod message;
 mod monitor;
+mod nftables;
 mod route;
 mod socket;
+mod tcp_socket;
 
 use std::io;
 
@@ -20,8 +22,10 @@ use message::Message;
 pub use conntrack::{Flow, forget_udp};
 pub use link::{Link, LinkKind, VethPeer};
 pub use monitor::{Change, Monitor};
+pub use nftables::{Protocol, Redirect, replace_redirects};
 pub use route::Route;
 pub use socket::{Listener, listeners};
+pub use tcp_socket::TcpSocket;
 
 const REQUEST: i32 = libc::NLM_F_REQUEST;
 const CREATE: i32 = libc::NLM_F_REQUEST | libc::NLM_F_CREATE | libc::NLM_F_EXCL;

@@ -1,0 +1,135 @@
+//! Tells the people and programs of this machine from its tasks. Tasks on the node's network reach loopback too, but must not get the
+//! rights that callers have there without a token.
+//!
+//! The kernel knows the socket at the other end of a connection over loopback, and the cgroup in which it was created. That decides,
+//! whatever the task's user. Where it does not, the process that has the socket open decides. A connection whose owner is not found counts
+//! as a task's.
+
+mod cgroups;
+mod processes;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::{Request, Response, StatusCode};
+use axum::middleware::Next;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, ready};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+
+use self::cgroups::{Cgroups, Place};
+use super::cluster::forward;
+use crate::api::routes::Permission;
+use crate::api::{self, Caller, Guard, PERMISSION_DENIED, Remote, Stream};
+use crate::model::security::Access;
+use crate::network::TcpSocket;
+use crate::web::Viewer;
+
+/// Limit of concurrent searches. Each occupies a thread.
+const SEARCHES: usize = 4;
+
+/// As a [`Guard`], this accepts every connection.
+#[derive(Clone)]
+pub struct Callers {
+    cgroups: Arc<Cgroups>,
+    /// Whether this agent gives each task a cgroup.
+    tasks_have_cgroups: bool,
+    searches: Arc<Semaphore>,
+}
+
+impl Callers {
+    pub fn new(tasks_have_cgroups: bool) -> Self {
+        Self { cgroups: Arc::new(Cgroups::detect()), tasks_have_cgroups, searches: Arc::new(Semaphore::new(SEARCHES)) }
+    }
+
+    /// Blocks.
+    fn owner(&self, socket: TcpSocket) -> Caller {
+        let place = socket.cgroup.map_or(Place::Unknown, |id| self.cgroups.place(id));
+        match place {
+            Place::Task => Caller::Task,
+            Place::Outside if self.tasks_have_cgroups => Caller::Operator,
+            Place::Outside | Place::Unknown => processes::owner(socket.inode, &self.cgroups).unwrap_or_else(|| {
+                // An agent without root cannot look into the processes of other users, but none of those is its task.
+                let user = nix::unistd::geteuid();
+                if !user.is_root() && (socket.user != user.as_raw() || place == Place::Outside) { Caller::Operator } else { Caller::Task }
+            }),
+        }
+    }
+}
+
+impl Guard for Callers {
+    fn admit(&self, stream: TcpStream, _: SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> {
+        ready(Ok(Box::new(stream) as Box<dyn Stream>)).boxed()
+    }
+
+    fn caller(&self, stream: &TcpStream, remote: SocketAddr) -> BoxFuture<'static, Caller> {
+        let is_loopback = |address: SocketAddr| address.ip().to_canonical().is_loopback();
+        let Some(local) = stream.local_addr().ok().filter(|local| is_loopback(*local) || is_loopback(remote)) else {
+            return ready(Caller::Task).boxed();
+        };
+        let socket = TcpSocket::find(remote, local);
+        let is_unsupported = socket.is_none() && TcpSocket::find(local, remote).is_none();
+        // After a reset, another socket may have the same addresses.
+        if stream.peer_addr().is_err() {
+            return ready(Caller::Task).boxed();
+        }
+        let callers = self.clone();
+        Box::pin(async move {
+            let permit = Arc::clone(&callers.searches).acquire_owned().await;
+            let search = move || {
+                let _permit = permit;
+                let socket = if is_unsupported { processes::listed_socket(remote, local) } else { socket };
+                socket.map(|socket| callers.owner(socket))
+            };
+            tokio::task::spawn_blocking(search).await.ok().flatten().unwrap_or(Caller::Task)
+        })
+    }
+}
+
+/// Whether the request comes from a task, or cannot be told from a task's.
+pub fn is_of_task(request: &Request<Body>) -> impl Future<Output = bool> + Send + use<> {
+    let caller = request.extensions().get::<Remote>().map(|remote| remote.caller.clone());
+    async move {
+        match caller {
+            Some(caller) => caller.await == Caller::Task,
+            None => true,
+        }
+    }
+}
+
+/// Whether a task sends the request, and it needs more than the permission to read.
+pub fn is_beyond_task(request: &Request<Body>) -> impl Future<Output = bool> + Send + use<> {
+    let is_more = api::route_of(request.method(), request.uri().path()).is_some_and(|route| route.permission > Permission::Read);
+    let is_of_task = is_of_task(request);
+    async move { is_more && is_of_task.await }
+}
+
+/// What a task sees of the web interface without a token.
+pub fn task_viewer() -> Viewer {
+    Viewer { access: Access::Read, ..Viewer::default() }
+}
+
+/// `way_out` says how the caller gets the permission.
+pub fn task_refusal(way_out: &str) -> Response<Body> {
+    let problem = "this connection comes from a task, or its owner was not found, and without a token it may only read";
+    forward::answer(StatusCode::FORBIDDEN, format!("{PERMISSION_DENIED}: {problem}; {way_out}"))
+}
+
+/// Middleware for the API of an agent that has no tokens.
+pub async fn limit_tasks(request: Request<Body>, next: Next) -> Response<Body> {
+    if is_beyond_task(&request).await {
+        return task_refusal("`acl { enabled = true }` in the agent's configuration enables tokens");
+    }
+    next.run(request).await
+}
+
+/// Middleware for the web interface of such an agent.
+pub async fn limit_pages(mut request: Request<Body>, next: Next) -> Response<Body> {
+    if is_of_task(&request).await {
+        request.extensions_mut().insert(task_viewer());
+    }
+    next.run(request).await
+}

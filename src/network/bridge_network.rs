@@ -1,0 +1,44 @@
+//! Lets the agent offer services inside the namespace of an allocation on the bridge. Their traffic never passes the node's firewall, and
+//! they occupy no port of the node.
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use crate::attach::INTERFACE;
+use crate::error::{Attempt as _, NetworkError};
+use crate::lease::Leases;
+use crate::namespace::{self, namespace_path};
+use crate::netlink::{Redirect, replace_redirects};
+
+/// An existing network on the node's bridge.
+#[derive(Debug, Clone)]
+pub struct BridgeNetwork {
+    namespace: PathBuf,
+    pub address: Ipv4Addr,
+}
+
+impl BridgeNetwork {
+    /// `None` if the allocation has no network, or another kind.
+    pub fn find(state_dir: &Path, alloc: &str) -> Option<Self> {
+        let namespace = Some(namespace_path(state_dir, alloc)).filter(|path| namespace::exists(path))?;
+        Some(Self { namespace, address: Leases::read(state_dir, alloc).ok()?.address })
+    }
+
+    /// The allocations that have such a network.
+    pub fn allocs(state_dir: &Path) -> Result<Vec<String>, NetworkError> {
+        let allocs = if state_dir.exists() { namespace::allocs(state_dir)? } else { Vec::new() };
+        Ok(allocs.into_iter().filter(|alloc| Self::find(state_dir, alloc).is_some()).collect())
+    }
+
+    /// Calls `bind` inside the namespace. The sockets stay there, and keep the namespace alive until they are closed.
+    pub fn listen<T: Send>(&self, bind: impl FnOnce() -> io::Result<T> + Send) -> Result<T, NetworkError> {
+        namespace::inside(&self.namespace, || bind().attempt(|| format!("listen in the network of {}", self.address)))
+    }
+
+    /// Replaces all redirects. Fails if the kernel has no nftables with address translation. Blocks for some milliseconds.
+    pub fn redirect(&self, redirects: &[Redirect]) -> Result<(), NetworkError> {
+        let context = || format!("write the nftables rules in the network of {}", self.address);
+        namespace::inside(&self.namespace, || replace_redirects(INTERFACE, self.address, redirects).attempt(context))
+    }
+}
