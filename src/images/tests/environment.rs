@@ -85,6 +85,22 @@ async fn the_login_of_docker_is_used_when_a_registry_demands_one() {
 }
 
 #[tokio::test]
+async fn layers_do_not_depend_on_the_umask() {
+    if store().await.is_none() {
+        return;
+    }
+    let server = Server::with_image(TestImage::new(&[Archive::new().file("bin/a", b"x").finish()])).await;
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = tokio::process::Command::new("sh");
+    command.args(["-c", r#"umask 027; exec "$@""#, "sh"]).arg(std::env::current_exe().unwrap());
+    let output = command.arg(PULL_MODE).arg(directory.path()).arg(server.name("a")).arg("").env_clear().output().await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let layer = std::fs::read_dir(directory.path().join("layers")).unwrap().next().unwrap().unwrap().path();
+    let mode = |path: &str| layer.join(path).metadata().unwrap().permissions().mode() & 0o777;
+    assert_eq!([".", "bin", "bin/a"].map(mode), [0o755, 0o755, 0o644]);
+}
+
+#[tokio::test]
 async fn a_machine_without_certificates_is_told_what_to_install() {
     if store().await.is_none() {
         return;

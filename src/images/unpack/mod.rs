@@ -103,7 +103,9 @@ fn is_wanted(agent: Option<Pid>) -> io::Result<()> {
 
 fn confine(args: &UnpackArgs) -> io::Result<()> {
     limit(args.max_bytes)?;
-    change_root(&args.directory)
+    change_root(&args.directory)?;
+    // For a lowest layer without an entry for its root, which would keep the agent's umask.
+    Ok(rustix::fs::chmod("/", rustix::fs::Mode::from_raw_mode(0o755))?)
 }
 
 /// Limits this process: memory, file size, and no new privileges. Clears the umask, so that files get exactly the requested modes.

@@ -71,7 +71,7 @@ settings! {
         pub username: Option<String> = None;
         /// Password; needs `username`.
         pub password: Option<HiddenText> = None;
-        /// Mirrors to try first, as `host:port`.
+        /// Mirrors to try first, as `host:port` or URL.
         pub mirrors: Vec<String> = Vec::new();
     }
     check Self::check_credentials;
