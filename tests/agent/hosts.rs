@@ -140,7 +140,12 @@ fn behind_ufw_with_legacy_iptables() {
 
 #[test]
 fn behind_firewalld() {
-    works_after_the_given_command(Firewall::Firewalld, "firewall-cmd ");
+    works_without_help(|host| host.load(Firewall::Firewalld { forward: true }));
+}
+
+#[test]
+fn behind_firewalld_without_forwarding() {
+    works_after_the_given_command(Firewall::Firewalld { forward: false }, "firewall-cmd ");
 }
 
 #[test]

@@ -13,8 +13,11 @@ pub enum Firewall {
     Docker(Iptables),
     /// After `ufw enable`: incoming and routed packets are denied.
     Ufw(Iptables),
-    /// firewalld 1 with its nftables back end, and the uplink in the zone `public`.
-    Firewalld,
+    /// firewalld 1 with its nftables back end, and the uplink in the default zone `public`.
+    Firewalld {
+        /// Whether packets are forwarded within the zone. This is the default since version 1.0.
+        forward: bool,
+    },
     /// Rules of the operator that end with `REJECT`, as in the images of some clouds.
     Iptables(Iptables),
     /// An `/etc/nftables.conf` for a server. Loading it removes all other rules.
@@ -35,7 +38,10 @@ impl Firewall {
             Self::Docker(backend) => format!("echo 1 >/proc/sys/net/ipv4/ip_forward\n{}", restore(backend, DOCKER)),
             Self::Ufw(backend) => restore(backend, UFW),
             Self::Iptables(backend) => restore(backend, IPTABLES),
-            Self::Firewalld => format!("nft -f - <<END{FIREWALLD}END"),
+            Self::Firewalld { forward } => {
+                let within_zone = if forward { "add rule inet firewalld filter_FWD_public_allow oifname eth0 accept\n" } else { "" };
+                format!("nft -f - <<END{FIREWALLD}{within_zone}END")
+            }
             Self::Nftables => format!("nft -f - <<END{NFTABLES}END"),
         }
     }
@@ -113,7 +119,6 @@ table inet firewalld {
         reject with icmpx type admin-prohibited
     }
     chain filter_FWD_public_allow {
-        oifname "eth0" iifname "eth0" accept
     }
     chain filter_FWD_public {
         jump filter_FWD_public_allow

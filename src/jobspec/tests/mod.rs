@@ -1,5 +1,6 @@
 //! Tests the whole crate: from a text to the job and messages.
 
+mod cni;
 mod errors;
 mod examples;
 mod hcl_jobs;

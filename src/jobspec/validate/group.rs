@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{Rules, affinities, constraints, passthrough, plain_values, policy, spreads, task};
 use crate::jobspec::json::passthrough::Other;
 use crate::model::service::{Service, ServiceProvider};
-use crate::model::{JobType, MebiBytes, NetworkMode, TaskGroup};
+use crate::model::{ConfigValue, JobType, MebiBytes, NetworkMode, TaskGroup};
 
 const MIN_DISK: MebiBytes = MebiBytes(10);
 
@@ -80,6 +80,9 @@ fn networks(rules: &mut Rules<'_>, group: &TaskGroup) {
     let mut fixed = BTreeMap::new();
     for (index, network) in group.networks.iter().enumerate() {
         let mut here = rules.inside(&format!("network[{index}]"));
+        if let Some(block) = group.other.get(format!("Networks[{index}].CNI").as_str()) {
+            cni(&mut here, block);
+        }
         for port in &network.ports {
             let mut at = here.inside(&format!("port[{}]", port.label));
             at.refuse_if(port.label.is_empty(), "label", || "must not be empty".to_owned());
@@ -186,6 +189,15 @@ fn too_short(at: &mut Rules<'_>, name: &str, length: Duration) {
     let help = (1..10_000).contains(&nanos).then(|| format!("a number counts nanoseconds: write \"{nanos}s\""));
     let message = if length.is_zero() { "is required, and at least 1s".to_owned() } else { format!("must be at least 1s, not {length:?}") };
     at.refuse_with_help(name, message, help);
+}
+
+/// Plugins get the arguments as one text: `NAME=VALUE;NAME=VALUE`.
+fn cni(rules: &mut Rules<'_>, block: &ConfigValue) {
+    let Some(ConfigValue::Map(args)) = block.get("Args") else { return };
+    for (name, value) in args {
+        let is_valid = !name.is_empty() && !name.contains([';', '=']) && value.as_str().is_some_and(|value| !value.contains(';'));
+        rules.refuse_if(!is_valid, "cni.args", || format!("{name:?} needs a name without ';' and '=', and a text without ';' as its value"));
+    }
 }
 
 /// A port must be a label in the group's network, or a number.

@@ -85,13 +85,17 @@ pub(super) fn rules(firewall: &Firewall) -> Vec<(&'static str, String)> {
 /// Drops forwarded packets, except those of containers and virtual machines, and those that a rule has redirected.
 fn transit(isolation: &Isolation) -> Vec<String> {
     let mut rules = vec!["ct state established,related return".to_owned(), "ct status dnat return".to_owned()];
-    for side in ["iif", "oif"] {
-        let not_own: String = isolation.own_links.iter().map(|name| format!("{side}name != \"{name}\" ")).collect();
-        rules.push(format!("{not_own}meta {side}kind \"bridge\" return"));
-        rules.extend(CONTAINER_LINKS.map(|prefix| format!("{not_own}{side}name \"{prefix}*\" return")));
-    }
     // With the module br_netfilter, which Docker loads, packets between the ports of one bridge also pass this chain.
     rules.extend(isolation.own_links.iter().map(|name| format!("iifname \"{name}\" oifname \"{name}\" return")));
+    let of_containers = |side: &str| {
+        let not_own: String = isolation.own_links.iter().map(|name| format!("{side}name != \"{name}\" ")).collect();
+        let links = CONTAINER_LINKS.map(|prefix| format!("{not_own}{side}name \"{prefix}*\" return"));
+        links.into_iter().chain([format!("{not_own}meta {side}kind \"bridge\" return")])
+    };
+    rules.extend(of_containers("iif"));
+    // Docker protects its unpublished ports by a policy that it only sets if it turns on forwarding itself.
+    rules.extend(["docker", "br-"].map(|prefix| format!("oifname \"{prefix}*\" counter drop")));
+    rules.extend(of_containers("oif"));
     rules.push("counter drop".to_owned());
     rules
 }

@@ -90,10 +90,12 @@ impl Monitor {
     }
 }
 
+#[allow(unsafe_code)] // Tokio cannot check that a descriptor stays open.
 fn subscribe(service: SockProtocol, groups: &[u32]) -> io::Result<AsyncFd<OwnedFd>> {
     let socket = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, service)?;
     bind(socket.as_raw_fd(), &NetlinkAddr::new(0, groups.iter().map(|group| 1 << (group - 1)).sum()))?;
-    AsyncFd::new(socket)
+    // SAFETY: the socket is open, and `AsyncFd` owns it from here on. It is never replaced.
+    Ok(unsafe { AsyncFd::register(socket) }?)
 }
 
 fn receive(

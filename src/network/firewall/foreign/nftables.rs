@@ -51,6 +51,10 @@ fn rules(statements: &[Value], objects: &[Value]) -> Vec<Rule> {
             return elements(&map["data"], objects).into_iter().filter_map(rule).collect();
         }
         if let Some(found) = statement.get("match") {
+            // A condition on a header never holds for packets of the other family, even if it is negated.
+            if let Some(protocol @ ("ip" | "ip6")) = found["left"]["payload"]["protocol"].as_str() {
+                conditions.push(Condition::Any(vec![Test::IsIpv4(protocol == "ip")]));
+            }
             conditions.push(match found["op"].as_str() {
                 Some(operator @ ("==" | "in" | "!=")) => condition(&found["left"], &elements(&found["right"], objects), operator == "!="),
                 _ => Condition::Unknown,

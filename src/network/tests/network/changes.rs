@@ -36,6 +36,8 @@ fn udp_flows_that_began_without_the_rules_are_translated_afterwards() {
         let web = machine.create("web", &[(8125, 8125)]).await;
         serve(&namespace_of(&web), 8125);
         serve(&machine.outside, 53);
+        // Replies to an untranslated address get lost.
+        inside(&machine.outside, || ip("route add default via 198.51.100.99"));
         nft("flush ruleset ; add table inet own ; add chain inet own input { type filter hook input priority 0 ; }");
         nft("add rule inet own input ct state established accept");
         let incoming = udp_client(&machine.outside, format!("{HOST}:8125").parse().unwrap()).await.unwrap();
@@ -125,7 +127,7 @@ fn a_firewall_is_reported_exactly_while_it_drops_packets() {
         let known = "ct state established,related accept ; ct status dnat accept";
         for (rules, is_open) in [
             (format!("{known} ; iifname \"pan*\" counter accept"), true),
-            (format!("{known} ; iifname @trusted accept"), true),
+            (format!("{known} ; ip6 saddr != ::/0 drop ; iifname @trusted accept"), true),
             (format!("{known} ; iifname vmap {{ pannier : accept, wan0 : drop }}"), true),
             (format!("{known} ; ip saddr 172.16.0.0/12 oifname wan0 accept"), true),
             (format!("{known} ; iifname != pannier accept ; reject"), false),

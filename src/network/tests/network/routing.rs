@@ -87,6 +87,8 @@ fn networks_of_other_containers_and_redirected_ports_keep_working() {
         for (host, number) in hosts.iter().zip(1..) {
             assert_eq!(ask(host, &format!("{OUTSIDE}:80")).await.unwrap(), format!("10.{number}.0.2"));
         }
+        assert!(is_routed(&machine, "10.2.0.2").await, "the rules of libvirt decide this");
+        assert!(!is_routed(&machine, "10.1.0.2").await, "Docker has not published the port");
         nft("add table ip own");
         nft("add chain ip own prerouting { type nat hook prerouting priority -100 ; }");
         nft("add rule ip own prerouting th dport 8000 meta l4proto tcp dnat to 10.5.0.2:80");
