@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde_json::Value as Json;
 
 use crate::jobspec::validate::Problem;
-use crate::model::{ConfigValue, Job, Text};
+use crate::model::{ConfigValue, Job, NetworkMode, Text};
 
 pub type Other = BTreeMap<Text, ConfigValue>;
 
@@ -65,6 +65,11 @@ pub fn warnings(job: &Job) -> Vec<Problem> {
     for group in &job.groups {
         let group_path = format!("job.group[{}]", group.name);
         note(&group.other, &group_path, &mut warnings);
+        // Nodes pass this block to the plugins of a CNI network.
+        if group.networks.first().is_some_and(|network| matches!(network.mode, NetworkMode::Cni(_))) {
+            let block = format!("{group_path}.network[0].cni");
+            warnings.retain(|warning| warning.path != block);
+        }
         for task in &group.tasks {
             note(&task.other, &format!("{group_path}.task[{}]", task.name), &mut warnings);
         }
@@ -140,6 +145,7 @@ fn consequence(key: &str) -> Option<&'static str> {
         "ScalingPolicies" => "nothing resizes the task",
         "CSIPluginConfig" => "the task runs, but offers no volumes",
         "Schedule" => "the task runs at all hours",
+        "CNI" => "only the mode `cni/NAME` runs plugins",
         "MountOptions" => "the volume is as the node has mounted it",
         _ => return None,
     })

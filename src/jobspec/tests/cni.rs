@@ -6,7 +6,9 @@ use crate::jobspec::{VariableSources, parse_hcl, validate};
 /// The warnings and errors for a group with this network.
 fn problems(mode: &str, args: &str) -> Vec<String> {
     let network = format!("network {{\n mode = \"{mode}\"\n cni {{\n args = {{ {args} }}\n }}\n }}");
-    let text = format!("job \"j\" {{\n group \"g\" {{\n {network}\n task \"t\" {{\n driver = \"exec\"\n config {{\n command = \"true\"\n }}\n }}\n }}\n}}");
+    let text = format!(
+        "job \"j\" {{\n group \"g\" {{\n {network}\n task \"t\" {{\n driver = \"exec\"\n config {{\n command = \"true\"\n }}\n }}\n }}\n}}"
+    );
     match parse_hcl(&text, "j.nomad.hcl", &VariableSources::default()) {
         Ok(parsed) => {
             let errors = validate(&parsed.job).into_iter().filter(Problem::is_error).map(|problem| problem.message);

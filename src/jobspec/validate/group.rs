@@ -196,7 +196,8 @@ fn cni(rules: &mut Rules<'_>, block: &ConfigValue) {
     let Some(ConfigValue::Map(args)) = block.get("Args") else { return };
     for (name, value) in args {
         let is_valid = !name.is_empty() && !name.contains([';', '=']) && value.as_str().is_some_and(|value| !value.contains(';'));
-        rules.refuse_if(!is_valid, "cni.args", || format!("{name:?} needs a name without ';' and '=', and a text without ';' as its value"));
+        rules
+            .refuse_if(!is_valid, "cni.args", || format!("{name:?} needs a name without ';' and '=', and a text without ';' as its value"));
     }
 }
 
