@@ -52,7 +52,7 @@ pub fn resolve<'a>(shared: &Shared, assignment: &Assignment, group: &'a TaskGrou
                 *text = interpolation.text(text).into();
             }
             if is_cni {
-                cni_args::resolve(&mut resolved, &interpolation);
+                cni_args::resolve(&mut resolved, assignment, &interpolation);
             }
         }
     }

@@ -45,6 +45,9 @@ job "web" {{
     task "t" {{
       driver       = "docker"
       kill_timeout = "100ms"
+      env {{
+        NOMAD_JOB_ID = "other"
+      }}
       config {{
         image = "web:1"
         args  = ["sh", "-c", "{SCRIPT}"]
