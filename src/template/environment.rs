@@ -50,10 +50,12 @@ fn unquote(value: &str) -> Result<String, &'static str> {
     let mut unquoted = String::with_capacity(value.len());
     let mut rest = value;
     while let Some(at) = rest.find(['\'', '"', '#']) {
-        unquoted.push_str(&rest[..at]);
-        let special = &rest[at..];
+        let (plain, special) = rest.split_at(at);
+        if special.starts_with('#') {
+            return Ok(unquoted + plain.trim_end());
+        }
+        unquoted.push_str(plain);
         let length = match special.as_bytes()[0] {
-            b'#' => return Ok(unquoted.trim_end().to_owned()),
             b'\'' => {
                 let length = special[1..].find('\'').ok_or("the value has a ' without an end")?;
                 unquoted.push_str(&special[1..=length]);
@@ -100,6 +102,7 @@ mod tests {
             ("A=x#y", "x"),
             ("A='a' # c", "a"),
             ("A= #x", ""),
+            ("A=\"a \" # c", "a "),
             ("A='#'\"#\"#", "##"),
             (r#"A="a\n\u00e9\"\\\/$b" "#, "a\né\"\\/$b"),
             (r#"A=a"b"'c' d"#, "abc d"),
