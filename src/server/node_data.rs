@@ -105,7 +105,7 @@ impl Server {
                 format!("{path:?} is not for this task: it reads nomad/jobs and the paths of its own job, group and tasks").into(),
             ),
             Subject::Secret { path, .. } if !may_have(state, node, subject) => {
-                Data::Refused(format!("{path:?} is for tasks with a `vault` block").into())
+                Data::Refused(format!("{path:?} is not for this task: a `vault` block reads the variables outside of nomad/").into())
             }
             _ if !may_have(state, node, subject) => Data::Refused("the task may not read this".into()),
             _ => {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::model::variable::Variable;
-use crate::model::{Allocation, Job, NodeId, Text};
+use crate::model::{Allocation, ConfigValue, Job, NodeId, Task, Text};
 use crate::rpc::node_data::Subject;
 use crate::state::State;
 
@@ -70,7 +70,11 @@ fn is_own(state: &State, row: &Allocation, path: &str) -> bool {
 }
 
 fn uses_vault(state: &State, row: &Allocation) -> bool {
-    let has_block = |job: &Job| job.groups.iter().any(|group| group.tasks.iter().any(|task| task.other.contains_key("Vault")));
+    let has_secret = |task: &Task| match task.other.get("Secrets") {
+        Some(ConfigValue::List(secrets)) => secrets.iter().any(|secret| secret.text("Provider") == "vault"),
+        _ => false,
+    };
+    let has_block = |job: &Job| job.groups.iter().flat_map(|group| &group.tasks).any(|task| task.vault().is_some() || has_secret(task));
     state.specification(&row.job).is_some_and(|job| has_block(job))
 }
 
@@ -81,7 +85,7 @@ fn is_below(path: &str, top: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{ConfigValue, JobType, fixtures};
+    use crate::model::{JobType, fixtures};
     use crate::util::clock::Timestamp;
 
     #[test]

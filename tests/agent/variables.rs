@@ -140,7 +140,7 @@ fn secret_blocks_reach_the_task_and_nothing_else() {
     put(&agent, "nomad/jobs/web", &json!({"word": "hidden-1 ${NOMAD_JOB_ID}", "a.b": "hidden-2"}));
     put(&agent, "secret/db", &json!({"password": "hidden-3"}));
     let own = "secret \"own\" {\n provider = \"nomad\"\n path = \"nomad/jobs/web\"\n }";
-    let of_vault = "vault {}\n secret \"db\" {\n provider = \"vault\"\n path = \"secret/data/db\"\n }\n";
+    let of_vault = "secret \"db\" {\n provider = \"vault\"\n path = \"secret/data/db\"\n }\n";
     let env = "env {\n A = \"${secret.own.word}\"\n B = \"${secret.db.password}\"\n }\n";
     let copy = template("local/x", "{{ env \"B\" }} {{ keyOrDefault \"k\" \"\" }}", "change_mode = \"noop\"");
     let script = "echo $A $B SECOND; exec sleep 1000";

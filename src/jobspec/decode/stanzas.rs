@@ -37,9 +37,9 @@ pub static JOB: Stanza = Stanza::of(&[
         refused: Some("a job runs in one region; register it in each region instead"),
     },
     one("vault", "Vault", &VAULT),
-    labelled("secret", "Secrets", "Name", &SECRET),
     labelled("group", "TaskGroups", "Name", &GROUP),
     labelled("task", "Tasks", "Name", &TASK),
+    labelled("secret", "Secrets", "Name", &SECRET),
 ])
 .finished_by(Finish::Job);
 
@@ -68,8 +68,8 @@ pub static GROUP: Stanza = Stanza::of(&[
     one("scaling", "Scaling", &SCALING),
     one("consul", "Consul", &CONSUL),
     one("vault", "Vault", &VAULT),
-    labelled("secret", "Secrets", "Name", &SECRET),
     labelled("task", "Tasks", "Name", &TASK),
+    labelled("secret", "Secrets", "Name", &SECRET),
 ])
 .finished_by(Finish::Group);
 

@@ -106,8 +106,7 @@ fn secrets(rules: &mut Rules<'_>, task: &Task) {
         at.refuse_if(text(secret, "Path").is_empty(), "path", || "is required".to_owned());
         match text(secret, "Provider") {
             "" => at.refuse("provider", "is required".to_owned()),
-            "vault" => at.refuse_if(task.vault().is_none(), "provider", || "\"vault\" needs a `vault {}` block in the task".to_owned()),
-            other => at.warn_if(other != "nomad", "provider", || {
+            other => at.warn_if(!matches!(other, "nomad" | "vault"), "provider", || {
                 format!("there is no provider {other:?}, so the task will not start; use \"nomad\" or \"vault\"")
             }),
         }

@@ -176,7 +176,9 @@ fn subjects<'a>(
             }
             other => return Err(format!("secret {name:?}: there is no provider {other:?}; use \"nomad\" or \"vault\"")),
         };
-        access.refusal(&subject).map_or(Ok((name, (subject, path))), |reason| Err(format!("secret {name:?}: {reason}")))
+        // The block itself asks for the rights of a `vault` block.
+        let refusal = access.refusal(&subject).filter(|_| !matches!(subject, Subject::Secret { .. }));
+        refusal.map_or(Ok((name, (subject, path))), |reason| Err(format!("secret {name:?}: {reason}")))
     };
     blocks(task).iter().map(subject).collect()
 }
