@@ -57,10 +57,14 @@ impl TaskTemplates {
         loop {
             changes.mark_unchanged();
             let unchanged = || Rendered { is_outdated: was_outdated, ..Rendered::default() };
-            let Rendered { actions, is_outdated, splay, next } = self.render_again().unwrap_or_else(unchanged);
+            let Rendered { actions, mut is_outdated, splay, next } = self.render_again().unwrap_or_else(unchanged);
             let becomes_outdated = is_outdated && !was_outdated;
             if becomes_outdated || !actions.is_empty() {
                 tokio::time::sleep(splay.mul_f64((random_u128() % 1024) as f64 / 1024.0)).await;
+            }
+            // The data may have changed back during the splay, as when another instance of the service has restarted.
+            if becomes_outdated && changes.has_changed().unwrap_or(false) && self.are_files_current() {
+                is_outdated = false;
             }
             if std::mem::replace(&mut was_outdated, is_outdated) != is_outdated {
                 on_outdated(is_outdated);
@@ -75,6 +79,14 @@ impl TaskTemplates {
             }
             tokio::time::sleep(BATCH_WINDOW).await;
         }
+    }
+
+    /// Whether the files whose change restarts the task have the texts of the current data.
+    fn are_files_current(&mut self) -> bool {
+        let Some((texts, _)) = self.render().ok().filter(|(_, missing)| missing.is_empty()) else { return false };
+        self.templates.iter().zip(texts).all(|(template, text)| {
+            template.blocks.action(&template.spec) != Some(ChangeAction::Restart) || template.spec.once || template.written == Some(text)
+        })
     }
 
     /// Writes changed texts. `None`: a template fails or its data is missing, so all files stay as they are.
