@@ -223,6 +223,7 @@ fn read(input: &Input<'_>, text: &str, origin: Option<&Origin>) -> Result<Parsed
     let built = json::job_from_api_value(api.clone()).map_err(|problems| place.locate(&problems))?;
     let mut warnings = place.locate(&odd);
     warnings.extend(place.locate(&built.warnings));
+    warnings.extend(place.locate(&validate::containers::host_mode_hints(&api, &built.job)));
     Ok(Parsed {
         job: built.job,
         warnings,

@@ -1,6 +1,7 @@
 //! Validates a job. Checks all rules and reports all violations at once, each with the path of the invalid part.
 
 mod advice;
+pub(super) mod containers;
 mod group;
 mod passthrough;
 mod policy;
@@ -83,6 +84,7 @@ pub fn validate(job: &Job) -> Vec<Problem> {
     groups(&mut rules);
     unsupported::warn(&mut rules);
     advice::warn(&mut rules);
+    containers::warn(&mut rules);
     problems
 }
 
