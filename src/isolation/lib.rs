@@ -11,6 +11,7 @@ pub mod capability;
 pub mod child;
 pub mod disk_quota;
 pub mod error;
+pub mod foreign_mount;
 mod host_files;
 pub mod host_view;
 mod init_process;

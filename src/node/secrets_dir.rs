@@ -11,8 +11,11 @@ use std::sync::Once;
 
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::unistd::geteuid;
 
+use crate::isolation::foreign_mount;
 use crate::model::{ConfigValue, MebiBytes, Task};
+use crate::runtime::shim::record::{self, STATE_FILE, ShimState};
 
 pub const NAME: &str = "secrets";
 
@@ -49,6 +52,21 @@ pub fn keep_in_memory(task_dir: &File, secrets: &File, size: MebiBytes) -> io::R
             Ok(())
         }
         mounted => Ok(mounted?),
+    }
+}
+
+/// Makes the secrets of a running task visible to this agent. It may have another mount namespace than the agent that started the task:
+/// systemd creates one at each start of a unit with options such as `PrivateTmp`. The task's shim is still in the old one.
+pub fn adopt(task_dir: &Path, run_dir: &Path) {
+    let take = || match record::read::<ShimState>(run_dir, STATE_FILE)? {
+        Some(state) => foreign_mount::take_tmpfs(state.shim_pid, &fs::canonicalize(task_dir)?.join(NAME)),
+        None => Ok(()),
+    };
+    // Without root, nothing was mounted.
+    if geteuid().is_root()
+        && let Err(error) = take()
+    {
+        tracing::warn!(path = %task_dir.display(), %error, "cannot reach the secrets of a running task: it may not see their changes");
     }
 }
 

@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use nix::mount::{MntFlags, umount2};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, umask};
 use serde_json::json;
@@ -73,6 +73,28 @@ fn secrets_are_written_again_after_a_reboot() {
     umount2(&agent.data_dir().join("alloc").join(&alloc).join("t/secrets"), MntFlags::MNT_DETACH).expect("a tmpfs is mounted");
     agent.launch();
     agent.wait("the second start", || agent.cli(&["alloc", "logs", &alloc]).stdout == b"key fetched\nkey fetched\n");
+}
+
+#[test]
+fn an_agent_in_a_new_mount_namespace_reaches_the_secrets_of_running_tasks() {
+    if !can_run(&[]) {
+        return;
+    }
+    let mut agent = TestAgent::new(&[]);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            unshare(CloneFlags::CLONE_NEWNS).expect("a mount namespace");
+            mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_SLAVE, None::<&str>).expect("separate mounts");
+            agent.launch();
+        });
+    });
+    let script = "echo own > secrets/own; echo ready; exec sleep 1000";
+    agent.run_job(&Script { kind: "service", driver: "raw_exec", ..CONTAINER }.job("db", script));
+    let own = agent.data_dir().join("alloc").join(first_output(&agent, "db").0).join("t/secrets/own");
+    assert!(!own.exists());
+    agent.kill_agent();
+    agent.launch();
+    agent.wait("the task's file", || own.exists());
 }
 
 #[test]

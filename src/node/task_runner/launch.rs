@@ -164,6 +164,7 @@ pub async fn launch(request: LaunchRequest, mut cancel: oneshot::Receiver<()>) -
 /// The facts of a task that an earlier agent started.
 pub async fn facts_of_running(request: LaunchRequest) -> Result<TaskFacts, LaunchFailure> {
     let network = connect(&request).await?;
+    secrets_dir::adopt(&request.dirs.task(&request.task), &request.run_dir);
     secrets::adopt(&request);
     let set_up = request.describe(network)?;
     guest::reconnect(&request, &set_up).await;
