@@ -3,23 +3,16 @@
 use std::io;
 use std::path::Path;
 
+use pannier_util::text_file;
+
 /// Reads a file like [`decode`].
 pub fn read(path: &Path) -> io::Result<String> {
     std::fs::read(path).map(|content| decode(&content))
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark, which PowerShell writes. The result has no byte order marks and no CRLF.
+/// Like [`text_file::source`], but replaces invalid bytes: other programs read these files too, and accept such bytes in comments.
 pub fn decode(content: &[u8]) -> String {
-    let utf16 = |content: &[u8], unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&content.as_chunks::<2>().0.iter().map(|pair| unit(*pair)).collect::<Vec<_>>())
-    };
-    let text = match content {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => String::from_utf8_lossy(content).into_owned(),
-    };
-    // Concatenated files have marks in the middle.
-    text.replace('\u{feff}', "").replace("\r\n", "\n")
+    text_file::source(content).unwrap_or_else(|_| text_file::normalize(&String::from_utf8_lossy(content)))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 
-use crate::support::{TestAgent, program};
+use crate::support::{TestAgent, free_port, program};
 
 /// Runs the CLI in `dir`. Without an agent, its address is a socket that does not exist.
 fn cli(dir: &Path, agent: Option<&TestAgent>, args: &[&str]) -> Output {
@@ -43,7 +43,7 @@ job "web" {
     }
     template {
       destination = "local/compose.yml"
-      data        = <<EOT
+      data = <<EOT
 services:
 apiVersion: 1
 EOT
@@ -88,6 +88,22 @@ fn files_from_windows_mean_the_same() {
     assert_eq!(agent.get("/v1/node/pool/gpu")["NodeIdentityTTL"], 1_000_000_000);
     let written: Value = serde_json::from_str(&run("operator api -d @VAR.JSON /v1/var/app/a")).expect("JSON");
     assert_eq!(written["Items"], json!({"a": "b"}));
+}
+
+#[test]
+fn an_authority_is_read_in_the_forms_of_windows() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let certificate = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate").cert;
+    fs::write(dir.path().join("ca.pem"), certificate.pem()).expect("the file is written");
+    fs::write(dir.path().join("ca.cer"), certificate.der()).expect("the file is written");
+    save_on_windows(&dir.path().join("ca.txt"), &certificate.pem());
+    save_on_windows(&dir.path().join("other.txt"), "no certificate\n");
+    let address = format!("-address=https://127.0.0.1:{}", free_port());
+    for (file, is_usable) in [("ca.pem", true), ("ca.cer", true), ("ca.txt", true), ("other.txt", false)] {
+        // The request fails in any case. Only an unusable file is named.
+        let output = cli(dir.path(), None, &["namespace", "list", &address, "-ca-cert", file]);
+        assert_eq!(String::from_utf8_lossy(&output.stderr).contains(file), !is_usable, "{output:?}");
+    }
 }
 
 fn docker_job(config: &str, template: &str) -> String {

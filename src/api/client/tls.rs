@@ -16,6 +16,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::error::ClientError;
+use crate::util::text_file;
 
 /// The options from flags and the environment.
 #[derive(Debug, Clone, Default)]
@@ -46,10 +47,14 @@ impl Tls {
                 ClientError::Tls("an https:// address needs the cluster's authority: -ca-cert FILE or NOMAD_CACERT".to_owned())
             })?;
             let unusable = |error: &dyn fmt::Display| ClientError::Tls(format!("{}: {error}", path.display()));
-            let pem = crate::util::text_file::read(path).map_err(|error| unusable(&error))?;
+            let saved = std::fs::read(path).map_err(|error| unusable(&error))?;
             let mut roots = RootCertStore::empty();
-            for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-                roots.add(certificate.map_err(|error| unusable(&error))?).map_err(|error| unusable(&error))?;
+            // Windows exports a certificate in DER by default.
+            if roots.add(CertificateDer::from(saved.as_slice())).is_err() {
+                let pem = text_file::source(&saved).unwrap_or_else(|_| String::from_utf8_lossy(&saved).into_owned());
+                for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+                    roots.add(certificate.map_err(|error| unusable(&error))?).map_err(|error| unusable(&error))?;
+                }
             }
             if roots.is_empty() {
                 return Err(unusable(&"it holds no certificate"));

@@ -100,6 +100,8 @@ mod tests {
             r#"{"name": "two", "plugins": [{"type": "ptp"}, {"type": "portmap", "capabilities": {"portMappings": true}}]}"#,
         );
         write("30-old.conflist", r#"{"name": "old", "cniVersion": "0.2.0", "plugins": [{"type": "ptp"}]}"#);
+        write("40-SAVED.JSON", "\u{feff}{\"name\": \"saved\",\r\n\"type\": \"ptp\"}\r\n");
+        assert_eq!(load(directory.path(), "saved").unwrap().plugins[0]["type"], "ptp");
         write("notes.txt", r#"{"name": "notes"}"#);
         let one = load(directory.path(), "one").unwrap();
         assert_eq!((one.plugins[0]["type"].as_str(), one.can_be_checked()), (Some("macvlan"), true));

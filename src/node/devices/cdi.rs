@@ -96,7 +96,7 @@ pub fn read_all(directories: &[PathBuf]) -> Result<Vec<Specification>, String> {
                 _ => continue,
             };
             let unusable = |reason: String| format!("the device specification {} cannot be used: {reason}", path.display());
-            let text = fs::read_to_string(&path).map_err(|error| unusable(error.to_string()))?;
+            let text = crate::util::text_file::read(&path).map_err(|error| unusable(error.to_string()))?;
             let json = if is_yaml { yaml_to_json(&text).map_err(unusable)? } else { text };
             specifications.push(serde_json::from_str(&json).map_err(|error| unusable(error.to_string()))?);
         }

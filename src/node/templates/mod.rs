@@ -290,9 +290,9 @@ fn owner(uid: Option<u32>, gid: Option<u32>, default: Option<&Credentials>) -> O
 fn read(places: &Places, source: &str) -> io::Result<String> {
     let path: PathBuf = places.below(source).map_err(io::Error::other)?;
     let fd = beneath::open_beneath(places.alloc_dir(), Path::new(&path), OFlag::O_RDONLY | OFlag::O_NONBLOCK, Mode::empty())?;
-    let mut content = String::new();
-    File::from(fd).read_to_string(&mut content)?;
-    Ok(content)
+    let mut content = Vec::new();
+    File::from(fd).read_to_end(&mut content)?;
+    Ok(crate::util::text_file::content(&content)?)
 }
 
 #[cfg(test)]
@@ -342,6 +342,14 @@ mod tests {
             render(dir.path(), "", &destination).await.unwrap();
         }
         assert!(dir.path().join("alloc/data/x").is_file() && dir.path().join("alloc/data/y").is_file());
+    }
+
+    #[test]
+    fn a_source_from_windows_is_plain_text() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(dir.path().join("web/local")).unwrap();
+        std::fs::write(dir.path().join("web/local/a.tpl"), b"\xff\xfea\0\r\0\n\0").unwrap();
+        assert_eq!(read(&Places::new(dir.path(), "web", None), "local/a.tpl").unwrap(), "a\n");
     }
 
     #[tokio::test]

@@ -157,7 +157,7 @@ mod tests {
         let files = Pretended(BTreeMap::from([
             ("conf/a.txt", b"${not} an expression".as_slice()),
             ("conf/b/c.txt", b"c".as_slice()),
-            ("conf/raw", [0xff, 0xfe].as_slice()),
+            ("conf/raw", [0xff, 0xfd].as_slice()),
             ("/home/a/x", b"home".as_slice()),
         ]));
         let source =
@@ -172,7 +172,7 @@ mod tests {
         let cases = [
             ("file(\"conf/a.txt\")", "${not} an expression"),
             ("file(\"~/x\")", "home"),
-            ("filebase64(\"conf/raw\")", "//4="),
+            ("filebase64(\"conf/raw\")", "//0="),
             ("fileexists(\"conf/raw\")", "true"),
             ("fileexists(\"nothing\")", "false"),
             ("join(\",\", fileset(\"conf\", \"**/*.txt\"))", "a.txt,b/c.txt"),
