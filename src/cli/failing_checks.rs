@@ -75,6 +75,8 @@ impl FailingChecks {
 fn name(check: &CheckResult) -> String {
     match check.service.as_str() {
         "" => format!("the health check of the image of task {:?}", check.task),
+        // The name of a check that has none in the job.
+        service if check.check.starts_with("service: ") => format!("the check of service {service:?}"),
         service => format!("the check {:?} of service {service:?}", check.check),
     }
 }

@@ -89,10 +89,13 @@ impl WaitFlags {
             _ if has_succeeded(&condition) => Exit::Ok,
             Some(code) => Exit::OfCommand(u8::try_from(code).unwrap_or(1)),
             None => {
-                note(&format!(
-                    "Job {job:?} has ended, but {} of {} instances are known to have finished",
-                    condition.complete, condition.wanted
-                ));
+                note(&match (condition.status.as_str(), condition.wanted) {
+                    ("stopped", _) => format!("Job {job:?} was stopped"),
+                    (_, 0) => format!("Job {job:?} has no instance, so nothing ran"),
+                    (_, wanted) => {
+                        format!("Job {job:?} has ended, but {} of {wanted} instances are known to have finished", condition.complete)
+                    }
+                });
                 Exit::NotAchieved
             }
         };
