@@ -37,7 +37,7 @@ impl Recursors {
 /// The DNS server of this agent.
 pub struct Dns {
     pub recursors: Recursors,
-    pub resolver: Arc<Resolver>,
+    followed: Arc<FollowedData>,
     server: Option<DnsServer<Resolver>>,
 }
 
@@ -46,14 +46,17 @@ impl Dns {
     pub async fn bind(config: &AgentConfig, followed: &Arc<FollowedData>) -> Option<Self> {
         let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), config.ports.dns.0?);
         let recursors = Recursors { configured: config.recursors.clone(), own: address };
-        let names = Names { followed: Arc::clone(followed), cache: Mutex::default() };
-        let resolver = Arc::new(Resolver::new(recursors.settings(), Arc::new(names)));
-        let server = DnsServer::bind(address, Arc::clone(&resolver)).await;
+        let server = DnsServer::bind(address, resolver(&recursors, followed, None)).await;
         match &server {
             Ok(_) => info!(%address, "DNS answers"),
             Err(error) => warn!(%address, %error, "cannot answer DNS there; `ports {{ dns = N }}` chooses another port, 0 none"),
         }
-        Some(Self { recursors, resolver, server: server.ok() })
+        Some(Self { recursors, followed: Arc::clone(followed), server: server.ok() })
+    }
+
+    /// The resolver for allocations on the bridge. `consul` is the address at which they reach Consul's API.
+    pub fn for_bridge(&self, consul: Option<IpAddr>) -> Arc<Resolver> {
+        resolver(&self.recursors, &self.followed, consul)
     }
 
     /// Answers queries until the future is dropped.
@@ -65,12 +68,18 @@ impl Dns {
     }
 }
 
+fn resolver(recursors: &Recursors, followed: &Arc<FollowedData>, consul: Option<IpAddr>) -> Arc<Resolver> {
+    Arc::new(Resolver::new(recursors.settings(), Arc::new(Names { followed: Arc::clone(followed), consul, cache: Mutex::default() })))
+}
+
 /// The cache is cleared when it has this many entries.
 const MAX_ENTRIES: usize = 1_000;
 
 /// Looks up services and nodes in the data from the servers.
 struct Names {
     followed: Arc<FollowedData>,
+    /// The address of the service `consul`. Its instances are the servers, but their API is closed to other machines.
+    consul: Option<IpAddr>,
     /// Cached addresses for each service, tag and datacenter, with the data that they were computed from.
     cache: Mutex<BTreeMap<AskedFor, (Arc<Data>, Addresses)>>,
 }
@@ -83,7 +92,7 @@ impl Catalogue for Names {
     fn service<'a>(&'a self, query: ServiceQuery<'a>) -> BoxFuture<'a, Lookup<Arc<[ServiceAddress]>>> {
         Box::pin(async move {
             let Some(data) = self.followed.fetch(&subject_of(&query), TIMEOUT).await else { return Lookup::Unavailable };
-            match addresses(&data, &query) {
+            match self.addresses(&data, &query) {
                 none if none.is_empty() => Lookup::Missing,
                 some => Lookup::Found(some),
             }
@@ -104,7 +113,7 @@ impl Catalogue for Names {
         {
             return Some(Arc::clone(addresses));
         }
-        let addresses = Some(addresses(&data, &query)).filter(|found| !found.is_empty())?;
+        let addresses = Some(self.addresses(&data, &query)).filter(|found| !found.is_empty())?;
         if cache.len() >= MAX_ENTRIES {
             cache.clear();
         }
@@ -125,6 +134,15 @@ impl Catalogue for Names {
 }
 
 impl Names {
+    fn addresses(&self, data: &Data, query: &ServiceQuery<'_>) -> Addresses {
+        let Data::Instances(entries) = data else { return Arc::new([]) };
+        let found = entries.iter().filter(|entry| is_wanted(entry, query)).filter_map(address_of);
+        match self.consul.filter(|_| query.name == "consul") {
+            Some(address) => found.take(1).map(|server| ServiceAddress { host: Host::Address(address), node: None, ..server }).collect(),
+            None => found.collect(),
+        }
+    }
+
     async fn nodes(&self, subject: &Subject) -> Lookup<Vec<NodeRecord>> {
         match self.followed.fetch(subject, TIMEOUT).await.as_deref() {
             Some(Data::Nodes(nodes)) => Lookup::Found(nodes.iter().map(record_of).collect()),
@@ -136,11 +154,6 @@ impl Names {
 
 fn subject_of(query: &ServiceQuery<'_>) -> Subject {
     Subject::Service { name: query.name.into(), namespace: query.namespace.map(Into::into) }
-}
-
-fn addresses(data: &Data, query: &ServiceQuery<'_>) -> Addresses {
-    let Data::Instances(entries) = data else { return Arc::new([]) };
-    entries.iter().filter(|entry| is_wanted(entry, query)).filter_map(address_of).collect()
 }
 
 fn first(found: Lookup<Vec<NodeRecord>>, is_wanted: impl Fn(&NodeRecord) -> bool) -> Lookup<NodeRecord> {

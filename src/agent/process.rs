@@ -176,15 +176,16 @@ impl Parts {
     ) -> Result<(), AgentError> {
         let followed = Arc::new(FollowedData::default());
         let mut node_config = node_config(config, data_dir, address);
+        let consul = consul_api::bind(config).await;
         let mut name_server = None;
         if let Some(dns) = Dns::bind(config, &followed).await {
-            let (resolver, cgroup) = (Arc::clone(&dns.resolver), self.runtime.cgroups().shims_group());
+            let resolver = dns.for_bridge(consul.as_ref().map(|_| node_config.bridge.gateway().into()));
+            let cgroup = self.runtime.cgroups().shims_group();
             let (supervisor, handle) = Supervisor::new(&node_config.bridge, dns.recursors.clone(), resolver, cgroup);
             self.tasks.spawn(supervisor.run());
             self.tasks.spawn(dns.run());
             name_server = Some(handle);
         }
-        let consul = consul_api::bind(config).await;
         let (consul_router, router) = watch::channel(None);
         let answers = Arc::clone(&followed);
         if config.client.enabled {

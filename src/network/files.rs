@@ -33,6 +33,12 @@ pub fn write_resolv_conf(path: &Path, network: &AllocNetwork, dns: &Dns) -> Resu
     write(path, &resolver.to_string())
 }
 
+/// Writes the `resolv.conf` of a task on the node's network, which reaches all of the node's name servers.
+pub fn write_host_resolv_conf(path: &Path, dns: &Dns) -> Result<(), NetworkError> {
+    check_words(dns.searches.iter().chain(&dns.options))?;
+    write(path, &Resolver::read(Path::new(HOST_FILE)).with(dns).to_string())
+}
+
 /// Running tasks have the file mounted, so it is changed in place, and only if it has to be. Every user may read it, whatever the umask.
 fn write(path: &Path, text: &str) -> Result<(), NetworkError> {
     let context = || format!("write {}", path.display());
@@ -82,14 +88,14 @@ impl Resolver {
     fn of_node(host: &Path, systemd: &Path, has_ipv6: bool) -> Self {
         let read = |path| {
             let mut resolver = Self::read(path);
-            resolver.servers.retain(|server| has_ipv6 || server.is_ipv4());
+            resolver.servers.retain(|server| !server.is_loopback() && !server.is_unspecified() && (has_ipv6 || server.is_ipv4()));
             resolver
         };
         let node = read(host);
         if node.servers.is_empty() { Self { servers: read(systemd).servers, ..node } } else { node }
     }
 
-    /// Parses the text. Servers that only the node itself can reach are left out, including those with an interface name (`fe80::1%eth0`).
+    /// Parses the text. Servers with an interface name (`fe80::1%eth0`) are left out.
     fn parse(text: &str) -> Self {
         let mut resolver = Self::default();
         for line in text.lines() {
@@ -98,8 +104,7 @@ impl Resolver {
             let values = words.map(str::to_owned);
             match keyword {
                 "nameserver" => {
-                    let server = values.take(1).filter_map(|server| Some(server.parse::<IpAddr>().ok()?.to_canonical()));
-                    resolver.servers.extend(server.filter(|server| !server.is_loopback() && !server.is_unspecified()));
+                    resolver.servers.extend(values.take(1).filter_map(|server| Some(server.parse::<IpAddr>().ok()?.to_canonical())))
                 }
                 // The last line takes precedence.
                 "search" => resolver.searches = values.collect(),
@@ -156,7 +161,7 @@ mod tests {
     fn the_node_fills_in_what_the_group_leaves_out() {
         let node = "# by hand\nnameserver 127.0.0.53\nnameserver 192.0.2.53\nnameserver fe80::1%eth0\ndomain old\nsearch a.example b.example\noptions edns0\n";
         let resolver = |dns: &Dns| Resolver::parse(node).with(dns).to_string();
-        assert_eq!(resolver(&Dns::default()), "nameserver 192.0.2.53\nsearch a.example b.example\noptions edns0\n");
+        assert_eq!(resolver(&Dns::default()), "nameserver 127.0.0.53\nnameserver 192.0.2.53\nsearch a.example b.example\noptions edns0\n");
         let dns = Dns { servers: vec!["198.51.100.53".parse().unwrap()], searches: vec![], options: vec!["ndots:2".into()] };
         assert_eq!(resolver(&dns), "nameserver 198.51.100.53\nsearch a.example b.example\noptions ndots:2\n");
     }

@@ -65,7 +65,7 @@ pub use bridge_network::BridgeNetwork;
 pub use cni::CniError;
 pub use config::{MTU_RANGE, NetworkConfig};
 pub use error::NetworkError;
-pub use files::{Dns, write_hosts, write_resolv_conf};
+pub use files::{Dns, write_host_resolv_conf, write_hosts, write_resolv_conf};
 pub use firewall::{FirewallError, Obstacle};
 pub use guest::{Guest, GuestRequest};
 pub use inspect::Inspection;

@@ -130,7 +130,7 @@ fn mappings(port: &AssignedPort, inside: u16) -> Vec<PortMapping> {
     addresses.into_iter().map(|address| PortMapping { host_ip: Some(address), host_port: port.value, port: inside }).collect()
 }
 
-fn resolver(dns: &network::Dns) -> Result<Dns, AllocNetworkError> {
+pub fn resolver(dns: &network::Dns) -> Result<Dns, AllocNetworkError> {
     let parse = |server: &crate::model::Text| {
         let invalid = |_| AllocNetworkError::Invalid(format!("the group's dns server {server:?} is not an IP address"));
         server.parse::<IpAddr>().map_err(invalid)

@@ -198,6 +198,7 @@ fn only_the_allocation_itself_reaches_consuls_api_in_its_network() {
     for host in [BRIDGE, NODE] {
         assert!(services(&node, &format!("{host}:8500")).is_some_and(|list| list.contains("\"web\"")), "{host}");
     }
+    assert!(node.in_container("busybox nslookup -type=a consul.service.consul | grep -v :53 | grep Address").contains(BRIDGE));
     assert!(std::net::TcpStream::connect((NODE, 8500)).is_err(), "the node's address has no listener");
     let inner = "172.26.64.2:1005";
     assert!(services(&node, inner).is_some());
@@ -205,5 +206,38 @@ fn only_the_allocation_itself_reaches_consuls_api_in_its_network() {
     node.agent.kill_agent();
     node.agent.launch();
     node.agent.wait("the API after a restart", || services(&node, &format!("{BRIDGE}:8500")).is_some());
+    node.stop();
+}
+
+#[test]
+fn the_dns_block_applies_on_the_nodes_network() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let node = Node::start();
+    for (driver, config) in [("exec", ""), ("docker", "image = \"box:1\"\nnetwork_mode = \"host\"")] {
+        node.agent.run_job(&format!(
+            r#"
+job "{driver}" {{
+  type = "batch"
+  group "g" {{
+    network {{
+      dns {{ searches = ["other.test"] }}
+    }}
+    task "t" {{
+      driver = "{driver}"
+      config {{
+        command = "/bin/cat"
+        args    = ["/etc/resolv.conf"]
+        {config}
+      }}
+    }}
+  }}
+}}"#
+        ));
+        node.agent.wait_count(driver, "complete", 1);
+        let logs = node.agent.cli_ok(&["alloc", "logs", node.agent.allocations(driver)[0]["ID"].as_str().unwrap()]);
+        assert_eq!(logs, "nameserver 127.0.0.53\nsearch other.test\noptions edns0 ndots:2\n", "{driver}");
+    }
     node.stop();
 }

@@ -11,6 +11,7 @@ use tokio::sync::{OnceCell, oneshot};
 use super::artifacts;
 use super::event::FailureKind;
 use super::guest;
+use super::host_dns;
 use super::secrets::{self, TaskSecrets};
 use crate::model::{Task, TaskGroup};
 use crate::node::alloc_dir::{AllocDir, TaskDirs};
@@ -242,6 +243,7 @@ async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPl
         return Err(invalid(texts.join("; ")));
     }
     context.sandbox.guest = guest::connect(request, &*driver, &context, set_up.network.as_ref()).await?;
+    host_dns::apply(request, &*driver, &mut context)?;
     let plan = driver.prepare(&context).await?;
     if let Err(error) = ephemeral_disk::count_too(&request.dirs, &plan.run_dir) {
         tracing::warn!(task = %task.name, %error, "cannot limit what the container writes to its own files");

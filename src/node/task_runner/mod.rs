@@ -6,6 +6,7 @@
 mod artifacts;
 pub mod event;
 mod guest;
+mod host_dns;
 pub mod launch;
 pub mod machine;
 pub mod policy;

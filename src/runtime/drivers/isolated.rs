@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use super::config;
 use super::resources::{cgroup_plan, launch_plan, oom_score_adj};
@@ -153,9 +153,24 @@ fn capabilities(config: &ConfigValue, allowed: Capabilities) -> Result<(Capabili
 
 fn view(options: &IsolationOptions) -> Vec<(PathBuf, PathBuf)> {
     if options.chroot_env.is_empty() {
-        return DEFAULT_VIEW.iter().map(|path| (PathBuf::from(path), PathBuf::from(path))).collect();
+        let usual = DEFAULT_VIEW.iter().map(|path| (PathBuf::from(path), PathBuf::from(path)));
+        return usual.chain(outside_target(Path::new("/etc/resolv.conf"))).collect();
     }
     options.chroot_env.clone()
+}
+
+/// The file behind a link that leads out of the default view, and the path at which the link expects it. NetworkManager, ConnMan and WSL
+/// keep `resolv.conf` in directories of their own.
+fn outside_target(link: &Path) -> Option<(PathBuf, PathBuf)> {
+    let mut target = link.parent()?.to_owned();
+    for part in fs::read_link(link).ok()?.components() {
+        if part == Component::ParentDir {
+            target.pop();
+        } else {
+            target.push(part);
+        }
+    }
+    Some((fs::canonicalize(link).ok()?, target)).filter(|(_, target)| !DEFAULT_VIEW.iter().any(|seen| target.starts_with(seen)))
 }
 
 /// Mounts `/tmp`, and additional files that templates or artifacts create in the task's directory, since the task sees that directory as
@@ -258,5 +273,19 @@ mod tests {
             make_executable(&task.join(name), &task);
         }
         assert_eq!((mode(&task.join("own")), mode(&outside)), (0o111, 0));
+    }
+
+    #[test]
+    fn a_link_out_of_the_view_brings_its_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().canonicalize().unwrap();
+        fs::create_dir(root.join("etc")).unwrap();
+        fs::write(root.join("real"), "").unwrap();
+        for (name, target) in [("second", "real"), ("etc/outside", "../second"), ("etc/inside", "/etc/passwd"), ("etc/dangling", "../none")]
+        {
+            std::os::unix::fs::symlink(target, root.join(name)).unwrap();
+        }
+        assert_eq!(outside_target(&root.join("etc/outside")), Some((root.join("real"), root.join("second"))));
+        assert_eq!(["etc/inside", "etc/dangling", "real"].map(|name| outside_target(&root.join(name))), [None, None, None]);
     }
 }
