@@ -1,7 +1,7 @@
 //! Finds the addresses at which the ports of tasks are reached.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use ipnet::IpNet;
@@ -26,7 +26,9 @@ pub fn add(facts: &mut Facts, config: &NodeConfig) {
     };
     let is_up =
         |interface: &&InterfaceAddress| interface.flags.contains(InterfaceFlags::IFF_UP) && address(interface.address.as_ref()).is_some();
-    let by_route = || default_route::interface().or_else(|| only_one(interfaces.iter().filter(is_up)));
+    let advertised = config.http_address.parse().ok().map(|address: SocketAddr| address.ip());
+    let addresses = interfaces.iter().filter(is_up).filter_map(|found| Some((&*found.interface_name, address(found.address.as_ref())?)));
+    let by_route = || default_route::interface().or_else(|| without_route(addresses.collect(), advertised).map(str::to_owned));
     let wanted = config.network_interface.as_deref().map(str::to_owned).or_else(by_route);
     let of_wanted = || interfaces.iter().filter(is_up).filter(|interface| Some(&interface.interface_name) == wanted.as_ref());
     // A machine without a network still runs tasks. They use the loopback interface.
@@ -48,13 +50,16 @@ pub fn add(facts: &mut Facts, config: &NodeConfig) {
     }
 }
 
-/// The interface to use if there is no default route: the only one that is neither loopback nor a bridge.
-fn only_one<'a>(interfaces: impl Iterator<Item = &'a InterfaceAddress>) -> Option<String> {
+/// The interface to use if there is no default route: the one with the agent's advertised address, or else the only one that is not a
+/// bridge. Link-local IPv6 addresses do not count, because the interfaces of running containers have them.
+fn without_route(mut addresses: Vec<(&str, IpAddr)>, advertised: Option<IpAddr>) -> Option<&str> {
+    addresses.retain(|(_, ip)| !ip.is_loopback() && !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local()));
+    if let Some((name, _)) = addresses.iter().find(|(_, ip)| Some(*ip) == advertised) {
+        return Some(name);
+    }
     let is_bridge = |name: &str| Path::new("/sys/class/net").join(name).join("bridge").exists();
-    let leads_out =
-        |interface: &&InterfaceAddress| !interface.flags.contains(InterfaceFlags::IFF_LOOPBACK) && !is_bridge(&interface.interface_name);
-    let names: BTreeSet<&String> = interfaces.filter(leads_out).map(|interface| &interface.interface_name).collect();
-    if names.len() == 1 { names.into_iter().next().cloned() } else { None }
+    let names: BTreeSet<&str> = addresses.into_iter().map(|(name, _)| name).filter(|name| !is_bridge(name)).collect();
+    if names.len() == 1 { names.into_iter().next() } else { None }
 }
 
 fn belongs(interface: &InterfaceAddress, network: &HostNetwork) -> bool {
@@ -106,6 +111,16 @@ mod tests {
         add(&mut facts, &config);
         let found: Vec<(&str, &str)> = facts.resources.networks.iter().map(|network| (&*network.device, &*network.ip)).collect();
         assert_eq!(found, [("lo", "127.0.0.1"), ("inner", "127.0.0.1")]);
+    }
+
+    #[test]
+    fn without_a_default_route_other_interfaces_do_not_change_the_choice() {
+        let ip = |text: &str| text.parse::<IpAddr>().unwrap();
+        let with_container = vec![("lo", ip("127.0.0.1")), ("lan", ip("192.0.2.1")), ("container", ip("fe80::1"))];
+        assert_eq!(without_route(with_container, Some(ip("127.0.0.1"))), Some("lan"));
+        let two = vec![("lan", ip("192.0.2.1")), ("storage", ip("198.51.100.1"))];
+        assert_eq!(without_route(two.clone(), Some(ip("198.51.100.1"))), Some("storage"));
+        assert_eq!(without_route(two, None), None);
     }
 
     #[test]
