@@ -6,7 +6,6 @@ use crate::bridge;
 use crate::config::NetworkConfig;
 use crate::error::{Attempt as _, NetworkError};
 use crate::firewall::Firewall;
-use crate::forwarding;
 use crate::namespace::in_thread;
 use crate::netlink::Netlink;
 
@@ -20,7 +19,6 @@ pub fn check(config: NetworkConfig) -> Result<(), NetworkError> {
         let mut netlink = Netlink::open().attempt(|| "open a netlink socket".to_owned())?;
         bridge::ensure(&mut netlink, &config)?;
         if let Some(firewall) = Firewall::new(&config) {
-            forwarding::enable(&mut netlink, &config)?;
             firewall.replace(&[])?;
         }
         Ok(())
