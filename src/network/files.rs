@@ -104,7 +104,7 @@ impl Resolver {
             let values = words.map(str::to_owned);
             match keyword {
                 "nameserver" => {
-                    resolver.servers.extend(values.take(1).filter_map(|server| Some(server.parse::<IpAddr>().ok()?.to_canonical())))
+                    resolver.servers.extend(values.take(1).filter_map(|server| Some(server.parse::<IpAddr>().ok()?.to_canonical())));
                 }
                 // The last line takes precedence.
                 "search" => resolver.searches = values.collect(),

@@ -175,7 +175,7 @@ impl Firewall {
             {
                 match iptables.accept(&self.bridge) {
                     Ok(()) => {
-                        tracing::info!(program = iptables.name, "added rules for the bridge to FORWARD, whose policy Docker sets to drop")
+                        tracing::info!(program = iptables.name, "added rules for the bridge to FORWARD, whose policy Docker sets to drop");
                     }
                     Err(error) => {
                         tracing::warn!(%error, "cannot add rules for the bridge to those of Docker");
