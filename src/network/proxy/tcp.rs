@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
@@ -38,9 +38,13 @@ pub fn start(listen: SocketAddr, target: SocketAddr) -> io::Result<()> {
     Ok(())
 }
 
-/// Forwards data until both sides have ended or one has failed. If the allocation does not answer, the client's connection is closed.
+/// Forwards data until both sides have ended or one has failed. If the allocation does not answer, the client's connection is reset.
 async fn pass_on(mut client: TcpStream, target: SocketAddr) -> io::Result<()> {
-    let mut server = TcpStream::connect(target).await?;
+    let mut server = match TcpStream::connect(target).await {
+        Ok(server) => server,
+        // An orderly close would look like an empty response.
+        Err(_) => return SockRef::from(&client).set_linger(Some(Duration::ZERO)),
+    };
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     copy_bidirectional(&mut client, &mut server).await?;

@@ -44,7 +44,10 @@ fn a_port_at_an_ipv6_address_reaches_a_bridge_without_ipv6() {
         machine.restart_agent();
         let mut wanted = request("web", &[(8080, 80), (8081, 80)]);
         wanted.ports[0].host_ip = "2001:db8::1".parse().ok();
-        serve(&namespace_of(&machine.manager.create(&wanted).await.unwrap()), 80);
+        let web = machine.manager.create(&wanted).await.unwrap();
+        let too_early = ask(&machine.outside, "[2001:db8::1]:8080").await;
+        assert_eq!(too_early.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
+        serve(&namespace_of(&web), 80);
         assert!(ask(&machine.outside, "[2001:db8::1]:8080").await.is_ok());
         assert_eq!(ask(&machine.outside, &format!("{HOST}:8081")).await.unwrap(), OUTSIDE, "nftables publishes the other port");
         machine.restart_agent();
