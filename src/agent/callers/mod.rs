@@ -3,7 +3,7 @@
 //!
 //! The kernel knows the socket at the other end of a connection over loopback, and the cgroup in which it was created. That decides,
 //! whatever the task's user. Where it does not, the process that has the socket open decides. A connection whose owner is not found counts
-//! as a task's.
+//! as a task's, unless the agent lacks root.
 
 mod cgroups;
 mod processes;
@@ -17,6 +17,7 @@ use axum::http::{Request, Response, StatusCode};
 use axum::middleware::Next;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
+use nix::unistd::{Uid, geteuid};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
@@ -46,18 +47,22 @@ impl Callers {
     }
 
     /// Blocks.
-    fn owner(&self, socket: TcpSocket) -> Caller {
+    fn owner(&self, socket: TcpSocket, is_still_open: impl FnOnce() -> bool) -> Caller {
         let place = socket.cgroup.map_or(Place::Unknown, |id| self.cgroups.place(id));
         match place {
             Place::Task => Caller::Task,
             Place::Outside if self.tasks_have_cgroups => Caller::Operator,
-            Place::Outside | Place::Unknown => processes::owner(socket.inode, &self.cgroups).unwrap_or_else(|| {
-                // An agent without root cannot look into the processes of other users, but none of those is its task.
-                let user = nix::unistd::geteuid();
-                if !user.is_root() && (socket.user != user.as_raw() || place == Place::Outside) { Caller::Operator } else { Caller::Task }
-            }),
+            Place::Outside | Place::Unknown => {
+                processes::owner(socket.inode, &self.cgroups).unwrap_or_else(|| hidden_owner(geteuid(), is_still_open))
+            }
         }
     }
+}
+
+/// The caller if no process was found with the socket. An agent without root cannot look into the processes of other users, nor into the
+/// `sshd` that forwards a port for its own user. Its tasks gain nothing by hiding like that: they can open `api.sock`.
+fn hidden_owner(agent: Uid, is_still_open: impl FnOnce() -> bool) -> Caller {
+    if !agent.is_root() && is_still_open() { Caller::Operator } else { Caller::Task }
 }
 
 impl Guard for Callers {
@@ -81,8 +86,9 @@ impl Guard for Callers {
             let permit = Arc::clone(&callers.searches).acquire_owned().await;
             let search = move || {
                 let _permit = permit;
-                let socket = if is_unsupported { processes::listed_socket(remote, local) } else { socket };
-                socket.map(|socket| callers.owner(socket))
+                let find = if is_unsupported { processes::listed_socket } else { TcpSocket::find };
+                let socket = if is_unsupported { find(remote, local) } else { socket };
+                socket.map(|socket| callers.owner(socket, || find(remote, local) == Some(socket)))
             };
             tokio::task::spawn_blocking(search).await.ok().flatten().unwrap_or(Caller::Task)
         })
@@ -132,4 +138,16 @@ pub async fn limit_pages(mut request: Request<Body>, next: Next) -> Response<Bod
         request.extensions_mut().insert(task_viewer());
     }
     next.run(request).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_agent_without_root_trusts_an_open_connection_of_a_hidden_process() {
+        assert_eq!(hidden_owner(Uid::from_raw(1000), || true), Caller::Operator);
+        assert_eq!(hidden_owner(Uid::from_raw(1000), || false), Caller::Task);
+        assert_eq!(hidden_owner(Uid::from_raw(0), || true), Caller::Task);
+    }
 }

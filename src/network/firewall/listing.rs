@@ -1,8 +1,8 @@
-//! Parses the output of `nft -j`.
+//! Parses the output of `nft list`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::Published;
 use super::ruleset::{self, CHAINS, MAPS};
@@ -32,17 +32,61 @@ pub(super) fn has_rules(listing: &str, chain: &str) -> bool {
 }
 
 pub(super) fn objects(listing: &str) -> Vec<Value> {
-    let parsed: Option<Value> = serde_json::from_str(listing).ok();
-    parsed.and_then(|mut listing| listing["nftables"].as_array_mut().map(std::mem::take)).unwrap_or_default()
+    let Ok(mut parsed) = serde_json::from_str::<Value>(listing) else { return objects_of_text(listing) };
+    parsed["nftables"].as_array_mut().map(std::mem::take).unwrap_or_default()
+}
+
+/// The base chains, the maps, and the rules without their contents, in the form of `nft -j`.
+fn objects_of_text(listing: &str) -> Vec<Value> {
+    let concat = |text: &str| json!({"concat": text.trim().split(" . ").collect::<Vec<_>>()});
+    let mut objects = Vec::new();
+    let mut of_table = ("", "");
+    // A table has one block for each of its parts, indented by one tab.
+    for block in listing.split("\n\t}") {
+        let mut lines = block.lines();
+        while let Some(line) = lines.next() {
+            match line.split_whitespace().collect::<Vec<_>>()[..] {
+                ["table", family, table, "{", ..] => of_table = (family, table),
+                ["chain", name, "{"] => {
+                    let (family, table) = of_table;
+                    objects.extend(lines.by_ref().map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+                        ["type", _, "hook", hook, ..] => {
+                            let policy = if line.contains("policy drop") { "drop" } else { "accept" };
+                            json!({"chain": {"family": family, "table": table, "name": name, "hook": hook, "policy": policy}})
+                        }
+                        _ => json!({"rule": {"chain": name}}),
+                    }));
+                }
+                ["map", name, "{"] => {
+                    let list = block.split_once("elements = {").map_or("", |(_, list)| list);
+                    let pairs = list.split([',', '}']).filter_map(|element| element.split_once(" : "));
+                    let elements: Vec<_> = pairs.map(|(key, value)| [concat(key), concat(value)]).collect();
+                    objects.push(json!({"map": {"name": name, "elem": elements}}));
+                }
+                _ => {}
+            }
+        }
+    }
+    objects
 }
 
 /// The elements of a map in the format of [`ruleset::elements_of`], each after the map's name.
 fn elements(map: &Value) -> Vec<String> {
     let part = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let joined = |value: &Value| value["concat"].as_array().into_iter().flatten().map(part).collect::<Vec<_>>().join(" . ");
+    let parts = |value: &Value| value["concat"].as_array().into_iter().flatten().map(part).collect::<Vec<_>>();
+    let key = |value: &Value| {
+        let mut parts = parts(value);
+        // Without `/etc/protocols`, nft shows numbers.
+        match parts.as_mut_slice() {
+            [.., protocol, _] if protocol == "6" => "tcp".clone_into(protocol),
+            [.., protocol, _] if protocol == "17" => "udp".clone_into(protocol),
+            _ => {}
+        }
+        parts.join(" . ")
+    };
     let name = map["name"].as_str().unwrap_or_default();
     let elements = map["elem"].as_array().into_iter().flatten();
-    elements.map(|element| format!("{name} {} : {}", joined(&element[0]), joined(&element[1]))).collect()
+    elements.map(|element| format!("{name} {} : {}", key(&element[0]), parts(&element[1]).join(" . "))).collect()
 }
 
 #[cfg(test)]

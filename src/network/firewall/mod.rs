@@ -71,7 +71,7 @@ impl Firewall {
     }
 
     fn listing(&self) -> Result<String, FirewallError> {
-        match self.nft.read(&["-j", "list", "table", "inet", &self.table()]) {
+        match self.nft.list(&["table", "inet", &self.table()]) {
             // The table no longer exists.
             Err(FirewallError::Refused { .. }) => Ok(String::new()),
             result => result,

@@ -44,6 +44,14 @@ impl Nft {
     pub fn read(&self, arguments: &[&str]) -> Result<String, FirewallError> {
         output_of(&self.program, arguments)
     }
+
+    /// The output of `nft list`: JSON, or text if this `nft` was built without JSON, as on Gentoo.
+    pub fn list(&self, what: &[&str]) -> Result<String, FirewallError> {
+        match self.read(&[&["-j", "list"], what].concat()) {
+            Err(FirewallError::Refused { reason, .. }) if reason.contains("JSON") => self.read(&[&["list"], what].concat()),
+            result => result,
+        }
+    }
 }
 
 impl Running {

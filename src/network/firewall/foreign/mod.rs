@@ -142,7 +142,7 @@ impl Drops {
 impl Firewall {
     /// The firewalls that drop packets between the bridge and the interface `uplink`. Changes nothing.
     pub fn obstacles(&self, uplink: &str) -> Result<Vec<Obstacle>, FirewallError> {
-        let chains = nftables::forward_chains(&self.nft.read(&["-j", "list", "chains"])?);
+        let chains = nftables::forward_chains(&self.nft.list(&["chains"])?);
         let addresses = [Some(self.subnet.broadcast().into()), self.subnet_v6.map(|subnet| subnet.network().into())];
         let mut owners = Vec::new();
         for address in addresses.into_iter().flatten() {

@@ -14,7 +14,7 @@ pub struct BaseChain {
     pub policy_drops: bool,
 }
 
-/// Parses the output of `nft -j list chains`.
+/// Parses the output of `nft list chains`.
 pub fn forward_chains(listing: &str) -> Vec<BaseChain> {
     let objects = objects(listing);
     let chains = objects.iter().filter_map(|object| object.get("chain")).filter(|chain| chain["hook"] == "forward");

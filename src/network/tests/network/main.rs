@@ -7,6 +7,7 @@ mod cni;
 mod connections;
 mod guests;
 mod machine;
+mod nft_builds;
 mod proxies;
 mod recovery;
 mod refusals;
