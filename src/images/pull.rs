@@ -123,9 +123,8 @@ impl Pull<'_> {
         let given = self.request.credentials.clone().filter(|_| !self.endpoint.is_mirror).map(Login::Given);
         let mut tried: Vec<Option<Credentials>> = Vec::new();
         let mut refusal = None;
-        for login in given.into_iter().chain([Login::Node, Login::User, Login::Anonymous]) {
+        for login in given.into_iter().chain([Login::Node, Login::Anonymous]) {
             let found = login.find(&self.store.config, &self.endpoint.host).await;
-            let is_anonymous = matches!(found, Ok(None));
             let pulled = match found {
                 Ok(credentials) if tried.contains(&credentials) => continue,
                 Ok(credentials) => {
@@ -135,10 +134,9 @@ impl Pull<'_> {
                 Err(cause) => Err(cause),
             };
             match pulled {
-                Err(cause) if cause.is_about_credentials() && is_anonymous => refusal = refusal.or(Some(cause)),
                 Err(cause) if cause.is_about_credentials() && self.request.auth_soft_fail => {
-                    tracing::warn!(image = %self.request.image, %cause, "trying without these credentials");
-                    refusal = Some(cause);
+                    tracing::warn!(%cause, "a pull failed; `auth_soft_fail` tries the next credentials, if there are any");
+                    refusal = refusal.or(Some(cause));
                 }
                 pulled => return pulled,
             }

@@ -1,7 +1,7 @@
 //! Finds the credentials for a registry.
 
 use std::env;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -22,8 +22,6 @@ pub enum Login {
     Given(Credentials),
     /// The node's configuration.
     Node,
-    /// What `docker login` has stored for this user, unless the node's configuration names another file.
-    User,
     Anonymous,
 }
 
@@ -32,19 +30,10 @@ impl Login {
         let found = match self {
             Self::Given(credentials) => Ok(Some(credentials.clone())),
             Self::Node => of_node(config, registry).await,
-            Self::User => match users_file().filter(|_| config.docker_config.is_none()) {
-                Some(path) => of_docker(&path, registry).await,
-                None => Ok(None),
-            },
             Self::Anonymous => Ok(None),
         };
         found.map_err(Cause::Credentials)
     }
-}
-
-fn users_file() -> Option<PathBuf> {
-    let directory = env::var_os("DOCKER_CONFIG").map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(".docker")))?;
-    Some(directory.join("config.json"))
 }
 
 /// Looks for credentials in this order: the node's configuration for the registry, Docker's `config.json` (its helpers first, as in

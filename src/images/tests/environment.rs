@@ -6,7 +6,7 @@ use std::process::Output;
 use crate::certificates::serve_issued;
 use crate::modes::PULL_MODE;
 use crate::support::image::{Archive, TestImage};
-use crate::support::providers::{Hosted, PASSWORD, PRIVATE, PUBLIC, Provider};
+use crate::support::providers::{Hosted, PASSWORD, PRIVATE, Provider};
 use crate::support::server::{Response, Server, serve_image};
 use crate::support::store;
 
@@ -68,20 +68,19 @@ async fn credential_helpers_are_asked() {
     assert!(!output.status.success() && error.contains("cannot run docker-credential-missing"), "{error}");
 }
 
+/// Every job can use the credentials of its node, so the operator has to name the file.
 #[tokio::test]
-async fn the_login_of_docker_is_used_when_a_registry_demands_one() {
+async fn the_login_of_the_agents_user_is_not_used_by_default() {
     if store().await.is_none() {
         return;
     }
     let hub = Hosted::start(Provider::DockerHub, TestImage::new(&[Archive::new().file("a", b"x").finish()])).await;
     let home = tempfile::tempdir().unwrap();
     std::fs::create_dir(home.path().join(".docker")).unwrap();
-    for (repository, password) in [(PRIVATE, PASSWORD), (PUBLIC, "expired")] {
-        let config = format!(r#"{{"auths": {{"{}": {{"username": "me", "password": "{password}"}}}}}}"#, hub.registry.address);
-        std::fs::write(home.path().join(".docker/config.json"), config).unwrap();
-        let output = pull(&hub.registry.name(repository), "", ("HOME", home.path().to_str().unwrap())).await;
-        assert!(output.status.success(), "{output:?}");
-    }
+    let config = format!(r#"{{"auths": {{"{}": {{"username": "me", "password": "{PASSWORD}"}}}}}}"#, hub.registry.address);
+    std::fs::write(home.path().join(".docker/config.json"), config).unwrap();
+    let output = pull(&hub.registry.name(PRIVATE), "", ("HOME", home.path().to_str().unwrap())).await;
+    assert!(String::from_utf8_lossy(&output.stderr).contains("wants credentials"), "{output:?}");
 }
 
 #[tokio::test]
