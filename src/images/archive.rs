@@ -9,7 +9,7 @@ use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use serde::Deserialize;
 
 use crate::error::Cause;
-use crate::install::{Layer, install};
+use crate::install::{Layer, check_platform, install};
 use crate::manifest::{Descriptor, Manifest, select};
 use crate::platform::Machine;
 use crate::reference::Reference;
@@ -51,7 +51,9 @@ pub async fn load(store: &Shared, archive: &Path, name: Option<&Reference>) -> R
             None => image.names.iter().filter_map(|name| name.parse().ok()).collect(),
         };
         let layers = image.layers.iter().map(|path| ArchivedLayer { files: &files, path }).collect();
-        loaded.push(install(store, &files.read(&image.config)?, layers, &names).await?);
+        let config = files.read(&image.config)?;
+        check_platform(&config)?;
+        loaded.push(install(store, &config, layers, &names).await?);
     }
     Ok(loaded)
 }

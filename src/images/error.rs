@@ -57,6 +57,15 @@ impl Cause {
         }
     }
 
+    /// The text without the registry's own words. They may repeat the image's name, which may contain a secret of a task.
+    pub(crate) fn for_log(&self) -> String {
+        let mut cause = self.clone();
+        if let Self::Unauthorized { reason, .. } | Self::Download(DownloadError::Status { reason, .. }) = &mut cause {
+            *reason = None;
+        }
+        cause.to_string()
+    }
+
     /// Whether another registry may provide the image.
     pub(crate) fn is_registrys(&self) -> bool {
         matches!(self, Self::Unauthorized { .. } | Self::Credentials(_) | Self::NotFound | Self::Download(_) | Self::TimedOut(_))
@@ -71,5 +80,19 @@ impl Cause {
 impl From<std::io::Error> for Cause {
     fn from(error: std::io::Error) -> Self {
         Self::Store(error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_does_not_get_the_words_of_a_registry() {
+        let reason = Some("no access to team/hidden".to_owned());
+        let status = DownloadError::Status { code: 400, retry_after: None, reason: reason.clone() };
+        for cause in [Cause::Unauthorized { problem: "refused", reason }, status.into()] {
+            assert!(cause.to_string().contains("hidden") && !cause.for_log().contains("hidden"), "{cause}");
+        }
     }
 }

@@ -21,11 +21,14 @@ pub trait Layer {
     fn discard(&self, id: &LayerId);
 }
 
+/// Checks that this machine runs the platform in an image's configuration.
+pub fn check_platform(config: &[u8]) -> Result<(), Cause> {
+    Machine::host().check(&serde_json::from_slice::<Platform>(config).unwrap_or_default())
+}
+
 /// Unpacks the missing layers in parallel, then adds the image to the index.
 pub async fn install<L: Layer + Sync>(store: &Shared, config: &[u8], layers: Vec<L>, names: &[Reference]) -> Result<Image, Cause> {
     let (_, digests) = config::parse(config)?;
-    // Not part of `config::parse`, which also reads the images that are in the store already.
-    Machine::host().check(&serde_json::from_slice::<Platform>(config).unwrap_or_default())?;
     if digests.len() != layers.len() {
         let reason = format!("its configuration names {} layers, its manifest {}", digests.len(), layers.len());
         return Err(Cause::Invalid(reason));

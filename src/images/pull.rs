@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use crate::digest::Digest;
 use crate::download::DownloadError;
 use crate::error::{Cause, ImageError};
-use crate::install::{Layer, install};
+use crate::install::{Layer, check_platform, install};
 use crate::manifest::{Descriptor, Manifest, select};
 use crate::platform::Machine;
 use crate::reference::Reference;
@@ -94,7 +94,7 @@ pub(crate) async fn pull(store: Arc<Shared>, request: PullRequest, progress: Pro
         }
         match pulled {
             Err(cause) if endpoint.is_mirror && cause.is_registrys() => {
-                tracing::warn!(image = %request.image, mirror = endpoint.host, %cause, "cannot pull from a mirror");
+                tracing::warn!(mirror = endpoint.host, cause = cause.for_log(), "cannot pull from a mirror");
             }
             pulled => return pulled.map_err(|cause| request.error(cause)),
         }
@@ -135,7 +135,7 @@ impl Pull<'_> {
             };
             match pulled {
                 Err(cause) if cause.is_about_credentials() && self.request.auth_soft_fail => {
-                    tracing::warn!(%cause, "a pull failed; `auth_soft_fail` tries the next credentials, if there are any");
+                    tracing::warn!(cause = cause.for_log(), "a pull failed; `auth_soft_fail` tries the next credentials, if there are any");
                     refusal = refusal.or(Some(cause));
                 }
                 pulled => return pulled,
@@ -153,11 +153,15 @@ impl Pull<'_> {
         let tries = if has_fallback || endpoint.is_mirror { 1 } else { store.config.tries };
         let limit = if has_fallback { CHECK_TIMEOUT } else { Duration::MAX };
         let lookup = tokio::time::timeout(limit, self.look_up(&repository, is_present, tries)).await;
-        let Resolved { digest, config, layers, .. } = match lookup.map_err(|_| Cause::TimedOut(limit))?? {
+        let Resolved { digest, config, layers, has_indexed_platform, .. } = match lookup.map_err(|_| Cause::TimedOut(limit))?? {
             Lookup::Present(image) => return Ok(image),
             Lookup::Missing(resolved) => resolved,
         };
         let content = repository.small_blob(&config, MAX_CONFIG).await?;
+        // The configuration of a cross-compiled image often names the platform of its builder.
+        if !has_indexed_platform {
+            check_platform(&content)?;
+        }
         let download = Download { store, repository: &repository, progress, received: AtomicU64::new(0) };
         let layers = layers.into_iter().map(|blob| RemoteLayer { download: &download, blob }).collect();
         install(store, &content, layers, &[image.clone(), image.with_digest(digest)]).await
@@ -187,6 +191,8 @@ pub(crate) struct Resolved {
     pub manifest: Vec<u8>,
     pub config: Descriptor,
     pub layers: Vec<Descriptor>,
+    /// Whether an index names a platform of this machine for it.
+    pub has_indexed_platform: bool,
 }
 
 /// Follows indexes. `root`: the manifest or index that the registry has under the image's name.
@@ -196,10 +202,15 @@ pub(crate) async fn resolve(repository: &Repository, image: &Reference, root: Ve
         check_digest(expected, digest)?;
     }
     let mut manifest = root;
+    let mut has_indexed_platform = false;
     for _ in 0..=MAX_INDEXES {
         let selected = match Manifest::parse(&manifest)? {
-            Manifest::Image { config, layers } => return Ok(Resolved { digest, manifest, config, layers }),
-            Manifest::Index(manifests) => select(&manifests, &Machine::host())?.digest,
+            Manifest::Image { config, layers } => return Ok(Resolved { digest, manifest, config, layers, has_indexed_platform }),
+            Manifest::Index(manifests) => {
+                let entry = select(&manifests, &Machine::host())?;
+                has_indexed_platform = entry.platform.is_some();
+                entry.digest
+            }
         };
         manifest = repository.manifest(&selected.to_string(), tries).await?;
         check_digest(selected, Digest::of(&manifest))?;

@@ -102,7 +102,8 @@ impl ImageStore {
         match pulled {
             Err(error) if request.policy == PullPolicy::IfChanged => {
                 let present = self.shared.find(&request.image).ok_or(error.clone())?;
-                tracing::warn!(%error, "using the image that is already on this node");
+                // The error names the image, and the name may contain a secret.
+                tracing::warn!("cannot pull an image; using the one that is already on this node");
                 if let Some(callback) = &request.on_fallback {
                     callback(&error);
                 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use pannier_images::{Credentials, Digest, PullRequest, RegistryConfig, RegistryOptions};
 use serde_json::json;
 
-use crate::support::image::{Archive, TestImage};
+use crate::support::image::{Archive, TestImage, architecture};
 use crate::support::providers::{Hosted, PASSWORD, PRIVATE, PUBLIC, Provider};
 use crate::support::server::{Response, Server, serve_image};
 use crate::support::{request, store, store_with};
@@ -136,4 +136,20 @@ async fn an_image_for_another_processor_is_refused_before_its_layers_are_downloa
     let error = store.ensure(&request(&server.name("a"))).await.expect_err("another processor");
     assert!(!error.is_temporary() && error.to_string().contains("only for linux/wasm"), "{error}");
     assert_eq!(server.blob_requests(), 1);
+}
+
+#[tokio::test]
+async fn the_platform_in_an_index_counts_more_than_that_in_the_configuration() {
+    let Some(store) = store().await else { return };
+    let layer = Archive::new().file("a", b"x").finish();
+    let image = TestImage::for_architecture(&[(Digest::of(&layer), layer)], json!({}), "wasm");
+    let platform = json!({"os": "linux", "architecture": architecture()});
+    let entry = json!({"digest": Digest::of(&image.manifest).to_string(), "size": image.manifest.len(), "platform": platform});
+    let index = json!({"schemaVersion": 2, "manifests": [entry]}).to_string();
+    let server = Server::start(move |request| match request.path.ends_with("/manifests/1") {
+        true => Response::new(200, index.clone()),
+        false => serve_image(&image, request),
+    })
+    .await;
+    store.ensure(&request(&server.name("a:1"))).await.unwrap();
 }
