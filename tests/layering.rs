@@ -78,7 +78,8 @@ const OWNED_CRATES: &[(&str, &[&str])] = &[
     ("hcl_edit::", &["jobspec"]),
     // `images` and `node` only use it as the TLS provider of their HTTP clients.
     ("ring::", &["auth", "images", "node", "tls"]),
-    ("rcgen::", &["tls"]),
+    // `images` only uses it in tests, for the certificates of registries.
+    ("rcgen::", &["images", "tls"]),
     ("maud::", &["web"]),
 ];
 

@@ -63,6 +63,7 @@ pub fn run(args: &DoctorArgs) -> ExitCode {
     let mut findings = vec![kernel(), cgroups(), namespaces()];
     findings.extend(network(config.client.network(data_dir)));
     findings.extend([clock(), resolver(), disk(data_dir)]);
+    findings.extend(cfg!(target_feature = "crt-static").then(name_services));
     findings.extend(ports(config, data_dir));
     findings.extend(task_drivers());
     findings.extend(with_ports(&args.join).iter().map(|address| server(address)));
@@ -195,6 +196,12 @@ fn resolver() -> Finding {
             Finding::new(Verdict::Limited, "name servers", "/etc/resolv.conf names none: images cannot be pulled by a registry's name")
         }
     }
+}
+
+/// The static program cannot load the modules that `nsswitch.conf` names.
+fn name_services() -> Finding {
+    let text = "users come from /etc/passwd or `getent`; hosts only from /etc/hosts and DNS";
+    Finding::new(Verdict::Fine, "users and hosts", text)
 }
 
 /// Checks the nearest directory that exists.

@@ -64,7 +64,8 @@ const S3_OPTIONS: [&str; 6] = ["aws_access_key_id", "aws_access_key_secret", "aw
 pub fn plan(source: &str, mode: &str, options: &BTreeMap<String, String>) -> Result<Plan, String> {
     let source = s3::with_protocol(source);
     let ArtifactSource { getter, url, mut directory } = ArtifactSource::parse(&source).map_err(|error| error.to_string())?;
-    let mut url = Url::parse(&url).map_err(|error| format!("its address is not valid: {error}"))?;
+    let help = if url.contains('@') { "; in a user name or password, write `#` as %23, `/` as %2F and `?` as %3F" } else { "" };
+    let mut url = Url::parse(&url).map_err(|error| format!("its address is not valid: {error}{help}"))?;
     let mut parameters = Parameters::new(&url, options);
     let archive = parameters.take("archive");
     let checksum = parameters.take("checksum").map(|text| {

@@ -18,12 +18,12 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use super::server::Responder;
 use crate::answer;
 use crate::name_servers::NameServers;
 use crate::names::{self, Owner};
 use crate::query::{Query, Refusal, Transport};
 use crate::resolver::{Resolver, Settings};
-use crate::server::Responder;
 use crate::upstream::Upstream;
 
 const BY_UDP: u8 = b'u';

@@ -9,13 +9,13 @@ use domain::base::Rtype;
 use domain::base::iana::OptRcode;
 use tokio::time::timeout;
 
+use super::server::Responder;
 use crate::answer::{self, Flags, Found};
 use crate::cache::AnswerCache;
 use crate::catalogue::{Catalogue, Host, Lookup, ServiceAddress};
 use crate::name_servers::NameServers;
 use crate::names::{self, Asked, Owner};
 use crate::query::{Query, Refusal, Transport};
-use crate::server::Responder;
 use crate::upstream::Upstream;
 use crate::util::random::{random_u128, split_mix};
 

@@ -55,6 +55,13 @@ fn the_process_and_its_files_are_as_under_docker() {
 }
 
 #[test]
+fn a_container_without_root_reads_the_task_directory_that_it_mounts() {
+    let Some(agent) = agent_with(&json!({"User": "web"})) else { return };
+    let script = "set -e; echo kept > /local/x; cat /app/local/x; echo > /secrets/x; busybox stat -c %a /secrets";
+    assert_eq!(Script { config: "volumes = [\".:/app:ro\"]", ..CONTAINER }.output(&agent, "own", script), "kept\n700\n");
+}
+
+#[test]
 fn a_volume_with_driver_options_is_that_storage_or_is_refused() {
     let Some(agent) = agent_with(&json!({})) else { return };
     let mount = |options: &str| {

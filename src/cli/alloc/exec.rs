@@ -75,7 +75,7 @@ impl ExecArgs {
             bail!("standard input is no terminal: leave -t out, or use -t=false");
         }
         let session = self.connection.open()?;
-        let allocation = task::allocation(&session, &self.allocation, self.job).await?;
+        let allocation = task::allocation_with(&session, &self.allocation, self.job, self.task.as_deref()).await?;
         let task = task::task(&allocation, self.task.as_deref())?;
         let (inputs, outputs) = session.client.exec(&allocation.id, &task, &self.command, has_terminal).await?;
 

@@ -59,8 +59,9 @@ impl LogsArgs {
             merged::follow(&resolve::job(&session, &self.allocation).await?, session.style, &selection).await?;
             return Ok(Exit::Ok);
         }
-        let allocation = task::allocation(&session, &self.allocation, self.job).await?;
-        let task = task::task(&allocation, self.task.or(self.task_argument).as_deref())?;
+        let named = self.task.as_deref().or(self.task_argument.as_deref());
+        let allocation = task::allocation_with(&session, &self.allocation, self.job, named).await?;
+        let task = task::task(&allocation, named)?;
         let from = self.window.from();
         let request = LogRequest {
             task,

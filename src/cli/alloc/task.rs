@@ -11,18 +11,27 @@ use crate::cli::resolve;
 /// # Errors
 /// When there is none, or when several ids begin with `prefix`.
 pub async fn allocation(session: &Session, prefix: &str, is_job: bool) -> anyhow::Result<Allocation> {
+    allocation_with(session, prefix, is_job, None).await
+}
+
+/// Like [`allocation`]. Of a job's allocations, those that have `task` are preferred.
+///
+/// # Errors
+/// See [`allocation`].
+pub async fn allocation_with(session: &Session, prefix: &str, is_job: bool, task: Option<&str>) -> anyhow::Result<Allocation> {
     let id = if is_job {
         let target = resolve::job(session, prefix).await?;
         let rows = target.client.job_allocations(&target.id, false).await?;
-        newest(&rows).ok_or_else(|| anyhow!("job {:?} has no allocations", target.id))?.id.clone()
+        newest(&rows, task).ok_or_else(|| anyhow!("job {:?} has no allocations", target.id))?.id.clone()
     } else {
         resolve::allocation(session, prefix).await?
     };
     resolve::or_missing("allocation", &id, session.client.allocation(&id).await)
 }
 
-fn newest(rows: &[AllocationListStub]) -> Option<&AllocationListStub> {
-    rows.iter().max_by_key(|row| (row.client_status == "running", row.create_index))
+fn newest<'a>(rows: &'a [AllocationListStub], task: Option<&str>) -> Option<&'a AllocationListStub> {
+    rows.iter()
+        .max_by_key(|row| (task.is_some_and(|task| row.task_states.contains_key(task)), row.client_status == "running", row.create_index))
 }
 
 /// The task with this name. Without a name, the only task.
@@ -65,9 +74,11 @@ mod tests {
     fn a_running_allocation_is_preferred() {
         let rows: Vec<AllocationListStub> = serde_json::from_value(serde_json::json!([
             {"ID": "old", "ClientStatus": "running", "CreateIndex": 1}, {"ID": "new", "ClientStatus": "failed", "CreateIndex": 2},
+            {"ID": "other", "ClientStatus": "running", "CreateIndex": 0, "TaskStates": {"db": {}}},
         ]))
         .unwrap();
-        assert_eq!(newest(&rows).unwrap().id, "old");
-        assert!(newest(&[]).is_none());
+        assert_eq!(newest(&rows, None).unwrap().id, "old");
+        assert_eq!(newest(&rows, Some("db")).unwrap().id, "other");
+        assert!(newest(&[], None).is_none());
     }
 }

@@ -54,7 +54,7 @@ pub struct LockArgs {
     /// How long the command may take to stop before it is killed; at most half of -delay if the lock is lost
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration)]
     kill_timeout: Duration,
-    /// Whether to run the command with /bin/sh
+    /// Whether to join the arguments with spaces and run the result with /bin/sh; false passes each one unchanged
     #[arg(long, value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     shell: bool,
     /// Print when the lock is acquired and released

@@ -7,7 +7,7 @@ use crate::model::{ConfigValue, NetworkMode, Task, TaskGroup};
 const RUN_PROGRAMS: [&str; 2] = ["exec", "raw_exec"];
 
 /// Prefixes of references that a node can resolve.
-const KNOWN_FACTS: [&str; 5] = ["attr.", "node.", "meta.", "env.", "device."];
+const KNOWN_FACTS: [&str; 6] = ["attr.", "node.", "meta.", "env.", "device.", "secret."];
 
 pub fn warn(rules: &mut Rules<'_>) {
     for group in &rules.job.groups {
@@ -102,5 +102,7 @@ mod tests {
         let fine =
             "command = \"local/tool\"\n args = [\"${node.unique.name}\", \"${attr.cpu.arch}\", \"${NOMAD_PORT_http}\", \"a ${b.c} d\"]";
         assert_eq!(helps("network {\n mode = \"bridge\"\n port \"http\" {\n to = 8080\n }\n }", fine), [""; 0]);
+        let secret = "secret \"db\" {\n provider = \"nomad\"\n path = \"nomad/jobs/j\"\n }";
+        assert_eq!(helps(secret, "command = \"tool\"\n args = [\"${secret.db.password}\"]"), [""; 0]);
     }
 }

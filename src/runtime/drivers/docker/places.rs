@@ -1,8 +1,11 @@
 //! Resolves the sources of a container's mounts and devices on this node, and checks whether the operator allows them.
 
-use std::fs;
-use std::os::unix::fs::FileTypeExt as _;
+use std::fs::{self, OpenOptions, Permissions};
+use std::io;
+use std::os::unix::fs::{FileTypeExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Component, Path, PathBuf};
+
+use nix::libc::{O_DIRECTORY, O_NOFOLLOW};
 
 use super::mounts::{Mount, Source};
 use super::options::{DockerOptions, StorePlace};
@@ -21,7 +24,11 @@ pub fn mounts(mounts: &[Mount], context: &TaskContext, options: &DockerOptions, 
             Source::Path { path, propagation, create } => {
                 let own = own_path(path, context);
                 if let Ok(below) = own.strip_prefix(&context.alloc_dir) {
-                    MountKind::Plain { source: within(&context.alloc_dir, below, *create)?, propagation: *propagation, copy: false }
+                    let source = within(&context.alloc_dir, below, *create)?;
+                    if fs::canonicalize(&context.task_dir).is_ok_and(|task_dir| task_dir.starts_with(&source)) {
+                        open_task_dir(&context.task_dir).map_err(|error| format!("cannot mount {}: {error}", path.display()))?;
+                    }
+                    MountKind::Plain { source, propagation: *propagation, copy: false }
                 } else if options.volumes.enabled {
                     if *create && !own.exists() {
                         fs::create_dir_all(&own).map_err(|error| format!("cannot make {}: {error}", own.display()))?;
@@ -59,6 +66,17 @@ pub fn mounts(mounts: &[Mount], context: &TaskContext, options: &DockerOptions, 
     Ok(plans)
 }
 
+/// Lets every user of a container that mounts its task's directory enter it. That directory no longer keeps the node's users out then, so
+/// only the container's first user may use the secrets.
+fn open_task_dir(task_dir: &Path) -> io::Result<()> {
+    for (dir, mode) in [(&*task_dir.join("secrets"), 0o700), (task_dir, 0o755)] {
+        // A task may have replaced it by a link.
+        let dir = OpenOptions::new().read(true).custom_flags(O_DIRECTORY | O_NOFOLLOW).open(dir)?;
+        dir.set_permissions(Permissions::from_mode(mode))?;
+    }
+    Ok(())
+}
+
 /// Resolves a path relative to the task's directory. `/alloc`, `/local` and `/secrets` refer to the same directories as in the
 /// `NOMAD_*_DIR` variables.
 fn own_path(path: &Path, context: &TaskContext) -> PathBuf {
@@ -85,7 +103,7 @@ fn own_path(path: &Path, context: &TaskContext) -> PathBuf {
 /// Resolves a path below `root`. Fails if a link, which a task may have created, leads out of `root`.
 pub fn within(root: &Path, below: &Path, create: bool) -> Result<PathBuf, String> {
     let path = root.join(below);
-    let failed = |error: std::io::Error| format!("cannot use {}: {error}", below.display());
+    let failed = |error: io::Error| format!("cannot use {}: {error}", below.display());
     let root = fs::canonicalize(root).map_err(failed)?;
     let existing = path.ancestors().find(|path| fs::symlink_metadata(path).is_ok()).unwrap_or(&path);
     let real = fs::canonicalize(existing).map_err(failed)?;
