@@ -56,8 +56,8 @@ impl TaskTemplates {
         let mut was_outdated = false;
         loop {
             changes.mark_unchanged();
-            let unchanged = || Rendered { is_outdated: was_outdated, ..Rendered::default() };
-            let Rendered { actions, mut is_outdated, splay, next } = self.render_again().unwrap_or_else(unchanged);
+            // A task whose templates cannot be rendered would not start again, so it does not restart.
+            let Rendered { actions, mut is_outdated, splay, next } = self.render_again().unwrap_or_default();
             let becomes_outdated = is_outdated && !was_outdated;
             if becomes_outdated || !actions.is_empty() {
                 tokio::time::sleep(splay.mul_f64((random_u128() % 1024) as f64 / 1024.0)).await;

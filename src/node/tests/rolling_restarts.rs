@@ -5,6 +5,7 @@ use tokio::net::TcpSocket;
 use super::variables::{reader, rendered, subject, variable};
 use super::*;
 use crate::model::AllocationUpdate;
+use crate::rpc::node_data::Data;
 use crate::rpc::restart_turn::TurnStep;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -75,6 +76,20 @@ async fn a_change_that_is_undone_in_time_restarts_nothing() {
     machine.turn_step(TurnStep::Wait).await;
     machine.put(1);
     machine.turn_step(TurnStep::Release).await;
+    assert_eq!(machine.runtime.launched().len(), 1);
+    node.shutdown(true).await;
+}
+
+#[tokio::test]
+async fn a_waiting_instance_keeps_running_while_its_variable_is_missing() {
+    let machine = Machine::new();
+    let node = machine.boot().await;
+    machine.run_and_change(HOUR, HOUR, |_| ()).await;
+    machine.turn_step(TurnStep::Wait).await;
+    machine.servers.data.send_modify(|data| drop(data.insert(subject(), (3, Data::Variables(Vec::new())))));
+    machine.turn_step(TurnStep::Release).await;
+    machine.put(4);
+    machine.turn_step(TurnStep::Wait).await;
     assert_eq!(machine.runtime.launched().len(), 1);
     node.shutdown(true).await;
 }
