@@ -146,6 +146,17 @@ impl Journal {
     }
 }
 
+/// A test program aborts if it exits while the thread still closes RocksDB. The agent exits without RocksDB's destructors.
+#[cfg(test)]
+impl Drop for Journal {
+    fn drop(&mut self) {
+        lock(&self.requests).take();
+        if let Some(thread) = lock(&self.thread).take() {
+            let _ = thread.join();
+        }
+    }
+}
+
 /// The guarded values are replaced whole, so a panic elsewhere cannot have left them half changed.
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
