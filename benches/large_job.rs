@@ -13,7 +13,6 @@ use pannier::rpc::NodeLink;
 use pannier::server::node_link::LocalLink;
 use pannier::server::{RegisterJob, Server, ServerConfig, garbage::GarbageConfig, heartbeats::HeartbeatConfig};
 // What the fixtures name as `crate`.
-use pannier::util;
 use serde_json::json;
 use tokio::task::JoinSet;
 

@@ -33,6 +33,7 @@
 //!
 //! `tests/layering.rs` lists the allowed dependencies between modules.
 
+pub use pannier_agent as agent;
 pub use pannier_api as api;
 pub use pannier_artifacts as artifacts;
 pub use pannier_auth as auth;
@@ -46,18 +47,17 @@ pub use pannier_jobspec as jobspec;
 pub use pannier_model as model;
 pub use pannier_network as network;
 pub use pannier_node as node;
+pub use pannier_raft as raft;
 pub use pannier_rpc as rpc;
 pub use pannier_runtime as runtime;
 pub use pannier_scheduler as scheduler;
+pub use pannier_server as server;
 pub use pannier_state as state;
 pub use pannier_tls as tls;
 pub use pannier_util as util;
 pub use pannier_web as web;
 
-pub mod agent;
 #[cfg(not(test))]
 mod allocator;
-pub mod raft;
-pub mod server;
 #[cfg(test)]
 mod simulation;

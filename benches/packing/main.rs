@@ -22,7 +22,6 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 // The included fixtures refer to these as `crate`.
-use pannier::util;
 use simulation::{Outcome, Policy};
 use trace::Trace;
 

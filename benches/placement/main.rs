@@ -25,7 +25,6 @@ mod whole_rows;
 // The included files refer to these as `crate`.
 use pannier::scheduler::StateView;
 use pannier::scheduler::packing::{Demand, Fleet, NO_VALUE, SpreadAxis, SpreadGoal};
-use pannier::util;
 
 use measure::Report;
 

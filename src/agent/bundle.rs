@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::images::{RegistryConfig, save};
+use pannier_images::{RegistryConfig, save};
 
 /// Writes an image to `archive`, with docker's credentials on this machine. `scratch` is an empty directory for temporary files.
 ///

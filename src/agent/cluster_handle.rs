@@ -8,16 +8,16 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
 use super::cluster::rotation;
-use crate::api::handles::{Answer, ClusterHandle, ClusterHealth, NewApiToken, NewJoinToken, SavedState, ServerError, ServerHealth};
-use crate::auth::{Secret, new_join_token};
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::security::{Access, ApiToken, Identity, Role, SecurityChange};
-use crate::model::{NodeId, Text, TokenId};
-use crate::raft::{MembershipError, ServerMember};
-use crate::server::{Server, request_id};
-use crate::tls::seal::SealKey;
-use crate::tls::{TlsContext, fingerprint};
-use crate::util::clock::Timestamp;
+use pannier_api::handles::{Answer, ClusterHandle, ClusterHealth, NewApiToken, NewJoinToken, SavedState, ServerError, ServerHealth};
+use pannier_auth::{Secret, new_join_token};
+use pannier_model::autopilot::AutopilotConfig;
+use pannier_model::security::{Access, ApiToken, Identity, Role, SecurityChange};
+use pannier_model::{NodeId, Text, TokenId};
+use pannier_raft::{MembershipError, ServerMember};
+use pannier_server::{Server, request_id};
+use pannier_tls::seal::SealKey;
+use pannier_tls::{TlsContext, fingerprint};
+use pannier_util::clock::Timestamp;
 
 /// Changes the cluster through its [`Server`]. Requests are forwarded to the leader before they get here.
 pub struct LocalCluster {

@@ -12,15 +12,15 @@ use super::browser_guard::Pages;
 use super::config_address;
 pub use super::config_client::ClientSection;
 pub use super::config_server::{ServerSection, SharedSecret};
-use crate::api::ServeConfig;
-use crate::auth::JoinTokenText;
-use crate::raft::SnapshotThresholds;
-use crate::runtime::drivers::docker::DockerOptions;
-use crate::runtime::drivers::isolated::IsolationOptions;
-use crate::runtime::drivers::qemu::QemuOptions;
-use crate::runtime::drivers::raw_exec::RawExecOptions;
-use crate::util::settings;
-use crate::util::settings::Setting;
+use pannier_api::ServeConfig;
+use pannier_auth::JoinTokenText;
+use pannier_raft::SnapshotThresholds;
+use pannier_runtime::drivers::docker::DockerOptions;
+use pannier_runtime::drivers::isolated::IsolationOptions;
+use pannier_runtime::drivers::qemu::QemuOptions;
+use pannier_runtime::drivers::raw_exec::RawExecOptions;
+use pannier_util::settings;
+use pannier_util::settings::Setting;
 
 /// Nomad's default.
 pub const DEFAULT_RPC_PORT: u16 = 4647;

@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 
-use crate::util::{default_route, go_regex};
+use pannier_util::{default_route, go_regex};
 
 /// An address of a network interface.
 #[derive(Clone, Debug, PartialEq, Eq)]

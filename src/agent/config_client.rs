@@ -10,10 +10,10 @@ use serde::Deserialize;
 
 use super::config_address;
 use super::config_server::{ServerJoin, Servers};
-use crate::artifacts::ArtifactOptions;
-use crate::network::{MTU_RANGE, NetworkConfig};
-use crate::node::NodeConfig;
-use crate::util::settings;
+use pannier_artifacts::ArtifactOptions;
+use pannier_network::{MTU_RANGE, NetworkConfig};
+use pannier_node::NodeConfig;
+use pannier_util::settings;
 
 settings! {
     pub struct ClientSection {

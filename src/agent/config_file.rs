@@ -8,13 +8,13 @@ use serde_json::Value;
 
 use super::config::{AgentConfig, DEFAULT_DATA_DIR, DEFAULT_RPC_PORT};
 use super::{AgentError, config_address, nomad_keys};
-use crate::auth::JoinTokenText;
-use crate::cli::AgentArgs;
-use crate::jobspec::reading::{self, Step, WrongField};
-use crate::jobspec::{ConfigText, Diagnostic};
-use crate::model::security::Role;
-use crate::tls::{self, Credentials};
-use crate::util::text_file;
+use pannier_auth::JoinTokenText;
+use pannier_cli::AgentArgs;
+use pannier_jobspec::reading::{self, Step, WrongField};
+use pannier_jobspec::{ConfigText, Diagnostic};
+use pannier_model::security::Role;
+use pannier_tls::Credentials;
+use pannier_util::text_file;
 
 /// At most this many mistakes are reported at once.
 const MAX_PROBLEMS: usize = 20;
@@ -65,7 +65,7 @@ pub fn load(args: &AgentArgs) -> Result<AgentConfig, AgentError> {
             // The node in a server's own process has no credentials of its own.
             config.client.enabled = data_dir.join(if credentials.is_some() { "client/node-id" } else { "client/tls" }).exists();
         }
-        config.cluster.known_by = credentials.map_or_else(Vec::new, |credentials| tls::addresses(&credentials.certificate));
+        config.cluster.known_by = credentials.map_or_else(Vec::new, |credentials| pannier_tls::addresses(&credentials.certificate));
     }
     Ok(config)
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::isolation::Capabilities;
+use pannier_isolation::Capabilities;
 
 /// Applies a file to a configuration. Returns the result, or everything that is wrong with the file.
 fn with(config: &AgentConfig, text: &str) -> Result<AgentConfig, String> {
@@ -107,7 +107,7 @@ fn options_of_drivers_are_settings_of_their_plugins() {
 
 #[test]
 fn keys_of_the_first_release_are_accepted() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/agent.hcl");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/agent.hcl");
     let config = read(&fs::read_to_string(path).unwrap()).unwrap();
     assert_eq!(config.problems(), Vec::<String>::new());
     assert!(!config.tls.http && !config.needs_token() && config.server.encrypt.is_some());

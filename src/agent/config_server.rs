@@ -7,10 +7,10 @@ use base64::engine::general_purpose::STANDARD;
 use serde::de::{Deserialize as _, Deserializer, Error as _};
 
 use super::config_address;
-use crate::model::job::MAX_INSTANCES;
-use crate::raft::SnapshotThresholds;
-use crate::util::settings;
-use crate::util::settings::Setting;
+use pannier_model::job::MAX_INSTANCES;
+use pannier_raft::SnapshotThresholds;
+use pannier_util::settings;
+use pannier_util::settings::Setting;
 
 const HOUR: Duration = Duration::from_secs(3600);
 

@@ -1,4 +1,4 @@
-//! Serves Consul's HTTP API on this machine with the services that the servers know (see [`crate::consul`]).
+//! Serves Consul's HTTP API on this machine with the services that the servers know (see [`pannier_consul`]).
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -15,10 +15,10 @@ use tracing::{info, warn};
 
 use super::callers::is_of_task;
 use super::config::AgentConfig;
-use crate::consul::{Agent, Catalogue, Instance, Registrant, router};
-use crate::model::NodeId;
-use crate::node::FollowedData;
-use crate::rpc::node_data::{CatalogueEntry, Data, Subject};
+use pannier_consul::{Agent, Catalogue, Instance, Registrant, router};
+use pannier_model::NodeId;
+use pannier_node::FollowedData;
+use pannier_rpc::node_data::{CatalogueEntry, Data, Subject};
 
 /// How long a request may wait for the first answer of a server.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -9,8 +9,8 @@ use nix::fcntl::{Flock, FlockArg};
 
 use super::AgentError;
 use super::config::AgentConfig;
-use crate::node::{NodeConfig, unmount_secrets};
-use crate::util::random::random_u128;
+use pannier_node::{NodeConfig, unmount_secrets};
+use pannier_util::random::random_u128;
 
 /// Version of the directory's layout. A newer one is refused.
 const FORMAT: u32 = 1;

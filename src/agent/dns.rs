@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
 use super::config::AgentConfig;
-use crate::dns::{Catalogue, DnsServer, Host, Lookup, NameServers, NodeRecord, Resolver, ServiceAddress, ServiceQuery, Settings};
-use crate::node::FollowedData;
-use crate::rpc::node_data::{CatalogueEntry, Data, NodeEntry, Subject};
+use pannier_dns::{Catalogue, DnsServer, Host, Lookup, NameServers, NodeRecord, Resolver, ServiceAddress, ServiceQuery, Settings};
+use pannier_node::FollowedData;
+use pannier_rpc::node_data::{CatalogueEntry, Data, NodeEntry, Subject};
 
 /// Not normally reached: the resolver's own time-out ends a lookup earlier.
 const TIMEOUT: Duration = Duration::from_secs(10);

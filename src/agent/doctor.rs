@@ -14,15 +14,15 @@ use serde_json::json;
 use super::cluster::start::with_ports;
 use super::config::{AgentConfig, DEFAULT_DATA_DIR, DEFAULT_RPC_PORT};
 use super::{AgentError, config_file};
-use crate::api::ROOT_SOCKET;
-use crate::cli::{AgentArgs, DoctorArgs};
-use crate::network::{Inspection, NetworkConfig, NetworkManager};
-use crate::runtime::cgroup::{CgroupLayer, CgroupMode, Controller};
-use crate::runtime::drivers::raw_exec::RawExecOptions;
-use crate::runtime::drivers::{self, DriversConfig};
-use crate::runtime::shim::pidfd::Pidfd;
-use crate::tls::{Credentials, PeerCertificate};
-use crate::util::clock::Timestamp;
+use pannier_api::ROOT_SOCKET;
+use pannier_cli::{AgentArgs, DoctorArgs};
+use pannier_network::{Inspection, NetworkConfig, NetworkManager};
+use pannier_runtime::cgroup::{CgroupLayer, CgroupMode, Controller};
+use pannier_runtime::drivers::raw_exec::RawExecOptions;
+use pannier_runtime::drivers::{self, DriversConfig};
+use pannier_runtime::shim::pidfd::Pidfd;
+use pannier_tls::{Credentials, PeerCertificate};
+use pannier_util::clock::Timestamp;
 
 /// Images and logs need this much free disk space.
 const MIN_FREE_MIB: u64 = 1024;
@@ -103,7 +103,7 @@ fn kernel() -> Finding {
 }
 
 fn namespaces() -> Finding {
-    match crate::isolation::support::missing() {
+    match pannier_isolation::support::missing() {
         None => Finding::new(Verdict::Fine, "namespaces", "tasks can be isolated"),
         Some(reason) => Finding::new(Verdict::Limited, "namespaces", reason),
     }

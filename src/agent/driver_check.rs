@@ -1,8 +1,8 @@
 //! Checks the `driver` and `config` of a job's tasks before the job is registered.
 
-use crate::model::Job;
-use crate::runtime::drivers::raw_exec::RawExecOptions;
-use crate::runtime::drivers::{self, DriverRegistry, DriversConfig};
+use pannier_model::Job;
+use pannier_runtime::drivers::raw_exec::RawExecOptions;
+use pannier_runtime::drivers::{self, DriverRegistry, DriversConfig};
 
 /// All drivers of this build, even if they are disabled on this agent's node: they may be enabled on another one.
 pub fn all_drivers() -> DriverRegistry {
@@ -41,7 +41,7 @@ pub fn problems(drivers: &DriverRegistry, job: &Job) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{ConfigValue, JobType, fixtures};
+    use pannier_model::{ConfigValue, JobType, fixtures};
 
     #[test]
     fn unknown_drivers_and_keys_are_named() {

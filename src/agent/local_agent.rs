@@ -10,9 +10,9 @@ use tokio::sync::mpsc;
 use super::config::AgentConfig;
 use super::logging::LogLines;
 use super::upgrade::Upgrade;
-use crate::api::handles::{AgentDescription, AgentHandle, LogLevel, LogLine, ProgramHandle};
-use crate::util::clock::Timestamp;
-use crate::util::version::{NOMAD_VERSION, VERSION};
+use pannier_api::handles::{AgentDescription, AgentHandle, LogLevel, LogLine, ProgramHandle};
+use pannier_util::clock::Timestamp;
+use pannier_util::version::{NOMAD_VERSION, VERSION};
 
 /// Number of log lines that are queued for one client.
 const WATCHER_CAPACITY: usize = 256;

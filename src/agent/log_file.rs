@@ -56,7 +56,7 @@ impl LogWriter {
 
 fn append_to(path: &Path) -> io::Result<File> {
     // The operator's umask decides who can read the log.
-    let mode = 0o666 & !crate::runtime::umask::before().unwrap_or(0);
+    let mode = 0o666 & !pannier_runtime::umask::before().unwrap_or(0);
     OpenOptions::new().create(true).append(true).mode(mode).open(path)
 }
 

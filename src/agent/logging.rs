@@ -16,8 +16,8 @@ use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
 use super::config::AgentConfig;
 use super::log_file::LogWriter;
-use crate::api::handles::{LogLevel, LogLine};
-use crate::util::clock::Timestamp;
+use pannier_api::handles::{LogLevel, LogLine};
+use pannier_util::clock::Timestamp;
 
 /// How many lines a slow client may lag behind before it misses some.
 const MONITOR_CAPACITY: usize = 512;

@@ -6,8 +6,8 @@ use pannier_manual::PAGES;
 
 use super::config::AgentConfig;
 use super::config_file::load;
-use crate::cli::AgentArgs;
-use crate::util::settings::{self, Row};
+use pannier_cli::AgentArgs;
+use pannier_util::settings::{self, Row};
 
 /// The first words of examples that are job files or parts of them.
 const PARTS_OF_JOBS: [&str; 6] = ["job", "group", "task", "service", "template", "identity"];
@@ -51,7 +51,7 @@ const TABLES: [(&str, &str); 9] = [
 /// `PANNIER_BLESS=1` regenerates the tables.
 #[test]
 fn every_setting_is_in_the_manual() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/manual/configuration.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../manual/configuration.md");
     let page = std::fs::read_to_string(&path).expect("the page");
     let (written, tables) = with_tables(&page);
     assert_eq!(tables, TABLES.len(), "a heading with a table is missing");

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use super::driver_check;
-use crate::api::handles::{ClusterHandle, ServerHandle, ServerStatus};
-use crate::model::Job;
-use crate::state::{State, Store};
+use pannier_api::handles::{ClusterHandle, ServerHandle, ServerStatus};
+use pannier_model::Job;
+use pannier_state::{State, Store};
 
 /// Has an empty state, and refuses all other requests.
 pub struct NoServer {

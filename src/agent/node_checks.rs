@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::types::check::CheckResult;
-use crate::model::AllocId;
-use crate::model::endpoint::ServiceStatus;
-use crate::node::alloc_runner::CheckView;
+use pannier_api::types::check::CheckResult;
+use pannier_model::AllocId;
+use pannier_model::endpoint::ServiceStatus;
+use pannier_node::alloc_runner::CheckView;
 
 /// The results by id. `name` is the allocation's name.
 pub fn results(alloc: AllocId, name: &str, checks: Vec<CheckView>) -> BTreeMap<String, CheckResult> {

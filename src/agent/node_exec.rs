@@ -7,9 +7,9 @@ use futures_util::stream::{self, StreamExt as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::node_handle::error_of;
-use crate::api::handles::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest, NodeError};
-use crate::node::{self, NodeHandle};
-use crate::runtime::exec::{self, ExecControl, ExecError, ExecSession, Stream, WindowSize};
+use pannier_api::handles::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest, NodeError};
+use pannier_node::NodeHandle;
+use pannier_runtime::exec::{self, ExecControl, ExecError, ExecSession, Stream, WindowSize};
 
 /// Number of bytes that are read at once.
 const PIECE: usize = 32 << 10;
@@ -27,7 +27,7 @@ pub async fn run(node: &NodeHandle, request: ExecRequest, inputs: ExecInputs) ->
     let request = exec::ExecRequest { argv: command, terminal, ..exec::ExecRequest::default() };
     match node.exec(alloc, task, request).await {
         Ok(session) => Ok(stream::unfold(Some(Relay::new(session, inputs)), next).boxed()),
-        Err(node::NodeError::Exec(ExecError::Command { message, exit_code })) => {
+        Err(pannier_node::NodeError::Exec(ExecError::Command { message, exit_code })) => {
             let outputs = [ExecOutput::Stderr(format!("{message}\n").into()), ExecOutput::Exited(exit_code)];
             Ok(stream::iter(outputs.map(Ok)).boxed())
         }

@@ -14,21 +14,21 @@ use futures_util::{FutureExt as _, StreamExt as _, stream};
 use super::node_images::LocalImages;
 use super::usage::{Usage, Window};
 use super::{node_checks, node_exec, node_metrics};
-use crate::api::handles::{
+use pannier_api::handles::{
     self, ByteStream, ExecInputs, ExecOutputs, ExecRequest, FileEvent, FileFrame, FileInfo, FrameStream, Instance, LogKind, LogRequest,
     NodeApi, NodeDirectory, NodeImages, Origin,
 };
-use crate::api::types::check::CheckResult;
-use crate::api::types::node::NodeMetaResponse;
-use crate::api::types::stats::{AllocResourceUsage, CpuStats, HostCpuStats, HostDiskStats, HostMemoryStats, HostStats, MemoryStats};
-use crate::api::types::stats::{ResourceUsage, TaskResourceUsage};
-use crate::model::{AllocClientStatus, AllocId, JobKey, MegaHertz, NodeId, Text};
-use crate::node::files::{AllocFiles, FilesError};
-use crate::node::log_reader::{self, LogOrigin, LogReader, LogStream};
-use crate::node::{NodeError, NodeHandle, stats};
-use crate::runtime::driver::{GuestMemory, TaskStats};
-use crate::runtime::exec::ExecError;
-use crate::util::metrics::MetricKey;
+use pannier_api::types::check::CheckResult;
+use pannier_api::types::node::NodeMetaResponse;
+use pannier_api::types::stats::{AllocResourceUsage, CpuStats, HostCpuStats, HostDiskStats, HostMemoryStats, HostStats, MemoryStats};
+use pannier_api::types::stats::{ResourceUsage, TaskResourceUsage};
+use pannier_model::{AllocClientStatus, AllocId, JobKey, MegaHertz, NodeId, Text};
+use pannier_node::files::{AllocFiles, FilesError};
+use pannier_node::log_reader::{self, LogOrigin, LogReader, LogStream};
+use pannier_node::{NodeError, NodeHandle, stats};
+use pannier_runtime::driver::{GuestMemory, TaskStats};
+use pannier_runtime::exec::ExecError;
+use pannier_util::metrics::MetricKey;
 
 /// Size of the pieces in which a file is read.
 const PIECE: usize = 64 * 1024;
@@ -350,7 +350,7 @@ pub(super) fn error_of(error: NodeError) -> handles::NodeError {
     }
 }
 
-fn file_info(info: crate::node::files::FileInfo) -> FileInfo {
+fn file_info(info: pannier_node::files::FileInfo) -> FileInfo {
     let is_text = Path::new(&info.name).extension().is_none_or(|extension| extension != "bin");
     FileInfo {
         content_type: if info.is_dir || !is_text { "application/octet-stream" } else { "text/plain; charset=utf-8" }.to_owned(),

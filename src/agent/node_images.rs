@@ -6,10 +6,10 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
-use crate::api::handles::{NodeError, NodeImages};
-use crate::api::types::images::{ImagePruneResponse, NodeImage};
-use crate::images::{Image, ImageError, PullPolicy, PullRequest, Reference};
-use crate::runtime::drivers::docker::Images;
+use pannier_api::handles::{NodeError, NodeImages};
+use pannier_api::types::images::{ImagePruneResponse, NodeImage};
+use pannier_images::{Image, ImageError, PullPolicy, PullRequest, Reference};
+use pannier_runtime::drivers::docker::Images;
 
 pub struct LocalImages(pub Arc<Images>);
 

@@ -1,9 +1,9 @@
 //! The metrics of a node, with the names that dashboards for Nomad use.
 
-use crate::api::types::stats::{AllocResourceUsage, HostStats};
-use crate::model::{AllocClientStatus, Allocation, Ask, Job, MebiBytes, Node};
-use crate::node::alloc_runner::AllocView;
-use crate::util::metrics::MetricKey;
+use pannier_api::types::stats::{AllocResourceUsage, HostStats};
+use pannier_model::{AllocClientStatus, Allocation, Ask, Job, MebiBytes, Node};
+use pannier_node::alloc_runner::AllocView;
+use pannier_util::metrics::MetricKey;
 
 type Gauges = Vec<(MetricKey, f64)>;
 
@@ -43,8 +43,8 @@ pub fn of_node(node: &Node, host: &HostStats, allocations: &[AllocView]) -> Gaug
         add("host.disk.inodes_percent", &more, disk.inodes_used_percent);
     }
     let holding = allocations.iter().filter(|view| !view.client_status.is_terminal()).map(|view| view.assignment.allocation.ask);
-    let taken = holding.fold(Ask::default(), crate::model::fit::add);
-    let free = crate::model::fit::subtract(node.resources.available(), taken);
+    let taken = holding.fold(Ask::default(), pannier_model::fit::add);
+    let free = pannier_model::fit::subtract(node.resources.available(), taken);
     for (name, ask) in [("allocated", taken), ("unallocated", free)] {
         add(&format!("{name}.cpu"), &[], ask.cpu.0 as f64);
         add(&format!("{name}.memory"), &[], ask.memory.0 as f64);

@@ -4,7 +4,7 @@
 use serde_json::{Map, Value, json};
 
 use super::config::Plugins;
-use crate::util::settings::Block as _;
+use pannier_util::settings::Block as _;
 
 /// Keys that an operator may miss, by block. The agent names them in a warning. The empty name stands for the top level of the file.
 const UNUSED: &[(&str, &[&str])] = &[

@@ -35,21 +35,20 @@ use super::sockets::{self, TaskRouter};
 use super::task_runtime::TaskRuntime;
 use super::upgrade::Upgrade;
 use super::usage::Usage;
-use crate::api::events::EventBroker;
-use crate::api::handles::{ClusterHandle, ServerHandle};
-use crate::api::{self, ApiContext};
-use crate::model::{DeviceGroup, DeviceInstance, HostVolume, MebiBytes, MegaHertz, NodeId, Text};
-use crate::node::config::{HostNetwork, Reserved};
-use crate::node::{FollowedData, Node, NodeConfig, NodeHandle, OtherNodes};
-use crate::raft::{Raft, RaftConfig};
-use crate::rpc::NodeLink;
-use crate::server::node_link::LocalLink;
-use crate::server::{Server, ServerConfig, garbage::GarbageConfig, heartbeats::HeartbeatConfig};
-use crate::state::Store;
-use crate::tls::seal::SealKey;
-use crate::util::metrics::Registry;
-use crate::util::version::VERSION;
-use crate::web;
+use pannier_api::ApiContext;
+use pannier_api::events::EventBroker;
+use pannier_api::handles::{ClusterHandle, ServerHandle};
+use pannier_model::{DeviceGroup, DeviceInstance, HostVolume, MebiBytes, MegaHertz, NodeId, Text};
+use pannier_node::config::{HostNetwork, Reserved};
+use pannier_node::{FollowedData, Node, NodeConfig, NodeHandle, OtherNodes};
+use pannier_raft::{Raft, RaftConfig};
+use pannier_rpc::NodeLink;
+use pannier_server::node_link::LocalLink;
+use pannier_server::{Server, ServerConfig, garbage::GarbageConfig, heartbeats::HeartbeatConfig};
+use pannier_state::Store;
+use pannier_tls::seal::SealKey;
+use pannier_util::metrics::Registry;
+use pannier_util::version::VERSION;
 
 /// Must be longer than the time that the API gives to running requests.
 const DRAIN: Duration = Duration::from_secs(8);
@@ -109,18 +108,18 @@ async fn start_standalone(config: &AgentConfig, data_dir: &Path, lines: LogLines
     let pages = Arc::new(config.http_api_response_headers.clone());
     let guard = Arc::clone(&pages);
     let config = config.serve_config();
-    let api = api::router(context).layer(axum::middleware::from_fn(cluster::forward::with_request_id));
+    let api = pannier_api::router(context).layer(axum::middleware::from_fn(cluster::forward::with_request_id));
     // `api.sock` shows variables without a token. Here any user of this machine could read them.
     let open = if is_dev { api.clone() } else { api.clone().layer(axum::middleware::from_fn(cluster::edge::reject_root_secrets)) };
     let open = if limits_tasks { open.layer(axum::middleware::from_fn(callers::limit_tasks)) } else { open };
     let answers = open.clone();
-    let answering: web::ApiHandler =
+    let answering: pannier_web::ApiHandler =
         Arc::new(move |request| answers.clone().oneshot(request).map(|answer| answer.unwrap_or_else(|never| match never {})).boxed());
     let token_check = TokenCheck::State { store: Arc::clone(server.store()), token_needed: true };
     // The sockets do not serve the web pages: their forms may do everything that is allowed to anybody on this machine.
     parts.serve_local_api(data_dir, api.clone(), local_api::for_tasks(api.clone(), token_check));
     // A single server is its own leader, so its state is never stale.
-    let site = web::router(web::Site::new(Arc::clone(server.store()), answering, Arc::new(|| Duration::ZERO), form_key));
+    let site = pannier_web::router(pannier_web::Site::new(Arc::clone(server.store()), answering, Arc::new(|| Duration::ZERO), form_key));
     let site = if limits_tasks { site.layer(axum::middleware::from_fn(callers::limit_pages)) } else { site };
     let router = site
         .merge(open)
@@ -128,7 +127,7 @@ async fn start_standalone(config: &AgentConfig, data_dir: &Path, lines: LogLines
         .layer(axum::middleware::from_fn(move |request, next| Arc::clone(&pages).add_headers(request, next)));
     for listener in listeners {
         let callers = limits_tasks.then(|| Arc::new(parts.callers.clone()) as _);
-        parts.serving.spawn(api::serve_guarded(listener, router.clone(), config.clone(), callers, parts.stopped()));
+        parts.serving.spawn(pannier_api::serve_guarded(listener, router.clone(), config.clone(), callers, parts.stopped()));
     }
     info!(%address, node = parts.node_id().map(tracing::field::display), "the HTTP API answers");
     info!("the web interface: http://{address}/ui/");
@@ -201,7 +200,13 @@ impl Parts {
             let router = consul_api::service(config, self.node_id(), &answers);
             consul_router.send_replace(Some(router.clone()));
             let guard = Arc::new(self.callers.clone());
-            self.serving.spawn(api::serve_guarded(listener, router, api::ServeConfig::default(), Some(guard), self.stopped()));
+            self.serving.spawn(pannier_api::serve_guarded(
+                listener,
+                router,
+                pannier_api::ServeConfig::default(),
+                Some(guard),
+                self.stopped(),
+            ));
         }
         Ok(())
     }
@@ -216,7 +221,7 @@ impl Parts {
     /// Serves the socket for root, and those of the tasks.
     pub fn serve_local_api(&mut self, data_dir: &Path, for_root: axum::Router, for_tasks: axum::Router) {
         if let Some(listener) = sockets::bind_root(data_dir) {
-            self.serving.spawn(api::serve_unix(listener, for_root, api::ServeConfig::default(), self.stopped()));
+            self.serving.spawn(pannier_api::serve_unix(listener, for_root, pannier_api::ServeConfig::default(), self.stopped()));
         }
         if let Some(node) = &self.node {
             node.answer_tasks(Arc::new(TaskRouter(for_tasks)));
@@ -236,8 +241,8 @@ impl Parts {
         store: &Arc<Store>,
     ) -> ApiContext {
         let events = Arc::new(EventBroker::new(self.event_buffer_size));
-        self.tasks.spawn(api::events::run(Arc::clone(&events), store, self.stopping.subscribe()));
-        self.tasks.spawn(api::metrics::count(Arc::clone(&self.metrics), store, self.stopping.subscribe()));
+        self.tasks.spawn(pannier_api::events::run(Arc::clone(&events), store, self.stopping.subscribe()));
+        self.tasks.spawn(pannier_api::metrics::count(Arc::clone(&self.metrics), store, self.stopping.subscribe()));
         let node = self.node.clone().map(|node| {
             let usage = Arc::new(Usage::new(Arc::clone(&node)));
             self.tasks.spawn(Arc::clone(&usage).keep_measuring(Arc::clone(&self.metrics)));

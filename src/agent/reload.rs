@@ -7,8 +7,8 @@ use tracing::{error, info, warn};
 use super::config::AgentConfig;
 use super::config_file;
 use super::logging::LogLevelHandle;
-use crate::cli::AgentArgs;
-use crate::util::settings;
+use pannier_cli::AgentArgs;
+use pannier_util::settings;
 
 pub struct Reload {
     args: AgentArgs,

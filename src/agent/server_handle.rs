@@ -5,22 +5,22 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 
 use super::driver_check;
-use crate::api::handles::{Answer, Peer, ServerHandle, ServerStatus};
-use crate::model::namespace::Namespace;
-use crate::model::node_pool::NodePool;
-use crate::model::scheduler_config::SchedulerConfig;
-use crate::model::signing_key::KeyId;
-use crate::model::variable::{Items, Variable, VariableKey, VariableRequest};
-use crate::model::version_tag::VersionTag;
-use crate::model::{AllocId, DeploymentId, Eligibility, EvalId, Job, JobKey, NodeId, Text};
-use crate::raft::{Consistency, LEADER_WAIT};
-use crate::runtime::drivers::DriverRegistry;
-use crate::scheduler::{DryRun, Explanation};
-use crate::server::Server;
-use crate::state::requests::{
+use pannier_api::handles::{Answer, Peer, ServerHandle, ServerStatus};
+use pannier_model::namespace::Namespace;
+use pannier_model::node_pool::NodePool;
+use pannier_model::scheduler_config::SchedulerConfig;
+use pannier_model::signing_key::KeyId;
+use pannier_model::variable::{Items, Variable, VariableKey, VariableRequest};
+use pannier_model::version_tag::VersionTag;
+use pannier_model::{AllocId, DeploymentId, Eligibility, EvalId, Job, JobKey, NodeId, Text};
+use pannier_raft::{Consistency, LEADER_WAIT};
+use pannier_runtime::drivers::DriverRegistry;
+use pannier_scheduler::{DryRun, Explanation};
+use pannier_server::Server;
+use pannier_state::requests::{
     DeploymentChange, DispatchJob, Dispatched, Drain, NodeChange, RegisterJob, Registered, ScaleJob, ServerError,
 };
-use crate::state::{State, Store};
+use pannier_state::{State, Store};
 
 /// Answers the API's requests with a [`Server`].
 pub struct LocalServer {

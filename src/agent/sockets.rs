@@ -7,9 +7,9 @@ use std::path::Path;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
-use crate::api::{self, ROOT_SOCKET, ServeConfig};
-use crate::node::TaskApi;
-use crate::util::unix_socket;
+use pannier_api::{ROOT_SOCKET, ServeConfig};
+use pannier_node::TaskApi;
+use pannier_util::unix_socket;
 
 /// Limit of connections for one task. Further ones wait.
 const CONNECTIONS_PER_TASK: usize = 100;
@@ -32,7 +32,7 @@ impl TaskApi for TaskRouter {
         let config = ServeConfig { max_connections: CONNECTIONS_PER_TASK, ..ServeConfig::default() };
         async move {
             match tokio::net::UnixListener::from_std(socket) {
-                Ok(listener) => api::serve_unix(listener, router, config, std::future::pending()).await,
+                Ok(listener) => pannier_api::serve_unix(listener, router, config, std::future::pending()).await,
                 Err(error) => tracing::warn!(%error, "a task's socket cannot be served"),
             }
         }

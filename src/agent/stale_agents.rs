@@ -9,8 +9,8 @@ use nix::fcntl::{Flock, FlockArg};
 use super::config::AgentConfig;
 use super::data_dir::{LOCK, TEMPORARY};
 use super::task_runtime::TaskRuntime;
-use crate::network::NetworkManager;
-use crate::node::{NodeConfig, Runtime as _};
+use pannier_network::NetworkManager;
+use pannier_node::{NodeConfig, Runtime as _};
 
 /// Ends the tasks of killed dev agents and removes their directories.
 pub async fn remove_all(config: &AgentConfig) {
@@ -27,7 +27,7 @@ pub async fn remove_all(config: &AgentConfig) {
         if let Err(error) = NetworkManager::new(node.bridge.clone()).repair(&[]).await {
             tracing::debug!(path = %dir.display(), "its networks cannot be removed: {error}");
         }
-        crate::node::unmount_secrets(&node.alloc_root());
+        pannier_node::unmount_secrets(&node.alloc_root());
         if let Err(error) = fs::remove_dir_all(&dir) {
             tracing::warn!(path = %dir.display(), %error, "its directory cannot be removed");
         }

@@ -10,17 +10,17 @@ use futures_util::future::BoxFuture;
 use super::AgentError;
 use super::config::AgentConfig;
 use super::node_images::LocalImages;
-use crate::images::unpack;
-use crate::model::MegaHertz;
-use crate::node::Runtime;
-use crate::node::fingerprint::cpu::core_mhz;
-use crate::runtime::cgroup::CgroupLayer;
-use crate::runtime::driver::{Recovered, StartError, TaskDriver, TaskHandle};
-use crate::runtime::drivers::docker::{Images, StorePlace};
-use crate::runtime::drivers::isolated::IsolationOptions;
-use crate::runtime::drivers::{self, DriverRegistry, DriversConfig};
-use crate::runtime::launch::LaunchPlan;
-use crate::runtime::launcher::{Launcher, LauncherConfig};
+use pannier_images::unpack;
+use pannier_model::MegaHertz;
+use pannier_node::Runtime;
+use pannier_node::fingerprint::cpu::core_mhz;
+use pannier_runtime::cgroup::CgroupLayer;
+use pannier_runtime::driver::{Recovered, StartError, TaskDriver, TaskHandle};
+use pannier_runtime::drivers::docker::{Images, StorePlace};
+use pannier_runtime::drivers::isolated::IsolationOptions;
+use pannier_runtime::drivers::{self, DriverRegistry, DriversConfig};
+use pannier_runtime::launch::LaunchPlan;
+use pannier_runtime::launcher::{Launcher, LauncherConfig};
 
 /// Implements the node's [`Runtime`] trait with the launcher.
 pub struct TaskRuntime {

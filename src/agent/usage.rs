@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::model::{AllocClientStatus, AllocId, Text};
-use crate::node::stats::HostStats;
-use crate::node::{NodeError, NodeHandle};
-use crate::runtime::driver::TaskStats;
-use crate::util::clock::Timestamp;
-use crate::util::metrics::Registry;
+use pannier_model::{AllocClientStatus, AllocId, Text};
+use pannier_node::stats::HostStats;
+use pannier_node::{NodeError, NodeHandle};
+use pannier_runtime::driver::TaskStats;
+use pannier_util::clock::Timestamp;
+use pannier_util::metrics::Registry;
 
 /// Time between two rounds of measurements.
 const INTERVAL: Duration = Duration::from_secs(10);

@@ -5,10 +5,10 @@ use std::time::Duration;
 use super::ApiError;
 use super::call::{Answer, Call, done};
 use super::types::acl::{AclPolicy, AclToken};
-use crate::model::TokenId;
-use crate::model::security::{Access, ApiToken};
-use crate::util::clock::Timestamp;
-use crate::util::go_duration;
+use pannier_model::TokenId;
+use pannier_model::security::{Access, ApiToken};
+use pannier_util::clock::Timestamp;
+use pannier_util::go_duration;
 
 /// Nomad's limit.
 const MAX_NAME_LENGTH: usize = 256;

@@ -9,8 +9,8 @@ use super::convert::optional_id;
 use super::page::{self, CreatedKey, IdKey, Page, PageKey};
 use super::query::ListQuery;
 use super::types::allocation::AllocationStopResponse;
-use crate::model::{AllocId, Allocation};
-use crate::state::{State, Table};
+use pannier_model::{AllocId, Allocation};
+use pannier_state::{State, Table};
 
 const NOT_FOUND: &str = "alloc not found";
 

@@ -110,7 +110,7 @@ pub fn unpack(bytes: &[u8]) -> Result<(ArchiveMeta, Vec<u8>), ArchiveError> {
 
 /// The number of rows of each kind in an archive.
 pub fn contents(state: &[u8]) -> Result<Vec<(&'static str, usize)>, String> {
-    let state = crate::state::snapshot::decode(state).map_err(|error| error.to_string())?;
+    let state = pannier_state::snapshot::decode(state).map_err(|error| error.to_string())?;
     Ok(vec![
         ("Jobs", state.jobs().count()),
         ("Allocations", state.allocations().count()),

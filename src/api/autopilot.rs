@@ -7,7 +7,7 @@ use super::call::{Answer, Call};
 use super::convert::autopilot;
 use super::handles::ServerError;
 use super::types::operator::AutopilotConfiguration;
-use crate::state::Rejection;
+use pannier_state::Rejection;
 
 pub async fn read(call: Call) -> Answer {
     let view = call.view_of_tables(&[]).await?;

@@ -6,8 +6,8 @@ use tokio::time::{Duration, Instant};
 
 use super::ApiError;
 use super::call::{Call, View};
-use crate::state::{State, Table};
-use crate::util::random::random_u128;
+use pannier_state::{State, Table};
+use pannier_util::random::random_u128;
 
 impl Call {
     /// Returns the state for the response. `index_of` gives the index of the result, which depends on `tables`. With `index=N` in the

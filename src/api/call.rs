@@ -17,11 +17,11 @@ use super::page::Page;
 use super::query::{Namespace, Query};
 use super::sorting::Sorting;
 use super::{ApiContext, ApiError};
-use crate::auth::Secret;
-use crate::jobspec::json::unknown;
-use crate::model::{JobKey, Text};
-use crate::state::State;
-use crate::util::text_file;
+use pannier_auth::Secret;
+use pannier_jobspec::json::unknown;
+use pannier_model::{JobKey, Text};
+use pannier_state::State;
+use pannier_util::text_file;
 
 /// The result of a handler.
 pub type Answer = Result<Response, ApiError>;

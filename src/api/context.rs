@@ -7,8 +7,8 @@ use tokio::sync::watch;
 use super::events::EventBroker;
 use super::handles::{AgentHandle, ClusterHandle, NodeApi, NodeDirectory, ServerHandle};
 use super::{ApiError, NO_PATH_TO_NODE};
-use crate::model::NodeId;
-use crate::util::metrics::Registry;
+use pannier_model::NodeId;
+use pannier_util::metrics::Registry;
 
 /// Cloned for each request.
 #[derive(Clone)]

@@ -11,8 +11,8 @@ use super::query::ListQuery;
 use super::types::deployment::{
     Deployment, DeploymentAllocHealthRequest, DeploymentPauseRequest, DeploymentPromoteRequest, DeploymentUpdateResponse,
 };
-use crate::model::{self, AllocId, DeploymentId};
-use crate::state::{State, Table};
+use pannier_model::{AllocId, DeploymentId};
+use pannier_state::{State, Table};
 
 const NOT_FOUND: &str = "deployment not found";
 
@@ -34,9 +34,9 @@ pub async fn list(call: Call) -> Answer {
 }
 
 fn paginate<'a, Key: PageKey>(
-    rows: Vec<(Key, &'a Arc<model::Deployment>)>,
+    rows: Vec<(Key, &'a Arc<pannier_model::Deployment>)>,
     list: &ListQuery,
-) -> Result<Page<&'a Arc<model::Deployment>>, ApiError> {
+) -> Result<Page<&'a Arc<pannier_model::Deployment>>, ApiError> {
     page::paginate(rows, list, |row| list.keeps(|_| serde_json::to_value(Deployment::from(&***row)).unwrap_or_default()))
 }
 

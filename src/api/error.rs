@@ -4,7 +4,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use super::handles::{NodeError, ServerError};
-use crate::state::Rejection;
+use pannier_state::Rejection;
 
 /// An error as the client sees it. Clients recognise some of the texts.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

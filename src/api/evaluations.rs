@@ -10,8 +10,8 @@ use super::filter::Filter;
 use super::page::{self, CreatedKey, IdKey, Page, PageKey};
 use super::query::{ListQuery, Namespace};
 use super::types::evaluation::{EvalCount, EvalDeleteRequest, Evaluation, EvaluationStub};
-use crate::model::{self, EvalId};
-use crate::state::{State, Table};
+use pannier_model::EvalId;
+use pannier_state::{State, Table};
 
 const NOT_FOUND: &str = "eval not found";
 
@@ -32,7 +32,7 @@ impl Wanted {
         Ok(wanted)
     }
 
-    fn includes(&self, row: &model::Evaluation) -> bool {
+    fn includes(&self, row: &pannier_model::Evaluation) -> bool {
         self.namespace.includes(&row.job.namespace)
             && (self.status.is_empty() || self.status == row.status.name())
             && (self.job.is_empty() || *self.job == *row.job.id)
@@ -83,7 +83,7 @@ pub async fn delete(call: Call) -> Answer {
     call.written(index, &EvalCount { count })
 }
 
-fn select<'a>(state: &'a State, wanted: &Wanted, list: &ListQuery) -> Result<Page<&'a Arc<model::Evaluation>>, ApiError> {
+fn select<'a>(state: &'a State, wanted: &Wanted, list: &ListQuery) -> Result<Page<&'a Arc<pannier_model::Evaluation>>, ApiError> {
     let rows = state.evaluations().filter(|row| wanted.includes(row));
     if list.prefix.is_empty() {
         return paginate(rows.map(|row| (CreatedKey(row.create_index, row.id), row)).collect(), list);
@@ -93,9 +93,9 @@ fn select<'a>(state: &'a State, wanted: &Wanted, list: &ListQuery) -> Result<Pag
 }
 
 fn paginate<'a, Key: PageKey>(
-    rows: Vec<(Key, &'a Arc<model::Evaluation>)>,
+    rows: Vec<(Key, &'a Arc<pannier_model::Evaluation>)>,
     list: &ListQuery,
-) -> Result<Page<&'a Arc<model::Evaluation>>, ApiError> {
+) -> Result<Page<&'a Arc<pannier_model::Evaluation>>, ApiError> {
     page::paginate(rows, list, |row| list.keeps(|_| serde_json::to_value(Evaluation::from(&***row)).unwrap_or_default()))
 }
 
@@ -114,7 +114,7 @@ pub async fn read(call: Call) -> Answer {
 }
 
 /// All evaluations that are connected by their next, previous and blocked evaluations.
-fn related(state: &State, row: &model::Evaluation) -> Vec<EvaluationStub> {
+fn related(state: &State, row: &pannier_model::Evaluation) -> Vec<EvaluationStub> {
     let mut met = BTreeSet::from([row.id]);
     let mut open = vec![row.id];
     let mut stubs = Vec::new();

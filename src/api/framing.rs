@@ -104,7 +104,7 @@ pub fn split(frame: FileFrame) -> Vec<StreamFrame> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::handles::FileEvent;
+    use crate::handles::FileEvent;
 
     #[test]
     fn large_frames_are_cut_and_keep_their_offsets() {

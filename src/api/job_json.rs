@@ -7,13 +7,13 @@ use serde_json::Value;
 
 use super::call::Call;
 use super::{ApiError, namespaces};
-use crate::jobspec::diff::Updates;
-use crate::jobspec::{self, Diagnostic, Severity, VariableFile, VariableSources};
-use crate::model::{Job, MebiBytes, Text};
-use crate::scheduler::ChangeCounts;
+use pannier_jobspec::diff::Updates;
+use pannier_jobspec::{Diagnostic, Severity, VariableFile, VariableSources};
+use pannier_model::{Job, MebiBytes, Text};
+use pannier_scheduler::ChangeCounts;
 
 /// Largest body of a request with a job, in bytes: twice the limit of `jobspec` for JSON, because the submission contains the source.
-const MAX_JOB_BODY: usize = 4 * jobspec::MAX_SOURCE;
+const MAX_JOB_BODY: usize = 4 * pannier_jobspec::MAX_SOURCE;
 
 /// A valid job with its warnings.
 pub struct Parsed {
@@ -23,12 +23,12 @@ pub struct Parsed {
 
 /// A job in the API's form, with every field.
 pub fn to_value(job: &Job) -> Value {
-    jobspec::json::job_for_clients(job)
+    pannier_jobspec::json::job_for_clients(job)
 }
 
 /// The difference between two versions of a job. `changes` has the scheduler's actions by group.
 pub fn diff(old: Option<&Job>, new: &Job, changes: &BTreeMap<Text, ChangeCounts>) -> Value {
-    let mut diff = jobspec::diff::job_diff(old, Some(new));
+    let mut diff = pannier_jobspec::diff::job_diff(old, Some(new));
     let updates = |changes: &ChangeCounts| Updates {
         create: changes.place.into(),
         destroy: changes.stop.into(),
@@ -46,8 +46,8 @@ pub fn diff(old: Option<&Job>, new: &Job, changes: &BTreeMap<Text, ChangeCounts>
 /// A valid job from its JSON, or every error in it. Unknown fields are named with the errors: a misspelt field is often the reason.
 pub fn from_value(value: Value) -> Result<Parsed, Vec<String>> {
     let lines = |problems: &[Diagnostic]| problems.iter().map(line_of).collect::<Vec<_>>();
-    let parsed = jobspec::json::job_from_value(value).map_err(|problems| lines(&problems))?;
-    let found = parsed.locate(&jobspec::validate(&parsed.job));
+    let parsed = pannier_jobspec::json::job_from_value(value).map_err(|problems| lines(&problems))?;
+    let found = parsed.locate(&pannier_jobspec::validate(&parsed.job));
     let (errors, others): (Vec<_>, Vec<_>) = found.into_iter().partition(|problem| problem.severity == Severity::Error);
     if !errors.is_empty() {
         return Err(lines(&[parsed.unknown_fields, errors].concat()));
@@ -57,8 +57,8 @@ pub fn from_value(value: Value) -> Result<Parsed, Vec<String>> {
 
 /// A valid job with its warnings, or all errors and warnings of an invalid one.
 pub fn judged(value: Value) -> Result<(Job, Vec<Diagnostic>), Vec<Diagnostic>> {
-    let parsed = jobspec::json::job_from_value(value)?;
-    let found = parsed.locate(&jobspec::validate(&parsed.job));
+    let parsed = pannier_jobspec::json::job_from_value(value)?;
+    let found = parsed.locate(&pannier_jobspec::validate(&parsed.job));
     let is_wrong = found.iter().any(|problem| problem.severity == Severity::Error);
     let diagnostics = [parsed.warnings, parsed.unknown_fields, found].concat();
     if is_wrong { Err(diagnostics) } else { Ok((parsed.job, diagnostics)) }
@@ -70,12 +70,12 @@ pub fn diagnostics_to_value(diagnostics: &[Diagnostic]) -> Value {
 }
 
 /// Parses a job in HCL without validating it. `variables` is the text of a variable file.
-pub fn from_hcl(source: &str, variables: &str) -> Result<jobspec::Parsed, Vec<Diagnostic>> {
+pub fn from_hcl(source: &str, variables: &str) -> Result<pannier_jobspec::Parsed, Vec<Diagnostic>> {
     let file = VariableFile { name: "variables.hcl".to_owned(), text: variables.to_owned() };
     let files = if variables.trim().is_empty() { Vec::new() } else { vec![file] };
     // The variables of a submission can contain more than this job declares.
     let sources = VariableSources { files, lenient: true, ..VariableSources::default() };
-    jobspec::parse_hcl(source, "job.hcl", &sources)
+    pannier_jobspec::parse_hcl(source, "job.hcl", &sources)
 }
 
 /// Diagnostics as text, with their source lines.

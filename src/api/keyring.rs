@@ -4,7 +4,7 @@ use super::ApiError;
 use super::call::{Answer, Call, done};
 use super::convert::variable;
 use super::types::variable::{RootKey, RootKeyRotation};
-use crate::state::Table;
+use pannier_state::Table;
 
 pub async fn list(call: Call) -> Answer {
     let view = call.view_of_tables(&[Table::Variables]).await?;

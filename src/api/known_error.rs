@@ -16,7 +16,7 @@ pub const NO_LEADER: &str = "No cluster leader";
 pub const PERMISSION_DENIED: &str = "Permission denied";
 pub const NO_PATH_TO_NODE: &str = "No path to node";
 
-/// The beginning of the text of [`crate::state::Rejection::JobIndexConflict`].
+/// The beginning of the text of [`pannier_state::Rejection::JobIndexConflict`].
 const JOB_INDEX_CONFLICT: &str = "Enforcing job modify index";
 
 impl KnownError {

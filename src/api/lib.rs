@@ -5,14 +5,6 @@
 //! Nomad's types (`convert`, `types`). Writes use the traits in [`handles`]: the API knows nothing else of the server, the node and the
 //! agent. There is one file of handlers for each noun.
 
-use crate as api;
-use pannier_auth as auth;
-use pannier_jobspec as jobspec;
-use pannier_model as model;
-use pannier_scheduler as scheduler;
-use pannier_state as state;
-use pannier_util as util;
-
 mod acl;
 mod agent;
 mod allocations;

@@ -1,7 +1,7 @@
 //! Merges the output of several tasks into lines, sorted by time.
 
 use super::types::files::StreamFrame;
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// Longer lines are truncated.
 const MAX_LENGTH: usize = 64 << 10;

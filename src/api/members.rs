@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::ApiError;
 use super::call::{Answer, Call, done};
 use super::types::operator::{JoinTokenInfo, JoinTokenRequest};
-use crate::model::security::{JoinToken, Role};
-use crate::util::go_duration;
+use pannier_model::security::{JoinToken, Role};
+use pannier_util::go_duration;
 
 /// By default, one machine can join within an hour.
 const DEFAULT_TTL: Duration = Duration::from_secs(3600);

@@ -6,9 +6,9 @@ use super::ApiError;
 use super::call::{Answer, Call};
 use super::page::{self, IdKey};
 use super::types::namespace::{Namespace, NamespaceCapabilities, NamespaceNodePools};
-use crate::model::namespace::{self, DEFAULT};
-use crate::model::{Job, Text};
-use crate::state::{State, Table};
+use pannier_model::namespace::{self, DEFAULT};
+use pannier_model::{Job, Text};
+use pannier_state::{State, Table};
 
 /// In characters.
 const MAX_NAME_LENGTH: usize = 128;

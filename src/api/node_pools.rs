@@ -8,10 +8,10 @@ use super::call::{Answer, Call};
 use super::convert::node::{self, StubFields};
 use super::page::{IdKey, NamedKey, Page};
 use super::{ApiError, convert, job_json, jobs, nodes, page};
-use crate::api::types::node::NodePool;
-use crate::model::node_pool::{ALL, BUILT_IN};
-use crate::model::{Job, Text};
-use crate::state::{State, Table};
+use crate::types::node::NodePool;
+use pannier_model::node_pool::{ALL, BUILT_IN};
+use pannier_model::{Job, Text};
+use pannier_state::{State, Table};
 
 /// The tables with the names of pools.
 const TABLES: [Table; 2] = [Table::Nodes, Table::NodePools];

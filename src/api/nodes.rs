@@ -10,8 +10,8 @@ use super::convert::node::{self, StubFields};
 use super::handles::{Drain, NodeChange};
 use super::page::{self, IdKey, Page};
 use super::types::node::{DrainSpec, Node, NodeDrainRequest, NodeEligibilityRequest, NodeUpdateResponse};
-use crate::model::{self, Eligibility, NodeId};
-use crate::state::{State, Table};
+use pannier_model::{Eligibility, NodeId};
+use pannier_state::{State, Table};
 
 const NOT_FOUND: &str = "node not found";
 
@@ -31,13 +31,17 @@ pub async fn list(call: Call) -> Answer {
 }
 
 /// A page of the nodes whose id begins with `prefix`.
-pub fn rows<'a>(state: &'a State, prefix: &str, wanted: impl Fn(&model::Node) -> bool) -> Vec<(IdKey<NodeId>, &'a Arc<model::Node>)> {
+pub fn rows<'a>(
+    state: &'a State,
+    prefix: &str,
+    wanted: impl Fn(&pannier_model::Node) -> bool,
+) -> Vec<(IdKey<NodeId>, &'a Arc<pannier_model::Node>)> {
     let matching = state.nodes().filter(|node| (prefix.is_empty() || node.id.to_string().starts_with(prefix)) && wanted(node));
     matching.map(|node| (IdKey(node.id), node)).collect()
 }
 
 /// The object that filters apply to.
-pub fn full_json(node: &model::Node) -> serde_json::Value {
+pub fn full_json(node: &pannier_model::Node) -> serde_json::Value {
     serde_json::to_value(Node::from(node)).unwrap_or_default()
 }
 

@@ -7,7 +7,7 @@ use super::handles::ServerError;
 use super::types::operator::{
     RaftConfiguration, RaftServer, SchedulerConfiguration, SchedulerConfigurationResponse, SchedulerSetConfigurationResponse,
 };
-use crate::state::{Rejection, Table};
+use pannier_state::{Rejection, Table};
 
 pub async fn raft_configuration(call: Call) -> Answer {
     let status = call.api.server.status();

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use super::error::ApiError;
 use super::query::ListQuery;
-use crate::model::JobKey;
+use pannier_model::JobKey;
 
 /// The order of a list, from which its tokens are created.
 pub trait PageKey: Ord + Display {

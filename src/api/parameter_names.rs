@@ -2,7 +2,7 @@
 
 use super::query::Query;
 use super::routes::Route;
-use crate::util::suggest::did_you_mean;
+use pannier_util::suggest::did_you_mean;
 
 /// Groups of parameters in the list of routes.
 const GROUPS: &[(&str, &[&str])] = &[

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::error::ApiError;
 use super::filter::Filter;
 use super::percent;
-use crate::model::Text;
-use crate::util::go_duration;
+use pannier_model::Text;
+use pannier_util::go_duration;
 
 /// The longest time that a blocking query waits, and the default.
 pub const MAX_WAIT: Duration = Duration::from_secs(300);

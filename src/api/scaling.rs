@@ -5,9 +5,9 @@ use sha2::{Digest as _, Sha256};
 use super::ApiError;
 use super::call::{Answer, Call};
 use super::types::scale::{ScalingPolicy, ScalingPolicyListStub};
-use crate::jobspec::json::passthrough;
-use crate::model::{Job, JobKey, PolicyId, Scaling, TaskGroup};
-use crate::state::{State, Table};
+use pannier_jobspec::json::passthrough;
+use pannier_model::{Job, JobKey, PolicyId, Scaling, TaskGroup};
+use pannier_state::{State, Table};
 
 /// The only type of policies for groups.
 const HORIZONTAL: &str = "horizontal";

@@ -6,7 +6,7 @@ use super::call::{Answer, Call};
 use super::query::Namespace;
 use super::types::search::{SearchRequest, SearchResponse};
 use super::{ApiError, namespaces, node_pools};
-use crate::state::{State, Table};
+use pannier_state::{State, Table};
 
 /// Largest number of matches in a context.
 const LIMIT: usize = 20;

@@ -6,8 +6,8 @@ use super::call::{Answer, Call};
 use super::query::Namespace;
 use super::types::search_fuzzy::{FuzzyMatch, FuzzySearchRequest, FuzzySearchResponse};
 use super::{ApiError, namespaces};
-use crate::model::{ConfigValue, Job, Task};
-use crate::state::{State, Table};
+use pannier_model::{ConfigValue, Job, Task};
+use pannier_state::{State, Table};
 
 /// Largest number of matches in a context.
 const LIMIT: usize = 100;

@@ -10,9 +10,9 @@ use super::convert::service::{registration, registrations_of};
 use super::page::{self, IdKey, Page};
 use super::query::Namespace;
 use super::types::service::{ServiceListStub, ServiceRegistration, ServiceStub};
-use crate::model::AllocId;
-use crate::model::endpoint::ServiceStatus;
-use crate::state::{FoundInstance, State, Table};
+use pannier_model::AllocId;
+use pannier_model::endpoint::ServiceStatus;
+use pannier_state::{FoundInstance, State, Table};
 
 pub async fn list(call: Call) -> Answer {
     let namespace = call.query.namespace();

@@ -11,8 +11,8 @@ use sha2::{Digest as _, Sha256};
 use super::ApiError;
 use super::archive::{self, ArchiveMeta};
 use super::call::{Answer, Call};
-use crate::util::clock::Timestamp;
-use crate::util::version::VERSION;
+use pannier_util::clock::Timestamp;
+use pannier_util::version::VERSION;
 
 /// With `stale=true`, saves the state of this server, even if there is no leader.
 pub async fn save(call: Call) -> Answer {

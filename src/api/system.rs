@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::ApiError;
 use super::call::{Answer, Call, done};
-use crate::auth::key::{self, ED_DSA, PublicKey, RS256};
+use pannier_auth::key::{self, ED_DSA, PublicKey, RS256};
 
 pub async fn collect_garbage(call: Call) -> Answer {
     call.api.server.collect_garbage().await?;

@@ -13,11 +13,11 @@ use super::handles::ServerError;
 use super::namespaces;
 use super::page::{self, NamedKey, Page};
 use super::types::variable::{Variable, VariableLock, VariableMetadata};
-use crate::model::JobKey;
-use crate::model::variable::{LockId, VariableKey, VariableRequest};
-use crate::state::{Rejection, State, Table};
-use crate::util::clock::Timestamp;
-use crate::util::go_duration;
+use pannier_model::JobKey;
+use pannier_model::variable::{LockId, VariableKey, VariableRequest};
+use pannier_state::{Rejection, State, Table};
+use pannier_util::clock::Timestamp;
+use pannier_util::go_duration;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(15);
 const MIN_TTL: Duration = Duration::from_secs(10);

@@ -5,7 +5,7 @@ use std::io::{self, Read as _, Seek as _};
 
 use sha2::digest::DynDigest;
 
-use crate::model::artifact_checksum::{ArtifactChecksum, ChecksumAlgorithm};
+use pannier_model::artifact_checksum::{ArtifactChecksum, ChecksumAlgorithm};
 
 /// Computes the checksum of the whole file, and leaves the file at its beginning.
 pub fn compute(file: &mut File, algorithm: ChecksumAlgorithm) -> io::Result<String> {

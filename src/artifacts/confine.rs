@@ -98,7 +98,7 @@ mod tests {
     use landlock::{CompatLevel, Compatible as _};
 
     use super::*;
-    use crate::util::skipped::skipped;
+    use pannier_util::skipped::skipped;
 
     #[tokio::test]
     async fn a_confined_program_reaches_its_scratch_directory_alone() {

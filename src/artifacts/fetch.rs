@@ -9,17 +9,17 @@ use std::time::Duration;
 use rustix::fs::{Mode, OFlags, ResolveFlags, open, openat2};
 
 use crate::error::{ArtifactError, Problem, shown};
-use crate::images::download::{self, Expected, Location, Source};
-use crate::images::text;
-use crate::model::artifact_checksum::ArtifactChecksum;
-use crate::model::artifact_source::Getter;
 use crate::options::ArtifactOptions;
 use crate::place::{Content, Placement};
 use crate::placer::{Input, place};
 use crate::plan::{Landing, NO_DIRECTORY, Plan, decode, plan};
 use crate::scratch::Scratch;
-use crate::util::go_duration;
 use crate::{checksum, git, http, node_files, s3};
+use pannier_images::download::{self, Expected, Location, Source};
+use pannier_images::text;
+use pannier_model::artifact_checksum::ArtifactChecksum;
+use pannier_model::artifact_source::Getter;
+use pannier_util::go_duration;
 
 /// Attempts for one download. Further attempts depend on the task's restart policy.
 const MAX_ATTEMPTS: u32 = 3;

@@ -20,10 +20,10 @@ use tokio::process::Command;
 
 use crate::confine::confine;
 use crate::error::Problem;
-use crate::images::download::is_loopback;
-use crate::images::text;
 use crate::netrc::{self, Login};
 use crate::plan::decode;
+use pannier_images::download::is_loopback;
+use pannier_images::text;
 
 /// Variables of the agent's environment that `git` always gets.
 const PASSED_ON: [&str; 3] = ["PATH", "SSL_CERT_FILE", "SSL_CERT_DIR"];

@@ -9,8 +9,8 @@ use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Client, Url};
 
 use crate::error::Problem;
-use crate::images::download::{self, ClientOptions, DownloadError, is_loopback};
 use crate::netrc::{self, Login};
+use pannier_images::download::{self, ClientOptions, DownloadError, is_loopback};
 
 /// How long a server may send nothing before the request fails.
 const INACTIVITY: Duration = Duration::from_secs(60);

@@ -9,7 +9,7 @@
 //! | `checksum` | verifies the content before it is unpacked |
 //! | [`place`] | the child process that writes into the allocation's directory |
 //!
-//! Downloads and the protection against hostile archives are shared with container images (`images::download`, `images::unpack`).
+//! Downloads and the protection against hostile archives are shared with container images (`pannier_images::download`, `pannier_images::unpack`).
 
 mod checksum;
 mod confine;
@@ -25,10 +25,6 @@ mod placer;
 mod plan;
 mod s3;
 mod scratch;
-
-use pannier_images as images;
-use pannier_model as model;
-use pannier_util as util;
 
 pub use error::ArtifactError;
 pub use fetch::{Destination, Downloaded, Fetcher, Request};

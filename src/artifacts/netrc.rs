@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use reqwest::Url;
 
-use crate::images::text;
+use pannier_images::text;
 
 #[derive(Default)]
 pub struct Login {

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::util::settings;
-use crate::util::settings::absolute_paths;
+use pannier_util::settings;
+use pannier_util::settings::absolute_paths;
 
 const HALF_AN_HOUR: Duration = Duration::from_secs(30 * 60);
 

@@ -8,10 +8,10 @@ use std::path::{Component, Path, PathBuf};
 
 use reqwest::Url;
 
-use crate::model::artifact_checksum::ArtifactChecksum;
-use crate::model::artifact_source::{ArtifactSource, Getter};
 use crate::place::Content;
 use crate::s3;
+use pannier_model::artifact_checksum::ArtifactChecksum;
+use pannier_model::artifact_source::{ArtifactSource, Getter};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use crate::util::random::random_u128;
+use pannier_util::random::random_u128;
 
 /// A directory that is removed when this is dropped.
 pub struct Scratch(PathBuf);

@@ -8,9 +8,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use super::Secret;
-use crate::model::security::{Digest, JoinToken, Role};
-use crate::util::clock::Timestamp;
-use crate::util::random::random_u128;
+use pannier_model::security::{Digest, JoinToken, Role};
+use pannier_util::clock::Timestamp;
+use pannier_util::random::random_u128;
 
 const PREFIX: &str = "pannier-join";
 

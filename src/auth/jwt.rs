@@ -9,10 +9,10 @@ use ring::signature::{ED25519, Ed25519KeyPair, RsaKeyPair, UnparsedPublicKey};
 use serde::{Deserialize, Serialize};
 
 use super::key::{ED_DSA, KeyError, RS256};
-use crate::model::signing_key::SigningKey;
-use crate::model::workload_identity::Algorithm;
-use crate::model::{AllocId, Text};
-use crate::util::clock::Timestamp;
+use pannier_model::signing_key::SigningKey;
+use pannier_model::workload_identity::Algorithm;
+use pannier_model::{AllocId, Text};
+use pannier_util::clock::Timestamp;
 
 /// The claims about a workload. Their names are Nomad's.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +67,7 @@ impl Audience {
 mod alloc_id {
     use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
 
-    use crate::model::AllocId;
+    use pannier_model::AllocId;
 
     pub fn serialize<S: Serializer>(id: &AllocId, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(id)

@@ -8,9 +8,9 @@ use rsa::pkcs1::EncodeRsaPrivateKey as _;
 use rsa::rand_core::{CryptoRng, RngCore};
 use serde::{Deserialize, Serialize};
 
-use crate::model::signing_key::{KeyId, RsaKey, Seed, SigningKey};
-use crate::util::clock::Timestamp;
-use crate::util::random::random_u128;
+use pannier_model::signing_key::{KeyId, RsaKey, Seed, SigningKey};
+use pannier_util::clock::Timestamp;
+use pannier_util::random::random_u128;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {

@@ -1,9 +1,6 @@
 //! Secrets for authentication. The cluster stores only hashes of join tokens and of the operator's token. The leader creates the key that
-//! signs identity tokens if the state has none (see [`crate::model::signing_key`] for how it is stored), and the cluster publishes its
+//! signs identity tokens if the state has none (see [`pannier_model::signing_key`] for how it is stored), and the cluster publishes its
 //! public half.
-
-use pannier_model as model;
-use pannier_util as util;
 
 mod join_token;
 pub mod jwt;

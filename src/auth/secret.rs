@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use sha2::{Digest as _, Sha256};
 
-use crate::model::security::Digest;
+use pannier_model::security::Digest;
 
 /// Shown once, to its owner. `Debug` and errors never show it.
 #[derive(Clone, PartialEq, Eq)]

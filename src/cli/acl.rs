@@ -8,7 +8,7 @@ use super::exit::{Exit, Outcome};
 use super::output::{print, print_json};
 use super::style::Style;
 use super::table::{Pairs, Table};
-use crate::api::types::acl::AclToken;
+use pannier_api::types::acl::AclToken;
 
 /// The name that Nomad gives to the first token.
 const FIRST_TOKEN: &str = "Bootstrap Token";

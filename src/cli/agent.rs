@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::util::settings::HiddenText;
+use pannier_util::settings::HiddenText;
 
 /// Run an agent: a server, a node, or both
 ///

@@ -64,7 +64,7 @@ mod tests {
     use clap::CommandFactory as _;
 
     use super::*;
-    use crate::cli::Cli;
+    use crate::Cli;
 
     /// What bash offers for the last word of a line.
     fn offered(line: &str) -> String {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::alloc::tail;
 use super::failures::plural;
 use super::style::{Paint, Style, printable};
-use crate::api::client::{Client, LogRequest};
-use crate::api::types::job::{JobCondition, JobProblem};
+use pannier_api::client::{Client, LogRequest};
+use pannier_api::types::job::{JobCondition, JobProblem};
 
 /// Number of lines shown from a failing task's standard error.
 const LINES: usize = 3;

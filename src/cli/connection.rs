@@ -8,8 +8,8 @@ use super::argv;
 use super::exit::Outcome;
 use super::output::note;
 use super::style::Style;
-use crate::api::ROOT_SOCKET;
-use crate::api::client::{Address, Client, ClientError, ClientOptions, Tls, TlsOptions, Token};
+use pannier_api::ROOT_SOCKET;
+use pannier_api::client::{Address, Client, ClientError, ClientOptions, Tls, TlsOptions, Token};
 
 const DEFAULT_ADDRESS: &str = "http://127.0.0.1:4646";
 

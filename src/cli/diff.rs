@@ -1,8 +1,8 @@
 //! Renders a job diff as an indented tree of added, removed and edited fields. Fields have their jobspec names.
 
 use super::style::{Paint, Style, printable};
-pub use crate::api::types::diff::JobDiff;
-use crate::api::types::diff::{FieldDiff, ObjectDiff, jobspec_name, readable};
+pub use pannier_api::types::diff::JobDiff;
+use pannier_api::types::diff::{FieldDiff, ObjectDiff, jobspec_name, readable};
 
 /// Blocks whose keys are chosen by the job's author. These keys are shown unchanged.
 const NAMED_BY_AUTHOR: [&str; 6] = ["Config", "Env", "GetterHeaders", "GetterOptions", "Header", "Volumes"];

@@ -9,8 +9,8 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::exit::{Exit, Outcome};
 use super::output::print;
-use crate::jobspec::schema::reference;
-use crate::manual::{self, PAGES, Page, Readers};
+use pannier_jobspec::schema::reference;
+use pannier_manual::{PAGES, Page, Readers};
 
 /// Read the manual
 #[derive(Args)]
@@ -38,7 +38,7 @@ impl DocsArgs {
             show(&reference::page())?;
             return Ok(Exit::Ok);
         }
-        match manual::find(&topic) {
+        match pannier_manual::find(&topic) {
             Ok(page) => show(page.text)?,
             Err(missing) if missing.near.is_empty() => bail!("the manual has no page {topic:?}; `pannier docs` lists all pages"),
             Err(missing) => bail!("the manual has no page {topic:?}; similar pages:\n{}", titles(missing.near)),

@@ -4,8 +4,8 @@ use clap::CommandFactory as _;
 use clap::error::ErrorKind;
 
 use super::*;
-use crate::cli::{Cli, argv};
-use crate::jobspec::{self, VariableSources};
+use crate::{Cli, argv};
+use pannier_jobspec::VariableSources;
 
 const README: &str = include_str!("../../README.md");
 
@@ -75,9 +75,9 @@ fn jobs_in_the_manual_are_valid() {
             }
             count += 1;
             let at = format!("{name}.md:{line}");
-            let parsed = jobspec::parse_hcl(&source, &at, &VariableSources::default());
+            let parsed = pannier_jobspec::parse_hcl(&source, &at, &VariableSources::default());
             let parsed = parsed.unwrap_or_else(|problems| panic!("{}", problems[0].render(false)));
-            let problems = [parsed.warnings.clone(), parsed.locate(&jobspec::validate(&parsed.job))].concat();
+            let problems = [parsed.warnings.clone(), parsed.locate(&pannier_jobspec::validate(&parsed.job))].concat();
             assert!(problems.is_empty(), "{at}: {}", problems[0].render(false));
         }
     }

@@ -10,9 +10,9 @@ use super::progress::short;
 use super::style::Style;
 use super::table::{Cell, Pairs, section};
 use super::{failures, follow, resolve, time};
-use crate::api::client::{Indexed, Rows};
-use crate::api::types::evaluation::{EvalDeleteRequest, Evaluation};
-use crate::util::clock::Timestamp;
+use pannier_api::client::{Indexed, Rows};
+use pannier_api::types::evaluation::{EvalDeleteRequest, Evaluation};
+use pannier_util::clock::Timestamp;
 
 #[derive(Subcommand)]
 pub enum EvalCommand {

@@ -8,10 +8,10 @@ use tokio::time::{Instant, timeout};
 use super::progress::{Line, short};
 use super::style::printable;
 use super::time;
-use crate::api::client::Client;
-use crate::api::types::check::CheckResult;
-use crate::api::types::deployment::{Deployment, DeploymentState};
-use crate::util::clock::Timestamp;
+use pannier_api::client::Client;
+use pannier_api::types::check::CheckResult;
+use pannier_api::types::deployment::{Deployment, DeploymentState};
+use pannier_util::clock::Timestamp;
 
 /// Time between two looks at the checks. A check is reported if it fails at two of them in a row: most checks fail while a program starts.
 const INTERVAL: Duration = Duration::from_secs(2);

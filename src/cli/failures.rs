@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::types::allocation::AllocationMetric;
+use pannier_api::types::allocation::AllocationMetric;
 
 /// One paragraph for each group, with indented reasons.
 pub fn render(failed: &BTreeMap<String, AllocationMetric>) -> String {

@@ -10,8 +10,8 @@ use clap::{ArgAction, Args};
 use super::exit::{Exit, Outcome};
 use super::jobspec_input::read_source;
 use super::output::print;
-use crate::jobspec::format::format;
-use crate::util::text_file;
+use pannier_jobspec::format::format;
+use pannier_util::text_file;
 
 const EXTENSIONS: [&str; 3] = ["hcl", "nomad", "pannier"];
 

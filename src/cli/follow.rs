@@ -13,11 +13,11 @@ use super::output::print;
 use super::progress::{Line, Progress, deployment_ended_or_waits, evaluation_ended, is_unplaced, lacks_only_capacity, settled};
 use super::style::Style;
 use super::time;
-use crate::api::client::{Client, Indexed};
-use crate::api::types::deployment::{Deployment, DeploymentState};
-use crate::api::types::evaluation::Evaluation;
-use crate::api::types::job::{JobCondition, JobProblem};
-use crate::util::clock::Timestamp;
+use pannier_api::client::{Client, Indexed};
+use pannier_api::types::deployment::{Deployment, DeploymentState};
+use pannier_api::types::evaluation::Evaluation;
+use pannier_api::types::job::{JobCondition, JobProblem};
+use pannier_util::clock::Timestamp;
 
 /// Duration of a blocking query.
 const WAIT: Duration = Duration::from_secs(30);
@@ -291,8 +291,8 @@ async fn next_index<T>(asked: u64, answer: &Indexed<T>) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::client::ClientOptions;
-    use crate::api::client::loopback::{Answer, agent};
+    use pannier_api::client::ClientOptions;
+    use pannier_api::client::loopback::{Answer, agent};
 
     async fn follow(answer: fn(&str) -> Answer) -> Outcome {
         let (address, _) = agent(answer).await;

@@ -10,7 +10,7 @@ use super::exit::{Exit, Outcome};
 use super::output::{print, print_json};
 use super::resolve;
 use super::table::Table;
-use crate::api::types::images::{ImageImportRequest, NodeImage};
+use pannier_api::types::images::{ImageImportRequest, NodeImage};
 
 /// Number of characters shown of an image id, as in Docker's lists.
 const SHOWN_ID: usize = 12;

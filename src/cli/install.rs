@@ -12,8 +12,8 @@ use super::completion::{SupportedShell, script};
 use super::connection::Connection;
 use super::exit::{Exit, Outcome};
 use super::output::print;
-use crate::util::go_duration;
-use crate::util::settings::HiddenText;
+use pannier_util::go_duration;
+use pannier_util::settings::HiddenText;
 
 /// Install the agent as a service of this machine, start it, and wait until it is ready
 ///
@@ -176,7 +176,7 @@ impl InstallArgs {
         let from_environment = || std::env::var("PANNIER_JOIN_TOKEN").ok().filter(|_| !self.join.is_empty());
         let Some(text) = self.token.as_ref().map(|text| text.0.clone()).or_else(from_environment) else { return Ok(None) };
         let text = match text.strip_prefix('@') {
-            Some(path) => crate::util::text_file::read(path).with_context(|| format!("-token @{path}"))?,
+            Some(path) => pannier_util::text_file::read(path).with_context(|| format!("-token @{path}"))?,
             None => text,
         };
         Ok(Some(text.trim().to_owned()).filter(|text| !text.is_empty()))

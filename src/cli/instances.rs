@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::types::allocation::AllocationListStub;
+use pannier_api::types::allocation::AllocationListStub;
 
 /// The newest allocation of each instance. System and sysbatch jobs have one instance per node, all with the same name.
 pub fn newest_per_instance(rows: &[AllocationListStub]) -> Vec<&AllocationListStub> {

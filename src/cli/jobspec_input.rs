@@ -10,12 +10,12 @@ use serde_json::Value;
 
 use super::local_files::LocalFiles;
 use super::output::note;
-use crate::api::client::Client;
-use crate::api::types::job::JobSubmission;
-use crate::jobspec::{self, Diagnostic, KeptVariables, Severity, VariableFile, VariableSources};
-use crate::model::Job;
-use crate::util::shell::quoted;
-use crate::util::text_file;
+use pannier_api::client::Client;
+use pannier_api::types::job::JobSubmission;
+use pannier_jobspec::{Diagnostic, KeptVariables, Severity, VariableFile, VariableSources};
+use pannier_model::Job;
+use pannier_util::shell::quoted;
+use pannier_util::text_file;
 
 /// A longer source is not stored with the job.
 const MAX_SOURCE_BYTES: usize = 1_000_000;
@@ -94,10 +94,10 @@ pub fn read(args: &JobspecArgs, namespace: Option<&str>) -> anyhow::Result<Jobsp
     let is_json = args.json || is_api_job(&source);
     let name = if args.path == "-" { "<stdin>" } else { &args.path };
     let parsed = if is_json {
-        jobspec::json::job_from_slice(source.as_bytes(), name)
+        pannier_jobspec::json::job_from_slice(source.as_bytes(), name)
     } else {
         let variables = VariableSources { env, files, flags, lenient: !args.hcl2_strict };
-        jobspec::parse(&jobspec::Input { source: &source, file: name, variables: &variables, files: Some(&LocalFiles) })
+        pannier_jobspec::parse(&pannier_jobspec::Input { source: &source, file: name, variables: &variables, files: Some(&LocalFiles) })
     };
     let mut parsed = parsed.map_err(|problems| match other_tool(&source) {
         Some((tool, page)) => {
@@ -109,7 +109,7 @@ pub fn read(args: &JobspecArgs, namespace: Option<&str>) -> anyhow::Result<Jobsp
     if let Some(namespace) = namespace.filter(|name| !names_namespace && *name != "*") {
         parsed.job.key.namespace = namespace.into();
     }
-    let located = parsed.locate(&jobspec::validate(&parsed.job));
+    let located = parsed.locate(&pannier_jobspec::validate(&parsed.job));
     let (mut errors, warnings): (Vec<_>, Vec<_>) = located.into_iter().partition(|problem| problem.severity == Severity::Error);
     if !errors.is_empty() {
         // An unknown field is only a warning, but a misspelt one is often the reason.
@@ -125,7 +125,7 @@ pub fn read(args: &JobspecArgs, namespace: Option<&str>) -> anyhow::Result<Jobsp
     let format = if is_json { "json" } else { "hcl2" }.to_owned();
     let KeptVariables { flags: variable_flags, text: variables } = parsed.variables;
     let submission = (source.len() <= MAX_SOURCE_BYTES).then_some(JobSubmission { source, format, variable_flags, variables });
-    Ok(JobspecInput { job: jobspec::json::job_to_value(&parsed.job), model: parsed.job, submission, printed })
+    Ok(JobspecInput { job: pannier_jobspec::json::job_to_value(&parsed.job), model: parsed.job, submission, printed })
 }
 
 /// Detects the YAML of Kubernetes or Docker Compose in a text that is no valid job. Returns the tool's name and the manual page about it.

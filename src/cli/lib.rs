@@ -1,15 +1,7 @@
 //! The command line, with Nomad's commands and flags. Each top-level command has its own module.
 //!
-//! Commands talk to an agent only through `api::client`. Each command parses its flags into an `...Args` struct, fetches data, renders it
+//! Commands talk to an agent only through `pannier_api::client`. Each command parses its flags into an `...Args` struct, fetches data, renders it
 //! with a pure function, and returns an `exit::Exit`. [`main`] is the entry point.
-
-use crate as cli;
-use pannier_api as api;
-use pannier_jobspec as jobspec;
-use pannier_manual as manual;
-use pannier_model as model;
-use pannier_template as template;
-use pannier_util as util;
 
 mod acl;
 mod agent;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow};
 
-use crate::jobspec::FileAccess;
+use pannier_jobspec::FileAccess;
 
 /// Limit for listing a directory tree. A jobspec that lists a larger tree is most likely a mistake.
 const MAX_FILES: usize = 100_000;

@@ -10,7 +10,7 @@ use super::connection::Connection;
 use super::exit::{Exit, Outcome};
 use super::output::{print, print_json, show};
 use super::table::{Pairs, Table};
-use crate::api::types::namespace::Namespace;
+use pannier_api::types::namespace::Namespace;
 
 #[derive(Subcommand)]
 pub enum NamespaceCommand {

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::style::printable;
 use super::{failures, task_errors};
-use crate::api::types::allocation::AllocationListStub;
-use crate::api::types::deployment::Deployment;
-use crate::api::types::evaluation::Evaluation;
-use crate::api::types::job::JobProblem;
+use pannier_api::types::allocation::AllocationListStub;
+use pannier_api::types::deployment::Deployment;
+use pannier_api::types::evaluation::Evaluation;
+use pannier_api::types::job::JobProblem;
 
 const SHORT_ID_LENGTH: usize = 8;
 
@@ -190,7 +190,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::api::types::deployment::DeploymentState;
+    use pannier_api::types::deployment::DeploymentState;
 
     fn details(lines: Vec<Line>) -> Vec<String> {
         lines

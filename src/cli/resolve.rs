@@ -4,7 +4,7 @@ use anyhow::{anyhow, bail};
 
 use super::connection::Session;
 use super::stdin;
-use crate::api::client::{Client, ClientError, Rows};
+use pannier_api::client::{Client, ClientError, Rows};
 
 const UUID_LENGTH: usize = 36;
 const MIN_PREFIX_LENGTH: usize = 2;

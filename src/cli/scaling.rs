@@ -8,7 +8,7 @@ use super::exit::{Exit, Outcome};
 use super::output::show;
 use super::progress::short;
 use super::table::{Pairs, Table};
-use crate::api::types::scale::ScalingPolicyListStub;
+use pannier_api::types::scale::ScalingPolicyListStub;
 
 #[derive(Subcommand)]
 pub enum ScalingCommand {

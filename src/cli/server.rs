@@ -7,7 +7,7 @@ use super::exit::{Exit, Outcome};
 use super::output::{note, print, print_json};
 use super::resolve;
 use super::table::{Cell, Table};
-use crate::api::types::agent::{AgentMember, ServerMembers};
+use pannier_api::types::agent::{AgentMember, ServerMembers};
 
 #[derive(Subcommand)]
 pub enum ServerCommand {
@@ -134,7 +134,7 @@ fn is_leader(member: &AgentMember, leader: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::style::Style;
+    use crate::style::Style;
 
     #[test]
     fn the_leader_is_found_by_its_rpc_address() {

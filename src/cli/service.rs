@@ -7,7 +7,7 @@ use super::exit::{Exit, Outcome};
 use super::output::{print, print_json};
 use super::progress::short;
 use super::table::{Cell, Table};
-use crate::api::types::service::{ServiceListStub, ServiceRegistration};
+use pannier_api::types::service::{ServiceListStub, ServiceRegistration};
 
 #[derive(Subcommand)]
 pub enum ServiceCommand {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::types::task::TaskState;
-use crate::model::event_kind::is_routine;
+use pannier_api::types::task::TaskState;
+use pannier_model::event_kind::is_routine;
 
 /// The newest event that explains the failure, such as `task "web": Terminated: Exit Code: 1`.
 pub fn newest(states: &BTreeMap<String, TaskState>) -> Option<String> {

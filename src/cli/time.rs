@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 const NEVER: &str = "N/A";
 const UNITS: [(&str, u64); 5] = [("y", 31_536_000), ("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1)];

@@ -6,7 +6,7 @@ use super::connection::Connection;
 use super::exit::{Exit, Outcome};
 use super::output::{note, print, print_json};
 use super::table::Table;
-use crate::api::types::operator::JoinTokenRequest;
+use pannier_api::types::operator::JoinTokenRequest;
 
 #[derive(Subcommand)]
 pub enum TokenCommand {

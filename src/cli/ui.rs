@@ -11,7 +11,7 @@ use super::connection::{Connection, Session};
 use super::exit::{Exit, Outcome};
 use super::output::{note, print};
 use super::resolve;
-use crate::api::client::{Address, ApiRequest, UiProxy};
+use pannier_api::client::{Address, ApiRequest, UiProxy};
 
 /// Open the web interface in a browser, or print its address
 #[derive(Args)]

@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::exit::{Exit, Outcome};
 use super::output::print;
-use crate::util::version::VERSION;
+use pannier_util::version::VERSION;
 
 /// Print the version
 #[derive(Args)]

@@ -18,10 +18,10 @@ use super::instances::newest_per_instance;
 use super::output::{is_closed_pipe, note, print, print_json};
 use super::progress::short;
 use super::table::{Cell, Table};
-use crate::api::types::allocation::AllocationListStub;
-use crate::api::types::job::JobCondition;
-use crate::api::types::task::TaskState;
-use crate::util::go_duration;
+use pannier_api::types::allocation::AllocationListStub;
+use pannier_api::types::job::JobCondition;
+use pannier_api::types::task::TaskState;
+use pannier_util::go_duration;
 
 /// How long to ask for the state of a job after the timeout.
 const LAST_ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -181,7 +181,7 @@ fn table(results: &[TaskResult]) -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::types::job::JobProblem;
+    use pannier_api::types::job::JobProblem;
 
     #[test]
     fn a_job_has_ended_when_no_retry_is_pending() {

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::Catalogue;
 use crate::question::Question;
-use crate::util::go_duration;
+use pannier_util::go_duration;
 
 const DEFAULT_WAIT: Duration = Duration::from_secs(300);
 const MAX_WAIT: Duration = Duration::from_secs(600);

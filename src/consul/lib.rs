@@ -11,8 +11,6 @@
 //! | `/v1/health/service/:name`, `/checks/:name`, `/state/:state` | the same with the status of their checks |
 //! | `/v1/kv/…` | always "no such key" |
 
-use pannier_util as util;
-
 mod answers;
 mod blocking;
 mod local;

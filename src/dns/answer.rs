@@ -15,7 +15,7 @@ use domain::rdata::{A, Aaaa, Cname, Ns, Ptr, Soa, Srv};
 use crate::catalogue::{Host, NodeRecord, ServiceAddress};
 use crate::names::hex;
 use crate::query::{MAX_DATAGRAM_SIZE, Query};
-use crate::util::random::split_mix;
+use pannier_util::random::split_mix;
 
 /// Size of an OPT record without options.
 const OPT_SIZE: usize = 11;

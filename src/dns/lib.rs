@@ -24,8 +24,6 @@
 //! | `relay` | a name server in another process, which outlives the resolver |
 //! | `server` | UDP and TCP |
 
-use pannier_util as util;
-
 mod answer;
 mod cache;
 mod catalogue;

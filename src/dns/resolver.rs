@@ -17,7 +17,7 @@ use crate::name_servers::NameServers;
 use crate::names::{self, Asked, Owner};
 use crate::query::{Query, Refusal, Transport};
 use crate::upstream::Upstream;
-use crate::util::random::{random_u128, split_mix};
+use pannier_util::random::{random_u128, split_mix};
 
 /// Settings of a [`Resolver`].
 #[derive(Clone, Debug)]

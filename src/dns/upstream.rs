@@ -21,7 +21,7 @@ use crate::answer::{self, host_name};
 use crate::name_servers::{Current, NameServers};
 use crate::query::{Query, Transport};
 use crate::resolver::Settings;
-use crate::util::random::random_u128;
+use pannier_util::random::random_u128;
 
 /// A datagram is sent again after this time without an answer.
 const REPEAT: Duration = Duration::from_millis(1500);

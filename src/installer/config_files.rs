@@ -5,8 +5,8 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::jobspec::config_from_hcl;
-use crate::util::text_file;
+use pannier_jobspec::config_from_hcl;
+use pannier_util::text_file;
 
 const DEFAULT_DATA_DIR: &str = "/var/lib/pannier";
 

@@ -3,9 +3,6 @@
 //! [`plan`] creates a list of steps, [`transaction`] applies them and can roll them back, and [`service`] starts the agent and waits until
 //! it is ready. `-dry-run` prints the list. `-root` applies it to a directory, such as the mounted image of a machine.
 
-use pannier_jobspec as jobspec;
-use pannier_util as util;
-
 mod config_files;
 mod error;
 mod machine;

@@ -212,7 +212,7 @@ fn first_start(options: &InstallOptions, machine: &Machine, data_dir: &Path) -> 
 /// Copies a file of `-config` to the configuration directory.
 fn copy_config(path: &Path) -> Result<Step, InstallError> {
     let name = path.file_name().filter(|name| *name != SETTINGS);
-    let is_config = crate::util::text_file::has_extension(path, &["hcl", "json"]);
+    let is_config = pannier_util::text_file::has_extension(path, &["hcl", "json"]);
     let name = name.filter(|_| is_config).ok_or_else(|| InstallError::ConfigName(path.to_owned()))?;
     let content = std::fs::read(path).map_err(InstallError::file(path))?;
     Ok(Step::file(Path::new(CONFIG_DIR).join(name), content, 0o600))

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::error::InstallError;
 use crate::machine::Manager;
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 const SERVICE: &str = "pannier";
 /// The number of log lines in the error of an agent that does not start.

@@ -11,9 +11,9 @@ use super::json::types::{
     ApiJob, ApiLogConfig, ApiMigrate, ApiReschedule, ApiResources, ApiRestart, ApiService, ApiTask, ApiTaskGroup, ApiUpdate,
 };
 use super::validate::Problem;
-use crate::model::JobType;
-use crate::model::policy::{MigrateStrategy, ReschedulePolicy, RestartPolicy, UpdateStrategy};
-use crate::model::task::LogConfig;
+use pannier_model::JobType;
+use pannier_model::policy::{MigrateStrategy, ReschedulePolicy, RestartPolicy, UpdateStrategy};
+use pannier_model::task::LogConfig;
 
 /// Takes a field's value from somewhere else where there is none.
 macro_rules! fill {

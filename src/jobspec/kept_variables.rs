@@ -57,7 +57,7 @@ fn assignments(file: &VariableFile) -> Option<Vec<(String, String)>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jobspec::{Input, parse};
+    use crate::{Input, parse};
 
     const SOURCE: &str = r#"
 variable "image" { type = string }
@@ -80,7 +80,7 @@ job "x" {
         VariableFile { name: name.to_owned(), text: text.to_owned() }
     }
 
-    fn read(sources: &VariableSources) -> crate::jobspec::Parsed {
+    fn read(sources: &VariableSources) -> crate::Parsed {
         let parsed = parse(&Input { source: SOURCE, file: "x.hcl", variables: sources, files: None });
         parsed.unwrap_or_else(|problems| panic!("{}", problems[0].render(false)))
     }

@@ -4,11 +4,6 @@
 //! into it, JSON is read into it, then `defaults` fills in what was left out and `json::into_model` makes the
 //! model of it. [`validate()`] judges the model, wherever it came from. Pure: no file, clock or network.
 
-use crate as jobspec;
-use pannier_model as model;
-use pannier_template as template;
-use pannier_util as util;
-
 mod config;
 mod decode;
 mod defaults;
@@ -44,9 +39,9 @@ use self::decode::{Decoder, Spans};
 use self::diagnostic::{Origin, Position, Report, Source};
 use self::hcl::variables::Variables;
 use self::hcl::{EvalError, Meter, Scope};
-use crate::model::Job;
-use crate::util::suggest::did_you_mean;
-use crate::util::text_file;
+use pannier_model::Job;
+use pannier_util::suggest::did_you_mean;
+use pannier_util::text_file;
 
 /// The largest jobspec that is looked at, in bytes.
 pub const MAX_SOURCE: usize = 1 << 20;

@@ -12,8 +12,8 @@ use serde::forward_to_deserialize_any;
 use serde_json::{Error, Value};
 use serde_path_to_error::{Segment, Track};
 
-use crate::util::settings::{Merged, Setting};
-use crate::util::suggest::did_you_mean;
+use pannier_util::settings::{Merged, Setting};
+use pannier_util::suggest::did_you_mean;
 
 /// A step in the path to a value.
 #[derive(Clone, Debug, PartialEq, Eq)]

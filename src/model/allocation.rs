@@ -10,7 +10,7 @@ use super::compact::{BoxedDefault, StaticDefault, ThinVec};
 use super::endpoint::Endpoints;
 use super::plan::PlacementMetrics;
 use super::{AllocId, Ask, AssignedDevice, AssignedPort, DeploymentId, EvalId, JobRef, NodeId, TaskEvent, Text};
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// There may be a million allocations, so rows are small. A field that most rows do not need takes only a pointer,
 /// texts are shared between rows, and so is everything that allocations placed together have in common. The common

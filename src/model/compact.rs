@@ -142,8 +142,8 @@ impl<'de, T: StaticDefault + Deserialize<'de>> Deserialize<'de> for BoxedDefault
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::AllocId;
-    use crate::model::allocation::History;
+    use crate::AllocId;
+    use crate::allocation::History;
 
     #[test]
     fn nothing_costs_a_pointer_and_equals_nothing() {

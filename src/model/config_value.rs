@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::util::go_duration;
+use pannier_util::go_duration;
 
 /// How deep lists and maps may nest when they are decoded. Parsers of text stop well before that (JSON at 128). Encoded bytes have no
 /// such parser, and two bytes are enough for a level.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::plan::PlacementMetrics;
 use super::{DeploymentId, EvalId, JobKey, JobType, NodeId, Text};
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Evaluation {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::allocation::Common;
 use super::policy::{DisconnectStrategy, ReschedulePolicy, RestartPolicy};
 use super::*;
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// A registrable job of one group `web` with one `mock_driver` task.
 pub fn job(id: &str, job_type: JobType, count: u32) -> Job {

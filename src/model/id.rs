@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::util::random::{derive_in_a_row, derive_u128, random_u128};
+use pannier_util::random::{derive_in_a_row, derive_u128, random_u128};
 
 /// A shared immutable string. The same names occur in thousands of rows.
 pub type Text = Arc<str>;

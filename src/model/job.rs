@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::policy::UpdateStrategy;
 use super::{Affinity, ConfigValue, Constraint, JobKey, JobRef, Spread, TaskGroup, Text};
-use crate::util::clock::Timestamp;
-use crate::util::cron;
+use pannier_util::clock::Timestamp;
+use pannier_util::cron;
 
 /// The most instances that the groups of a job may ask for together.
 pub const MAX_INSTANCES: u64 = 50_000;

@@ -6,10 +6,6 @@
 //! shift every later one. Persisted types therefore never use `skip_serializing_if`, `flatten` or untagged
 //! enums, and enums only ever grow at their end.
 
-#[cfg(test)]
-use crate as model;
-use pannier_util as util;
-
 pub mod allocation;
 pub mod artifact_checksum;
 pub mod artifact_source;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{NodeId, NodeResources, Text};
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// The attribute that describes a problem with the node's disk. It is missing if there is none.
 pub const DISK_PROBLEM: &str = "unique.storage.problem";

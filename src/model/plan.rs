@@ -13,7 +13,7 @@ use super::{
     AllocClientStatus, AllocDesiredStatus, AllocId, Ask, AssignedDevice, AssignedPort, Deployment, DeploymentId, DeploymentStatus, EvalId,
     Evaluation, JobRef, NodeId, Text,
 };
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Plan {

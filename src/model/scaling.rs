@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{ConfigValue, EvalId, Text};
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// Events kept per group (Nomad's `JobTrackedScalingEvents`).
 pub const TRACKED_EVENTS: usize = 20;

@@ -10,7 +10,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::{NodeId, Text, TokenId};
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// SHA-256.
 pub type Digest = [u8; 32];

@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// An Ed25519 key pair, and an RSA one once a workload has asked for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

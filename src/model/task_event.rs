@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 use serde::{Deserialize, Serialize};
 
 use super::{Text, event_kind};
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// An event of a task. Its content can be read like fields of the event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Text;
 use super::signing_key::KeyId;
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// The items of a variable, not encrypted.
 pub type Items = BTreeMap<String, String>;

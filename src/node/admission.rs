@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::alloc_runner::AllocView;
-use crate::model::fit::Usage;
-use crate::model::{AllocId, Allocation, Node};
-use crate::rpc::AssignmentBatch;
+use pannier_model::fit::Usage;
+use pannier_model::{AllocId, Allocation, Node};
+use pannier_rpc::AssignmentBatch;
 
 /// The allocations that take up resources on the node.
 #[derive(Clone, Debug, Default)]
@@ -62,9 +62,9 @@ impl Occupants {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{AllocDesiredStatus, Ask, MebiBytes};
-    use crate::node::testing;
-    use crate::rpc::Assignment;
+    use crate::testing;
+    use pannier_model::{AllocDesiredStatus, Ask, MebiBytes};
+    use pannier_rpc::Assignment;
 
     fn holding(name: &str, memory: u64, desired: AllocDesiredStatus) -> Assignment {
         let mut assignment = testing::assignment(name);

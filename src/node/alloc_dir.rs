@@ -14,9 +14,9 @@ use std::path::{Component, Path, PathBuf};
 use nix::libc;
 
 use super::secrets_dir;
-use crate::model::{AllocId, MebiBytes};
-use crate::runtime::driver::FileView;
-use crate::runtime::shim::plan::Credentials;
+use pannier_model::{AllocId, MebiBytes};
+use pannier_runtime::driver::FileView;
+use pannier_runtime::shim::plan::Credentials;
 
 /// Name of the shared directory. No task may have this name.
 pub const SHARED: &str = "alloc";

@@ -12,15 +12,15 @@ use arc_swap::ArcSwapOption;
 use tokio::sync::Notify;
 
 use super::cni_args;
-use crate::model::network::{self, NetworkMode};
-use crate::model::node::NETWORK_PROBLEM;
-use crate::model::{AllocId, Allocation, AssignedPort, Node, Task, TaskGroup};
-use crate::network::{
+use crate::config::NetworkServices;
+use pannier_model::network::{self, NetworkMode};
+use pannier_model::node::NETWORK_PROBLEM;
+use pannier_model::{AllocId, Allocation, AssignedPort, Node, Task, TaskGroup};
+use pannier_network::{
     AllocNetwork, Dns, Guest, GuestRequest, Mode, NetworkConfig, NetworkError, NetworkManager, NetworkRequest, PortMapping, write_hosts,
     write_resolv_conf,
 };
-use crate::node::config::NetworkServices;
-use crate::runtime::driver::{GuestNetwork, TaskDriver, TaskNetwork};
+use pannier_runtime::driver::{GuestNetwork, TaskDriver, TaskNetwork};
 
 /// The length of a host name that is made of an allocation's id.
 const HOST_NAME_LENGTH: usize = 12;
@@ -131,11 +131,11 @@ fn mappings(port: &AssignedPort, inside: u16) -> Vec<PortMapping> {
 }
 
 pub fn resolver(dns: &network::Dns) -> Result<Dns, AllocNetworkError> {
-    let parse = |server: &crate::model::Text| {
+    let parse = |server: &pannier_model::Text| {
         let invalid = |_| AllocNetworkError::Invalid(format!("the group's dns server {server:?} is not an IP address"));
         server.parse::<IpAddr>().map_err(invalid)
     };
-    let texts = |texts: &[crate::model::Text]| texts.iter().map(ToString::to_string).collect();
+    let texts = |texts: &[pannier_model::Text]| texts.iter().map(ToString::to_string).collect();
     Ok(Dns {
         servers: dns.servers.iter().map(parse).collect::<Result<_, _>>()?,
         searches: texts(&dns.searches),
@@ -156,7 +156,7 @@ pub struct AttachedNetwork {
 impl AttachedNetwork {
     /// As if it had been made.
     pub fn sample(plan: NetworkPlan) -> Self {
-        let interface = crate::network::Interface {
+        let interface = pannier_network::Interface {
             name: "eth0".to_owned(),
             address: Ipv4Addr::new(172, 26, 64, 2).into(),
             address_v6: None,
@@ -290,8 +290,8 @@ fn remove_files(dir: &Path) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Network, Port};
-    use crate::node::testing;
+    use crate::testing;
+    use pannier_model::{Network, Port};
 
     fn port(label: &str, value: u16, to: u16) -> AssignedPort {
         AssignedPort { label: label.into(), value, to, host_ip: "10.0.0.7".into(), shared: false }

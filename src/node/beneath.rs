@@ -12,7 +12,7 @@ use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat, openat2, renameat};
 use nix::sys::stat::{Mode, fchmod, fstat, mkdirat};
 use nix::unistd::{Gid, Uid, fchown};
 
-use crate::runtime::shim::plan::Credentials;
+use pannier_runtime::shim::plan::Credentials;
 
 const DIRECTORY_MODE: Mode = Mode::from_bits_truncate(0o755);
 

@@ -1,8 +1,8 @@
 //! The arguments that CNI plugins get for a group's network: those of its `cni` block, and those that name the allocation.
 
 use super::interpolate::Interpolation;
-use crate::model::{ConfigValue, TaskGroup};
-use crate::rpc::Assignment;
+use pannier_model::{ConfigValue, TaskGroup};
+use pannier_rpc::Assignment;
 
 /// A group has at most one network.
 const BLOCK: &str = "Networks[0].CNI";

@@ -9,10 +9,10 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use ipnet::IpNet;
 
-use crate::artifacts::ArtifactOptions;
-use crate::model::{DeviceGroup, HostVolume, MebiBytes, MegaHertz, Text};
-use crate::network::{NetworkConfig, NetworkError};
-use crate::node::devices::CDI_DIRS;
+use crate::devices::CDI_DIRS;
+use pannier_artifacts::ArtifactOptions;
+use pannier_model::{DeviceGroup, HostVolume, MebiBytes, MegaHertz, Text};
+use pannier_network::{NetworkConfig, NetworkError};
 
 #[derive(Clone, Debug)]
 pub struct NodeConfig {

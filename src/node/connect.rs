@@ -21,10 +21,10 @@ use tokio::time::{sleep, timeout};
 
 use super::alloc_network::AttachedNetwork;
 use super::followed_data::{FollowedData, Follower};
-use crate::model::connect::Upstream;
-use crate::model::{Allocation, TaskGroup};
-use crate::rpc::node_data::{Data, Subject};
-use crate::util::random::random_u128;
+use pannier_model::connect::Upstream;
+use pannier_model::{Allocation, TaskGroup};
+use pannier_rpc::node_data::{Data, Subject};
+use pannier_util::random::random_u128;
 
 /// How long to wait for an instance to accept a connection before trying another one.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -16,8 +16,8 @@ use super::alloc_dir::AllocDir;
 use super::alloc_runner::AllocMessage;
 use super::shared::Shared;
 use super::supervisor::Runners;
-use crate::isolation::disk_quota::Project;
-use crate::model::MebiBytes;
+use pannier_isolation::disk_quota::Project;
+use pannier_model::MebiBytes;
 
 const MEASURE_INTERVAL: Duration = Duration::from_secs(20);
 

@@ -7,8 +7,8 @@ use super::alloc_dir::AllocDir;
 use super::alloc_network::AttachedNetwork;
 use super::interpolate::Interpolation;
 use super::task_runner::secrets::TaskSecrets;
-use crate::model::{Allocation, AssignedDevice, AssignedPort, Job, MebiBytes, Node, Task, TaskGroup, Text};
-use crate::util::cpu_list;
+use pannier_model::{Allocation, AssignedDevice, AssignedPort, Job, MebiBytes, Node, Task, TaskGroup, Text};
+use pannier_util::cpu_list;
 
 /// Variables of the agent's environment that tasks never get: they are for the agent and its operator.
 const WITHHELD: [&str; 18] = [
@@ -113,7 +113,7 @@ impl EnvironmentSource<'_> {
 
     fn add_limits(&self, env: &mut BTreeMap<String, String>) {
         let resources = &self.task.resources;
-        let cpu = if resources.cores > 0 { crate::model::fit::compute_of_cores(self.node, resources.cores) } else { resources.cpu };
+        let cpu = if resources.cores > 0 { pannier_model::fit::compute_of_cores(self.node, resources.cores) } else { resources.cpu };
         let mut set = |name: &str, value: String| env.insert(name.to_owned(), value);
         set("NOMAD_CPU_LIMIT", cpu.0.to_string());
         if resources.cores > 0 {
@@ -218,11 +218,11 @@ fn join_host_port(host: &str, port: u16) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::job::Parameterized;
-    use crate::model::network::{Network, NetworkMode};
-    use crate::model::{AllocId, DeviceShare};
-    use crate::node::alloc_network::NetworkPlan;
-    use crate::node::testing;
+    use crate::alloc_network::NetworkPlan;
+    use crate::testing;
+    use pannier_model::job::Parameterized;
+    use pannier_model::network::{Network, NetworkMode};
+    use pannier_model::{AllocId, DeviceShare};
 
     fn build(change: impl FnOnce(&mut Job, &mut Allocation)) -> BTreeMap<String, String> {
         let mut job = testing::service_job("shop");

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use super::alloc_dir::{AllocDir, SHARED};
 use super::remote_disk;
 use super::shared::Shared;
-use crate::isolation::disk_quota::Project;
-use crate::model::AllocId;
-use crate::rpc::Assignment;
-use crate::runtime::driver::EventSink;
+use pannier_isolation::disk_quota::Project;
+use pannier_model::AllocId;
+use pannier_rpc::Assignment;
+use pannier_runtime::driver::EventSink;
 
 /// The type of the event for data that does not arrive.
 const MIGRATION_FAILED: &str = "Migration Failed";
@@ -103,8 +103,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::node::alloc_dir::TaskDirs;
-    use crate::node::testing;
+    use crate::alloc_dir::TaskDirs;
+    use crate::testing;
 
     #[test]
     fn data_moves_to_the_successor_once() {
@@ -115,7 +115,7 @@ mod tests {
         let mut assignment = testing::assignment_of(job);
         assert_eq!(predecessor(&assignment), None);
         Arc::make_mut(&mut assignment.allocation).history =
-            crate::model::allocation::History { previous: Some(AllocId(1)), ..Default::default() }.into();
+            pannier_model::allocation::History { previous: Some(AllocId(1)), ..Default::default() }.into();
         assert_eq!(predecessor(&assignment), Some(AllocId(1)));
 
         old.create_task("task", TaskDirs::SAMPLE).unwrap();

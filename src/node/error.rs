@@ -4,8 +4,8 @@ use std::io;
 use std::path::PathBuf;
 
 use super::journal::JournalError;
-use crate::model::AllocId;
-use crate::runtime::exec::ExecError;
+use pannier_model::AllocId;
+use pannier_runtime::exec::ExecError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {

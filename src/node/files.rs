@@ -11,7 +11,7 @@ use nix::sys::stat::Mode;
 
 use super::alloc_dir::{PRIVATE_DIRS, SHARED};
 use super::beneath;
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 #[derive(Debug, thiserror::Error)]
 pub enum FilesError {

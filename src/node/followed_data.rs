@@ -13,10 +13,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::model::NodeId;
-use crate::rpc::NodeLink;
-use crate::rpc::node_data::{Data, DataBatch, Followed, Subject};
-use crate::util::backoff::Backoff;
+use pannier_model::NodeId;
+use pannier_rpc::NodeLink;
+use pannier_rpc::node_data::{Data, DataBatch, Followed, Subject};
+use pannier_util::backoff::Backoff;
 
 const RETRY_BASE: Duration = Duration::from_millis(200);
 const RETRY_MAX: Duration = Duration::from_secs(10);

@@ -21,10 +21,10 @@ use super::shared::Shared;
 use super::stats::{self, HostStats};
 use super::supervisor::Runners;
 use super::task_api::TaskApi;
-use crate::model::{AllocId, MegaHertz, NodeId, TaskRunState, TaskState, Text};
-use crate::runtime::driver::TaskStats;
-use crate::runtime::exec::{ExecRequest, ExecSession};
-use crate::util::{blocking, signal};
+use pannier_model::{AllocId, MegaHertz, NodeId, TaskRunState, TaskState, Text};
+use pannier_runtime::driver::TaskStats;
+use pannier_runtime::exec::{ExecRequest, ExecSession};
+use pannier_util::{blocking, signal};
 
 /// At shutdown tasks get three times the longest kill timeout (leader, others, sidecars) and this much for everything around it.
 const KILL_MARGIN: Duration = Duration::from_secs(10);
@@ -69,7 +69,7 @@ impl NodeHandle {
     }
 
     /// The facts as last fingerprinted.
-    pub fn node(&self) -> Arc<crate::model::Node> {
+    pub fn node(&self) -> Arc<pannier_model::Node> {
         self.shared.node.load_full()
     }
 

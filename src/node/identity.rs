@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use super::error::NodeError;
-use crate::model::NodeId;
+use pannier_model::NodeId;
 
 const FILE: &str = "node-id";
 

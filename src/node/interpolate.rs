@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::{ConfigValue, Node, attributes};
+use pannier_model::{ConfigValue, Node, attributes};
 
 /// Resolves `${NAME}` and `${env["NAME"]}` from a task's environment, `${attr.x}`, `${node.x}` and `${meta.x}` from its node.
 /// Unknown references stay as written: they may be meant for a shell.
@@ -63,7 +63,7 @@ impl Interpolation<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing;
+    use crate::testing;
 
     #[test]
     fn resolves_what_it_knows_and_leaves_the_rest() {

@@ -18,10 +18,10 @@ use rocksdb::{BlockBasedOptions, DB, ErrorKind, IteratorMode, LogLevel, Options,
 use tokio::sync::{mpsc, oneshot};
 
 use super::task_runner::TaskRecord;
-use crate::codec::{self, CodecError, Persisted};
-use crate::model::{AllocId, Text};
-use crate::rpc::Assignment;
-use crate::util::rocksdb_error;
+use pannier_codec::{CodecError, Persisted};
+use pannier_model::{AllocId, Text};
+use pannier_rpc::Assignment;
+use pannier_util::rocksdb_error;
 
 const ASSIGNMENT: u8 = b'a';
 const TASK: u8 = b't';
@@ -108,10 +108,10 @@ impl Journal {
     pub async fn put(&self, alloc: AllocId, assignment: Option<&Assignment>, tasks: &[(Text, TaskRecord)]) -> Result<(), JournalError> {
         let mut writes = Vec::with_capacity(tasks.len() + 1);
         if let Some(assignment) = assignment {
-            writes.push(Write::Put(assignment_key(alloc), codec::encode(assignment)?));
+            writes.push(Write::Put(assignment_key(alloc), pannier_codec::encode(assignment)?));
         }
         for (name, record) in tasks {
-            writes.push(Write::Put(task_key(alloc, name), codec::encode(record)?));
+            writes.push(Write::Put(task_key(alloc, name), pannier_codec::encode(record)?));
         }
         self.write(writes).await
     }
@@ -216,12 +216,12 @@ fn read_all(db: &DB, path: &Path) -> Result<Vec<JournalledAllocation>, JournalEr
         let alloc = AllocId(u128::from_be_bytes(*id));
         match *kind {
             ASSIGNMENT => {
-                let assignment = codec::decode(&value).map_err(|error| corrupt(&key, &error))?;
+                let assignment = pannier_codec::decode(&value).map_err(|error| corrupt(&key, &error))?;
                 found.insert(alloc, JournalledAllocation { assignment, tasks: BTreeMap::new() });
             }
             TASK => {
                 let name = std::str::from_utf8(name).map_err(|error| corrupt(&key, &error))?;
-                let record = codec::decode(&value).map_err(|error| corrupt(&key, &error))?;
+                let record = pannier_codec::decode(&value).map_err(|error| corrupt(&key, &error))?;
                 let entry = found.get_mut(&alloc).ok_or_else(|| corrupt(&key, &"its allocation is missing"))?;
                 entry.tasks.insert(name.into(), record);
             }

@@ -1,8 +1,8 @@
 //! What the journal keeps across restarts and crashes.
 
 use super::*;
-use crate::model::{JobType, NodeId, TaskRunState, TaskState, fixtures};
-use crate::node::testing;
+use crate::testing;
+use pannier_model::{JobType, NodeId, TaskRunState, TaskState, fixtures};
 
 fn record(run_dir: &str) -> TaskRecord {
     let state = TaskState { state: TaskRunState::Running, ..TaskState::default() };
@@ -89,7 +89,7 @@ async fn stays_small_and_quiet() {
     let dir = tempfile::tempdir().unwrap();
     let (journal, _) = Journal::open(dir.path().join("journal")).await.unwrap();
     journal.close().await;
-    let options = crate::node::testing::rocksdb_options(&dir.path().join("journal"));
+    let options = crate::testing::rocksdb_options(&dir.path().join("journal"));
     for wanted in [
         "stats_dump_period_sec=0",
         "stats_persist_period_sec=0",
@@ -105,7 +105,7 @@ async fn stays_small_and_quiet() {
 fn records_keep_their_bytes() {
     let job = fixtures::job("golden", JobType::Service, 1);
     let assignment = Assignment { allocation: fixtures::allocation(&job, 0, NodeId(1)).into(), job: job.into() };
-    codec::assert_golden("journal-assignment", &assignment, &codec::encode(&assignment).unwrap(), codec::decode);
+    pannier_codec::assert_golden("journal-assignment", &assignment, &pannier_codec::encode(&assignment).unwrap(), pannier_codec::decode);
     let task = record("/run/1");
-    codec::assert_golden("journal-task", &task, &codec::encode(&task).unwrap(), codec::decode);
+    pannier_codec::assert_golden("journal-task", &task, &pannier_codec::encode(&task).unwrap(), pannier_codec::decode);
 }

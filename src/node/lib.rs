@@ -3,7 +3,7 @@
 //! ```text
 //!   servers --assignments--> [supervisor] --one per allocation--> [alloc_runner] --one per task--> [task_runner]
 //!      ^                          |                                   |     |                          |
-//!      |                     [reconcile]                          [journal] [alloc_dir]           runtime::{driver, launch}
+//!      |                     [reconcile]                          [journal] [alloc_dir]           pannier_runtime::{driver, launch}
 //!      +--- updates <-- [reporter] <----------------------------------+
 //!      +--- heartbeats <-- [registration] <-- [fingerprint]
 //! ```
@@ -11,17 +11,6 @@
 //! All decisions are made by plain state machines ([`task_runner::TaskMachine`], [`alloc_runner::coordinator`],
 //! `reconcile`); the async loops around them only carry the decisions out. The run directory of a task is written to the
 //! [`journal`] before the task starts, so a restarted agent finds every task that it had started, and starts none twice.
-
-use crate as node;
-use pannier_artifacts as artifacts;
-use pannier_codec as codec;
-use pannier_isolation as isolation;
-use pannier_model as model;
-use pannier_network as network;
-use pannier_rpc as rpc;
-use pannier_runtime as runtime;
-use pannier_template as template;
-use pannier_util as util;
 
 pub mod admission;
 mod alloc_dir;

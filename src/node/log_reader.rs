@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::files::{AllocFiles, FilesError};
-use crate::runtime::log_times::{self, Note};
-use crate::util::clock::Timestamp;
+use pannier_runtime::log_times::{self, Note};
+use pannier_util::clock::Timestamp;
 
 /// How often a following reader checks for new data.
 const POLL: Duration = Duration::from_millis(100);

@@ -8,10 +8,10 @@ use super::cni_args;
 use super::environment::EnvironmentSource;
 use super::interpolate::Interpolation;
 use super::shared::Shared;
-use crate::model::network::{Network, NetworkMode};
-use crate::model::{ConfigValue, Task, TaskGroup, Text};
-use crate::rpc::Assignment;
-use crate::runtime::drivers::has_reference;
+use pannier_model::network::{Network, NetworkMode};
+use pannier_model::{ConfigValue, Task, TaskGroup, Text};
+use pannier_rpc::Assignment;
+use pannier_runtime::drivers::has_reference;
 
 const CONFIG_KEYS: [&str; 3] = ["network_mode", "port_map", "ports"];
 

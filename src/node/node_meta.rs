@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 use super::config::NodeConfig;
 use super::identity::write_durably;
-use crate::model::Text;
+use pannier_model::Text;
 
 const FILE: &str = "meta.json";
 

@@ -13,10 +13,10 @@ use super::admission::Occupants;
 use super::alloc_runner::{AllocRunnerHandle, AllocView};
 use super::identity::write_durably;
 use super::supervisor::Runners;
-use crate::model::policy::DisconnectStrategy;
-use crate::model::{AllocId, Node};
-use crate::rpc::AssignmentBatch;
-use crate::util::clock::Timestamp;
+use pannier_model::policy::DisconnectStrategy;
+use pannier_model::{AllocId, Node};
+use pannier_rpc::AssignmentBatch;
+use pannier_util::clock::Timestamp;
 
 /// After this many failed registrations, about four seconds after the start, the servers count as unreachable.
 pub const MAX_ATTEMPTS: u32 = 4;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::model::{AllocId, Allocation};
-use crate::rpc::{Assignment, AssignmentBatch};
+use pannier_model::{AllocId, Allocation};
+use pannier_rpc::{Assignment, AssignmentBatch};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
@@ -39,8 +39,8 @@ pub fn reconcile(known: &BTreeSet<AllocId>, batch: &AssignmentBatch) -> Vec<Acti
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{AllocClientStatus, AllocDesiredStatus};
-    use crate::node::testing;
+    use crate::testing;
+    use pannier_model::{AllocClientStatus, AllocDesiredStatus};
 
     fn batch(complete: bool, assignments: &[&Assignment]) -> AssignmentBatch {
         AssignmentBatch { index: 1, complete, assignments: assignments.iter().map(|assignment| (*assignment).clone()).collect() }

@@ -11,8 +11,8 @@ use super::fingerprint;
 use super::offline_start::{self, LastContact};
 use super::shared::Shared;
 use super::supervisor::Runners;
-use crate::rpc::{HeartbeatReply, LinkError, NodeLink};
-use crate::util::backoff::Backoff;
+use pannier_rpc::{HeartbeatReply, LinkError, NodeLink};
+use pannier_util::backoff::Backoff;
 
 const RETRY_BASE: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(15);

@@ -18,8 +18,8 @@ use super::alloc_dir::AllocDir;
 use super::disk_archive;
 use super::ephemeral_disk::take_over;
 use super::shared::Shared;
-use crate::model::AllocId;
-use crate::rpc::Assignment;
+use pannier_model::AllocId;
+use pannier_rpc::Assignment;
 
 /// A node that is unreachable for this long counts as lost, with its data. A node that only reconnects to another server is back sooner.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::model::{AllocId, AllocationUpdate, NodeId};
-use crate::rpc::{LinkError, NodeLink};
-use crate::util::backoff::Backoff;
+use pannier_model::{AllocId, AllocationUpdate, NodeId};
+use pannier_rpc::{LinkError, NodeLink};
+use pannier_util::backoff::Backoff;
 
 /// Changes within this time go in one call: tasks of many allocations start and end together.
 const BATCH_WINDOW: Duration = Duration::from_millis(50);

@@ -13,9 +13,9 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::unistd::geteuid;
 
-use crate::isolation::foreign_mount;
-use crate::model::{ConfigValue, MebiBytes, Task};
-use crate::runtime::shim::record::{self, STATE_FILE, ShimState};
+use pannier_isolation::foreign_mount;
+use pannier_model::{ConfigValue, MebiBytes, Task};
+use pannier_runtime::shim::record::{self, STATE_FILE, ShimState};
 
 pub const NAME: &str = "secrets";
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::connect;
-use crate::model::endpoint::{NetworkStatus, ServiceInstance, ServiceStatus};
-use crate::model::service::Service;
-use crate::model::{Allocation, Node, Task, Text};
-use crate::node::alloc_network::AttachedNetwork;
-use crate::node::interpolate::Interpolation;
+use crate::alloc_network::AttachedNetwork;
+use crate::interpolate::Interpolation;
+use pannier_model::connect;
+use pannier_model::endpoint::{NetworkStatus, ServiceInstance, ServiceStatus};
+use pannier_model::service::Service;
+use pannier_model::{Allocation, Node, Task, Text};
 
 /// The parts of an allocation that determine its services' addresses.
 pub struct ServiceAddresses<'a> {

@@ -16,10 +16,10 @@ use super::remote_disk::OtherNodes;
 use super::reporter::Reports;
 use super::task_api::TaskApis;
 use super::task_runtime::Runtime;
-use crate::artifacts::Fetcher;
-use crate::model::Node;
-use crate::rpc::NodeLink;
-use crate::util::clock::{SteadyClock, Timestamp};
+use pannier_artifacts::Fetcher;
+use pannier_model::Node;
+use pannier_rpc::NodeLink;
+use pannier_util::clock::{SteadyClock, Timestamp};
 
 pub struct Shared {
     pub config: NodeConfig,

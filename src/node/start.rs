@@ -26,11 +26,11 @@ use super::secrets_dir;
 use super::shared::Shared;
 use super::supervisor::{Runners, Supervisor};
 use super::task_runtime::Runtime;
-use crate::artifacts::{Fetcher, place};
-use crate::model::AllocId;
-use crate::network::NetworkRequest;
-use crate::rpc::NodeLink;
-use crate::util::clock::SteadyClock;
+use pannier_artifacts::{Fetcher, place};
+use pannier_model::AllocId;
+use pannier_network::NetworkRequest;
+use pannier_rpc::NodeLink;
+use pannier_util::clock::SteadyClock;
 
 /// The part of an agent that runs tasks. [`Node::start`] is its only function.
 pub struct Node;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use nix::sys::statvfs::statvfs;
 
 use super::fingerprint::memory::MemoryInfo;
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// Ticks per second in `/proc`, fixed at 100 on all supported Linux architectures.
 const TICKS_PER_SECOND: u64 = 100;

@@ -15,9 +15,9 @@ use super::alloc_runner::{AllocMessage, AllocRunner, AllocRunnerHandle, AllocVie
 use super::ephemeral_disk;
 use super::reconcile::{Action, reconcile};
 use super::shared::Shared;
-use crate::model::{AllocClientStatus, AllocId, Allocation, AllocationUpdate, Node};
-use crate::rpc::{AssignmentBatch, LinkError, NodeLink};
-use crate::util::backoff::Backoff;
+use pannier_model::{AllocClientStatus, AllocId, Allocation, AllocationUpdate, Node};
+use pannier_rpc::{AssignmentBatch, LinkError, NodeLink};
+use pannier_util::backoff::Backoff;
 
 const RETRY_BASE: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(10);

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use crate::runtime::driver::{Recovered, StartError, TaskDriver, TaskHandle};
-use crate::runtime::launch::LaunchPlan;
+use pannier_runtime::driver::{Recovered, StartError, TaskDriver, TaskHandle};
+use pannier_runtime::launch::LaunchPlan;
 
 pub trait Runtime: Send + Sync + 'static {
     fn driver(&self, name: &str) -> Option<Arc<dyn TaskDriver>>;

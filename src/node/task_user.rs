@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::runtime::driver::FileView;
-use crate::runtime::user::Account;
+use pannier_runtime::driver::FileView;
+use pannier_runtime::user::Account;
 
 /// Variables that are only true for the agent's user.
 const PERSONAL: [&str; 5] = ["HOME", "LOGNAME", "MAIL", "USER", "XDG_RUNTIME_DIR"];

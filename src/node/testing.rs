@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::model::allocation::Common;
-use crate::model::policy::{RestartMode, RestartPolicy};
-use crate::model::service::{Service, ServiceCheck, ServiceProvider};
-use crate::model::{AllocClientStatus, AllocId, Allocation, Ask, Job, JobType, Node, NodeId, Task, TaskGroup, fixtures};
-use crate::node::NodeConfig;
-use crate::node::fingerprint;
-use crate::rpc::Assignment;
+use crate::NodeConfig;
+use crate::fingerprint;
+use pannier_model::allocation::Common;
+use pannier_model::policy::{RestartMode, RestartPolicy};
+use pannier_model::service::{Service, ServiceCheck, ServiceProvider};
+use pannier_model::{AllocClientStatus, AllocId, Allocation, Ask, Job, JobType, Node, NodeId, Task, TaskGroup, fixtures};
+use pannier_rpc::Assignment;
 
 pub use runtime::{FakeRuntime, NetworkDriver};
 pub use servers::FakeServers;

@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use super::interpolate::Interpolation;
-use crate::isolation::plan::{MountKind, MountPlan, Propagation};
-use crate::model::{Task, TaskGroup};
+use pannier_isolation::plan::{MountKind, MountPlan, Propagation};
+use pannier_model::{Task, TaskGroup};
 
 /// The mounts of a task, in the job's order. `index`: the index of the allocation, for volumes with `per_alloc`.
 ///
 /// # Errors
 /// This node cannot mount a volume; the text says which and why.
 pub fn mounts(interpolation: &Interpolation<'_>, group: &TaskGroup, task: &Task, index: u32) -> Result<Vec<MountPlan>, String> {
-    let mount = |mount: &crate::model::task::VolumeMount| {
+    let mount = |mount: &pannier_model::task::VolumeMount| {
         let name = interpolation.text(&mount.volume);
         let request = group.volumes.get(&*name).ok_or_else(|| format!("the group has no volume {name:?}"))?;
         let destination = interpolation.text(&mount.destination);
@@ -40,12 +40,12 @@ pub fn mounts(interpolation: &Interpolation<'_>, group: &TaskGroup, task: &Task,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::HostVolume;
-    use crate::model::group::VolumeRequest;
-    use crate::model::task::VolumeMount;
-    use crate::node::testing;
+    use crate::testing;
+    use pannier_model::HostVolume;
+    use pannier_model::group::VolumeRequest;
+    use pannier_model::task::VolumeMount;
 
-    fn mounts(node: &crate::model::Node, group: &TaskGroup, task: &Task, index: u32) -> Result<Vec<MountPlan>, String> {
+    fn mounts(node: &pannier_model::Node, group: &TaskGroup, task: &Task, index: u32) -> Result<Vec<MountPlan>, String> {
         super::mounts(&Interpolation { env: &Default::default(), node, region: "global" }, group, task, index)
     }
 

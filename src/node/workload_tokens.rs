@@ -12,12 +12,12 @@ use super::beneath;
 use super::interpolate::Interpolation;
 use super::secrets_dir;
 use super::templates::{ChangeAction, Places, TemplateError};
-use crate::model::workload_identity::{OnRenewal, TokenName};
-use crate::model::{AllocId, NodeId, Task, Text};
-use crate::rpc::{LinkError, NodeLink, TokenRequest};
-use crate::runtime::driver::EventSink;
-use crate::util::backoff::Backoff;
-use crate::util::random::random_u128;
+use pannier_model::workload_identity::{OnRenewal, TokenName};
+use pannier_model::{AllocId, NodeId, Task, Text};
+use pannier_rpc::{LinkError, NodeLink, TokenRequest};
+use pannier_runtime::driver::EventSink;
+use pannier_util::backoff::Backoff;
+use pannier_util::random::random_u128;
 
 const RETRY_BASE: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(10);
@@ -189,8 +189,8 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
-    use crate::model::ConfigValue;
-    use crate::node::testing::{self, FakeServers};
+    use crate::testing::{self, FakeServers};
+    use pannier_model::ConfigValue;
 
     fn map(entries: &[(&str, ConfigValue)]) -> ConfigValue {
         ConfigValue::Map(entries.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect())

@@ -7,7 +7,7 @@ use openraft::SnapshotPolicy;
 
 use super::error::RaftError;
 use super::network::Dialer;
-use crate::codec::LEVEL;
+use pannier_codec::LEVEL;
 
 /// Consensus settings of one server. [`RaftConfig::new`] has the values for a cluster in one region.
 #[derive(Clone)]

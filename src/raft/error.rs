@@ -3,8 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::codec::CodecError;
-use crate::state::Rejection;
+use pannier_codec::CodecError;
+use pannier_state::Rejection;
+use pannier_state::requests::ServerError;
 
 /// Why consensus did not start or stop. The agent prints it and exits.
 #[derive(Debug, thiserror::Error)]
@@ -86,4 +87,23 @@ pub enum ReadError {
     ShuttingDown,
     #[error("consensus stopped: {0}")]
     Fatal(String),
+}
+
+impl From<ProposeError> for ServerError {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            ProposeError::Rejected(rejection) => Self::Rejected(rejection),
+            // A server whose disk failed or that is stopping loses the leadership. Another server takes over, so the client should retry.
+            ProposeError::NoLeader | ProposeError::Fatal(_) | ProposeError::ShuttingDown => Self::NoLeader,
+            other => Self::Internal(other.to_string()),
+        }
+    }
+}
+
+impl From<ReadError> for ServerError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::NoLeader | ReadError::Fatal(_) | ReadError::ShuttingDown => Self::NoLeader,
+        }
+    }
 }

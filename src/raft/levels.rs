@@ -10,10 +10,10 @@ use tokio::time::Instant;
 
 use super::types::Proposal;
 use super::{ProposeError, Raft, ServerMember, service};
-use crate::codec::FIRST_LEVEL;
-use crate::rpc::RpcError;
-use crate::state::command::Request;
-use crate::util::version::VERSION;
+use pannier_codec::FIRST_LEVEL;
+use pannier_rpc::RpcError;
+use pannier_state::command::Request;
+use pannier_util::version::VERSION;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 

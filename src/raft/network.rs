@@ -1,7 +1,7 @@
-//! Sends consensus messages to other servers: one [`crate::rpc`] call for each message, and a stream for a snapshot.
+//! Sends consensus messages to other servers: one [`pannier_rpc`] call for each message, and a stream for a snapshot.
 //!
 //! openraft's own types are sent as they are; none of them is written to disk. A build that changes their encoding needs a new
-//! [`crate::rpc::PROTOCOL`]. A server without a [`Dialer`] has no peers, and every other server is unreachable to it.
+//! [`pannier_rpc::PROTOCOL`]. A server without a [`Dialer`] has no peers, and every other server is unreachable to it.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -24,10 +24,9 @@ use serde::de::DeserializeOwned;
 use super::service::path;
 use super::snapshot_file::SnapshotFile;
 use super::types::{Member, TypeConfig, Vote};
-use crate::codec;
-use crate::model::security::Identity;
-use crate::rpc::{Body, Channel, Message, RpcError};
-use crate::util::blocking;
+use pannier_model::security::Identity;
+use pannier_rpc::{Body, Channel, Message, RpcError};
+use pannier_util::blocking;
 
 /// Creates a channel to a server from its address and the identity that it must prove.
 pub type Dialer = Arc<dyn Fn(&str, Identity) -> Channel + Send + Sync>;
@@ -181,7 +180,7 @@ fn bytes_of(entry: &alias::EntryOf<TypeConfig>) -> usize {
 }
 
 fn snapshot_body(vote: &Vote, file: SnapshotFile) -> Result<Body, RpcError> {
-    let vote = codec::encode(&Message(*vote)).map_err(|error| RpcError::Failed(error.to_string()))?;
+    let vote = pannier_codec::encode(&Message(*vote)).map_err(|error| RpcError::Failed(error.to_string()))?;
     let length = u32::try_from(vote.len()).map_err(|_| RpcError::Failed("the vote is too large".to_owned()))?;
     let head = Bytes::from([&length.to_le_bytes(), vote.as_slice()].concat());
     let pieces = stream::try_unfold((Some(head), file, 0), |(head, file, offset)| async move {

@@ -7,7 +7,7 @@ use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 
 use super::types::{Blob, Entry, LeaderId, LogId, Member, Membership, Proposal, SnapshotMeta, StoredMembership, Vote};
-use crate::codec::{CodecError, Persisted};
+use pannier_codec::{CodecError, Persisted};
 
 /// One log entry. The encoded request inside has its own envelope and therefore its own version.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -187,11 +187,10 @@ mod tests {
     use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 
     use super::*;
-    use crate::codec;
-    use crate::raft::types::TypeConfig;
-    use crate::rpc::testing::assert_golden;
-    use crate::state::Command;
-    use crate::state::command::Request;
+    use crate::types::TypeConfig;
+    use pannier_rpc::testing::assert_golden;
+    use pannier_state::Command;
+    use pannier_state::command::Request;
 
     fn log_id(index: u64) -> LogId {
         LogIdRecord { term: 3, leader: 7, index }.into()
@@ -207,8 +206,8 @@ mod tests {
         .unwrap();
         for payload in [EntryPayload::Blank, EntryPayload::Normal(proposal), EntryPayload::Membership(membership)] {
             let entry = Entry { log_id: log_id(12), payload };
-            let bytes = codec::encode(&LogRecord::from(&entry)).unwrap();
-            let back = codec::decode::<LogRecord>(&bytes).unwrap().into_entry().unwrap();
+            let bytes = pannier_codec::encode(&LogRecord::from(&entry)).unwrap();
+            let back = pannier_codec::decode::<LogRecord>(&bytes).unwrap().into_entry().unwrap();
             assert_eq!(format!("{back:?}"), format!("{entry:?}"));
             assert_eq!(LogRecord::from(&back), LogRecord::from(&entry));
         }
@@ -217,11 +216,11 @@ mod tests {
     #[test]
     fn bytes_on_disk_are_pinned() {
         let entry = Entry { log_id: log_id(300), payload: EntryPayload::Blank };
-        let bytes = codec::encode(&LogRecord::from(&entry)).unwrap();
+        let bytes = pannier_codec::encode(&LogRecord::from(&entry)).unwrap();
         assert_eq!(bytes[..3], [16, 1, 0]);
         assert_eq!(bytes[7..], [3, 7, 251, 44, 1, 0]);
         let vote = Vote { leader_id: LeaderId { term: 3, node_id: 7 }, committed: true };
-        assert_eq!(codec::encode(&VoteRecord::from(&vote)).unwrap()[7..], [3, 7, 1]);
+        assert_eq!(pannier_codec::encode(&VoteRecord::from(&vote)).unwrap()[7..], [3, 7, 1]);
     }
 
     /// openraft's own types go over the wire, so their encoding must not change unnoticed.
@@ -243,8 +242,8 @@ mod tests {
 
     #[test]
     fn a_snapshot_before_any_membership_is_readable() {
-        let bytes = codec::encode(&SnapshotMetaRecord::from(&SnapshotMeta::default())).unwrap();
-        let back = SnapshotMeta::try_from(codec::decode::<SnapshotMetaRecord>(&bytes).unwrap()).unwrap();
+        let bytes = pannier_codec::encode(&SnapshotMetaRecord::from(&SnapshotMeta::default())).unwrap();
+        let back = SnapshotMeta::try_from(pannier_codec::decode::<SnapshotMetaRecord>(&bytes).unwrap()).unwrap();
         assert_eq!(back, SnapshotMeta::default());
     }
 }

@@ -13,11 +13,10 @@ use openraft::{ReadPolicy, alias};
 use super::Raft;
 use super::snapshot_file::SnapshotFile;
 use super::types::{TypeConfig, Vote};
-use crate::codec;
-use crate::rpc::{self, Body, Inbound, MAX_MESSAGE, Message, RpcError};
-use crate::util::blocking;
-use crate::util::random::random_u128;
-use crate::util::version::VERSION;
+use pannier_rpc::{Body, Inbound, MAX_MESSAGE, Message, RpcError};
+use pannier_util::blocking;
+use pannier_util::random::random_u128;
+use pannier_util::version::VERSION;
 
 /// Request paths of the messages.
 pub(super) mod path {
@@ -42,28 +41,34 @@ impl Raft {
             path::APPEND => {
                 self.inner.leader_heard.send_replace(Some(tokio::time::Instant::now()));
                 let append = |message: AppendEntriesRequest<TypeConfig>| async move { core.append_entries(message).await.map_err(failed) };
-                rpc::answer(request, MAX_MESSAGE, append).await
+                pannier_rpc::answer(request, MAX_MESSAGE, append).await
             }
             path::VOTE => {
-                rpc::answer(request, SMALL, |vote: VoteRequest<TypeConfig>| async move { core.vote(vote).await.map_err(failed) }).await
+                pannier_rpc::answer(request, SMALL, |vote: VoteRequest<TypeConfig>| async move { core.vote(vote).await.map_err(failed) })
+                    .await
             }
             path::PRE_VOTE => {
-                rpc::answer(request, SMALL, |vote: VoteRequest<TypeConfig>| async move { core.pre_vote(vote).await.map_err(failed) }).await
+                pannier_rpc::answer(
+                    request,
+                    SMALL,
+                    |vote: VoteRequest<TypeConfig>| async move { core.pre_vote(vote).await.map_err(failed) },
+                )
+                .await
             }
             path::TRANSFER => {
                 let transfer = |transfer: TransferLeaderRequest<TypeConfig>| async move {
                     core.handle_transfer_leader(transfer).await.map_err(failed)
                 };
-                rpc::answer(request, SMALL, transfer).await
+                pannier_rpc::answer(request, SMALL, transfer).await
             }
-            path::READ_INDEX => rpc::answer(request, SMALL, |lease: bool| self.read_index(lease)).await,
-            path::LEVEL => rpc::answer(request, SMALL, |(): ()| async move { Ok(self.own_level()) }).await,
-            path::BUILD => rpc::answer(request, SMALL, |(): ()| async move { Ok(VERSION.to_owned()) }).await,
+            path::READ_INDEX => pannier_rpc::answer(request, SMALL, |lease: bool| self.read_index(lease)).await,
+            path::LEVEL => pannier_rpc::answer(request, SMALL, |(): ()| async move { Ok(self.own_level()) }).await,
+            path::BUILD => pannier_rpc::answer(request, SMALL, |(): ()| async move { Ok(VERSION.to_owned()) }).await,
             path::SNAPSHOT => match self.receive_snapshot(request.into_body()).await {
-                Ok(response) => rpc::message_response(&response),
-                Err(error) => rpc::refusal(&error),
+                Ok(response) => pannier_rpc::message_response(&response),
+                Err(error) => pannier_rpc::refusal(&error),
             },
-            other => rpc::refusal(&RpcError::Unknown(other.to_owned())),
+            other => pannier_rpc::refusal(&RpcError::Unknown(other.to_owned())),
         }
     }
 
@@ -136,7 +141,7 @@ fn vote_of(head: &[u8]) -> Result<Option<(Vote, usize)>, RpcError> {
         return Err(RpcError::Protocol("the vote before a snapshot is too large".to_owned()));
     }
     let Some(bytes) = rest.get(..length) else { return Ok(None) };
-    let vote: Message<Vote> = codec::decode(bytes).map_err(|error| RpcError::Protocol(error.to_string()))?;
+    let vote: Message<Vote> = pannier_codec::decode(bytes).map_err(|error| RpcError::Protocol(error.to_string()))?;
     Ok(Some((vote.0, 4 + length)))
 }
 

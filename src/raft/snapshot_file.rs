@@ -4,7 +4,7 @@
 //! magic "pannsnap"  format u16  meta length u32  meta (envelope)  data length u64  data crc32c u32  data      integers little-endian
 //! ```
 //!
-//! The data is encoded by [`crate::state::snapshot`]. The checksum covers all of it, so that a file cut between two rows is noticed too.
+//! The data is encoded by [`pannier_state::snapshot`]. The checksum covers all of it, so that a file cut between two rows is noticed too.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -16,7 +16,7 @@ use bytes::Bytes;
 
 use super::records::SnapshotMetaRecord;
 use super::types::SnapshotMeta;
-use crate::codec::{self, CodecError};
+use pannier_codec::CodecError;
 
 const MAGIC: &[u8; 8] = b"pannsnap";
 const FORMAT: u16 = 1;
@@ -88,7 +88,7 @@ impl SnapshotFile {
         }
         let mut meta = vec![0; meta_length];
         self.file.read_exact_at(&mut meta, HEAD as u64)?;
-        Ok(codec::decode::<SnapshotMetaRecord>(&meta)?.try_into()?)
+        Ok(pannier_codec::decode::<SnapshotMetaRecord>(&meta)?.try_into()?)
     }
 
     /// File size in bytes. Blocks.
@@ -119,7 +119,7 @@ pub(super) fn write<P: AsRef<[u8]>>(
     meta: &SnapshotMeta,
     pieces: impl IntoIterator<Item = Result<P, CodecError>>,
 ) -> Result<(), SnapshotFileError> {
-    let meta = codec::encode(&SnapshotMetaRecord::from(meta))?;
+    let meta = pannier_codec::encode(&SnapshotMetaRecord::from(meta))?;
     let meta_length = u32::try_from(meta.len()).map_err(|_| CodecError::Unencodable("membership is larger than 4 GiB".to_owned()))?;
     let mut out = BufWriter::with_capacity(WRITE, file);
     out.write_all(MAGIC)?;
@@ -151,7 +151,7 @@ fn parse(bytes: Vec<u8>) -> Result<SnapshotContents, SnapshotFileError> {
     let mut rest = bytes.as_slice();
     let meta_length = parse_head(&mut rest)?;
     let (meta, mut rest) = rest.split_at_checked(meta_length).ok_or(SnapshotFileError::Truncated)?;
-    let meta = SnapshotMeta::try_from(codec::decode::<SnapshotMetaRecord>(meta)?)?;
+    let meta = SnapshotMeta::try_from(pannier_codec::decode::<SnapshotMetaRecord>(meta)?)?;
     let data_length = u64::from_le_bytes(take(&mut rest)?);
     let checksum = u32::from_le_bytes(take(&mut rest)?);
     if rest.len() as u64 != data_length {

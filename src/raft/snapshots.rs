@@ -12,8 +12,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::error::RaftError;
 use super::snapshot_file::{self, SnapshotFile, SnapshotFileError};
 use super::types::{LogId, SnapshotMeta};
-use crate::codec::{CodecError, FIRST_LEVEL};
-use crate::state::{State, snapshot};
+use pannier_codec::{CodecError, FIRST_LEVEL};
+use pannier_state::{State, snapshot};
 
 const RETAINED_SNAPSHOTS: usize = 2;
 const EXTENSION: &str = "snap";
@@ -192,9 +192,9 @@ fn load(path: &Path) -> Result<Restored, SnapshotFileError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::log_store::tests::log_id;
-    use crate::state::Command;
-    use crate::state::command::Request;
+    use crate::log_store::tests::log_id;
+    use pannier_state::Command;
+    use pannier_state::command::Request;
 
     fn save(directory: &SnapshotDirectory, index: u64) {
         let mut state = State::default();

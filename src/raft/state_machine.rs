@@ -19,9 +19,9 @@ use super::log_store::entry_bytes;
 use super::snapshot_file::{SnapshotFile, SnapshotFileError};
 use super::snapshots::SnapshotDirectory;
 use super::types::{Answer, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::state::command::Request;
-use crate::state::{Changes, Command, Reply, State, Store, snapshot};
-use crate::util::blocking;
+use pannier_state::command::Request;
+use pannier_state::{Changes, Command, Reply, State, Store, snapshot};
+use pannier_util::blocking;
 
 type Snapshot = alias::SnapshotOf<TypeConfig, SnapshotFile>;
 
@@ -232,9 +232,9 @@ async fn run<T: Send + 'static>(work: impl FnOnce() -> Result<T, SnapshotFileErr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::config::SnapshotThresholds;
-    use crate::raft::log_store::tests::{blank, request};
-    use crate::raft::snapshots::Restored;
+    use crate::config::SnapshotThresholds;
+    use crate::log_store::tests::{blank, request};
+    use crate::snapshots::Restored;
 
     fn machine(directory: &tempfile::TempDir) -> StateMachine {
         let snapshots = Arc::new(SnapshotDirectory::open(directory.path()).unwrap());

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use serde::de::{Deserialize, Deserializer, Visitor};
 use serde::{Deserialize as DeserializeDerive, Serialize, Serializer};
 
-use crate::codec::{self, CodecError};
-use crate::state::command::Request;
-use crate::state::{Rejection, Reply};
+use pannier_codec::CodecError;
+use pannier_state::command::Request;
+use pannier_state::{Rejection, Reply};
 
 openraft::declare_raft_types!(
     /// A log id contains the whole leader id (term and server), so each entry records which server proposed it.
@@ -55,18 +55,18 @@ const MAX_READABLE: usize = 4 << 20;
 
 impl Proposal {
     pub(super) fn new(request: Request) -> Result<Self, CodecError> {
-        let encoded = Blob(codec::encode(&request)?.into());
+        let encoded = Blob(pannier_codec::encode(&request)?.into());
         // A written request must be readable. Larger requests are decoded once to check this, because many small parts count for more than
         // their bytes.
         if encoded.len() > MAX_READABLE {
-            codec::decode::<Request>(&encoded.0)?;
+            pannier_codec::decode::<Request>(&encoded.0)?;
         }
-        Ok(Self { request: Arc::new(request), level: codec::level_of::<Request>(&encoded.0)?, encoded })
+        Ok(Self { request: Arc::new(request), level: pannier_codec::level_of::<Request>(&encoded.0)?, encoded })
     }
 
     /// Encodes the request again for readers of `level`, if it is newer. Fields that came later are removed from both forms.
     pub(super) fn for_level(self, level: u32) -> Result<Self, CodecError> {
-        if self.level <= level { Ok(self) } else { Blob(codec::encode_for(&*self.request, level)?.into()).try_into() }
+        if self.level <= level { Ok(self) } else { Blob(pannier_codec::encode_for(&*self.request, level)?.into()).try_into() }
     }
 
     pub(super) fn level(&self) -> u32 {
@@ -86,7 +86,7 @@ impl TryFrom<Blob> for Proposal {
     type Error = CodecError;
 
     fn try_from(encoded: Blob) -> Result<Self, CodecError> {
-        Ok(Self { request: Arc::new(codec::decode(&encoded.0)?), level: codec::level_of::<Request>(&encoded.0)?, encoded })
+        Ok(Self { request: Arc::new(pannier_codec::decode(&encoded.0)?), level: pannier_codec::level_of::<Request>(&encoded.0)?, encoded })
     }
 }
 

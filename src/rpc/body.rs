@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Message, RpcError};
-use crate::codec::{self, FIRST_LEVEL, LEVEL};
+use pannier_codec::{FIRST_LEVEL, LEVEL};
 
 /// The body of an outgoing message, streamed or complete.
 pub type Body = UnsyncBoxBody<Bytes, BoxError>;
@@ -103,9 +103,9 @@ pub fn refusal_status(error: &RpcError) -> StatusCode {
 
 /// Encodes a message for a receiver that understands `level`.
 pub(super) fn encode<T: Serialize + DeserializeOwned>(message: &Message<T>, level: u32) -> Result<Vec<u8>, RpcError> {
-    codec::encode_for(message, level).map_err(|error| RpcError::Failed(error.to_string()))
+    pannier_codec::encode_for(message, level).map_err(|error| RpcError::Failed(error.to_string()))
 }
 
 pub(super) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Message<T>, RpcError> {
-    codec::decode(bytes).map_err(|error| RpcError::Protocol(error.to_string()))
+    pannier_codec::decode(bytes).map_err(|error| RpcError::Protocol(error.to_string()))
 }

@@ -20,11 +20,11 @@ use tokio_rustls::TlsConnector;
 
 use super::body::{self, Body, MAX_MESSAGE};
 use super::{Message, PROTOCOL, PROTOCOL_HEADER, RpcError, keep_alive};
-use crate::codec::FIRST_LEVEL;
+use pannier_codec::FIRST_LEVEL;
 #[cfg(any(test, feature = "testing"))]
-use crate::codec::LEVEL;
-use crate::model::security::Identity;
-use crate::tls::{PeerCertificate, SERVER_NAME, TlsContext, level_of};
+use pannier_codec::LEVEL;
+use pannier_model::security::Identity;
+use pannier_tls::{PeerCertificate, SERVER_NAME, TlsContext, level_of};
 
 /// Time-out for TCP connection and TLS handshake together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! Communication between nodes and servers: HTTP/2 over mTLS on one port. Bodies are in envelopes of [`crate::codec`].
+//! Communication between nodes and servers: HTTP/2 over mTLS on one port. Bodies are in envelopes of [`pannier_codec`].
 //!
 //! ```text
 //!  Channel ──TCP, TLS, h2──> Listener ──identity of the certificate──> Handler (who may call what is decided there)
@@ -10,11 +10,6 @@
 //! Members with different releases can talk to each other: the TLS handshake selects the newest schema level that both know, and messages
 //! contain nothing newer. Every request has the protocol version in a header ([`PROTOCOL`]), so that incompatible builds report the reason.
 //! Everything that a peer sends is limited in size and time. Bytes that cannot be decoded are an error, never a panic.
-
-use pannier_codec as codec;
-use pannier_model as model;
-use pannier_tls as tls;
-use pannier_util as util;
 
 mod body;
 mod channel;
@@ -43,7 +38,7 @@ pub use tunnel::{serve_tunnel, tunnel_channel, tunnel_of};
 #[cfg(any(test, feature = "testing"))]
 pub use {body::gathered, channel::Wire};
 
-/// The version of the protocol itself. It has not changed since the first release: messages gain fields (see [`crate::codec`]), and new
+/// The version of the protocol itself. It has not changed since the first release: messages gain fields (see [`pannier_codec`]), and new
 /// requests get new paths.
 pub const PROTOCOL: &str = "5";
 

@@ -17,9 +17,9 @@ use tokio_rustls::TlsAcceptor;
 
 use super::body::{Body, CallerLevel, refusal};
 use super::{PROTOCOL, PROTOCOL_HEADER, RpcError, keep_alive};
-use crate::model::security::Identity;
-use crate::tls::{PeerCertificate, TlsContext, level_of};
-use crate::util::clock::Timestamp;
+use pannier_model::security::Identity;
+use pannier_tls::{PeerCertificate, TlsContext, level_of};
+use pannier_util::clock::Timestamp;
 
 /// The sender of a request.
 #[derive(Clone, Copy, Debug)]

@@ -3,7 +3,7 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::codec::Persisted;
+use pannier_codec::Persisted;
 
 /// One value on the wire. The request path determines its type, so all messages share one kind of envelope.
 #[derive(Debug, Serialize, Deserialize)]

@@ -8,8 +8,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Text;
-use crate::util::clock::Timestamp;
+use pannier_model::Text;
+use pannier_util::clock::Timestamp;
 
 /// The name in [`Subject::Node`] that stands for all nodes. Servers of earlier releases answer it with an empty list, whereas an unknown
 /// variant would fail the request for all subjects.

@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 use super::node_data::{DataBatch, Followed};
 use super::restart_turn::TurnRequest;
 use super::{Message, RpcError, body};
-use crate::codec::Persisted;
-use crate::model::workload_identity::TokenName;
-use crate::model::{AllocId, Allocation, AllocationUpdate, Job, Node, NodeId, Text};
+use pannier_codec::Persisted;
+use pannier_model::workload_identity::TokenName;
+use pannier_model::{AllocId, Allocation, AllocationUpdate, Job, Node, NodeId, Text};
 
 /// Request paths. Each answer is the method's `Result` as a message.
 pub mod path {
@@ -176,10 +176,10 @@ pub trait NodeLink: Send + Sync + 'static {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::codec::LEVEL;
-    use crate::model::allocation::HealthReport;
-    use crate::model::{DeploymentId, JobType, fixtures};
     use crate::testing::assert_golden;
+    use pannier_codec::LEVEL;
+    use pannier_model::allocation::HealthReport;
+    use pannier_model::{DeploymentId, JobType, fixtures};
 
     #[test]
     fn a_specification_goes_along_once() {

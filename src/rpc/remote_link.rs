@@ -13,9 +13,9 @@ use super::node_data::{DataBatch, Followed};
 use super::node_link::path;
 use super::restart_turn::TurnRequest;
 use super::{AssignmentBatch, Channel, HeartbeatReply, LinkError, NodeLink, PackedBatch, RpcError, TokenRequest, WorkloadToken};
-use crate::model::{AllocationUpdate, Node, NodeId};
-use crate::tls::TlsContext;
-use crate::util::random::random_u128;
+use pannier_model::{AllocationUpdate, Node, NodeId};
+use pannier_tls::TlsContext;
+use pannier_util::random::random_u128;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::AllocId;
+use pannier_model::AllocId;
 
 /// How often a node repeats [`TurnStep::Hold`].
 pub const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);

@@ -5,17 +5,16 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Message, PROTOCOL};
-use crate::codec;
-use crate::model::security::Identity;
-use crate::tls::{CertificateAuthority, NewKey, TlsContext, VALIDITY};
-use crate::util::clock::Timestamp;
+use pannier_model::security::Identity;
+use pannier_tls::{CertificateAuthority, NewKey, TlsContext, VALIDITY};
+use pannier_util::clock::Timestamp;
 
 /// Checks that a message has the same bytes as in other builds with the same [`PROTOCOL`]. If the encoding has to change, change
 /// [`PROTOCOL`] too, and run the tests with `PANNIER_BLESS=1` to write the new files.
 pub fn assert_golden<T: Serialize + DeserializeOwned>(name: &str, message: T) {
-    let bytes = codec::encode(&Message(message)).unwrap();
-    let read = |golden: &[u8]| codec::encode(&codec::decode::<Message<T>>(golden)?);
-    codec::assert_golden(&format!("protocol-{PROTOCOL}-{name}"), &bytes, &bytes, read);
+    let bytes = pannier_codec::encode(&Message(message)).unwrap();
+    let read = |golden: &[u8]| pannier_codec::encode(&pannier_codec::decode::<Message<T>>(golden)?);
+    pannier_codec::assert_golden(&format!("protocol-{PROTOCOL}-{name}"), &bytes, &bytes, read);
 }
 
 /// The certificate authority of a test cluster.

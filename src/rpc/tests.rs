@@ -17,9 +17,9 @@ use tokio::sync::Mutex;
 
 use super::testing::TestAuthority;
 use super::*;
-use crate::model::NodeId;
-use crate::model::security::Identity;
-use crate::tls::{TlsContext, fingerprint, pinned_client_config};
+use pannier_model::NodeId;
+use pannier_model::security::Identity;
+use pannier_tls::{TlsContext, fingerprint, pinned_client_config};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -174,7 +174,7 @@ struct Older;
 
 impl Wire for Older {
     fn round_trip(&self, path: &str, _: Bytes) -> BoxFuture<'static, Result<(StatusCode, Bytes), RpcError>> {
-        let error = body::encode(&Message(RpcError::Unknown(path.to_owned())), crate::codec::FIRST_LEVEL);
+        let error = body::encode(&Message(RpcError::Unknown(path.to_owned())), pannier_codec::FIRST_LEVEL);
         std::future::ready(error.map(|bytes| (StatusCode::NOT_FOUND, bytes.into()))).boxed()
     }
 }
@@ -198,8 +198,8 @@ proptest! {
             let checksum = crc32c::crc32c(&bytes[7..]);
             bytes[3..7].copy_from_slice(&checksum.to_le_bytes());
         }
-        let _ = body::decode::<crate::model::Node>(&bytes);
-        let _ = body::decode::<(NodeId, Vec<crate::model::AllocationUpdate>)>(&bytes);
+        let _ = body::decode::<pannier_model::Node>(&bytes);
+        let _ = body::decode::<(NodeId, Vec<pannier_model::AllocationUpdate>)>(&bytes);
         let _ = body::decode::<Result<PackedBatch, LinkError>>(&bytes);
     }
 }

@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use super::exec::{ExecError, ExecRequest, ExecSession};
 use super::launch::{HealthPlan, LaunchPlan};
-use crate::isolation::plan::{DevicePlan, LinkPlan, MountPlan};
-use crate::model::task::LogConfig;
-use crate::model::{AllocId, ConfigValue, DriverInfo, TaskResources};
-use crate::util::clock::Timestamp;
+use pannier_isolation::plan::{DevicePlan, LinkPlan, MountPlan};
+use pannier_model::task::LogConfig;
+use pannier_model::{AllocId, ConfigValue, DriverInfo, TaskResources};
+use pannier_util::clock::Timestamp;
 
 /// In place of a signal's name: the one that the launch plan names, or else SIGTERM. Users read it in their events: "Sent the stop signal".
 pub const OWN_STOP_SIGNAL: &str = "the stop signal";
@@ -68,7 +68,7 @@ impl EventSink {
 
     /// Reports the progress of a driver.
     pub fn send(&self, message: String) {
-        self.send_as(crate::model::event_kind::DRIVER, message);
+        self.send_as(pannier_model::event_kind::DRIVER, message);
     }
 
     pub fn send_as(&self, kind: &'static str, message: String) {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::isolation::IsolationPlan;
-use crate::isolation::plan::MountPlan;
+use pannier_isolation::IsolationPlan;
+use pannier_isolation::plan::MountPlan;
 
 /// Version of this file's shape; an agent speaks to shims of the version before, too.
 pub const LAUNCH_PLAN_VERSION: u32 = 1;
@@ -49,7 +49,7 @@ pub struct ProcessPlan {
     /// Volumes of a process without isolation, which cover what the host has at their destinations. With them it has a mount namespace of its own.
     #[serde(default)]
     pub mounts: Vec<MountPlan>,
-    /// By number; `None`: SIGTERM. See [`crate::runtime::driver::OWN_STOP_SIGNAL`].
+    /// By number; `None`: SIGTERM. See [`crate::driver::OWN_STOP_SIGNAL`].
     #[serde(default)]
     pub stop_signal: Option<i32>,
     /// Keeps the standard input open, although nothing comes from it. Otherwise, it is at its end.
@@ -75,7 +75,7 @@ pub struct ProcessPlan {
     pub umask: Option<u32>,
 }
 
-/// How a virtual machine is controlled. See [`crate::runtime::machine`].
+/// How a virtual machine is controlled. See [`crate::machine`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachinePlan {
     /// Whether the guest can shut down when its power button is pressed.

@@ -3,12 +3,6 @@
 //!
 //! Drivers differ only in the preparation. Starting, waiting, signalling, stopping and measuring are the same for all.
 
-use crate as runtime;
-use pannier_images as images;
-use pannier_isolation as isolation;
-use pannier_model as model;
-use pannier_util as util;
-
 pub mod cgroup;
 pub mod driver;
 pub mod drivers;

@@ -9,7 +9,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// The time between two entries, at least.
 pub const PAUSE: Duration = Duration::from_secs(1);

@@ -8,11 +8,11 @@ use super::DueJob;
 use super::decision::Decision;
 use super::reconcile::{StopOrder, WaitingAllocation};
 use super::view::StateView;
-use crate::model::plan::{InPlaceUpdate, Plan, Stop};
-use crate::model::{
+use pannier_model::plan::{InPlaceUpdate, Plan, Stop};
+use pannier_model::{
     AllocClientStatus, AllocDesiredStatus, AllocId, DeploymentId, DeploymentStatus, EvalId, EvalStatus, EvalTrigger, Evaluation,
 };
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// Follow-ups that are due within this time of each other share one evaluation, at the earliest of their times.
 const BATCH_WINDOW: Duration = Duration::from_secs(5);

@@ -14,11 +14,11 @@ use super::reconcile::{
 };
 use super::view::StateView;
 use super::{DueJob, Scheduler};
-use crate::model::plan::{DeploymentUpdate, Placement, PlacementMetrics};
-use crate::model::{
+use pannier_model::plan::{DeploymentUpdate, Placement, PlacementMetrics};
+use pannier_model::{
     AllocId, Allocation, Deployment, DeploymentId, DeploymentStatus, EvalId, EvalStatus, Job, JobKey, JobRef, NodeId, TaskGroup, Text,
 };
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// Everything that shall change for one job.
 #[derive(Debug, Default)]

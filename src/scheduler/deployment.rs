@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use super::reconcile::{RescheduleDecision, reschedule_decision};
 use super::view::StateView;
-use crate::model::deployment::description;
-use crate::model::plan::DeploymentUpdate;
-use crate::model::{
+use pannier_model::deployment::description;
+use pannier_model::plan::DeploymentUpdate;
+use pannier_model::{
     AllocClientStatus, Allocation, Deployment, DeploymentGroup, DeploymentId, DeploymentStatus, EvalId, Job, JobType, Text,
 };
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// Separates deployment ids from other ids that are derived from the same seed.
 const DEPLOYMENT_STREAM: u128 = 0x6465_706c_6f79_6d65_6e74_5f69_6473_0001;
@@ -57,7 +57,7 @@ pub fn current_state(view: &dyn StateView, job: &Job, allocations: &[Arc<Allocat
 }
 
 /// The update that ends the deployment of a stopped job.
-pub fn cancelled_with_job(view: &dyn StateView, key: &crate::model::JobKey) -> Option<DeploymentUpdate> {
+pub fn cancelled_with_job(view: &dyn StateView, key: &pannier_model::JobKey) -> Option<DeploymentUpdate> {
     let latest = view.latest_deployment(key).filter(|latest| latest.status.is_active())?;
     Some(ended(&latest, DeploymentStatus::Cancelled, description::JOB_STOPPED))
 }
@@ -110,7 +110,7 @@ fn fails_deployment(deployment: &Deployment, job: &Job, allocations: &[Arc<Alloc
         let is_open = |other: &&Arc<Allocation>| other.deployment == row.deployment && !other.is_terminal() && other.health().is_none();
         !allocations.iter().filter(|other| other.group == row.group).any(|other| is_open(&other))
     };
-    let gave_up = |group: &crate::model::TaskGroup| match reschedule_decision(row, &group.reschedule, now) {
+    let gave_up = |group: &pannier_model::TaskGroup| match reschedule_decision(row, &group.reschedule, now) {
         RescheduleDecision::Never => true,
         RescheduleDecision::Later(at) => state.require_progress_by.is_some_and(|due| at >= due) && is_last(),
         RescheduleDecision::Now => false,

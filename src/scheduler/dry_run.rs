@@ -6,10 +6,10 @@ use std::sync::Arc;
 use super::decision::Decision;
 use super::reconcile::ChangeCounts;
 use super::{DueJob, Scheduler, StateView, Touched};
-use crate::model::plan::PlacementMetrics;
-use crate::model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
-use crate::model::{AllocId, Allocation, Deployment, EvalId, EvalTrigger, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text};
-use crate::util::clock::Timestamp;
+use pannier_model::plan::PlacementMetrics;
+use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
+use pannier_model::{AllocId, Allocation, Deployment, EvalId, EvalTrigger, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text};
+use pannier_util::clock::Timestamp;
 
 /// The changes that a registration would bring.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -117,7 +117,7 @@ impl StateView for Overlaid<'_> {
         self.view.allocations_on_node(id)
     }
 
-    fn usage_on_node(&self, node: &Node) -> crate::model::fit::Usage {
+    fn usage_on_node(&self, node: &Node) -> pannier_model::fit::Usage {
         self.view.usage_on_node(node)
     }
 

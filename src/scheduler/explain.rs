@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use super::dry_run::simulate;
 use super::{StateView, preempt};
-use crate::model::plan::{NodeScore, PlacementMetrics};
-use crate::model::{Allocation, Job, JobKey, JobType, TaskGroup, Text};
-use crate::util::clock::Timestamp;
+use pannier_model::plan::{NodeScore, PlacementMetrics};
+use pannier_model::{Allocation, Job, JobKey, JobType, TaskGroup, Text};
+use pannier_util::clock::Timestamp;
 
 #[derive(Clone, Debug)]
 pub struct Explanation {

@@ -3,10 +3,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use crate::model::allocation::{Common, History};
-use crate::model::fit::{self, Usage};
-use crate::model::plan::{Placement, Run};
-use crate::model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, Ask, Node, NodeId, Plan, Text};
+use pannier_model::allocation::{Common, History};
+use pannier_model::fit::{self, Usage};
+use pannier_model::plan::{Placement, Run};
+use pannier_model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, Ask, Node, NodeId, Plan, Text};
 
 /// Plans in flight, indexed by ticket and by node.
 #[derive(Debug, Default)]

@@ -13,10 +13,6 @@
 //! starts from what [`Scheduler::observe`] read, so a plan that is never applied has no effect. A caller that makes the next plan before
 //! this one is applied reports this one with [`Scheduler::expect`]: its placements then count as taken.
 
-use crate as scheduler;
-use pannier_model as model;
-use pannier_util as util;
-
 mod apply_decision;
 mod decision;
 mod deployment;
@@ -39,9 +35,9 @@ mod wake;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::model::fit::Usage;
-use crate::model::{AllocId, EvalStatus, Evaluation, JobKey, Node, NodeId, Plan};
-use crate::util::clock::Timestamp;
+use pannier_model::fit::Usage;
+use pannier_model::{AllocId, EvalStatus, Evaluation, JobKey, Node, NodeId, Plan};
+use pannier_util::clock::Timestamp;
 
 pub use deployment::{failure, next_deadline, promotable, promotion, resumption};
 pub use dry_run::{DryRun, dry_run};
@@ -200,7 +196,7 @@ struct DueJob {
 }
 
 impl DueJob {
-    fn ids(&self) -> BTreeSet<crate::model::EvalId> {
+    fn ids(&self) -> BTreeSet<pannier_model::EvalId> {
         self.others.iter().map(|evaluation| evaluation.id).chain([self.primary.id]).collect()
     }
 }

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::StateView;
-use crate::model::plan::Placement;
-use crate::model::{JobKey, NodeId};
+use pannier_model::plan::Placement;
+use pannier_model::{JobKey, NodeId};
 
 #[derive(Debug, Default)]
 pub struct Neighbours {

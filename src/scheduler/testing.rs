@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::StateView;
-use crate::model::allocation::DeploymentHealth;
-use crate::model::network::Network;
-use crate::model::plan::{DeploymentUpdate, Plan};
-use crate::model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
-use crate::model::*;
-use crate::util::clock::Timestamp;
+use pannier_model::allocation::DeploymentHealth;
+use pannier_model::network::Network;
+use pannier_model::plan::{DeploymentUpdate, Plan};
+use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
+use pannier_model::*;
+use pannier_util::clock::Timestamp;
 
 /// With the `raw_exec` driver and room for 4,000 MHz and 8,192 MiB.
 pub fn node(id: u128) -> Node {

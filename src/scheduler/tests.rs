@@ -18,8 +18,8 @@ use std::sync::Arc;
 
 use super::testing::{self, FakeState, job};
 use super::{Scheduler, Touched};
-use crate::model::{Allocation, EvalStatus, EvalTrigger, Evaluation, Job, Plan};
-use crate::util::clock::Timestamp;
+use pannier_model::{Allocation, EvalStatus, EvalTrigger, Evaluation, Job, Plan};
+use pannier_util::clock::Timestamp;
 
 const NOW: Timestamp = Timestamp(1_000_000_000_000);
 
@@ -117,7 +117,7 @@ fn the_change_feed_keeps_the_fleet_up_to_date() {
     assert!(scheduler.process(&state, &waiting, 3, NOW).is_empty());
 
     for id in &allocations[..2] {
-        state.edit(*id, |allocation| allocation.client_status = crate::model::AllocClientStatus::Failed);
+        state.edit(*id, |allocation| allocation.client_status = pannier_model::AllocClientStatus::Failed);
     }
     scheduler.observe(&state, &Touched { allocations: allocations[..2].to_vec(), ..Touched::default() });
     let plan = scheduler.process(&state, &waiting, 4, NOW);
@@ -212,7 +212,7 @@ fn of_two_blocked_evaluations_one_is_kept() {
     run(&mut state, &registered);
     let older = blocked(&state)[0].clone();
     let mut newer = (*older).clone();
-    newer.id = crate::model::EvalId(77);
+    newer.id = pannier_model::EvalId(77);
     newer.create_index += 1;
     let newer = Arc::new(newer);
     state.evaluations.insert(newer.id, Arc::clone(&newer));

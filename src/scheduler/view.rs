@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::model::fit::Usage;
-use crate::model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
-use crate::model::{AllocId, Allocation, Deployment, Evaluation, Job, JobKey, JobRef, Node, NodeId};
+use pannier_model::fit::Usage;
+use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
+use pannier_model::{AllocId, Allocation, Deployment, Evaluation, Job, JobKey, JobRef, Node, NodeId};
 
 /// A consistent snapshot of the state: all answers of one view belong to the same Raft index.
 pub trait StateView {

@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::model::{Allocation, DeploymentStatus, Evaluation, NodeId, neighbours};
+use pannier_model::{Allocation, DeploymentStatus, Evaluation, NodeId, neighbours};
 
 use super::Scheduler;
 use super::view::StateView;

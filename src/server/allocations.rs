@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Registered, Server, ServerError, evaluation_of};
-use crate::model::allocation::DesiredTransition;
-use crate::model::{AllocClientStatus, AllocId, Allocation, AllocationUpdate, DeploymentId, EvalTrigger, Evaluation, JobKey};
-use crate::raft::Consistency;
-use crate::state::{Command, State};
-use crate::util::clock::Timestamp;
+use pannier_model::allocation::DesiredTransition;
+use pannier_model::{AllocClientStatus, AllocId, Allocation, AllocationUpdate, DeploymentId, EvalTrigger, Evaluation, JobKey};
+use pannier_raft::Consistency;
+use pannier_state::{Command, State};
+use pannier_util::clock::Timestamp;
 
 /// How long health reports for a deployment are collected before an evaluation: 0.2 s for 10,000 instances, not at all for 100.
 const INTERVAL_PER_INSTANCE: Duration = Duration::from_micros(20);
@@ -114,8 +114,8 @@ fn trigger(state: &State, allocation: &Arc<Allocation>, update: &AllocationUpdat
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::plan::Plan;
-    use crate::model::{Deployment, DeploymentStatus, JobType, NodeId, fixtures};
+    use pannier_model::plan::Plan;
+    use pannier_model::{Deployment, DeploymentStatus, JobType, NodeId, fixtures};
 
     #[test]
     fn a_roll_out_looks_again_when_a_stopped_instance_ends() {

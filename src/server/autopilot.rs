@@ -8,10 +8,10 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::{Server, ServerError};
-use crate::model::autopilot::AutopilotConfig;
-use crate::raft::ServerProgress;
-use crate::state::Command;
-use crate::util::clock::Timestamp;
+use pannier_model::autopilot::AutopilotConfig;
+use pannier_raft::ServerProgress;
+use pannier_state::Command;
+use pannier_util::clock::Timestamp;
 
 /// Interval of the checks.
 const TICK: Duration = Duration::from_secs(1);

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::{DispatchJob, Dispatched, Registered, Server, ServerError, check_registration, evaluation_of, request_id};
-use crate::model::{EvalTrigger, Job, JobKey, Text};
-use crate::state::Command;
-use crate::state::command::Child;
-use crate::util::clock::Timestamp;
-use crate::util::random::random_u128;
+use pannier_model::{EvalTrigger, Job, JobKey, Text};
+use pannier_state::Command;
+use pannier_state::command::Child;
+use pannier_util::clock::Timestamp;
+use pannier_util::random::random_u128;
 
 /// Size limit of a dispatch payload, in bytes.
 pub const MAX_PAYLOAD: usize = 16 * 1024;
@@ -127,8 +127,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::model::job::{Parameterized, Periodic};
-    use crate::model::{JobType, fixtures};
+    use pannier_model::job::{Parameterized, Periodic};
+    use pannier_model::{JobType, fixtures};
 
     fn parent(payload: &str) -> Job {
         let parameterized =

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Drain, NodeChange, Server, ServerError, evaluation_of};
-use crate::model::namespace::Namespace;
-use crate::model::node::{DrainStrategy, NodeEvent, NodeEventKind};
-use crate::model::node_pool::NodePool;
-use crate::model::scheduler_config::SchedulerConfig;
-use crate::model::{Eligibility, EvalTrigger, Evaluation, JobKey, JobType, Node, NodeId, NodeStatus, Text};
-use crate::state::{Command, State};
-use crate::util::clock::Timestamp;
+use pannier_model::namespace::Namespace;
+use pannier_model::node::{DrainStrategy, NodeEvent, NodeEventKind};
+use pannier_model::node_pool::NodePool;
+use pannier_model::scheduler_config::SchedulerConfig;
+use pannier_model::{Eligibility, EvalTrigger, Evaluation, JobKey, JobType, Node, NodeId, NodeStatus, Text};
+use pannier_state::{Command, State};
+use pannier_util::clock::Timestamp;
 
 impl Server {
     /// Registers a node. `Ok` means that it is durable. It is `false` if fields were left out because an older server does not know them.

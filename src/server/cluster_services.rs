@@ -5,10 +5,10 @@ use std::hash::{DefaultHasher, Hasher as _};
 use std::net::SocketAddr;
 
 use super::Server;
-use crate::model::{Node, NodeStatus, Text};
-use crate::raft::ServerMember;
-use crate::rpc::node_data::{CatalogueEntry, NodeEntry, ServiceName};
-use crate::state::State;
+use pannier_model::{Node, NodeStatus, Text};
+use pannier_raft::ServerMember;
+use pannier_rpc::node_data::{CatalogueEntry, NodeEntry, ServiceName};
+use pannier_state::State;
 
 /// The servers.
 const SERVERS: &str = "nomad";

@@ -9,12 +9,11 @@ use tracing::warn;
 
 use super::repeated_request::deployment_changed_before;
 use super::{DeploymentChange, Server, ServerError, View, evaluation_of};
-use crate::model::deployment::description;
-use crate::model::plan::DeploymentUpdate;
-use crate::model::{AllocId, Deployment, DeploymentId, DeploymentStatus, EvalStatus, EvalTrigger, Evaluation};
-use crate::scheduler;
-use crate::state::{Command, State, Table};
-use crate::util::clock::Timestamp;
+use pannier_model::deployment::description;
+use pannier_model::plan::DeploymentUpdate;
+use pannier_model::{AllocId, Deployment, DeploymentId, DeploymentStatus, EvalStatus, EvalTrigger, Evaluation};
+use pannier_state::{Command, State, Table};
+use pannier_util::clock::Timestamp;
 
 /// Interval of the checks of running deployments when nothing changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
@@ -27,7 +26,7 @@ impl Server {
             return Ok(change);
         }
         let deployment = active(&state, id, "can't fail terminal deployment")?;
-        let update = scheduler::failure(&View(&state), &deployment, description::FAILED_BY_USER);
+        let update = pannier_scheduler::failure(&View(&state), &deployment, description::FAILED_BY_USER);
         let reverted_to = update.revert_to.and_then(|index| {
             let versions = state.job_versions(&deployment.job.key);
             versions.into_iter().find(|job| job.job_modify_index == index).map(|job| job.version)
@@ -44,7 +43,7 @@ impl Server {
             let status = DeploymentStatus::Paused;
             DeploymentUpdate { id, status, description: description::PAUSED.into(), promote: Vec::new(), revert_to: None }
         } else {
-            scheduler::resumption(&deployment)
+            pannier_scheduler::resumption(&deployment)
         };
         self.update_deployment(&state, &deployment, update).await
     }
@@ -56,9 +55,9 @@ impl Server {
             return Ok(change);
         }
         let deployment = active(&state, id, "can't promote terminal deployment")?;
-        let groups = scheduler::promotable(&View(&state), &deployment, groups.as_deref());
+        let groups = pannier_scheduler::promotable(&View(&state), &deployment, groups.as_deref());
         let groups = groups.map_err(|problem| ServerError::Invalid(vec![problem]))?;
-        let update = scheduler::promotion(&deployment, groups);
+        let update = pannier_scheduler::promotion(&deployment, groups);
         self.update_deployment(&state, &deployment, update).await
     }
 
@@ -117,7 +116,7 @@ fn overdue(state: &State, now: Timestamp) -> (Vec<Evaluation>, Option<Timestamp>
         // A healthy instance may end. This changes the deadline without changing the deployment, so the deadline is computed again
         // regularly.
         next = next.into_iter().chain([now + POLL_INTERVAL]).min();
-        let Some(deadline) = scheduler::next_deadline(&view, deployment) else { continue };
+        let Some(deadline) = pannier_scheduler::next_deadline(&view, deployment) else { continue };
         if deadline > now {
             next = next.into_iter().chain([deadline]).min();
         } else if !is_about_to_be_evaluated(state, deployment) {

@@ -8,14 +8,14 @@ use std::time::Duration;
 use tracing::{info, warn};
 
 use super::{Server, ServerError, evaluation_of};
-use crate::model::allocation::DesiredTransition;
-use crate::model::endpoint::ServiceStatus;
-use crate::model::node::NodeEventKind;
-use crate::model::policy::{HealthCheck, MigrateStrategy};
-use crate::model::{AllocClientStatus, AllocId, Allocation, Eligibility, EvalTrigger, JobKey, JobType, Node, NodeId, TaskRunState, Text};
-use crate::state::{Command, State, Table};
-use crate::util::blocking;
-use crate::util::clock::Timestamp;
+use pannier_model::allocation::DesiredTransition;
+use pannier_model::endpoint::ServiceStatus;
+use pannier_model::node::NodeEventKind;
+use pannier_model::policy::{HealthCheck, MigrateStrategy};
+use pannier_model::{AllocClientStatus, AllocId, Allocation, Eligibility, EvalTrigger, JobKey, JobType, Node, NodeId, TaskRunState, Text};
+use pannier_state::{Command, State, Table};
+use pannier_util::blocking;
+use pannier_util::clock::Timestamp;
 
 /// The actions that are due for the draining nodes.
 #[derive(Debug, Default, PartialEq, Eq)]

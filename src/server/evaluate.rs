@@ -1,10 +1,10 @@
 //! Evaluates a job again when a user asks for it (`job eval`).
 
 use super::{Registered, Server, ServerError, evaluation_of};
-use crate::model::allocation::DesiredTransition;
-use crate::model::{AllocClientStatus, EvalId, EvalTrigger, Job, JobKey};
-use crate::state::{Command, State};
-use crate::util::clock::Timestamp;
+use pannier_model::allocation::DesiredTransition;
+use pannier_model::{AllocClientStatus, EvalId, EvalTrigger, Job, JobKey};
+use pannier_state::{Command, State};
+use pannier_util::clock::Timestamp;
 
 impl Server {
     /// Creates an evaluation of the job. `force_reschedule` also replaces failed instances whose reschedule policy would wait.
@@ -39,7 +39,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::model::{EvalStatus, JobType, NodeId, fixtures};
+    use pannier_model::{EvalStatus, JobType, NodeId, fixtures};
 
     /// A job with one instance in this client status, optionally stopped or replaced by another instance.
     fn cluster(client_status: AllocClientStatus, stopped: bool, replaced: bool) -> (State, Arc<Job>) {

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::{Server, ServerError, request_id};
-use crate::model::{EvalId, EvalStatus, Evaluation};
-use crate::state::command::Collected;
-use crate::state::{Command, State};
-use crate::util::clock::Timestamp;
+use pannier_model::{EvalId, EvalStatus, Evaluation};
+use pannier_state::command::Collected;
+use pannier_state::{Command, State};
+use pannier_util::clock::Timestamp;
 
 /// Number of evaluations that one log entry deletes.
 const BATCH_SIZE: usize = 5_000;
@@ -64,7 +64,7 @@ fn check(state: &State, ids: &[EvalId]) -> Result<(), ServerError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{EvalTrigger, JobType, NodeId, fixtures};
+    use pannier_model::{EvalTrigger, JobType, NodeId, fixtures};
 
     #[test]
     fn what_placed_running_allocations_stays() {
@@ -76,7 +76,7 @@ mod tests {
         let used = state.allocations().next().unwrap().eval_id;
         let problem = |state: &State, id| check(state, &[id]).unwrap_err().to_string();
         assert!(problem(&state, used).contains("must be paused"));
-        let config = crate::model::scheduler_config::SchedulerConfig { pause_eval_broker: true, ..state.scheduler_config().clone() };
+        let config = pannier_model::scheduler_config::SchedulerConfig { pause_eval_broker: true, ..state.scheduler_config().clone() };
         state.must(Command::SetSchedulerConfig { config, check_index: None });
         assert_eq!(problem(&state, EvalId(99)), "eval not found");
         let evaluation = Evaluation::pending(used, job.key.clone(), job.job_type, job.priority, EvalTrigger::JobRegister, at);

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::model::{AllocClientStatus, AllocId, EvalId, Job, JobKey, JobStatus, JobType, NodeStatus};
-use crate::state::State;
-use crate::state::command::Collected;
-use crate::util::clock::Timestamp;
+use pannier_model::{AllocClientStatus, AllocId, EvalId, Job, JobKey, JobStatus, JobType, NodeStatus};
+use pannier_state::State;
+use pannier_state::command::Collected;
+use pannier_util::clock::Timestamp;
 
 /// How long a row is kept after it has ended. The thresholds are Nomad's.
 #[derive(Clone, Debug)]
@@ -76,7 +76,7 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
             collected.allocations.push(row.id);
         }
     }
-    let kept = |id: &crate::model::AllocId| collected.allocations.binary_search(id).is_err();
+    let kept = |id: &pannier_model::AllocId| collected.allocations.binary_search(id).is_err();
     let with_allocations: BTreeSet<EvalId> = state.allocations().filter(|row| kept(&row.id)).map(|row| row.eval_id).collect();
     for row in state.evaluations().filter(|row| row.is_terminal()) {
         let threshold = if row.job_type.is_batch() { config.batch_eval_threshold } else { config.eval_threshold };

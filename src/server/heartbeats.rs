@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::model::NodeId;
+use pannier_model::NodeId;
 
 /// Heartbeat settings. The names are Nomad's.
 #[derive(Clone, Debug)]

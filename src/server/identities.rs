@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use super::{Server, ServerError};
-use crate::auth::jwt::{self, Audience, Claims};
-use crate::auth::key;
-use crate::model::signing_key::SigningKey;
-use crate::model::workload_identity::{Algorithm, IdentityBlock, TokenName};
-use crate::model::{Allocation, Job, NodeId};
-use crate::raft::Consistency;
-use crate::rpc::LinkError;
-use crate::rpc::node_link::{TokenRequest, WorkloadToken};
-use crate::state::{Command, State};
-use crate::util::clock::Timestamp;
-use crate::util::random::random_u128;
+use pannier_auth::jwt::{self, Audience, Claims};
+use pannier_auth::key;
+use pannier_model::signing_key::SigningKey;
+use pannier_model::workload_identity::{Algorithm, IdentityBlock, TokenName};
+use pannier_model::{Allocation, Job, NodeId};
+use pannier_raft::Consistency;
+use pannier_rpc::LinkError;
+use pannier_rpc::node_link::{TokenRequest, WorkloadToken};
+use pannier_state::{Command, State};
+use pannier_util::clock::Timestamp;
+use pannier_util::random::random_u128;
 
 /// The audience of tokens for this cluster's own API. Nomad uses the same value.
 pub const OWN_AUDIENCE: &str = "nomadproject.io";
@@ -129,7 +129,7 @@ impl Server {
 }
 
 fn key_id() -> String {
-    crate::model::signing_key::KeyId::new(random_u128()).to_string()
+    pannier_model::signing_key::KeyId::new(random_u128()).to_string()
 }
 
 fn key_of(state: &State, algorithm: Algorithm) -> Option<Arc<SigningKey>> {
@@ -161,7 +161,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::model::{JobType, fixtures};
+    use pannier_model::{JobType, fixtures};
 
     #[test]
     fn a_workload_reads_its_own_variables_and_with_vault_the_secrets() {

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{RegisterJob, Registered, ScaleJob, Server, ServerError, View, check_registration, evaluation_of};
-use crate::model::scaling::ScalingEvent;
-use crate::model::version_tag::VersionTag;
-use crate::model::{EvalTrigger, Evaluation, Job, JobKey, TaskGroup, Text};
-use crate::scheduler::{DryRun, Explanation, dry_run, explain};
-use crate::state::{Command, Submission};
-use crate::util::clock::Timestamp;
+use pannier_model::scaling::ScalingEvent;
+use pannier_model::version_tag::VersionTag;
+use pannier_model::{EvalTrigger, Evaluation, Job, JobKey, TaskGroup, Text};
+use pannier_scheduler::{DryRun, Explanation, dry_run, explain};
+use pannier_state::{Command, Submission};
+use pannier_util::clock::Timestamp;
 
 impl Server {
     pub async fn register_job(&self, request: RegisterJob) -> Result<Registered, ServerError> {

@@ -6,12 +6,12 @@ use std::time::Duration;
 use tracing::{info, warn};
 
 use super::{Server, ServerError};
-use crate::auth::key::{self, KeyError};
-use crate::model::Task;
-use crate::model::signing_key::{KeyId, SigningKey};
-use crate::raft::Consistency;
-use crate::state::{Command, State};
-use crate::util::clock::Timestamp;
+use pannier_auth::key::{self, KeyError};
+use pannier_model::Task;
+use pannier_model::signing_key::{KeyId, SigningKey};
+use pannier_raft::Consistency;
+use pannier_state::{Command, State};
+use pannier_util::clock::Timestamp;
 
 /// Time between attempts to add the first key.
 const RETRY: Duration = Duration::from_secs(5);
@@ -88,7 +88,7 @@ impl Server {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{AllocClientStatus, JobType, NodeId, fixtures};
+    use pannier_model::{AllocClientStatus, JobType, NodeId, fixtures};
 
     #[test]
     fn a_key_stays_as_long_as_what_it_signed() {

@@ -7,11 +7,11 @@ use tracing::{info, warn};
 
 use super::heartbeats::Heartbeats;
 use super::{Server, autopilot, deployments, drains, garbage, keyring, missed_heartbeats, periodic, root_keys, scheduling};
-use crate::model::NodeStatus;
-use crate::state::Command;
-use crate::util::blocking;
-use crate::util::clock::Timestamp;
-use crate::util::random::random_u128;
+use pannier_model::NodeStatus;
+use pannier_state::Command;
+use pannier_util::blocking;
+use pannier_util::clock::Timestamp;
+use pannier_util::random::random_u128;
 
 /// Limits the rows that one command removes, so that its log entry stays at a few megabytes.
 const MAX_COLLECTED: usize = 100_000;

@@ -9,9 +9,9 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::{Server, ServerError, evaluation_of};
-use crate::model::{AllocClientStatus, Allocation, EvalTrigger, Evaluation, JobKey, Node, NodeId, NodeStatus};
-use crate::state::{Command, State};
-use crate::util::clock::Timestamp;
+use pannier_model::{AllocClientStatus, Allocation, EvalTrigger, Evaluation, JobKey, Node, NodeId, NodeStatus};
+use pannier_state::{Command, State};
+use pannier_util::clock::Timestamp;
 
 /// Interval of the checks. One second is precise enough for ttls of several seconds.
 const TICK: Duration = Duration::from_secs(1);
@@ -137,7 +137,7 @@ fn longest_wait(state: &State, node: NodeId) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{JobType, fixtures};
+    use pannier_model::{JobType, fixtures};
 
     #[test]
     fn what_was_placed_on_a_lost_node_is_looked_at_once() {

@@ -7,12 +7,12 @@ use std::time::Duration;
 use super::Server;
 use super::cluster_services::{self, version_of};
 use super::variable_access::{may_have, variables};
-use crate::model::variable::Variable;
-use crate::model::{Node, NodeId, Text};
-use crate::raft::Consistency;
-use crate::rpc::LinkError;
-use crate::rpc::node_data::{ALL_NODES, CatalogueEntry, Data, DataBatch, Followed, NodeEntry, ServiceName, Subject, VariableEntry};
-use crate::state::{FoundInstance, State, Table};
+use pannier_model::variable::Variable;
+use pannier_model::{Node, NodeId, Text};
+use pannier_raft::Consistency;
+use pannier_rpc::LinkError;
+use pannier_rpc::node_data::{ALL_NODES, CatalogueEntry, Data, DataBatch, Followed, NodeEntry, ServiceName, Subject, VariableEntry};
+use pannier_state::{FoundInstance, State, Table};
 
 /// How long a request waits for a change.
 const POLL: Duration = Duration::from_secs(60);

@@ -13,18 +13,18 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Server, ServerError};
-use crate::model::security::Identity;
-use crate::model::{Allocation, AllocationUpdate, Node, NodeId, NodeStatus};
-use crate::raft::Consistency;
-use crate::rpc::node_data::{DataBatch, Followed};
-use crate::rpc::node_link::path;
-use crate::rpc::restart_turn::TurnRequest;
-use crate::rpc::{
-    self, Assignment, AssignmentBatch, Body, HeartbeatReply, Inbound, LinkError, MAX_MESSAGE, NodeLink, PackedBatch, RpcError,
-    TokenRequest, WorkloadToken,
+use pannier_model::security::Identity;
+use pannier_model::{Allocation, AllocationUpdate, Node, NodeId, NodeStatus};
+use pannier_raft::Consistency;
+use pannier_rpc::node_data::{DataBatch, Followed};
+use pannier_rpc::node_link::path;
+use pannier_rpc::restart_turn::TurnRequest;
+use pannier_rpc::{
+    Assignment, AssignmentBatch, Body, HeartbeatReply, Inbound, LinkError, MAX_MESSAGE, NodeLink, PackedBatch, RpcError, TokenRequest,
+    WorkloadToken,
 };
-use crate::state::State;
-use crate::util::random::random_u128;
+use pannier_state::State;
+use pannier_util::random::random_u128;
 
 /// Size limit of a registration or a list of followed subjects, in bytes. A registration has a few kilobytes.
 const MAX_MESSAGE_SIZE: usize = 1 << 20;
@@ -154,7 +154,7 @@ impl LocalLink {
                         Err(error) => Err(error),
                     })
                 };
-                rpc::answer(request, MAX_MESSAGE_SIZE, register).await
+                pannier_rpc::answer(request, MAX_MESSAGE_SIZE, register).await
             }
             path::HEARTBEAT => {
                 let heartbeat = |node: NodeId| async move {
@@ -164,10 +164,10 @@ impl LocalLink {
                         Err(error) => Err(error),
                     })
                 };
-                rpc::answer(request, 1024, heartbeat).await
+                pannier_rpc::answer(request, 1024, heartbeat).await
             }
             path::ASSIGNMENTS => {
-                let level = rpc::level_of_caller(&request);
+                let level = pannier_rpc::level_of_caller(&request);
                 let assignments = |(node, after): (NodeId, u64)| async move {
                     may_speak_for(node)?;
                     let batch = match self.assignments(node, after).await {
@@ -176,14 +176,14 @@ impl LocalLink {
                     };
                     Ok(Ok(PackedBatch::new(batch, |job| self.0.packed_job(job, level))?))
                 };
-                rpc::answer(request, 1024, assignments).await
+                pannier_rpc::answer(request, 1024, assignments).await
             }
             path::DATA => {
                 let follow = |(node, followed): (NodeId, Followed)| async move {
                     may_speak_for(node)?;
                     Ok(self.follow(node, followed).await)
                 };
-                rpc::answer(request, MAX_MESSAGE_SIZE, follow).await
+                pannier_rpc::answer(request, MAX_MESSAGE_SIZE, follow).await
             }
             path::TOKEN => {
                 let token = |(node, request): (NodeId, TokenRequest)| async move {
@@ -193,7 +193,7 @@ impl LocalLink {
                         Err(error) => Err(error),
                     })
                 };
-                rpc::answer(request, 4096, token).await
+                pannier_rpc::answer(request, 4096, token).await
             }
             path::RESTART_TURN => {
                 let turn = |(node, request): (NodeId, TurnRequest)| async move {
@@ -203,7 +203,7 @@ impl LocalLink {
                         Err(error) => Err(error),
                     })
                 };
-                rpc::answer(request, 1024, turn).await
+                pannier_rpc::answer(request, 1024, turn).await
             }
             path::UPDATE => {
                 let update = |(node, updates): (NodeId, Vec<AllocationUpdate>)| async move {
@@ -213,9 +213,9 @@ impl LocalLink {
                         Err(error) => Err(error),
                     })
                 };
-                rpc::answer(request, MAX_MESSAGE, update).await
+                pannier_rpc::answer(request, MAX_MESSAGE, update).await
             }
-            other => rpc::refusal(&RpcError::Unknown(other.to_owned())),
+            other => pannier_rpc::refusal(&RpcError::Unknown(other.to_owned())),
         }
     }
 

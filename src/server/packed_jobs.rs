@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::model::Job;
-use crate::rpc::{RpcError, pack_job};
+use pannier_model::Job;
+use pannier_rpc::{RpcError, pack_job};
 
 /// The cache is cleared when it would exceed this many bytes.
 const MAX_BYTES: usize = 8 << 20;
@@ -37,8 +37,8 @@ impl PackedJobs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::codec::LEVEL;
-    use crate::model::{JobType, fixtures};
+    use pannier_codec::LEVEL;
+    use pannier_model::{JobType, fixtures};
 
     #[test]
     fn each_is_encoded_once_until_there_are_too_many() {

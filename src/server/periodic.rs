@@ -10,9 +10,9 @@ use std::time::Duration;
 use tracing::{info, warn};
 
 use super::{Server, ServerError, children};
-use crate::model::{Job, JobKey, JobStatus};
-use crate::state::{Command, Rejection, State, Table};
-use crate::util::clock::Timestamp;
+use pannier_model::{Job, JobKey, JobStatus};
+use pannier_state::{Command, Rejection, State, Table};
+use pannier_util::clock::Timestamp;
 
 /// The wall clock can be changed, so the time is checked at least this often.
 const MAX_SLEEP: Duration = Duration::from_secs(60);
@@ -122,10 +122,10 @@ async fn execute(server: &Server, launch: &Launch, now: Timestamp) -> Result<(),
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::job::{Parameterized, Periodic};
-    use crate::model::{Evaluation, JobType, fixtures};
-    use crate::state::command::Request;
-    use crate::state::snapshot;
+    use pannier_model::job::{Parameterized, Periodic};
+    use pannier_model::{Evaluation, JobType, fixtures};
+    use pannier_state::command::Request;
+    use pannier_state::snapshot;
 
     const MINUTE: Duration = Duration::from_secs(60);
 
@@ -171,7 +171,7 @@ mod tests {
         assert_eq!(child.parent_id.as_deref(), Some("backup"));
         assert!(!child.is_template());
         let evaluations: Vec<&Arc<Evaluation>> = state.evaluations_of_job(&child.key).collect();
-        assert_eq!((evaluations.len(), evaluations[0].trigger), (1, crate::model::EvalTrigger::PeriodicJob));
+        assert_eq!((evaluations.len(), evaluations[0].trigger), (1, pannier_model::EvalTrigger::PeriodicJob));
         assert_eq!(state.children(&JobKey::new("default", "backup")).count(), 3);
     }
 

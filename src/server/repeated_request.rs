@@ -4,8 +4,8 @@
 //! A request is recognised by its id ([`super::request_id`]); a dispatch also by the token that its client chose.
 
 use super::{DeploymentChange, DispatchJob, Dispatched, NodeChange, Registered, Server, request_id};
-use crate::model::{DeploymentId, EvalId, JobKey};
-use crate::state::State;
+use pannier_model::{DeploymentId, EvalId, JobKey};
+use pannier_state::State;
 
 /// The log index of the first attempt's change, and the evaluation that the change made for this job. `None`: this is the first attempt.
 fn earlier(state: &State, job: &JobKey) -> Option<(u64, Option<EvalId>)> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Server, ServerError};
-use crate::model::AllocationUpdate;
+use pannier_model::AllocationUpdate;
 
 /// Limit of updates in one entry. It bounds the time for applying the entry, and keeps it well below the size limit.
 const MAX_UPDATES: usize = 4_096;

@@ -4,9 +4,9 @@
 use std::cell::Cell;
 use std::future::Future;
 
-use crate::model::variable::LockId;
-use crate::model::{EvalId, JobKey};
-use crate::util::random::{derive_u128, random_u128, split_mix};
+use pannier_model::variable::LockId;
+use pannier_model::{EvalId, JobKey};
+use pannier_util::random::{derive_u128, random_u128, split_mix};
 
 tokio::task_local! {
     static CURRENT: Scope;

@@ -8,9 +8,9 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::Server;
-use crate::model::{AllocId, JobKey, NodeId, Text};
-use crate::rpc::LinkError;
-use crate::rpc::restart_turn::{TURN_TTL, TurnRequest, TurnStep};
+use pannier_model::{AllocId, JobKey, NodeId, Text};
+use pannier_rpc::LinkError;
+use pannier_rpc::restart_turn::{TURN_TTL, TurnRequest, TurnStep};
 
 /// How long a request waits for its turn. It is shorter than the time-out of forwarded requests.
 const POLL: Duration = Duration::from_secs(4);

@@ -7,14 +7,14 @@ use futures_util::stream::{StreamExt as _, TryStreamExt as _};
 use tracing::{info, warn};
 
 use super::{Server, ServerError, request_id};
-use crate::model::signing_key::KeyId;
-use crate::model::variable::{RootKey, RootKeyChange, Variable, VariableChange};
-use crate::raft::Consistency;
-use crate::state::{Command, State};
-use crate::tls::TlsError;
-use crate::tls::seal::SealKey;
-use crate::util::clock::Timestamp;
-use crate::util::random::random_u128;
+use pannier_model::signing_key::KeyId;
+use pannier_model::variable::{RootKey, RootKeyChange, Variable, VariableChange};
+use pannier_raft::Consistency;
+use pannier_state::{Command, State};
+use pannier_tls::TlsError;
+use pannier_tls::seal::SealKey;
+use pannier_util::clock::Timestamp;
+use pannier_util::random::random_u128;
 
 /// Time between attempts to create the first key.
 const RETRY: Duration = Duration::from_secs(5);

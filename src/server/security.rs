@@ -1,8 +1,8 @@
 //! Changes to the cluster's tokens, members and authorities.
 
 use super::{Server, ServerError};
-use crate::model::security::SecurityChange;
-use crate::state::Command;
+use pannier_model::security::SecurityChange;
+use pannier_state::Command;
 
 impl Server {
     /// Proposes the change and returns its index.

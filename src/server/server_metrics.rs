@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::util::metrics::{Gauge, Registry, Timing};
+use pannier_util::metrics::{Gauge, Registry, Timing};
 
 pub struct ServerMetrics {
     /// Time from a proposal until its entry is durable on a quorum and applied.

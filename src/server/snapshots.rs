@@ -5,10 +5,10 @@ use std::sync::Arc;
 use sha2::Digest as _;
 
 use super::{Server, ServerError, request_id};
-use crate::raft::Consistency;
-use crate::state::{Command, snapshot};
-use crate::util::blocking;
-use crate::util::random::random_u128;
+use pannier_raft::Consistency;
+use pannier_state::{Command, snapshot};
+use pannier_util::blocking;
+use pannier_util::random::random_u128;
 
 /// A restore is written to the log in pieces of this size.
 const PIECE: usize = 1 << 20;

@@ -1,11 +1,11 @@
 //! Tests of requests that are repeated because their answer was lost. The server has a real log.
 
 use super::*;
-use crate::model::namespace::{AllowedNames, Capabilities, Namespace};
-use crate::model::scheduler_config::SchedulerConfig;
-use crate::model::{EvalId, Job, JobKey, JobType, NodeId, fixtures, job::Parameterized};
-use crate::raft::RaftConfig;
-use crate::state::Table;
+use pannier_model::namespace::{AllowedNames, Capabilities, Namespace};
+use pannier_model::scheduler_config::SchedulerConfig;
+use pannier_model::{EvalId, Job, JobKey, JobType, NodeId, fixtures, job::Parameterized};
+use pannier_raft::RaftConfig;
+use pannier_state::Table;
 
 struct Lone {
     server: Arc<Server>,
@@ -149,7 +149,7 @@ async fn a_job_that_becomes_a_template_loses_its_instances() {
     let job = fixtures::job("a", JobType::Batch, 1);
     let key = job.key.clone();
     lone.register(job.clone()).await;
-    let mut allocations = lone.server.store().watch_table(crate::state::Table::Allocations);
+    let mut allocations = lone.server.store().watch_table(pannier_state::Table::Allocations);
     let live = |state: &State| state.allocations_of_job(&key).filter(|row| !row.is_terminal()).count();
     let mut wait = async |wanted: usize| {
         while live(&lone.server.store().load()) != wanted {
@@ -193,7 +193,7 @@ async fn an_earlier_version_needs_the_permissions_of_a_new_one() {
 /// Checks on a server with a real log that variables are stored encrypted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn variables_are_encrypted_wherever_they_are_kept() {
-    use crate::model::variable::{Items, VariableKey, VariableRequest};
+    use pannier_model::variable::{Items, VariableKey, VariableRequest};
     let (own, earlier) = (Arc::new(SealKey::generate().unwrap()), Arc::new(SealKey::generate().unwrap()));
     let key = || VariableKey { namespace: "default".into(), path: "app/db".into() };
     let items = Items::from([("password".to_owned(), "correct-horse-battery".to_owned())]);

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::model::variable::Variable;
-use crate::model::{Allocation, ConfigValue, Job, NodeId, Task, Text};
-use crate::rpc::node_data::Subject;
-use crate::state::State;
+use pannier_model::variable::Variable;
+use pannier_model::{Allocation, ConfigValue, Job, NodeId, Task, Text};
+use pannier_rpc::node_data::Subject;
+use pannier_state::State;
 
 /// The path of the variables that hold keys: `key "app/level"` is the item `level` of `kv/app`.
 const KEYS: &str = "kv";
@@ -85,8 +85,8 @@ fn is_below(path: &str, top: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{JobType, fixtures};
-    use crate::util::clock::Timestamp;
+    use pannier_model::{JobType, fixtures};
+    use pannier_util::clock::Timestamp;
 
     #[test]
     fn a_node_has_what_its_own_workloads_may_read() {

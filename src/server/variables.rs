@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::root_keys::internal;
 use super::{Server, ServerError, request_id};
-use crate::model::variable::{Items, SealedItems, Variable, VariableChange, VariableKey, VariableRequest, check_items, check_path};
-use crate::state::{Command, State};
-use crate::util::clock::Timestamp;
+use pannier_model::variable::{Items, SealedItems, Variable, VariableChange, VariableKey, VariableRequest, check_items, check_path};
+use pannier_state::{Command, State};
+use pannier_util::clock::Timestamp;
 
 /// How long a write waits for the first key of a new cluster.
 const KEY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ impl Server {
 
     /// Returns the index of the change. A write of the same items changes nothing, and returns the index of the existing variable.
     pub async fn change_variable(&self, key: VariableKey, request: VariableRequest) -> Result<u64, ServerError> {
-        let invalid = |problem: crate::model::variable::VariableProblem| ServerError::Invalid(vec![problem.to_string()]);
+        let invalid = |problem: pannier_model::variable::VariableProblem| ServerError::Invalid(vec![problem.to_string()]);
         check_path(&key.path).map_err(invalid)?;
         let change = match request {
             VariableRequest::Write { items, check_index, lock } => {

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::model::fit::Usage;
-use crate::model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
-use crate::model::{AllocId, Allocation, Deployment, Evaluation, Job, JobKey, JobRef, Node, NodeId};
-use crate::scheduler::StateView;
-use crate::state::State;
+use pannier_model::fit::Usage;
+use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
+use pannier_model::{AllocId, Allocation, Deployment, Evaluation, Job, JobKey, JobRef, Node, NodeId};
+use pannier_scheduler::StateView;
+use pannier_state::State;
 
 /// One immutable version of the state.
 pub struct View<'a>(pub &'a State);

@@ -15,8 +15,8 @@ use super::os;
 use super::rng::Rng;
 use super::trace::Trace;
 use super::users::{History, User};
-use crate::raft::{Disk, DiskFault, SnapshotThresholds};
-use crate::util::clock::Timestamp;
+use pannier_raft::{Disk, DiskFault, SnapshotThresholds};
+use pannier_util::clock::Timestamp;
 
 /// The time of the wall clocks at the start.
 const START_TIME: Timestamp = Timestamp(1_800_000_000 * 1_000_000_000);

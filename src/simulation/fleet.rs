@@ -11,10 +11,10 @@ use tokio::time::Instant;
 
 use super::network::{Address, Network};
 use super::rng::Rng;
-use crate::model::allocation::HealthReport;
-use crate::model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, AllocationUpdate, NodeId, fixtures};
-use crate::rpc::{Assignment, AssignmentBatch, LinkError, NodeLink, RemoteLink};
-use crate::util::clock::Timestamp;
+use pannier_model::allocation::HealthReport;
+use pannier_model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, AllocationUpdate, NodeId, fixtures};
+use pannier_rpc::{Assignment, AssignmentBatch, LinkError, NodeLink, RemoteLink};
+use pannier_util::clock::Timestamp;
 
 /// How long a node waits before it repeats a failed request.
 const RETRY: Duration = Duration::from_millis(500);

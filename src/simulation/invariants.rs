@@ -10,11 +10,11 @@ use tokio::sync::broadcast::error::TryRecvError;
 use super::fleet::{Fleet, node_id};
 use super::machine::Machine;
 use super::users::History;
-use crate::model::fit::Usage;
-use crate::model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, DeploymentStatus, Job, JobKey, NodeId};
-use crate::server::Server;
-use crate::state::store::Publication;
-use crate::state::{Change, State};
+use pannier_model::fit::Usage;
+use pannier_model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, DeploymentStatus, Job, JobKey, NodeId};
+use pannier_server::Server;
+use pannier_state::store::Publication;
+use pannier_state::{Change, State};
 
 /// How often whole states are compared.
 const COMPARISON: Duration = Duration::from_millis(200);

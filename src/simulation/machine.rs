@@ -17,15 +17,15 @@ use tokio::time::Instant;
 use super::fleet::node_id;
 use super::network::{Address, Answer, Arrival, Call, Network};
 use super::users;
-use crate::agent::membership::{self, Membership};
-use crate::agent::messages::{ANNOUNCE, Announcement};
-use crate::model::security::Identity;
-use crate::raft::{Disk, Formation, RaftConfig, SnapshotThresholds};
-use crate::rpc::{self, Caller, MAX_MESSAGE, RpcError};
-use crate::server::heartbeats::HeartbeatConfig;
-use crate::server::node_link::LocalLink;
-use crate::server::{Server, ServerConfig};
-use crate::tls::seal::SealKey;
+use pannier_agent::membership::{self, Membership};
+use pannier_agent::messages::{ANNOUNCE, Announcement};
+use pannier_model::security::Identity;
+use pannier_raft::{Disk, Formation, RaftConfig, SnapshotThresholds};
+use pannier_rpc::{Caller, MAX_MESSAGE, RpcError};
+use pannier_server::heartbeats::HeartbeatConfig;
+use pannier_server::node_link::LocalLink;
+use pannier_server::{Server, ServerConfig};
+use pannier_tls::seal::SealKey;
 
 /// The permanent configuration of a server, and its current process.
 pub struct Machine {
@@ -204,15 +204,15 @@ async fn answer(server: Arc<Server>, from: Address, path: &str, body: Bytes) -> 
         Address::Users => Identity::server(0),
     };
     let response = match path {
-        users::PATH => rpc::answer(request, MAX_MESSAGE, |order| users::execute(server, order)).await,
+        users::PATH => pannier_rpc::answer(request, MAX_MESSAGE, |order| users::execute(server, order)).await,
         ANNOUNCE => {
             let seal_key = Arc::new(SealKey::generate().map_err(|error| RpcError::Failed(error.to_string()))?);
             let caller = Caller { identity: Some(identity), address: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)) };
             let membership = Membership { server, seal_key, new_authority: None, addresses: Default::default(), found: Default::default() };
-            rpc::answer(request, MAX_MESSAGE, |announcement| async move { membership.announce(caller, announcement).await }).await
+            pannier_rpc::answer(request, MAX_MESSAGE, |announcement| async move { membership.announce(caller, announcement).await }).await
         }
-        _ if path.starts_with(rpc::node_link::path::PREFIX) => LocalLink(server).handle(identity, request).await,
+        _ if path.starts_with(pannier_rpc::node_link::path::PREFIX) => LocalLink(server).handle(identity, request).await,
         _ => server.raft().handle(request).await,
     };
-    Ok((response.status(), rpc::gathered(response.into_body()).await?))
+    Ok((response.status(), pannier_rpc::gathered(response.into_body()).await?))
 }

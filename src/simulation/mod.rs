@@ -8,7 +8,7 @@
 //!  network    messages with latency and loss                      os              replaces the kernel's random numbers and clocks
 //! ```
 //!
-//! Not simulated are HTTP/2 and TLS (a message is carried as a whole, [`crate::rpc::Wire`]), RocksDB ([`crate::raft::Disk`] replaces it;
+//! Not simulated are HTTP/2 and TLS (a message is carried as a whole, [`pannier_rpc::Wire`]), RocksDB ([`pannier_raft::Disk`] replaces it;
 //! snapshots are real files that take no time to write), the HTTP API and the nodes' runners.
 //!
 //! Each simulation has a process of its own, because tokio draws random numbers from a counter for the whole process. To repeat a

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 use super::rng::Rng;
 use super::trace::{Trace, digest};
-use crate::rpc::{Channel, RpcError, Wire};
+use pannier_rpc::{Channel, RpcError, Wire};
 
 /// A sender or receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

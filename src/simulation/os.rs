@@ -7,8 +7,8 @@ use std::ffi::{c_int, c_uint, c_void};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use crate::util::clock::Timestamp;
-use crate::util::random::split_mix;
+use pannier_util::clock::Timestamp;
+use pannier_util::random::split_mix;
 
 static PANIC: OnceLock<String> = OnceLock::new();
 

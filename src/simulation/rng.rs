@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::util::random::split_mix;
+use pannier_util::random::split_mix;
 
 #[derive(Debug)]
 pub struct Rng(u64);

@@ -13,8 +13,8 @@ use nix::sys::resource::{UsageWho, getrusage};
 
 use super::cluster::{Options, simulate};
 use super::os;
-use crate::raft::DiskFault;
-use crate::util::progress::bar;
+use pannier_raft::DiskFault;
+use pannier_util::progress::bar;
 
 const SEED: &str = "PANNIER_SIMULATION_SEED";
 const SEEDS: &str = "PANNIER_SIMULATION_SEEDS";

@@ -3,7 +3,7 @@
 use std::fmt::{Arguments, Write as _};
 use std::time::Duration;
 
-use crate::util::random::split_mix;
+use pannier_util::random::split_mix;
 
 /// How many of the last events are shown after a failure.
 const SHOWN: usize = 60;

@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 use super::fleet::node_id;
 use super::network::{Address, Network};
 use super::rng::Rng;
-use crate::model::policy::{DelayFunction, ReschedulePolicy, UpdateStrategy};
-use crate::model::{ConfigValue, Job, JobKey, JobType, NodeId, fixtures};
-use crate::raft::Consistency;
-use crate::rpc::{Channel, RpcError};
-use crate::server::{Drain, RegisterJob, ScaleJob, Server, ServerError, request_id};
-use crate::state::State;
+use pannier_model::policy::{DelayFunction, ReschedulePolicy, UpdateStrategy};
+use pannier_model::{ConfigValue, Job, JobKey, JobType, NodeId, fixtures};
+use pannier_raft::Consistency;
+use pannier_rpc::{Channel, RpcError};
+use pannier_server::{Drain, RegisterJob, ScaleJob, Server, ServerError, request_id};
+use pannier_state::State;
 
 /// The path at which a server takes orders. A real server has the HTTP API instead.
 pub const PATH: &str = "/simulation/order";

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::tables::Table;
-use crate::model::namespace::Namespace;
-use crate::model::node_pool::NodePool;
-use crate::model::variable::Variable;
-use crate::model::{Allocation, Deployment, Evaluation, Job, JobKey, Node};
+use pannier_model::namespace::Namespace;
+use pannier_model::node_pool::NodePool;
+use pannier_model::variable::Variable;
+use pannier_model::{Allocation, Deployment, Evaluation, Job, JobKey, Node};
 
 /// All changes of one log entry.
 #[derive(Clone, Debug, Default)]

@@ -1,4 +1,4 @@
-//! The commands that change the state. They are written to the log, so types here may only gain fields and variants, as [`crate::codec`]
+//! The commands that change the state. They are written to the log, so types here may only gain fields and variants, as [`pannier_codec`]
 //! describes. Ids and times are part of the command, because `apply` must not create them.
 //!
 //! Servers of two releases apply the same log and must get the same state. So `apply` may set a field that an older server does not know
@@ -9,23 +9,23 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::tables::Submission;
-use crate::codec::Persisted;
-use crate::model::allocation::DesiredTransition;
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::namespace::Namespace;
-use crate::model::node::{DrainStrategy, NodeEventKind};
-use crate::model::node_pool::NodePool;
-use crate::model::plan::DeploymentUpdate;
-use crate::model::scaling::ScalingEvent;
-use crate::model::scheduler_config::SchedulerConfig;
-use crate::model::security::{Digest, JoinRefusal, SecurityChange};
-use crate::model::signing_key::{KeyId, SigningKey};
-use crate::model::variable::{RootKeyChange, VariableChange, VariableKey};
-use crate::model::version_tag::VersionTag;
-use crate::model::{
+use pannier_codec::Persisted;
+use pannier_model::allocation::DesiredTransition;
+use pannier_model::autopilot::AutopilotConfig;
+use pannier_model::namespace::Namespace;
+use pannier_model::node::{DrainStrategy, NodeEventKind};
+use pannier_model::node_pool::NodePool;
+use pannier_model::plan::DeploymentUpdate;
+use pannier_model::scaling::ScalingEvent;
+use pannier_model::scheduler_config::SchedulerConfig;
+use pannier_model::security::{Digest, JoinRefusal, SecurityChange};
+use pannier_model::signing_key::{KeyId, SigningKey};
+use pannier_model::variable::{RootKeyChange, VariableChange, VariableKey};
+use pannier_model::version_tag::VersionTag;
+use pannier_model::{
     AllocId, AllocationUpdate, DeploymentId, Eligibility, EvalId, Evaluation, Job, JobKey, Node, NodeId, NodeStatus, Plan, Text,
 };
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// One log entry's payload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::State;
-use crate::model::allocation::{TaskRunState, TaskState};
-use crate::model::endpoint::ServiceStatus;
-use crate::model::{
+use pannier_model::allocation::{TaskRunState, TaskState};
+use pannier_model::endpoint::ServiceStatus;
+use pannier_model::{
     AllocClientStatus, AllocId, Allocation, DeploymentStatus, EvalStatus, Job, JobType, NodeStatus, TaskEvent, Text, event_kind, node_pool,
 };
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// A task counts as restarting until this time has passed since its last restart.
 const STABLE_AFTER: Duration = Duration::from_secs(60);

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use imbl::OrdSet;
 
 use super::State;
-use crate::model::allocation::Common;
-use crate::model::fit::Usage;
-use crate::model::{Allocation, NodeId};
+use pannier_model::allocation::Common;
+use pannier_model::fit::Usage;
+use pannier_model::{Allocation, NodeId};
 
 impl State {
     /// Lets a row from a snapshot share the texts that rows on a running server share.

@@ -1,7 +1,7 @@
 //! A job's status, derived from its specification, allocations and evaluations.
 
 use super::State;
-use crate::model::{Job, JobStatus, JobType};
+use pannier_model::{Job, JobStatus, JobType};
 
 /// `running` while an allocation is not terminal; templates and system jobs are `running` until they are stopped. `pending` while an
 /// evaluation is open, or if nothing has happened yet. `dead` otherwise.

@@ -4,11 +4,6 @@
 //! Only [`State::apply`] makes a new state, from a [`Command`] that a quorum has committed. It reports what has changed as [`Changes`].
 //! Blocking queries, the event stream, the scheduler and the connections of nodes all listen to this feed (see [`store::Store`]).
 
-use crate as state;
-use pannier_codec as codec;
-use pannier_model as model;
-use pannier_util as util;
-
 mod apply;
 pub mod changes;
 pub mod command;

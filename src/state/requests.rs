@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Rejection, Submission};
-use crate::model::{ConfigValue, EvalId, Job, Text};
+use pannier_model::{ConfigValue, EvalId, Job, Text};
 
 /// Why a request failed. Nothing was changed, unless the variant says otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

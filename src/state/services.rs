@@ -8,8 +8,8 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use super::State;
-use crate::model::endpoint::ServiceInstance;
-use crate::model::{AllocClientStatus, AllocId, Allocation, NodeId, NodeStatus, Text};
+use pannier_model::endpoint::ServiceInstance;
+use pannier_model::{AllocClientStatus, AllocId, Allocation, NodeId, NodeStatus, Text};
 
 /// The instances, by the name of their service.
 #[derive(Clone, Default, PartialEq)]

@@ -7,19 +7,19 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::tables::{State, Submission, Table};
-use crate::codec::{self, CodecError, FIRST_LEVEL, Persisted};
-use crate::model::allocation::Common;
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::namespace::Namespace;
-use crate::model::node_pool::NodePool;
-use crate::model::scaling::{ScalingEvent, ScalingEvents};
-use crate::model::scheduler_config::SchedulerConfig;
-use crate::model::security::ClusterSecurity;
-use crate::model::signing_key::SigningKey;
-use crate::model::variable::{RootKey, Variable};
-use crate::model::version_tag::VersionTag;
-use crate::model::{Allocation, Ask, Deployment, EvalId, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text};
-use crate::util::clock::Timestamp;
+use pannier_codec::{CodecError, FIRST_LEVEL, Persisted};
+use pannier_model::allocation::Common;
+use pannier_model::autopilot::AutopilotConfig;
+use pannier_model::namespace::Namespace;
+use pannier_model::node_pool::NodePool;
+use pannier_model::scaling::{ScalingEvent, ScalingEvents};
+use pannier_model::scheduler_config::SchedulerConfig;
+use pannier_model::security::ClusterSecurity;
+use pannier_model::signing_key::SigningKey;
+use pannier_model::variable::{RootKey, Variable};
+use pannier_model::version_tag::VersionTag;
+use pannier_model::{Allocation, Ask, Deployment, EvalId, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text};
+use pannier_util::clock::Timestamp;
 
 /// The order of variants is their tag on disk: append only.
 #[derive(Serialize, Deserialize)]
@@ -119,7 +119,7 @@ fn scaling_events(key: &JobKey, (group, events): (&Text, &Vec<ScalingEvent>)) ->
 }
 
 fn framed(row: &Row) -> Result<Vec<u8>, CodecError> {
-    let envelope = codec::encode(row)?;
+    let envelope = pannier_codec::encode(row)?;
     let length = u32::try_from(envelope.len()).map_err(|_| CodecError::Unencodable("a row is larger than 4 GiB".to_owned()))?;
     Ok([&length.to_le_bytes(), envelope.as_slice()].concat())
 }
@@ -153,7 +153,7 @@ impl CommonRows {
         let address = Arc::as_ptr(&row.common);
         let ordinal = self.by_address.get(&address).copied().unwrap_or_else(|| {
             // An encoding error is reported below, together with the row.
-            let value = codec::encode(&Row::Common(Arc::clone(&row.common))).unwrap_or_default();
+            let value = pannier_codec::encode(&Row::Common(Arc::clone(&row.common))).unwrap_or_default();
             let next = self.by_value.len() as u32;
             let ordinal = *self.by_value.entry(value).or_insert_with(|| {
                 fresh = Some(Row::Common(Arc::clone(&row.common)));
@@ -172,7 +172,7 @@ pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
     let mut state = State::default();
     let mut common = Vec::new();
     for envelope in envelopes(bytes) {
-        insert(&mut state, &mut common, codec::decode(envelope?)?)?;
+        insert(&mut state, &mut common, pannier_codec::decode(envelope?)?)?;
     }
     if bytes.is_empty() { Err(CodecError::Truncated { length: 0 }) } else { Ok(state) }
 }
@@ -194,7 +194,7 @@ fn envelopes(bytes: &[u8]) -> impl Iterator<Item = Result<&[u8], CodecError>> {
 
 /// The newest schema level in the output of [`encode`].
 pub fn level_of(bytes: &[u8]) -> Result<u32, CodecError> {
-    envelopes(bytes).try_fold(FIRST_LEVEL, |level, envelope| Ok(level.max(codec::level_of::<Row>(envelope?)?)))
+    envelopes(bytes).try_fold(FIRST_LEVEL, |level, envelope| Ok(level.max(pannier_codec::level_of::<Row>(envelope?)?)))
 }
 
 fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, row: Row) -> Result<(), CodecError> {

@@ -8,7 +8,7 @@ use tokio::sync::{broadcast, watch};
 
 use super::changes::AllocationChange;
 use super::{Change, Changes, State, Table};
-use crate::model::NodeId;
+use pannier_model::NodeId;
 
 /// How many publications a slow listener may fall behind before it gets an error.
 const FEED_CAPACITY: usize = 4096;

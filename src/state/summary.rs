@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::State;
-use crate::model::{AllocClientStatus, EvalStatus, JobKey, Text};
+use pannier_model::{AllocClientStatus, EvalStatus, JobKey, Text};
 
 /// Number of instances of one group by status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

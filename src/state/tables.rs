@@ -9,18 +9,18 @@ use serde::{Deserialize, Serialize};
 use super::restore::StagedRestore;
 use super::services::Services;
 use super::text_interner::TextInterner;
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::fit::Usage;
-use crate::model::namespace::{self, Namespace};
-use crate::model::node_pool::NodePool;
-use crate::model::scaling::ScalingEvents;
-use crate::model::scheduler_config::SchedulerConfig;
-use crate::model::security::ClusterSecurity;
-use crate::model::signing_key::SigningKey;
-use crate::model::variable::{RootKey, Variable, VariableKey};
-use crate::model::version_tag::VersionTag;
-use crate::model::{AllocId, Allocation, Deployment, DeploymentId, EvalId, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text};
-use crate::util::clock::Timestamp;
+use pannier_model::autopilot::AutopilotConfig;
+use pannier_model::fit::Usage;
+use pannier_model::namespace::{self, Namespace};
+use pannier_model::node_pool::NodePool;
+use pannier_model::scaling::ScalingEvents;
+use pannier_model::scheduler_config::SchedulerConfig;
+use pannier_model::security::ClusterSecurity;
+use pannier_model::signing_key::SigningKey;
+use pannier_model::variable::{RootKey, Variable, VariableKey};
+use pannier_model::version_tag::VersionTag;
+use pannier_model::{AllocId, Allocation, Deployment, DeploymentId, EvalId, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text};
+use pannier_util::clock::Timestamp;
 
 /// A table whose last change is recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

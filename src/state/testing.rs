@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::State;
 use super::command::{Command, Request};
-use crate::model::plan::{Plan, Stop};
-use crate::model::{AllocClientStatus, AllocDesiredStatus, AllocId, AllocationUpdate, Job, fixtures};
-use crate::util::clock::Timestamp;
+use pannier_model::plan::{Plan, Stop};
+use pannier_model::{AllocClientStatus, AllocDesiredStatus, AllocId, AllocationUpdate, Job, fixtures};
+use pannier_util::clock::Timestamp;
 
 impl State {
     pub fn must(&mut self, command: Command) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 
-use crate::model::{TaskStates, Text};
+use pannier_model::{TaskStates, Text};
 
 /// The table is cleared when it has more texts than this. The limit is needed because nodes decide how many different texts there are.
 const MAX_TEXTS: usize = 4_096;

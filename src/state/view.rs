@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::State;
-use crate::model::{Deployment, JobKey};
+use pannier_model::{Deployment, JobKey};
 
 impl State {
     /// The newest deployment of the job by this name.

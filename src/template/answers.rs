@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// Data that a template uses and that may change later.
 ///

@@ -25,8 +25,6 @@ mod run;
 mod syntax;
 mod value;
 
-use pannier_util as util;
-
 use std::fmt;
 
 pub use answers::{Answer, Answers, Key, Node, Parameters, Place, Query, Secret, ServiceInstance, ServiceName, Variable};
@@ -34,9 +32,9 @@ pub use environment::{EnvironmentError, environment};
 pub use error::TemplateError;
 
 use error::Fault;
+use pannier_util::clock::Timestamp;
 use run::Run;
 use syntax::tree::Tree;
-use util::clock::Timestamp;
 use value::Value;
 
 /// Converts the first document of a YAML text to JSON.

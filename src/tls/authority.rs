@@ -11,9 +11,9 @@ use rustls::pki_types::{CertificateDer, CertificateSigningRequestDer, PrivatePkc
 use time::OffsetDateTime;
 
 use super::{IDENTITY_SCHEME, SERVER_NAME, TlsError, derived};
-use crate::model::security::Identity;
-use crate::util::clock::Timestamp;
-use crate::util::random::random_u128;
+use pannier_model::security::Identity;
+use pannier_util::clock::Timestamp;
+use pannier_util::random::random_u128;
 
 /// Validity of a member's certificate. It is renewed after half of the time between `not_before` and `not_after`, which is one day after it
 /// was issued.

@@ -10,10 +10,6 @@
 //! Every node trusts only the cluster's own authority. A server's certificate is valid for accepting and opening connections, a client's
 //! only for opening them, so that a client cannot pose as a server. The identity is a URI in the certificate: `pannier://server/<id>`.
 
-use pannier_codec as codec;
-use pannier_model as model;
-use pannier_util as util;
-
 mod authority;
 mod context;
 mod credentials;
@@ -31,7 +27,7 @@ pub use error::TlsError;
 pub use peer::{PeerCertificate, addresses, fingerprint, is_issued_by, public_key_digest_of_request, valid_from};
 pub use pinned::pinned_client_config;
 
-use crate::codec::{FIRST_LEVEL, LEVEL};
+use pannier_codec::{FIRST_LEVEL, LEVEL};
 
 /// The DNS name in every server's certificate. Every peer that connects to a server checks it; no client's certificate has it.
 pub const SERVER_NAME: &str = "server.pannier.internal";

@@ -7,8 +7,8 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer as _, X509Certificate, X509CertificationRequest};
 
 use super::{IDENTITY_SCHEME, TlsError};
-use crate::model::security::{Digest, Identity};
-use crate::util::clock::Timestamp;
+use pannier_model::security::{Digest, Identity};
+use pannier_util::clock::Timestamp;
 
 /// The fields of a member's certificate that decisions depend on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

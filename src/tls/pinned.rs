@@ -10,7 +10,7 @@ use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootC
 
 use super::context::provider;
 use super::{TlsError, fingerprint, member_protocols};
-use crate::model::security::Digest;
+use pannier_model::security::Digest;
 
 /// TLS settings that trust a server whose chain ends in the authority with this fingerprint.
 pub fn pinned_client_config(authority: Digest) -> Result<Arc<ClientConfig>, TlsError> {

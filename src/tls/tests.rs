@@ -6,9 +6,9 @@ use rustls::{ClientConfig, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::*;
-use crate::model::NodeId;
-use crate::model::security::Identity;
-use crate::util::clock::Timestamp;
+use pannier_model::NodeId;
+use pannier_model::security::Identity;
+use pannier_util::clock::Timestamp;
 
 fn authority() -> CertificateAuthority {
     CertificateAuthority::create(Timestamp::now()).unwrap()

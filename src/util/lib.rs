@@ -1,9 +1,6 @@
 //! Helpers for all other modules, such as clocks, random numbers, durations in Go's notation, and metrics. They know nothing of the
 //! cluster.
 
-#[cfg(test)]
-use crate as util;
-
 pub mod backoff;
 pub mod blocking;
 pub mod byte_size;

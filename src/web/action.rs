@@ -3,8 +3,8 @@
 use maud::{Markup, html};
 
 use crate::components;
-use crate::model::security::Access;
 use crate::page_context::PageContext;
+use pannier_model::security::Access;
 
 pub struct Action<'a> {
     /// Part of the URL that the form is sent to; see [`crate::actions`].

@@ -2,10 +2,10 @@
 
 use maud::{Markup, html};
 
-use crate::model::{AllocId, Allocation, JobKey, TaskState};
-use crate::state::condition;
-use crate::util::clock::Timestamp;
-use crate::util::shell::quoted;
+use pannier_model::{AllocId, Allocation, JobKey, TaskState};
+use pannier_state::condition;
+use pannier_util::clock::Timestamp;
+use pannier_util::shell::quoted;
 
 /// The severity of a state, highest first. Each has its own colour and shape, so that it does not depend on colour vision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

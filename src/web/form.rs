@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::percent;
 use crate::page_context::Refusal;
+use pannier_api::percent;
 
 /// Fields by name.
 pub struct Form(BTreeMap<String, String>);

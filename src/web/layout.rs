@@ -5,8 +5,8 @@ use std::time::Duration;
 use maud::{DOCTYPE, Markup, html};
 
 use crate::page_context::{PageContext, Refusal};
-use crate::util::clock::Timestamp;
 use crate::{actions, assets, components, keys};
+use pannier_util::clock::Timestamp;
 
 /// Longer than an election takes.
 const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -3,13 +3,6 @@
 //! A page is a function of the state, so every server can show it, even without a leader. The browser waits for a new state, and then loads
 //! its page again; see `assets/live.js`. The forms of the pages send requests to the HTTP API; see [`actions`].
 
-use pannier_api as api;
-use pannier_jobspec as jobspec;
-use pannier_manual as manual;
-use pannier_model as model;
-use pannier_state as state;
-use pannier_util as util;
-
 mod action;
 mod actions;
 mod assets;
@@ -46,7 +39,7 @@ use tower_http::compression::predicate::SizeAbove;
 pub use page_context::{ApiHandler, Site, Viewer};
 
 use crate::page_context::{PageContext, Refusal};
-use crate::state::Store;
+use pannier_state::Store;
 
 /// How long a request for changes waits. Then the page is updated anyway, because a warning about a missing leader depends on the time.
 const WAIT: Duration = Duration::from_secs(10);

@@ -3,13 +3,13 @@
 use axum::http::Method;
 use futures_util::stream::{self, StreamExt as _};
 
-use crate::api::log_lines::{LogLine, LogLines};
-use crate::api::types::files::{LogSearchResponse, StreamFrame};
 use crate::components::encoded_segment;
-use crate::model::AllocId;
 use crate::output;
 use crate::page_context::{PageContext, Refusal};
-use crate::util::clock::Timestamp;
+use pannier_api::log_lines::{LogLine, LogLines};
+use pannier_api::types::files::{LogSearchResponse, StreamFrame};
+use pannier_model::AllocId;
+use pannier_util::clock::Timestamp;
 
 /// Number of bytes of a stream that are read before and after a time.
 const SIDE: u32 = 32_000;

@@ -7,9 +7,9 @@ use axum::response::{IntoResponse as _, Response};
 use serde::Deserialize;
 
 use crate::components::encoded_segment;
-use crate::model::AllocId;
 use crate::page_context::PageContext;
 use crate::{HEADERS, found};
+use pannier_model::AllocId;
 
 /// Bytes of a stream that are sent.
 const LENGTH: u32 = 20_000;

@@ -13,12 +13,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
 
-use crate::api::Remote;
-use crate::model::JobKey;
-use crate::model::security::Access;
 use crate::restarts::Restart;
-use crate::state::{State, Store};
-use crate::util::clock::Timestamp;
+use pannier_api::Remote;
+use pannier_model::JobKey;
+use pannier_model::security::Access;
+use pannier_state::{State, Store};
+use pannier_util::clock::Timestamp;
 
 /// Handles a request to the HTTP API, including the check of permissions.
 pub type ApiHandler = Arc<dyn Fn(Request<Body>) -> BoxFuture<'static, Response<Body>> + Send + Sync>;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use axum::http::Method;
 
-use crate::api::types::allocation::AllocationRestartRequest;
-use crate::model::{AllocClientStatus, AllocId, Allocation, JobKey, TaskRunState};
 use crate::page_context::PageContext;
-use crate::util::clock::Timestamp;
+use pannier_api::types::allocation::AllocationRestartRequest;
+use pannier_model::{AllocClientStatus, AllocId, Allocation, JobKey, TaskRunState};
+use pannier_util::clock::Timestamp;
 
 /// How long an instance may take to run again.
 const TIMEOUT: Duration = Duration::from_secs(300);

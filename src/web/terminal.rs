@@ -9,15 +9,15 @@ use serde::Deserialize;
 
 use crate::action::{Action, field};
 use crate::actions::refused;
-use crate::api::exec_socket;
-use crate::api::types::exec::{ExecOutputFrame, ExecStream};
 use crate::components::{self, encoded_segment};
 use crate::form::Form;
-use crate::model::security::Access;
-use crate::model::{AllocId, Allocation, TaskRunState};
 use crate::page_context::{PageContext, Refusal};
-use crate::util::shell::quoted;
 use crate::{assets, layout};
+use pannier_api::exec_socket;
+use pannier_api::types::exec::{ExecOutputFrame, ExecStream};
+use pannier_model::security::Access;
+use pannier_model::{AllocId, Allocation, TaskRunState};
+use pannier_util::shell::quoted;
 
 /// Most images contain it.
 const SHELL: &str = "/bin/sh";

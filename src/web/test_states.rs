@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use crate::model::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
-use crate::model::plan::{Missing, PlacementMetrics};
-use crate::model::signing_key::KeyId;
-use crate::model::task_event::EventBody;
-use crate::model::variable::{SealedItems, VariableChange, VariableKey};
-use crate::model::{
+use pannier_model::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
+use pannier_model::plan::{Missing, PlacementMetrics};
+use pannier_model::signing_key::KeyId;
+use pannier_model::task_event::EventBody;
+use pannier_model::variable::{SealedItems, VariableChange, VariableKey};
+use pannier_model::{
     AllocClientStatus, AllocationUpdate, Deployment, DeploymentGroup, DeploymentId, DeploymentStatus, EvalId, EvalStatus, EvalTrigger,
     Evaluation, JobType, NodeId, TaskEvent, TaskRunState, TaskState, TaskStates, Text, fixtures,
 };
-use crate::state::{Command, State};
-use crate::util::clock::Timestamp;
+use pannier_state::{Command, State};
+use pannier_util::clock::Timestamp;
 
 /// A node, a job with two instances of which one fails, a deployment that awaits promotion, a group that cannot be placed, a service and a
 /// variable. All have the same name.

@@ -12,12 +12,12 @@ use serde_json::json;
 use tower::ServiceExt as _;
 
 use super::{ApiHandler, Site, Viewer, test_states};
-use crate::model::endpoint::Endpoints;
-use crate::model::security::Access;
-use crate::model::task_event::EventBody;
-use crate::model::{AllocClientStatus, AllocationUpdate, JobType, TaskEvent, TaskRunState, TaskState, TaskStates, fixtures};
-use crate::state::{Command, State, Store};
-use crate::util::clock::Timestamp;
+use pannier_model::endpoint::Endpoints;
+use pannier_model::security::Access;
+use pannier_model::task_event::EventBody;
+use pannier_model::{AllocClientStatus, AllocationUpdate, JobType, TaskEvent, TaskRunState, TaskState, TaskStates, fixtures};
+use pannier_state::{Command, State, Store};
+use pannier_util::clock::Timestamp;
 
 /// The quotes would also end an attribute value.
 const HOSTILE: &str = "\"'><script>alert(1)</script>";
@@ -112,7 +112,7 @@ async fn every_link_leads_to_a_page_where_names_are_text() {
             next.extend(links(&page));
         }
         assert!(seen.iter().filter(|path| !path.starts_with("/ui/docs")).count() >= least, "{seen:?}");
-        assert!(crate::manual::PAGES.iter().all(|page| seen.contains(&format!("/ui/docs/{}", page.name))), "{seen:?}");
+        assert!(pannier_manual::PAGES.iter().all(|page| seen.contains(&format!("/ui/docs/{}", page.name))), "{seen:?}");
     }
 }
 

@@ -7,8 +7,8 @@ use std::os::unix::fs::DirEntryExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::runtime::cgroup::Hierarchies;
-use crate::runtime::cgroup::detect::Hierarchy;
+use pannier_runtime::cgroup::Hierarchies;
+use pannier_runtime::cgroup::detect::Hierarchy;
 
 /// The cache is cleared when it has this many entries.
 const MAX_ENTRIES: usize = 4_096;

@@ -23,11 +23,11 @@ use tokio::sync::Semaphore;
 
 use self::cgroups::{Cgroups, Place};
 use super::cluster::forward;
-use crate::api::routes::Permission;
-use crate::api::{self, Caller, Guard, PERMISSION_DENIED, Remote, Stream};
-use crate::model::security::Access;
-use crate::network::TcpSocket;
-use crate::web::Viewer;
+use pannier_api::routes::Permission;
+use pannier_api::{Caller, Guard, PERMISSION_DENIED, Remote, Stream};
+use pannier_model::security::Access;
+use pannier_network::TcpSocket;
+use pannier_web::Viewer;
 
 /// Limit of concurrent searches. Each occupies a thread.
 const SEARCHES: usize = 4;
@@ -108,7 +108,7 @@ pub fn is_of_task(request: &Request<Body>) -> impl Future<Output = bool> + Send 
 
 /// Whether a task sends the request, and it needs more than the permission to read.
 pub fn is_beyond_task(request: &Request<Body>) -> impl Future<Output = bool> + Send + use<> {
-    let is_more = api::route_of(request.method(), request.uri().path()).is_some_and(|route| route.permission > Permission::Read);
+    let is_more = pannier_api::route_of(request.method(), request.uri().path()).is_some_and(|route| route.permission > Permission::Read);
     let is_of_task = is_of_task(request);
     async move { is_more && is_of_task.await }
 }

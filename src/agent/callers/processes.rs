@@ -7,9 +7,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicI32, Ordering};
 
 use super::cgroups::Cgroups;
-use crate::api::Caller;
-use crate::network::TcpSocket;
-use crate::runtime::shim::{ShimArgs, identity};
+use pannier_api::Caller;
+use pannier_network::TcpSocket;
+use pannier_runtime::shim::{ShimArgs, identity};
 
 /// Limit of a process's ancestors. Reused pids could make a loop.
 const MAX_DEPTH: usize = 1_000;

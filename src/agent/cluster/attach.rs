@@ -13,12 +13,12 @@ use super::join::renew_expired;
 use super::membership::Membership;
 use super::messages::{AUTHORITIES, Admission, RENEW, RenewRequest, SERVERS};
 use super::trust::TrustDirectory;
-use crate::agent::AgentError;
-use crate::rpc::{self, RemoteLink, RpcError};
-use crate::tls::{NewKey, TlsContext, is_issued_by};
-use crate::util::backoff::Backoff;
-use crate::util::clock::Timestamp;
-use crate::util::random::random_u128;
+use crate::AgentError;
+use pannier_rpc::{RemoteLink, RpcError};
+use pannier_tls::{NewKey, TlsContext, is_issued_by};
+use pannier_util::backoff::Backoff;
+use pannier_util::clock::Timestamp;
+use pannier_util::random::random_u128;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -49,7 +49,7 @@ pub async fn keep_attached(link: Arc<RemoteLink>, gateway: Arc<Gateway>) {
                     async move { Ok::<_, Infallible>(gateway::answer_tunnel(gateway, request).await) }
                 });
                 let ended = tokio::select! {
-                    ended = rpc::serve_tunnel(stream, service) => ended,
+                    ended = pannier_rpc::serve_tunnel(stream, service) => ended,
                     () = link.left(&channel) => Ok(()),
                 };
                 tracing::debug!(server = channel.address(), ?ended, "detached");
@@ -110,7 +110,7 @@ pub async fn keep_certificate(tls: TlsContext, trust: TrustDirectory, issuer: Is
         let may_be_left_behind = !is_in_touch && was_out_of_touch && known.authorities.len() > 1;
         let own = tls.own();
         let is_due = !(own.not_before..own.renew_at()).contains(&Timestamp::now());
-        let reached_by = crate::tls::addresses(&tls.credentials().certificate);
+        let reached_by = pannier_tls::addresses(&tls.credentials().certificate);
         let has_moved = addresses.iter().any(|address| !reached_by.contains(address));
         // Directly after its start an agent has not heard from any server yet.
         let mut pause = if is_in_touch || was_out_of_touch { RENEWAL_TICK } else { EXPIRED_RETRY_INTERVAL };

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::messages::{PEER_STATUS, PeerStatus};
-use crate::rpc::{Channel, RpcError};
+use pannier_rpc::{Channel, RpcError};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 

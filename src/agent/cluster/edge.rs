@@ -19,18 +19,18 @@ use super::forward;
 use super::gateway::{Gateway, Place, served_by};
 use super::local_api::servers_allow;
 use super::web_access::WebAccess;
-use crate::agent::browser_guard::Pages;
-use crate::agent::callers::{self, Callers};
-use crate::api::query::{Namespace, Query};
-use crate::api::routes::{Permission, ServedBy, Verb};
-use crate::api::{self, Caller, Guard, PERMISSION_DENIED, Remote, Stream, percent};
-use crate::auth::Secret;
-use crate::model::Text;
-use crate::model::security::Access;
-use crate::server::identities::Workload;
-use crate::state::{State, Store};
-use crate::tls::TlsContext;
-use crate::util::clock::Timestamp;
+use crate::browser_guard::Pages;
+use crate::callers::{self, Callers};
+use pannier_api::query::{Namespace, Query};
+use pannier_api::routes::{Permission, ServedBy, Verb};
+use pannier_api::{Caller, Guard, PERMISSION_DENIED, Remote, Stream, percent};
+use pannier_auth::Secret;
+use pannier_model::Text;
+use pannier_model::security::Access;
+use pannier_server::identities::Workload;
+use pannier_state::{State, Store};
+use pannier_tls::TlsContext;
+use pannier_util::clock::Timestamp;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -96,7 +96,7 @@ pub(super) enum TokenHolder {
 
 impl TokenHolder {
     pub(super) fn of(state: &State, headers: &HeaderMap) -> Self {
-        let Some(token) = api::token_of(headers) else { return Self::NoToken };
+        let Some(token) = pannier_api::token_of(headers) else { return Self::NoToken };
         let now = Timestamp::now();
         if let Ok(secret) = token.parse::<Secret>() {
             return state.security().access(&secret.digest(), now).map_or(Self::Unknown, Self::Holder);
@@ -189,7 +189,7 @@ impl Edge {
     fn refusal(&self, is_of_this_machine: bool) -> Response<Body> {
         let mut refusal = permission_denied();
         if is_of_this_machine && let Ok(data_dir) = HeaderValue::from_bytes(self.data_dir.as_os_str().as_bytes()) {
-            refusal.headers_mut().insert(api::DATA_DIR_HEADER, data_dir);
+            refusal.headers_mut().insert(pannier_api::DATA_DIR_HEADER, data_dir);
         }
         refusal
     }
@@ -235,7 +235,7 @@ pub fn is_allowed(state: &State, request: &Request<Body>) -> bool {
 
 /// The permission that the route of a request needs.
 fn permission(request: &Request<Body>) -> Option<Permission> {
-    api::route_of(request.method(), request.uri().path()).map(|route| route.permission)
+    pannier_api::route_of(request.method(), request.uri().path()).map(|route| route.permission)
 }
 
 /// Whether the response contains secrets. These need a token even on loopback, because any user of the machine can connect there.
@@ -246,7 +246,7 @@ fn is_secret(request: &Request<Body>) -> bool {
 /// Whether Nomad answers the request without a token, too. Monitoring on the machine itself relies on it.
 fn is_for_monitoring(request: &Request<Body>) -> bool {
     const TEMPLATES: [&str; 4] = ["/v1/metrics", "/v1/regions", "/v1/status/leader", "/v1/status/peers"];
-    api::route_of(request.method(), request.uri().path()).is_some_and(|route| TEMPLATES.contains(&route.template))
+    pannier_api::route_of(request.method(), request.uri().path()).is_some_and(|route| TEMPLATES.contains(&route.template))
 }
 
 /// Rejects requests that need [`Permission::RootSecrets`]: those for variables, and for replacing the program.
@@ -261,9 +261,9 @@ pub fn permission_denied() -> Response<Body> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::TokenId;
-    use crate::model::security::{ApiToken, Authority, ClusterSecurity, SecurityChange};
-    use crate::state::Command;
+    use pannier_model::TokenId;
+    use pannier_model::security::{ApiToken, Authority, ClusterSecurity, SecurityChange};
+    use pannier_state::Command;
 
     fn request(method: &str, path: &str, token: Option<(&str, String)>) -> Request<Body> {
         let request = Request::builder().method(method).uri(path);

@@ -9,11 +9,11 @@ use bytes::Bytes;
 use http_body_util::BodyExt as _;
 
 use super::messages::API_PREFIX;
-use crate::api::NO_LEADER;
-use crate::rpc::{self, Channel, RpcError};
-use crate::server::request_id;
-use crate::util::go_duration;
-use crate::util::random::random_u128;
+use pannier_api::NO_LEADER;
+use pannier_rpc::{Channel, RpcError};
+use pannier_server::request_id;
+use pannier_util::go_duration;
+use pannier_util::random::random_u128;
 
 /// The id of a request. A request is carried out once, even if it is sent several times with the same id.
 pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-pannier-request-id");
@@ -113,7 +113,7 @@ pub fn from_wire(request: hyper::Request<hyper::body::Incoming>) -> Option<Reque
     Some(Request::from_parts(head, ApiBody::new(body)))
 }
 
-pub fn to_wire(response: Response<ApiBody>) -> Response<rpc::Body> {
+pub fn to_wire(response: Response<ApiBody>) -> Response<pannier_rpc::Body> {
     response.map(|body| body.map_err(Into::into).boxed_unsync())
 }
 

@@ -22,15 +22,15 @@ use tower::ServiceExt as _;
 
 use super::forward::{self, FORWARDED, HEAD_TIMEOUT, NOT_LEADER, Whole, no_leader};
 use super::tunnels::Tunnels;
-use crate::api::routes::ServedBy;
-use crate::api::{self, NO_PATH_TO_NODE, body_limit, exec_socket};
-use crate::model::security::Identity;
-use crate::model::{AllocId, NodeId};
-use crate::node::{DataStream, NoData, OtherNodes};
-use crate::raft::{Consistency, LEADER_WAIT};
-use crate::rpc::{Channel, RemoteLink, RpcError};
-use crate::server::{Server, request_id};
-use crate::state::State;
+use pannier_api::routes::ServedBy;
+use pannier_api::{NO_PATH_TO_NODE, body_limit, exec_socket};
+use pannier_model::security::Identity;
+use pannier_model::{AllocId, NodeId};
+use pannier_node::{DataStream, NoData, OtherNodes};
+use pannier_raft::{Consistency, LEADER_WAIT};
+use pannier_rpc::{Channel, RemoteLink, RpcError};
+use pannier_server::{Server, request_id};
+use pannier_state::State;
 
 const RETRY: Duration = Duration::from_millis(50);
 
@@ -67,7 +67,7 @@ impl Gateway {
         if exec_socket::is_streamed(request.method(), request.uri().path()) {
             return self.serve_session(request).await;
         }
-        if api::is_program_upload(request.method(), request.uri().path()) {
+        if pannier_api::is_program_upload(request.method(), request.uri().path()) {
             return self.send_program(request).await;
         }
         let request = match with_node_id(request).await {
@@ -192,7 +192,7 @@ impl Gateway {
         if served_by == ServedBy::Agent || request.headers().contains_key(FORWARDED) {
             return self.local(request).await;
         }
-        let names_a_node = api::route_of(request.method(), request.uri().path()).is_some_and(|route| route.template.contains('{'))
+        let names_a_node = pannier_api::route_of(request.method(), request.uri().path()).is_some_and(|route| route.template.contains('{'))
             || request.uri().query().is_some_and(|query| query.contains("node_id=") || query.contains("server_id="));
         if served_by == ServedBy::Node && !names_a_node {
             return self.local(request).await;
@@ -293,12 +293,12 @@ pub(super) fn other_server(server: &Server, request: &Request<Body>) -> Option<C
 }
 
 fn route_has_parameter(request: &Request<Body>, name: &str) -> bool {
-    api::route_of(request.method(), request.uri().path()).is_some_and(|route| route.parameters.contains(&name))
+    pannier_api::route_of(request.method(), request.uri().path()).is_some_and(|route| route.parameters.contains(&name))
 }
 
 /// The agent itself answers unknown paths with an error.
 pub fn served_by(request: &Request<Body>) -> ServedBy {
-    api::route_of(request.method(), request.uri().path()).map_or(ServedBy::Agent, |route| route.served_by)
+    pannier_api::route_of(request.method(), request.uri().path()).map_or(ServedBy::Agent, |route| route.served_by)
 }
 
 pub(super) fn allocation_of(path: &str) -> Option<AllocId> {
@@ -345,12 +345,12 @@ pub(super) fn is_no_path(response: &Response<Body>) -> bool {
 }
 
 /// The node's side of a tunnel: answers the requests that servers forward to it. The API answers that unknown paths do not exist.
-pub async fn answer_tunnel(gateway: Arc<Gateway>, request: hyper::Request<hyper::body::Incoming>) -> Response<crate::rpc::Body> {
+pub async fn answer_tunnel(gateway: Arc<Gateway>, request: hyper::Request<hyper::body::Incoming>) -> Response<pannier_rpc::Body> {
     let is_for_nodes = |request: &Request<Body>| {
-        api::route_of(request.method(), request.uri().path()).is_none_or(|route| route.served_by == ServedBy::Node)
+        pannier_api::route_of(request.method(), request.uri().path()).is_none_or(|route| route.served_by == ServedBy::Node)
     };
     match forward::from_wire(request) {
         Some(request) if is_for_nodes(&request) => forward::to_wire(gateway.local(request).await),
-        _ => crate::rpc::refusal(&RpcError::Forbidden("a node answers for its allocations only".to_owned())),
+        _ => pannier_rpc::refusal(&RpcError::Forbidden("a node answers for its allocations only".to_owned())),
     }
 }

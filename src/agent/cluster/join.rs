@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use super::messages::{Admission, JOIN, JoinRequest};
 use super::trust::TrustDirectory;
-use crate::agent::AgentError;
-use crate::auth::JoinTokenText;
-use crate::model::security::Identity;
-use crate::rpc::{Channel, RpcError};
-use crate::tls::seal::SealKey;
-use crate::tls::{Credentials, NewKey, TlsContext, fingerprint, pinned_client_config};
-use crate::util::backoff::Backoff;
-use crate::util::clock::Timestamp;
+use crate::AgentError;
+use pannier_auth::JoinTokenText;
+use pannier_model::security::Identity;
+use pannier_rpc::{Channel, RpcError};
+use pannier_tls::seal::SealKey;
+use pannier_tls::{Credentials, NewKey, TlsContext, fingerprint, pinned_client_config};
+use pannier_util::backoff::Backoff;
+use pannier_util::clock::Timestamp;
 
 pub const TIMEOUT: Duration = Duration::from_secs(15);
 

@@ -9,12 +9,12 @@ use axum::middleware::Next;
 use super::edge::{TokenHolder, permission_denied};
 use super::forward::{self, FORWARDED, OF_ROOT, TOKEN};
 use super::gateway::{Gateway, served_by};
-use crate::api::query::{Namespace, Query};
-use crate::api::routes::{Permission, ServedBy, Verb};
-use crate::api::types::acl::AclToken;
-use crate::api::{self, percent};
-use crate::model::{AllocId, JobKey, NodeId};
-use crate::state::{State, Store};
+use pannier_api::percent;
+use pannier_api::query::{Namespace, Query};
+use pannier_api::routes::{Permission, ServedBy, Verb};
+use pannier_api::types::acl::AclToken;
+use pannier_model::{AllocId, JobKey, NodeId};
+use pannier_state::{State, Store};
 
 /// The API on root's socket. On a server, whoever can open the socket may do everything. Requests that a node forwards are marked, because
 /// the servers limit what root on a node may read.
@@ -57,7 +57,7 @@ pub fn for_tasks(inner: axum::Router, token_check: TokenCheck) -> axum::Router {
             }
             let refusal = match token_check {
                 // The texts are Nomad's.
-                _ if api::token_of(request.headers()).is_none_or(str::is_empty) => {
+                _ if pannier_api::token_of(request.headers()).is_none_or(str::is_empty) => {
                     Some(forward::answer(StatusCode::UNAUTHORIZED, "Unauthorized"))
                 }
                 TokenCheck::State { store, token_needed } => refusal(&store.load(), token_needed, &request),
@@ -85,7 +85,7 @@ fn refusal(state: &State, token_needed: bool, request: &Request<Body>) -> Option
 /// forwarded to them. For the others, this asks the servers about the token.
 pub(super) fn servers_allow(gateway: Arc<Gateway>, request: &Request<Body>) -> impl Future<Output = bool> + Send + use<> {
     let is_forwarded = matches!(served_by(request), ServedBy::Server | ServedBy::Leader);
-    let needed = api::route_of(request.method(), request.uri().path()).map(|route| route.permission);
+    let needed = pannier_api::route_of(request.method(), request.uri().path()).map(|route| route.permission);
     let headers = request.headers().clone();
     async move { is_forwarded || needed == Some(Permission::Anyone) || permission_of(&gateway, headers).await >= needed }
 }
@@ -103,7 +103,7 @@ async fn permission_of(gateway: &Gateway, mut headers: HeaderMap) -> Option<Perm
     if answer.status() != StatusCode::OK {
         return None;
     }
-    let body = axum::body::to_bytes(answer.into_body(), api::MAX_BODY).await.ok()?;
+    let body = axum::body::to_bytes(answer.into_body(), pannier_api::MAX_BODY).await.ok()?;
     let token: AclToken = serde_json::from_slice(&body).ok()?;
     match token.policies.iter().any(|policy| policy == "submit") {
         _ if token.r#type == "management" => Some(Permission::RootSecrets),
@@ -115,7 +115,7 @@ async fn permission_of(gateway: &Gateway, mut headers: HeaderMap) -> Option<Perm
 /// Whether root on `node` may send this request without a token. It may list jobs, nodes, allocations and services, and read everything
 /// about those on its own node. The specifications of other jobs may contain secrets.
 pub fn may_root_read(state: &State, node: NodeId, request: &Request<Body>) -> bool {
-    let Some(found) = api::find_route(request.uri().path()) else { return false };
+    let Some(found) = pannier_api::find_route(request.uri().path()) else { return false };
     let Some(route) = Verb::of(request.method()).and_then(|verb| found.route(verb)).filter(|route| route.permission <= Permission::Read)
     else {
         return false;
@@ -142,8 +142,8 @@ pub fn may_root_read(state: &State, node: NodeId, request: &Request<Body>) -> bo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{JobType, fixtures};
-    use crate::util::clock::Timestamp;
+    use pannier_model::{JobType, fixtures};
+    use pannier_util::clock::Timestamp;
 
     #[test]
     fn root_on_a_node_sees_what_there_is_and_all_about_its_own() {

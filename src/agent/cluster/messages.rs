@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::security::Identity;
+use pannier_model::security::Identity;
 
 pub const JOIN: &str = "/v1/cluster/join";
 pub const RENEW: &str = "/v1/cluster/renew";
@@ -74,8 +74,8 @@ pub struct Announcement {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::NodeId;
-    use crate::rpc::testing::assert_golden;
+    use pannier_model::NodeId;
+    use pannier_rpc::testing::assert_golden;
 
     #[test]
     fn messages_keep_their_bytes() {

@@ -9,7 +9,7 @@ use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::BindToDevice;
 use tracing::warn;
 
-use crate::util::default_route;
+use pannier_util::default_route;
 
 /// How long a server without others waits for a network address.
 const NETWORK_TIMEOUT: Duration = Duration::from_secs(10);

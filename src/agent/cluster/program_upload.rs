@@ -10,10 +10,10 @@ use axum::http::{Request, Response, StatusCode, Uri};
 use super::forward::{self, FORWARDED};
 use super::gateway::{Gateway, Place, is_no_path, no_path, node_response, other_server};
 use super::tunnels::Tunnels;
-use crate::model::NodeId;
-use crate::model::security::Identity;
-use crate::rpc::Channel;
-use crate::server::Server;
+use pannier_model::NodeId;
+use pannier_model::security::Identity;
+use pannier_rpc::Channel;
+use pannier_server::Server;
 
 /// Long enough for a slow link.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30 * 60);

@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
-use crate::model::security::{Authority, ClusterSecurity, Digest, SecurityChange};
-use crate::tls::seal::SealKey;
-use crate::tls::{CLOCK_SKEW, CertificateAuthority, TlsError, fingerprint, is_issued_by, valid_from};
-use crate::util::clock::Timestamp;
+use pannier_model::security::{Authority, ClusterSecurity, Digest, SecurityChange};
+use pannier_tls::seal::SealKey;
+use pannier_tls::{CLOCK_SKEW, CertificateAuthority, TlsError, fingerprint, is_issued_by, valid_from};
+use pannier_util::clock::Timestamp;
 
 /// Minimum time between two steps. Reachable members ask for the list of authorities several times in it.
 const MIN_STEP_INTERVAL: Duration = Duration::from_secs(120);

@@ -14,11 +14,11 @@ use super::local_api::may_root_read;
 use super::membership::Membership;
 use super::messages::{ANNOUNCE, API_PREFIX, AUTHORITIES, JOIN, PEER_STATUS, RENEW, SERVERS};
 use super::tunnels::Tunnels;
-use crate::model::NodeId;
-use crate::model::security::Identity;
-use crate::rpc::node_link::path::PREFIX as NODE_PREFIX;
-use crate::rpc::{self, Body, Caller, Handler, RpcError};
-use crate::server::node_link::LocalLink;
+use pannier_model::NodeId;
+use pannier_model::security::Identity;
+use pannier_rpc::node_link::path::PREFIX as NODE_PREFIX;
+use pannier_rpc::{Body, Caller, Handler, RpcError};
+use pannier_server::node_link::LocalLink;
 
 const RAFT_PREFIX: &str = "/v1/raft/";
 
@@ -40,13 +40,13 @@ impl Handler for ClusterService {
         async move {
             let path = request.uri().path();
             if path == JOIN {
-                return rpc::answer(request, SMALL, |join| self.membership.join(caller, join)).await;
+                return pannier_rpc::answer(request, SMALL, |join| self.membership.join(caller, join)).await;
             }
             let Some(identity) = caller.identity else {
-                return rpc::refusal(&RpcError::Forbidden("a certificate of this cluster is needed: join first".to_owned()));
+                return pannier_rpc::refusal(&RpcError::Forbidden("a certificate of this cluster is needed: join first".to_owned()));
             };
             if !self.membership.server.store().load().security().admits(&identity) {
-                return rpc::refusal(&RpcError::Forbidden("this member was revoked".to_owned()));
+                return pannier_rpc::refusal(&RpcError::Forbidden("this member was revoked".to_owned()));
             }
             self.handle_member(caller, identity, request).await
         }
@@ -60,7 +60,7 @@ impl ClusterService {
         if request.method() == Method::CONNECT {
             return match identity.node() {
                 Some(node) => self.attach(node, request),
-                None => rpc::refusal(&RpcError::Forbidden("only nodes attach".to_owned())),
+                None => pannier_rpc::refusal(&RpcError::Forbidden("only nodes attach".to_owned())),
             };
         }
         if path.starts_with(NODE_PREFIX) {
@@ -70,24 +70,24 @@ impl ClusterService {
             return self.handle_api(identity, request).await;
         }
         match path {
-            RENEW => rpc::answer(request, SMALL, |renew| async move { self.membership.renew(caller, &renew) }).await,
-            AUTHORITIES => rpc::answer(request, SMALL, |(): ()| async move { Ok(self.membership.authorities()) }).await,
-            SERVERS => rpc::answer(request, SMALL, |(): ()| async move { Ok(self.membership.servers()) }).await,
+            RENEW => pannier_rpc::answer(request, SMALL, |renew| async move { self.membership.renew(caller, &renew) }).await,
+            AUTHORITIES => pannier_rpc::answer(request, SMALL, |(): ()| async move { Ok(self.membership.authorities()) }).await,
+            SERVERS => pannier_rpc::answer(request, SMALL, |(): ()| async move { Ok(self.membership.servers()) }).await,
             _ if !identity.is_server() => {
-                rpc::refusal(&RpcError::Forbidden(format!("{path} is for servers, this is the certificate of {identity}")))
+                pannier_rpc::refusal(&RpcError::Forbidden(format!("{path} is for servers, this is the certificate of {identity}")))
             }
-            ANNOUNCE => rpc::answer(request, SMALL, |announcement| self.membership.announce(caller, announcement)).await,
-            PEER_STATUS => rpc::answer(request, SMALL, |(): ()| async move { Ok(self.membership.peer_status()) }).await,
+            ANNOUNCE => pannier_rpc::answer(request, SMALL, |announcement| self.membership.announce(caller, announcement)).await,
+            PEER_STATUS => pannier_rpc::answer(request, SMALL, |(): ()| async move { Ok(self.membership.peer_status()) }).await,
             _ if path.starts_with(RAFT_PREFIX) => self.membership.server.raft().handle(request).await,
-            other => rpc::refusal(&RpcError::Unknown(other.to_owned())),
+            other => pannier_rpc::refusal(&RpcError::Unknown(other.to_owned())),
         }
     }
 
     fn attach(self: Arc<Self>, node: NodeId, request: Request<Incoming>) -> Response<Body> {
-        let (response, upgrading) = rpc::tunnel_of(request);
+        let (response, upgrading) = pannier_rpc::tunnel_of(request);
         tokio::spawn(async move {
             let attached = match upgrading.await {
-                Ok(stream) => rpc::tunnel_channel(stream, format!("node {node}")).await.map_err(|error| error.to_string()),
+                Ok(stream) => pannier_rpc::tunnel_channel(stream, format!("node {node}")).await.map_err(|error| error.to_string()),
                 Err(error) => Err(error.to_string()),
             };
             match attached {
@@ -103,7 +103,7 @@ impl ClusterService {
     /// may send.
     async fn handle_api(&self, identity: Identity, request: Request<Incoming>) -> Response<Body> {
         let Some(mut request) = forward::from_wire(request) else {
-            return rpc::refusal(&RpcError::Protocol("bad path".to_owned()));
+            return pannier_rpc::refusal(&RpcError::Protocol("bad path".to_owned()));
         };
         if !identity.is_server() {
             request.headers_mut().remove(FORWARDED);

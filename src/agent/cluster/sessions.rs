@@ -13,12 +13,11 @@ use futures_util::StreamExt as _;
 use super::forward::{self, FORWARDED};
 use super::gateway::{Gateway, Place, is_no_path, no_path, node_response};
 use super::tunnels::Tunnels;
-use crate::api;
-use crate::api::exec_socket::open_body;
-use crate::model::security::Identity;
-use crate::raft::Consistency;
-use crate::rpc::Channel;
-use crate::server::Server;
+use pannier_api::exec_socket::open_body;
+use pannier_model::security::Identity;
+use pannier_raft::Consistency;
+use pannier_rpc::Channel;
+use pannier_server::Server;
 
 impl Gateway {
     pub(super) async fn serve_session(&self, request: Request<Body>) -> Response<Body> {
@@ -42,7 +41,7 @@ impl Gateway {
     }
 
     async fn forward_to_node(&self, server: &Arc<Server>, tunnels: &Tunnels, mut request: Request<Body>) -> Response<Body> {
-        match api::action_as_command(&server.store().load(), request.uri()) {
+        match pannier_api::action_as_command(&server.store().load(), request.uri()) {
             Some(Ok(uri)) => *request.uri_mut() = uri,
             Some(Err(refusal)) => return refusal.into_response(),
             None => {}

@@ -22,25 +22,24 @@ use super::service::ClusterService;
 use super::trust::{self, NewCluster, TrustDirectory};
 use super::tunnels::Tunnels;
 use super::web_access::WebAccess;
-use crate::agent::AgentError;
-use crate::agent::cluster_handle::LocalCluster;
-use crate::agent::config::{AgentConfig, DEFAULT_RPC_PORT, SharedSecret};
-use crate::agent::local_agent::LocalAgent;
-use crate::agent::logging::LogLines;
-use crate::agent::no_server::NoServer;
-use crate::agent::process::{Parts, listen, listen_http, local_server, server_config};
-use crate::agent::upgrade::Upgrade;
-use crate::api;
-use crate::auth::Secret;
-use crate::model::security::{Authority, ClusterSecurity, Identity, SecurityChange};
-use crate::raft::{Formation, OpenedLog, RaftConfig};
-use crate::rpc::{Channel, Listener, ListenerConfig, RemoteLink};
-use crate::server::node_link::LocalLink;
-use crate::server::{Server, ServerError};
-use crate::tls::{Credentials, TlsContext, write_private};
-use crate::util::backoff::Backoff;
-use crate::util::clock::Timestamp;
-use crate::util::version::VERSION;
+use crate::AgentError;
+use crate::cluster_handle::LocalCluster;
+use crate::config::{AgentConfig, DEFAULT_RPC_PORT, SharedSecret};
+use crate::local_agent::LocalAgent;
+use crate::logging::LogLines;
+use crate::no_server::NoServer;
+use crate::process::{Parts, listen, listen_http, local_server, server_config};
+use crate::upgrade::Upgrade;
+use pannier_auth::Secret;
+use pannier_model::security::{Authority, ClusterSecurity, Identity, SecurityChange};
+use pannier_raft::{Formation, OpenedLog, RaftConfig};
+use pannier_rpc::{Channel, Listener, ListenerConfig, RemoteLink};
+use pannier_server::node_link::LocalLink;
+use pannier_server::{Server, ServerError};
+use pannier_tls::{Credentials, TlsContext, write_private};
+use pannier_util::backoff::Backoff;
+use pannier_util::clock::Timestamp;
+use pannier_util::version::VERSION;
 
 pub async fn start(config: &AgentConfig, data_dir: &Path, lines: LogLines, upgrade: &Arc<Upgrade>) -> Result<Parts, AgentError> {
     info!(version = VERSION, data_dir = %data_dir.display(), "starting");
@@ -118,7 +117,7 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     let context = parts.context(Arc::new(handle), Arc::new(cluster), agent, server.store());
     let tunnels = Arc::new(Tunnels::default());
     let gateway = Arc::new(Gateway {
-        router: api::router(context),
+        router: pannier_api::router(context),
         local_node: parts.node_id(),
         place: Place::Server { server: Arc::clone(&server), tunnels: Arc::clone(&tunnels) },
     });
@@ -157,7 +156,7 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     let guard = Arc::new(EdgeGuard { tls: tls.clone(), plain_everywhere: !config.tls.http, callers: parts.callers.clone() });
     for listener in api_listeners {
         let (router, guard, stopped) = (router.clone(), Arc::clone(&guard), parts.stopped());
-        parts.serving.spawn(api::serve_guarded(listener, router, config.serve_config(), Some(guard), stopped));
+        parts.serving.spawn(pannier_api::serve_guarded(listener, router, config.serve_config(), Some(guard), stopped));
     }
     info!(address = %api_address, node = parts.node_id().map(tracing::field::display), "the HTTP API answers");
 
@@ -320,7 +319,7 @@ async fn start_client(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     }
     let (api_listener, api_address) = listen(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), config.ports.http)).await?;
     let directory = TrustDirectory::new(data_dir, "client");
-    let node = crate::node::own_id(&data_dir.join("client"))?;
+    let node = pannier_node::own_id(&data_dir.join("client"))?;
     let server_file = data_dir.join("client").join("servers");
     let mut servers = with_ports(&config.cluster.join);
     servers.extend(remembered(&server_file).into_iter().filter(|address| !servers.contains(address)).collect::<Vec<_>>());
@@ -382,7 +381,7 @@ async fn start_client(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     let agent = LocalAgent::new(config, api_address, api_address, lines, upgrade);
     let context = parts.context(Arc::clone(&handle) as _, Arc::clone(&handle) as _, agent, &handle.store);
     let place = Place::Client { link: Arc::clone(&link) };
-    let gateway = Arc::new(Gateway { router: api::router(context), local_node: parts.node_id(), place });
+    let gateway = Arc::new(Gateway { router: pannier_api::router(context), local_node: parts.node_id(), place });
     parts.connect_node(Arc::clone(&gateway) as _);
     let guard = Arc::new(EdgeGuard { tls: tls.clone(), plain_everywhere: false, callers: parts.callers.clone() });
     let for_tasks = local_api::for_tasks(local_api::forward_all(Arc::clone(&gateway)), TokenCheck::Servers(Arc::clone(&gateway)));
@@ -398,7 +397,7 @@ async fn start_client(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     };
     let router = Arc::new(edge).router(None);
     let stopped = parts.stopped();
-    parts.serving.spawn(api::serve_guarded(api_listener, router, config.serve_config(), Some(guard), stopped));
+    parts.serving.spawn(pannier_api::serve_guarded(api_listener, router, config.serve_config(), Some(guard), stopped));
     info!(address = %api_address, %node, "the HTTP API answers");
 
     parts.tasks.spawn(attach::keep_attached(Arc::clone(&link), gateway));

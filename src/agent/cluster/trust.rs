@@ -3,11 +3,11 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use crate::agent::AgentError;
-use crate::model::security::{Authority, ClusterSecurity, Identity};
-use crate::tls::seal::SealKey;
-use crate::tls::{CertificateAuthority, Credentials, NewKey, TlsError, VALIDITY, read, write_private};
-use crate::util::clock::Timestamp;
+use crate::AgentError;
+use pannier_model::security::{Authority, ClusterSecurity, Identity};
+use pannier_tls::seal::SealKey;
+use pannier_tls::{CertificateAuthority, Credentials, NewKey, TlsError, VALIDITY, read, write_private};
+use pannier_util::clock::Timestamp;
 
 /// The directory with an agent's keys.
 pub struct TrustDirectory {

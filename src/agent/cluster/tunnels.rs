@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use crate::model::NodeId;
-use crate::rpc::Channel;
+use pannier_model::NodeId;
+use pannier_rpc::Channel;
 
 /// One channel for each node. When a node connects again, the new channel replaces the old one.
 #[derive(Default)]

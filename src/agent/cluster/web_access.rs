@@ -25,15 +25,15 @@ use tower::ServiceExt as _;
 use super::edge::{Edge, is_from_loopback, is_proxied};
 use super::forward;
 use super::gateway::Place;
-use crate::agent::callers::{is_of_task, task_viewer};
-use crate::api::types::acl::AclToken;
-use crate::api::{self, Remote, percent};
-use crate::auth::Secret;
-use crate::model::TokenId;
-use crate::model::security::ApiToken;
-use crate::tls::seal::SealKey;
-use crate::util::clock::Timestamp;
-use crate::web::{self, Viewer};
+use crate::callers::{is_of_task, task_viewer};
+use pannier_api::types::acl::AclToken;
+use pannier_api::{Remote, percent};
+use pannier_auth::Secret;
+use pannier_model::TokenId;
+use pannier_model::security::ApiToken;
+use pannier_tls::seal::SealKey;
+use pannier_util::clock::Timestamp;
+use pannier_web::Viewer;
 
 const COOKIE: &str = "__Host-pannier";
 const PURPOSE: &[u8] = b"pannier web session v2";
@@ -53,7 +53,7 @@ pub struct WebAccess {
 impl WebAccess {
     pub fn new(edge: Arc<Edge>, seal_key: Arc<SealKey>) -> Self {
         let api = Arc::clone(&edge);
-        let answering: web::ApiHandler = Arc::new(move |request| {
+        let answering: pannier_web::ApiHandler = Arc::new(move |request| {
             let api = Arc::clone(&api);
             async move { api.answer(request).await }.boxed()
         });
@@ -62,7 +62,7 @@ impl WebAccess {
             Place::Server { server, .. } => server.raft().staleness(),
             Place::Client { .. } => Duration::ZERO,
         });
-        let pages = web::router(web::Site::new(Arc::clone(&edge.store), answering, staleness, form_key(&seal_key)));
+        let pages = pannier_web::router(pannier_web::Site::new(Arc::clone(&edge.store), answering, staleness, form_key(&seal_key)));
         Self { edge, pages, seal_key, attempts: Attempts::default() }
     }
 
@@ -70,7 +70,7 @@ impl WebAccess {
         let is_open_here = !self.edge.token_on_loopback && is_from_loopback(&request) && !is_proxied(&request);
         let is_trusted = !self.edge.token_needed || is_open_here;
         // Browsers do not send tokens in headers. Such a request has the same permissions as for the API.
-        let shown = api::token_of(request.headers()).map(str::to_owned);
+        let shown = pannier_api::token_of(request.headers()).map(str::to_owned);
         if is_trusted && shown.is_none() {
             return match self.edge.pages.refusal(&request) {
                 Some(refusal) if is_from_loopback(&request) => refusal,
@@ -139,7 +139,7 @@ impl WebAccess {
                     "This browser is logged out, but the servers could not note it: {problem}. \
                      A copy of the session is good for {hours} hours after the login, or until the token is revoked"
                 );
-                (StatusCode::SERVICE_UNAVAILABLE, web::login_page("/ui/", Some(&text))).into_response()
+                (StatusCode::SERVICE_UNAVAILABLE, pannier_web::login_page("/ui/", Some(&text))).into_response()
             }
         };
         with_cookie(answer, "", Duration::ZERO)
@@ -180,7 +180,7 @@ impl WebAccess {
             percent::decode(value, true).ok()
         };
         let next = field("next").filter(|next| is_own_page(next)).unwrap_or_else(|| "/ui/".to_owned());
-        let again = |status: StatusCode, problem: &str| (status, web::login_page(&next, Some(problem))).into_response();
+        let again = |status: StatusCode, problem: &str| (status, pannier_web::login_page(&next, Some(problem))).into_response();
         if is_plain {
             return again(
                 StatusCode::BAD_REQUEST,
@@ -250,11 +250,11 @@ fn without_session(request: &Request<Body>) -> Response<Body> {
         return forward::answer(StatusCode::UNAUTHORIZED, "log in first, at /ui/login");
     }
     if text(request, "sec-fetch-site") == Some("cross-site") {
-        return web::reload_page();
+        return pannier_web::reload_page();
     }
     let wanted = request.uri().path_and_query().map_or("/ui/", |target| target.as_str());
     let next = if is_own_page(wanted) && !wanted.starts_with("/ui/login") { wanted } else { "/ui/" };
-    web::login_page(next, None)
+    pannier_web::login_page(next, None)
 }
 
 fn text<'a>(request: &'a Request<Body>, name: &'static str) -> Option<&'a str> {

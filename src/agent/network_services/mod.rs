@@ -28,9 +28,9 @@ use tracing::warn;
 pub use self::name_server::{NAME_SERVER_MODE, name_server_main};
 use self::supervisor::NameServer;
 pub(super) use self::supervisor::Supervisor;
-use crate::api::{self, ServeConfig};
-use crate::network::{BridgeNetwork, NetworkConfig, NetworkError, Protocol, Redirect};
-use crate::node::config::NetworkServices;
+use pannier_api::ServeConfig;
+use pannier_network::{BridgeNetwork, NetworkConfig, NetworkError, Protocol, Redirect};
+use pannier_node::config::NetworkServices;
 
 const DNS_PORT: u16 = 53;
 
@@ -199,7 +199,7 @@ async fn serve_consul(listener: Result<TcpListener, NetworkError>, mut consul: C
     };
     let router = consul.router.wait_for(Option::is_some).await.ok().and_then(|router| router.clone());
     if let Some(router) = router {
-        api::serve(listener, router, ServeConfig::default(), std::future::pending()).await;
+        pannier_api::serve(listener, router, ServeConfig::default(), std::future::pending()).await;
     }
 }
 

@@ -20,9 +20,9 @@ use tokio::net::unix::pipe;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::agent::dns::Recursors;
-use crate::dns::{DnsServer, DnsSockets, Relay};
-use crate::network::BridgeNetwork;
+use crate::dns::Recursors;
+use pannier_dns::{DnsServer, DnsSockets, Relay};
+use pannier_network::BridgeNetwork;
 
 /// The first argument that starts the agent's program in this mode.
 pub const NAME_SERVER_MODE: &str = "name-server";

@@ -24,11 +24,11 @@ use tracing::warn;
 
 use super::DNS_PORT;
 use super::name_server::{AGENT_SOCKET, Command, DIRECTORY, END_SOCKET, NAME_SERVER_MODE, Start};
-use crate::agent::dns::Recursors;
-use crate::dns::{Resolver, serve_relays};
-use crate::network::NetworkConfig;
-use crate::runtime::cgroup;
-use crate::util::{crash, unix_socket};
+use crate::dns::Recursors;
+use pannier_dns::{Resolver, serve_relays};
+use pannier_network::NetworkConfig;
+use pannier_runtime::cgroup;
+use pannier_util::{crash, unix_socket};
 
 /// Time-out for the process's reply. It normally takes microseconds, but the machine may be busy.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -23,8 +23,8 @@ use tokio::sync::{OnceCell, watch};
 
 use self::backup::Backup;
 use super::AgentError;
-use crate::api::handles::{ProgramContent, ProgramHandle, ProgramRefused, ProgramState};
-use crate::util::executable::Checksum;
+use pannier_api::handles::{ProgramContent, ProgramHandle, ProgramRefused, ProgramState};
+use pannier_util::executable::Checksum;
 
 /// How long a new program may take until it is ready.
 const TRIAL: Duration = Duration::from_secs(120);

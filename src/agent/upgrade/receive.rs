@@ -13,8 +13,8 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
 use super::backup::Backup;
-use crate::api::handles::{ProgramContent, ProgramRefused};
-use crate::util::executable::{Checksum, HEAD, processor};
+use pannier_api::handles::{ProgramContent, ProgramRefused};
+use pannier_util::executable::{Checksum, HEAD, processor};
 
 /// How long the new program may take to print its help.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::{Upgrade, lock};
-use crate::util::open_files;
+use pannier_util::open_files;
 
 /// Set for a program on trial: the path of the backup of the earlier one.
 const EARLIER_PROGRAM: &str = "PANNIER_EARLIER_PROGRAM";
@@ -83,7 +83,7 @@ fn start(program: &Path, variable: &str, value: &std::ffi::OsStr) -> io::Error {
         // The next program raises the limit itself, and passes the original one to tasks.
         open_files::lower(files);
     }
-    crate::runtime::umask::restore();
+    pannier_runtime::umask::restore();
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_default();
     Command::new(program).arg0(name).args(without_token(arguments)).env_remove(EARLIER_PROGRAM).env(variable, value).exec()

@@ -14,7 +14,7 @@ use super::types::agent::{
     AgentSelf, HostData, ServerMembers,
 };
 use super::{ApiError, NO_LEADER, NO_PATH_TO_NODE};
-use crate::model::NodeId;
+use pannier_model::NodeId;
 
 /// `GET /v1/agent/self`.
 pub async fn own(call: Call) -> Answer {

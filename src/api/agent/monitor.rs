@@ -6,10 +6,10 @@ use futures_util::stream::BoxStream;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::require_this_agent;
-use crate::api::ApiError;
-use crate::api::call::{Answer, Call};
-use crate::api::framing;
-use crate::api::handles::{FileFrame, LogLevel, NodeError};
+use crate::ApiError;
+use crate::call::{Answer, Call};
+use crate::framing;
+use crate::handles::{FileFrame, LogLevel, NodeError};
 
 /// `log_level` (default info), `log_json` for lines of JSON, `plain` for text instead of frames. `node_id` and `server_id` select an agent;
 /// requests for other agents were forwarded before.

@@ -7,9 +7,9 @@ use axum::http::Method;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 
 use super::require_this_agent;
-use crate::api::ApiError;
-use crate::api::call::{Answer, Call, done};
-use crate::api::types::program::AgentProgram;
+use crate::ApiError;
+use crate::call::{Answer, Call, done};
+use crate::types::program::AgentProgram;
 
 const PROGRAM: &str = "/v1/agent/program";
 

@@ -3,7 +3,7 @@
 use hyper::Method;
 
 use super::{ApiRequest, Client, ClientError};
-use crate::api::types::acl::AclToken;
+use crate::types::acl::AclToken;
 
 impl Client {
     pub async fn create_acl_token(&self, request: &AclToken) -> Result<AclToken, ClientError> {

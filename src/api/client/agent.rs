@@ -3,9 +3,9 @@
 use hyper::Method;
 
 use super::{ApiRequest, ByteStream, Client, ClientError, JsonStream};
-use crate::api::types::agent::{AgentSelf, ServerMembers};
-use crate::api::types::event::EventBatch;
-use crate::api::types::search::{SearchRequest, SearchResponse};
+use crate::types::agent::{AgentSelf, ServerMembers};
+use crate::types::event::EventBatch;
+use crate::types::search::{SearchRequest, SearchResponse};
 
 impl Client {
     pub async fn agent_self(&self) -> Result<AgentSelf, ClientError> {

@@ -7,11 +7,9 @@ use hyper::Method;
 use serde_json::Value;
 
 use super::{ApiRequest, Client, ClientError, Indexed, Rows};
-use crate::api::types::allocation::{
-    Allocation, AllocationListStub, AllocationRestartRequest, AllocationSignalRequest, AllocationStopResponse,
-};
-use crate::api::types::check::CheckResult;
-use crate::api::types::stats::AllocResourceUsage;
+use crate::types::allocation::{Allocation, AllocationListStub, AllocationRestartRequest, AllocationSignalRequest, AllocationStopResponse};
+use crate::types::check::CheckResult;
+use crate::types::stats::AllocResourceUsage;
 
 impl Client {
     pub async fn list_allocations(&self, rows: impl Into<Rows<'_>>) -> Result<Vec<AllocationListStub>, ClientError> {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use hyper::Method;
 
 use super::{ApiRequest, Client, ClientError, Indexed, Rows};
-use crate::api::types::allocation::AllocationListStub;
-use crate::api::types::deployment::{Deployment, DeploymentPauseRequest, DeploymentPromoteRequest, DeploymentUpdateResponse};
+use crate::types::allocation::AllocationListStub;
+use crate::types::deployment::{Deployment, DeploymentPauseRequest, DeploymentPromoteRequest, DeploymentUpdateResponse};
 
 impl Client {
     pub async fn list_deployments(&self, rows: impl Into<Rows<'_>>) -> Result<Vec<Deployment>, ClientError> {

@@ -3,7 +3,7 @@
 use std::io;
 
 use super::address::Address;
-use crate::api::{KnownError, NO_LEADER};
+use crate::{KnownError, NO_LEADER};
 
 /// A failed request. The text is for users, and never contains the token.
 #[derive(Debug, thiserror::Error)]

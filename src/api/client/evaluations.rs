@@ -5,8 +5,8 @@ use std::time::Duration;
 use hyper::Method;
 
 use super::{ApiRequest, Client, ClientError, Indexed, Rows};
-use crate::api::types::allocation::AllocationListStub;
-use crate::api::types::evaluation::{EvalCount, EvalDeleteRequest, Evaluation};
+use crate::types::allocation::AllocationListStub;
+use crate::types::evaluation::{EvalCount, EvalDeleteRequest, Evaluation};
 
 impl Client {
     pub async fn list_evaluations(&self, rows: impl Into<Rows<'_>>) -> Result<Indexed<Vec<Evaluation>>, ClientError> {

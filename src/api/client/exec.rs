@@ -11,7 +11,7 @@ use tokio_tungstenite::tungstenite::{Error as SocketError, Message, handshake::c
 
 use super::connector::{Connector, Duplex};
 use super::{Address, ApiRequest, Client, ClientError, status_text};
-use crate::api::types::exec::{ExecInputFrame, ExecOutputFrame, ExecStream, TerminalSize};
+use crate::types::exec::{ExecInputFrame, ExecOutputFrame, ExecStream, TerminalSize};
 
 type Socket = WebSocketStream<Box<dyn Duplex>>;
 

@@ -1,7 +1,7 @@
 //! Calls about files and logs of an allocation.
 
 use super::{ApiRequest, ByteStream, Client, ClientError, JsonStream};
-use crate::api::types::files::{FsEntry, StreamFrame};
+use crate::types::files::{FsEntry, StreamFrame};
 
 /// Which log to read, and from where.
 #[derive(Debug, Clone, Default)]

@@ -3,7 +3,7 @@
 use hyper::Method;
 
 use super::{ApiRequest, Client, ClientError};
-use crate::api::types::images::{ImageImportRequest, ImagePruneResponse, ImagePullRequest, NodeImage};
+use crate::types::images::{ImageImportRequest, ImagePruneResponse, ImagePullRequest, NodeImage};
 
 fn about(node: Option<&str>, request: ApiRequest) -> ApiRequest {
     match node {

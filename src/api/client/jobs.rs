@@ -4,17 +4,17 @@ use hyper::Method;
 use serde_json::Value;
 
 use super::{ApiRequest, Client, ClientError, Rows};
-use crate::api::types::allocation::AllocationListStub;
-use crate::api::types::deployment::Deployment;
-use crate::api::types::evaluation::Evaluation;
-use crate::api::types::explain::JobExplanation;
-use crate::api::types::job::{
+use crate::types::allocation::AllocationListStub;
+use crate::types::deployment::Deployment;
+use crate::types::evaluation::Evaluation;
+use crate::types::explain::JobExplanation;
+use crate::types::job::{
     EvalOptions, JobAction, JobDeregisterResponse, JobDispatchBatchRequest, JobDispatchBatchResponse, JobDispatchRequest,
     JobDispatchResponse, JobEvaluateRequest, JobListStub, JobParseRequest, JobPlanRequest, JobPlanResponse, JobRegisterRequest,
     JobRegisterResponse, JobRevertRequest, JobSubmission, JobSummary, JobTagRequest, JobTagResponse, JobValidateRequest,
     JobValidateResponse, JobVersionsResponse, PeriodicForceResponse,
 };
-use crate::api::types::scale::{ScaleRequest, ScaleStatus, ScalingPolicy, ScalingPolicyListStub};
+use crate::types::scale::{ScaleRequest, ScaleStatus, ScalingPolicy, ScalingPolicyListStub};
 
 /// Options for stopping a job.
 #[derive(Debug, Clone, Default)]

@@ -3,7 +3,7 @@
 use hyper::Method;
 
 use super::{ApiRequest, Client, ClientError};
-use crate::api::types::namespace::Namespace;
+use crate::types::namespace::Namespace;
 
 impl Client {
     pub async fn list_namespaces(&self) -> Result<Vec<Namespace>, ClientError> {

@@ -3,8 +3,8 @@
 use hyper::Method;
 
 use super::{ApiRequest, Client, ClientError, Indexed, Rows};
-use crate::api::types::job::JobListStub;
-use crate::api::types::node::{NodeListStub, NodePool};
+use crate::types::job::JobListStub;
+use crate::types::node::{NodeListStub, NodePool};
 
 impl Client {
     pub async fn list_node_pools(&self, rows: Rows<'_>) -> Result<Indexed<Vec<NodePool>>, ClientError> {

@@ -5,11 +5,11 @@ use std::time::Duration;
 use hyper::Method;
 
 use super::{ApiRequest, Client, ClientError, Indexed, Rows};
-use crate::api::types::allocation::Allocation;
-use crate::api::types::node::{
+use crate::types::allocation::Allocation;
+use crate::types::node::{
     Node, NodeDrainRequest, NodeEligibilityRequest, NodeListStub, NodeMetaRequest, NodeMetaResponse, NodeUpdateResponse,
 };
-use crate::api::types::stats::HostStats;
+use crate::types::stats::HostStats;
 
 impl Client {
     pub async fn list_nodes(&self, rows: impl Into<Rows<'_>>) -> Result<Vec<NodeListStub>, ClientError> {

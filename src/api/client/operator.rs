@@ -3,7 +3,7 @@
 use hyper::{Method, StatusCode};
 
 use super::{ApiRequest, ByteStream, Client, ClientError};
-use crate::api::types::operator::{
+use crate::types::operator::{
     AuthorityStep, AutopilotConfiguration, AutopilotHealth, JoinTokenInfo, JoinTokenRequest, OperatorToken, RaftConfiguration,
     SchedulerConfiguration, SchedulerConfigurationResponse, SchedulerSetConfigurationResponse,
 };

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use hyper::Method;
 
 use super::{ApiRequest, Client, ClientError};
-use crate::api::types::program::AgentProgram;
+use crate::types::program::AgentProgram;
 
 impl Client {
     /// The program of the agent whose `server_id` or `node_id` is `id`.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use hyper::Method;
 use serde::Serialize;
 
-use crate::util::go_duration;
+use pannier_util::go_duration;
 
 /// The requested rows of a list. The default is all rows; a text converts to the rows whose ids begin with it.
 #[derive(Debug, Clone, Copy, Default)]

@@ -7,8 +7,8 @@ use hyper::{Response, StatusCode};
 use hyper_util::client::legacy::Client as HttpClient;
 
 use super::{Address, ApiRequest, Client, ClientError, Connector, Incoming, new_http};
-use crate::api::serve_unix::{DATA_DIR_HEADER, ROOT_SOCKET};
-use crate::api::types::agent::AgentSelf;
+use crate::serve_unix::{DATA_DIR_HEADER, ROOT_SOCKET};
+use crate::types::agent::AgentSelf;
 
 pub(super) type Http = HttpClient<Connector, Full<bytes::Bytes>>;
 

@@ -3,7 +3,7 @@
 use hyper::Method;
 
 use super::{ApiRequest, Client, ClientError};
-use crate::api::types::service::{ServiceListStub, ServiceRegistration};
+use crate::types::service::{ServiceListStub, ServiceRegistration};
 
 impl Client {
     pub async fn list_services(&self) -> Result<Vec<ServiceListStub>, ClientError> {

@@ -16,7 +16,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::error::ClientError;
-use crate::util::text_file;
+use pannier_util::text_file;
 
 /// The options from flags and the environment.
 #[derive(Debug, Clone, Default)]

@@ -21,8 +21,8 @@ use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::{ApiRequest, Client};
-use crate::api::{Guard, MAX_BODY, ServeConfig, Stream, serve_guarded};
-use crate::util::random::random_u128;
+use crate::{Guard, MAX_BODY, ServeConfig, Stream, serve_guarded};
+use pannier_util::random::random_u128;
 
 const FORWARDED_HEADERS: [HeaderName; 6] = [
     header::ACCEPT_ENCODING,

@@ -3,7 +3,7 @@
 use hyper::Method;
 
 use super::{ApiRequest, Client, ClientError, Indexed, Rows};
-use crate::api::types::variable::{RootKey, RootKeyRotation, Variable, VariableMetadata};
+use crate::types::variable::{RootKey, RootKeyRotation, Variable, VariableMetadata};
 
 /// The result of a conditional change.
 #[derive(Debug)]

@@ -1,15 +1,15 @@
 //! Allocations, as rows of a list and with all fields.
 
 use super::{nanoseconds, optional_id, resources};
-use crate::api::job_json;
-use crate::api::types::allocation::{
+use crate::job_json;
+use crate::types::allocation::{
     Allocation, AllocationDeploymentStatus, AllocationListStub, AllocationMetric, AllocationNetworkStatus, DesiredTransition,
     RescheduleEvent, RescheduleTracker,
 };
-use crate::api::types::task::TaskState;
-use crate::model::{self, Job};
-use crate::state::{State, condition};
-use crate::util::clock::Timestamp;
+use crate::types::task::TaskState;
+use pannier_model::Job;
+use pannier_state::{State, condition};
+use pannier_util::clock::Timestamp;
 
 /// Optional fields of the rows in a list.
 #[derive(Clone, Copy, Debug)]
@@ -19,7 +19,7 @@ pub struct StubFields {
 }
 
 /// A row of a list. `job` is the version of the job that the allocation runs, if the state still has it.
-pub fn stub(allocation: &model::Allocation, job: Option<&Job>, fields: StubFields) -> AllocationListStub {
+pub fn stub(allocation: &pannier_model::Allocation, job: Option<&Job>, fields: StubFields) -> AllocationListStub {
     let group = job.and_then(|job| job.group(&allocation.group));
     AllocationListStub {
         id: allocation.id.to_string(),
@@ -54,12 +54,12 @@ pub fn stub(allocation: &model::Allocation, job: Option<&Job>, fields: StubField
 }
 
 /// A row of a list. Finds the job in the state.
-pub fn stub_in(state: &State, allocation: &model::Allocation, fields: StubFields) -> AllocationListStub {
+pub fn stub_in(state: &State, allocation: &pannier_model::Allocation, fields: StubFields) -> AllocationListStub {
     stub(allocation, state.specification(&allocation.job).map(AsRef::as_ref), fields)
 }
 
 /// The allocation with all fields. The job is included if `with_job` is set.
-pub fn full(allocation: &model::Allocation, job: Option<&Job>, with_job: bool) -> Allocation {
+pub fn full(allocation: &pannier_model::Allocation, job: Option<&Job>, with_job: bool) -> Allocation {
     let group = job.and_then(|job| job.group(&allocation.group));
     Allocation {
         id: allocation.id.to_string(),
@@ -104,20 +104,20 @@ pub fn full(allocation: &model::Allocation, job: Option<&Job>, with_job: bool) -
 }
 
 /// As [`full`]. Finds the job in the state.
-pub fn full_in(state: &State, allocation: &model::Allocation, with_job: bool) -> Allocation {
+pub fn full_in(state: &State, allocation: &pannier_model::Allocation, with_job: bool) -> Allocation {
     full(allocation, state.specification(&allocation.job).map(AsRef::as_ref), with_job)
 }
 
-fn condition(allocation: &model::Allocation) -> Option<String> {
+fn condition(allocation: &pannier_model::Allocation) -> Option<String> {
     let word = condition::of_instance(allocation, Timestamp::now());
     (word != allocation.client_status.name()).then(|| word.to_owned())
 }
 
-fn task_states(allocation: &model::Allocation) -> std::collections::BTreeMap<String, TaskState> {
+fn task_states(allocation: &pannier_model::Allocation) -> std::collections::BTreeMap<String, TaskState> {
     allocation.task_states.iter().map(|(name, state)| (name.to_string(), state.into())).collect()
 }
 
-fn tracker(allocation: &model::Allocation) -> Option<RescheduleTracker> {
+fn tracker(allocation: &pannier_model::Allocation) -> Option<RescheduleTracker> {
     if allocation.history.reschedules.is_empty() {
         return None;
     }
@@ -130,8 +130,8 @@ fn tracker(allocation: &model::Allocation) -> Option<RescheduleTracker> {
     Some(RescheduleTracker { events: events.collect() })
 }
 
-impl From<&model::allocation::DesiredTransition> for DesiredTransition {
-    fn from(transition: &model::allocation::DesiredTransition) -> Self {
+impl From<&pannier_model::allocation::DesiredTransition> for DesiredTransition {
+    fn from(transition: &pannier_model::allocation::DesiredTransition) -> Self {
         let set = |flag: bool| flag.then_some(true);
         Self {
             migrate: set(transition.migrate),
@@ -142,8 +142,8 @@ impl From<&model::allocation::DesiredTransition> for DesiredTransition {
     }
 }
 
-impl From<&model::allocation::DeploymentHealth> for AllocationDeploymentStatus {
-    fn from(health: &model::allocation::DeploymentHealth) -> Self {
+impl From<&pannier_model::allocation::DeploymentHealth> for AllocationDeploymentStatus {
+    fn from(health: &pannier_model::allocation::DeploymentHealth) -> Self {
         Self {
             healthy: health.healthy,
             timestamp: health.healthy.map(|_| health.timestamp.rfc3339()),

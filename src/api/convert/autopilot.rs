@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::api::handles::ClusterHealth;
-use crate::api::types::operator::{AutopilotConfiguration, AutopilotHealth, AutopilotServer};
-use crate::model::autopilot::AutopilotConfig;
-use crate::util::go_duration;
+use crate::handles::ClusterHealth;
+use crate::types::operator::{AutopilotConfiguration, AutopilotHealth, AutopilotServer};
+use pannier_model::autopilot::AutopilotConfig;
+use pannier_util::go_duration;
 
 impl From<&AutopilotConfig> for AutopilotConfiguration {
     fn from(config: &AutopilotConfig) -> Self {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::api::types::job::{JobCondition, JobProblem};
-use crate::model::Job;
-use crate::state::State;
-use crate::state::condition::{self, ProblemKind};
-use crate::util::clock::Timestamp;
-use crate::util::go_duration;
+use crate::types::job::{JobCondition, JobProblem};
+use pannier_model::Job;
+use pannier_state::State;
+use pannier_state::condition::{self, ProblemKind};
+use pannier_util::clock::Timestamp;
+use pannier_util::go_duration;
 
 pub fn of(state: &State, job: &Job) -> JobCondition {
     let condition = state.condition(job, Timestamp::now());

@@ -1,13 +1,12 @@
 //! Deployments.
 
 use super::{nanoseconds, optional_id};
-use crate::api::handles::DeploymentChange;
-use crate::api::types::deployment::{Deployment, DeploymentState, DeploymentUpdateResponse};
-use crate::model;
-use crate::util::clock::Timestamp;
+use crate::handles::DeploymentChange;
+use crate::types::deployment::{Deployment, DeploymentState, DeploymentUpdateResponse};
+use pannier_util::clock::Timestamp;
 
-impl From<&model::Deployment> for Deployment {
-    fn from(deployment: &model::Deployment) -> Self {
+impl From<&pannier_model::Deployment> for Deployment {
+    fn from(deployment: &pannier_model::Deployment) -> Self {
         Self {
             id: deployment.id.to_string(),
             namespace: deployment.job.key.namespace.to_string(),
@@ -28,8 +27,8 @@ impl From<&model::Deployment> for Deployment {
     }
 }
 
-impl From<&model::DeploymentGroup> for DeploymentState {
-    fn from(group: &model::DeploymentGroup) -> Self {
+impl From<&pannier_model::DeploymentGroup> for DeploymentState {
+    fn from(group: &pannier_model::DeploymentGroup) -> Self {
         Self {
             placed_canaries: group.placed_canaries.iter().map(ToString::to_string).collect(),
             auto_revert: group.auto_revert,

@@ -1,7 +1,7 @@
 //! Devices of nodes and of tasks.
 
-use crate::api::types::resources::{AllocatedDeviceResource, DeviceAttribute, NodeDevice, NodeDeviceLocality, NodeDeviceResource};
-use crate::model::{Allocation, AssignedDevice, DeviceGroup, DeviceInstance};
+use crate::types::resources::{AllocatedDeviceResource, DeviceAttribute, NodeDevice, NodeDeviceLocality, NodeDeviceResource};
+use pannier_model::{Allocation, AssignedDevice, DeviceGroup, DeviceInstance};
 
 impl From<&DeviceGroup> for NodeDeviceResource {
     fn from(group: &DeviceGroup) -> Self {

@@ -1,12 +1,11 @@
 //! Evaluations, with all fields and as stubs in related ones.
 
 use super::{counts, optional_id};
-use crate::api::types::evaluation::{Evaluation, EvaluationStub};
-use crate::model;
-use crate::util::clock::Timestamp;
+use crate::types::evaluation::{Evaluation, EvaluationStub};
+use pannier_util::clock::Timestamp;
 
-impl From<&model::Evaluation> for Evaluation {
-    fn from(eval: &model::Evaluation) -> Self {
+impl From<&pannier_model::Evaluation> for Evaluation {
+    fn from(eval: &pannier_model::Evaluation) -> Self {
         Self {
             id: eval.id.to_string(),
             priority: eval.priority.into(),
@@ -35,8 +34,8 @@ impl From<&model::Evaluation> for Evaluation {
     }
 }
 
-impl From<&model::Evaluation> for EvaluationStub {
-    fn from(eval: &model::Evaluation) -> Self {
+impl From<&pannier_model::Evaluation> for EvaluationStub {
+    fn from(eval: &pannier_model::Evaluation) -> Self {
         Self {
             id: eval.id.to_string(),
             priority: eval.priority.into(),

@@ -1,13 +1,12 @@
 //! Explanations of why a job's instances were placed on their nodes.
 
-use crate::api::types::explain::{GroupExplanation, JobExplanation, MissingOfClass, PlacedAllocation};
-use crate::model::Allocation;
-use crate::model::plan::Missing;
-use crate::scheduler;
-use crate::util::clock::Timestamp;
+use crate::types::explain::{GroupExplanation, JobExplanation, MissingOfClass, PlacedAllocation};
+use pannier_model::Allocation;
+use pannier_model::plan::Missing;
+use pannier_util::clock::Timestamp;
 
-impl From<&scheduler::Explanation> for JobExplanation {
-    fn from(explanation: &scheduler::Explanation) -> Self {
+impl From<&pannier_scheduler::Explanation> for JobExplanation {
+    fn from(explanation: &pannier_scheduler::Explanation) -> Self {
         let job = &explanation.job;
         Self {
             id: job.key.id.to_string(),
@@ -22,8 +21,8 @@ impl From<&scheduler::Explanation> for JobExplanation {
     }
 }
 
-impl From<&scheduler::GroupExplanation> for GroupExplanation {
-    fn from(group: &scheduler::GroupExplanation) -> Self {
+impl From<&pannier_scheduler::GroupExplanation> for GroupExplanation {
+    fn from(group: &pannier_scheduler::GroupExplanation) -> Self {
         let failed = group.failed.as_deref();
         Self {
             name: group.name.to_string(),

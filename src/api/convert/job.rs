@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use super::{optional_id, strings};
-use crate::api::handles::Registered;
-use crate::api::types::job::{
+use crate::handles::Registered;
+use crate::types::job::{
     DesiredUpdates, JobChildrenSummary, JobDeregisterResponse, JobListStub, JobRegisterResponse, JobSubmission, JobSummary,
     TaskGroupSummary,
 };
-use crate::model::{Job, JobStatus, Text};
-use crate::scheduler::ChangeCounts;
-use crate::state::summary::GroupSummary;
-use crate::state::{State, Submission};
+use pannier_model::{Job, JobStatus, Text};
+use pannier_scheduler::ChangeCounts;
+use pannier_state::summary::GroupSummary;
+use pannier_state::{State, Submission};
 
 /// A row of a list.
 pub fn stub(state: &State, job: &Job, with_meta: bool) -> JobListStub {

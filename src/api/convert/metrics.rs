@@ -1,8 +1,8 @@
 //! The metrics of a placement: how its node was chosen, or why there was none.
 
 use super::counts;
-use crate::api::types::allocation::{AllocationMetric, NodeScoreMeta};
-use crate::model::plan::PlacementMetrics;
+use crate::types::allocation::{AllocationMetric, NodeScoreMeta};
+use pannier_model::plan::PlacementMetrics;
 
 impl From<&PlacementMetrics> for AllocationMetric {
     fn from(metrics: &PlacementMetrics) -> Self {

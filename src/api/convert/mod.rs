@@ -23,8 +23,8 @@ pub mod variable;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::model::Text;
-use crate::util::clock::Timestamp;
+use pannier_model::Text;
+use pannier_util::clock::Timestamp;
 
 /// Go's text for a `time.Time` without a value.
 const NEVER: &str = "0001-01-01T00:00:00Z";

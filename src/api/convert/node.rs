@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use super::{nanoseconds, signed, strings};
-use crate::api::types::node::{DrainMetadata, DrainStrategy, DriverInfo, HostVolumeInfo, Node, NodeEvent, NodeListStub, NodeUse};
-use crate::api::types::resources::Resources;
-use crate::model;
-use crate::model::node::NodeEventKind;
-use crate::state::State;
-use crate::util::version::NOMAD_VERSION;
+use crate::types::node::{DrainMetadata, DrainStrategy, DriverInfo, HostVolumeInfo, Node, NodeEvent, NodeListStub, NodeUse};
+use crate::types::resources::Resources;
+use pannier_model::node::NodeEventKind;
+use pannier_state::State;
+use pannier_util::version::NOMAD_VERSION;
 
 /// Optional fields of the rows in a list.
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +19,7 @@ pub struct StubFields {
 }
 
 /// A row of a list.
-pub fn stub(state: &State, node: &model::Node, fields: StubFields) -> NodeListStub {
+pub fn stub(state: &State, node: &pannier_model::Node, fields: StubFields) -> NodeListStub {
     let os_facts = node.attributes.iter().filter(|(name, _)| fields.os && name.starts_with("os."));
     NodeListStub {
         address: host_of(&node.http_address).to_owned(),
@@ -46,7 +45,7 @@ pub fn stub(state: &State, node: &model::Node, fields: StubFields) -> NodeListSt
     }
 }
 
-fn allocated(state: &State, node: &model::Node) -> NodeUse {
+fn allocated(state: &State, node: &pannier_model::Node) -> NodeUse {
     let ask = state.usage_of(node.id).map(|usage| &usage.ask);
     let resources = &node.resources;
     NodeUse {
@@ -59,13 +58,13 @@ fn allocated(state: &State, node: &model::Node) -> NodeUse {
 
 /// The address at which clients can reach the node directly, without TLS. Only an agent that runs alone has one. Without it, Nomad's
 /// clients use the agent that they know already, and do not send their token unencrypted.
-fn http_address(node: &model::Node) -> String {
+fn http_address(node: &pannier_model::Node) -> String {
     let is_loopback = node.http_address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback());
     if is_loopback { node.http_address.to_string() } else { String::new() }
 }
 
-impl From<&model::Node> for Node {
-    fn from(node: &model::Node) -> Self {
+impl From<&pannier_model::Node> for Node {
+    fn from(node: &pannier_model::Node) -> Self {
         Self {
             id: node.id.to_string(),
             datacenter: node.datacenter.to_string(),
@@ -97,7 +96,7 @@ impl From<&model::Node> for Node {
 }
 
 /// Nomad's texts.
-fn event(node: &model::Node, event: &model::node::NodeEvent) -> NodeEvent {
+fn event(node: &pannier_model::Node, event: &pannier_model::node::NodeEvent) -> NodeEvent {
     let (subsystem, message) = match event.kind {
         NodeEventKind::Registered if event.index == node.create_index => ("Cluster", "Node registered"),
         NodeEventKind::Registered => ("Cluster", "Node re-registered"),
@@ -117,12 +116,12 @@ fn event(node: &model::Node, event: &model::node::NodeEvent) -> NodeEvent {
     }
 }
 
-fn amounts(cpu: model::MegaHertz, memory: model::MebiBytes, disk: model::MebiBytes) -> Resources {
+fn amounts(cpu: pannier_model::MegaHertz, memory: pannier_model::MebiBytes, disk: pannier_model::MebiBytes) -> Resources {
     Resources { cpu: signed(cpu.0), memory_mb: signed(memory.0), disk_mb: signed(disk.0), ..Resources::default() }
 }
 
-impl From<&model::node::DrainStrategy> for DrainStrategy {
-    fn from(drain: &model::node::DrainStrategy) -> Self {
+impl From<&pannier_model::node::DrainStrategy> for DrainStrategy {
+    fn from(drain: &pannier_model::node::DrainStrategy) -> Self {
         Self {
             // -1 means immediately, 0 means no deadline.
             deadline: drain.force_at.map_or(0, |at| if at <= drain.started_at { -1 } else { nanoseconds(at.since(drain.started_at)) }),
@@ -134,18 +133,18 @@ impl From<&model::node::DrainStrategy> for DrainStrategy {
 }
 
 /// Data of the current drain. Earlier drains are not stored.
-impl From<&model::node::DrainStrategy> for DrainMetadata {
-    fn from(drain: &model::node::DrainStrategy) -> Self {
+impl From<&pannier_model::node::DrainStrategy> for DrainMetadata {
+    fn from(drain: &pannier_model::node::DrainStrategy) -> Self {
         let started_at = Some(drain.started_at.rfc3339());
         Self { updated_at: started_at.clone(), started_at, status: "draining".to_owned(), meta: strings(&drain.meta), ..Self::default() }
     }
 }
 
-fn host_volume(name: &str, volume: &model::HostVolume) -> HostVolumeInfo {
+fn host_volume(name: &str, volume: &pannier_model::HostVolume) -> HostVolumeInfo {
     HostVolumeInfo { name: name.to_owned(), path: volume.path.to_string(), read_only: volume.read_only }
 }
 
-fn drivers(node: &model::Node) -> BTreeMap<String, DriverInfo> {
+fn drivers(node: &pannier_model::Node) -> BTreeMap<String, DriverInfo> {
     let shown = node.drivers.iter().map(|(name, info)| {
         let info = DriverInfo {
             attributes: strings(&info.attributes),

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::nanoseconds;
 use super::scheduler::{algorithm_from, algorithm_name};
-use crate::api::types::node::{NodePool, NodePoolSchedulerConfiguration};
-use crate::model::node_pool::{self, ALL, DEFAULT, PoolScheduler};
+use crate::types::node::{NodePool, NodePoolSchedulerConfiguration};
+use pannier_model::node_pool::{self, ALL, DEFAULT, PoolScheduler};
 
 impl From<&node_pool::NodePool> for NodePool {
     fn from(pool: &node_pool::NodePool) -> Self {

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use super::signed;
-use crate::api::types::resources::{
+use crate::types::resources::{
     AllocatedCpuResources, AllocatedMemoryResources, AllocatedPort, AllocatedResources, AllocatedSharedResources, AllocatedTaskResources,
     NetworkPort, NetworkResource, NodeCpuResources, NodeDiskResources, NodeMemoryResources, NodeReservedCpu, NodeReservedNetworks,
     NodeReservedResources, NodeResources, Resources,
 };
-use crate::model::network::DYNAMIC_PORTS;
-use crate::model::{self, Allocation, AssignedPort, Task, TaskGroup};
+use pannier_model::network::DYNAMIC_PORTS;
+use pannier_model::{Allocation, AssignedPort, Task, TaskGroup};
 
-impl From<&model::NodeResources> for NodeResources {
-    fn from(resources: &model::NodeResources) -> Self {
+impl From<&pannier_model::NodeResources> for NodeResources {
+    fn from(resources: &pannier_model::NodeResources) -> Self {
         Self {
             cpu: NodeCpuResources {
                 cpu_shares: signed(resources.cpu.0),
@@ -39,8 +39,8 @@ impl From<&model::NodeResources> for NodeResources {
     }
 }
 
-impl From<&model::NodeResources> for NodeReservedResources {
-    fn from(resources: &model::NodeResources) -> Self {
+impl From<&pannier_model::NodeResources> for NodeReservedResources {
+    fn from(resources: &pannier_model::NodeResources) -> Self {
         let ports: Vec<_> = resources.reserved_ports.iter().map(u16::to_string).collect();
         Self {
             cpu: NodeReservedCpu { cpu_shares: resources.reserved_cpu.0 },

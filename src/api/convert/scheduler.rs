@@ -1,7 +1,7 @@
 //! The scheduler's settings, in both directions.
 
-use crate::api::types::operator::{PreemptionConfig, SchedulerConfiguration};
-use crate::model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
+use crate::types::operator::{PreemptionConfig, SchedulerConfiguration};
+use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
 
 impl From<&SchedulerConfig> for SchedulerConfiguration {
     fn from(config: &SchedulerConfig) -> Self {

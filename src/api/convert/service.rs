@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::api::types::service::ServiceRegistration;
-use crate::model::Allocation;
-use crate::state::{FoundInstance, State};
+use crate::types::service::ServiceRegistration;
+use pannier_model::Allocation;
+use pannier_state::{FoundInstance, State};
 
 pub(crate) fn registration(state: &State, found: FoundInstance<'_>) -> ServiceRegistration {
     let FoundInstance { allocation, instance } = found;

@@ -1,11 +1,10 @@
 //! Task states and their events.
 
 use super::{strings, time_or_never};
-use crate::api::types::task::{TaskEvent, TaskState};
-use crate::model;
+use crate::types::task::{TaskEvent, TaskState};
 
-impl From<&model::TaskState> for TaskState {
-    fn from(state: &model::TaskState) -> Self {
+impl From<&pannier_model::TaskState> for TaskState {
+    fn from(state: &pannier_model::TaskState) -> Self {
         Self {
             state: state.state.name().to_owned(),
             failed: state.failed,
@@ -18,9 +17,9 @@ impl From<&model::TaskState> for TaskState {
     }
 }
 
-impl From<&model::TaskEvent> for TaskEvent {
+impl From<&pannier_model::TaskEvent> for TaskEvent {
     /// Older clients read separate fields instead of the details, so the values are in both.
-    fn from(event: &model::TaskEvent) -> Self {
+    fn from(event: &pannier_model::TaskEvent) -> Self {
         let text = |key: &str| event.details.get(key).map(ToString::to_string).unwrap_or_default();
         let number = |key: &str| event.details.get(key).and_then(|value| value.parse().ok()).unwrap_or_default();
         Self {

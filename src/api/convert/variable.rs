@@ -1,14 +1,13 @@
 //! Variables and their keys.
 
-use crate::api::types::variable::{RootKey, Variable, VariableLock, VariableMetadata};
-use crate::model;
-use crate::model::variable::{Items, VariableKey};
-use crate::state::State;
-use crate::util::clock::Timestamp;
-use crate::util::go_duration;
+use crate::types::variable::{RootKey, Variable, VariableLock, VariableMetadata};
+use pannier_model::variable::{Items, VariableKey};
+use pannier_state::State;
+use pannier_util::clock::Timestamp;
+use pannier_util::go_duration;
 
 /// The variable with its items and the id of its lock, for callers with the operator's token.
-pub fn full(row: &model::variable::Variable, items: Items, now: Timestamp) -> Variable {
+pub fn full(row: &pannier_model::variable::Variable, items: Items, now: Timestamp) -> Variable {
     Variable {
         namespace: row.key.namespace.to_string(),
         path: row.key.path.to_string(),
@@ -26,12 +25,12 @@ pub fn missing(key: &VariableKey) -> Variable {
     Variable { namespace: key.namespace.to_string(), path: key.path.to_string(), ..Variable::default() }
 }
 
-fn lock(lock: &model::variable::VariableLock) -> VariableLock {
+fn lock(lock: &pannier_model::variable::VariableLock) -> VariableLock {
     VariableLock { id: lock.id.reveal(), ttl: go_duration::format(lock.ttl), lock_delay: go_duration::format(lock.delay) }
 }
 
-impl From<&model::variable::Variable> for VariableMetadata {
-    fn from(row: &model::variable::Variable) -> Self {
+impl From<&pannier_model::variable::Variable> for VariableMetadata {
+    fn from(row: &pannier_model::variable::Variable) -> Self {
         Self {
             namespace: row.key.namespace.to_string(),
             path: row.key.path.to_string(),
@@ -45,7 +44,7 @@ impl From<&model::variable::Variable> for VariableMetadata {
 
 /// Sorted by age, the newest first.
 pub fn root_keys(state: &State) -> Vec<RootKey> {
-    let key = |(position, key): (usize, &std::sync::Arc<model::variable::RootKey>)| RootKey {
+    let key = |(position, key): (usize, &std::sync::Arc<pannier_model::variable::RootKey>)| RootKey {
         key_id: key.id.to_string(),
         algorithm: "aes256-gcm".to_owned(),
         create_time: key.created.0,

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use tokio::sync::{broadcast, watch};
 
 use super::event::{self, Event};
-use crate::state::changes::Changes;
-use crate::state::store::Publication;
-use crate::state::{State, Store};
+use pannier_state::changes::Changes;
+use pannier_state::store::Publication;
+use pannier_state::{State, Store};
 
 /// Default number of indexes whose events are kept: some minutes of a busy cluster.
 const MAX_INDEXES: usize = 10_000;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use crate::api::convert::service::{registration, registrations_of};
-use crate::api::types::service::ServiceRegistration;
-use crate::api::{convert, job_json, types};
-use crate::model::{AllocClientStatus, Allocation, Text};
-use crate::state::changes::{AllocationChange, Change, Changes};
-use crate::state::{FoundInstance, State};
+use crate::convert::service::{registration, registrations_of};
+use crate::types::service::ServiceRegistration;
+use crate::{convert, job_json, types};
+use pannier_model::{AllocClientStatus, Allocation, Text};
+use pannier_state::changes::{AllocationChange, Change, Changes};
+use pannier_state::{FoundInstance, State};
 
 /// One event, encoded once for all followers.
 #[derive(Debug)]
@@ -181,7 +181,7 @@ fn of_change(state: &State, index: u64, change: &Change) -> Option<Event> {
     Some(finish(index, parts))
 }
 
-fn newly_promoted(before: &crate::model::DeploymentGroup, after: Option<&crate::model::DeploymentGroup>) -> bool {
+fn newly_promoted(before: &pannier_model::DeploymentGroup, after: Option<&pannier_model::DeploymentGroup>) -> bool {
     !before.promoted && after.is_some_and(|after| after.promoted)
 }
 

@@ -16,8 +16,8 @@ use tokio::time::Instant;
 
 use super::broker::{Batch, Delivery};
 use super::topics::Topics;
-use crate::api::ApiContext;
-use crate::api::call::{Answer, Call};
+use crate::ApiContext;
+use crate::call::{Answer, Call};
 
 /// Interval of heartbeats. It is much shorter than the 30 seconds that clients expect, so that dead connections are found early.
 const HEARTBEAT: Duration = Duration::from_secs(10);

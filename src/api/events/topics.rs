@@ -1,8 +1,8 @@
 //! The topics of a subscription: `topic=Job:web&topic=Node`.
 
 use super::event::Event;
-use crate::api::ApiError;
-use crate::api::query::{Namespace, Query};
+use crate::ApiError;
+use crate::query::{Namespace, Query};
 
 const ANY: &str = "*";
 

@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::{Expression, FilterError, Operator, Order, Selector};
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// An object, and the variables that `any` and `all` have bound to parts of it.
 pub(super) struct Scope<'a> {

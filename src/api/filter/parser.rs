@@ -2,7 +2,7 @@
 
 use super::lexer::{Placed, Symbol, Token};
 use super::{Expression, FilterError, MAX_DEPTH, Operator, Selector};
-use crate::util::go_regex;
+use pannier_util::go_regex;
 
 pub(super) fn parse(tokens: Vec<Placed>, text: &str) -> Result<Expression, FilterError> {
     let end_column = text.chars().count() + 1;

@@ -3,7 +3,7 @@
 use tokio::sync::mpsc;
 
 use super::ProgramHandle;
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// The agent that serves the API.
 pub trait AgentHandle: Send + Sync + 'static {

@@ -8,10 +8,10 @@ use futures_util::future::BoxFuture;
 
 use super::ServerError;
 use super::server::{Answer, refuse};
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::security::{Access, ApiToken, JoinToken, Role};
-use crate::model::{Text, TokenId};
-use crate::util::clock::Timestamp;
+use pannier_model::autopilot::AutopilotConfig;
+use pannier_model::security::{Access, ApiToken, JoinToken, Role};
+use pannier_model::{Text, TokenId};
+use pannier_util::clock::Timestamp;
 
 /// The cluster as an operator changes it. An agent without a server refuses all of these operations.
 #[expect(unused_variables, reason = "the defaults refuse every request")]

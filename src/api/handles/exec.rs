@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures_util::stream::BoxStream;
 
 use super::NodeError;
-use crate::model::AllocId;
+use pannier_model::AllocId;
 
 /// The command, and the task to run it in.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use futures_util::future::BoxFuture;
 
 use super::NodeError;
-use crate::api::types::images::{ImagePruneResponse, NodeImage};
+use crate::types::images::{ImagePruneResponse, NodeImage};
 
 pub trait NodeImages: Send + Sync + 'static {
     fn list(&self) -> BoxFuture<'_, Result<Vec<NodeImage>, NodeError>>;

@@ -19,6 +19,6 @@ pub use node::{ByteStream, FileEvent, FileFrame, FileInfo, FrameStream, Instance
 pub use program::{ProgramContent, ProgramHandle, ProgramRefused, ProgramState};
 pub use server::{Answer, Peer, ServerHandle, ServerStatus};
 
-pub use crate::state::requests::{
+pub use pannier_state::requests::{
     DeploymentChange, DispatchJob, Dispatched, Drain, NodeChange, RegisterJob, Registered, ScaleJob, ServerError,
 };

@@ -8,12 +8,12 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 
 use super::{ExecInputs, ExecOutputs, ExecRequest, NodeError, NodeImages};
-use crate::api::types::check::CheckResult;
-use crate::api::types::node::NodeMetaResponse;
-use crate::api::types::stats::{AllocResourceUsage, HostStats};
-use crate::model::{AllocId, Job, JobKey, NodeId, Text};
-use crate::util::clock::Timestamp;
-use crate::util::metrics::MetricKey;
+use crate::types::check::CheckResult;
+use crate::types::node::NodeMetaResponse;
+use crate::types::stats::{AllocResourceUsage, HostStats};
+use pannier_model::{AllocId, Job, JobKey, NodeId, Text};
+use pannier_util::clock::Timestamp;
+use pannier_util::metrics::MetricKey;
 
 /// The bytes of a file. It ends after an error.
 pub type ByteStream = BoxStream<'static, Result<Bytes, NodeError>>;

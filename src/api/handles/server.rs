@@ -5,18 +5,18 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
-use crate::model::namespace::Namespace;
-use crate::model::node_pool::NodePool;
-use crate::model::scheduler_config::SchedulerConfig;
-use crate::model::signing_key::KeyId;
-use crate::model::variable::{Items, Variable, VariableKey, VariableRequest};
-use crate::model::version_tag::VersionTag;
-use crate::model::{AllocId, DeploymentId, Eligibility, EvalId, Job, JobKey, NodeId, Text};
-use crate::scheduler::{DryRun, Explanation};
-use crate::state::requests::{
+use pannier_model::namespace::Namespace;
+use pannier_model::node_pool::NodePool;
+use pannier_model::scheduler_config::SchedulerConfig;
+use pannier_model::signing_key::KeyId;
+use pannier_model::variable::{Items, Variable, VariableKey, VariableRequest};
+use pannier_model::version_tag::VersionTag;
+use pannier_model::{AllocId, DeploymentId, Eligibility, EvalId, Job, JobKey, NodeId, Text};
+use pannier_scheduler::{DryRun, Explanation};
+use pannier_state::requests::{
     DeploymentChange, DispatchJob, Dispatched, Drain, NodeChange, RegisterJob, Registered, ScaleJob, ServerError,
 };
-use crate::state::{State, Store};
+use pannier_state::{State, Store};
 
 /// The future result of an operation.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, ServerError>>;

@@ -6,16 +6,16 @@ use axum::http::Uri;
 use serde::Deserialize;
 
 use super::{existing_job, index_of_job};
-use crate::api::ApiError;
-use crate::api::call::{Answer, Call};
-use crate::api::client::ApiRequest;
-use crate::api::handles::Instance;
-use crate::api::query::Query;
-use crate::api::types::job::JobAction;
-use crate::api::{matching, percent};
-use crate::jobspec::json::passthrough;
-use crate::model::{AllocClientStatus, AllocId, Allocation, Job, JobKey, Task};
-use crate::state::{State, Table};
+use crate::ApiError;
+use crate::call::{Answer, Call};
+use crate::client::ApiRequest;
+use crate::handles::Instance;
+use crate::query::Query;
+use crate::types::job::JobAction;
+use crate::{matching, percent};
+use pannier_jobspec::json::passthrough;
+use pannier_model::{AllocClientStatus, AllocId, Allocation, Job, JobKey, Task};
+use pannier_state::{State, Table};
 
 pub const TEMPLATE: &str = "/v1/job/{id}/action";
 

@@ -1,7 +1,7 @@
 //! `GET /v1/job/:id/explain`: why the instances of a job are on their nodes, or why they have none.
 
-use crate::api::call::{Answer, Call};
-use crate::api::types::explain::JobExplanation;
+use crate::call::{Answer, Call};
+use crate::types::explain::JobExplanation;
 
 pub async fn explain(call: Call) -> Answer {
     let key = call.job_key()?;

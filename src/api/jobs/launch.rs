@@ -3,14 +3,14 @@
 use futures_util::future::join_all;
 
 use super::register::priority;
-use crate::api::ApiError;
-use crate::api::call::{Answer, Call};
-use crate::api::convert::optional_id;
-use crate::api::handles::DispatchJob;
-use crate::api::types::job::{
+use crate::ApiError;
+use crate::call::{Answer, Call};
+use crate::convert::optional_id;
+use crate::handles::DispatchJob;
+use crate::types::job::{
     DispatchOutcome, JobDispatchBatchRequest, JobDispatchBatchResponse, JobDispatchRequest, JobDispatchResponse, PeriodicForceResponse,
 };
-use crate::model::Text;
+use pannier_model::Text;
 
 /// `PUT /v1/job/:id/dispatch`. The idempotency token can be in the query or in the body.
 pub async fn dispatch(call: Call) -> Answer {

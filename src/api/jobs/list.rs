@@ -1,10 +1,10 @@
 //! `GET /v1/jobs`.
 
-use crate::api::call::{Answer, Call};
-use crate::api::page::{self, NamedKey, Page};
-use crate::api::{convert, job_json};
-use crate::model::Job;
-use crate::state::Table;
+use crate::call::{Answer, Call};
+use crate::page::{self, NamedKey, Page};
+use crate::{convert, job_json};
+use pannier_model::Job;
+use pannier_state::Table;
 
 /// The tables with the data of a row. Its counts depend on allocations and evaluations.
 pub const TABLES: [Table; 3] = [Table::Jobs, Table::Allocations, Table::Evaluations];

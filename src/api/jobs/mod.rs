@@ -16,8 +16,8 @@ pub mod versions;
 use std::sync::Arc;
 
 use super::ApiError;
-use crate::model::{Job, JobKey};
-use crate::state::{State, Table};
+use pannier_model::{Job, JobKey};
+use pannier_state::{State, Table};
 
 /// The index of one job. If the job does not exist, it is the index of the table, so that a blocking query notices a new job.
 fn index_of_job(state: &State, key: &JobKey) -> u64 {

@@ -5,10 +5,10 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 use serde_json::{Value, json};
 
-use crate::api::call::{Answer, Call};
-use crate::api::types::job::{JobParseRequest, JobValidateRequest, JobValidateResponse};
-use crate::api::{ApiError, job_json, namespaces};
-use crate::jobspec::{Diagnostic, Severity};
+use crate::call::{Answer, Call};
+use crate::types::job::{JobParseRequest, JobValidateRequest, JobValidateResponse};
+use crate::{ApiError, job_json, namespaces};
+use pannier_jobspec::{Diagnostic, Severity};
 
 /// Errors are sent as text with the lines of the source, or, with `?diagnostics`, as JSON: `{"Diagnostics": [...]}`.
 pub async fn parse(call: Call) -> Answer {

@@ -1,13 +1,13 @@
 //! `PUT /v1/job/:id/plan`: what a registration of the job would change.
 
-use crate::api::call::{Answer, Call};
-use crate::api::convert::allocation::{self, StubFields};
-use crate::api::types::evaluation::Evaluation;
-use crate::api::types::job::{JobPlanRequest, JobPlanResponse, PlanAnnotations};
-use crate::api::{ApiError, job_json};
-use crate::model::{self, EvalId, EvalStatus, EvalTrigger, Job};
-use crate::scheduler::DryRun;
-use crate::util::clock::Timestamp;
+use crate::call::{Answer, Call};
+use crate::convert::allocation::{self, StubFields};
+use crate::types::evaluation::Evaluation;
+use crate::types::job::{JobPlanRequest, JobPlanResponse, PlanAnnotations};
+use crate::{ApiError, job_json};
+use pannier_model::{EvalId, EvalStatus, EvalTrigger, Job};
+use pannier_scheduler::DryRun;
+use pannier_util::clock::Timestamp;
 
 pub async fn plan(call: Call) -> Answer {
     let request: JobPlanRequest = call.json()?;
@@ -53,11 +53,11 @@ fn blocked(job: &Job, run: &DryRun) -> Option<Evaluation> {
         return None;
     }
     let id = EvalId::random();
-    let evaluation = model::Evaluation {
+    let evaluation = pannier_model::Evaluation {
         status: EvalStatus::Blocked,
         status_description: "created to place remaining allocations".into(),
         failed_groups: run.failed.clone(),
-        ..model::Evaluation::pending(id, job.key.clone(), job.job_type, job.priority, EvalTrigger::QueuedAllocs, Timestamp::now())
+        ..pannier_model::Evaluation::pending(id, job.key.clone(), job.job_type, job.priority, EvalTrigger::QueuedAllocs, Timestamp::now())
     };
     Some((&evaluation).into())
 }

@@ -2,15 +2,15 @@
 
 use super::tags::with_tag;
 use super::{existing_job, index_of_job};
-use crate::api::blocking::newest;
-use crate::api::call::{Answer, Call};
-use crate::api::convert;
-use crate::api::convert::allocation::{self, StubFields};
-use crate::api::page::Page;
-use crate::api::types::deployment::Deployment;
-use crate::api::types::evaluation::Evaluation;
-use crate::model::{Job, JobKey};
-use crate::state::{State, Table};
+use crate::blocking::newest;
+use crate::call::{Answer, Call};
+use crate::convert;
+use crate::convert::allocation::{self, StubFields};
+use crate::page::Page;
+use crate::types::deployment::Deployment;
+use crate::types::evaluation::Evaluation;
+use pannier_model::{Job, JobKey};
+use pannier_state::{State, Table};
 
 pub async fn read(call: Call) -> Answer {
     let key = call.job_key()?;

@@ -2,11 +2,11 @@
 
 use axum::http::StatusCode;
 
-use crate::api::call::{Answer, Call};
-use crate::api::handles::RegisterJob;
-use crate::api::types::job::{JobDeregisterResponse, JobEvaluateRequest, JobRegisterRequest, JobRegisterResponse};
-use crate::api::{ApiError, job_json};
-use crate::model::JobKey;
+use crate::call::{Answer, Call};
+use crate::handles::RegisterJob;
+use crate::types::job::{JobDeregisterResponse, JobEvaluateRequest, JobRegisterRequest, JobRegisterResponse};
+use crate::{ApiError, job_json};
+use pannier_model::JobKey;
 
 /// Largest size of the source text that is stored with a job, in bytes. A longer one is left out with a warning.
 const MAX_SUBMISSION: usize = 1 << 20;

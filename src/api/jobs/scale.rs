@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use super::existing_job;
-use crate::api::ApiError;
-use crate::api::call::{Answer, Call};
-use crate::api::handles::ScaleJob;
-use crate::api::types::job::JobRegisterResponse;
-use crate::api::types::scale::{ScaleRequest, ScaleStatus, ScalingEvent, TaskGroupScaleStatus};
-use crate::jobspec::MAX_NESTING;
-use crate::jobspec::json::passthrough;
-use crate::model::{AllocClientStatus, ConfigValue, Job, scaling};
-use crate::state::{State, Table};
+use crate::ApiError;
+use crate::call::{Answer, Call};
+use crate::handles::ScaleJob;
+use crate::types::job::JobRegisterResponse;
+use crate::types::scale::{ScaleRequest, ScaleStatus, ScalingEvent, TaskGroupScaleStatus};
+use pannier_jobspec::MAX_NESTING;
+use pannier_jobspec::json::passthrough;
+use pannier_model::{AllocClientStatus, ConfigValue, Job, scaling};
+use pannier_state::{State, Table};
 
 /// Largest size in bytes of a request that is stored as a scaling event.
 const MAX_EVENT: usize = 64 << 10;

@@ -1,11 +1,11 @@
 //! `/v1/jobs/statuses`: jobs with the states of their allocations. The last changed job is first.
 
-use crate::api::call::{Answer, Call};
-use crate::api::page::{self, Page};
-use crate::api::types::job_state::{AllocationState, JobState, JobStatusesRequest, LatestDeployment};
-use crate::api::{convert, job_json};
-use crate::model::{Job, JobKey};
-use crate::state::{State, Table};
+use crate::call::{Answer, Call};
+use crate::page::{self, Page};
+use crate::types::job_state::{AllocationState, JobState, JobStatusesRequest, LatestDeployment};
+use crate::{convert, job_json};
+use pannier_model::{Job, JobKey};
+use pannier_state::{State, Table};
 
 const TABLES: [Table; 3] = [Table::Jobs, Table::Allocations, Table::Deployments];
 
@@ -73,7 +73,7 @@ fn job_state(state: &State, job: &Job) -> JobState {
 
 fn latest_deployment(state: &State, job: &Job) -> Option<LatestDeployment> {
     let latest = state.deployments_of_job(&job.key).max_by_key(|row| row.create_index)?;
-    let awaiting = |group: &crate::model::DeploymentGroup| group.desired_canaries > 0 && !group.promoted;
+    let awaiting = |group: &pannier_model::DeploymentGroup| group.desired_canaries > 0 && !group.promoted;
     Some(LatestDeployment {
         id: latest.id.to_string(),
         is_active: latest.status.is_active(),

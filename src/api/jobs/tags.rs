@@ -2,13 +2,13 @@
 
 use serde_json::Value;
 
-use crate::api::call::{Answer, Call};
-use crate::api::types::job::{JobTagRequest, JobTagResponse, JobVersionTag};
-use crate::api::{ApiError, job_json};
-use crate::model::Job;
-use crate::model::version_tag::VersionTag;
-use crate::state::State;
-use crate::util::clock::Timestamp;
+use crate::call::{Answer, Call};
+use crate::types::job::{JobTagRequest, JobTagResponse, JobVersionTag};
+use crate::{ApiError, job_json};
+use pannier_model::Job;
+use pannier_model::version_tag::VersionTag;
+use pannier_state::State;
+use pannier_util::clock::Timestamp;
 
 /// In characters.
 const MAX_NAME_LENGTH: usize = 128;

@@ -7,10 +7,10 @@ use serde_json::Value;
 
 use super::tags::with_tag;
 use super::{existing_job, index_of_job};
-use crate::api::call::{Answer, Call};
-use crate::api::types::job::{JobRegisterResponse, JobRevertRequest, JobSubmission, JobVersionsResponse};
-use crate::api::{ApiError, job_json};
-use crate::state::Table;
+use crate::call::{Answer, Call};
+use crate::types::job::{JobRegisterResponse, JobRevertRequest, JobSubmission, JobVersionsResponse};
+use crate::{ApiError, job_json};
+use pannier_state::Table;
 
 pub async fn versions(call: Call) -> Answer {
     let key = call.job_key()?;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::ApiContext;
-use crate::api::handles::{ClusterHealth, ServerStatus};
-use crate::model::{Ask, EvalStatus, Evaluation, Job, JobStatus, NodeStatus, fit};
-use crate::state::State;
-use crate::util::clock::Timestamp;
-use crate::util::metrics::MetricKey;
+use crate::ApiContext;
+use crate::handles::{ClusterHealth, ServerStatus};
+use pannier_model::{Ask, EvalStatus, Evaluation, Job, JobStatus, NodeStatus, fit};
+use pannier_state::State;
+use pannier_util::clock::Timestamp;
+use pannier_util::metrics::MetricKey;
 
 type Gauges = BTreeMap<MetricKey, f64>;
 

@@ -14,11 +14,11 @@ use tokio::sync::{broadcast, watch};
 use super::ApiError;
 use super::call::{Answer, Call};
 use super::types::operator::{GaugeValue, MetricsSummary, SampledValue};
-use crate::model::{AllocClientStatus, Allocation, EvalStatus};
-use crate::state::Store;
-use crate::state::changes::Change;
-use crate::util::clock::Timestamp;
-use crate::util::metrics::{MetricKey, Registry};
+use pannier_model::{AllocClientStatus, Allocation, EvalStatus};
+use pannier_state::Store;
+use pannier_state::changes::Change;
+use pannier_util::clock::Timestamp;
+use pannier_util::metrics::{MetricKey, Registry};
 
 /// JSON, or text for Prometheus with `format=prometheus`.
 pub async fn read(call: Call) -> Answer {

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::util::metrics::MetricKey;
+use pannier_util::metrics::MetricKey;
 
 /// Linux counts processor time in hundredths of a second on all architectures.
 const TICKS: f64 = 100.0;

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::help;
-use crate::util::metrics::{Distribution, MetricKey, Registry};
+use pannier_util::metrics::{Distribution, MetricKey, Registry};
 
 pub fn prometheus(registry: &Registry, gauges: Vec<(MetricKey, f64)>) -> String {
     let mut text = String::new();

@@ -1,5 +1,5 @@
 //! `/v1/client/allocation/:id/exec`: runs a command inside a task. The messages are lines in the bodies of request and response. Clients
-//! use a WebSocket instead, see [`crate::api::exec_socket`].
+//! use a WebSocket instead, see [`crate::exec_socket`].
 
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 
 use super::{named, node_of_allocation};
-use crate::api::call::{Answer, Call};
-use crate::api::exec_socket::MAX_MESSAGE;
-use crate::api::handles::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest, NodeApi, NodeError};
-use crate::api::jobs::actions;
-use crate::api::types::exec::{ExecInputFrame, ExecOutputFrame, ExecResult, ExecStream};
-use crate::api::{ApiContext, ApiError, NO_PATH_TO_NODE};
-use crate::model::AllocId;
+use crate::call::{Answer, Call};
+use crate::exec_socket::MAX_MESSAGE;
+use crate::handles::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest, NodeApi, NodeError};
+use crate::jobs::actions;
+use crate::types::exec::{ExecInputFrame, ExecOutputFrame, ExecResult, ExecStream};
+use crate::{ApiContext, ApiError, NO_PATH_TO_NODE};
+use pannier_model::AllocId;
 
 /// Interval of heartbeats, by which clients, agents and proxies notice dead connections.
 const HEARTBEAT: Duration = Duration::from_secs(10);

@@ -1,12 +1,12 @@
 //! `/v1/client/fs`: directories, files and logs of an allocation.
 
 use super::{named, node_of_allocation};
-use crate::api::ApiError;
-use crate::api::call::{Answer, Call};
-use crate::api::framing;
-use crate::api::handles::{FileInfo, LogKind, LogRequest, NodeError, Origin};
-use crate::api::types::files::FsEntry;
-use crate::util::clock::Timestamp;
+use crate::ApiError;
+use crate::call::{Answer, Call};
+use crate::framing;
+use crate::handles::{FileInfo, LogKind, LogRequest, NodeError, Origin};
+use crate::types::files::FsEntry;
+use pannier_util::clock::Timestamp;
 
 impl From<FileInfo> for FsEntry {
     fn from(info: FileInfo) -> Self {

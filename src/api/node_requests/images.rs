@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::{asked_node, named};
-use crate::api::ApiError;
-use crate::api::call::{Answer, Call};
-use crate::api::handles::NodeImages;
-use crate::api::types::images::{ImageImportRequest, ImagePullRequest};
+use crate::ApiError;
+use crate::call::{Answer, Call};
+use crate::handles::NodeImages;
+use crate::types::images::{ImageImportRequest, ImagePullRequest};
 
 fn images(call: &Call) -> Result<Arc<dyn NodeImages>, ApiError> {
     asked_node(call)?.images().ok_or_else(|| ApiError::bad_request("this node runs no containers"))

@@ -6,12 +6,12 @@ use futures_util::StreamExt as _;
 
 use super::files::{log_stream, log_time};
 use super::{named, node_of_allocation};
-use crate::api::call::{Answer, Call};
-use crate::api::handles::{LogRequest, Origin};
-use crate::api::log_lines::{LogLine, LogLines};
-use crate::api::types::files::{LogMatch, LogSearchResponse};
-use crate::api::{ApiError, framing};
-use crate::util::clock::Timestamp;
+use crate::call::{Answer, Call};
+use crate::handles::{LogRequest, Origin};
+use crate::log_lines::{LogLine, LogLines};
+use crate::types::files::{LogMatch, LogSearchResponse};
+use crate::{ApiError, framing};
+use pannier_util::clock::Timestamp;
 
 /// Limits of the result on either side of the requested time. The first line always fits.
 const MAX_LINES: usize = 500;

@@ -15,7 +15,7 @@ use super::framing;
 use super::handles::NodeApi;
 use super::types::allocation::{AllocationRestartRequest, AllocationSignalRequest};
 use super::types::node::NodeMetaRequest;
-use crate::model::{AllocId, NodeId};
+use pannier_model::{AllocId, NodeId};
 
 /// The allocation in the path, and its node.
 async fn node_of_allocation(call: &Call) -> Result<(AllocId, Arc<dyn NodeApi>), ApiError> {

@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 
 use super::documented::Shape;
 use super::parameters::{self, Parameter};
-use crate::api::routes::{ROUTES, Route, Verb};
-use crate::util::version::VERSION;
+use crate::routes::{ROUTES, Route, Verb};
+use pannier_util::version::VERSION;
 
 fn describe(routes: &[Route]) -> Value {
     let settings = SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = "/components/schemas".into());

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::api::parameter_names::expanded;
-use crate::api::routes::ROUTES;
+use crate::parameter_names::expanded;
+use crate::routes::ROUTES;
 
 /// One parameter of query strings.
 #[derive(Debug)]

@@ -4,10 +4,10 @@ use axum::http::StatusCode;
 use serde_json::{Value, json};
 
 use super::World;
-use crate::api::handles::ServerHandle;
-use crate::model::{Deployment, DeploymentId, DeploymentStatus, JobType, NodeId, fixtures};
-use crate::state::Command;
-use crate::util::clock::Timestamp;
+use crate::handles::ServerHandle;
+use pannier_model::{Deployment, DeploymentId, DeploymentStatus, JobType, NodeId, fixtures};
+use pannier_state::Command;
+use pannier_util::clock::Timestamp;
 
 /// A cluster with one running deployment of one instance.
 fn deployed() -> (World, String, String) {
@@ -26,7 +26,7 @@ fn deployed() -> (World, String, String) {
         id,
         job: job.reference(),
         job_create_index: job.create_index,
-        groups: [("web".into(), crate::model::DeploymentGroup { desired_total: 1, desired_canaries: 1, ..Default::default() })].into(),
+        groups: [("web".into(), pannier_model::DeploymentGroup { desired_total: 1, desired_canaries: 1, ..Default::default() })].into(),
         status: DeploymentStatus::Running,
         status_description: "Deployment is running".into(),
         create_index: 0,

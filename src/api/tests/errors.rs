@@ -5,7 +5,7 @@ use axum::http::{Method, StatusCode};
 use serde_json::json;
 
 use super::World;
-use crate::api::MAX_BODY;
+use crate::MAX_BODY;
 
 #[tokio::test]
 async fn unknown_things_are_named() {

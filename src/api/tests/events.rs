@@ -6,7 +6,7 @@ use futures_util::StreamExt as _;
 use serde_json::Value;
 
 use super::World;
-use crate::api::events::{self, EventBroker};
+use crate::events::{self, EventBroker};
 
 /// A follower's lines.
 struct Lines(BodyDataStream);
@@ -88,7 +88,7 @@ async fn a_follower_can_start_in_the_past() {
 async fn who_asks_for_events_that_are_gone_is_told() {
     let mut world = World::new();
     world.context.events = std::sync::Arc::new(EventBroker::new(Some(3)));
-    let store = crate::api::handles::ServerHandle::store(&*world.server);
+    let store = crate::handles::ServerHandle::store(&*world.server);
     tokio::spawn(events::run(std::sync::Arc::clone(&world.context.events), store, world.context.stopping.clone()));
     let mut watch = Lines::open(&world, "?topic=Job").await;
     let mut indexes = Vec::new();
@@ -120,7 +120,7 @@ async fn slow_followers_are_told_and_dropped() {
 async fn a_replaced_state_ends_the_streams() {
     let world = World::new();
     let mut lines = Lines::open(&world, "").await;
-    let store = crate::api::handles::ServerHandle::store(&*world.server);
+    let store = crate::handles::ServerHandle::store(&*world.server);
     store.publish(store.load(), Vec::new(), true);
     assert_eq!(lines.next().await.unwrap()["Error"], "the state was replaced by a snapshot");
     assert_eq!(lines.next().await, None);

@@ -11,17 +11,17 @@ use futures_util::StreamExt as _;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::{mpsc, watch};
 
-use crate::api::events::{self, EventBroker};
-use crate::api::handles::{
+use crate::events::{self, EventBroker};
+use crate::handles::{
     AgentDescription, AgentHandle, ClusterHandle, LogLevel, LogLine, ProgramContent, ProgramHandle, ProgramRefused, ProgramState,
     ServerHandle,
 };
-use crate::api::{ApiContext, router};
-use crate::model::{AllocClientStatus, AllocId, AllocationUpdate, Job, JobType, NodeId, fixtures};
-use crate::state::{Command, State, Store};
-use crate::util::clock::Timestamp;
-use crate::util::executable::Checksum;
-use crate::util::metrics::Registry;
+use crate::{ApiContext, router};
+use pannier_model::{AllocClientStatus, AllocId, AllocationUpdate, Job, JobType, NodeId, fixtures};
+use pannier_state::{Command, State, Store};
+use pannier_util::clock::Timestamp;
+use pannier_util::executable::Checksum;
+use pannier_util::metrics::Registry;
 
 use node::FakeNodes;
 use server::FakeServer;

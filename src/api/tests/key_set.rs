@@ -9,9 +9,9 @@ use tower::ServiceExt as _;
 
 use super::World;
 use super::fakes::FakeAgent;
-use crate::auth::key;
-use crate::state::Command;
-use crate::util::clock::Timestamp;
+use pannier_auth::key;
+use pannier_state::Command;
+use pannier_util::clock::Timestamp;
 
 #[tokio::test]
 async fn public_keys_are_published_and_private_ones_are_not() {

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use serde_json::json;
 
 use super::{World, escape};
-use crate::model::{JobType, fixtures};
+use pannier_model::{JobType, fixtures};
 
 /// The ids on all pages of a list, in order.
 async fn walk(world: &World, path: &str) -> Vec<String> {
@@ -53,7 +53,7 @@ async fn walking_the_pages_meets_every_row_once() {
 async fn lists_are_ordered_by_a_field_that_rows_show() {
     let world = World::new();
     for (id, priority) in [("a", 30), ("b", 100), ("c", 9), ("d", 30)] {
-        world.register(crate::model::Job { priority, ..fixtures::job(id, JobType::Service, 1) });
+        world.register(pannier_model::Job { priority, ..fixtures::job(id, JobType::Service, 1) });
     }
     assert_eq!(world.ids("/v1/jobs?sort=Priority").await, ["c", "a", "d", "b"]);
     assert_eq!(world.ids("/v1/jobs?sort=-Priority").await, ["b", "a", "d", "c"]);
@@ -144,8 +144,8 @@ async fn search_completes_ids_per_context() {
 async fn fuzzy_search_finds_parts_of_names_with_where_they_are() {
     let world = World::new();
     let mut job = fixtures::job("Web-Shop", JobType::Service, 1);
-    let image = crate::model::ConfigValue::String("registry.test/shop:2".into());
-    job.groups[0].tasks[0].config = crate::model::ConfigValue::Map([("image".to_owned(), image)].into());
+    let image = pannier_model::ConfigValue::String("registry.test/shop:2".into());
+    job.groups[0].tasks[0].config = pannier_model::ConfigValue::Map([("image".to_owned(), image)].into());
     world.register(job);
     world.service("shop");
     let search = async |context: &str| world.put("/v1/search/fuzzy", json!({"Text": "sHop", "Context": context})).await.json();
@@ -163,10 +163,10 @@ async fn fuzzy_search_finds_parts_of_names_with_where_they_are() {
 #[tokio::test]
 async fn an_autoscaler_reads_the_scaling_blocks_of_jobs() {
     let world = World::new();
-    let policy = crate::model::ConfigValue::Map([("cooldown".to_owned(), crate::model::ConfigValue::String("1m".into()))].into());
+    let policy = pannier_model::ConfigValue::Map([("cooldown".to_owned(), pannier_model::ConfigValue::String("1m".into()))].into());
     for (id, stop) in [("api", false), ("web", false), ("gone", true)] {
         let mut job = fixtures::job(id, JobType::Service, 1);
-        job.groups[0].scaling = Some(crate::model::Scaling { min: 1, max: 9, enabled: true, policy: policy.clone() });
+        job.groups[0].scaling = Some(pannier_model::Scaling { min: 1, max: 9, enabled: true, policy: policy.clone() });
         job.stop = stop;
         world.register(job);
     }

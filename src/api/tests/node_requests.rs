@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::World;
 use super::fakes::GREETING;
-use crate::util::executable::Checksum;
+use pannier_util::executable::Checksum;
 
 /// An allocation on node 1, which can be reached, and one on node 2, which cannot.
 async fn placed(world: &World) -> (String, String) {

@@ -5,10 +5,10 @@ use axum::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::World;
-use crate::api::{archive, job_json};
-use crate::model::{JobType, fixtures};
-use crate::state::Command;
-use crate::util::clock::Timestamp;
+use crate::{archive, job_json};
+use pannier_model::{JobType, fixtures};
+use pannier_state::Command;
+use pannier_util::clock::Timestamp;
 
 #[tokio::test]
 async fn settings_of_the_upkeep_are_changed_only_when_they_are_what_was_seen() {

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::http::{Method, StatusCode};
 
 use super::World;
-use crate::api::routes::{ROUTES, Verb};
+use crate::routes::{ROUTES, Verb};
 
 fn method_of(verb: Verb) -> Method {
     match verb {

@@ -3,10 +3,10 @@
 use axum::http::{Method, StatusCode};
 
 use super::World;
-use crate::model::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
-use crate::model::{AllocClientStatus, AllocationUpdate};
-use crate::state::Command;
-use crate::util::clock::Timestamp;
+use pannier_model::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
+use pannier_model::{AllocClientStatus, AllocationUpdate};
+use pannier_state::Command;
+use pannier_util::clock::Timestamp;
 
 /// Two instances of `api`, the second one with a failed check.
 async fn world() -> World {

@@ -9,8 +9,8 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use super::World;
-use crate::api::client::{Client, ClientOptions};
-use crate::api::{ServeConfig, serve};
+use crate::client::{Client, ClientOptions};
+use crate::{ServeConfig, serve};
 
 struct Serving {
     address: SocketAddr,

@@ -5,8 +5,8 @@ use axum::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::World;
-use crate::api::{KnownError, job_json};
-use crate::model::{JobType, fixtures};
+use crate::{KnownError, job_json};
+use pannier_model::{JobType, fixtures};
 
 fn job(id: &str, count: u32) -> Value {
     job_json::to_value(&fixtures::job(id, JobType::Service, count))
@@ -81,9 +81,9 @@ async fn versions_have_names_and_actions_are_listed() {
     world.place(&registered, 1, 1, 7);
     let row = world.context.server.store().load().allocations().next().unwrap().id;
     let uri = "/v1/job/web/action?action=hello&tty=true".parse().unwrap();
-    assert!(crate::api::action_as_command(&world.context.server.store().load(), &uri).unwrap().is_err(), "it does not run yet");
+    assert!(crate::action_as_command(&world.context.server.store().load(), &uri).unwrap().is_err(), "it does not run yet");
     world.report_running(row);
-    let command = crate::api::action_as_command(&world.context.server.store().load(), &uri).unwrap().unwrap();
+    let command = crate::action_as_command(&world.context.server.store().load(), &uri).unwrap().unwrap();
     assert_eq!(
         command.to_string(),
         format!("/v1/client/allocation/{row}/exec?task=main&command=%5B%22%2Fbin%2Fecho%22%2C%22hi%22%5D&tty=true")
@@ -94,7 +94,7 @@ async fn versions_have_names_and_actions_are_listed() {
 async fn memory_max_counts_only_where_it_is_allowed() {
     let world = World::new();
     let mut wanted = fixtures::job("web", JobType::Service, 1);
-    wanted.groups[0].tasks[0].resources.memory_max = crate::model::MebiBytes(900);
+    wanted.groups[0].tasks[0].resources.memory_max = pannier_model::MebiBytes(900);
     let register = async || world.put("/v1/jobs", json!({"Job": job_json::to_value(&wanted)})).await.json();
     let kept = async || world.get("/v1/job/web").await.json()["TaskGroups"][0]["Tasks"][0]["Resources"]["MemoryMaxMB"].clone();
     let warnings = register().await["Warnings"].clone();

@@ -94,7 +94,7 @@ pub struct Allocation {
     #[serde(rename = "JobID", deserialize_with = "null_as_default")]
     pub job_id: String,
     /// The job as it was when this allocation was placed.
-    #[cfg_attr(test, schemars(with = "Option<crate::jobspec::json::types::ApiJob>"))]
+    #[cfg_attr(test, schemars(with = "Option<pannier_jobspec::json::types::ApiJob>"))]
     pub job: Option<serde_json::Value>,
     #[serde(deserialize_with = "null_as_default")]
     pub task_group: String,

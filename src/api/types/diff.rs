@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use crate::util::go_duration;
+use pannier_util::go_duration;
 
 /// Blocks whose keys the author of a job chooses. They contain no defaults.
 const OF_OTHERS: [&str; 3] = ["Config", "Env", "Meta"];

@@ -7,7 +7,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use crate::util::go_duration;
+use pannier_util::go_duration;
 
 /// For a field in nanoseconds. It may be negative, and is 0 if it is not set.
 pub fn nanoseconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::Error> {
@@ -49,13 +49,13 @@ fn as_text(value: Value) -> Result<String, &'static str> {
 mod tests {
     use serde_json::json;
 
-    use crate::api::convert::autopilot;
-    use crate::api::types::acl::AclToken;
-    use crate::api::types::node::{DrainSpec, NodePool};
-    use crate::api::types::operator::{AutopilotConfiguration, JoinTokenRequest};
-    use crate::api::types::variable::VariableLock;
-    use crate::jobspec::reading::read;
-    use crate::model::autopilot::AutopilotConfig;
+    use crate::convert::autopilot;
+    use crate::types::acl::AclToken;
+    use crate::types::node::{DrainSpec, NodePool};
+    use crate::types::operator::{AutopilotConfiguration, JoinTokenRequest};
+    use crate::types::variable::VariableLock;
+    use pannier_jobspec::reading::read;
+    use pannier_model::autopilot::AutopilotConfig;
 
     #[test]
     fn every_request_takes_every_form() {

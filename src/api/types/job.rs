@@ -179,7 +179,7 @@ pub struct JobSubmission {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JobRegisterRequest {
-    #[cfg_attr(test, schemars(with = "crate::jobspec::json::types::ApiJob"))]
+    #[cfg_attr(test, schemars(with = "pannier_jobspec::json::types::ApiJob"))]
     pub job: serde_json::Value,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub submission: Option<JobSubmission>,
@@ -247,7 +247,7 @@ pub struct EvalOptions {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JobPlanRequest {
-    #[cfg_attr(test, schemars(with = "crate::jobspec::json::types::ApiJob"))]
+    #[cfg_attr(test, schemars(with = "pannier_jobspec::json::types::ApiJob"))]
     pub job: serde_json::Value,
     pub diff: bool,
     pub policy_override: bool,
@@ -314,7 +314,7 @@ pub struct DesiredUpdates {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JobValidateRequest {
-    #[cfg_attr(test, schemars(with = "crate::jobspec::json::types::ApiJob"))]
+    #[cfg_attr(test, schemars(with = "pannier_jobspec::json::types::ApiJob"))]
     pub job: serde_json::Value,
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "String::is_empty")]
     pub region: String,
@@ -357,7 +357,7 @@ pub struct JobParseRequest {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JobVersionsResponse {
-    #[cfg_attr(test, schemars(with = "Vec<crate::jobspec::json::types::ApiJob>"))]
+    #[cfg_attr(test, schemars(with = "Vec<pannier_jobspec::json::types::ApiJob>"))]
     #[serde(deserialize_with = "null_as_default")]
     pub versions: Vec<serde_json::Value>,
     #[serde(deserialize_with = "null_as_default")]

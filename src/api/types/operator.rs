@@ -184,7 +184,7 @@ pub struct AutopilotConfiguration {
 
 impl Default for AutopilotConfiguration {
     fn default() -> Self {
-        (&crate::model::autopilot::AutopilotConfig::default()).into()
+        (&pannier_model::autopilot::AutopilotConfig::default()).into()
     }
 }
 

@@ -17,9 +17,9 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::images::unpack::compression::decompress;
-use crate::images::unpack::tar::{Kind, Reader, invalid};
-use crate::images::unpack::{change_root, limit, truncated};
+use pannier_images::unpack::compression::decompress;
+use pannier_images::unpack::tar::{Kind, Reader, invalid};
+use pannier_images::unpack::{change_root, limit, truncated};
 use tree::Tree;
 
 /// The first argument that selects this mode.

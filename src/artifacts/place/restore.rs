@@ -8,8 +8,8 @@ use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, mknodat, ut
 
 use super::about;
 use super::tree::make_directories;
-use crate::images::unpack::tar::{Entry, Kind, Reader};
-use crate::images::unpack::truncated;
+use pannier_images::unpack::tar::{Entry, Kind, Reader};
+use pannier_images::unpack::truncated;
 
 pub fn unpack(input: File) -> io::Result<()> {
     let mut reader = Reader::new(BufReader::new(input));

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown, lchown, symlink};
 use std::path::{Component, Path, PathBuf};
 
-use crate::images::unpack::tar::invalid;
+use pannier_images::unpack::tar::invalid;
 
 const DIRECTORY_MODE: u32 = 0o755;
 const FILE_MODE: u32 = 0o644;

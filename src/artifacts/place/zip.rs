@@ -9,7 +9,7 @@ use zip::{System, ZipArchive};
 
 use super::tree::Tree;
 use super::{Limited, Placement, about, check_count, too_large};
-use crate::images::unpack::tar::invalid;
+use pannier_images::unpack::tar::invalid;
 
 const MAX_LINK: u64 = 4096;
 

@@ -85,8 +85,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::model::artifact_source::Getter;
     use crate::plan::plan;
+    use pannier_model::artifact_source::Getter;
 
     #[test]
     fn all_forms_lead_to_the_bucket_and_its_region() {

@@ -14,8 +14,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::checksum::hexadecimal;
 use crate::error::Problem;
-use crate::images::download::{DownloadError, Source, send, success_or_reason};
 use crate::plan::decode;
+use pannier_images::download::{DownloadError, Source, send, success_or_reason};
 
 const DEFAULT_REGION: &str = "us-east-1";
 

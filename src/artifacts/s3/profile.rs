@@ -5,7 +5,7 @@ use std::env;
 use std::path::PathBuf;
 
 use crate::error::Problem;
-use crate::images::text;
+use pannier_images::text;
 
 pub struct Credentials {
     pub key: String,

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use clap::Args;
 
 use super::task;
-use crate::api::types::check::CheckResult;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::show;
-use crate::cli::style::Style;
-use crate::cli::table::{Cell, Table};
-use crate::cli::time;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::show;
+use crate::style::Style;
+use crate::table::{Cell, Table};
+use crate::time;
+use pannier_api::types::check::CheckResult;
 
 /// Show the results of an allocation's health checks
 #[derive(Args)]

@@ -12,11 +12,11 @@ use tokio::sync::mpsc;
 use super::escape::Escape;
 use super::task;
 use super::terminal::{self, RawTerminal};
-use crate::api::client::{ExecInputs, ExecOutputs};
-use crate::cli::argv;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{note, print_bytes};
+use crate::argv;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::{note, print_bytes};
+use pannier_api::client::{ExecInputs, ExecOutputs};
 
 /// Interval of heartbeats to the agent.
 const HEARTBEAT: Duration = Duration::from_secs(10);

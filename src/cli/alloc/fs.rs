@@ -4,13 +4,13 @@ use clap::Args;
 
 use super::tail::{self, From, Window};
 use super::task;
-use crate::api::types::files::FsEntry;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{print, print_bytes};
-use crate::cli::table::{Cell, Table};
-use crate::cli::time;
-use crate::util::byte_size::human_size;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::{print, print_bytes};
+use crate::table::{Cell, Table};
+use crate::time;
+use pannier_api::types::files::FsEntry;
+use pannier_util::byte_size::human_size;
 
 /// List a directory of an allocation, or print a file of it
 #[derive(Args)]

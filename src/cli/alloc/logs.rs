@@ -5,10 +5,10 @@ use clap::Args;
 use super::merged::Selection;
 use super::tail::{self, Window};
 use super::{merged, task};
-use crate::api::client::LogRequest;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::resolve;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::resolve;
+use pannier_api::client::LogRequest;
 
 /// Print the log of a task
 #[derive(Args)]

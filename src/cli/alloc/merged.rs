@@ -7,13 +7,13 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::JoinSet;
 
 use super::tail::From;
-use crate::api::client::{ApiRequest, Client, ClientError, LogRequest};
-use crate::api::log_lines::{LogLine, LogLines};
-use crate::api::types::allocation::AllocationListStub;
-use crate::cli::output::{note, print};
-use crate::cli::progress::short;
-use crate::cli::resolve::JobTarget;
-use crate::cli::style::{Paint, Style};
+use crate::output::{note, print};
+use crate::progress::short;
+use crate::resolve::JobTarget;
+use crate::style::{Paint, Style};
+use pannier_api::client::{ApiRequest, Client, ClientError, LogRequest};
+use pannier_api::log_lines::{LogLine, LogLines};
+use pannier_api::types::allocation::AllocationListStub;
 
 /// Duration of a blocking query.
 const WAIT: Duration = Duration::from_secs(30);
@@ -83,7 +83,7 @@ pub async fn follow(target: &JobTarget, style: Style, selection: &Selection) -> 
     }
 }
 
-type Answer = crate::api::client::Indexed<Vec<AllocationListStub>>;
+type Answer = pannier_api::client::Indexed<Vec<AllocationListStub>>;
 
 async fn list(client: &Client, id: &str, index: u64) -> Result<Answer, ClientError> {
     let request = ApiRequest::get(&["job", id, "allocations"]).wait_beyond(index, WAIT);

@@ -3,9 +3,9 @@
 use clap::Args;
 
 use super::task;
-use crate::api::types::allocation::AllocationSignalRequest;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use pannier_api::types::allocation::AllocationSignalRequest;
 
 /// Send a signal to an allocation's tasks
 #[derive(Args)]

@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 use clap::Args;
 
 use super::checks;
-use crate::api::types::allocation::{Allocation, AllocationMetric};
-use crate::api::types::check::CheckResult;
-use crate::api::types::resources::{AllocatedResources, AllocatedTaskResources};
-use crate::api::types::stats::{AllocResourceUsage, ResourceUsage};
-use crate::api::types::task::TaskState;
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{print, print_json};
-use crate::cli::progress::short;
-use crate::cli::style::Style;
-use crate::cli::table::{Cell, Pairs, Table, section};
-use crate::cli::{failures, resolve, time};
-use crate::util::byte_size::human_size;
-use crate::util::clock::Timestamp;
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::{print, print_json};
+use crate::progress::short;
+use crate::style::Style;
+use crate::table::{Cell, Pairs, Table, section};
+use crate::{failures, resolve, time};
+use pannier_api::types::allocation::{Allocation, AllocationMetric};
+use pannier_api::types::check::CheckResult;
+use pannier_api::types::resources::{AllocatedResources, AllocatedTaskResources};
+use pannier_api::types::stats::{AllocResourceUsage, ResourceUsage};
+use pannier_api::types::task::TaskState;
+use pannier_util::byte_size::human_size;
+use pannier_util::clock::Timestamp;
 
 /// Events shown per task unless -verbose asks for all of them.
 const RECENT_EVENTS: usize = 10;

@@ -2,10 +2,10 @@
 
 use clap::Args;
 
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
-use crate::cli::{follow, resolve};
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
+use crate::{follow, resolve};
 
 /// Stop an allocation and start a replacement
 #[derive(Args)]

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::api::client::JsonStream;
-use crate::api::types::files::StreamFrame;
-use crate::cli::output::print_bytes;
+use crate::output::print_bytes;
+use pannier_api::client::JsonStream;
+use pannier_api::types::files::StreamFrame;
 
 const DEFAULT_LINES: usize = 10;
 /// Number of bytes to request for each line. Enough for lines of usual length.

@@ -2,9 +2,9 @@
 
 use anyhow::{anyhow, bail};
 
-use crate::api::types::allocation::{Allocation, AllocationListStub};
-use crate::cli::connection::Session;
-use crate::cli::resolve;
+use crate::connection::Session;
+use crate::resolve;
+use pannier_api::types::allocation::{Allocation, AllocationListStub};
 
 /// The allocation whose id begins with `prefix`. With `-job`, an allocation of that job, if possible a running one.
 ///

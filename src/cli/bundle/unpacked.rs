@@ -9,10 +9,10 @@ use std::process::Command;
 use anyhow::{Context as _, anyhow, bail};
 
 use super::{IMAGES, JOBS, PROGRAM};
-use crate::api::client::Client;
-use crate::api::types::images::ImageImportRequest;
-use crate::cli::output::print;
-use crate::util::executable::{HEAD, processor};
+use crate::output::print;
+use pannier_api::client::Client;
+use pannier_api::types::images::ImageImportRequest;
+use pannier_util::executable::{HEAD, processor};
 
 /// An unpacked bundle. Dropping it removes its files.
 pub struct Bundle {

@@ -2,11 +2,11 @@
 
 use clap::Args;
 
-use crate::api::types::deployment::DeploymentUpdateResponse;
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
-use crate::cli::{follow, resolve};
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
+use crate::{follow, resolve};
+use pannier_api::types::deployment::DeploymentUpdateResponse;
 
 /// The arguments shared by all commands that change a deployment.
 #[derive(Args)]

@@ -2,13 +2,13 @@
 
 use clap::Args;
 
-use crate::api::client::Rows;
-use crate::api::types::deployment::Deployment;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::show;
-use crate::cli::progress::short;
-use crate::cli::table::{Cell, Table};
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::show;
+use crate::progress::short;
+use crate::table::{Cell, Table};
+use pannier_api::client::Rows;
+use pannier_api::types::deployment::Deployment;
 
 /// List deployments
 #[derive(Args)]
@@ -61,7 +61,7 @@ pub fn deployment_table(deployments: &[Deployment], verbose: bool) -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::style::Style;
+    use crate::style::Style;
 
     #[test]
     fn newest_first() {

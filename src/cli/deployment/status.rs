@@ -3,14 +3,14 @@
 use clap::Args;
 
 use super::deployment_table;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::job::allocs::allocation_table;
-use crate::cli::job::status::render_deployment;
-use crate::cli::output::{print, print_json, show};
-use crate::cli::table::section;
-use crate::cli::{follow, resolve};
-use crate::util::clock::Timestamp;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::job::allocs::allocation_table;
+use crate::job::status::render_deployment;
+use crate::output::{print, print_json, show};
+use crate::table::section;
+use crate::{follow, resolve};
+use pannier_util::clock::Timestamp;
 
 /// Show a deployment with its groups and allocations, or list all of them
 #[derive(Args)]

@@ -4,12 +4,12 @@ use std::io::{self, IsTerminal as _};
 
 use clap::{ArgAction, Args};
 
-use crate::cli::alloc::exec::{attach, switch};
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
-use crate::cli::resolve;
-use crate::cli::table::Table;
+use crate::alloc::exec::{attach, switch};
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
+use crate::resolve;
+use crate::table::Table;
 
 /// Run an action of a job's task inside it, or list the actions
 #[derive(Args)]

@@ -2,14 +2,14 @@
 
 use clap::Args;
 
-use crate::api::types::allocation::AllocationListStub;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::show;
-use crate::cli::progress::short;
-use crate::cli::table::{Cell, Table};
-use crate::cli::{resolve, time};
-use crate::util::clock::Timestamp;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::show;
+use crate::progress::short;
+use crate::table::{Cell, Table};
+use crate::{resolve, time};
+use pannier_api::types::allocation::AllocationListStub;
+use pannier_util::clock::Timestamp;
 
 /// List the allocations of a job
 #[derive(Args)]
@@ -70,7 +70,7 @@ pub fn allocation_table(rows: &[AllocationListStub], verbose: bool, now: Timesta
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::style::Style;
+    use crate::style::Style;
 
     #[test]
     fn newest_first_with_short_ids() {

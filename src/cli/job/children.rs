@@ -2,12 +2,12 @@
 
 use serde_json::Value;
 
-use crate::api::client::{Client, ClientError};
-use crate::api::types::job::{JobCondition, JobListStub};
-use crate::cli::table::{Cell, Table};
-use crate::cli::time;
-use crate::util::clock::Timestamp;
-use crate::util::cron;
+use crate::table::{Cell, Table};
+use crate::time;
+use pannier_api::client::{Client, ClientError};
+use pannier_api::types::job::{JobCondition, JobListStub};
+use pannier_util::clock::Timestamp;
+use pannier_util::cron;
 
 fn is_set(job: &Value, field: &str) -> bool {
     job.get(field).is_some_and(|value| !value.is_null())

@@ -3,11 +3,11 @@
 use clap::Args;
 
 use super::status::render_deployment;
-use crate::cli::connection::Connection;
-use crate::cli::deployment::deployment_table;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{print, print_json, show};
-use crate::cli::resolve;
+use crate::connection::Connection;
+use crate::deployment::deployment_table;
+use crate::exit::{Exit, Outcome};
+use crate::output::{print, print_json, show};
+use crate::resolve;
 
 /// List the deployments of a job
 #[derive(Args)]

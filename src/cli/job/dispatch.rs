@@ -6,14 +6,14 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 
 use super::dispatch_batch as batch;
-use crate::api::types::job::JobDispatchRequest;
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::jobspec_input::read_source;
-use crate::cli::output::print;
-use crate::cli::table::Pairs;
-use crate::cli::wait::WaitFlags;
-use crate::cli::{follow, resolve, stdin};
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::jobspec_input::read_source;
+use crate::output::print;
+use crate::table::Pairs;
+use crate::wait::WaitFlags;
+use crate::{follow, resolve, stdin};
+use pannier_api::types::job::JobDispatchRequest;
 
 /// Run a parameterized job once, with a payload and metadata
 #[derive(Args)]

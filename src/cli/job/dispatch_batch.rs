@@ -9,13 +9,13 @@ use tokio::time::Instant;
 
 use super::dispatch::meta_of;
 use super::{batch_line, children};
-use crate::api::types::job::{JobDispatchBatchRequest, JobDispatchRequest, JobListStub};
-use crate::cli::connection::Session;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::failures::plural;
-use crate::cli::output::{note, print, print_json};
-use crate::cli::wait::{WaitFlags, has_ended, has_succeeded, keep_exit};
-use crate::util::clock::Timestamp;
+use crate::connection::Session;
+use crate::exit::{Exit, Outcome};
+use crate::failures::plural;
+use crate::output::{note, print, print_json};
+use crate::wait::{WaitFlags, has_ended, has_succeeded, keep_exit};
+use pannier_api::types::job::{JobDispatchBatchRequest, JobDispatchRequest, JobListStub};
+use pannier_util::clock::Timestamp;
 
 /// Shortest pause between two polls. A run that ends and is collected within one pause has no known result.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

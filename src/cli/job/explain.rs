@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 
-use crate::api::types::allocation::AllocationListStub;
-use crate::api::types::explain::{GroupExplanation, JobExplanation, PlacedAllocation};
-use crate::api::types::job::JobCondition;
-use crate::cli::condition::{self, Problems};
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::failures::plural;
-use crate::cli::instances::newest_per_instance;
-use crate::cli::output::{print, print_json};
-use crate::cli::progress::{self, is_unplaced};
-use crate::cli::style::{Paint, Style};
-use crate::cli::table::{Cell, Pairs, Table, section};
-use crate::cli::{resolve, task_errors};
+use crate::condition::{self, Problems};
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::failures::plural;
+use crate::instances::newest_per_instance;
+use crate::output::{print, print_json};
+use crate::progress::{self, is_unplaced};
+use crate::style::{Paint, Style};
+use crate::table::{Cell, Pairs, Table, section};
+use crate::{resolve, task_errors};
+use pannier_api::types::allocation::AllocationListStub;
+use pannier_api::types::explain::{GroupExplanation, JobExplanation, PlacedAllocation};
+use pannier_api::types::job::JobCondition;
 
 /// Explain why each instance of a job runs on its node, and what would help those that cannot be placed
 #[derive(Args)]

@@ -4,13 +4,13 @@ use anyhow::bail;
 use clap::Args;
 use serde_json::Value;
 
-use crate::cli::connection::Connection;
-use crate::cli::diff::{self, JobDiff};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{print, print_json, to_json};
-use crate::cli::style::Style;
-use crate::cli::table::Pairs;
-use crate::cli::{resolve, time};
+use crate::connection::Connection;
+use crate::diff::{self, JobDiff};
+use crate::exit::{Exit, Outcome};
+use crate::output::{print, print_json, to_json};
+use crate::style::Style;
+use crate::table::Pairs;
+use crate::{resolve, time};
 
 /// List the versions of a job
 #[derive(Args)]

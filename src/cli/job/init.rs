@@ -2,9 +2,9 @@
 
 use clap::{Args, ValueEnum};
 
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::local_files;
-use crate::cli::output::print;
+use crate::exit::{Exit, Outcome};
+use crate::local_files;
+use crate::output::print;
 
 const EXAMPLE: &str = include_str!("example.nomad.hcl");
 const SHORT_EXAMPLE: &str = include_str!("example-short.nomad.hcl");
@@ -68,7 +68,7 @@ impl InitArgs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jobspec::{self, VariableSources};
+    use pannier_jobspec::VariableSources;
 
     #[test]
     fn an_existing_file_is_kept() {
@@ -87,9 +87,9 @@ mod tests {
             let file = directory.path().join(name).to_str().unwrap().to_owned();
             InitArgs { file: Some(file.clone()), template: Some(*template), short: true }.run().unwrap();
             let short = std::fs::read_to_string(file).unwrap();
-            let job = |text: &str| jobspec::parse_hcl(text, name, &VariableSources::default()).unwrap().as_written;
+            let job = |text: &str| pannier_jobspec::parse_hcl(text, name, &VariableSources::default()).unwrap().as_written;
             assert!(!short.contains('#') && job(&short) == job(long), "{short}");
-            assert_eq!(jobspec::format::format(&short, name).as_ref(), Ok(&short), "{name}");
+            assert_eq!(pannier_jobspec::format::format(&short, name).as_ref(), Ok(&short), "{name}");
         }
     }
 
@@ -105,10 +105,10 @@ mod tests {
     #[test]
     fn templates_are_jobs_without_warnings() {
         for (name, text) in Template::value_variants().iter().map(|template| template.file()) {
-            let parsed = jobspec::parse_hcl(text, name, &VariableSources::default()).unwrap();
+            let parsed = pannier_jobspec::parse_hcl(text, name, &VariableSources::default()).unwrap();
             assert!(parsed.warnings.is_empty(), "{name}: {:?}", parsed.warnings);
-            assert_eq!(jobspec::validate(&parsed.job), [], "{name}");
-            assert_eq!(jobspec::format::format(text, name).as_deref(), Ok(text), "{name}");
+            assert_eq!(pannier_jobspec::validate(&parsed.job), [], "{name}");
+            assert_eq!(pannier_jobspec::format::format(text, name).as_deref(), Ok(text), "{name}");
         }
     }
 }

@@ -4,10 +4,10 @@ use anyhow::anyhow;
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{print, print_json};
-use crate::cli::resolve;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::{print, print_json};
+use crate::resolve;
 
 /// Print a job as JSON, or the source it was submitted as
 #[derive(Args)]

@@ -2,10 +2,10 @@
 
 use clap::{Args, Subcommand};
 
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
-use crate::cli::{follow, resolve};
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
+use crate::{follow, resolve};
 
 #[derive(Subcommand)]
 pub enum PeriodicCommand {

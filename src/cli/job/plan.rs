@@ -4,15 +4,14 @@ use clap::{ArgAction, Args};
 use serde_json::{Value, json};
 
 use super::children;
-use crate::api::types::job::{JobPlanRequest, JobPlanResponse};
-use crate::cli::connection::{Connection, Session};
-use crate::cli::diff::{self, JobDiff};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::failures;
-use crate::cli::jobspec_input::{self, JobspecArgs};
-use crate::cli::output::{is_closed_pipe, print, print_json, report};
-use crate::cli::style::{Paint, Style};
-use crate::jobspec;
+use crate::connection::{Connection, Session};
+use crate::diff::{self, JobDiff};
+use crate::exit::{Exit, Outcome};
+use crate::failures;
+use crate::jobspec_input::{self, JobspecArgs};
+use crate::output::{is_closed_pipe, print, print_json, report};
+use crate::style::{Paint, Style};
+use pannier_api::types::job::{JobPlanRequest, JobPlanResponse};
 
 /// Show what submitting a job would change, without changing anything
 #[derive(Args)]
@@ -98,8 +97,8 @@ fn defaults_of(job: &Value) -> Option<JobDiff> {
     let group =
         |group: &Value| json!({"Name": group["Name"], "Tasks": named(&group["Tasks"], &task), "Services": services, "Networks": [{}]});
     let bare = json!({"ID": job["ID"], "Type": job["Type"], "TaskGroups": named(&job["TaskGroups"], &group)});
-    let parsed = jobspec::json::job_from_value(bare).ok()?;
-    serde_json::from_value(serde_json::to_value(jobspec::diff::job_diff(None, Some(&parsed.job))).ok()?).ok()
+    let parsed = pannier_jobspec::json::job_from_value(bare).ok()?;
+    serde_json::from_value(serde_json::to_value(pannier_jobspec::diff::job_diff(None, Some(&parsed.job))).ok()?).ok()
 }
 
 /// The values in `defaults` are omitted from the diff of a new job. With `None`, everything is shown, including unchanged parts.
@@ -173,8 +172,8 @@ mod tests {
     fn a_new_job_is_shown_as_it_was_written() {
         let job = json!({"ID": "web", "Type": "service", "TaskGroups": [{"Name": "g", "Count": 2, "Tasks": [{
             "Name": "t", "Driver": "raw_exec", "KillTimeout": 30_000_000_000_u64, "Config": {"command": "true"}}]}]});
-        let parsed = jobspec::json::job_from_value(job.clone()).unwrap();
-        let diff = serde_json::to_value(jobspec::diff::job_diff(None, Some(&parsed.job))).unwrap();
+        let parsed = pannier_jobspec::json::job_from_value(job.clone()).unwrap();
+        let diff = serde_json::to_value(pannier_jobspec::diff::job_diff(None, Some(&parsed.job))).unwrap();
         let answer = JobPlanResponse { diff: Some(diff), ..Default::default() };
         let text = render(&answer, "web.hcl", Style::PLAIN, defaults_of(&job).as_ref()).unwrap();
         let expected = "\

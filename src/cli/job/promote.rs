@@ -3,10 +3,10 @@
 use anyhow::bail;
 use clap::Args;
 
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
-use crate::cli::{follow, resolve};
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
+use crate::{follow, resolve};
 
 /// Promote the canaries of a job's latest deployment
 #[derive(Args)]

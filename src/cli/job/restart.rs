@@ -6,15 +6,15 @@ use anyhow::bail;
 use clap::Args;
 use tokio::time::Instant;
 
-use crate::api::client::Client;
-use crate::api::types::allocation::{Allocation, AllocationListStub, AllocationRestartRequest};
-use crate::api::types::task::TaskState;
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
-use crate::cli::progress::short;
-use crate::cli::{follow, resolve, stdin, task_errors};
-use crate::util::go_duration;
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
+use crate::progress::short;
+use crate::{follow, resolve, stdin, task_errors};
+use pannier_api::client::Client;
+use pannier_api::types::allocation::{Allocation, AllocationListStub, AllocationRestartRequest};
+use pannier_api::types::task::TaskState;
+use pannier_util::go_duration;
 
 /// How long the checks of a restarted allocation may fail before the restart counts as failed.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(300);

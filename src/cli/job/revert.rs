@@ -3,11 +3,11 @@
 use anyhow::Context as _;
 use clap::Args;
 
-use crate::api::client::Client;
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
-use crate::cli::{follow, resolve};
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
+use crate::{follow, resolve};
+use pannier_api::client::Client;
 
 /// Go back to an earlier version of a job
 #[derive(Args)]

@@ -3,16 +3,16 @@
 use clap::Args;
 
 use super::children;
-use crate::api::KnownError;
-use crate::api::client::ClientError;
-use crate::api::types::job::JobRegisterRequest;
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::follow;
-use crate::cli::jobspec_input::{self, JobspecArgs, JobspecInput};
-use crate::cli::output::{note, print, print_json};
-use crate::cli::wait::WaitFlags;
-use crate::util::clock::Timestamp;
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::follow;
+use crate::jobspec_input::{self, JobspecArgs, JobspecInput};
+use crate::output::{note, print, print_json};
+use crate::wait::WaitFlags;
+use pannier_api::KnownError;
+use pannier_api::client::ClientError;
+use pannier_api::types::job::JobRegisterRequest;
+use pannier_util::clock::Timestamp;
 
 /// Submit a job, new or changed, and follow it until it is deployed
 #[derive(Args)]

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, bail};
 use clap::Args;
 
-use crate::api::types::scale::ScaleRequest;
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{note, print};
-use crate::cli::{follow, resolve};
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::{note, print};
+use crate::{follow, resolve};
+use pannier_api::types::scale::ScaleRequest;
 
 /// Change the count of a group
 #[derive(Args)]

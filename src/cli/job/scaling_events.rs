@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 
-use crate::api::types::scale::ScaleStatus;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::show;
-use crate::cli::table::Table;
-use crate::cli::{resolve, time};
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::show;
+use crate::table::Table;
+use crate::{resolve, time};
+use pannier_api::types::scale::ScaleStatus;
 
 /// List the latest changes of a job's counts, with their reasons
 #[derive(Args)]
@@ -63,7 +63,7 @@ fn event_table(status: &ScaleStatus) -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::style::Style;
+    use crate::style::Style;
 
     #[test]
     fn newest_first_over_all_groups() {

@@ -2,9 +2,9 @@
 
 use clap::Args;
 
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print_json;
-use crate::jobspec::schema::{completion, json_schema};
+use crate::exit::{Exit, Outcome};
+use crate::output::print_json;
+use pannier_jobspec::schema::{completion, json_schema};
 
 /// Print a schema of jobs for editors and other programs
 #[derive(Args)]

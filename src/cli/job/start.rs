@@ -4,12 +4,12 @@ use anyhow::bail;
 use clap::Args;
 use serde_json::Value;
 
-use crate::api::client::StopOptions;
-use crate::api::types::job::JobRegisterRequest;
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
-use crate::cli::{follow, resolve};
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
+use crate::{follow, resolve};
+use pannier_api::client::StopOptions;
+use pannier_api::types::job::JobRegisterRequest;
 
 /// Start a stopped job, or run a finished batch job again
 #[derive(Args)]

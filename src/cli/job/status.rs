@@ -5,19 +5,19 @@ use serde_json::{Value, json};
 
 use super::allocs::allocation_table;
 use super::children;
-use crate::api::types::allocation::AllocationListStub;
-use crate::api::types::deployment::Deployment;
-use crate::api::types::evaluation::Evaluation;
-use crate::api::types::job::{JobListStub, JobSummary};
-use crate::cli::condition::{self, Problems};
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{print, print_json};
-use crate::cli::progress::short;
-use crate::cli::style::{Paint, Style, printable};
-use crate::cli::table::{Cell, Pairs, Table, section};
-use crate::cli::{failures, resolve, time};
-use crate::util::clock::Timestamp;
+use crate::condition::{self, Problems};
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::{print, print_json};
+use crate::progress::short;
+use crate::style::{Paint, Style, printable};
+use crate::table::{Cell, Pairs, Table, section};
+use crate::{failures, resolve, time};
+use pannier_api::types::allocation::AllocationListStub;
+use pannier_api::types::deployment::Deployment;
+use pannier_api::types::evaluation::Evaluation;
+use pannier_api::types::job::{JobListStub, JobSummary};
+use pannier_util::clock::Timestamp;
 
 /// Maximum number of jobs, and of nodes, whose problems are shown above the job list.
 const MAX_LISTED: usize = 10;

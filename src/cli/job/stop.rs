@@ -6,14 +6,14 @@ use std::time::Duration;
 use anyhow::{anyhow, bail};
 use clap::Args;
 
-use crate::api::client::{Client, ClientError, StopOptions};
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{is_closed_pipe, note, print};
-use crate::cli::progress::short;
-use crate::cli::resolve::JobTarget;
-use crate::cli::{follow, resolve};
-use crate::util::go_duration;
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::{is_closed_pipe, note, print};
+use crate::progress::short;
+use crate::resolve::JobTarget;
+use crate::{follow, resolve};
+use pannier_api::client::{Client, ClientError, StopOptions};
+use pannier_util::go_duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -2,11 +2,11 @@
 
 use clap::{Args, Subcommand};
 
-use crate::api::types::job::JobTagRequest;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
-use crate::cli::resolve;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
+use crate::resolve;
+use pannier_api::types::job::JobTagRequest;
 
 #[derive(Subcommand)]
 pub enum TagCommand {

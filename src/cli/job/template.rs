@@ -7,11 +7,11 @@ use clap::Args;
 use serde_json::Value;
 
 use self::answers::ClusterAnswers;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::jobspec_input::{self, JobspecArgs};
-use crate::cli::output::{note, print_bytes};
-use crate::template::{self, Options, Template};
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::jobspec_input::{self, JobspecArgs};
+use crate::output::{note, print_bytes};
+use pannier_template::{Options, Template};
 
 /// Render the templates of a job file without running the job
 ///
@@ -67,7 +67,7 @@ fn parse(spec: &Value) -> anyhow::Result<Template> {
         right_delimiter: text(spec, "RightDelim").to_owned(),
         error_on_missing_key: spec["ErrMissingKey"] == true,
     };
-    template::Template::parse(text(spec, "EmbeddedTmpl"), &options)
+    pannier_template::Template::parse(text(spec, "EmbeddedTmpl"), &options)
         .map_err(|error| anyhow::anyhow!("template for {:?}: {error}", text(spec, "DestPath")))
 }
 

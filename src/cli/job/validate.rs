@@ -3,12 +3,12 @@
 use anyhow::{anyhow, bail};
 use clap::Args;
 
-use crate::api::client::ClientError;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::jobspec_input::{self, JobspecArgs};
-use crate::cli::output::{note, print};
-use crate::model::Job;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::jobspec_input::{self, JobspecArgs};
+use crate::output::{note, print};
+use pannier_api::client::ClientError;
+use pannier_model::Job;
 
 /// Returns the problems that the task drivers find in a job. The drivers are not a part of this crate.
 pub type CheckDrivers = fn(&Job) -> Vec<String>;

@@ -6,11 +6,11 @@ use anyhow::Context as _;
 use clap::Args;
 use serde::Deserialize;
 
-use crate::api::types::namespace::{Namespace, NamespaceCapabilities};
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
-use crate::cli::specification::{self, Specification};
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
+use crate::specification::{self, Specification};
+use pannier_api::types::namespace::{Namespace, NamespaceCapabilities};
 
 /// Create a namespace, or change it
 #[derive(Args)]

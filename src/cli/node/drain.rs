@@ -7,13 +7,13 @@ use clap::Args;
 
 use super::OneNode;
 use super::drain_progress::DrainProgress;
-use crate::api::types::node::{DrainSpec, NodeDrainRequest};
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
-use crate::cli::time;
-use crate::util::clock::Timestamp;
-use crate::util::go_duration;
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
+use crate::time;
+use pannier_api::types::node::{DrainSpec, NodeDrainRequest};
+use pannier_util::clock::Timestamp;
+use pannier_util::go_duration;
 
 /// Duration of a blocking query.
 const WAIT: Duration = Duration::from_secs(5);

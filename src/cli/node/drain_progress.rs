@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::api::types::allocation::Allocation;
-use crate::api::types::node::Node;
-use crate::cli::progress::short;
-use crate::cli::time;
+use crate::progress::short;
+use crate::time;
+use pannier_api::types::allocation::Allocation;
+use pannier_api::types::node::Node;
 
 #[derive(Debug, Default)]
 pub struct DrainProgress {

@@ -3,9 +3,9 @@
 use clap::Args;
 
 use super::OneNode;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
 
 /// Allow or prevent new allocations on a node
 #[derive(Args)]

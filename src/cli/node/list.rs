@@ -6,14 +6,14 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 
 use super::{StatusArgs, usage};
-use crate::api::client::{Client, Rows};
-use crate::api::types::node::NodeListStub;
-use crate::api::types::stats::HostStats;
-use crate::cli::connection::Session;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{print, print_json};
-use crate::cli::progress::short;
-use crate::cli::table::{Cell, Table};
+use crate::connection::Session;
+use crate::exit::{Exit, Outcome};
+use crate::output::{print, print_json};
+use crate::progress::short;
+use crate::table::{Cell, Table};
+use pannier_api::client::{Client, Rows};
+use pannier_api::types::node::NodeListStub;
+use pannier_api::types::stats::HostStats;
 
 /// Number of nodes that are asked for their usage at the same time.
 const CONCURRENCY: usize = 32;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 
-use crate::api::types::node::NodeMetaRequest;
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{print, show};
-use crate::cli::resolve;
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::{print, show};
+use crate::resolve;
+use pannier_api::types::node::NodeMetaRequest;
 
 #[derive(Subcommand)]
 pub enum MetaCommand {

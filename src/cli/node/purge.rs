@@ -3,9 +3,9 @@
 use clap::Args;
 
 use super::OneNode;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
 
 /// Remove a node that will not come back, and place its allocations on other nodes
 #[derive(Args)]

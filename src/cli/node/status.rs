@@ -3,16 +3,16 @@
 use clap::Args;
 
 use super::{list, usage};
-use crate::api::types::allocation::Allocation;
-use crate::api::types::node::Node;
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{print, print_json};
-use crate::cli::progress::short;
-use crate::cli::style::Style;
-use crate::cli::table::{Cell, Pairs, Table, section};
-use crate::cli::{resolve, time};
-use crate::util::clock::Timestamp;
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::{print, print_json};
+use crate::progress::short;
+use crate::style::Style;
+use crate::table::{Cell, Pairs, Table, section};
+use crate::{resolve, time};
+use pannier_api::types::allocation::Allocation;
+use pannier_api::types::node::Node;
+use pannier_util::clock::Timestamp;
 
 /// List nodes, or show one with its resources and allocations
 #[derive(Args, Default)]

@@ -1,9 +1,9 @@
 //! Formats the resource usage that a node measures.
 
-use crate::api::types::stats::HostStats;
-use crate::cli::table::Pairs;
-use crate::cli::time;
-use crate::util::byte_size::human_size;
+use crate::table::Pairs;
+use crate::time;
+use pannier_api::types::stats::HostStats;
+use pannier_util::byte_size::human_size;
 
 /// The average load of all cores, such as `12%`.
 pub fn cpu(host: &HostStats) -> String {
@@ -25,7 +25,7 @@ pub fn facts(host: &HostStats) -> Pairs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::style::Style;
+    use crate::style::Style;
 
     #[test]
     fn usage_is_shown_with_totals() {

@@ -2,9 +2,9 @@
 
 use clap::{Args, Subcommand};
 
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
 
 #[derive(Subcommand)]
 pub enum AuthorityCommand {

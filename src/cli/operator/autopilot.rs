@@ -3,11 +3,11 @@
 use anyhow::bail;
 use clap::{ArgAction, Args, Subcommand};
 
-use crate::api::types::operator::{AutopilotConfiguration, AutopilotHealth};
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{print, print_json, show};
-use crate::cli::table::Table;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::{print, print_json, show};
+use crate::table::Table;
+use pannier_api::types::operator::{AutopilotConfiguration, AutopilotHealth};
 
 #[derive(Subcommand)]
 pub enum AutopilotCommand {

@@ -8,13 +8,13 @@ use anyhow::Context as _;
 use clap::Args;
 use hyper::Method;
 
-use crate::api::archive;
-use crate::api::client::ApiRequest;
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{note, print};
-use crate::util::clock::Timestamp;
-use crate::util::go_duration;
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::{note, print};
+use pannier_api::archive;
+use pannier_api::client::ApiRequest;
+use pannier_util::clock::Timestamp;
+use pannier_util::go_duration;
 
 /// Requests whose responses are stored once, by file name. Variables and the state are left out, because they contain secrets.
 const ENDPOINTS: [(&str, &str); 16] = [
@@ -122,7 +122,7 @@ async fn fetch(session: &Session, path: &str) -> Vec<u8> {
         while let Some(piece) = stream.next().await? {
             bytes.extend_from_slice(&piece);
         }
-        Ok::<_, crate::api::client::ClientError>(bytes)
+        Ok::<_, pannier_api::client::ClientError>(bytes)
     };
     read.await.unwrap_or_else(|error| error.to_string().into_bytes())
 }

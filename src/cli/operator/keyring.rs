@@ -2,12 +2,12 @@
 
 use clap::{Args, Subcommand};
 
-use crate::api::types::variable::RootKey;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{print, show};
-use crate::cli::table::Table;
-use crate::cli::time;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::{print, show};
+use crate::table::Table;
+use crate::time;
+use pannier_api::types::variable::RootKey;
 
 #[derive(Subcommand)]
 pub enum RootCommand {

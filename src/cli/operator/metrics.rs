@@ -3,10 +3,10 @@
 use clap::{Args, ValueEnum};
 use hyper::Method;
 
-use crate::api::client::ApiRequest;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print_bytes;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::print_bytes;
+use pannier_api::client::ApiRequest;
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Format {

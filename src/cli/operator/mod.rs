@@ -19,7 +19,7 @@ use hyper::Method;
 use super::connection::Connection;
 use super::exit::{Exit, Outcome};
 use super::output::{note, print, print_bytes};
-use crate::api::client::{Address, ApiRequest};
+use pannier_api::client::{Address, ApiRequest};
 
 #[derive(Subcommand)]
 pub enum OperatorCommand {
@@ -196,7 +196,7 @@ fn full_path(path: &str) -> String {
 
 async fn read_data(data: &str) -> anyhow::Result<Vec<u8>> {
     if data == "-" || data == "@-" {
-        return crate::cli::stdin::read_to_end().await.context("cannot read the body from standard input");
+        return crate::stdin::read_to_end().await.context("cannot read the body from standard input");
     }
     match data.strip_prefix('@') {
         Some(path) => std::fs::read(path).with_context(|| format!("cannot read {path:?}")),

@@ -2,10 +2,10 @@
 
 use clap::{Args, Subcommand};
 
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{note, print, print_json};
-use crate::cli::table::Table;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::{note, print, print_json};
+use crate::table::Table;
 
 #[derive(Subcommand)]
 pub enum RaftCommand {

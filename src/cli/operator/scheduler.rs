@@ -4,12 +4,12 @@ use anyhow::{Context as _, bail};
 use clap::{ArgAction, Args, Subcommand};
 
 use super::autopilot::set;
-use crate::api::client::Client;
-use crate::api::types::operator::SchedulerConfiguration;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{print, show};
-use crate::cli::table::Pairs;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::{print, show};
+use crate::table::Pairs;
+use pannier_api::client::Client;
+use pannier_api::types::operator::SchedulerConfiguration;
 
 #[derive(Subcommand)]
 pub enum SchedulerCommand {

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 
-use crate::api::archive::{self, ArchiveMeta};
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{print, print_json};
-use crate::cli::table::Table;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::{print, print_json};
+use crate::table::Table;
+use pannier_api::archive::{self, ArchiveMeta};
 
 #[derive(Subcommand)]
 pub enum SnapshotCommand {
@@ -54,7 +54,7 @@ pub struct SaveArgs {
 impl SaveArgs {
     async fn run(self) -> Outcome {
         let file =
-            self.file.unwrap_or_else(|| PathBuf::from(format!("pannier-state-{}.snap", crate::util::clock::Timestamp::now().seconds())));
+            self.file.unwrap_or_else(|| PathBuf::from(format!("pannier-state-{}.snap", pannier_util::clock::Timestamp::now().seconds())));
         let mut stream = self.connection.open()?.client.save_snapshot(self.stale).await?;
         let mut bytes = Vec::new();
         while let Some(piece) = stream.next().await? {
@@ -142,7 +142,7 @@ impl InspectArgs {
         for (name, count) in contents {
             table.row([name.into(), count.to_string().into()]);
         }
-        print(&table.render(crate::cli::style::Style::PLAIN))?;
+        print(&table.render(crate::style::Style::PLAIN))?;
         Ok(Exit::Ok)
     }
 }

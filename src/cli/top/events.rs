@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use crate::api::client::{ApiRequest, Client, ClientError, Rows};
-use crate::api::types::event::Event;
-use crate::api::types::job::JobListStub;
-use crate::api::types::node::NodeEvent;
-use crate::api::types::task::{TaskEvent, TaskState};
-use crate::cli::progress::short;
-use crate::model::event_kind;
-use crate::util::clock::Timestamp;
+use crate::progress::short;
+use pannier_api::client::{ApiRequest, Client, ClientError, Rows};
+use pannier_api::types::event::Event;
+use pannier_api::types::job::JobListStub;
+use pannier_api::types::node::NodeEvent;
+use pannier_api::types::task::{TaskEvent, TaskState};
+use pannier_model::event_kind;
+use pannier_util::clock::Timestamp;
 
 /// The first request begins this many indexes before the newest one.
 const MAX_CHANGES: u64 = 300;

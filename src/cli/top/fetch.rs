@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 
 use super::events::{EventLine, Events};
-use crate::api::client::{ApiRequest, Client, ClientError, LogRequest};
-use crate::api::log_lines::LogLines;
-use crate::api::types::allocation::AllocationListStub;
-use crate::api::types::job::{JobCondition, JobListStub};
-use crate::api::types::node::NodeListStub;
-use crate::util::clock::Timestamp;
+use pannier_api::client::{ApiRequest, Client, ClientError, LogRequest};
+use pannier_api::log_lines::LogLines;
+use pannier_api::types::allocation::AllocationListStub;
+use pannier_api::types::job::{JobCondition, JobListStub};
+use pannier_api::types::node::NodeListStub;
+use pannier_util::clock::Timestamp;
 
 /// How much of the end of each output stream is shown, in bytes.
 const OUTPUT_SIZE: u64 = 16 << 10;

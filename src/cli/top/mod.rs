@@ -14,11 +14,11 @@ use tokio::time::Instant;
 use self::events::Events;
 use self::fetch::{Data, View, fetch};
 use self::screen::{Screen, Size};
-use crate::api::client::Client;
-use crate::cli::alloc::terminal::{self, RawTerminal};
-use crate::cli::connection::{Connection, Session};
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{print, print_bytes};
+use crate::alloc::terminal::{self, RawTerminal};
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::{print, print_bytes};
+use pannier_api::client::Client;
 
 /// The time between two updates. It is longer if the requests take long.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);

@@ -3,14 +3,14 @@
 use super::Update;
 use super::events::EventLine;
 use super::fetch::{Data, ObjectId, OutputLine, View};
-use crate::api::types::allocation::AllocationListStub;
-use crate::api::types::job::{JobCondition, JobListStub};
-use crate::api::types::node::NodeListStub;
-use crate::cli::failures::plural;
-use crate::cli::progress::short;
-use crate::cli::style::{Paint, Style, printable};
-use crate::cli::{condition, task_errors, time};
-use crate::util::clock::Timestamp;
+use crate::failures::plural;
+use crate::progress::short;
+use crate::style::{Paint, Style, printable};
+use crate::{condition, task_errors, time};
+use pannier_api::types::allocation::AllocationListStub;
+use pannier_api::types::job::{JobCondition, JobListStub};
+use pannier_api::types::node::NodeListStub;
+use pannier_util::clock::Timestamp;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Size {

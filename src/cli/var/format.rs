@@ -5,12 +5,12 @@ use std::io::{IsTerminal as _, stdout};
 use anyhow::{Context as _, anyhow};
 use clap::{Args, ValueEnum};
 
-use crate::api::types::variable::Variable;
-use crate::cli::output::{print, print_bytes, print_json};
-use crate::cli::style::Style;
-use crate::cli::table::{Pairs, section};
-use crate::cli::time;
-use crate::template::{Options, Template};
+use crate::output::{print, print_bytes, print_json};
+use crate::style::Style;
+use crate::table::{Pairs, section};
+use crate::time;
+use pannier_api::types::variable::Variable;
+use pannier_template::{Options, Template};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
@@ -117,7 +117,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::cli::specification::from_hcl;
+    use crate::specification::from_hcl;
 
     fn variable(items: &[(&str, &str)]) -> Variable {
         let items = items.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();

@@ -4,9 +4,9 @@ use anyhow::anyhow;
 use clap::Args;
 
 use super::format::{Format, FormatArgs};
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
 
 /// Read a variable
 #[derive(Args)]

@@ -2,9 +2,9 @@
 
 use clap::Args;
 
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::local_files;
-use crate::cli::output::print;
+use crate::exit::{Exit, Outcome};
+use crate::local_files;
+use crate::output::print;
 
 const HCL_EXAMPLE: &str = include_str!("spec.nv.hcl");
 const JSON_EXAMPLE: &str = include_str!("spec.nv.json");
@@ -34,8 +34,8 @@ impl InitArgs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::types::variable::Variable;
-    use crate::cli::specification::{from_hcl, from_json};
+    use crate::specification::{from_hcl, from_json};
+    use pannier_api::types::variable::Variable;
 
     #[test]
     fn both_examples_describe_the_same_variable() {

@@ -2,13 +2,13 @@
 
 use clap::{Args, ValueEnum};
 
-use crate::api::client::Rows;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::node::pool::{PageArgs, note_next};
-use crate::cli::output::{print, print_json};
-use crate::cli::table::Table;
-use crate::cli::time;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::node::pool::{PageArgs, note_next};
+use crate::output::{print, print_json};
+use crate::table::Table;
+use crate::time;
+use pannier_api::client::Rows;
 
 /// List the paths of variables
 #[derive(Args)]

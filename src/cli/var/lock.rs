@@ -13,12 +13,12 @@ use tokio::time::{Instant, timeout};
 
 use self::processes::Processes;
 use self::signals::{Request, Signals};
-use crate::api::client::{Client, ClientError, VariableChanged};
-use crate::api::types::variable::{Variable, VariableLock};
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::note;
-use crate::util::go_duration;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::note;
+use pannier_api::client::{Client, ClientError, VariableChanged};
+use pannier_api::types::variable::{Variable, VariableLock};
+use pannier_util::go_duration;
 
 /// Time between attempts to acquire a lock that another process holds.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -14,7 +14,7 @@ use clap::Subcommand;
 
 use super::exit::Outcome;
 use super::time;
-use crate::api::types::variable::Variable;
+use pannier_api::types::variable::Variable;
 
 #[derive(Subcommand)]
 pub enum VarCommand {

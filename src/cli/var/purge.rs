@@ -3,10 +3,10 @@
 use clap::Args;
 
 use super::conflict;
-use crate::api::client::VariableChanged;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
+use pannier_api::client::VariableChanged;
 
 /// Delete a variable
 #[derive(Args)]

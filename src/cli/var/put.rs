@@ -7,13 +7,13 @@ use clap::{Args, ValueEnum};
 
 use super::conflict;
 use super::format::FormatArgs;
-use crate::api::client::VariableChanged;
-use crate::api::types::variable::Variable;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{note, print};
-use crate::cli::{specification, stdin};
-use crate::util::text_file;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::{note, print};
+use crate::{specification, stdin};
+use pannier_api::client::VariableChanged;
+use pannier_api::types::variable::Variable;
+use pannier_util::text_file;
 
 /// Write a variable; an existing one is changed only with -force or -check-index
 #[derive(Args)]

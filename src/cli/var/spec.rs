@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use crate::api::types::variable::Variable;
-use crate::cli::specification::Specification;
+use crate::specification::Specification;
+use pannier_api::types::variable::Variable;
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]

@@ -1,15 +1,15 @@
 //! Waits until a service or system job is healthy.
 
 use super::{Watch, has_ended, keep_exit};
-use crate::api::types::deployment::Deployment;
-use crate::api::types::job::JobCondition;
-use crate::cli::condition;
-use crate::cli::connection::Session;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::follow;
-use crate::cli::output::{is_closed_pipe, print, print_json};
-use crate::cli::progress::deployment_ended_or_waits;
-use crate::cli::wait::WaitFlags;
+use crate::condition;
+use crate::connection::Session;
+use crate::exit::{Exit, Outcome};
+use crate::follow;
+use crate::output::{is_closed_pipe, print, print_json};
+use crate::progress::deployment_ended_or_waits;
+use crate::wait::WaitFlags;
+use pannier_api::types::deployment::Deployment;
+use pannier_api::types::job::JobCondition;
 
 impl WaitFlags {
     /// Waits until the job's current version is deployed and all of its instances are healthy, or until that has failed.

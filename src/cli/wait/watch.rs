@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 
-use crate::api::client::ClientError;
-use crate::api::types::job::JobCondition;
-use crate::cli::condition::Problems;
-use crate::cli::connection::Session;
-use crate::cli::output::note;
-use crate::cli::progress::Progress;
+use crate::condition::Problems;
+use crate::connection::Session;
+use crate::output::note;
+use crate::progress::Progress;
+use pannier_api::client::ClientError;
+use pannier_api::types::job::JobCondition;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

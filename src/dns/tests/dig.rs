@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use tokio::process::Command;
 
 use super::fixtures::{serve, settings};
-use crate::util::skipped::skipped;
+use pannier_util::skipped::skipped;
 
 async fn dig(server: SocketAddr, arguments: &str) -> Option<String> {
     let port = server.port().to_string();

@@ -9,7 +9,7 @@ use serde_json::{Map, Value as Json};
 use super::diagnostic::{Diagnostic, Severity, Source};
 use super::hcl_json::{self, Node, Value, Wrong};
 use super::reading::WrongField;
-use crate::util::text_file;
+use pannier_util::text_file;
 
 /// A configuration file.
 pub struct ConfigText {

@@ -5,11 +5,11 @@ use hcl_edit::expr::Expression;
 use serde_json::Value as Json;
 
 use super::schema::Kind;
-use crate::jobspec::hcl::eval::{article, evaluate};
-use crate::jobspec::hcl::number::Number;
-use crate::jobspec::hcl::{EvalError, EvalResult, Scope, Value};
-use crate::util::go_duration;
-use crate::util::suggest::did_you_mean;
+use crate::hcl::eval::{article, evaluate};
+use crate::hcl::number::Number;
+use crate::hcl::{EvalError, EvalResult, Scope, Value};
+use pannier_util::go_duration;
+use pannier_util::suggest::did_you_mean;
 
 /// Evaluates the attribute `name` to JSON.
 pub fn decode(kind: Kind, name: &str, expr: &Expression, scope: &Scope<'_>) -> EvalResult<Json> {

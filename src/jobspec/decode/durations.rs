@@ -4,7 +4,7 @@
 use serde_json::Value as Json;
 
 use super::schema::{Attribute, Child, Kind, Shape, Stanza};
-use crate::util::go_duration;
+use pannier_util::go_duration;
 
 /// Converts text such as `"30s"`. An empty text means that the duration is not set. Invalid texts stay, so that they are reported.
 pub fn to_nanoseconds(stanza: &Stanza, value: &mut Json) {
@@ -39,7 +39,7 @@ fn convert(value: &mut Json) {
 mod tests {
     use serde_json::json;
 
-    use crate::jobspec::json::{job_from_value, job_to_value};
+    use crate::json::{job_from_value, job_to_value};
 
     #[test]
     fn durations_come_back_as_nanoseconds() {

@@ -7,8 +7,8 @@ use hcl_edit::structure::Body;
 use serde_json::{Map, Value as Json, json};
 
 use super::schema::Finish;
-use crate::jobspec::hcl::eval::evaluate;
-use crate::jobspec::hcl::{Scope, Value};
+use crate::hcl::eval::evaluate;
+use crate::hcl::{Scope, Value};
 
 type Object = Map<String, Json>;
 /// The position of a problem, if it is more exact than that of the stanza, and the message.

@@ -30,7 +30,7 @@ use super::hcl::dynamic;
 use super::hcl::variables::to_diagnostic;
 use super::hcl::{EvalError, Scope};
 use super::validate::Problem;
-use crate::util::suggest::{did_you_mean, nearest, usual_name};
+use pannier_util::suggest::{did_you_mean, nearest, usual_name};
 
 pub use self::stanzas::JOB;
 

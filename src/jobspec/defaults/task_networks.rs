@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
 
-use crate::jobspec::json::types::{ApiNetwork, ApiPort, ApiTask, ApiTaskGroup};
-use crate::jobspec::validate::Problem;
+use crate::json::types::{ApiNetwork, ApiPort, ApiTask, ApiTaskGroup};
+use crate::validate::Problem;
 
 /// Moves the ports of tasks to their group. Adds a warning for each task.
 pub fn lift(group: &mut ApiTaskGroup, problems: &mut Vec<Problem>) {

@@ -15,7 +15,7 @@ use serde_json::{Map, Value as Json};
 
 pub use self::annotate::Updates;
 use super::json::job_to_value;
-use crate::model::Job;
+use pannier_model::Job;
 
 /// The type of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

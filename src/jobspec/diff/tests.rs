@@ -1,8 +1,8 @@
 //! Compares two versions of a job, and checks the resulting plan.
 
 use super::{DiffType, Updates, job_diff};
-use crate::jobspec::{VariableSources, parse_hcl};
-use crate::model::Job;
+use crate::{VariableSources, parse_hcl};
+use pannier_model::Job;
 
 fn parse(text: &str) -> Job {
     parse_hcl(text, "x", &VariableSources::default()).unwrap().job

@@ -1,4 +1,4 @@
-//! What jobspecs need to know of the drivers' `config` blocks. [`crate::model::driver_keys`] has their keys.
+//! What jobspecs need to know of the drivers' `config` blocks. [`pannier_model::driver_keys`] has their keys.
 
 #[cfg(test)]
 mod tests;
@@ -6,9 +6,9 @@ mod tests;
 use serde_json::{Map, Value as Json, json};
 
 use super::validate::Problem;
-use crate::model::ConfigValue;
-use crate::model::driver_keys::{self, DRIVERS, Key, Kind, WrongKey, driver};
-use crate::util::suggest::nearest;
+use pannier_model::ConfigValue;
+use pannier_model::driver_keys::{self, DRIVERS, Key, Kind, WrongKey, driver};
+use pannier_util::suggest::nearest;
 
 /// All problems in the `config` of a task with the driver `name`. Paths begin with `config`. Empty for unknown drivers.
 pub fn check(name: &str, config: &ConfigValue) -> Vec<Problem> {

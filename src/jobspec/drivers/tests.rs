@@ -1,7 +1,7 @@
 use serde_json::json;
 
 use super::{check, closest_name, conform};
-use crate::jobspec::json::passthrough::to_config;
+use crate::json::passthrough::to_config;
 
 fn messages(driver: &str, config: serde_json::Value) -> Vec<String> {
     check(driver, &to_config(config)).iter().map(|problem| format!("{problem} {}", problem.help.clone().unwrap_or_default())).collect()

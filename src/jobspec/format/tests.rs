@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::format;
-use crate::jobspec::{VariableSources, parse_hcl};
+use crate::{VariableSources, parse_hcl};
 
 fn formatted(text: &str) -> String {
     format(text, "x.hcl").unwrap_or_else(|problems| panic!("{}", problems[0].render(false)))

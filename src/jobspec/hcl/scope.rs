@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::value::{TooBig, Value};
-use crate::jobspec::files::FileAccess;
+use crate::files::FileAccess;
 
 /// The maximum work for one jobspec. A unit is roughly one accessed value or 16 bytes of output.
 const BUDGET: usize = 8_000_000;

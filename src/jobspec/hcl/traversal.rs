@@ -8,7 +8,7 @@ use hcl_edit::{Decorated, Span};
 use super::eval::{article, evaluate as evaluate_expression, number_of, text_of};
 use super::scope::{EvalError, EvalResult, Scope};
 use super::value::Value;
-use crate::util::suggest::did_you_mean;
+use pannier_util::suggest::did_you_mean;
 
 type Operators = [Decorated<TraversalOperator>];
 

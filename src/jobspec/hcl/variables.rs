@@ -9,9 +9,9 @@ use super::eval::{bool_of, evaluate, text_of};
 use super::scope::{EvalError, Meter, Scope};
 use super::types::{self, Type};
 use super::value::Value;
-use crate::jobspec::diagnostic::{Diagnostic, Report, Severity, Source};
-use crate::jobspec::syntax;
-use crate::util::suggest::did_you_mean;
+use crate::diagnostic::{Diagnostic, Report, Severity, Source};
+use crate::syntax;
+use pannier_util::suggest::did_you_mean;
 
 /// The sources of variable values. Later ones take precedence: `default`, `env`, `files` in order, `flags` in order.
 #[derive(Clone, Debug, Default)]
@@ -271,7 +271,7 @@ impl<'a> Variables<'a> {
 
     fn read_file(&mut self, file: &VariableFile) -> Vec<(String, Value)> {
         let source = Source::new(&file.name, &file.text);
-        if file.is_json() || crate::util::text_file::has_extension(&file.name, &["json"]) {
+        if file.is_json() || pannier_util::text_file::has_extension(&file.name, &["json"]) {
             let parsed = serde_json::from_str(&file.text).map_err(|error| error.to_string());
             let map = parsed.and_then(|json: serde_json::Value| Value::from_json(&json).map_err(|error| error.to_string()));
             return match map {

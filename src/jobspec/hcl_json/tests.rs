@@ -1,4 +1,4 @@
-use crate::jobspec::{Parsed, VariableSources, parse_hcl};
+use crate::{Parsed, VariableSources, parse_hcl};
 
 fn parse(text: &str) -> Result<Parsed, String> {
     parse_hcl(text, "job.json", &VariableSources::default())

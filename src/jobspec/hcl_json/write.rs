@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use super::template::quoted;
 use super::{Member, Node, Value, Wrong};
-use crate::jobspec::decode::JOB;
-use crate::jobspec::decode::schema::{Shape, Stanza};
-use crate::jobspec::syntax;
+use crate::decode::JOB;
+use crate::decode::schema::{Shape, Stanza};
+use crate::syntax;
 
 /// Ranges of the generated text, with the corresponding ranges of the JSON.
 type Parts = Vec<(Range<usize>, Range<usize>)>;

@@ -13,9 +13,9 @@ use super::types::{
     ApiVolumeMount,
 };
 use super::{policies, services};
-use crate::model::job::Periodic;
-use crate::model::task::{Artifact, Template};
-use crate::model::{DeviceShare, Job, JobType, MebiBytes, Network, NumaAsk, Port, Task, TaskGroup, Text};
+use pannier_model::job::Periodic;
+use pannier_model::task::{Artifact, Template};
+use pannier_model::{DeviceShare, Job, JobType, MebiBytes, Network, NumaAsk, Port, Task, TaskGroup, Text};
 
 pub fn text(value: &Text) -> Option<String> {
     Some(value.to_string())
@@ -143,7 +143,7 @@ fn group(group: &TaskGroup, rolls_out: bool) -> ApiTaskGroup {
 }
 
 fn volumes(group: &TaskGroup) -> BTreeMap<String, ApiVolume> {
-    let volume = |(key, volume): (&Text, &crate::model::group::VolumeRequest)| {
+    let volume = |(key, volume): (&Text, &pannier_model::group::VolumeRequest)| {
         let api = ApiVolume {
             name: text(&volume.name),
             r#type: text(&volume.kind),

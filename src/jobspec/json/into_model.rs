@@ -12,18 +12,18 @@ use super::types::{
     ApiVolume, ApiVolumeMount,
 };
 use super::{policies, services};
-use crate::jobspec::drivers;
-use crate::jobspec::validate::MAX_PRIORITY;
-use crate::model::group::{Scaling, VolumeRequest};
-use crate::model::job::{Parameterized, Periodic};
-use crate::model::network::Dns;
-use crate::model::task::{Artifact, LogConfig, Template, VolumeMount};
-use crate::model::{
+use crate::drivers;
+use crate::validate::MAX_PRIORITY;
+use pannier_model::group::{Scaling, VolumeRequest};
+use pannier_model::job::{Parameterized, Periodic};
+use pannier_model::network::Dns;
+use pannier_model::task::{Artifact, LogConfig, Template, VolumeMount};
+use pannier_model::{
     ConfigValue, EphemeralDisk, Job, JobKey, JobStatus, JobType, Lifecycle, LifecycleHook, MebiBytes, MegaHertz, Network, NetworkMode,
     Port, Task, TaskGroup, TaskResources, Text,
 };
-use crate::model::{DeviceAsk, DeviceShare, NumaAffinity, NumaAsk};
-use crate::util::clock::Timestamp;
+use pannier_model::{DeviceAsk, DeviceShare, NumaAffinity, NumaAsk};
+use pannier_util::clock::Timestamp;
 
 /// Collects invalid values with their paths.
 pub struct Problems<'a> {

@@ -16,7 +16,7 @@ use super::diagnostic::{Diagnostic, Severity, Source};
 use super::reading::Path;
 use super::validate::{Problem, validate};
 use super::{KeptVariables, MAX_SOURCE, Parsed, Place, decode, defaults, hcl_json};
-use crate::model::Job;
+use pannier_model::Job;
 
 /// Reads `{"Job": {...}}`, or the job itself. `file` is its name in messages.
 ///

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::de::{self, Deserializer, Visitor};
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::util::go_duration;
+use pannier_util::go_duration;
 
 /// Written as a whole number of nanoseconds. Go's notation is also accepted as input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

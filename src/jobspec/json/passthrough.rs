@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use crate::jobspec::validate::Problem;
-use crate::model::{ConfigValue, Job, NetworkMode, Text};
+use crate::validate::Problem;
+use pannier_model::{ConfigValue, Job, NetworkMode, Text};
 
 pub type Other = BTreeMap<Text, ConfigValue>;
 

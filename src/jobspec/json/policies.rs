@@ -5,11 +5,11 @@ use super::nanos::Nanos;
 use super::types::{
     ApiAffinity, ApiConstraint, ApiDisconnect, ApiMigrate, ApiReschedule, ApiRestart, ApiSpread, ApiSpreadTarget, ApiUpdate,
 };
-use crate::model::policy::{
+use pannier_model::policy::{
     DelayFunction, DisconnectStrategy, HealthCheck, MigrateStrategy, Reconcile, ReschedulePolicy, RestartMode, RestartPolicy,
     UpdateStrategy,
 };
-use crate::model::{Affinity, Constraint, Operand, Spread, SpreadTarget};
+use pannier_model::{Affinity, Constraint, Operand, Spread, SpreadTarget};
 
 const RESTART_MODES: &[(&str, RestartMode)] = &[("fail", RestartMode::Fail), ("delay", RestartMode::Delay)];
 const DELAY_FUNCTIONS: &[(&str, DelayFunction)] =

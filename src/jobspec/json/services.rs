@@ -7,7 +7,7 @@ use super::into_model::{Problems, text, text_map, texts};
 use super::nanos::Nanos;
 use super::passthrough::{Other, give_back, keep, to_config};
 use super::types::{ApiCheck, ApiCheckRestart, ApiService};
-use crate::model::service::{CheckRestart, Service, ServiceCheck, ServiceProvider};
+use pannier_model::service::{CheckRestart, Service, ServiceCheck, ServiceProvider};
 
 const PROVIDERS: &[(&str, ServiceProvider)] = &[("consul", ServiceProvider::Consul), ("nomad", ServiceProvider::Nomad)];
 

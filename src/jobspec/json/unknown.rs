@@ -6,9 +6,9 @@ use serde_json::Value as Json;
 
 use super::passthrough::is_unset;
 use super::types::ApiJob;
-use crate::jobspec::reading::{self, CaseInsensitive, FieldNames, WrongField};
-use crate::jobspec::validate::Problem;
-use crate::util::suggest::did_you_mean;
+use crate::reading::{self, CaseInsensitive, FieldNames, WrongField};
+use crate::validate::Problem;
+use pannier_util::suggest::did_you_mean;
 
 /// More than these, and the value was made for something else.
 const MAX_FIELDS: usize = 20;

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value as Json, json};
 
 use super::prose::{self, Entry};
-use crate::jobspec::decode::JOB;
-use crate::jobspec::decode::schema::{Kind, Shape, Stanza};
-use crate::jobspec::drivers;
-use crate::jobspec::hcl::function_names;
+use crate::decode::JOB;
+use crate::decode::schema::{Kind, Shape, Stanza};
+use crate::drivers;
+use crate::hcl::function_names;
 
 /// The structure is
 /// `{"blocks": {"job": {"labels": 1, "description": ..., "attributes": {...}, "blocks": {...}}}, "functions": [...], "drivers": {...}}`.

@@ -2,8 +2,8 @@
 
 use serde_json::{Map, Value as Json, json};
 
-use crate::jobspec::decode::JOB;
-use crate::jobspec::decode::schema::{Attribute, Child, Finish, Kind, Shape, Stanza};
+use crate::decode::JOB;
+use crate::decode::schema::{Attribute, Child, Finish, Kind, Shape, Stanza};
 
 /// The schema of a job, with or without `{"Job": {...}}` around it.
 pub fn json_schema() -> Json {

@@ -4,11 +4,11 @@ use std::time::Duration;
 use serde_json::Value as Json;
 
 use super::{completion, json_schema, prose};
-use crate::jobspec::decode::JOB;
-use crate::jobspec::decode::schema::{Kind, Shape, Stanza};
-use crate::jobspec::json::job_to_value;
-use crate::jobspec::{VariableSources, parse_hcl};
-use crate::util::go_duration;
+use crate::decode::JOB;
+use crate::decode::schema::{Kind, Shape, Stanza};
+use crate::json::job_to_value;
+use crate::{VariableSources, parse_hcl};
+use pannier_util::go_duration;
 
 /// Finds the parts of `value` that violate `schema`. Supports only the features that the schema uses.
 fn violations(root: &Json, schema: &Json, value: &Json, path: &str, found: &mut Vec<String>) {

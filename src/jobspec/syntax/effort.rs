@@ -5,8 +5,8 @@
 use std::ops::Range;
 
 use super::place;
-use crate::jobspec::MAX_SOURCE;
-use crate::jobspec::format::lexer::{self, Kind, Token};
+use crate::MAX_SOURCE;
+use crate::format::lexer::{self, Kind, Token};
 
 /// The maximum number of bytes that the parser may read, including repeated reads. This takes less than a second. The longest allowed
 /// jobspec without nested operands needs an eighth of it.

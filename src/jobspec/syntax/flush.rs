@@ -11,7 +11,7 @@ use hcl_edit::template::{Directive, Element, HeredocTemplate, Template};
 use hcl_edit::visit_mut::{self, VisitMut};
 
 use super::place;
-use crate::jobspec::format::lexer::{self, Kind};
+use crate::format::lexer::{self, Kind};
 
 /// Replaces `<<-` by plain heredocs without changing the length. Also returns the positions where the contents of the replaced ones begin.
 pub fn plain(text: &str) -> (Cow<'_, str>, BTreeSet<usize>) {

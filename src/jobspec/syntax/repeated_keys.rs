@@ -10,7 +10,7 @@ use hcl_edit::parser;
 use hcl_edit::visit_mut::{self, VisitMut};
 
 use super::{effort, place};
-use crate::jobspec::format::lexer::{self, Kind};
+use crate::format::lexer::{self, Kind};
 
 /// Each repeated key makes the parser start again.
 const MAX_REPEATS: usize = 1_000;
@@ -87,7 +87,7 @@ impl VisitMut for RepeatedKeys {
 mod tests {
     use serde_json::{Value, json};
 
-    use crate::jobspec::{VariableSources, parse_hcl};
+    use crate::{VariableSources, parse_hcl};
 
     fn meta(map: &str) -> Result<Value, String> {
         let text = format!("job \"j\" {{\n  meta = {map}\n  task \"t\" {{\n    driver = \"exec\"\n  }}\n}}\n");

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use super::{Explanation, place};
-use crate::jobspec::format::lexer::{self, Kind};
+use crate::format::lexer::{self, Kind};
 
 pub const OF_A_SHELL: &str = "`${` in a text begins an expression of HCL, and this is one of a shell";
 pub const ESCAPE_DOLLAR: &str = "write `$${` where a shell shall see `${`";

@@ -1,7 +1,7 @@
 //! Detects mistakes that affect more than one line, such as unclosed brackets.
 
 use super::{Explanation, place, repeated_keys};
-use crate::jobspec::format::lexer::{self, Kind, Token};
+use crate::format::lexer::{self, Kind, Token};
 
 fn explanation(at: usize, length: usize, message: impl Into<String>, help: impl Into<String>) -> Explanation {
     Explanation { span: at..at + length, message: message.into(), help: Some(help.into()), corrected: None }

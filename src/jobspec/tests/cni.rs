@@ -1,7 +1,7 @@
 //! Tests of the `cni` block of a network.
 
-use crate::jobspec::validate::Problem;
-use crate::jobspec::{VariableSources, parse_hcl, validate};
+use crate::validate::Problem;
+use crate::{VariableSources, parse_hcl, validate};
 
 /// The warnings and errors for a group with this network.
 fn problems(mode: &str, args: &str) -> Vec<String> {

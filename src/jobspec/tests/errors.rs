@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use crate::jobspec::{VariableSources, parse_hcl, validate};
+use crate::{VariableSources, parse_hcl, validate};
 
 const DIVIDER: &str = "=====\n";
 

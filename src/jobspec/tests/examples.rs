@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use crate::jobspec::json::{job_from_slice, job_to_value};
-use crate::jobspec::{Problem, VariableSources, parse_hcl, validate};
+use crate::json::{job_from_slice, job_to_value};
+use crate::{Problem, VariableSources, parse_hcl, validate};
 
 #[test]
 fn every_example_is_a_valid_job_and_survives_json() {

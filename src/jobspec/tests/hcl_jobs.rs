@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::jobspec::json::job_to_value;
-use crate::jobspec::{Parsed, VariableFile, VariableSources, parse_hcl, validate};
-use crate::model::policy::RestartMode;
-use crate::model::{ConfigValue, Job, MebiBytes, Operand};
+use crate::json::job_to_value;
+use crate::{Parsed, VariableFile, VariableSources, parse_hcl, validate};
+use pannier_model::policy::RestartMode;
+use pannier_model::{ConfigValue, Job, MebiBytes, Operand};
 
 fn parse(text: &str) -> Parsed {
     parse_with(text, &VariableSources::default())
@@ -417,7 +417,7 @@ fn ports_of_tasks_with_one_label_stay_apart() {
     };
     let text = format!("job \"x\" {{\n  group \"g\" {{{}{}\n  }}\n}}\n", task("a", 8080), task("b", 8081));
     let job = parse_hcl(&text, "x", &VariableSources::default()).unwrap().job;
-    assert_eq!(validate(&job).into_iter().filter(crate::jobspec::Problem::is_error).collect::<Vec<_>>(), []);
+    assert_eq!(validate(&job).into_iter().filter(crate::Problem::is_error).collect::<Vec<_>>(), []);
     let group = &job.groups[0];
     let labels: Vec<&str> = group.ports().map(|port| &*port.label).collect();
     assert_eq!(labels, ["a_http", "b_http", "a", "b"]);

@@ -2,9 +2,9 @@
 
 use serde_json::json;
 
-use crate::jobspec::json::{job_from_slice, job_from_value, job_to_value};
-use crate::jobspec::{Parsed, Problem, validate};
-use crate::model::{ConfigValue, JobType};
+use crate::json::{job_from_slice, job_from_value, job_to_value};
+use crate::{Parsed, Problem, validate};
+use pannier_model::{ConfigValue, JobType};
 
 #[test]
 fn little_is_enough_and_the_rest_is_tolerated() {

@@ -3,9 +3,9 @@
 use proptest::prelude::*;
 
 use super::sample::Dice;
-use crate::jobspec::json::{job_from_slice, job_from_value, job_to_value};
-use crate::jobspec::{VariableSources, parse_hcl, validate};
-use crate::model::Job;
+use crate::json::{job_from_slice, job_from_value, job_to_value};
+use crate::{VariableSources, parse_hcl, validate};
+use pannier_model::Job;
 
 /// Parts of HCL, since random bytes would hardly ever result in valid code.
 const PIECES: [&str; 44] = [

@@ -3,22 +3,22 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::model::group::{Scaling, VolumeRequest};
-use crate::model::job::{Parameterized, Periodic};
-use crate::model::network::Dns;
-use crate::model::policy::{
+use pannier_model::group::{Scaling, VolumeRequest};
+use pannier_model::job::{Parameterized, Periodic};
+use pannier_model::network::Dns;
+use pannier_model::policy::{
     DelayFunction, DisconnectStrategy, HealthCheck, MigrateStrategy, Reconcile, ReschedulePolicy, RestartMode, RestartPolicy,
     UpdateStrategy,
 };
-use crate::model::service::{CheckRestart, Service, ServiceCheck, ServiceProvider};
-use crate::model::task::{Artifact, LogConfig, Template, VolumeMount};
-use crate::model::{
+use pannier_model::service::{CheckRestart, Service, ServiceCheck, ServiceProvider};
+use pannier_model::task::{Artifact, LogConfig, Template, VolumeMount};
+use pannier_model::{
     Affinity, ConfigValue, Constraint, EphemeralDisk, Job, JobKey, JobStatus, JobType, Lifecycle, LifecycleHook, MebiBytes, MegaHertz,
     Network, NetworkMode, Operand, Port, Spread, SpreadTarget, Task, TaskGroup, TaskResources, Text,
 };
-use crate::model::{DeviceAsk, DeviceShare, NumaAffinity, NumaAsk};
-use crate::util::clock::Timestamp;
-use crate::util::random::split_mix;
+use pannier_model::{DeviceAsk, DeviceShare, NumaAffinity, NumaAsk};
+use pannier_util::clock::Timestamp;
+use pannier_util::random::split_mix;
 
 pub struct Dice(u64);
 

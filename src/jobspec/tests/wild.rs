@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::jobspec::json::{job_from_slice, job_to_value};
-use crate::jobspec::{VariableSources, parse_hcl, validate};
+use crate::json::{job_from_slice, job_to_value};
+use crate::{VariableSources, parse_hcl, validate};
 
 /// The only allowed warnings for a valid jobspec: a part is not supported here, or is obsolete.
 const ALLOWED_WARNINGS: [&str; 9] = [

@@ -1,7 +1,7 @@
 //! Warnings about valid jobs that are probably not what the author wants.
 
 use super::{Problem, Rules};
-use crate::model::{ConfigValue, NetworkMode, Task, TaskGroup};
+use pannier_model::{ConfigValue, NetworkMode, Task, TaskGroup};
 
 /// Drivers that run `command` as a program, not as a shell command.
 const RUN_PROGRAMS: [&str; 2] = ["exec", "raw_exec"];
@@ -78,7 +78,7 @@ fn references<'a>(value: &'a ConfigValue, unknown: &mut Vec<&'a str>) {
 
 #[cfg(test)]
 mod tests {
-    use crate::jobspec::{VariableSources, parse_hcl, validate};
+    use crate::{VariableSources, parse_hcl, validate};
 
     fn helps(network: &str, config: &str) -> Vec<String> {
         let text = format!(

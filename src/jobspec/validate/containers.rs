@@ -3,7 +3,7 @@
 use serde_json::Value as Json;
 
 use super::{Problem, Rules};
-use crate::model::{ConfigValue, Job, Task};
+use pannier_model::{ConfigValue, Job, Task};
 
 const SOCKETS: [&str; 2] = ["docker.sock", "podman.sock"];
 
@@ -89,7 +89,7 @@ pub fn host_mode_hints(written: &Json, job: &Job) -> Vec<Problem> {
 
 #[cfg(test)]
 mod tests {
-    use crate::jobspec::{VariableSources, parse_hcl, validate};
+    use crate::{VariableSources, parse_hcl, validate};
 
     fn warnings(driver: &str, group: &str, config: &str) -> Vec<String> {
         let task = format!("task \"t\" {{\n driver = \"{driver}\"\n config {{\n image = \"redis\"\n {config}\n }}\n }}");

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{Rules, affinities, constraints, passthrough, plain_values, policy, spreads, task};
-use crate::jobspec::json::passthrough::Other;
-use crate::model::service::{Service, ServiceProvider};
-use crate::model::{ConfigValue, JobType, MebiBytes, NetworkMode, TaskGroup};
+use crate::json::passthrough::Other;
+use pannier_model::service::{Service, ServiceProvider};
+use pannier_model::{ConfigValue, JobType, MebiBytes, NetworkMode, TaskGroup};
 
 const MIN_DISK: MebiBytes = MebiBytes(10);
 
@@ -132,7 +132,7 @@ fn tasks(rules: &mut Rules<'_>, group: &TaskGroup) {
         group.other.get(format!("Services[{index}].Connect").as_str()).is_some_and(|connect| connect.get("Gateway").is_some())
     });
     rules.refuse_if(group.tasks.is_empty() && !has_gateway, "task", || "there must be at least one task".to_owned());
-    let only_hooks = !group.tasks.is_empty() && !group.tasks.iter().any(crate::model::Task::is_main);
+    let only_hooks = !group.tasks.is_empty() && !group.tasks.iter().any(pannier_model::Task::is_main);
     rules.refuse_if(only_hooks, "task", || "there must be a main task, one without `lifecycle`".to_owned());
     let leaders = group.tasks.iter().filter(|task| task.leader).count();
     rules.refuse_if(leaders > 1, "task", || format!("{leaders} tasks are leaders; there is at most one"));

@@ -13,10 +13,10 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use super::diagnostic::Severity;
-use crate::model::version::{Dialect, VersionRequirements};
-use crate::model::{Affinity, ConfigValue, Constraint, Job, JobType, Operand, Spread, neighbours};
-use crate::util::cron::{self, Cron};
-use crate::util::go_regex;
+use pannier_model::version::{Dialect, VersionRequirements};
+use pannier_model::{Affinity, ConfigValue, Constraint, Job, JobType, Operand, Spread, neighbours};
+use pannier_util::cron::{self, Cron};
+use pannier_util::go_regex;
 
 /// A violated rule, or a warning for the author.
 #[derive(Clone, Debug, PartialEq, Eq)]

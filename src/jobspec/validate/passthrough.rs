@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::Rules;
-use crate::jobspec::json::passthrough::Other;
-use crate::model::service::{Service, ServiceProvider};
-use crate::model::{ConfigValue, Job, MebiBytes, Task};
+use crate::json::passthrough::Other;
+use pannier_model::service::{Service, ServiceProvider};
+use pannier_model::{ConfigValue, Job, MebiBytes, Task};
 
 /// The maximum length of a job's description in user interfaces, in characters.
 const MAX_DESCRIPTION_LENGTH: usize = 1_000;

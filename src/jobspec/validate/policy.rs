@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::Rules;
-use crate::model::policy::{DelayFunction, MigrateStrategy, ReschedulePolicy, RestartMode, RestartPolicy, UpdateStrategy};
-use crate::util::go_duration::format;
+use pannier_model::policy::{DelayFunction, MigrateStrategy, ReschedulePolicy, RestartMode, RestartPolicy, UpdateStrategy};
+use pannier_util::go_duration::format;
 
 pub fn restart(rules: &mut Rules<'_>, policy: &RestartPolicy) {
     let least = Duration::from_secs(5);

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::{Rules, affinities, constraints, passthrough, plain_values, policy, template_access};
-use crate::jobspec::drivers::{self, closest_name};
-use crate::model::artifact_checksum::ArtifactChecksum;
-use crate::model::artifact_source::ArtifactSource;
-use crate::model::task::Template;
-use crate::model::{ConfigValue, LifecycleHook, MebiBytes, MegaHertz, Task, TaskGroup};
-use crate::util::signal;
+use crate::drivers::{self, closest_name};
+use pannier_model::artifact_checksum::ArtifactChecksum;
+use pannier_model::artifact_source::ArtifactSource;
+use pannier_model::task::Template;
+use pannier_model::{ConfigValue, LifecycleHook, MebiBytes, MegaHertz, Task, TaskGroup};
+use pannier_util::signal;
 
 const MIN_MEMORY: MebiBytes = MebiBytes(10);
 
@@ -135,12 +135,12 @@ fn template(at: &mut Rules<'_>, template: &Template, group: &TaskGroup, task: &T
     at.refuse_if(template.source.is_empty() == template.data.is_empty(), "source", || "give exactly one of `source` and `data`".to_owned());
     at.refuse_if(template.destination.is_empty(), "destination", || "is required".to_owned());
     at.refuse_if(leaves(&template.destination, &task.name), "destination", || outside(&template.destination));
-    let options = crate::template::Options {
+    let options = pannier_template::Options {
         left_delimiter: template.left_delimiter.to_string(),
         right_delimiter: template.right_delimiter.to_string(),
         error_on_missing_key: template.error_on_missing_key,
     };
-    match crate::template::Template::parse(&template.data, &options) {
+    match pannier_template::Template::parse(&template.data, &options) {
         Ok(parsed) => template_access::warn(at, &parsed, group, task),
         Err(error) => at.refuse("data", error.to_string()),
     }

@@ -3,8 +3,8 @@
 //! This is not an error, because the call may be in a branch that is never taken.
 
 use super::{Problem, Rules};
-use crate::model::{Job, Task, TaskGroup};
-use crate::template::{Query, Template, paths};
+use pannier_model::{Job, Task, TaskGroup};
+use pannier_template::{Query, Template, paths};
 
 const JOBS: &str = "nomad/jobs";
 
@@ -49,7 +49,7 @@ fn refusal(query: &Query, job: &Job, group: &TaskGroup, task: &Task) -> Option<(
 
 #[cfg(test)]
 mod tests {
-    use crate::jobspec::{VariableSources, parse_hcl, validate};
+    use crate::{VariableSources, parse_hcl, validate};
 
     fn warnings(data: &str, more: &str) -> Vec<String> {
         let template = format!("template {{\n destination = \"local/a\"\n data = <<EOT\n{data}\nEOT\n }}");

@@ -1,8 +1,8 @@
 //! Warnings about parts of a job that the model has but pannier does not support yet.
 
 use super::Rules;
-use crate::jobspec::drivers;
-use crate::model::{Task, TaskGroup};
+use crate::drivers;
+use pannier_model::{Task, TaskGroup};
 
 pub fn warn(rules: &mut Rules<'_>) {
     let job = rules.job;
@@ -36,7 +36,7 @@ impl Rules<'_> {
 
 #[cfg(test)]
 mod tests {
-    use crate::jobspec::{VariableSources, parse_hcl, validate};
+    use crate::{VariableSources, parse_hcl, validate};
 
     #[test]
     fn each_use_is_named_once() {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::{Key, Kind, driver};
 use crate::ConfigValue;
-use crate::util::go_duration;
-use crate::util::suggest::{did_you_mean, usual_name};
+use pannier_util::go_duration;
+use pannier_util::suggest::{did_you_mean, usual_name};
 
 /// A key that is missing or unknown, or has a wrong value.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,14 +2,14 @@
 
 use super::handle::TaskReport;
 use super::runner::AllocRunner;
-use crate::model::Text;
-use crate::model::endpoint::ServiceStatus;
-use crate::model::event_kind;
-use crate::node::checks::Probe;
-use crate::node::checks::probe::run_probe;
-use crate::node::task_runner::TaskInput;
-use crate::node::templates::ChangeScript;
-use crate::runtime::driver::LaunchEvent;
+use crate::checks::Probe;
+use crate::checks::probe::run_probe;
+use crate::task_runner::TaskInput;
+use crate::templates::ChangeScript;
+use pannier_model::Text;
+use pannier_model::endpoint::ServiceStatus;
+use pannier_model::event_kind;
+use pannier_runtime::driver::LaunchEvent;
 
 impl AllocRunner {
     pub(super) fn run_change_script(&mut self, task: &Text, script: ChangeScript) {

@@ -7,16 +7,16 @@ use tokio::task::AbortHandle;
 use super::endpoints::RunningService;
 use super::handle::AllocMessage;
 use super::runner::AllocRunner;
-use crate::model::Text;
-use crate::model::endpoint::ServiceStatus;
-use crate::node::checks::machine::Thresholds;
-use crate::node::checks::probe::run_probe;
-use crate::node::checks::spec::Source;
-use crate::node::checks::{CheckMachine, CheckSpec, Finding, OnUpdate, Probe};
-use crate::node::interpolate::Interpolation;
-use crate::node::task_runner::TaskInput;
-use crate::runtime::launch::HealthPlan;
-use crate::util::clock::Timestamp;
+use crate::checks::machine::Thresholds;
+use crate::checks::probe::run_probe;
+use crate::checks::spec::Source;
+use crate::checks::{CheckMachine, CheckSpec, Finding, OnUpdate, Probe};
+use crate::interpolate::Interpolation;
+use crate::task_runner::TaskInput;
+use pannier_model::Text;
+use pannier_model::endpoint::ServiceStatus;
+use pannier_runtime::launch::HealthPlan;
+use pannier_util::clock::Timestamp;
 
 /// Identifies a check within its allocation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,8 +3,8 @@
 //! The decision depends only on the current state of the tasks, not on past events: after an agent restart, the recovered tasks lead to the
 //! same decision.
 
-use crate::model::{LifecycleHook, Task, TaskGroup, Text};
-use crate::node::task_runner::KillReason;
+use crate::task_runner::KillReason;
+use pannier_model::{LifecycleHook, Task, TaskGroup, Text};
 
 /// When a task runs within the allocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

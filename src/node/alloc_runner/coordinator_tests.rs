@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::model::Lifecycle;
-use crate::node::testing;
+use crate::testing;
+use pannier_model::Lifecycle;
 
 struct Scene {
     coordinator: Coordinator,

@@ -8,11 +8,11 @@ use tokio::sync::oneshot;
 
 use super::handle::{AllocMessage, TaskReport};
 use super::runner::AllocRunner;
-use crate::model::Text;
-use crate::node::task_runner::launch::{LaunchOutcome, LaunchRequest, launch};
-use crate::node::task_runner::secrets::TaskSecrets;
-use crate::node::task_runner::{TaskEffect, TaskInput};
-use crate::runtime::driver::{EventSink, LaunchEvent, TaskHandle, TaskStats};
+use crate::task_runner::launch::{LaunchOutcome, LaunchRequest, launch};
+use crate::task_runner::secrets::TaskSecrets;
+use crate::task_runner::{TaskEffect, TaskInput};
+use pannier_model::Text;
+use pannier_runtime::driver::{EventSink, LaunchEvent, TaskHandle, TaskStats};
 
 impl AllocRunner {
     /// Does at once what needs no journal, and notes the rest for [`AllocRunner::settle`].

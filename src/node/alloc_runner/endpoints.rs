@@ -7,14 +7,14 @@ use std::sync::Arc;
 use super::handle::{AllocMessage, TaskReport};
 use super::runner::AllocRunner;
 use super::tasks::TaskEnvironment;
-use crate::model::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
-use crate::model::service::Service;
-use crate::model::{Node, Task, TaskGroup, Text};
-use crate::node::alloc_network::AttachedNetwork;
-use crate::node::services::ServiceAddresses;
-use crate::node::task_api;
-use crate::node::task_runner::launch::{LaunchRequest, TaskFacts, facts_of_running};
-use crate::runtime::driver::EventSink;
+use crate::alloc_network::AttachedNetwork;
+use crate::services::ServiceAddresses;
+use crate::task_api;
+use crate::task_runner::launch::{LaunchRequest, TaskFacts, facts_of_running};
+use pannier_model::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
+use pannier_model::service::Service;
+use pannier_model::{Node, Task, TaskGroup, Text};
+use pannier_runtime::driver::EventSink;
 
 /// A service with its task. For a service of the group, this is a task whose variables the service may use.
 pub(super) struct RunningService<'a> {

@@ -8,13 +8,13 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::checks::{CheckKey, CheckView};
 use super::turn_requests::TurnAnswer;
-use crate::model::{AllocClientStatus, MebiBytes, TaskState, Text};
-use crate::node::checks::Finding;
-use crate::node::error::NodeError;
-use crate::node::task_runner::launch::{LaunchOutcome, TaskFacts};
-use crate::node::templates::{ChangeAction, ChangeScript};
-use crate::rpc::Assignment;
-use crate::runtime::driver::{ExitRecord, LaunchEvent, TaskHandle, TaskStats};
+use crate::checks::Finding;
+use crate::error::NodeError;
+use crate::task_runner::launch::{LaunchOutcome, TaskFacts};
+use crate::templates::{ChangeAction, ChangeScript};
+use pannier_model::{AllocClientStatus, MebiBytes, TaskState, Text};
+use pannier_rpc::Assignment;
+use pannier_runtime::driver::{ExitRecord, LaunchEvent, TaskHandle, TaskStats};
 
 pub enum AllocMessage {
     /// The newest assignment from the servers.

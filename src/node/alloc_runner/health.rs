@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use crate::model::allocation::HealthReport;
-use crate::model::policy::{HealthCheck, UpdateStrategy};
-use crate::model::{Allocation, DeploymentId, Task, TaskGroup, TaskRunState, TaskState};
-use crate::util::clock::Timestamp;
+use pannier_model::allocation::HealthReport;
+use pannier_model::policy::{HealthCheck, UpdateStrategy};
+use pannier_model::{Allocation, DeploymentId, Task, TaskGroup, TaskRunState, TaskState};
+use pannier_util::clock::Timestamp;
 
 /// Watches one allocation for one deployment and reports one result.
 #[derive(Clone, Debug)]
@@ -88,7 +88,7 @@ impl HealthWatcher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing;
+    use crate::testing;
 
     const NO_CHECKS: Option<Timestamp> = Some(Timestamp(0));
 

@@ -11,12 +11,12 @@ use tokio::sync::watch;
 use super::handle::AllocMessage;
 use super::runner::AllocRunner;
 use super::turn_requests::{TurnAnswer, TurnRequests};
-use crate::model::policy::{HealthCheck, UpdateStrategy};
-use crate::model::{JobType, Text, event_kind};
-use crate::node::task_runner::{RestartReason, TaskInput, event};
-use crate::runtime::driver::LaunchEvent;
-use crate::util::clock::Timestamp;
-use crate::util::random::random_u128;
+use crate::task_runner::{RestartReason, TaskInput, event};
+use pannier_model::policy::{HealthCheck, UpdateStrategy};
+use pannier_model::{JobType, Text, event_kind};
+use pannier_runtime::driver::LaunchEvent;
+use pannier_util::clock::Timestamp;
+use pannier_util::random::random_u128;
 
 /// While the servers do not answer, the first `max_parallel` instances restart after this time, the next ones after twice this time, and so
 /// on.

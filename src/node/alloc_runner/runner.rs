@@ -24,22 +24,22 @@ use super::health::HealthWatcher;
 use super::rolling_restart::Turn;
 use super::status;
 use super::tasks::Tasks;
-use crate::model::{AllocClientStatus, AllocId, AllocationUpdate, Task, TaskGroup, TaskState, Text};
-use crate::network::NetworkRequest;
-use crate::node::alloc_dir::AllocDir;
-use crate::node::alloc_network::NetworkPlan;
-use crate::node::connect::Proxies;
-use crate::node::ephemeral_disk;
-use crate::node::journal::JournalError;
-use crate::node::network_fields;
-use crate::node::secrets_dir;
-use crate::node::shared::Shared;
-use crate::node::task_runner::event::FailureKind;
-use crate::node::task_runner::{KillReason, TaskInput};
-use crate::rpc::Assignment;
-use crate::runtime::driver::TaskHandle;
-use crate::util::clock::Timestamp;
-use crate::util::random::random_u128;
+use crate::alloc_dir::AllocDir;
+use crate::alloc_network::NetworkPlan;
+use crate::connect::Proxies;
+use crate::ephemeral_disk;
+use crate::journal::JournalError;
+use crate::network_fields;
+use crate::secrets_dir;
+use crate::shared::Shared;
+use crate::task_runner::event::FailureKind;
+use crate::task_runner::{KillReason, TaskInput};
+use pannier_model::{AllocClientStatus, AllocId, AllocationUpdate, Task, TaskGroup, TaskState, Text};
+use pannier_network::NetworkRequest;
+use pannier_rpc::Assignment;
+use pannier_runtime::driver::TaskHandle;
+use pannier_util::clock::Timestamp;
+use pannier_util::random::random_u128;
 
 /// Time for the servers to answer after the agent's start.
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -68,7 +68,7 @@ pub struct AllocRunner {
     /// The networks are removed as soon as all tasks have ended.
     are_networks_removed: bool,
     is_disk_exceeded: bool,
-    /// See [`LaunchRequest`](crate::node::task_runner::launch::LaunchRequest).
+    /// See [`LaunchRequest`](crate::task_runner::launch::LaunchRequest).
     pub(super) inherited: Arc<OnceCell<()>>,
     pub(super) proxies: Arc<OnceCell<Proxies>>,
     pub(super) stop: Option<String>,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::{AllocClientStatus, TaskRunState, TaskState, Text};
+use pannier_model::{AllocClientStatus, TaskRunState, TaskState, Text};
 
 /// Status and description as the servers store them.
 ///
@@ -25,7 +25,7 @@ pub fn derive(tasks: &BTreeMap<Text, TaskState>, over: bool) -> (AllocClientStat
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::util::clock::Timestamp;
+    use pannier_util::clock::Timestamp;
 
     fn task(state: TaskRunState, started: bool, failed: bool) -> TaskState {
         TaskState { state, failed, started_at: started.then_some(Timestamp(1)), ..TaskState::default() }

@@ -8,13 +8,13 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use super::coordinator::{Stage, TaskView};
-use crate::model::{TaskState, Text};
-use crate::node::alloc_network::AttachedNetwork;
-use crate::node::task_runner::event;
-use crate::node::task_runner::{TaskEffect, TaskInput, TaskMachine, TaskRecord};
-use crate::runtime::driver::{ExitRecord, Recovered, TaskHandle};
-use crate::util::clock::Timestamp;
-use crate::util::random::random_u128;
+use crate::alloc_network::AttachedNetwork;
+use crate::task_runner::event;
+use crate::task_runner::{TaskEffect, TaskInput, TaskMachine, TaskRecord};
+use pannier_model::{TaskState, Text};
+use pannier_runtime::driver::{ExitRecord, Recovered, TaskHandle};
+use pannier_util::clock::Timestamp;
+use pannier_util::random::random_u128;
 
 /// The inputs for the addresses and names of a task's services.
 pub struct TaskEnvironment {

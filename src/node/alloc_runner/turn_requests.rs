@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::model::{AllocId, NodeId};
-use crate::rpc::restart_turn::{RENEWAL_INTERVAL, TurnRequest, TurnStep};
-use crate::rpc::{LinkError, NodeLink};
+use pannier_model::{AllocId, NodeId};
+use pannier_rpc::restart_turn::{RENEWAL_INTERVAL, TurnRequest, TurnStep};
+use pannier_rpc::{LinkError, NodeLink};
 
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -87,7 +87,7 @@ impl TurnRequests {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::FakeServers;
+    use crate::testing::FakeServers;
 
     #[tokio::test(start_paused = true)]
     async fn only_servers_that_answer_can_delay_a_restart_for_long() {

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::spec::CheckSpec;
-use crate::model::endpoint::ServiceStatus;
-use crate::model::service::CheckRestart;
-use crate::util::clock::Timestamp;
+use pannier_model::endpoint::ServiceStatus;
+use pannier_model::service::CheckRestart;
+use pannier_util::clock::Timestamp;
 
 /// The first probe comes after this delay at the latest. Until the check has passed once, the pauses are this long, then twice as long, and
 /// so on up to the interval: most services are up long before an interval is over, and deployments wait for them.

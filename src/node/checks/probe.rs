@@ -14,11 +14,11 @@ use tokio::sync::oneshot;
 
 use super::grpc;
 use super::spec::{HttpProbe, Probe, TlsProbe};
-use crate::model::endpoint::ServiceStatus;
-use crate::node::connect::runtime_inside;
-use crate::runtime::driver::TaskHandle;
-use crate::runtime::exec::{ExecError, ExecRequest, ExecSession, Stream};
-use crate::util::errors::root_cause;
+use crate::connect::runtime_inside;
+use pannier_model::endpoint::ServiceStatus;
+use pannier_runtime::driver::TaskHandle;
+use pannier_runtime::exec::{ExecError, ExecRequest, ExecSession, Stream};
+use pannier_util::errors::root_cause;
 
 /// The first bytes of an output are kept, up to this many.
 const MAX_OUTPUT: usize = 3 << 10;

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::machine::Thresholds;
-use crate::model::endpoint::ServiceStatus;
-use crate::model::service::{CheckRestart, Service, ServiceCheck, ServiceProvider};
-use crate::model::{ConfigValue, Text};
+use pannier_model::endpoint::ServiceStatus;
+use pannier_model::service::{CheckRestart, Service, ServiceCheck, ServiceProvider};
+use pannier_model::{ConfigValue, Text};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct CheckSpec {
@@ -240,7 +240,7 @@ impl Source<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing;
+    use crate::testing;
 
     fn resolve(change: impl FnOnce(&mut Service), other: &[(&str, ConfigValue)]) -> CheckSpec {
         let mut service = testing::checked_service("http");

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 use super::shared_library;
-use crate::isolation::plan::LinkPlan;
-use crate::model::AssignedDevice;
-use crate::template::yaml_to_json;
+use pannier_isolation::plan::LinkPlan;
+use pannier_model::AssignedDevice;
+use pannier_template::yaml_to_json;
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -96,7 +96,7 @@ pub fn read_all(directories: &[PathBuf]) -> Result<Vec<Specification>, String> {
                 _ => continue,
             };
             let unusable = |reason: String| format!("the device specification {} cannot be used: {reason}", path.display());
-            let text = crate::util::text_file::read(&path).map_err(|error| unusable(error.to_string()))?;
+            let text = pannier_util::text_file::read(&path).map_err(|error| unusable(error.to_string()))?;
             let json = if is_yaml { yaml_to_json(&text).map_err(unusable)? } else { text };
             specifications.push(serde_json::from_str(&json).map_err(|error| unusable(error.to_string()))?);
         }

@@ -6,9 +6,9 @@ mod shared_library;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use crate::isolation::plan::{DevicePlan, LinkPlan, MountPlan};
-use crate::model::{AssignedDevice, Node, device};
 use cdi::{Edits, Specification};
+use pannier_isolation::plan::{DevicePlan, LinkPlan, MountPlan};
+use pannier_model::{AssignedDevice, Node, device};
 
 /// The default directories of CDI specifications.
 pub const CDI_DIRS: [&str; 2] = ["/etc/cdi", "/var/run/cdi"];

@@ -71,7 +71,7 @@ mod tests {
         let libc = maps.lines().filter_map(|line| line.split_whitespace().last()).find(|path| path.contains("/libc.so"));
         match libc {
             Some(libc) => assert_eq!(name(Path::new(libc)).as_deref(), Some("libc.so.6")),
-            None => crate::util::skipped::skipped("this test is linked without a shared C library"),
+            None => pannier_util::skipped::skipped("this test is linked without a shared C library"),
         }
         assert_eq!((name(Path::new("/etc/passwd")), name(Path::new("/no/such/file"))), (None, None));
     }

@@ -1,8 +1,8 @@
 //! The machine's cgroup version, and the cgroup below which tasks run.
 
 use super::Facts;
-use crate::node::config::NodeConfig;
-use crate::runtime::cgroup::{CgroupMode, Hierarchies};
+use crate::config::NodeConfig;
+use pannier_runtime::cgroup::{CgroupMode, Hierarchies};
 
 pub fn add(facts: &mut Facts, config: &NodeConfig) {
     let mode = Hierarchies::detect().unwrap_or_default().mode();

@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use super::{Facts, read};
-use crate::model::{MegaHertz, NumaNode};
-use crate::node::config::NodeConfig;
-use crate::util::cpu_list;
+use crate::config::NodeConfig;
+use pannier_model::{MegaHertz, NumaNode};
+use pannier_util::cpu_list;
 
 /// Used if the kernel reports no frequency, as on many virtual machines and ARM boards.
 const ASSUMED_MHZ: u64 = 1000;

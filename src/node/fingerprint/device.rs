@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use super::Facts;
-use crate::model::{DeviceGroup, DeviceInstance, Text};
-use crate::node::config::NodeConfig;
+use crate::config::NodeConfig;
+use pannier_model::{DeviceGroup, DeviceInstance, Text};
 
 const NVIDIA_CARDS: &str = "/proc/driver/nvidia/gpus";
 const PCI_DEVICES: &str = "/sys/bus/pci/devices";

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::Facts;
-use crate::node::config::NodeConfig;
-use crate::runtime::driver::TaskDriver;
+use crate::config::NodeConfig;
+use pannier_runtime::driver::TaskDriver;
 
 pub fn add(facts: &mut Facts, config: &NodeConfig, drivers: &[Arc<dyn TaskDriver>]) {
     for driver in drivers {

@@ -1,8 +1,8 @@
 //! Total memory, and the kernel's memory statistics.
 
 use super::{Facts, read};
-use crate::model::MebiBytes;
-use crate::node::config::NodeConfig;
+use crate::config::NodeConfig;
+use pannier_model::MebiBytes;
 
 /// Bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -16,11 +16,11 @@ use std::sync::Arc;
 
 use super::config::NodeConfig;
 use super::node_meta;
-use crate::model::node::DISK_PROBLEM;
-use crate::model::{DriverInfo, Eligibility, Node, NodeId, NodeResources, NodeStatus, Text};
-use crate::runtime::driver::TaskDriver;
-use crate::util::clock::Timestamp;
-use crate::util::version::VERSION;
+use pannier_model::node::DISK_PROBLEM;
+use pannier_model::{DriverInfo, Eligibility, Node, NodeId, NodeResources, NodeStatus, Text};
+use pannier_runtime::driver::TaskDriver;
+use pannier_util::clock::Timestamp;
+use pannier_util::version::VERSION;
 
 /// What the subjects add to.
 #[derive(Debug, Default)]
@@ -110,7 +110,7 @@ fn read(path: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{MebiBytes, MegaHertz};
+    use pannier_model::{MebiBytes, MegaHertz};
 
     #[test]
     fn this_machine_has_the_facts_that_jobs_ask_for() {

@@ -10,9 +10,9 @@ use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::SockaddrStorage;
 
 use super::Facts;
-use crate::model::resources::NodeNetwork;
-use crate::node::config::{HostNetwork, NodeConfig};
-use crate::util::default_route;
+use crate::config::{HostNetwork, NodeConfig};
+use pannier_model::resources::NodeNetwork;
+use pannier_util::default_route;
 
 pub fn add(facts: &mut Facts, config: &NodeConfig) {
     facts.set("unique.advertise.address", &config.http_address);

@@ -5,10 +5,10 @@ use std::path::Path;
 use nix::sys::statvfs::statvfs;
 
 use super::{Facts, read};
-use crate::model::MebiBytes;
-use crate::model::node::DISK_PROBLEM;
-use crate::node::config::NodeConfig;
-use crate::node::disk_watch;
+use crate::config::NodeConfig;
+use crate::disk_watch;
+use pannier_model::MebiBytes;
+use pannier_model::node::DISK_PROBLEM;
 
 pub fn add(facts: &mut Facts, config: &NodeConfig) {
     let root = config.alloc_root();

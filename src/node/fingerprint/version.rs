@@ -1,7 +1,7 @@
 //! Versions.
 
 use super::Facts;
-use crate::util::version::{NOMAD_VERSION, VERSION};
+use pannier_util::version::{NOMAD_VERSION, VERSION};
 
 pub fn add(facts: &mut Facts) {
     facts.set("pannier.version", VERSION);

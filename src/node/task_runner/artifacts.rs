@@ -9,16 +9,16 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::event::FailureKind;
 use super::launch::{LaunchFailure, LaunchRequest};
-use crate::artifacts::{ArtifactError, Destination, Request};
-use crate::model::Text;
-use crate::model::event_kind::DOWNLOADING_ARTIFACTS;
-use crate::model::task::Artifact;
-use crate::node::alloc_dir::locate;
-use crate::node::beneath::replace_beneath;
-use crate::node::interpolate::Interpolation;
-use crate::node::secrets_dir;
-use crate::runtime::shim::plan::Credentials;
-use crate::util::clock::Timestamp;
+use crate::alloc_dir::locate;
+use crate::beneath::replace_beneath;
+use crate::interpolate::Interpolation;
+use crate::secrets_dir;
+use pannier_artifacts::{ArtifactError, Destination, Request};
+use pannier_model::Text;
+use pannier_model::event_kind::DOWNLOADING_ARTIFACTS;
+use pannier_model::task::Artifact;
+use pannier_runtime::shim::plan::Credentials;
+use pannier_util::clock::Timestamp;
 
 /// A file in `secrets` that exists as long as the artifacts there do. A reboot empties the directory.
 const FETCHED: &str = ".artifacts";

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::RestartReason;
-use crate::model::event_kind;
-use crate::model::task_event::{EventBody, TaskEvent, Usual};
-use crate::runtime::driver::{ExitRecord, LaunchEvent};
-use crate::util::clock::Timestamp;
-use crate::util::go_duration;
+use pannier_model::event_kind;
+use pannier_model::task_event::{EventBody, TaskEvent, Usual};
+use pannier_runtime::driver::{ExitRecord, LaunchEvent};
+use pannier_util::clock::Timestamp;
+use pannier_util::go_duration;
 
 /// What failed before a task ran. It determines the event's type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! Connects virtual machines to their allocations' networks.
 
 use super::launch::{LaunchFailure, LaunchRequest, SetUp};
-use crate::node::alloc_network::{AllocNetworkError, AttachedNetwork};
-use crate::runtime::driver::{GuestLink, TaskContext, TaskDriver};
+use crate::alloc_network::{AllocNetworkError, AttachedNetwork};
+use pannier_runtime::driver::{GuestLink, TaskContext, TaskDriver};
 
 /// Connects the task's virtual machine. `None`: the task is no virtual machine, or it uses no interface of its own.
 pub async fn connect(

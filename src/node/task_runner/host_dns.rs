@@ -4,10 +4,10 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 
 use super::launch::{LaunchFailure, LaunchRequest};
-use crate::network::write_host_resolv_conf;
-use crate::node::alloc_network::{AllocNetworkError, resolver};
-use crate::node::network_fields;
-use crate::runtime::driver::{TaskContext, TaskDriver};
+use crate::alloc_network::{AllocNetworkError, resolver};
+use crate::network_fields;
+use pannier_network::write_host_resolv_conf;
+use pannier_runtime::driver::{TaskContext, TaskDriver};
 
 /// The file is in the run directory, and is removed with it.
 pub fn apply(request: &LaunchRequest, driver: &dyn TaskDriver, context: &mut TaskContext) -> Result<(), LaunchFailure> {

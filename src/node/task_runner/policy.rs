@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::model::policy::{RestartMode, RestartPolicy};
-use crate::model::{Job, LifecycleHook, Task, TaskGroup};
+use pannier_model::policy::{RestartMode, RestartPolicy};
+use pannier_model::{Job, LifecycleHook, Task, TaskGroup};
 
 /// The first signal of a stop if neither the task nor its driver names one.
 const FALLBACK_KILL_SIGNAL: &str = "SIGINT";

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::policy::{RestartMode, RestartPolicy};
-use crate::util::clock::Timestamp;
-use crate::util::go_duration;
+use pannier_model::policy::{RestartMode, RestartPolicy};
+use pannier_util::clock::Timestamp;
+use pannier_util::go_duration;
 
 /// The restarts of the current interval. Journalled, so that an agent restart does not reset the attempts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

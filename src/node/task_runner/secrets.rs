@@ -13,13 +13,13 @@ use nix::sys::stat::Mode;
 
 use super::event::FailureKind;
 use super::launch::{LaunchFailure, LaunchRequest};
-use crate::model::{ConfigValue, Task};
-use crate::node::beneath;
-use crate::node::followed_data::Follower;
-use crate::node::interpolate::Interpolation;
-use crate::node::templates::Access;
-use crate::rpc::node_data::{Data, Subject};
-use crate::template::paths;
+use crate::beneath;
+use crate::followed_data::Follower;
+use crate::interpolate::Interpolation;
+use crate::templates::Access;
+use pannier_model::{ConfigValue, Task};
+use pannier_rpc::node_data::{Data, Subject};
+use pannier_template::paths;
 
 /// After this time, a task reports the missing variables in an event. If it ran before, it starts with the values of its previous start.
 const REPORT_DELAY: Duration = Duration::from_secs(3);

@@ -1,7 +1,7 @@
 //! Decides which variables a task may read. The servers only decide this for the whole node, which also runs the tasks of other jobs.
 
-use crate::model::{Job, Task, Text};
-use crate::rpc::node_data::Subject;
+use pannier_model::{Job, Task, Text};
+use pannier_rpc::node_data::Subject;
 
 /// The rights of one task.
 pub struct Access {

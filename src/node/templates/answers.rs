@@ -11,12 +11,12 @@ use nix::sys::stat::Mode;
 use super::access::Access;
 use super::places::Places;
 use super::socket_address;
-use crate::model::{Node, Text, attributes};
-use crate::node::beneath;
-use crate::node::followed_data::Follower;
-use crate::rpc::node_data::{ALL_NODES, CatalogueEntry, Data, NodeEntry, Subject, VariableEntry};
-use crate::template::{self, Answer, Answers, Query, ServiceInstance, ServiceName, paths};
-use crate::util::clock::Timestamp;
+use crate::beneath;
+use crate::followed_data::Follower;
+use pannier_model::{Node, Text, attributes};
+use pannier_rpc::node_data::{ALL_NODES, CatalogueEntry, Data, NodeEntry, Subject, VariableEntry};
+use pannier_template::{Answer, Answers, Query, ServiceInstance, ServiceName, paths};
+use pannier_util::clock::Timestamp;
 
 /// The size limit for files that the template function `file` reads, in bytes.
 const MAX_FILE_SIZE: u64 = 8 << 20;
@@ -161,8 +161,8 @@ fn variable_answer(found: &[VariableEntry], query: &Query, access: &Access) -> A
     }
 }
 
-fn variable(entry: &VariableEntry) -> template::Variable {
-    template::Variable {
+fn variable(entry: &VariableEntry) -> pannier_template::Variable {
+    pannier_template::Variable {
         namespace: entry.namespace.to_string(),
         path: entry.path.to_string(),
         create_index: entry.create_index,
@@ -173,9 +173,9 @@ fn variable(entry: &VariableEntry) -> template::Variable {
     }
 }
 
-fn keys(entry: &VariableEntry) -> impl Iterator<Item = template::Key> {
+fn keys(entry: &VariableEntry) -> impl Iterator<Item = pannier_template::Key> {
     let directory = entry.path.strip_prefix(paths::KEYS).unwrap_or_default().trim_start_matches('/');
-    entry.items.iter().map(move |(item, value)| template::Key {
+    entry.items.iter().map(move |(item, value)| pannier_template::Key {
         path: if directory.is_empty() { item.clone() } else { format!("{directory}/{item}") },
         value: value.as_str().into(),
         create_index: entry.create_index,
@@ -206,8 +206,8 @@ fn instance(entry: &CatalogueEntry) -> ServiceInstance {
     }
 }
 
-fn other_node(node: &NodeEntry) -> template::Node {
-    template::Node {
+fn other_node(node: &NodeEntry) -> pannier_template::Node {
+    pannier_template::Node {
         id: node.id.to_string(),
         name: node.name.to_string(),
         address: node.address.to_string(),
@@ -216,8 +216,8 @@ fn other_node(node: &NodeEntry) -> template::Node {
     }
 }
 
-fn this_node(node: &Node) -> template::Node {
-    template::Node {
+fn this_node(node: &Node) -> pannier_template::Node {
+    pannier_template::Node {
         id: node.id.to_string(),
         name: node.name.to_string(),
         address: node.attributes.get("unique.network.ip-address").map(ToString::to_string).unwrap_or_default(),

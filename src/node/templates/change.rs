@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::model::task::Template;
-use crate::model::{ConfigValue, Task};
-use crate::node::interpolate::Interpolation;
+use crate::interpolate::Interpolation;
+use pannier_model::task::Template;
+use pannier_model::{ConfigValue, Task};
 
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::template::environment;
+use pannier_template::environment;
 
 /// The number of `#` in a line that are tried as the start of its comment. Each one parses the line again.
 const MAX_HASH_SIGNS: usize = 16;

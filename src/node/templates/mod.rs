@@ -20,15 +20,15 @@ use nix::fcntl::OFlag;
 use nix::sys::stat::Mode;
 use nix::unistd::{getegid, geteuid};
 
-use crate::model::task::Template;
-use crate::model::{ConfigValue, Node, Task, TaskGroup, Text, event_kind};
-use crate::node::beneath;
-use crate::node::followed_data::{FollowedData, Follower};
-use crate::node::interpolate::Interpolation;
-use crate::rpc::node_data::Data;
-use crate::runtime::driver::EventSink;
-use crate::runtime::shim::plan::Credentials;
-use crate::template::{self, Outcome, Query};
+use crate::beneath;
+use crate::followed_data::{FollowedData, Follower};
+use crate::interpolate::Interpolation;
+use pannier_model::task::Template;
+use pannier_model::{ConfigValue, Node, Task, TaskGroup, Text, event_kind};
+use pannier_rpc::node_data::Data;
+use pannier_runtime::driver::EventSink;
+use pannier_runtime::shim::plan::Credentials;
+use pannier_template::{Outcome, Query};
 
 pub use access::Access;
 use answers::{TaskAnswers, subject_of};
@@ -48,10 +48,10 @@ const NAMED: usize = 3;
 #[derive(Debug, thiserror::Error)]
 pub enum TemplateError {
     #[error("template for {destination:?}: {source}")]
-    Invalid { destination: String, source: template::TemplateError },
+    Invalid { destination: String, source: pannier_template::TemplateError },
     /// Rendering may succeed with other data.
     #[error("template for {destination:?} cannot be rendered: {source}")]
-    Failed { destination: String, source: template::TemplateError },
+    Failed { destination: String, source: pannier_template::TemplateError },
     #[error("template for {destination:?}: permissions {perms:?} are not an octal mode")]
     BadPermissions { destination: String, perms: String },
     #[error("template for {destination:?}: `uid` and `gid` must be numbers from 0 to 4294967294")]
@@ -105,7 +105,7 @@ struct Prepared {
     owner: Option<Credentials>,
     /// Whether a container mounts this single file.
     is_mounted: bool,
-    parsed: template::Template,
+    parsed: pannier_template::Template,
     blocks: Blocks,
     /// The current content of the file.
     written: Option<Vec<u8>>,
@@ -221,13 +221,13 @@ impl Prepared {
             .ok()
             .filter(|mode| *mode <= 0o7777)
             .ok_or_else(|| TemplateError::BadPermissions { destination: shown(), perms: spec.perms.to_string() })?;
-        let options = template::Options {
+        let options = pannier_template::Options {
             left_delimiter: spec.left_delimiter.to_string(),
             right_delimiter: spec.right_delimiter.to_string(),
             error_on_missing_key: spec.error_on_missing_key,
         };
-        let parsed =
-            template::Template::parse(&content, &options).map_err(|source| TemplateError::Invalid { destination: shown(), source })?;
+        let parsed = pannier_template::Template::parse(&content, &options)
+            .map_err(|source| TemplateError::Invalid { destination: shown(), source })?;
         let blocks = Blocks::of(task, index, &interpolation);
         let id = |name: &str| match task.other.get(format!("Templates[{index}].{name}").as_str()) {
             // Nomad's clients send -1 for an unset id.
@@ -243,7 +243,7 @@ impl Prepared {
     fn variables(&self, text: &[u8]) -> Result<BTreeMap<String, String>, TemplateError> {
         let bad = |problem: String| TemplateError::BadEnvironment { destination: self.spec.destination.to_string(), problem };
         let text = std::str::from_utf8(text).map_err(|_| bad("it is not UTF-8".to_owned()))?;
-        let variables = template::environment(text).map_err(|error| bad(error.to_string()))?;
+        let variables = pannier_template::environment(text).map_err(|error| bad(error.to_string()))?;
         Ok(variables.into_iter().collect())
     }
 
@@ -292,13 +292,13 @@ fn read(places: &Places, source: &str) -> io::Result<String> {
     let fd = beneath::open_beneath(places.alloc_dir(), Path::new(&path), OFlag::O_RDONLY | OFlag::O_NONBLOCK, Mode::empty())?;
     let mut content = Vec::new();
     File::from(fd).read_to_end(&mut content)?;
-    Ok(crate::util::text_file::content(&content)?)
+    Ok(pannier_util::text_file::content(&content)?)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing;
+    use crate::testing;
 
     fn template(data: &str, destination: &str) -> Template {
         Template {

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use crate::model::{ConfigValue, TaskGroup};
-use crate::node::alloc_dir::locate;
-use crate::node::interpolate::Interpolation;
+use crate::alloc_dir::locate;
+use crate::interpolate::Interpolation;
+use pannier_model::{ConfigValue, TaskGroup};
 
 /// The sources of the mounts of all tasks, relative to the allocation's directory `root`.
 pub fn mounted_paths(group: &TaskGroup, root: &Path, interpolation: &Interpolation<'_>) -> BTreeSet<PathBuf> {

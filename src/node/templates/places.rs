@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use super::TemplateError;
-use crate::node::alloc_dir::locate;
-use crate::runtime::shim::plan::Credentials;
+use crate::alloc_dir::locate;
+use pannier_runtime::shim::plan::Credentials;
 
 #[derive(Clone, Debug)]
 pub struct Places {

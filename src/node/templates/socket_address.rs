@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 
-use crate::util::go_regex;
+use pannier_util::go_regex;
 
 /// An address of an interface that is up.
 #[derive(Clone, Debug, PartialEq)]

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::change::{ChangeAction, Unwritten};
 use super::{Prepared, TaskTemplates};
-use crate::util::random::random_u128;
+use pannier_util::random::random_u128;
 
 /// Changes within this time are rendered together.
 const BATCH_WINDOW: Duration = Duration::from_millis(20);

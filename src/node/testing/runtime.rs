@@ -8,12 +8,12 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, FutureExt};
 use tokio::sync::watch;
 
-use crate::model::{ConfigValue, DriverInfo};
-use crate::node::Runtime;
-use crate::runtime::driver::{
+use crate::Runtime;
+use pannier_model::{ConfigValue, DriverInfo};
+use pannier_runtime::driver::{
     ConfigProblem, ExitRecord, FileView, Recovered, StartError, TaskContext, TaskDriver, TaskHandle, TaskNetwork, TaskStats,
 };
-use crate::runtime::launch::{LaunchKind, LaunchPlan, LogPlan, MockPlan};
+use pannier_runtime::launch::{LaunchKind, LaunchPlan, LogPlan, MockPlan};
 
 /// A task that runs until a test ends it. It lives in [`FakeRuntime`], not in the node, as a real task lives in its shim.
 pub struct FakeTask {

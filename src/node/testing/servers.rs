@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, FutureExt};
 use tokio::sync::watch;
 
-use crate::model::{AllocId, AllocationUpdate, Node, NodeId};
-use crate::rpc::node_data::{Data, DataBatch, Followed, Subject};
-use crate::rpc::restart_turn::{TurnRequest, TurnStep};
-use crate::rpc::{Assignment, AssignmentBatch, HeartbeatReply, LinkError, NodeLink, TokenRequest, WorkloadToken};
+use pannier_model::{AllocId, AllocationUpdate, Node, NodeId};
+use pannier_rpc::node_data::{Data, DataBatch, Followed, Subject};
+use pannier_rpc::restart_turn::{TurnRequest, TurnStep};
+use pannier_rpc::{Assignment, AssignmentBatch, HeartbeatReply, LinkError, NodeLink, TokenRequest, WorkloadToken};
 
 /// Servers whose answers the test determines.
 pub struct FakeServers {

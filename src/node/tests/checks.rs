@@ -3,9 +3,9 @@
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::model::AllocationUpdate;
-use crate::model::endpoint::ServiceStatus;
-use crate::model::service::CheckRestart;
+use pannier_model::AllocationUpdate;
+use pannier_model::endpoint::ServiceStatus;
+use pannier_model::service::CheckRestart;
 
 /// A job whose service is checked by TCP connections to this port on the machine.
 fn checked(port: u16, change: impl FnOnce(&mut Job)) -> Assignment {

@@ -49,7 +49,7 @@ async fn a_crash_around_the_launch_starts_nothing_twice() {
 async fn an_exit_while_the_agent_was_away_goes_through_the_policy() {
     let machine = Machine::new();
     let mut job = testing::service_job("batch");
-    job.job_type = crate::model::JobType::Batch;
+    job.job_type = pannier_model::JobType::Batch;
     let batch = testing::assignment_of(job);
     let node = machine.boot().await;
     machine.servers.assign(std::slice::from_ref(&batch));

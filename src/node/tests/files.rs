@@ -5,7 +5,7 @@ use super::*;
 #[tokio::test]
 async fn a_user_by_number_owns_its_secrets_and_an_unknown_one_fails_for_good() {
     if !nix::unistd::geteuid().is_root() {
-        return crate::util::skipped::skipped("not root");
+        return pannier_util::skipped::skipped("not root");
     }
     let machine = Machine::new();
     let node = machine.boot().await;
@@ -50,7 +50,7 @@ async fn a_log_is_followed_to_the_end_of_its_task() {
     let machine = Machine::new();
     let node = machine.boot().await;
     let mut job = testing::service_job("batch");
-    job.job_type = crate::model::JobType::Batch;
+    job.job_type = pannier_model::JobType::Batch;
     let batch = testing::assignment_of(job);
     let id = batch.allocation.id;
     machine.servers.assign(std::slice::from_ref(&batch));

@@ -5,19 +5,19 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::model::allocation::HealthReport;
-use crate::model::policy::UpdateStrategy;
-use crate::model::task::{Artifact, Template};
-use crate::model::{AllocClientStatus, AllocDesiredStatus, ConfigValue, DeploymentId, Job, Lifecycle, LifecycleHook, TaskRunState};
-use crate::node::config::NodeConfig;
-use crate::node::error::NodeError;
-use crate::node::files::FilesError;
-use crate::node::handle::NodeHandle;
-use crate::node::log_reader::{LogOrigin, LogRequest, LogStream};
-use crate::node::start::Node;
-use crate::node::testing::{self, FakeRuntime, FakeServers};
-use crate::rpc::Assignment;
-use crate::runtime::driver::StartError;
+use crate::config::NodeConfig;
+use crate::error::NodeError;
+use crate::files::FilesError;
+use crate::handle::NodeHandle;
+use crate::log_reader::{LogOrigin, LogRequest, LogStream};
+use crate::start::Node;
+use crate::testing::{self, FakeRuntime, FakeServers};
+use pannier_model::allocation::HealthReport;
+use pannier_model::policy::UpdateStrategy;
+use pannier_model::task::{Artifact, Template};
+use pannier_model::{AllocClientStatus, AllocDesiredStatus, ConfigValue, DeploymentId, Job, Lifecycle, LifecycleHook, TaskRunState};
+use pannier_rpc::Assignment;
+use pannier_runtime::driver::StartError;
 
 mod checks;
 mod crashes;
@@ -49,7 +49,7 @@ impl Machine {
     }
 
     /// The reported state of an allocation, once it has this status.
-    async fn reported(&self, assignment: &Assignment, status: AllocClientStatus) -> crate::model::AllocationUpdate {
+    async fn reported(&self, assignment: &Assignment, status: AllocClientStatus) -> pannier_model::AllocationUpdate {
         self.servers.update(assignment.allocation.id, |update| update.client_status == status).await
     }
 }
@@ -80,6 +80,6 @@ fn template(data: &str) -> Template {
     }
 }
 
-fn kinds(update: &crate::model::AllocationUpdate, task: &str) -> Vec<String> {
+fn kinds(update: &pannier_model::AllocationUpdate, task: &str) -> Vec<String> {
     update.task_states[task].events.iter().map(|event| event.kind.to_string()).collect()
 }

@@ -4,9 +4,9 @@ use tokio::net::TcpSocket;
 
 use super::variables::{reader, rendered, subject, variable};
 use super::*;
-use crate::model::AllocationUpdate;
-use crate::rpc::node_data::Data;
-use crate::rpc::restart_turn::TurnStep;
+use pannier_model::AllocationUpdate;
+use pannier_rpc::node_data::Data;
+use pannier_rpc::restart_turn::TurnStep;
 
 const HOUR: Duration = Duration::from_secs(3600);
 

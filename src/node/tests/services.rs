@@ -1,9 +1,9 @@
 //! Services and templates: what a node reports of its tasks' services, and what it writes to their files.
 
 use super::*;
-use crate::model::AssignedPort;
-use crate::model::service::{Service, ServiceProvider};
-use crate::rpc::node_data::{CatalogueEntry, Data, Subject};
+use pannier_model::AssignedPort;
+use pannier_model::service::{Service, ServiceProvider};
+use pannier_rpc::node_data::{CatalogueEntry, Data, Subject};
 
 const LIST: &str = "{{ range service \"api\" }}{{ .Address }}:{{ .Port }} {{ else }}nobody{{ end }}";
 
@@ -96,7 +96,7 @@ async fn a_template_waits_for_its_data_and_follows_it() {
 
     machine.servers.data.send_modify(|data| drop(data.insert(api(), (2, instances(&[2])))));
     machine.reported(&web, AllocClientStatus::Running).await;
-    let signalled = |update: &crate::model::AllocationUpdate| kinds(update, "task").iter().any(|kind| kind == "Signaling");
+    let signalled = |update: &pannier_model::AllocationUpdate| kinds(update, "task").iter().any(|kind| kind == "Signaling");
     machine.servers.update(web.allocation.id, signalled).await;
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "10.0.0.1:2 ");
     assert_eq!(machine.runtime.launched().len(), 1);

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::rpc::node_data::{Data, Subject, VariableEntry};
-use crate::util::clock::Timestamp;
+use pannier_rpc::node_data::{Data, Subject, VariableEntry};
+use pannier_util::clock::Timestamp;
 
 pub fn variable(value: &str) -> Data {
     Data::Variables(vec![VariableEntry {

@@ -3,11 +3,11 @@
 use std::io;
 use std::ops::Range;
 
-use crate::raft::types::{Entry, LogId, Vote};
+use crate::types::{Entry, LogId, Vote};
 
 /// One change to the log's files. Devices apply operations in the given order, also within one write.
 #[derive(Debug)]
-pub(in crate::raft) enum Operation {
+pub(crate) enum Operation {
     Append(Vec<Entry>),
     /// Removes the end of the log, which another leader replaces. `range` is exactly the indexes that exist.
     Truncate {
@@ -25,13 +25,13 @@ pub(in crate::raft) enum Operation {
 
 impl Operation {
     /// Whether the operation must survive a power loss. The committed index need not: it becomes durable with the next synced write.
-    pub(in crate::raft) fn must_be_durable(&self) -> bool {
+    pub(crate) fn must_be_durable(&self) -> bool {
         !matches!(self, Self::Committed(_))
     }
 }
 
 /// The methods block. The writer thread calls them; reads run on the blocking pool.
-pub(in crate::raft) trait LogDevice: Send + Sync + 'static {
+pub(crate) trait LogDevice: Send + Sync + 'static {
     /// Applies all of `operations` or none. If `durable`, they are on the disk when this returns.
     fn write(&self, operations: &[Operation], durable: bool) -> io::Result<()>;
 
@@ -45,7 +45,7 @@ pub(in crate::raft) trait LogDevice: Send + Sync + 'static {
 
 /// The log's contents when it was opened, without the entries.
 #[derive(Debug, Default)]
-pub(in crate::raft) struct Recovered {
+pub(crate) struct Recovered {
     /// This server's id in the group.
     pub id: u64,
     pub vote: Option<Vote>,

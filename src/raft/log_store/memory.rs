@@ -6,10 +6,10 @@ use std::ops::Range;
 use std::sync::{Arc, Condvar, Mutex};
 
 use super::device::{LogDevice, Operation};
-use crate::raft::types::Entry;
+use crate::types::Entry;
 
 #[derive(Clone, Default)]
-pub(in crate::raft) struct Memory {
+pub(crate) struct Memory {
     state: Arc<(Mutex<State>, Condvar)>,
 }
 
@@ -32,7 +32,7 @@ impl Memory {
         self.state.1.notify_all();
     }
 
-    pub(in crate::raft) fn fail(&self, kind: io::ErrorKind) {
+    pub(crate) fn fail(&self, kind: io::ErrorKind) {
         self.state.0.lock().unwrap().failing = Some(kind);
     }
 

@@ -16,7 +16,7 @@ pub(super) mod memory;
 #[cfg(test)]
 mod model;
 mod rocks;
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 pub(super) mod simulated;
 mod tail;
 #[cfg(test)]
@@ -42,7 +42,7 @@ pub(super) use self::tail::entry_bytes;
 use self::writer::{Completion, Job, OpenDevice, WriteFailure};
 use super::error::RaftError;
 use super::types::{Entry, LogId, TypeConfig, Vote};
-use crate::util::blocking;
+use pannier_util::blocking;
 
 /// Memory limit for the newest entries, in bytes of their encoding. The entries are stored decoded, which takes several times as much.
 const TAIL_BYTES: usize = 8 << 20;

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use super::LogStore;
 use super::rocks::Rocks;
 use super::tests::{log_id, request, vote};
-use crate::raft::types::{LogId, Vote};
+use crate::types::{LogId, Vote};
 
 #[derive(Clone, Debug)]
 enum Step {

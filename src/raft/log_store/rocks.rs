@@ -10,12 +10,12 @@ use rocksdb::{IteratorMode, LogLevel, Options, ReadOptions, WriteBatch, WriteOpt
 use super::device::{LogDevice, Operation, Recovered};
 use super::tail::entry_bytes;
 use super::trailing_zeros::Truncation;
-use crate::codec::{self, CodecError, Persisted};
-use crate::raft::error::RaftError;
-use crate::raft::records::{FormatRecord, IdentityRecord, LogIdRecord, LogRecord, VoteRecord};
-use crate::raft::types::{Entry, LogId};
-use crate::util::random::random_u128;
-use crate::util::rocksdb_error;
+use crate::error::RaftError;
+use crate::records::{FormatRecord, IdentityRecord, LogIdRecord, LogRecord, VoteRecord};
+use crate::types::{Entry, LogId};
+use pannier_codec::{CodecError, Persisted};
+use pannier_util::random::random_u128;
+use pannier_util::rocksdb_error;
 
 /// Layout of the directory. Version 1: column families `log` (index as u64 big-endian -> [`LogRecord`]) and `meta` (the keys below).
 const FORMAT: u16 = 1;
@@ -76,7 +76,10 @@ impl Rocks {
         // 0 would look like an unset id.
         let id = ((random_u128() >> 64) as u64).max(1);
         let mut batch = WriteBatch::default();
-        let records = [(FORMAT_KEY, codec::encode(&FormatRecord { version: FORMAT })), (ID_KEY, codec::encode(&IdentityRecord { id }))];
+        let records = [
+            (FORMAT_KEY, pannier_codec::encode(&FormatRecord { version: FORMAT })),
+            (ID_KEY, pannier_codec::encode(&IdentityRecord { id })),
+        ];
         for (key, record) in records {
             batch.put_cf(self.meta_family(), key, record.map_err(|error| self.codec_error(&error))?);
         }
@@ -106,7 +109,7 @@ impl Rocks {
 
     fn meta<T: Persisted>(&self, key: &str) -> Result<Option<T>, RaftError> {
         let bytes = self.db.get_pinned_cf(self.meta_family(), key).map_err(|error| open_error(&self.path, error.into_string()))?;
-        bytes.map(|bytes| codec::decode(&bytes)).transpose().map_err(|error| self.codec_error(&error))
+        bytes.map(|bytes| pannier_codec::decode(&bytes)).transpose().map_err(|error| self.codec_error(&error))
     }
 
     fn write_batch(&self, batch: WriteBatch, durable: bool) -> io::Result<()> {
@@ -221,11 +224,11 @@ fn key_index(key: &[u8]) -> Option<u64> {
 }
 
 fn encode<T: Persisted>(value: &T) -> io::Result<Vec<u8>> {
-    codec::encode(value).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    pannier_codec::encode(value).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 fn decode_entry(index: u64, value: &[u8]) -> Result<Entry, CodecError> {
-    let record: LogRecord = codec::decode(value)?;
+    let record: LogRecord = pannier_codec::decode(value)?;
     if record.index != index {
         let reason = format!("it says it is entry {}, but lies at {index}", record.index);
         return Err(CodecError::Malformed { kind: LogRecord::KIND, version: LogRecord::VERSION, reason });
@@ -310,7 +313,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         {
             let (rocks, _) = Rocks::open(directory.path()).unwrap();
-            rocks.db.put_cf(rocks.meta_family(), FORMAT_KEY, codec::encode(&FormatRecord { version: FORMAT + 1 }).unwrap()).unwrap();
+            rocks
+                .db
+                .put_cf(rocks.meta_family(), FORMAT_KEY, pannier_codec::encode(&FormatRecord { version: FORMAT + 1 }).unwrap())
+                .unwrap();
         }
         let error = Rocks::open(directory.path()).err().unwrap();
         assert!(error.to_string().contains("written by a newer pannier (log format 2"), "{error}");
@@ -318,7 +324,7 @@ mod tests {
 
     #[test]
     fn a_missing_entry_is_found_at_the_start() {
-        use crate::raft::log_store::tests::blank;
+        use crate::log_store::tests::blank;
         let directory = tempfile::tempdir().unwrap();
         {
             let (rocks, recovered) = Rocks::open(directory.path()).unwrap();

@@ -11,15 +11,15 @@ use super::device::{LogDevice, Operation, Recovered};
 use super::tail::{Tail, entry_bytes};
 use super::writer::{self, OpenDevice};
 use super::{LogStore, Open};
-use crate::raft::OpenedLog;
-use crate::raft::types::{Entry, LogId, Vote};
+use crate::OpenedLog;
+use crate::types::{Entry, LogId, Vote};
 
 /// Small, so that followers that lag behind are served from the disk.
 const TAIL_BYTES: usize = 16 << 10;
 
 /// Faults of a disk that simulations must detect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum DiskFault {
+pub enum DiskFault {
     #[default]
     None,
     /// It reports a successful sync without syncing.
@@ -30,7 +30,7 @@ pub(crate) enum DiskFault {
 
 /// The log storage of one server. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Disk(Arc<Mutex<Contents>>);
+pub struct Disk(Arc<Mutex<Contents>>);
 
 struct Contents {
     id: u64,
@@ -50,17 +50,17 @@ struct Files {
 }
 
 impl Disk {
-    pub(crate) fn new(id: u64, disk_fault: DiskFault) -> Self {
+    pub fn new(id: u64, disk_fault: DiskFault) -> Self {
         let (written, survivors) = (Files::default(), vec![Files::default()]);
         Self(Arc::new(Mutex::new(Contents { id, disk_fault, sync_time: Duration::from_millis(1), written, survivors })))
     }
 
-    pub(crate) fn set_sync_time(&self, time: Duration) {
+    pub fn set_sync_time(&self, time: Duration) {
         self.contents().sync_time = time;
     }
 
     /// Simulates a crash of the server. `choice` determines how many of the unsynced writes are lost; returns that number.
-    pub(crate) fn crash(&self, choice: usize) -> usize {
+    pub fn crash(&self, choice: usize) -> usize {
         let mut contents = self.contents();
         let kept = choice % contents.survivors.len();
         let lost = contents.survivors.len() - 1 - kept;
@@ -70,7 +70,7 @@ impl Disk {
     }
 
     /// The counterpart of [`OpenedLog::open`]. Must be called in the runtime of the server.
-    pub(crate) fn open(&self) -> OpenedLog {
+    pub fn open(&self) -> OpenedLog {
         let recovered = {
             let contents = self.contents();
             let Files { entries, vote, committed, purged } = &contents.written;

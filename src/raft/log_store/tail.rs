@@ -11,7 +11,7 @@ use std::ops::Range;
 use openraft::EntryPayload;
 
 use super::device::Recovered;
-use crate::raft::types::{Entry, LogId, Vote};
+use crate::types::{Entry, LogId, Vote};
 
 /// Memory for an entry in addition to its request.
 const ENTRY_OVERHEAD: usize = 128;
@@ -152,7 +152,7 @@ impl Tail {
 }
 
 /// Size of the entry's request. Other entries are tiny.
-pub(in crate::raft) fn entry_bytes(entry: &Entry) -> usize {
+pub(crate) fn entry_bytes(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(proposal) => proposal.encoded().len(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,
@@ -162,7 +162,7 @@ pub(in crate::raft) fn entry_bytes(entry: &Entry) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::log_store::tests::{blank, log_id, request};
+    use crate::log_store::tests::{blank, log_id, request};
 
     fn tail(budget: usize) -> Tail {
         Tail::new(&Recovered::default(), budget)

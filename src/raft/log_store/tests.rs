@@ -13,34 +13,34 @@ use tokio::sync::oneshot;
 use super::LogStore;
 use super::device::Recovered;
 use super::memory::Memory;
-use crate::raft::compaction::SnapshotPressure;
-use crate::raft::config::SnapshotThresholds;
-use crate::raft::levels::Levels;
-use crate::raft::snapshots::SnapshotDirectory;
-use crate::raft::state_machine::StateMachine;
-use crate::raft::types::{Entry, LeaderId, LogId, Proposal, SnapshotMeta, TypeConfig, Vote};
-use crate::state::command::Request;
-use crate::state::{Command, State, Store};
+use crate::compaction::SnapshotPressure;
+use crate::config::SnapshotThresholds;
+use crate::levels::Levels;
+use crate::snapshots::SnapshotDirectory;
+use crate::state_machine::StateMachine;
+use crate::types::{Entry, LeaderId, LogId, Proposal, SnapshotMeta, TypeConfig, Vote};
+use pannier_state::command::Request;
+use pannier_state::{Command, State, Store};
 
-pub(in crate::raft) fn log_id(term: u64, index: u64) -> LogId {
+pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId { leader_id: LeaderId { term, node_id: 1 }, index }
 }
 
-pub(in crate::raft) fn blank(term: u64, index: u64) -> Entry {
+pub(crate) fn blank(term: u64, index: u64) -> Entry {
     Entry { log_id: log_id(term, index), payload: EntryPayload::Blank }
 }
 
-pub(in crate::raft) fn request(term: u64, index: u64, id: u128) -> Entry {
+pub(crate) fn request(term: u64, index: u64, id: u128) -> Entry {
     let proposal = Proposal::new(Request { id, command: Command::Noop }).unwrap();
     Entry { log_id: log_id(term, index), payload: EntryPayload::Normal(proposal) }
 }
 
-pub(in crate::raft) fn vote(term: u64) -> Vote {
+pub(crate) fn vote(term: u64) -> Vote {
     Vote { leader_id: LeaderId { term, node_id: 1 }, committed: false }
 }
 
 /// A log in memory, with a handle to make it fail.
-pub(in crate::raft) fn memory_store() -> (LogStore, Memory) {
+pub(crate) fn memory_store() -> (LogStore, Memory) {
     let memory = Memory::default();
     (store(&memory), memory)
 }

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::device::{LogDevice, Operation};
 use super::tail::{Tail, entry_bytes};
 use super::write_times::WriteTimes;
-use crate::raft::types::TypeConfig;
+use crate::types::TypeConfig;
 
 /// When this many operations are queued, callers wait.
 const QUEUE_LENGTH: usize = 1024;
@@ -98,7 +98,7 @@ pub(super) fn start(
 }
 
 /// The same as a task, for simulations. `sync_time` is the time between a write and its durability.
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 pub(super) fn start_simulated(
     device: Arc<OpenDevice>,
     tail: Arc<Mutex<Tail>>,

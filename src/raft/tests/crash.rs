@@ -9,7 +9,7 @@ use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use super::super::log_store::LogStore;
 use super::super::log_store::tests::{log_id, request, vote};
 use super::{copy, mark, open};
-use crate::state::Table;
+use pannier_state::Table;
 
 #[tokio::test]
 async fn acknowledged_proposals_survive_a_kill() {

@@ -15,9 +15,9 @@ use tokio::task::JoinHandle;
 
 use super::super::{Consistency, Formation, MembershipError, OpenedLog, Raft, RaftConfig, SnapshotThresholds};
 use super::{bytes, mark};
-use crate::model::security::Identity;
-use crate::rpc::testing::TestAuthority;
-use crate::rpc::{Body, Caller, Channel, Handler, Listener, ListenerConfig};
+use pannier_model::security::Identity;
+use pannier_rpc::testing::TestAuthority;
+use pannier_rpc::{Body, Caller, Channel, Handler, Listener, ListenerConfig};
 
 struct Answers(Raft);
 

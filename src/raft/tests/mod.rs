@@ -9,8 +9,8 @@ use std::fs;
 use std::path::Path;
 
 use super::{Raft, RaftConfig};
-use crate::model::scheduler_config::SchedulerConfig;
-use crate::state::{Command, State, snapshot};
+use pannier_model::scheduler_config::SchedulerConfig;
+use pannier_state::{Command, State, snapshot};
 
 async fn open(directory: &Path) -> Raft {
     Raft::open(RaftConfig::new(directory)).await.unwrap()

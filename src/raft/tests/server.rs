@@ -6,8 +6,8 @@ use super::super::log_store::device::Recovered;
 use super::super::log_store::tests::memory_store;
 use super::super::{Consistency, ProposeError, Raft, RaftConfig, RaftError, ReadError};
 use super::{bytes, mark, open};
-use crate::state::command::Request;
-use crate::state::{Command, Rejection};
+use pannier_state::command::Request;
+use pannier_state::{Command, Rejection};
 
 #[tokio::test]
 async fn a_new_directory_becomes_a_leader_that_carries_out_proposals() {
@@ -62,7 +62,7 @@ async fn a_retried_request_is_carried_out_once_also_across_a_restart() {
     let before = bytes(&raft.store().load());
     assert_eq!(raft.propose_request(request).await.unwrap(), first);
     assert_ne!(bytes(&raft.store().load()), before, "the entry itself has an index");
-    assert_eq!(raft.store().load().table_index(crate::state::Table::SchedulerConfig), first.index);
+    assert_eq!(raft.store().load().table_index(pannier_state::Table::SchedulerConfig), first.index);
     raft.shutdown().await;
 }
 
@@ -122,8 +122,8 @@ async fn after_a_shutdown_everybody_is_told() {
 async fn a_request_too_large_is_its_authors_error_alone() {
     let directory = tempfile::tempdir().unwrap();
     let raft = open(directory.path()).await;
-    let huge = vec![crate::model::EvalId(u128::MAX); 3 << 20];
-    let command = Command::CollectGarbage { collected: crate::state::command::Collected { evaluations: huge, ..Default::default() } };
+    let huge = vec![pannier_model::EvalId(u128::MAX); 3 << 20];
+    let command = Command::CollectGarbage { collected: pannier_state::command::Collected { evaluations: huge, ..Default::default() } };
     assert!(matches!(raft.propose(command).await, Err(ProposeError::TooLarge { .. })));
     raft.propose(mark()).await.unwrap();
     raft.shutdown().await;

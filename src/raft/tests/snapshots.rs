@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::super::{Raft, RaftConfig, RaftError, SnapshotThresholds};
 use super::{bytes, mark, open};
-use crate::state::Table;
+use pannier_state::Table;
 
 async fn propose(raft: &Raft, count: usize) -> u64 {
     let mut last = 0;

@@ -13,7 +13,7 @@ use std::path::{Component, Path, PathBuf};
 use super::detect::{CgroupMode, Hierarchies, Hierarchy};
 use super::paths::{ALLOCS, protect_above, remove_dir, siblings, subdirectories, write_value};
 use super::{CgroupError, CgroupPaths, Controller, limits, v1_limits};
-use crate::runtime::launch::CgroupPlan;
+use crate::launch::CgroupPlan;
 
 /// The controllers that limits need. `Freezer` is added where v2 is not there to kill with.
 const WANTED: [Controller; 5] = [Controller::Cpu, Controller::Cpuacct, Controller::Cpuset, Controller::Memory, Controller::Pids];

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::Controller;
-use crate::runtime::launch::CgroupPlan;
-use crate::util::cpu_list;
+use crate::launch::CgroupPlan;
+use pannier_util::cpu_list;
 
 /// The default period of a plan's CPU quota, in microseconds.
 pub const CPU_PERIOD_US: u64 = 100_000;

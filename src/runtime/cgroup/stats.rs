@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::paths::field;
 use super::{CgroupPaths, Controller};
-use crate::runtime::driver::TaskStats;
-use crate::util::clock::Timestamp;
+use crate::driver::TaskStats;
+use pannier_util::clock::Timestamp;
 
 /// Ticks per second in `cpuacct.stat`. Linux reports 100 to user space on every architecture.
 const USER_HZ: u64 = 100;

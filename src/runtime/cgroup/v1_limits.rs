@@ -14,8 +14,8 @@ use cgroups_rs::fs::{Controller as _, MaxValue};
 
 use super::limits::{CPU_PERIOD_US, clamp_shares};
 use super::{CgroupPaths, Controller};
-use crate::runtime::launch::CgroupPlan;
-use crate::util::cpu_list;
+use crate::launch::CgroupPlan;
+use pannier_util::cpu_list;
 
 /// Writes the plan's limits into the v1 groups of `paths`. Returns a text for each limit that was not applied.
 pub(super) fn apply(plan: &CgroupPlan, paths: &CgroupPaths) -> Vec<String> {

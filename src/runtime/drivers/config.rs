@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::model::ConfigValue;
-use crate::model::driver_keys::{self, WrongKey};
-use crate::runtime::driver::ConfigProblem;
-use crate::util::go_duration;
+use crate::driver::ConfigProblem;
+use pannier_model::ConfigValue;
+use pannier_model::driver_keys::{self, WrongKey};
+use pannier_util::go_duration;
 
 /// Checks the keys and their types. Returns all problems at once.
 pub fn check(driver: &str, config: &ConfigValue) -> Vec<ConfigProblem> {

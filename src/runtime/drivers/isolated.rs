@@ -7,13 +7,13 @@ use std::path::{Component, Path, PathBuf};
 use super::config;
 use super::resources::{cgroup_plan, launch_plan, oom_score_adj};
 use super::{Ids, is_denied, parse_capabilities, parse_ids};
-use crate::isolation::plan::{IsolationPlan, MountPlan, Namespace, NetworkPlan, RootPlan};
-use crate::isolation::{Capabilities, support};
-use crate::model::{ConfigValue, DriverInfo};
-use crate::runtime::driver::{ConfigProblem, StartError, TaskContext};
-use crate::runtime::launch::{LaunchKind, LaunchPlan, ProcessPlan};
-use crate::runtime::user;
-use crate::util::settings;
+use crate::driver::{ConfigProblem, StartError, TaskContext};
+use crate::launch::{LaunchKind, LaunchPlan, ProcessPlan};
+use crate::user;
+use pannier_isolation::plan::{IsolationPlan, MountPlan, Namespace, NetworkPlan, RootPlan};
+use pannier_isolation::{Capabilities, support};
+use pannier_model::{ConfigValue, DriverInfo};
+use pannier_util::settings;
 
 settings! {
     /// `plugin "exec"` and `plugin "java"`: the operator's settings for an isolated driver.
@@ -202,7 +202,7 @@ pub(super) fn find_command(command: &str, context: &TaskContext) -> String {
         }
     }
     for volume in &context.sandbox.volumes {
-        if let crate::isolation::plan::MountKind::Bind { source, .. } = &volume.kind
+        if let pannier_isolation::plan::MountKind::Bind { source, .. } = &volume.kind
             && source.join(relative).is_file()
         {
             return Path::new("/").join(&volume.destination).join(relative).display().to_string();

@@ -8,9 +8,9 @@ use futures_util::future::BoxFuture;
 
 use super::config;
 use super::isolated::{self, IsolationOptions};
-use crate::model::{ConfigValue, DriverInfo};
-use crate::runtime::driver::{ConfigProblem, FileView, StartError, TaskContext, TaskDriver};
-use crate::runtime::launch::LaunchPlan;
+use crate::driver::{ConfigProblem, FileView, StartError, TaskContext, TaskDriver};
+use crate::launch::LaunchPlan;
+use pannier_model::{ConfigValue, DriverInfo};
 
 const NO_JAVA: &str = "there is no java in the agent's $PATH";
 

@@ -11,11 +11,11 @@ use tokio::task::AbortHandle;
 
 use super::config;
 use super::resources::launch_plan;
-use crate::model::{ConfigValue, DriverInfo};
-use crate::runtime::driver::{ConfigProblem, ExitRecord, FileView, StartError, TaskContext, TaskDriver, TaskHandle, TaskStats};
-use crate::runtime::launch::{LaunchKind, LaunchPlan, LogPlan, MockPlan};
-use crate::runtime::shim::log_files::LogFiles;
-use crate::util::clock::Timestamp;
+use crate::driver::{ConfigProblem, ExitRecord, FileView, StartError, TaskContext, TaskDriver, TaskHandle, TaskStats};
+use crate::launch::{LaunchKind, LaunchPlan, LogPlan, MockPlan};
+use crate::shim::log_files::LogFiles;
+use pannier_model::{ConfigValue, DriverInfo};
+use pannier_util::clock::Timestamp;
 
 const SIGKILL: i32 = 9;
 

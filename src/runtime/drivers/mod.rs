@@ -24,7 +24,7 @@ use self::qemu::{QemuDriver, QemuOptions};
 use self::raw_exec::{RawExecDriver, RawExecOptions};
 use super::driver::TaskDriver;
 use super::shim::plan::Credentials;
-use crate::isolation::Capabilities;
+use pannier_isolation::Capabilities;
 
 /// Ranges of ids of users or groups.
 type Ids = Vec<RangeInclusive<u32>>;

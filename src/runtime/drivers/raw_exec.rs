@@ -12,13 +12,13 @@ use nix::unistd::Uid;
 use super::config;
 use super::resources::{cgroup_plan, launch_plan, oom_score_adj};
 use super::{DriversConfig, Ids, is_denied, parse_ids};
-use crate::isolation::plan::MountPlan;
-use crate::isolation::support;
-use crate::model::{ConfigValue, DriverInfo};
-use crate::runtime::driver::{ConfigProblem, StartError, TaskContext, TaskDriver};
-use crate::runtime::launch::{LaunchKind, LaunchPlan, ProcessPlan};
-use crate::runtime::{umask, user};
-use crate::util::settings;
+use crate::driver::{ConfigProblem, StartError, TaskContext, TaskDriver};
+use crate::launch::{LaunchKind, LaunchPlan, ProcessPlan};
+use crate::{umask, user};
+use pannier_isolation::plan::MountPlan;
+use pannier_isolation::support;
+use pannier_model::{ConfigValue, DriverInfo};
+use pannier_util::settings;
 
 /// The search path for programs if the task's environment has no `PATH`.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -176,7 +176,7 @@ fn is_executable(path: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::shim::plan::Credentials;
+    use crate::shim::plan::Credentials;
     use std::fs;
 
     fn executable(path: &Path) {

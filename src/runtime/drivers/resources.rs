@@ -1,9 +1,9 @@
 //! Converts a task's resources to the limits of its cgroup. All drivers use this.
 
-use crate::model::MebiBytes;
-use crate::runtime::cgroup::limits::CPU_PERIOD_US;
-use crate::runtime::driver::TaskContext;
-use crate::runtime::launch::{CgroupPlan, LAUNCH_PLAN_VERSION, LaunchKind, LaunchPlan, LogPlan};
+use crate::cgroup::limits::CPU_PERIOD_US;
+use crate::driver::TaskContext;
+use crate::launch::{CgroupPlan, LAUNCH_PLAN_VERSION, LaunchKind, LaunchPlan, LogPlan};
+use pannier_model::MebiBytes;
 
 const MIB: u64 = 1024 * 1024;
 
@@ -58,8 +58,8 @@ pub mod tests {
     use super::*;
     use std::path::PathBuf;
 
-    use crate::model::task::LogConfig;
-    use crate::model::{AllocId, ConfigValue, MegaHertz, TaskResources};
+    use pannier_model::task::LogConfig;
+    use pannier_model::{AllocId, ConfigValue, MegaHertz, TaskResources};
 
     pub fn context(resources: TaskResources, cores: Vec<u16>) -> TaskContext {
         TaskContext {

@@ -8,8 +8,8 @@ use std::path::Path;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
-use crate::runtime::driver::ExitRecord;
-use crate::runtime::shim::protocol::{self, Command, Request, Response, SOCKET};
+use crate::driver::ExitRecord;
+use crate::shim::protocol::{self, Command, Request, Response, SOCKET};
 
 pub(super) struct Connection {
     stream: UnixStream,

@@ -16,9 +16,9 @@ use tokio::io::{AsyncWriteExt as _, Interest};
 use tokio::net::UnixStream;
 
 use super::starter::ShimStarter;
-use crate::runtime::exec::{ExecControl, ExecError, ExecRequest, ExecSession, Stream};
-use crate::runtime::shim::exec::protocol::{Command, Report};
-use crate::runtime::shim::protocol;
+use crate::exec::{ExecControl, ExecError, ExecRequest, ExecSession, Stream};
+use crate::shim::exec::protocol::{Command, Report};
+use crate::shim::protocol;
 
 /// The time limit for starting the command. It takes milliseconds on an idle machine.
 const START_TIMEOUT: Duration = Duration::from_secs(30);

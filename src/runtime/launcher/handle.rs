@@ -16,17 +16,17 @@ use super::client::Connection;
 use super::exec::exec;
 use super::remove_traces;
 use super::starter::ShimStarter;
-use crate::runtime::cgroup::stats;
-use crate::runtime::driver::{ExitRecord, OWN_STOP_SIGNAL, TaskHandle, TaskStats};
-use crate::runtime::exec::{ExecError, ExecRequest, ExecSession};
-use crate::runtime::launch::{HealthPlan, LaunchKind, MachinePlan};
-use crate::runtime::machine::{self, Ending};
-use crate::runtime::shim::plan::ShimPlan;
-use crate::runtime::shim::protocol::{Command, Response};
-use crate::runtime::shim::record::{self, EXIT_FILE, STATE_FILE, ShimState};
-use crate::util::backoff::Backoff;
-use crate::util::clock::Timestamp;
-use crate::util::signal;
+use crate::cgroup::stats;
+use crate::driver::{ExitRecord, OWN_STOP_SIGNAL, TaskHandle, TaskStats};
+use crate::exec::{ExecError, ExecRequest, ExecSession};
+use crate::launch::{HealthPlan, LaunchKind, MachinePlan};
+use crate::machine::{self, Ending};
+use crate::shim::plan::ShimPlan;
+use crate::shim::protocol::{Command, Response};
+use crate::shim::record::{self, EXIT_FILE, STATE_FILE, ShimState};
+use pannier_util::backoff::Backoff;
+use pannier_util::clock::Timestamp;
+use pannier_util::signal;
 
 const NO_ANSWER: &str = "the task's shim does not answer";
 

@@ -24,8 +24,8 @@ use super::machine::{Request, hypervisor};
 use super::shim::plan::{PLAN_FILE, ShimPlan};
 use super::shim::{oci, record};
 use super::user;
-use crate::isolation::plan::RootPlan;
-use crate::util::open_files;
+use pannier_isolation::plan::RootPlan;
+use pannier_util::open_files;
 
 /// Docker's limit on open files, which images rely on. The agent's hard limit applies if it is lower.
 const CONTAINER_OPEN_FILES: u64 = 1 << 20;

@@ -20,12 +20,12 @@ use tokio::time::Instant;
 use super::client::Connection;
 use super::handle::{ANSWER_TIMEOUT, ShimHandle, lost};
 use super::{Launcher, remove_traces};
-use crate::runtime::driver::{ExitRecord, Recovered};
-use crate::runtime::shim::identity;
-use crate::runtime::shim::plan::{PLAN_FILE, ShimPlan};
-use crate::runtime::shim::protocol::Command;
-use crate::runtime::shim::record::{self, EXIT_FILE, STATE_FILE, ShimState};
-use crate::util::backoff::Backoff;
+use crate::driver::{ExitRecord, Recovered};
+use crate::shim::identity;
+use crate::shim::plan::{PLAN_FILE, ShimPlan};
+use crate::shim::protocol::Command;
+use crate::shim::record::{self, EXIT_FILE, STATE_FILE, ShimState};
+use pannier_util::backoff::Backoff;
 
 /// How long to retry if a shim holds the lock but does not answer: it may be starting, or writing the exit record.
 const TIMEOUT: Duration = Duration::from_secs(15);

@@ -10,11 +10,11 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 
-use crate::runtime::cgroup;
-use crate::runtime::driver::StartError;
-use crate::runtime::shim::protocol::Readiness;
-use crate::runtime::shim::sealed::SealedBinary;
-use crate::runtime::shim::{ADOPT, EXEC, MODE};
+use crate::cgroup;
+use crate::driver::StartError;
+use crate::shim::protocol::Readiness;
+use crate::shim::sealed::SealedBinary;
+use crate::shim::{ADOPT, EXEC, MODE};
 
 /// The time limit for a shim to start its task. It takes milliseconds on an idle machine.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);

@@ -5,10 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::{Launcher, remove_traces};
-use crate::runtime::cgroup::CgroupPaths;
-use crate::runtime::driver::Recovered;
-use crate::runtime::shim::plan::{PLAN_FILE, ShimPlan};
-use crate::runtime::shim::record;
+use crate::cgroup::CgroupPaths;
+use crate::driver::Recovered;
+use crate::shim::plan::{PLAN_FILE, ShimPlan};
+use crate::shim::record;
 
 /// The maximum depth of run directories below the root.
 const DEPTH: u32 = 4;

@@ -10,8 +10,8 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::{CONSOLE, connect};
-use crate::runtime::driver::ExitRecord;
-use crate::runtime::exec::{ExecControl, ExecError, ExecSession, Stream};
+use crate::driver::ExitRecord;
+use crate::exec::{ExecControl, ExecError, ExecSession, Stream};
 
 /// Opens the console. `end`: the exit record of the virtual machine. QEMU serves one client at a time, others wait.
 pub(super) async fn open(run_dir: &Path, end: watch::Receiver<Option<ExitRecord>>) -> io::Result<ExecSession> {

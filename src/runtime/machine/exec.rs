@@ -14,9 +14,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::agent::{Agent, Finished};
 use super::console;
-use crate::runtime::driver::ExitRecord;
-use crate::runtime::exec::{ExecControl, ExecError, ExecRequest, ExecSession, Stream};
-use crate::util::backoff::Backoff;
+use crate::driver::ExitRecord;
+use crate::exec::{ExecControl, ExecError, ExecRequest, ExecSession, Stream};
+use pannier_util::backoff::Backoff;
 
 /// The command that opens the serial console instead of running in the guest.
 const CONSOLE: &str = "console";

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::runtime::driver::GuestLink;
+use crate::driver::GuestLink;
 
 /// Where the hypervisor sees the directory of the disks, and the one of the sockets.
 pub const DISK_DIR: &str = "/run/machine/disk";

@@ -8,7 +8,7 @@ use futures_util::stream::BoxStream;
 
 use super::guest::Guest;
 use super::qemu::Qemu;
-use crate::runtime::driver::GuestMemory;
+use crate::driver::GuestMemory;
 
 /// Properties of a hypervisor's program. Unknown ones are empty.
 pub struct Properties {

@@ -10,8 +10,8 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
 use nix::libc::{self, c_int};
 
-use crate::isolation::child::{IsolatedChild, report};
-use crate::isolation::step::Step;
+use pannier_isolation::child::{IsolatedChild, report};
+use pannier_isolation::step::Step;
 
 /// The step that failed, sent with the error number. Other values are a [`Step`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -18,7 +18,7 @@ use nix::unistd::mkfifo;
 use super::complain;
 use super::log_files::LogFiles;
 use super::spawn::Terminal;
-use crate::runtime::launch::LogPlan;
+use crate::launch::LogPlan;
 
 /// The maximum number of buffers that are copied from a stream at a time, so that a task with much output does not keep the shim from
 /// serving its socket.

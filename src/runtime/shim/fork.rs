@@ -11,7 +11,7 @@ use nix::unistd::pipe2;
 
 use super::child::{Channels, ChildPlan, Role, become_child};
 use super::pidfd::Pidfd;
-use crate::runtime::cgroup::CgroupPaths;
+use crate::cgroup::CgroupPaths;
 
 const CLONE_PIDFD: u64 = 0x1000;
 const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;

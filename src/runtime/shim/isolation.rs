@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 
 use super::pidfd::Pidfd;
 use super::plan::ShimPlan;
-use crate::isolation::IsolationPlan;
-use crate::isolation::error::IsolationError;
-use crate::isolation::plan::{MountPlan, RootPlan};
-use crate::isolation::sandbox::{Program, Sandbox};
-use crate::isolation::user::User;
-use crate::runtime::cgroup::CgroupPaths;
-use crate::runtime::launch::ProcessPlan;
+use crate::cgroup::CgroupPaths;
+use crate::launch::ProcessPlan;
+use pannier_isolation::IsolationPlan;
+use pannier_isolation::error::IsolationError;
+use pannier_isolation::plan::{MountPlan, RootPlan};
+use pannier_isolation::sandbox::{Program, Sandbox};
+use pannier_isolation::user::User;
 
 pub(super) const CGROUPS: &str = "/sys/fs/cgroup";
 

@@ -6,9 +6,9 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::PathBuf;
 
-use crate::runtime::launch::LogPlan;
-use crate::runtime::log_times::{self, LogTimes};
-use crate::util::clock::Timestamp;
+use crate::launch::LogPlan;
+use crate::log_times::{self, LogTimes};
+use pannier_util::clock::Timestamp;
 
 /// The last bytes of a full file in which to search for a line break.
 const LINE_SEARCH: usize = 32 * 1024;

@@ -15,11 +15,11 @@ use nix::sys::statfs::{FsType, TMPFS_MAGIC, statfs};
 use super::isolation::{CGROUPS, program};
 use super::plan::ShimPlan;
 use super::spawn::SpawnError;
-use crate::isolation::oci::{self, ProcessConfig};
-use crate::isolation::original_namespaces::OriginalNamespaces;
-use crate::runtime::cgroup::CgroupPaths;
-use crate::runtime::exec::ExecRequest;
-use crate::runtime::launch::{LaunchKind, ProcessPlan};
+use crate::cgroup::CgroupPaths;
+use crate::exec::ExecRequest;
+use crate::launch::{LaunchKind, ProcessPlan};
+use pannier_isolation::oci::{self, ProcessConfig};
+use pannier_isolation::original_namespaces::OriginalNamespaces;
 
 /// Cgroups below that of the task, for the runtime's process and for the container.
 pub(super) const RUNTIME_GROUP: &str = "runtime";

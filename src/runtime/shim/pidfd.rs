@@ -115,7 +115,7 @@ mod tests {
         assert!(pidfd.signal(libc::SIGTERM).is_err());
         match pidfd.exit_status() {
             Ok(Some(status)) => assert_eq!(status, ExitStatus::Signal(libc::SIGTERM)),
-            _ => crate::util::skipped::skipped("this kernel has no PIDFD_INFO_EXIT (Linux 6.15)"),
+            _ => pannier_util::skipped::skipped("this kernel has no PIDFD_INFO_EXIT (Linux 6.15)"),
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::runtime::cgroup::CgroupPaths;
-use crate::runtime::launch::LaunchPlan;
+use crate::cgroup::CgroupPaths;
+use crate::launch::LaunchPlan;
 
 pub const PLAN_FILE: &str = "plan.json";
 
@@ -15,7 +15,7 @@ pub struct ShimPlan {
     pub cgroup: Option<CgroupPaths>,
     /// `None`: the agent's user.
     pub credentials: Option<Credentials>,
-    /// The task's limit on open files, if it differs from the agent's; see [`crate::util::open_files`].
+    /// The task's limit on open files, if it differs from the agent's; see [`pannier_util::open_files`].
     #[serde(default)]
     pub open_files: Option<u64>,
 }

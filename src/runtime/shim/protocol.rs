@@ -8,7 +8,7 @@ use std::io::{self, Read};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::runtime::driver::ExitRecord;
+use crate::driver::ExitRecord;
 
 pub const VERSION: u32 = 1;
 

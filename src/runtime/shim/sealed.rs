@@ -8,7 +8,7 @@ use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use crate::isolation::read_only_copy;
+use pannier_isolation::read_only_copy;
 
 /// A binary on a detached read-only mount.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ mod tests {
         std::fs::copy("/bin/true", &binary).unwrap();
         let sealed = match SealedBinary::open(&binary) {
             Ok(sealed) => sealed,
-            Err(error) => return crate::util::skipped::skipped(format_args!("no detached mounts here: {error}")),
+            Err(error) => return pannier_util::skipped::skipped(format_args!("no detached mounts here: {error}")),
         };
         assert!(Command::new(sealed.path()).status().unwrap().success());
         let refused = OpenOptions::new().write(true).open(sealed.path()).unwrap_err();

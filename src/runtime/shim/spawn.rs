@@ -19,15 +19,15 @@ use super::isolation;
 use super::pidfd::Pidfd;
 use super::plan::{Credentials, ShimPlan};
 use super::{fifo, identity, oci, terminal};
-use crate::isolation::child::{IsolatedChild, REPORT_LENGTH};
-use crate::isolation::error::{IsolationError, describe, is_permanent};
-use crate::isolation::host_view;
-use crate::isolation::original_namespaces::OriginalNamespaces;
-use crate::isolation::sandbox::{Sandbox, find_program};
-use crate::isolation::step::Step;
-use crate::runtime::cgroup::CgroupPaths;
-use crate::runtime::exec::WindowSize;
-use crate::runtime::launch::ProcessPlan;
+use crate::cgroup::CgroupPaths;
+use crate::exec::WindowSize;
+use crate::launch::ProcessPlan;
+use pannier_isolation::child::{IsolatedChild, REPORT_LENGTH};
+use pannier_isolation::error::{IsolationError, describe, is_permanent};
+use pannier_isolation::host_view;
+use pannier_isolation::original_namespaces::OriginalNamespaces;
+use pannier_isolation::sandbox::{Sandbox, find_program};
+use pannier_isolation::step::Step;
 
 /// Why a task was not started.
 #[derive(Debug, thiserror::Error)]

@@ -21,10 +21,10 @@ use super::spawn::{Forked, SpawnError};
 use super::supervisor::Supervisor;
 use super::task::Task;
 use super::{ShimArgs, Work, identity, inherited};
-use crate::runtime::driver::ExitRecord;
-use crate::runtime::launch::LaunchKind;
-use crate::util::clock::Timestamp;
-use crate::util::open_files;
+use crate::driver::ExitRecord;
+use crate::launch::LaunchKind;
+use pannier_util::clock::Timestamp;
+use pannier_util::open_files;
 
 /// Why a shim ended early.
 #[derive(Debug, thiserror::Error)]

@@ -18,9 +18,9 @@ use super::record::{self, EXIT_FILE};
 use super::server::Server;
 use super::task::Task;
 use super::{complain, pages};
-use crate::runtime::driver::ExitRecord;
-use crate::runtime::machine;
-use crate::util::clock::Timestamp;
+use crate::driver::ExitRecord;
+use crate::machine;
+use pannier_util::clock::Timestamp;
 
 /// The time limit for the exit status of an adopted task. Its new parent, PID 1, must reap it first.
 const REAP_TIMEOUT: Duration = Duration::from_secs(5);

@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 use super::identity::parent;
 use super::pidfd::{ExitStatus, Pidfd, reap_any};
 use super::protocol::Response;
-use crate::runtime::cgroup::CgroupPaths;
+use crate::cgroup::CgroupPaths;
 
 /// A task's processes.
 pub struct Task {

@@ -9,7 +9,7 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use nix::libc;
 use nix::sys::stat::makedev;
 
-use crate::runtime::exec::WindowSize;
+use crate::exec::WindowSize;
 
 /// The device number of `/dev/ptmx`.
 const PTMX: (u64, u64) = (5, 2);

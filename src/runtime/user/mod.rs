@@ -96,7 +96,7 @@ mod tests {
         let unknown = resolve("no-such-user-here").unwrap_err();
         assert!(unknown.is_permanent() && unknown.to_string().contains("no-such-user-here"), "{unknown}");
         if !geteuid().is_root() {
-            return crate::util::skipped::skipped("not root");
+            return pannier_util::skipped::skipped("not root");
         }
         assert_eq!(resolve("root"), Ok(None));
         let nobody = resolve("nobody").unwrap().unwrap();

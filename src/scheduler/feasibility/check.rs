@@ -4,10 +4,10 @@ use std::cmp::Ordering;
 
 use regex::Regex;
 
-use crate::model::attributes::resolve;
-use crate::model::version::{Dialect, VersionRequirements};
-use crate::model::{Affinity, Constraint, Node, Operand, Text};
-use crate::util::go_regex;
+use pannier_model::attributes::resolve;
+use pannier_model::version::{Dialect, VersionRequirements};
+use pannier_model::{Affinity, Constraint, Node, Operand, Text};
+use pannier_util::go_regex;
 
 /// A comparison of two sides that may refer to facts of a node.
 #[derive(Debug)]
@@ -138,7 +138,7 @@ fn members(list: &str) -> impl Iterator<Item = &str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scheduler::testing::node;
+    use crate::testing::node;
 
     fn holds(left: &str, operand: &str, right: &str) -> bool {
         let mut subject = node(1);

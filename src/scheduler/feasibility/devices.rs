@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use super::check::Check;
 use super::quantity;
-use crate::model::{DeviceAsk, DeviceGroup, DeviceShare, Node, TaskGroup, Text};
-use crate::scheduler::packing::{DeviceNeed, DeviceOffer};
+use crate::packing::{DeviceNeed, DeviceOffer};
+use pannier_model::{DeviceAsk, DeviceGroup, DeviceShare, Node, TaskGroup, Text};
 
 /// One `device` block, compiled.
 #[derive(Debug)]
@@ -99,8 +99,8 @@ fn resolve<'a>(group: &'a DeviceGroup, target: &'a str) -> Option<Cow<'a, str>> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Affinity, DeviceInstance, Operand};
-    use crate::scheduler::testing::{constraint, node};
+    use crate::testing::{constraint, node};
+    use pannier_model::{Affinity, DeviceInstance, Operand};
 
     fn fleet_node() -> Node {
         let group = |vendor: &str, name: &str, memory: &str, healthy: usize| DeviceGroup {

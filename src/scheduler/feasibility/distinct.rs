@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use super::nearby::Nearby;
 use super::profile::GroupProfile;
-use crate::model::attributes::resolve;
-use crate::model::{AllocClientStatus, AllocId, Allocation, Constraint, Job, JobType, Operand, TaskGroup};
-use crate::scheduler::neighbours::Neighbours;
-use crate::scheduler::packing::Fleet;
+use crate::neighbours::Neighbours;
+use crate::packing::Fleet;
+use pannier_model::attributes::resolve;
+use pannier_model::{AllocClientStatus, AllocId, Allocation, Constraint, Job, JobType, Operand, TaskGroup};
 
 /// Whether instances avoid each other's nodes: `Some(true)` for all instances of the job, `Some(false)` for those of the group.
 pub fn distinct_hosts(job: &Job, group: &TaskGroup) -> Option<bool> {

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 
 use super::check::{Check, is_unique};
-use crate::model::attributes::resolve;
-use crate::model::{Affinity, Constraint, Job, JobKey, Operand, Text, neighbours};
-use crate::scheduler::neighbours::Neighbours;
-use crate::scheduler::packing::{Fleet, NodeOrd};
+use crate::neighbours::Neighbours;
+use crate::packing::{Fleet, NodeOrd};
+use pannier_model::attributes::resolve;
+use pannier_model::{Affinity, Constraint, Job, JobKey, Operand, Text, neighbours};
 
 /// A constraint or affinity whose left side refers to a job, compiled.
 #[derive(Debug)]

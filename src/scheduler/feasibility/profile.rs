@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::devices::DeviceRequirement;
 use super::requirements::{Requirements, Verdict};
-use crate::model::plan::PlacementMetrics;
-use crate::model::{Job, Node, TaskGroup, Text};
-use crate::scheduler::packing::{ClassOffers, Classes, DeviceDemand, Fleet, NodeOrd};
+use crate::packing::{ClassOffers, Classes, DeviceDemand, Fleet, NodeOrd};
+use pannier_model::plan::PlacementMetrics;
+use pannier_model::{Job, Node, TaskGroup, Text};
 
 /// Valid until the set of classes changes, or the number of nodes in a class.
 #[derive(Debug)]

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::profile::GroupProfile;
 use super::requirements::{affinities, constraints, host_networks};
-use crate::model::{Affinity, Constraint, DeviceAsk, Job, TaskGroup, Text};
-use crate::scheduler::packing::Classes;
+use crate::packing::Classes;
+use pannier_model::{Affinity, Constraint, DeviceAsk, Job, TaskGroup, Text};
 
 #[derive(Debug, Default)]
 pub struct Profiles(HashMap<Signature, Arc<GroupProfile>>);
@@ -72,8 +72,8 @@ impl Signature {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scheduler::packing::Fleet;
-    use crate::scheduler::testing::{constraint, group, job, node, port};
+    use crate::packing::Fleet;
+    use crate::testing::{constraint, group, job, node, port};
 
     #[test]
     fn groups_that_demand_the_same_share_a_profile_until_the_nodes_are_others() {

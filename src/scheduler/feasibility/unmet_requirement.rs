@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use crate::model::fit::Dimension;
-use crate::model::{Operand, Text};
+use pannier_model::fit::Dimension;
+use pannier_model::{Operand, Text};
 
 /// One missing requirement. `Display` writes the text for users.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,7 +2,7 @@
 //! `csi`: the operator has mounted the storage there, so no plugin is needed.
 
 use super::unmet_requirement::UnmetRequirement;
-use crate::model::{HostVolume, Node, TaskGroup, Text};
+use pannier_model::{HostVolume, Node, TaskGroup, Text};
 
 /// Why a node without the volumes is left out, in Nomad's words.
 pub const MISSING_VOLUMES: &str = "missing compatible host volumes";
@@ -61,8 +61,8 @@ impl VolumeRequirement {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::group::VolumeRequest;
-    use crate::scheduler::testing::{group, node, offer, volume};
+    use crate::testing::{group, node, offer, volume};
+    use pannier_model::group::VolumeRequest;
 
     #[test]
     fn volumes_are_found_by_name_and_by_whose_they_are() {

@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use crate::model::{NumaAffinity, TaskGroup, Text};
-use crate::scheduler::feasibility::DeviceRequirement;
-use crate::scheduler::packing::{CoreBlock, CoreDemand};
+use crate::feasibility::DeviceRequirement;
+use crate::packing::{CoreBlock, CoreDemand};
+use pannier_model::{NumaAffinity, TaskGroup, Text};
 
 /// Cores that tasks want on one NUMA node, as a range of the instance's cores.
 struct CoreRequest<'a> {
@@ -38,7 +38,7 @@ pub fn demand(group: &TaskGroup, devices: &[DeviceRequirement]) -> CoreDemand {
     for request in &requests {
         push(&mut demand, end..request.range.start, NumaAffinity::None);
         for (need, device) in devices.iter().enumerate() {
-            let is_listed = |task: &crate::model::Task| task.resources.numa.devices.contains(&device.name);
+            let is_listed = |task: &pannier_model::Task| task.resources.numa.devices.contains(&device.name);
             if request.tasks.contains(&&device.task) && group.task(&device.task).is_some_and(is_listed) {
                 demand.near[need] = Some(demand.blocks.len());
             }
@@ -61,7 +61,7 @@ fn push(demand: &mut CoreDemand, range: Range<usize>, affinity: NumaAffinity) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{JobType, Lifecycle, LifecycleHook, NumaAsk, fixtures};
+    use pannier_model::{JobType, Lifecycle, LifecycleHook, NumaAsk, fixtures};
 
     #[test]
     fn tasks_that_run_together_have_cores_of_their_own() {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::{GroupRequest, Interner, Live, cores};
-use crate::model::attributes::resolve;
-use crate::model::{Node, Spread, TaskGroup, Text};
-use crate::scheduler::feasibility::{DistinctProperty, Nearby, UnmetRequirement, Verdict, distinct_hosts, distinct_properties, is_unique};
-use crate::scheduler::packing::{Candidate, Demand, DistinctAxis, Fleet, NO_VALUE, NodeOrd, PortDemand, SpreadAxis, SpreadGoal};
+use crate::feasibility::{DistinctProperty, Nearby, UnmetRequirement, Verdict, distinct_hosts, distinct_properties, is_unique};
+use crate::packing::{Candidate, Demand, DistinctAxis, Fleet, NO_VALUE, NodeOrd, PortDemand, SpreadAxis, SpreadGoal};
+use pannier_model::attributes::resolve;
+use pannier_model::{Node, Spread, TaskGroup, Text};
 
 /// Why a node is left out although its class is feasible.
 #[derive(Clone, Debug)]

@@ -6,11 +6,11 @@ use std::sync::{Arc, LazyLock};
 use super::GroupRequest;
 use super::demand::{PlacementPlan, Refusal};
 use super::shortage::{self, Free};
-use crate::model::fit::Dimension;
-use crate::model::plan::{NodeScore, PlacementMetrics};
-use crate::model::{Node, Operand, Text};
-use crate::scheduler::feasibility::{UnmetRequirement, count_filtered};
-use crate::scheduler::packing::{Fleet, NodeOrd, Obstacle, Packer, TERMS};
+use crate::feasibility::{UnmetRequirement, count_filtered};
+use crate::packing::{Fleet, NodeOrd, Obstacle, Packer, TERMS};
+use pannier_model::fit::Dimension;
+use pannier_model::plan::{NodeScore, PlacementMetrics};
+use pannier_model::{Node, Operand, Text};
 
 /// How many of the best nodes are shown.
 pub const SHOWN_SCORES: usize = 5;

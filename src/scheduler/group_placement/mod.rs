@@ -17,9 +17,9 @@ use super::neighbours::Neighbours;
 use super::packing::{Fleet, NodeOrd, Packer, Pick};
 use super::preempt::{self, Preemptor};
 use super::reconcile::{Instance, PredecessorAction, StopOrder, StopReason};
-use crate::model::plan::{NodeScore, Placement, PlacementMetrics};
-use crate::model::scheduler_config::SchedulerAlgorithm;
-use crate::model::{AllocId, Allocation, DeploymentId, EvalId, Job, JobRef, NodeId, TaskGroup};
+use pannier_model::plan::{NodeScore, Placement, PlacementMetrics};
+use pannier_model::scheduler_config::SchedulerAlgorithm;
+use pannier_model::{AllocId, Allocation, DeploymentId, EvalId, Job, JobRef, NodeId, TaskGroup};
 
 use demand::DemandBuilder;
 use runs::RunBuilder;

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::GroupRequest;
-use crate::model::device::DevicePosition;
-use crate::model::plan::{NodeScore, Placement, PlacementMetrics, Run};
-use crate::model::{Ask, AssignedDevice, AssignedPort, Node, NodeId, Port, TaskGroup};
-use crate::scheduler::packing::{Fleet, Pick};
-use crate::scheduler::reconcile::Instance;
+use crate::packing::{Fleet, Pick};
+use crate::reconcile::Instance;
+use pannier_model::device::DevicePosition;
+use pannier_model::plan::{NodeScore, Placement, PlacementMetrics, Run};
+use pannier_model::{Ask, AssignedDevice, AssignedPort, Node, NodeId, Port, TaskGroup};
 
 /// With preemption, every instance carries the scores of all instances recorded with it. This limits how many runs share a record.
 const MAX_PUSHES: usize = 32;
@@ -190,9 +190,9 @@ fn assign_devices(request: &GroupRequest<'_>, node: &Node, picked: &[(usize, Dev
 }
 
 /// The address of the host network that the port names, else of the node's first.
-fn host_ip(node: &Node, port: &Port) -> crate::model::Text {
+fn host_ip(node: &Node, port: &Port) -> pannier_model::Text {
     let networks = &node.resources.networks;
-    let name = crate::model::attributes::resolve(node, &port.host_network);
+    let name = pannier_model::attributes::resolve(node, &port.host_network);
     let named = networks.iter().find(|network| Some(&*network.device) == name.as_deref());
     named.or(networks.first()).map_or_else(|| "".into(), |network| network.ip.clone())
 }

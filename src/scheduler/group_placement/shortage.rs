@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::GroupRequest;
 use super::demand::Refusal;
-use crate::model::device::DeviceUsage;
-use crate::model::fit::{self, Dimension};
-use crate::model::plan::Missing;
-use crate::model::{Ask, Node, NodeStatus, Text};
-use crate::scheduler::feasibility::{NearbyCheck, UnmetRequirement, Verdict};
-use crate::scheduler::packing::{NodeOrd, Obstacle, Packer};
+use crate::feasibility::{NearbyCheck, UnmetRequirement, Verdict};
+use crate::packing::{NodeOrd, Obstacle, Packer};
+use pannier_model::device::DeviceUsage;
+use pannier_model::fit::{self, Dimension};
+use pannier_model::plan::Missing;
+use pannier_model::{Ask, Node, NodeStatus, Text};
 
 /// At most this many lines of each kind are kept.
 const MAX_LINES: usize = 12;

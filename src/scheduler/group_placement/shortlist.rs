@@ -1,11 +1,11 @@
 //! Decides when it is enough to look at a few nodes.
 
 use super::GroupRequest;
-use crate::model::Operand;
-use crate::model::scheduler_config::SchedulerAlgorithm;
-use crate::scheduler::feasibility::Verdict;
-use crate::scheduler::packing::{Fleet, NodeOrd};
-use crate::scheduler::reconcile::Instance;
+use crate::feasibility::Verdict;
+use crate::packing::{Fleet, NodeOrd};
+use crate::reconcile::Instance;
+use pannier_model::Operand;
+use pannier_model::scheduler_config::SchedulerAlgorithm;
 
 /// With more instances, a look at every node is as fast.
 const MAX_SHORTLIST_INSTANCES: usize = 16;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::GroupRequest;
-use crate::scheduler::packing::Fleet;
-use crate::scheduler::reconcile::{Instance, PredecessorAction};
+use crate::packing::Fleet;
+use crate::reconcile::{Instance, PredecessorAction};
 
 /// Instances that can run on the same nodes, as far as volumes are concerned.
 pub struct Part {

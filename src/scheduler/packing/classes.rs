@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use crate::model::{DeviceGroup, Node, Text};
+use pannier_model::{DeviceGroup, Node, Text};
 
 /// Interned classes with dense ordinals. The ordinal of a class without nodes is reused, which starts a new epoch.
 #[derive(Debug, Default)]

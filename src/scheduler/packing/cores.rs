@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::devices::{DeviceChoice, DeviceDemand};
-use crate::model::fit::{Dimension, Usage};
-use crate::model::{DeviceInstance, NodeResources, NumaAffinity, NumaNode};
+use pannier_model::fit::{Dimension, Usage};
+use pannier_model::{DeviceInstance, NodeResources, NumaAffinity, NumaNode};
 
 /// Where the cores of one instance must be. Empty: anywhere.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -132,8 +132,8 @@ impl Search<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::device::{DeviceGroup, DevicePosition, DeviceShare};
-    use crate::scheduler::packing::{DeviceNeed, DeviceOffer};
+    use crate::packing::{DeviceNeed, DeviceOffer};
+    use pannier_model::device::{DeviceGroup, DevicePosition, DeviceShare};
 
     /// Two NUMA nodes of four cores each, interleaved as many machines number them, with a device on each.
     fn machine() -> NodeResources {

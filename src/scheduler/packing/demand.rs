@@ -3,8 +3,8 @@
 use super::NodeOrd;
 use super::cores::CoreDemand;
 use super::devices::DeviceDemand;
-use crate::model::Ask;
-use crate::model::scheduler_config::SchedulerAlgorithm;
+use pannier_model::Ask;
+use pannier_model::scheduler_config::SchedulerAlgorithm;
 
 /// The value on an axis of a node that has no such value.
 pub const NO_VALUE: u32 = u32::MAX;

@@ -27,7 +27,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::device::DeviceShare;
+use pannier_model::device::DeviceShare;
 
 /// What an instance with devices asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::model::device::{DeviceGroup, DeviceInstance, DevicePosition, DeviceShare, DeviceUsage};
+use pannier_model::device::{DeviceGroup, DeviceInstance, DevicePosition, DeviceShare, DeviceUsage};
 
 /// The device asks of a group's tasks and what each class of nodes has for them. Empty for groups that ask for none.
 #[derive(Clone, Debug, Default)]

@@ -16,8 +16,8 @@ use foldhash::fast::RandomState;
 use super::NodeOrd;
 use super::fleet::signed;
 use super::score::{self, fixed};
-use crate::model::Ask;
-use crate::model::scheduler_config::SchedulerAlgorithm;
+use pannier_model::Ask;
+use pannier_model::scheduler_config::SchedulerAlgorithm;
 
 /// A block with more nodes than this is split in two.
 const MAX_ENTRIES: usize = 48;

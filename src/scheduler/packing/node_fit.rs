@@ -9,9 +9,9 @@ use super::device_value::IdleDevices;
 use super::devices::{DeviceChoice, DeviceDemand};
 use super::score;
 use super::{Fleet, NodeOrd};
-use crate::model::Ask;
-use crate::model::device::{DevicePosition, DeviceShare};
-use crate::model::scheduler_config::SchedulerAlgorithm;
+use pannier_model::Ask;
+use pannier_model::device::{DevicePosition, DeviceShare};
+use pannier_model::scheduler_config::SchedulerAlgorithm;
 
 /// Weight of a node's fill, which decides between nodes with the same loss of devices.
 const FILL_WEIGHT: f64 = 1e-6;

@@ -1,7 +1,7 @@
 //! Chooses the host ports that an instance gets on a node.
 
-use crate::model::fit::Usage;
-use crate::model::network::DYNAMIC_PORTS;
+use pannier_model::fit::Usage;
+use pannier_model::network::DYNAMIC_PORTS;
 
 use super::demand::PortDemand;
 

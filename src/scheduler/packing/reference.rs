@@ -5,9 +5,9 @@
 //! dynamic ports. It does not cover devices, which have their own tests.
 
 use super::{Demand, Fleet, NO_VALUE, SpreadAxis, SpreadGoal};
-use crate::model::Ask;
-use crate::model::fit;
-use crate::model::scheduler_config::SchedulerAlgorithm;
+use pannier_model::Ask;
+use pannier_model::fit;
+use pannier_model::scheduler_config::SchedulerAlgorithm;
 
 pub struct Reference {
     demand: Demand,

@@ -1,6 +1,6 @@
 //! The terms of a node's score, by Nomad's names and formulas. A total is the mean of the terms that apply.
 
-use crate::model::scheduler_config::SchedulerAlgorithm;
+use pannier_model::scheduler_config::SchedulerAlgorithm;
 
 /// Scores are compared as integers in this unit.
 const UNIT: f64 = 1e9;

@@ -6,7 +6,7 @@
 use super::devices::DeviceDemand;
 use super::index::{Best, NodeSummary};
 use super::{Fleet, NodeOrd};
-use crate::model::Ask;
+use pannier_model::Ask;
 
 impl Fleet {
     /// The `count` best nodes for an instance by the packing score alone, ascending by ordinal. Considers only classes that `allowed`

@@ -20,11 +20,11 @@ mod victims;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use crate::model::plan::MIN_PRIORITY_GAP;
-use crate::model::{Job, JobKey};
-use crate::scheduler::StateView;
-use crate::scheduler::in_flight::InFlight;
-use crate::scheduler::packing::{NodeOrd, Packer};
+use crate::StateView;
+use crate::in_flight::InFlight;
+use crate::packing::{NodeOrd, Packer};
+use pannier_model::plan::MIN_PRIORITY_GAP;
+use pannier_model::{Job, JobKey};
 
 pub use residents::{Resident, Residents};
 use victims::Need;
@@ -161,8 +161,8 @@ impl<'a> Preemptor<'a> {
 }
 
 /// How much of what the victims free stays unused, in tenths of the node: the larger value of compute and memory.
-fn waste(need: &Need<'_>, used: crate::model::Ask, victims: &[&Resident]) -> u8 {
-    let freed = victims.iter().fold(crate::model::Ask::default(), |sum, victim| crate::model::fit::add(sum, victim.alloc.ask));
+fn waste(need: &Need<'_>, used: pannier_model::Ask, victims: &[&Resident]) -> u8 {
+    let freed = victims.iter().fold(pannier_model::Ask::default(), |sum, victim| pannier_model::fit::add(sum, victim.alloc.ask));
     let tenths = |available: u64, used: u64, freed: u64, ask: u64| {
         let left = (available + freed).saturating_sub(used + ask).min(freed);
         left.saturating_mul(10) / available.max(1)

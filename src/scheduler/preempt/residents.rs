@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use crate::model::{AllocId, Allocation, JobRef, NodeId, Text};
-use crate::scheduler::StateView;
-use crate::scheduler::in_flight::InFlight;
-use crate::scheduler::packing::NodeOrd;
+use crate::StateView;
+use crate::in_flight::InFlight;
+use crate::packing::NodeOrd;
+use pannier_model::{AllocId, Allocation, JobRef, NodeId, Text};
 
 /// An allocation that the servers want to run.
 #[derive(Clone, Debug)]

@@ -6,10 +6,10 @@
 //! are not needed after all stay, the highest priority first. Every remaining victim is necessary.
 
 use super::residents::{Resident, Residents};
-use crate::model::fit::{self, Dimension, Usage};
-use crate::model::network::DYNAMIC_PORTS;
-use crate::model::{Ask, Node};
-use crate::scheduler::packing::Obstacle;
+use crate::packing::Obstacle;
+use pannier_model::fit::{self, Dimension, Usage};
+use pannier_model::network::DYNAMIC_PORTS;
+use pannier_model::{Ask, Node};
 
 /// What a node lacks for the instance, given what others hold there.
 pub type Shortage<'a> = dyn Fn(&Usage) -> Option<Obstacle> + 'a;

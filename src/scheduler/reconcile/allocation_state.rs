@@ -6,9 +6,9 @@ use std::sync::Arc;
 use super::changes::{StopOrder, StopReason};
 use super::reschedule::{self, RescheduleDecision};
 use super::{Comparison, Context};
-use crate::model::{AllocClientStatus, Allocation, EvalId, Node, NodeStatus, TaskGroup};
-use crate::scheduler::view::StateView;
-use crate::util::clock::Timestamp;
+use crate::view::StateView;
+use pannier_model::{AllocClientStatus, Allocation, EvalId, Node, NodeStatus, TaskGroup};
+use pannier_util::clock::Timestamp;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AllocationState {

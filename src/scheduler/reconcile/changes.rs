@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::model::allocation::RescheduleEvent;
-use crate::model::{AllocClientStatus, AllocId, Allocation, DeploymentGroup, JobRef, NodeId};
-use crate::util::clock::Timestamp;
+use pannier_model::allocation::RescheduleEvent;
+use pannier_model::{AllocClientStatus, AllocId, Allocation, DeploymentGroup, JobRef, NodeId};
+use pannier_util::clock::Timestamp;
 
 #[derive(Debug, Default)]
 pub struct GroupChanges {

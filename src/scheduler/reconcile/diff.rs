@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Context;
-use crate::model::{ConfigValue, Job, JobRef, Task, TaskGroup, Text};
+use pannier_model::{ConfigValue, Job, JobRef, Task, TaskGroup, Text};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Difference {
@@ -141,8 +141,8 @@ fn configs_alike(old: &ConfigValue, new: &ConfigValue) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::task::{Artifact, Template, VolumeMount};
-    use crate::model::{JobType, Lifecycle, LifecycleHook, MebiBytes, fixtures};
+    use pannier_model::task::{Artifact, Template, VolumeMount};
+    use pannier_model::{JobType, Lifecycle, LifecycleHook, MebiBytes, fixtures};
 
     fn template() -> Template {
         Template {
@@ -191,12 +191,12 @@ mod tests {
             ("cores", true, &|job| job.groups[0].tasks[0].resources.cores = 1),
             ("disk", true, &|job| job.groups[0].ephemeral_disk.size = MebiBytes(7)),
             ("a network", true, &|job| job.groups[0].networks.push(Default::default())),
-            ("a volume", true, &|job| drop(job.groups[0].volumes.insert("v".into(), crate::scheduler::testing::volume("data")))),
+            ("a volume", true, &|job| drop(job.groups[0].volumes.insert("v".into(), crate::testing::volume("data")))),
             ("leader", true, &|job| job.groups[0].tasks[0].leader = true),
             ("logs.disabled", true, &|job| job.groups[0].tasks[0].logs.disabled = true),
             ("render_templates", true, &|job| job.groups[0].restart.render_templates = true),
             ("render_templates of the task", true, &|job| {
-                let policy = crate::model::policy::RestartPolicy { render_templates: true, ..job.groups[0].restart.clone() };
+                let policy = pannier_model::policy::RestartPolicy { render_templates: true, ..job.groups[0].restart.clone() };
                 job.groups[0].tasks[0].restart = Some(policy);
             }),
             ("max_run_duration", true, &|job| job.groups[0].max_run_duration = Some(std::time::Duration::from_secs(9))),
@@ -216,7 +216,7 @@ mod tests {
             ("scaling policies", false, &|job| job.groups[0].tasks[0].other = kept("ScalingPolicies")),
             ("count", false, &|job| job.groups[0].count = 9),
             ("priority", false, &|job| job.priority = 9),
-            ("a constraint", false, &|job| job.constraints.push(crate::scheduler::testing::constraint("${meta.a}", "is_set", ""))),
+            ("a constraint", false, &|job| job.constraints.push(crate::testing::constraint("${meta.a}", "is_set", ""))),
             ("restart", false, &|job| job.groups[0].restart.attempts = 9),
             ("reschedule", false, &|job| job.groups[0].reschedule.attempts = 9),
             ("kill_timeout", false, &|job| job.groups[0].tasks[0].kill_timeout = std::time::Duration::from_secs(9)),

@@ -9,7 +9,7 @@ use super::replace::{self, Replacements};
 use super::rollout::Rollout;
 use super::sorted::{Sorted, sort};
 use super::{Comparison, Context, Difference, Placeability, allocation_state, len};
-use crate::model::{AllocClientStatus, Allocation, NodeStatus, TaskGroup};
+use pannier_model::{AllocClientStatus, Allocation, NodeStatus, TaskGroup};
 
 pub fn reconcile(
     context: &Context<'_>,

@@ -15,9 +15,9 @@ mod system;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::model::{Allocation, Deployment, EvalId, Job, JobRef, JobType, Node, NodeId, TaskGroup};
-use crate::scheduler::view::StateView;
-use crate::util::clock::Timestamp;
+use crate::view::StateView;
+use pannier_model::{Allocation, Deployment, EvalId, Job, JobRef, JobType, Node, NodeId, TaskGroup};
+use pannier_util::clock::Timestamp;
 
 pub use changes::{ChangeCounts, GroupChanges, Instance, PredecessorAction, StopOrder, StopReason, WaitingAllocation};
 pub use diff::{Comparison, Difference};

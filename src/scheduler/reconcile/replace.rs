@@ -8,7 +8,7 @@ use super::reschedule;
 use super::rollout::Rollout;
 use super::sorted::Sorted;
 use super::{Comparison, Context, Difference, allocation_state, len};
-use crate::model::{Allocation, JobRef, TaskGroup};
+use pannier_model::{Allocation, JobRef, TaskGroup};
 
 pub struct Replacements<'r, 'c> {
     pub context: &'r Context<'r>,

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::model::Allocation;
-use crate::model::allocation::RescheduleEvent;
-use crate::model::policy::{DelayFunction, ReschedulePolicy};
-use crate::util::clock::Timestamp;
+use pannier_model::Allocation;
+use pannier_model::allocation::RescheduleEvent;
+use pannier_model::policy::{DelayFunction, ReschedulePolicy};
+use pannier_util::clock::Timestamp;
 
 /// A due time within this window counts as now: a follow-up evaluation would cost more than it saves.
 const NOW_WINDOW: Duration = Duration::from_secs(1);
@@ -86,9 +86,9 @@ pub fn history(allocation: &Allocation, policy: &ReschedulePolicy, now: Timestam
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::allocation::TaskState;
-    use crate::model::{AllocId, JobType, NodeId};
-    use crate::scheduler::testing::{allocation, job};
+    use crate::testing::{allocation, job};
+    use pannier_model::allocation::TaskState;
+    use pannier_model::{AllocId, JobType, NodeId};
 
     const fn secs(n: u64) -> Duration {
         Duration::from_secs(n)

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::Context;
-use crate::model::policy::UpdateStrategy;
-use crate::model::{AllocClientStatus, Allocation, Deployment, DeploymentGroup, DeploymentStatus, JobType, TaskGroup};
-use crate::util::clock::Timestamp;
+use pannier_model::policy::UpdateStrategy;
+use pannier_model::{AllocClientStatus, Allocation, Deployment, DeploymentGroup, DeploymentStatus, JobType, TaskGroup};
+use pannier_util::clock::Timestamp;
 
 /// A group without a strategy (batch jobs, `max_parallel = 0`) is in no deployment: its changes are applied at once.
 #[derive(Clone, Copy)]

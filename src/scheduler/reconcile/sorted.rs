@@ -10,9 +10,9 @@ use super::names::NameIndex;
 use super::reschedule::RescheduleDecision;
 use super::rollout::Rollout;
 use super::{Comparison, Context, Difference, len};
-use crate::model::policy::Reconcile;
-use crate::model::{AllocClientStatus, AllocId, Allocation, TaskGroup};
-use crate::util::clock::Timestamp;
+use pannier_model::policy::Reconcile;
+use pannier_model::{AllocClientStatus, AllocId, Allocation, TaskGroup};
+use pannier_util::clock::Timestamp;
 
 #[derive(Default)]
 pub struct Sorted {

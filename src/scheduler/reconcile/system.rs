@@ -10,7 +10,7 @@ use super::replace::is_unfinished;
 use super::reschedule::RescheduleDecision;
 use super::rollout::Rollout;
 use super::{Comparison, Context, Difference, Placeability, len};
-use crate::model::{Allocation, JobType, NodeId, TaskGroup};
+use pannier_model::{Allocation, JobType, NodeId, TaskGroup};
 
 /// Instances of system jobs differ in their node; all have the same index.
 const INDEX: u32 = 0;

@@ -1,7 +1,7 @@
 //! Unrealistic fleets and jobs get a quick answer with reasons, too.
 
 use super::*;
-use crate::model::{MebiBytes, MegaHertz, Spread};
+use pannier_model::{MebiBytes, MegaHertz, Spread};
 
 #[test]
 fn no_nodes_and_one_node() {

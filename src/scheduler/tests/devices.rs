@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::model::{Affinity, DeviceAsk, DeviceGroup, DeviceInstance, DeviceShare, MebiBytes, MegaHertz, Operand};
-use crate::scheduler::testing::constraint;
+use crate::testing::constraint;
+use pannier_model::{Affinity, DeviceAsk, DeviceGroup, DeviceInstance, DeviceShare, MebiBytes, MegaHertz, Operand};
 
 fn cards(model: &str, memory: &str, count: usize) -> DeviceGroup {
     DeviceGroup {
@@ -92,7 +92,7 @@ fn a_node_without_is_filtered_and_a_node_with_none_left_is_exhausted() {
 
     // An instance ends, and its device goes to the one that waits.
     let first = state.live(&registered.key)[0].id;
-    state.edit(first, |allocation| allocation.client_status = crate::model::AllocClientStatus::Failed);
+    state.edit(first, |allocation| allocation.client_status = pannier_model::AllocClientStatus::Failed);
     assert_eq!(placed(&run(&mut state, &registered)), 1);
     assert_eq!(in_use(&state).len(), 6);
 }
@@ -167,7 +167,7 @@ proptest! {
             prop_assert!(placed == count || !has_room, "{placed} of {count} with {share} each beside {used:?}");
             // Some instances end and leave gaps.
             for (_, row) in (0..).zip(state.live(&registered.key)).filter(|(at, _)| endings >> at & 1 == 1) {
-                state.edit(row.id, |row| row.client_status = crate::model::AllocClientStatus::Complete);
+                state.edit(row.id, |row| row.client_status = pannier_model::AllocClientStatus::Complete);
             }
         }
     }

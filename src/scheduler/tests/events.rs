@@ -10,9 +10,9 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::*;
-use crate::model::policy::{Reconcile, UpdateStrategy};
-use crate::model::{AllocClientStatus, AllocId, Allocation, Deployment, DeploymentStatus, JobKey, JobRef, NodeStatus};
-use crate::scheduler::{StateView, failure, promotable, promotion, resumption};
+use crate::{StateView, failure, promotable, promotion, resumption};
+use pannier_model::policy::{Reconcile, UpdateStrategy};
+use pannier_model::{AllocClientStatus, AllocId, Allocation, Deployment, DeploymentStatus, JobKey, JobRef, NodeStatus};
 
 #[derive(Clone, Debug)]
 struct Shape {
@@ -193,7 +193,7 @@ impl World {
             Event::Promote => promotable(&self.state, &deployment, None).ok().map(|groups| promotion(&deployment, groups)),
             Event::Pause => {
                 let update = promotion(&deployment, vec![]);
-                Some(crate::model::plan::DeploymentUpdate { status: DeploymentStatus::Paused, ..update })
+                Some(pannier_model::plan::DeploymentUpdate { status: DeploymentStatus::Paused, ..update })
             }
             Event::Resume => Some(resumption(&deployment)),
             _ => Some(failure(&self.state, &deployment, "by hand")),

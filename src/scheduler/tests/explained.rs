@@ -1,8 +1,8 @@
 //! The explanations that users get for jobs that wait and for jobs that run.
 
 use super::*;
-use crate::model::{Affinity, DeviceAsk, Eligibility, JobKey, JobType, MebiBytes, MegaHertz, NodeStatus, Operand, Spread};
-use crate::scheduler::testing::{constraint, node, offer, port, volume};
+use crate::testing::{constraint, node, offer, port, volume};
+use pannier_model::{Affinity, DeviceAsk, Eligibility, JobKey, JobType, MebiBytes, MegaHertz, NodeStatus, Operand, Spread};
 
 /// Nodes 1 and 2 of class `big` (8,192 MiB), node 3 without a class.
 fn fleet() -> FakeState {
@@ -23,13 +23,13 @@ fn asking(memory: u64, count: u32) -> Job {
 /// What is missing, as `class xN: what`, and the suggested changes.
 fn told(state: &mut FakeState, wanted: Job) -> (Vec<String>, Vec<String>) {
     let registered = state.register(wanted);
-    let explanation = crate::scheduler::explain(state, &registered.key, NOW).unwrap();
+    let explanation = crate::explain(state, &registered.key, NOW).unwrap();
     let Some(failed) = &explanation.groups[0].failed else { return (vec![], vec![]) };
     // The blocked evaluation and a dry run report the same.
     let plan = plan_for(state, &registered);
     let blocked = plan.evaluations.iter().find(|evaluation| evaluation.status == EvalStatus::Blocked).unwrap();
     assert_eq!((&blocked.failed_groups["web"].missing, &blocked.failed_groups["web"].changes), (&failed.missing, &failed.changes));
-    let run = crate::scheduler::dry_run(state, &registered, NOW);
+    let run = crate::dry_run(state, &registered, NOW);
     assert_eq!(run.failed["web"].changes, failed.changes);
     let missing = failed.missing.iter().map(|line| format!("{} x{}: {}", line.class, line.nodes, line.what)).collect();
     (missing, failed.changes.iter().map(ToString::to_string).collect())
@@ -212,7 +212,7 @@ fn one_thing_that_is_missing_is_named_and_two_are_no_advice() {
 
 /// The reasons for the nodes of a job's instances, by index and node.
 fn reasons(state: &FakeState, job: &Job) -> Vec<String> {
-    let explanation = crate::scheduler::explain(state, &job.key, NOW).unwrap();
+    let explanation = crate::explain(state, &job.key, NOW).unwrap();
     let group = &explanation.groups[0];
     assert!(group.queued == 0 && group.failed.is_none());
     let mut rows = group.allocations.clone();
@@ -258,7 +258,7 @@ fn the_terms_of_a_score_have_nomads_names() {
     run(&mut state, &registered);
     let failed = state.live(&registered.key)[0].clone();
     state.edit(failed.id, |row| {
-        row.client_status = crate::model::AllocClientStatus::Failed;
+        row.client_status = pannier_model::AllocClientStatus::Failed;
         row.desired_transition.force_reschedule = true;
     });
     let plan = run(&mut state, &registered);
@@ -285,7 +285,7 @@ fn each_of_many_knows_where_it_failed_before() {
     run(&mut state, &registered);
     for failed in state.live(&registered.key) {
         state.edit(failed.id, |row| {
-            row.client_status = crate::model::AllocClientStatus::Failed;
+            row.client_status = pannier_model::AllocClientStatus::Failed;
             row.desired_transition.force_reschedule = true;
         });
     }
@@ -304,7 +304,7 @@ fn each_of_many_knows_where_it_failed_before() {
 #[test]
 fn a_fleet_that_is_no_fleet_is_explained_too() {
     let state = fleet();
-    assert!(crate::scheduler::explain(&state, &JobKey::new("default", "unknown"), NOW).is_none());
+    assert!(crate::explain(&state, &JobKey::new("default", "unknown"), NOW).is_none());
     // An empty fleet, and a node without resources.
     let mut empty = FakeState::new(0);
     let (missing, changes) = told(&mut empty, asking(100, 1));

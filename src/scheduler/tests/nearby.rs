@@ -1,8 +1,8 @@
 //! Jobs that want to run near each other, or apart.
 
 use super::*;
-use crate::model::{Affinity, JobKey, NodeId, Operand};
-use crate::scheduler::testing::constraint;
+use crate::testing::constraint;
+use pannier_model::{Affinity, JobKey, NodeId, Operand};
 
 /// Six nodes: 1 and 2 in rack a, 3 and 4 in rack b, 5 and 6 in none. `cache` runs twice on node 1 and once on node 3.
 fn fleet() -> FakeState {
@@ -89,7 +89,7 @@ fn a_job_keeps_its_own_instances_apart() {
     ] {
         let mut state = fleet();
         let mut wanted = job("web", 30);
-        wanted.groups[0].tasks[0].resources.cpu = crate::model::MegaHertz(10);
+        wanted.groups[0].tasks[0].resources.cpu = pannier_model::MegaHertz(10);
         wanted.constraints.push(constraint(left, operand, right));
         let registered = state.register(wanted);
         assert_eq!(placed(&run(&mut state, &registered)), expected, "{left} {operand} {right}");
@@ -121,7 +121,7 @@ fn what_the_same_plan_places_counts_too() {
     let nodes = |plan: &Plan| plan.placements.iter().flat_map(|placement| &placement.runs).map(|run| run.node).collect::<Vec<_>>();
     assert_eq!(nodes(&scheduler.process(&state, std::slice::from_ref(&evaluation), 1, NOW)), [] as [NodeId; 0], "node 3 is full");
     let gone = state.live(&first.key)[0].clone();
-    state.edit(gone.id, |allocation| allocation.client_status = crate::model::AllocClientStatus::Complete);
+    state.edit(gone.id, |allocation| allocation.client_status = pannier_model::AllocClientStatus::Complete);
     scheduler.observe(&state, &Touched { nodes: vec![gone.node_id], allocations: vec![gone.id], everything: false });
     assert_eq!(nodes(&scheduler.process(&state, &[evaluation], 2, NOW)), [gone.node_id]);
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::model::scheduler_config::SchedulerAlgorithm;
-use crate::model::{Affinity, AllocId, AssignedPort, Job, MebiBytes, MegaHertz, Node, NodeId, Operand, Spread, SpreadTarget};
-use crate::scheduler::testing::{allocation, constraint, group, port};
+use crate::testing::{allocation, constraint, group, port};
+use pannier_model::scheduler_config::SchedulerAlgorithm;
+use pannier_model::{Affinity, AllocId, AssignedPort, Job, MebiBytes, MegaHertz, Node, NodeId, Operand, Spread, SpreadTarget};
 
 fn nodes_of(state: &FakeState, job: &Job) -> Vec<u128> {
     state.live(&job.key).iter().map(|allocation| allocation.node_id.0).collect()
@@ -26,7 +26,7 @@ fn constraints_choose_and_explain() {
     run(&mut state, &registered);
     assert_eq!(nodes_of(&state, &registered), [3, 3]);
 
-    wanted.key = crate::model::JobKey::new("default", "nowhere");
+    wanted.key = pannier_model::JobKey::new("default", "nowhere");
     wanted.groups[0].constraints.push(constraint("${node.unique.name}", "=", "node-1"));
     let nowhere = state.register(wanted);
     let plan = run(&mut state, &nowhere);
@@ -56,8 +56,8 @@ fn pools_datacenters_and_drivers_bound_the_choice() {
 #[test]
 fn nodes_that_may_take_nothing_are_left_alone() {
     let mut state = FakeState::new(3);
-    state.edit_node(1, |node| node.eligibility = crate::model::Eligibility::Ineligible);
-    state.edit_node(2, |node| node.status = crate::model::NodeStatus::Initializing);
+    state.edit_node(1, |node| node.eligibility = pannier_model::Eligibility::Ineligible);
+    state.edit_node(2, |node| node.status = pannier_model::NodeStatus::Initializing);
     let registered = state.register(job("j", 9));
     assert_eq!(placed(&run(&mut state, &registered)), 8);
     assert_eq!(nodes_of(&state, &registered).into_iter().collect::<BTreeSet<_>>(), BTreeSet::from([3]));
@@ -103,7 +103,7 @@ fn instances_that_a_new_condition_speaks_against_move() {
         let before = state.register(job("j", 3));
         run(&mut state, &before);
         for id in 2..=3 {
-            state.set_node(crate::scheduler::testing::node(id));
+            state.set_node(crate::testing::node(id));
             state.edit_node(id, |node| drop(node.meta.insert("rack".into(), format!("r{id}").into())));
         }
         let mut after = Job::clone(&before);
@@ -129,7 +129,7 @@ fn instances_that_must_move_stay_while_there_is_nowhere_to_go() {
     let plan = run(&mut state, &after);
     assert_eq!((plan.stops.len(), placed(&plan), state.live(&after.key).len()), (0, 0, 3));
     assert_eq!(blocked(&state)[0].queued["web"], 2);
-    state.set_node(crate::scheduler::testing::node(2));
+    state.set_node(crate::testing::node(2));
     let plan = run(&mut state, &after);
     assert_eq!((plan.stops.len(), placed(&plan)), (1, 1), "one of them finds a place");
 }
@@ -245,7 +245,7 @@ fn what_is_stopped_holds_its_room_until_it_has_ended() {
     let first = state.register(job("first", 8));
     run(&mut state, &first);
     let ids: Vec<AllocId> = state.allocations.keys().copied().collect();
-    state.edit(ids[0], |allocation| allocation.desired_status = crate::model::AllocDesiredStatus::Stop);
+    state.edit(ids[0], |allocation| allocation.desired_status = pannier_model::AllocDesiredStatus::Stop);
     let stopped = state.register(Job { stop: true, ..(*first).clone() });
     let plan = plan_for(&mut state, &stopped);
     state.apply(&plan);
@@ -290,7 +290,7 @@ fn shared_ports_may_meet_and_others_may_not() {
     wanted.groups[0].networks[0].ports[0].ignore_collision = true;
     let shared = state.register(wanted.clone());
     assert_eq!(placed(&run(&mut state, &shared)), 3);
-    wanted.key = crate::model::JobKey::new("default", "alone");
+    wanted.key = pannier_model::JobKey::new("default", "alone");
     wanted.groups[0].networks[0].ports[0].ignore_collision = false;
     let alone = state.register(wanted);
     assert_eq!(placed(&run(&mut state, &alone)), 0);
@@ -315,7 +315,7 @@ fn a_pool_is_packed_or_spread_as_it_says() {
     (3..=4).for_each(|id| state.edit_node(id, |node| node.pool = "wide".into()));
     state.algorithms.insert("wide".into(), SchedulerAlgorithm::Spread);
     for (pool, nodes) in [("default", 1), ("wide", 2)] {
-        let wanted = Job { node_pool: pool.into(), job_type: crate::model::JobType::Batch, ..job(pool, 2) };
+        let wanted = Job { node_pool: pool.into(), job_type: pannier_model::JobType::Batch, ..job(pool, 2) };
         let registered = state.register(wanted);
         run(&mut state, &registered);
         assert_eq!(nodes_of(&state, &registered).into_iter().collect::<BTreeSet<_>>().len(), nodes, "{pool}");
@@ -324,7 +324,7 @@ fn a_pool_is_packed_or_spread_as_it_says() {
 
 #[test]
 fn cores_lie_on_one_numa_node_where_that_is_asked() {
-    use crate::model::{NumaAffinity, NumaAsk, NumaNode};
+    use pannier_model::{NumaAffinity, NumaAsk, NumaNode};
     // Each case: cores and affinity of an instance, and the number of instances; then the cores that
     // they get, or the dimension that is short.
     for (cores, affinity, count, expected) in [

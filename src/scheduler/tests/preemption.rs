@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use super::*;
-use crate::model::fit::Usage;
-use crate::model::plan::MIN_PRIORITY_GAP;
-use crate::model::policy::{HealthCheck, MigrateStrategy};
-use crate::model::{
+use crate::testing::{allocation, constraint, node, port};
+use pannier_model::fit::Usage;
+use pannier_model::plan::MIN_PRIORITY_GAP;
+use pannier_model::policy::{HealthCheck, MigrateStrategy};
+use pannier_model::{
     AllocDesiredStatus, AllocId, AssignedDevice, AssignedPort, DeviceAsk, DeviceGroup, DeviceInstance, DeviceShare, JobType, MebiBytes,
     MegaHertz, NodeId,
 };
-use crate::scheduler::testing::{allocation, constraint, node, port};
 
 /// Nodes of 4,000 MHz. Every type of job may preempt.
 fn state(nodes: u128) -> FakeState {
@@ -34,7 +34,7 @@ fn resident_with(
     node: u128,
     priority: u8,
     cpu: u64,
-    edit: impl FnOnce(&mut Job, &mut crate::model::Allocation),
+    edit: impl FnOnce(&mut Job, &mut pannier_model::Allocation),
 ) -> AllocId {
     let mut job = Job { priority, ..job(name, 1) };
     job.groups[0].tasks[0].resources.cpu = MegaHertz(cpu);
@@ -91,7 +91,7 @@ fn only_as_configured_and_only_for_jobs_that_matter_less() {
         resident(&mut state, "low", 1, priority, 3000);
         assert_eq!(losers(&mut state, Job { job_type, ..important("high", 1, 2000) }), expected, "{name}");
     }
-    let defaults = crate::model::scheduler_config::SchedulerConfig::default();
+    let defaults = pannier_model::scheduler_config::SchedulerConfig::default();
     let by_default: Vec<_> = [JobType::Service, JobType::Batch, JobType::System, JobType::SysBatch]
         .into_iter()
         .filter(|kind| defaults.preempts(*kind))
@@ -245,7 +245,7 @@ fn the_evicted_hand_their_room_over_and_their_jobs_look_again() {
     assert_eq!(state.live(&high.key).iter().flat_map(|a| a.history.preempted.clone()).collect::<Vec<_>>(), [victim]);
 
     // Its job finds no other place, and evicts nothing in turn.
-    let low = Arc::clone(&state.jobs[&crate::model::JobKey::new("default", "low")]);
+    let low = Arc::clone(&state.jobs[&pannier_model::JobKey::new("default", "low")]);
     let plan = plan_for(&mut state, &low);
     assert_eq!((placed(&plan), evicted(&plan).len()), (0, 0));
     // With `distinct_hosts` only one of the two instances can be placed, and only one allocation leaves for it.
@@ -295,7 +295,7 @@ fn a_dry_run_names_who_would_leave() {
     let mut state = state(2);
     let victim = resident(&mut state, "low", 1, 20, 4000);
     resident(&mut state, "untouchable", 2, 75, 4000);
-    let run = crate::scheduler::dry_run(&state, &important("high", 1, 2000), NOW);
+    let run = crate::dry_run(&state, &important("high", 1, 2000), NOW);
     assert_eq!(run.evicted, [victim]);
     assert_eq!((run.groups["web"].place, run.groups["web"].preemptions), (1, 1));
 }
@@ -358,7 +358,7 @@ proptest! {
                 prop_assert!(room(node.id, &gone).try_add(node, row).is_ok(), "capacity");
                 for spared in &gone {
                     let fewer: BTreeSet<_> = gone.iter().filter(|id| *id != spared).copied().collect();
-                    let ask_alone = crate::model::Allocation { cores: Default::default(), ..(**row).clone() };
+                    let ask_alone = pannier_model::Allocation { cores: Default::default(), ..(**row).clone() };
                     let mut usage = room(node.id, &fewer);
                     let free_cores = 4 - usage.cores.len();
                     let fits = usage.try_add(node, &ask_alone).is_ok() && free_cores >= usize::from(cores);

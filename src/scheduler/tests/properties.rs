@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::model::fit::Usage;
-use crate::model::{
+use crate::testing::{constraint, node, port};
+use pannier_model::fit::Usage;
+use pannier_model::{
     AllocClientStatus, Ask, DeviceAsk, DeviceGroup, DeviceInstance, DeviceShare, EphemeralDisk, JobType, MebiBytes, MegaHertz, NodeStatus,
     Operand, Spread,
 };
-use crate::scheduler::testing::{constraint, node, port};
 
 /// A cluster and jobs, so small that ports collide and resources run out all the time.
 #[derive(Clone, Debug)]
@@ -254,7 +254,7 @@ fn process_all_again(state: &FakeState, plan: &Plan) -> Plan {
 }
 
 /// The documented formula, implemented independently.
-fn score(node: &crate::model::Node, ask: Ask, held: u32, count: u32) -> Option<f64> {
+fn score(node: &pannier_model::Node, ask: Ask, held: u32, count: u32) -> Option<f64> {
     let after = |total: u64, each: u64| total.checked_sub(each * u64::from(held + 1)).map(|free| free as f64 / total as f64);
     let cpu = after(node.resources.cpu.0, ask.cpu.0)?;
     let memory = after(node.resources.memory.0, ask.memory.0)?;

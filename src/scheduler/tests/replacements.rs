@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::*;
-use crate::model::policy::ReschedulePolicy;
-use crate::model::{AllocClientStatus, AllocDesiredStatus, AllocId, JobType, NodeId, NodeStatus};
+use pannier_model::policy::ReschedulePolicy;
+use pannier_model::{AllocClientStatus, AllocDesiredStatus, AllocId, JobType, NodeId, NodeStatus};
 
 #[test]
 fn allocations_of_a_lost_node_move() {
@@ -27,7 +27,7 @@ fn drained_allocations_migrate_when_they_are_told() {
     let registered = state.register(job("j", 1));
     run(&mut state, &registered);
     let old = first(&state, &registered);
-    state.edit_node(old.node_id.0, |node| node.eligibility = crate::model::Eligibility::Ineligible);
+    state.edit_node(old.node_id.0, |node| node.eligibility = pannier_model::Eligibility::Ineligible);
     assert!(run(&mut state, &registered).stops.is_empty());
     state.edit(old.id, |allocation| allocation.desired_transition.migrate = true);
     let plan = run(&mut state, &registered);
@@ -134,7 +134,7 @@ fn finished_batch_work_is_not_done_again_until_it_changes() {
 #[test]
 fn what_was_done_before_counts_as_long_as_it_is_the_newest_word() {
     let batch = |count: u32| Job { job_type: JobType::Batch, ..job("j", count) };
-    let finish = |state: &mut FakeState, key: &crate::model::JobKey| {
+    let finish = |state: &mut FakeState, key: &pannier_model::JobKey| {
         for row in state.live(key) {
             state.edit(row.id, |row| row.client_status = AllocClientStatus::Complete);
         }
@@ -274,14 +274,14 @@ fn sticky_disks_pull_a_replacement_to_its_old_node() {
         let mut state = FakeState::new(2);
         let mut wanted = job("j", 1);
         wanted.groups[0].ephemeral_disk.sticky = sticky;
-        wanted.groups[0].tasks[0].resources.memory = crate::model::MebiBytes(3000);
+        wanted.groups[0].tasks[0].resources.memory = pannier_model::MebiBytes(3000);
         let registered = state.register(wanted);
         run(&mut state, &registered);
         assert_eq!(first(&state, &registered).node_id, NodeId(1));
         // Another job makes the second node the better one to pack.
         let mut other = job("other", 1);
-        other.groups[0].tasks[0].resources.memory = crate::model::MebiBytes(5000);
-        other.constraints.push(crate::scheduler::testing::constraint("${node.unique.name}", "=", "node-2"));
+        other.groups[0].tasks[0].resources.memory = pannier_model::MebiBytes(5000);
+        other.constraints.push(crate::testing::constraint("${node.unique.name}", "=", "node-2"));
         let other = state.register(other);
         run(&mut state, &other);
         let changed = state.register(with_env(&registered, "2"));

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::*;
-use crate::model::policy::{ReschedulePolicy, UpdateStrategy};
-use crate::model::{AllocClientStatus, JobType, NodeId, NodeStatus};
-use crate::scheduler::dry_run;
-use crate::scheduler::testing::node;
+use crate::dry_run;
+use crate::testing::node;
+use pannier_model::policy::{ReschedulePolicy, UpdateStrategy};
+use pannier_model::{AllocClientStatus, JobType, NodeId, NodeStatus};
 
 fn with_max_parallel(mut job: Job, max_parallel: u32) -> Job {
     job.groups[0].update = Some(UpdateStrategy { max_parallel, ..UpdateStrategy::default() });
@@ -61,7 +61,7 @@ fn a_constraint_that_the_node_no_longer_meets_replaces() {
     run(&mut state, &registered);
     let old = first(&state, &registered).node_id;
     let mut picky = (*registered).clone();
-    picky.constraints.push(crate::scheduler::testing::constraint("${node.unique.id}", "!=", &old.to_string()));
+    picky.constraints.push(crate::testing::constraint("${node.unique.id}", "!=", &old.to_string()));
     let picky = state.register(picky);
     run(&mut state, &picky);
     assert_ne!(first(&state, &picky).node_id, old);
@@ -172,7 +172,7 @@ fn an_update_that_fits_nowhere_leaves_the_old_running() {
     let registered = state.register(job("j", 2));
     run(&mut state, &registered);
     let mut huge = (*registered).clone();
-    huge.groups[0].tasks[0].resources.memory = crate::model::MebiBytes(1_000_000);
+    huge.groups[0].tasks[0].resources.memory = pannier_model::MebiBytes(1_000_000);
     let huge = state.register(huge);
     let plan = run(&mut state, &huge);
     assert!(plan.stops.is_empty());
@@ -183,7 +183,7 @@ fn an_update_that_fits_nowhere_leaves_the_old_running() {
 fn removed_groups_go() {
     let mut state = FakeState::new(2);
     let mut two = job("j", 1);
-    two.groups.push(crate::scheduler::testing::group("side", 2));
+    two.groups.push(crate::testing::group("side", 2));
     let two = state.register(two);
     run(&mut state, &two);
     let one = state.register(job("j", 1));
@@ -196,7 +196,7 @@ fn system_jobs_run_once_on_every_node_that_fits() {
     let mut state = FakeState::new(3);
     state.edit_node(3, |node| drop(node.meta.insert("edge".into(), "yes".into())));
     let mut wanted = Job { job_type: JobType::System, ..job("j", 1) };
-    wanted.constraints.push(crate::scheduler::testing::constraint("${meta.edge}", "is_not_set", ""));
+    wanted.constraints.push(crate::testing::constraint("${meta.edge}", "is_not_set", ""));
     let registered = state.register(wanted);
     assert_eq!(placed(&run(&mut state, &registered)), 2);
     assert!(blocked(&state).is_empty(), "a node that may not have it is not waited for");

@@ -7,11 +7,13 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::*;
-use crate::model::fit::Usage;
-use crate::model::policy::{ReschedulePolicy, RestartPolicy};
-use crate::model::scheduler_config::SchedulerConfig;
-use crate::model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, Eligibility, JobType, MegaHertz, Node, NodeId, NodeStatus};
-use crate::scheduler::testing::node;
+use crate::testing::node;
+use pannier_model::fit::Usage;
+use pannier_model::policy::{ReschedulePolicy, RestartPolicy};
+use pannier_model::scheduler_config::SchedulerConfig;
+use pannier_model::{
+    AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, Eligibility, JobType, MegaHertz, Node, NodeId, NodeStatus,
+};
 
 const TYPES: [JobType; 4] = [JobType::Service, JobType::Batch, JobType::System, JobType::SysBatch];
 const NODES: u128 = 5;

@@ -1,9 +1,9 @@
 //! Host volumes restrict where instances may run.
 
 use super::*;
-use crate::model::group::VolumeRequest;
-use crate::model::{JobType, MegaHertz};
-use crate::scheduler::testing::{offer, volume};
+use crate::testing::{offer, volume};
+use pannier_model::group::VolumeRequest;
+use pannier_model::{JobType, MegaHertz};
 
 /// Node 1 has `data`, node 2 has `data` read-only, node 3 has `logs` and `data`, node 4 has nothing. Nodes 1
 /// to 3 have one of `db[0]` to `db[2]` each.
@@ -73,7 +73,7 @@ fn an_instance_waits_for_its_own_volume_and_no_other() {
     let mut state = fleet();
     let registered = state.register(asking(2, &[VolumeRequest { per_alloc: true, ..volume("db") }]));
     run(&mut state, &registered);
-    state.edit_node(1, |node| node.status = crate::model::NodeStatus::Down);
+    state.edit_node(1, |node| node.status = pannier_model::NodeStatus::Down);
     run(&mut state, &registered);
     assert_eq!(places(&state, &registered), [(1, 2)]);
     state.edit_node(4, |node| offer(node, "db[0]", false));
@@ -85,7 +85,7 @@ fn an_instance_waits_for_its_own_volume_and_no_other() {
 fn updates_go_at_their_pace_though_each_instance_has_its_own() {
     let mut state = fleet();
     let mut wanted = asking(2, &[VolumeRequest { per_alloc: true, ..volume("db") }]);
-    wanted.groups[0].update = Some(crate::model::policy::UpdateStrategy { max_parallel: 1, ..Default::default() });
+    wanted.groups[0].update = Some(pannier_model::policy::UpdateStrategy { max_parallel: 1, ..Default::default() });
     let registered = state.register(wanted.clone());
     run(&mut state, &registered);
     wanted.groups[0].tasks[0].env.insert("VERSION".into(), "2".into());

@@ -1,10 +1,10 @@
 //! Which allocations leave a draining node, and when.
 
 use super::*;
-use crate::model::allocation::DeploymentHealth;
-use crate::model::endpoint::ServiceInstance;
-use crate::model::node::DrainStrategy;
-use crate::model::{AllocationUpdate, Plan, TaskState, fixtures};
+use pannier_model::allocation::DeploymentHealth;
+use pannier_model::endpoint::ServiceInstance;
+use pannier_model::node::DrainStrategy;
+use pannier_model::{AllocationUpdate, Plan, TaskState, fixtures};
 
 /// Seconds since the epoch.
 const fn at(seconds: i64) -> Timestamp {

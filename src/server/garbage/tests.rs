@@ -4,11 +4,11 @@ use super::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::model::{
+use pannier_model::{
     AllocClientStatus, AllocId, Deployment, DeploymentId, DeploymentStatus, EvalId, EvalStatus, EvalTrigger, Evaluation, Job, JobKey,
     JobType, NodeId, Plan, fixtures,
 };
-use crate::state::Command;
+use pannier_state::Command;
 
 const NOW: Timestamp = hours(1_000);
 

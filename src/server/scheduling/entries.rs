@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::plan::{Placement, PlacementMetrics, Run};
-use crate::model::{EvalTrigger, JobKey, Plan};
+use pannier_model::plan::{Placement, PlacementMetrics, Run};
+use pannier_model::{EvalTrigger, JobKey, Plan};
 
 /// Limits for entries and decisions.
 #[derive(Clone, Copy, Debug)]
@@ -109,7 +109,7 @@ struct PlanSplitter {
     load: Load,
     limits: Limits,
     next_ordinal: u64,
-    pattern: (crate::util::clock::Timestamp, u128),
+    pattern: (pannier_util::clock::Timestamp, u128),
 }
 
 impl PlanSplitter {
@@ -255,8 +255,8 @@ fn metrics_bytes(metrics: &PlacementMetrics) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::plan::Stop;
-    use crate::model::{AllocDesiredStatus, AllocId, AssignedPort, JobType, NodeId, fixtures};
+    use pannier_model::plan::Stop;
+    use pannier_model::{AllocDesiredStatus, AllocId, AssignedPort, JobType, NodeId, fixtures};
 
     fn small(id: &str, instances: u32, first_ordinal: u64) -> (JobKey, Plan) {
         let job = fixtures::job(id, JobType::Batch, instances);

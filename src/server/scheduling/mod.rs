@@ -23,14 +23,14 @@ use tracing::{debug, warn};
 use self::entries::Limits;
 use self::plan_pipeline::{PlanPipeline, Proposal, Step};
 use super::Server;
-use crate::raft::ProposeError;
-use crate::state::command::Request;
-use crate::state::store::Publication;
-use crate::state::{Command, Reply, State};
-use crate::util::backoff::Backoff;
-use crate::util::blocking;
-use crate::util::clock::Timestamp;
-use crate::util::random::random_u128;
+use pannier_raft::ProposeError;
+use pannier_state::command::Request;
+use pannier_state::store::Publication;
+use pannier_state::{Command, Reply, State};
+use pannier_util::backoff::Backoff;
+use pannier_util::blocking;
+use pannier_util::clock::Timestamp;
+use pannier_util::random::random_u128;
 
 type Outcome = (u128, Result<Reply, ProposeError>);
 

@@ -4,13 +4,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::model::{EvalId, EvalStatus, Evaluation, JobKey, NodeId, neighbours};
-use crate::scheduler::{Scheduler, Touched};
-use crate::server::View;
-use crate::state::changes::AllocationChange;
-use crate::state::store::Publication;
-use crate::state::{Change, State};
-use crate::util::clock::Timestamp;
+use crate::View;
+use pannier_model::{EvalId, EvalStatus, Evaluation, JobKey, NodeId, neighbours};
+use pannier_scheduler::{Scheduler, Touched};
+use pannier_state::changes::AllocationChange;
+use pannier_state::store::Publication;
+use pannier_state::{Change, State};
+use pannier_util::clock::Timestamp;
 
 /// Due, waiting and blocked evaluations, and the changes that may help the blocked ones.
 #[derive(Default)]

@@ -12,13 +12,13 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::entries::{self, Entry, Limits};
 use super::pending::Pending;
-use crate::model::{EvalStatus, Evaluation, JobKey, Plan, neighbours};
-use crate::scheduler::Scheduler;
-use crate::server::View;
-use crate::state::State;
-use crate::state::store::Publication;
-use crate::util::clock::Timestamp;
-use crate::util::random::derive_u128;
+use crate::View;
+use pannier_model::{EvalStatus, Evaluation, JobKey, Plan, neighbours};
+use pannier_scheduler::Scheduler;
+use pannier_state::State;
+use pannier_state::store::Publication;
+use pannier_util::clock::Timestamp;
+use pannier_util::random::derive_u128;
 
 /// How many entries may be in flight at once: one that is written, one that is applied, and one to follow.
 const DEPTH: usize = 3;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use super::super::changes::AllocationChange;
 use super::super::command::Rejection;
 use super::Transaction;
-use crate::model::allocation::DesiredTransition;
-use crate::model::{AllocClientStatus, AllocId, Allocation, AllocationUpdate, JobKey};
-use crate::util::clock::Timestamp;
+use pannier_model::allocation::DesiredTransition;
+use pannier_model::{AllocClientStatus, AllocId, Allocation, AllocationUpdate, JobKey};
+use pannier_util::clock::Timestamp;
 
 impl Transaction<'_> {
     /// Updates for unknown allocations are dropped: these were garbage-collected meanwhile.

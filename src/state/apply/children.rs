@@ -2,8 +2,8 @@
 
 use super::super::command::{Child, Rejection};
 use super::Transaction;
-use crate::model::{Job, JobKey, Text};
-use crate::util::clock::Timestamp;
+use pannier_model::{Job, JobKey, Text};
+use pannier_util::clock::Timestamp;
 
 impl Transaction<'_> {
     /// Handles a scheduled launch at most once. An earlier leader may have handled it already. The check does not depend on the leaders'
@@ -66,7 +66,7 @@ impl Transaction<'_> {
             self.state.children.insert((parent, job.key.clone()));
         }
         // Parameterized jobs are included, although they are not launched themselves: the first release records them, and launches them.
-        fn table(job: &Job) -> Option<&crate::model::job::Periodic> {
+        fn table(job: &Job) -> Option<&pannier_model::job::Periodic> {
             job.periodic.as_ref().filter(|_| !job.stop)
         }
         match table(job) {

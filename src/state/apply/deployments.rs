@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::super::changes::AllocationChange;
 use super::super::command::Rejection;
 use super::{Change, Transaction};
-use crate::model::allocation::DeploymentHealth;
-use crate::model::plan::DeploymentUpdate;
-use crate::model::{AllocId, Allocation, Deployment, DeploymentId, DeploymentStatus, Job};
-use crate::util::clock::Timestamp;
+use pannier_model::allocation::DeploymentHealth;
+use pannier_model::plan::DeploymentUpdate;
+use pannier_model::{AllocId, Allocation, Deployment, DeploymentId, DeploymentStatus, Job};
+use pannier_util::clock::Timestamp;
 
 impl Transaction<'_> {
     /// The deployment as this command has changed it so far. [`Self::settle_deployments`] writes it once, even if the
@@ -129,7 +129,7 @@ impl Transaction<'_> {
     }
 
     /// Registers an older specification as the newest version, unless the job has changed since that deployment.
-    fn revert_job(&mut self, deployed: &crate::model::JobRef, index: u64, at: Timestamp) -> Result<(), Rejection> {
+    fn revert_job(&mut self, deployed: &pannier_model::JobRef, index: u64, at: Timestamp) -> Result<(), Rejection> {
         let is_current = self.state.jobs.get(&deployed.key).is_some_and(|job| job.reference() == *deployed && !job.stop);
         let Some(older) = self.state.specifications.get(&(deployed.key.clone(), index)).cloned() else { return Ok(()) };
         if !is_current {

@@ -1,7 +1,7 @@
 //! Evaluations that are written together with the change that caused them.
 
 use super::Transaction;
-use crate::model::{EvalStatus, Evaluation};
+use pannier_model::{EvalStatus, Evaluation};
 
 impl Transaction<'_> {
     /// Inserts or replaces evaluations. A pending one records the job's current specification.

@@ -3,7 +3,7 @@
 use super::super::changes::AllocationChange;
 use super::super::command::Collected;
 use super::{Change, Transaction};
-use crate::model::NodeStatus;
+use pannier_model::NodeStatus;
 
 impl Transaction<'_> {
     pub(super) fn collect_garbage(&mut self, collected: &Collected) {
@@ -37,7 +37,7 @@ impl Transaction<'_> {
             self.changes.push(Change::Deployment { before: Some(row), after: None });
         }
         for key in &collected.jobs {
-            let is_over = self.state.jobs.get(key).is_some_and(|job| job.status == crate::model::JobStatus::Dead);
+            let is_over = self.state.jobs.get(key).is_some_and(|job| job.status == pannier_model::JobStatus::Dead);
             if is_over && self.state.allocations_of_job(key).all(|row| !row.occupies()) {
                 self.remove_job(key);
             }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use super::super::command::{IndexFound, Rejection};
 use super::super::tables::Submission;
 use super::{Change, Transaction};
-use crate::model::scaling::{self, ScalingEvent, ScalingEvents};
-use crate::model::{Job, JobKey, JobStatus, Text};
-use crate::util::clock::Timestamp;
+use pannier_model::scaling::{self, ScalingEvent, ScalingEvents};
+use pannier_model::{Job, JobKey, JobStatus, Text};
+use pannier_util::clock::Timestamp;
 
 /// Versions that are kept per job, in addition to those that allocations still run (Nomad's `job_tracked_versions`).
 const TRACKED_VERSIONS: usize = 6;

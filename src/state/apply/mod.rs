@@ -26,9 +26,9 @@ use super::command::{Command, Rejection, Reply, Request};
 use super::job_status;
 use super::tables::{State, Table};
 use super::{Change, Changes};
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::signing_key::SigningKey;
-use crate::model::{Allocation, Deployment, DeploymentId, Eligibility, Evaluation, Job, JobKey, Node};
+use pannier_model::autopilot::AutopilotConfig;
+use pannier_model::signing_key::SigningKey;
+use pannier_model::{Allocation, Deployment, DeploymentId, Eligibility, Evaluation, Job, JobKey, Node};
 
 /// How many requests are remembered for deduplication. At a thousand per second this covers half a
 /// minute, and every retry has come by then.
@@ -153,7 +153,7 @@ impl Transaction<'_> {
                 }
                 let create_index = self.state.scheduler_config.create_index;
                 self.state.scheduler_config =
-                    crate::model::scheduler_config::SchedulerConfig { create_index, modify_index: self.index, ..config.clone() };
+                    pannier_model::scheduler_config::SchedulerConfig { create_index, modify_index: self.index, ..config.clone() };
                 self.changes.push(Change::SchedulerConfig);
             }
             Command::SetJobStability { key, version, stable } => self.set_job_stability(key, *version, *stable)?,

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::{Change, Transaction};
-use crate::model::namespace::{DEFAULT, Namespace};
-use crate::model::{JobStatus, Text};
-use crate::state::Rejection;
+use crate::Rejection;
+use pannier_model::namespace::{DEFAULT, Namespace};
+use pannier_model::{JobStatus, Text};
 
 impl Transaction<'_> {
     pub(super) fn upsert_namespace(&mut self, namespace: &Namespace) {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::{Change, Transaction};
-use crate::model::node_pool::{BUILT_IN, NodePool};
-use crate::model::{JobStatus, Text};
-use crate::state::Rejection;
+use crate::Rejection;
+use pannier_model::node_pool::{BUILT_IN, NodePool};
+use pannier_model::{JobStatus, Text};
 
 impl Transaction<'_> {
     pub(super) fn upsert_node_pool(&mut self, pool: &NodePool) -> Result<(), Rejection> {

@@ -3,9 +3,9 @@
 use super::super::changes::AllocationChange;
 use super::super::command::Rejection;
 use super::{Change, Transaction};
-use crate::model::node::{NodeEvent, NodeEventKind};
-use crate::model::{AllocClientStatus, AllocDesiredStatus, Allocation, Eligibility, Node, NodeId, NodeStatus};
-use crate::util::clock::Timestamp;
+use pannier_model::node::{NodeEvent, NodeEventKind};
+use pannier_model::{AllocClientStatus, AllocDesiredStatus, Allocation, Eligibility, Node, NodeId, NodeStatus};
+use pannier_util::clock::Timestamp;
 
 impl Transaction<'_> {
     /// Keeps what the operator has set (eligibility, drain) when an agent registers its node again.

@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use super::super::changes::AllocationChange;
 use super::Transaction;
-use crate::model::compact::ThinVec;
-use crate::model::fit::Usage;
-use crate::model::plan::{InPlaceUpdate, MIN_PRIORITY_GAP, Run, Stop};
-use crate::model::{
+use pannier_model::compact::ThinVec;
+use pannier_model::fit::Usage;
+use pannier_model::plan::{InPlaceUpdate, MIN_PRIORITY_GAP, Run, Stop};
+use pannier_model::{
     AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, EvalId, EvalStatus, Evaluation, JobRef, Node, NodeId, NodeStatus, Plan,
     allocation::{Common, DeploymentHealth, History},
 };
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 impl Transaction<'_> {
     /// Returns how many placements were dropped. The plan of an `all_at_once` job contains no other job. It is applied completely or not

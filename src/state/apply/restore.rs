@@ -2,8 +2,8 @@
 
 use sha2::Digest as _;
 
-use crate::model::security::Digest;
-use crate::state::{Rejection, Reply, State, Table, snapshot};
+use crate::{Rejection, Reply, State, Table, snapshot};
+use pannier_model::security::Digest;
 
 impl State {
     /// Keeps what belongs to the running cluster and not to its contents: the security data, and the requests that were applied. Indexes

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use sha2::Digest as _;
 
 use super::Transaction;
-use crate::model::security::{ApiToken, Authority, SecurityChange};
-use crate::state::Rejection;
+use crate::Rejection;
+use pannier_model::security::{ApiToken, Authority, SecurityChange};
 
 impl Transaction<'_> {
     /// These changes are not in the change feed: certificates and tokens are checked against the current state.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::{Change, Transaction};
-use crate::model::signing_key::KeyId;
-use crate::model::variable::{LockId, RootKey, RootKeyChange, SealedItems, Variable, VariableChange, VariableKey, VariableLock};
-use crate::state::Rejection;
-use crate::util::clock::Timestamp;
+use crate::Rejection;
+use pannier_model::signing_key::KeyId;
+use pannier_model::variable::{LockId, RootKey, RootKeyChange, SealedItems, Variable, VariableChange, VariableKey, VariableLock};
+use pannier_util::clock::Timestamp;
 
 impl Transaction<'_> {
     pub(super) fn change_variable(&mut self, key: &VariableKey, change: &VariableChange, at: Timestamp) -> Result<(), Rejection> {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::Transaction;
-use crate::model::version_tag::VersionTag;
-use crate::model::{Job, JobKey, Text};
-use crate::state::Rejection;
+use crate::Rejection;
+use pannier_model::version_tag::VersionTag;
+use pannier_model::{Job, JobKey, Text};
 
 impl Transaction<'_> {
     pub(super) fn tag_version(&mut self, key: &JobKey, version: u64, tag: &VersionTag) -> Result<(), Rejection> {

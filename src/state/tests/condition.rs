@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::allocation::HealthReport;
-use crate::model::node::DrainStrategy;
-use crate::model::task_event::EventBody;
-use crate::model::{
+use crate::State;
+use crate::command::Command;
+use crate::condition::{JobCondition, JobHealth, ProblemKind};
+use pannier_model::allocation::HealthReport;
+use pannier_model::node::DrainStrategy;
+use pannier_model::task_event::EventBody;
+use pannier_model::{
     AllocClientStatus, AllocId, AllocationUpdate, Eligibility, EvalId, EvalStatus, EvalTrigger, Evaluation, JobType, NodeId, Plan,
     TaskEvent, TaskRunState, TaskState, fixtures,
 };
-use crate::state::State;
-use crate::state::command::Command;
-use crate::state::condition::{JobCondition, JobHealth, ProblemKind};
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 const SECOND: i64 = 1_000_000_000;
 

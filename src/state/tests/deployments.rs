@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{apply, must};
-use crate::model::allocation::HealthReport;
-use crate::model::plan::DeploymentUpdate;
-use crate::model::{
+use crate::{Change, Command, Rejection, State};
+use pannier_model::allocation::HealthReport;
+use pannier_model::plan::DeploymentUpdate;
+use pannier_model::{
     AllocClientStatus, AllocId, AllocationUpdate, Deployment, DeploymentGroup, DeploymentId, DeploymentStatus, Job, JobType, NodeId, Plan,
     fixtures,
 };
-use crate::state::{Change, Command, Rejection, State};
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 const ID: DeploymentId = DeploymentId(7);
 const DEADLINE: Duration = Duration::from_secs(600);
@@ -163,7 +163,7 @@ fn an_update_in_place_is_judged_anew() {
     let mut later = plan(&next, 1, false);
     later.placements.clear();
     later.new_deployments[0].id = DeploymentId(8);
-    let in_place = crate::model::plan::InPlaceUpdate {
+    let in_place = pannier_model::plan::InPlaceUpdate {
         alloc: ids[0],
         job: next.reference(),
         deployment: Some(DeploymentId(8)),

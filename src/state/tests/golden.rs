@@ -1,23 +1,21 @@
 //! Commands and snapshots must keep their bytes on disk, because every older log contains them. The bytes of each sample are kept in
 //! `tests/golden/`. A change that alters them needs a new version of [`Request`] or of a snapshot's rows and a migration, not new files.
 
+use crate::command::{Child, Collected, Command, Request};
+use crate::{State, snapshot};
+use pannier_model::allocation::DesiredTransition;
+use pannier_model::autopilot::AutopilotConfig;
+use pannier_model::namespace::Namespace;
+use pannier_model::node_pool::NodePool;
+use pannier_model::plan::DeploymentUpdate;
+use pannier_model::scheduler_config::SchedulerConfig;
+use pannier_model::security::{Identity, SecurityChange};
+use pannier_model::signing_key::{KeyId, Seed, SigningKey};
+use pannier_model::variable::{LockId, RootKey, RootKeyChange, SealedItems, VariableChange, VariableKey};
+use pannier_model::version_tag::VersionTag;
+use pannier_model::{AllocId, DeploymentId, DeploymentStatus, Eligibility, JobKey, JobType, NodeId, NodeStatus, fixtures};
+use pannier_util::clock::Timestamp;
 use std::sync::Arc;
-
-use crate::codec;
-use crate::model::allocation::DesiredTransition;
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::namespace::Namespace;
-use crate::model::node_pool::NodePool;
-use crate::model::plan::DeploymentUpdate;
-use crate::model::scheduler_config::SchedulerConfig;
-use crate::model::security::{Identity, SecurityChange};
-use crate::model::signing_key::{KeyId, Seed, SigningKey};
-use crate::model::variable::{LockId, RootKey, RootKeyChange, SealedItems, VariableChange, VariableKey};
-use crate::model::version_tag::VersionTag;
-use crate::model::{AllocId, DeploymentId, DeploymentStatus, Eligibility, JobKey, JobType, NodeId, NodeStatus, fixtures};
-use crate::state::command::{Child, Collected, Command, Request};
-use crate::state::{State, snapshot};
-use crate::util::clock::Timestamp;
 
 /// One sample of every variant, in the order of their tags.
 fn samples() -> Vec<(&'static str, Command)> {
@@ -157,8 +155,8 @@ fn samples() -> Vec<(&'static str, Command)> {
 fn commands_keep_their_bytes() {
     for (tag, (name, command)) in samples().into_iter().enumerate() {
         let request = Request { id: 11, command };
-        let bytes = codec::encode(&request).unwrap();
-        codec::assert_golden(name, &request, &bytes, codec::decode);
+        let bytes = pannier_codec::encode(&request).unwrap();
+        pannier_codec::assert_golden(name, &request, &bytes, pannier_codec::decode);
         // Envelope (7 bytes), the id's varint (1 byte), then the variant's tag.
         assert_eq!(usize::from(bytes[8]), tag, "{name}: variants are only ever appended");
     }
@@ -191,5 +189,5 @@ fn snapshots_keep_their_bytes() {
     let job = Arc::clone(state.jobs().next().unwrap());
     apply(&mut state, Command::ApplyPlan { plan: Box::new(fixtures::placing(&job, NodeId(1), 0, 3, 9)) });
     assert_eq!((state.nodes().count(), state.allocations().count()), (1, 3));
-    codec::assert_golden("snapshot", &state, &snapshot::encode(&state).unwrap(), snapshot::decode);
+    pannier_codec::assert_golden("snapshot", &state, &snapshot::encode(&state).unwrap(), snapshot::decode);
 }

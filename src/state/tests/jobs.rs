@@ -1,10 +1,10 @@
 use std::sync::Arc;
 
 use super::{apply, must};
-use crate::model::{EvalId, EvalTrigger, Evaluation, Job, JobKey, JobStatus, JobType, fixtures};
-use crate::state::command::IndexFound;
-use crate::state::{Change, Command, Rejection, State, Table, snapshot};
-use crate::util::clock::Timestamp;
+use crate::command::IndexFound;
+use crate::{Change, Command, Rejection, State, Table, snapshot};
+use pannier_model::{EvalId, EvalTrigger, Evaluation, Job, JobKey, JobStatus, JobType, fixtures};
+use pannier_util::clock::Timestamp;
 
 fn register(job: &Job, enforce_index: Option<u64>) -> Command {
     let evaluation = Evaluation::pending(EvalId(7), job.key.clone(), job.job_type, 50, EvalTrigger::JobRegister, Timestamp(1));
@@ -55,7 +55,7 @@ fn enforced_indexes_reject_without_a_trace() {
 fn a_retried_request_is_applied_once() {
     let mut state = State::default();
     let mut job = fixtures::job("a", JobType::Service, 1);
-    let request = |job: &Job| crate::state::command::Request { id: 99, command: register(job, None) };
+    let request = |job: &Job| crate::command::Request { id: 99, command: register(job, None) };
     let (first, _) = state.apply(1, &request(&job));
     job.groups[0].count = 4;
     let (second, changes) = state.apply(2, &request(&job));
@@ -102,9 +102,9 @@ fn scale(job: &Job, count: Option<u32>, enforce_index: Option<u64>) -> Command {
 #[test]
 fn scaling_events_of_all_groups_are_in_a_snapshot() {
     let mut state = State::default();
-    let mut events = crate::model::scaling::ScalingEvents::new();
+    let mut events = pannier_model::scaling::ScalingEvents::new();
     for group in ["a", "b", "c"] {
-        crate::model::scaling::add(&mut events, group.into(), fixtures::scaling_event(Some(2), 1));
+        pannier_model::scaling::add(&mut events, group.into(), fixtures::scaling_event(Some(2), 1));
     }
     state.scaling_events.insert(JobKey::new("default", "j"), Arc::new(events.clone()));
     let restored = snapshot::decode(&snapshot::encode(&state).unwrap()).unwrap();

@@ -1,11 +1,11 @@
 //! Namespaces, and names of versions.
 
 use super::*;
-use crate::model::namespace::Namespace;
-use crate::model::version_tag::VersionTag;
-use crate::model::{Job, JobKey, JobType, fixtures};
-use crate::state::Table;
-use crate::util::clock::Timestamp;
+use crate::Table;
+use pannier_model::namespace::Namespace;
+use pannier_model::version_tag::VersionTag;
+use pannier_model::{Job, JobKey, JobType, fixtures};
+use pannier_util::clock::Timestamp;
 
 #[test]
 fn a_namespace_goes_when_nothing_is_left_in_it() {
@@ -17,7 +17,7 @@ fn a_namespace_goes_when_nothing_is_left_in_it() {
     assert_eq!(apply(&mut state, delete("default")).unwrap_err(), Rejection::NamespaceBuiltIn);
     apply(&mut state, Command::UpsertNamespace { namespace: Box::new(Namespace { name: "team".into(), ..Namespace::default() }) }).unwrap();
     assert!(state.has_namespace("team") && state.table_index(Table::Namespaces) == state.index());
-    let again = crate::state::snapshot::decode(&crate::state::snapshot::encode(&state).unwrap()).unwrap();
+    let again = crate::snapshot::decode(&crate::snapshot::encode(&state).unwrap()).unwrap();
     assert!(again == state);
     let job = Job { key: JobKey::new("team", "web"), ..fixtures::job("web", JobType::Service, 1) };
     let job = state.register(job, Timestamp(1));
@@ -44,7 +44,7 @@ fn a_version_with_a_name_is_kept() {
     assert_eq!(state.tagged_version(&key, "golden").unwrap().version, 0);
     assert_eq!(state.job_versions(&key).len(), 7, "six, and the one with a name");
     assert_eq!(apply(&mut state, tag("golden", 9)).0.unwrap_err(), Rejection::VersionTagExists("golden".into()));
-    let again = crate::state::snapshot::decode(&crate::state::snapshot::encode(&state).unwrap()).unwrap();
+    let again = crate::snapshot::decode(&crate::snapshot::encode(&state).unwrap()).unwrap();
     assert!(again == state);
     state.must(Command::UntagJobVersion { key: key.clone(), name: "golden".into() });
     assert_eq!(state.job_versions(&key).len(), 6);

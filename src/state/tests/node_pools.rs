@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::model::node_pool::{NodePool, PoolScheduler};
-use crate::model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
-use crate::model::{Job, JobType, Node, NodeId, fixtures};
-use crate::state::Table;
-use crate::util::clock::Timestamp;
+use crate::Table;
+use pannier_model::node_pool::{NodePool, PoolScheduler};
+use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
+use pannier_model::{Job, JobType, Node, NodeId, fixtures};
+use pannier_util::clock::Timestamp;
 
 fn pool(name: &str, algorithm: Option<SchedulerAlgorithm>) -> NodePool {
     let scheduler = PoolScheduler { algorithm, memory_oversubscription: None };
@@ -39,7 +39,7 @@ fn pools_come_and_go() {
     assert!(!config.oversubscribes_memory_in(Some(row)));
     assert_eq!(config.algorithm_in(None), SchedulerAlgorithm::Binpack);
 
-    let again = crate::state::snapshot::decode(&crate::state::snapshot::encode(&state).unwrap()).unwrap();
+    let again = crate::snapshot::decode(&crate::snapshot::encode(&state).unwrap()).unwrap();
     assert_eq!(again.node_pool("gpu"), state.node_pool("gpu"));
 
     let node = Node { pool: "gpu".into(), ..fixtures::node(1) };

@@ -1,9 +1,9 @@
 //! The events of a node.
 
 use super::*;
-use crate::model::node::{NodeEvent, NodeEventKind};
-use crate::model::{Eligibility, Node, NodeId, NodeStatus, fixtures};
-use crate::util::clock::Timestamp;
+use pannier_model::node::{NodeEvent, NodeEventKind};
+use pannier_model::{Eligibility, Node, NodeId, NodeStatus, fixtures};
+use pannier_util::clock::Timestamp;
 
 #[test]
 fn the_latest_events_are_kept_and_only_those_of_real_changes() {
@@ -38,6 +38,6 @@ fn the_latest_events_are_kept_and_only_those_of_real_changes() {
     }
     assert_eq!(kinds(&state), [Eligible, Ineligible].repeat(5));
 
-    let again = crate::state::snapshot::decode(&crate::state::snapshot::encode(&state).unwrap()).unwrap();
+    let again = crate::snapshot::decode(&crate::snapshot::encode(&state).unwrap()).unwrap();
     assert_eq!(again.node(NodeId(1)), state.node(NodeId(1)));
 }

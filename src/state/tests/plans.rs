@@ -1,15 +1,15 @@
 use std::sync::Arc;
 
 use super::{apply, must};
-use crate::model::allocation::DesiredTransition;
-use crate::model::plan::{InPlaceUpdate, Stop};
-use crate::model::{
+use crate::command::Collected;
+use crate::{Command, Rejection, State, snapshot};
+use pannier_model::allocation::DesiredTransition;
+use pannier_model::plan::{InPlaceUpdate, Stop};
+use pannier_model::{
     AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, AllocationUpdate, EvalId, EvalStatus, Job, JobStatus, JobType, NodeId,
     Plan, fixtures,
 };
-use crate::state::command::Collected;
-use crate::state::{Command, Rejection, State, snapshot};
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// A state with node 1 and the job `a`, which asks for `count` instances.
 fn cluster(count: u32) -> (State, Arc<Job>) {

@@ -6,17 +6,17 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 
-use crate::model::fit::Usage;
-use crate::model::job::Periodic;
-use crate::model::plan::Stop;
-use crate::model::signing_key::{KeyId, Seed, SigningKey};
-use crate::model::{
+use crate::command::{Child, Collected, Command, Request};
+use crate::{State, snapshot};
+use pannier_model::fit::Usage;
+use pannier_model::job::Periodic;
+use pannier_model::plan::Stop;
+use pannier_model::signing_key::{KeyId, Seed, SigningKey};
+use pannier_model::{
     AllocClientStatus, AllocDesiredStatus, AllocId, AllocationUpdate, Eligibility, EvalId, EvalTrigger, Evaluation, Job, JobKey, JobType,
     NodeId, NodeStatus, Plan, fixtures,
 };
-use crate::state::command::{Child, Collected, Command, Request};
-use crate::state::{State, snapshot};
-use crate::util::clock::Timestamp;
+use pannier_util::clock::Timestamp;
 
 /// A step of a sequence. [`command`] turns its small ordinals into rows that exist at that time.
 #[derive(Clone, Debug)]

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use sha2::Digest as _;
 
-use crate::model::security::{Authority, ClusterSecurity, SecurityChange};
-use crate::model::{JobKey, JobType, NodeId, fixtures};
-use crate::state::command::Request;
-use crate::state::{Command, Rejection, Reply, State, Table, snapshot};
-use crate::util::clock::Timestamp;
+use crate::command::Request;
+use crate::{Command, Rejection, Reply, State, Table, snapshot};
+use pannier_model::security::{Authority, ClusterSecurity, SecurityChange};
+use pannier_model::{JobKey, JobType, NodeId, fixtures};
+use pannier_util::clock::Timestamp;
 
 fn apply(state: &mut State, id: u128, command: Command) -> Result<Reply, Rejection> {
     // Like the state machine: the log has no gaps.

@@ -1,10 +1,10 @@
 //! Which service instances are found.
 
-use crate::model::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
-use crate::model::{AllocClientStatus, AllocId, AllocationUpdate, JobType, NodeId, NodeStatus, fixtures};
-use crate::state::command::Command;
-use crate::state::{State, Table, snapshot};
-use crate::util::clock::Timestamp;
+use crate::command::Command;
+use crate::{State, Table, snapshot};
+use pannier_model::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
+use pannier_model::{AllocClientStatus, AllocId, AllocationUpdate, JobType, NodeId, NodeStatus, fixtures};
+use pannier_util::clock::Timestamp;
 
 const AT: Timestamp = Timestamp(7);
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::*;
-use crate::model::signing_key::KeyId;
-use crate::model::variable::{LockId, RootKey, RootKeyChange, SealedItems, VariableChange, VariableKey};
-use crate::state::Table;
-use crate::util::clock::Timestamp;
+use crate::Table;
+use pannier_model::signing_key::KeyId;
+use pannier_model::variable::{LockId, RootKey, RootKeyChange, SealedItems, VariableChange, VariableKey};
+use pannier_util::clock::Timestamp;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -104,6 +104,6 @@ fn keys_stay_as_long_as_they_are_needed() {
     keys(&mut state, remove(1)).unwrap();
     assert_eq!(keys(&mut state, remove(1)), Err(Rejection::RootKeyNotFound));
 
-    let restored = crate::state::snapshot::decode(&crate::state::snapshot::encode(&state).unwrap()).unwrap();
+    let restored = crate::snapshot::decode(&crate::snapshot::encode(&state).unwrap()).unwrap();
     assert!(restored == state);
 }

@@ -7,8 +7,8 @@ use super::Outcome;
 use super::time::format_time;
 use crate::answers::{Key, Node, Secret, ServiceInstance, ServiceName, Variable};
 use crate::format::json;
-use crate::util::clock::Timestamp;
 use crate::value::{Entries, MapKind, RecordKind, Value};
+use pannier_util::clock::Timestamp;
 
 macro_rules! kind {
     ($name:ident, $text:literal, [$($field:literal),*]) => {

@@ -7,8 +7,8 @@ use jiff::tz::TimeZone;
 use super::arguments::text;
 use super::{Arity, Function, Outcome};
 use crate::run::Run;
-use crate::util::clock::Timestamp;
 use crate::value::Value;
+use pannier_util::clock::Timestamp;
 
 pub(super) const FUNCTIONS: &[Function] = &[Function::stateful("timestamp", Arity::between(0, 1), timestamp)];
 

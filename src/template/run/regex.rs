@@ -4,7 +4,7 @@ use regex::Regex;
 
 use super::Run;
 use crate::limits;
-use crate::util::go_regex;
+use pannier_util::go_regex;
 
 /// Limit of repetitions of a part, multiplied by those of the groups around it. Go allows a tenth of that.
 const MAX_REPETITIONS: usize = 10_000;

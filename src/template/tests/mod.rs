@@ -11,8 +11,8 @@ mod speed;
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::util::clock::Timestamp;
 use crate::{Answer, Answers, Key, Options, Outcome, Place, Query, Rendered, Secret, ServiceInstance, Template, Variable};
+use pannier_util::clock::Timestamp;
 
 /// Answers for tests.
 #[derive(Default)]

@@ -2,7 +2,7 @@
 //! 2026 were checked with `cal` and `date`.
 
 use super::{Cron, CronError, next_of_all, zone};
-use crate::util::clock::Timestamp;
+use crate::clock::Timestamp;
 
 /// Parses a time such as `2026-03-29T02:00:00Z`.
 fn moment(text: &str) -> Timestamp {

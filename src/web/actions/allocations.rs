@@ -4,10 +4,10 @@ use axum::http::Method;
 use serde_json::{Value, json};
 
 use super::{Outcome, unknown};
-use crate::api::types::allocation::{AllocationRestartRequest, AllocationSignalRequest};
 use crate::form::Form;
-use crate::model::AllocId;
 use crate::page_context::{PageContext, Refusal};
+use pannier_api::types::allocation::{AllocationRestartRequest, AllocationSignalRequest};
+use pannier_model::AllocId;
 
 pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Outcome, Refusal> {
     let id: AllocId = form.needed("allocation")?.parse().map_err(|_| Refusal::bad("invalid allocation ID"))?;

@@ -5,13 +5,13 @@ use maud::html;
 use serde_json::Value;
 
 use super::Outcome;
-use crate::api::types::operator::{JoinTokenInfo, JoinTokenRequest};
-use crate::api::types::variable::Variable;
 use crate::components::{self, encoded_segment};
 use crate::form::Form;
 use crate::page_context::{PageContext, Refusal};
-use crate::util::shell::quoted;
 use crate::{layout, pages};
+use pannier_api::types::operator::{JoinTokenInfo, JoinTokenRequest};
+use pannier_api::types::variable::Variable;
+use pannier_util::shell::quoted;
 
 pub async fn collect_garbage(context: &PageContext) -> Result<Outcome, Refusal> {
     context.call::<Value>(Method::PUT, "/v1/system/gc", &()).await?;

@@ -6,14 +6,14 @@ use axum::http::Method;
 use serde_json::{Value, json};
 
 use super::{Outcome, unknown};
-use crate::api::types::deployment::DeploymentPromoteRequest;
-use crate::api::types::job::{EvalOptions, JobEvaluateRequest, JobRegisterRequest, JobRevertRequest, JobSubmission};
-use crate::api::types::scale::ScaleRequest;
 use crate::components::{self, encoded_segment};
 use crate::form::Form;
-use crate::model::{DeploymentId, JobKey};
 use crate::page_context::{PageContext, Refusal};
 use crate::restarts;
+use pannier_api::types::deployment::DeploymentPromoteRequest;
+use pannier_api::types::job::{EvalOptions, JobEvaluateRequest, JobRegisterRequest, JobRevertRequest, JobSubmission};
+use pannier_api::types::scale::ScaleRequest;
+use pannier_model::{DeploymentId, JobKey};
 
 pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Outcome, Refusal> {
     let key = JobKey { id: form.needed("job")?.into(), namespace: form.needed("namespace")?.into() };

@@ -6,11 +6,11 @@ use axum::http::Method;
 use serde_json::{Value, json};
 
 use super::{Outcome, unknown};
-use crate::api::types::node::{DrainSpec, NodeDrainRequest, NodeEligibilityRequest};
 use crate::form::Form;
-use crate::model::NodeId;
 use crate::page_context::{PageContext, Refusal};
-use crate::util::go_duration;
+use pannier_api::types::node::{DrainSpec, NodeDrainRequest, NodeEligibilityRequest};
+use pannier_model::NodeId;
+use pannier_util::go_duration;
 
 pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Outcome, Refusal> {
     let id: NodeId = form.needed("node")?.parse().map_err(|_| Refusal::bad("invalid node ID"))?;

@@ -4,10 +4,10 @@ use maud::{Markup, html};
 
 use super::{allocation_details, files, logs};
 use crate::action::{Action, field};
-use crate::model::security::Access;
-use crate::model::{Allocation, TaskState};
 use crate::page_context::PageContext;
 use crate::{components, layout, terminal};
+use pannier_model::security::Access;
+use pannier_model::{Allocation, TaskState};
 
 pub async fn render(context: &PageContext, id: &str) -> Option<Markup> {
     let row = context.state.allocation(id.parse().ok()?)?;

@@ -6,12 +6,12 @@ use std::time::Duration;
 use maud::{Markup, html};
 use serde::de::DeserializeOwned;
 
-use crate::api::types::check::CheckResult;
-use crate::api::types::stats::AllocResourceUsage;
 use crate::components;
-use crate::model::{AllocClientStatus, Allocation};
 use crate::page_context::PageContext;
-use crate::state::State;
+use pannier_api::types::check::CheckResult;
+use pannier_api::types::stats::AllocResourceUsage;
+use pannier_model::{AllocClientStatus, Allocation};
+use pannier_state::State;
 
 /// A node that does not answer must not hold up the page.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);

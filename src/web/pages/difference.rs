@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use crate::api::types::diff::{FieldDiff, JobDiff, ObjectDiff, readable};
+use pannier_api::types::diff::{FieldDiff, JobDiff, ObjectDiff, readable};
 
 pub fn render(diff: &JobDiff) -> Markup {
     html! {

@@ -5,11 +5,11 @@ use std::collections::BinaryHeap;
 
 use maud::{Markup, html};
 
-use crate::model::event_kind;
-use crate::model::{AllocId, Allocation, JobKey, TaskEvent};
 use crate::page_context::PageContext;
-use crate::util::clock::Timestamp;
 use crate::{components, layout};
+use pannier_model::event_kind;
+use pannier_model::{AllocId, Allocation, JobKey, TaskEvent};
+use pannier_util::clock::Timestamp;
 
 const MAX_SHOWN: usize = 100;
 

@@ -5,15 +5,15 @@ use axum::response::Response;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use crate::api::types::files::FsEntry;
 use crate::components::{self, encoded, encoded_segment};
-use crate::model::{AllocId, Allocation};
 use crate::order::Order;
 use crate::page_context::{PageContext, Refusal};
-use crate::util::byte_size::human_size;
-use crate::util::clock::Timestamp;
-use crate::util::shell::quoted;
 use crate::{layout, output};
+use pannier_api::types::files::FsEntry;
+use pannier_model::{AllocId, Allocation};
+use pannier_util::byte_size::human_size;
+use pannier_util::clock::Timestamp;
+use pannier_util::shell::quoted;
 
 /// A page shows this many bytes of a file.
 const MAX_SHOWN: u64 = 64 << 10;

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use maud::{Markup, html};
 
 use super::{job_actions, problems};
-use crate::api::job_condition;
 use crate::components::Severity;
-use crate::model::plan::PlacementMetrics;
-use crate::model::{Allocation, Deployment, EvalStatus, Job, JobKey, Text};
 use crate::order::Order;
 use crate::page_context::PageContext;
 use crate::restarts::Restart;
-use crate::state::State;
 use crate::{Search, components, layout};
+use pannier_api::job_condition;
+use pannier_model::plan::PlacementMetrics;
+use pannier_model::{Allocation, Deployment, EvalStatus, Job, JobKey, Text};
+use pannier_state::State;
 
 const MAX_LAUNCHES: usize = 20;
 

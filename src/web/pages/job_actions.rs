@@ -3,12 +3,12 @@
 use maud::{Markup, html};
 
 use crate::action::{Action, field};
-use crate::api::types::job::JobCondition;
 use crate::components::{self, job_arguments};
-use crate::model::security::Access;
-use crate::model::{Deployment, DeploymentGroup, Job, JobType};
 use crate::page_context::PageContext;
-use crate::util::shell::quoted;
+use pannier_api::types::job::JobCondition;
+use pannier_model::security::Access;
+use pannier_model::{Deployment, DeploymentGroup, Job, JobType};
+use pannier_util::shell::quoted;
 
 pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Markup {
     let (namespace, id) = (&*job.key.namespace, &*job.key.id);

@@ -5,14 +5,14 @@ use std::cmp::Ordering;
 use maud::{Markup, html};
 
 use super::overview;
-use crate::api::job_condition;
-use crate::api::types::job::JobCondition;
 use crate::components::Severity;
-use crate::model::Job;
-use crate::model::security::Access;
 use crate::order::Order;
 use crate::page_context::PageContext;
 use crate::{Search, components, layout};
+use pannier_api::job_condition;
+use pannier_api::types::job::JobCondition;
+use pannier_model::Job;
+use pannier_model::security::Access;
 
 type Row<'a> = (&'a Job, JobCondition);
 

@@ -10,9 +10,9 @@ use super::job;
 use crate::components::{self, encoded_segment, job_arguments};
 use crate::layout;
 use crate::log_window::{self, Line, Position, Query, Source};
-use crate::model::{Allocation, TaskRunState};
 use crate::page_context::PageContext;
-use crate::util::clock::Timestamp;
+use pannier_model::{Allocation, TaskRunState};
+use pannier_util::clock::Timestamp;
 
 const MAX_STREAMS: usize = 100;
 const DAY: Duration = Duration::from_secs(24 * 3600);

@@ -3,10 +3,10 @@
 use maud::{Markup, PreEscaped, html};
 use pulldown_cmark::{Alignment, Event, Options, Parser, Tag, TagEnd};
 
-use crate::jobspec::schema::reference;
 use crate::layout;
-use crate::manual::{PAGES, Readers};
 use crate::page_context::PageContext;
+use pannier_jobspec::schema::reference;
+use pannier_manual::{PAGES, Readers};
 
 const ADDRESS: &str = "/ui/docs";
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use maud::{Markup, html};
 
 use crate::components;
-use crate::model::{Allocation, Node};
-use crate::state::State;
+use pannier_model::{Allocation, Node};
+use pannier_state::State;
 
 /// Only the newest are shown.
 const MAX_SHOWN: usize = 100;

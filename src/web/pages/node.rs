@@ -4,10 +4,10 @@ use maud::{Markup, html};
 
 use super::{migrations, nodes};
 use crate::action::{Action, field};
-use crate::model::security::Access;
-use crate::model::{Eligibility, Node};
 use crate::page_context::PageContext;
 use crate::{components, layout};
+use pannier_model::security::Access;
+use pannier_model::{Eligibility, Node};
 
 pub fn render(context: &PageContext, id: &str) -> Option<Markup> {
     let state = &*context.state;

@@ -4,11 +4,11 @@ use std::cmp::Ordering;
 
 use maud::{Markup, html};
 
-use crate::model::{Node, NodeStatus};
 use crate::order::Order;
 use crate::page_context::PageContext;
-use crate::state::State;
 use crate::{Search, components, layout};
+use pannier_model::{Node, NodeStatus};
+use pannier_state::State;
 
 /// `search.q` is a part of the name.
 pub fn render(context: &PageContext, search: &Search) -> Markup {

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 
 use super::{job_actions, problems};
-use crate::api::job_condition;
-use crate::api::types::job::JobCondition;
-use crate::model::{Deployment, Job, Node, NodeStatus};
 use crate::page_context::PageContext;
 use crate::{components, layout};
+use pannier_api::job_condition;
+use pannier_api::types::job::JobCondition;
+use pannier_model::{Deployment, Job, Node, NodeStatus};
 
 /// More jobs with problems than this are only counted.
 const MAX_SHOWN: usize = 20;

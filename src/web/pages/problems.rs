@@ -2,9 +2,9 @@
 
 use maud::{Markup, html};
 
-use crate::api::types::job::JobCondition;
 use crate::components;
-use crate::util::clock::Timestamp;
+use pannier_api::types::job::JobCondition;
+use pannier_util::clock::Timestamp;
 
 /// Number of lines of a failing task's error output that are shown.
 const LINES: usize = 5;

@@ -9,13 +9,13 @@ use serde_json::Value;
 
 use super::{difference, job};
 use crate::actions::{checked, refused};
-use crate::api::types::diff::JobDiff;
-use crate::api::types::job::{JobParseRequest, JobPlanRequest, JobPlanResponse, JobRegisterRequest, JobRegisterResponse, JobSubmission};
 use crate::components::{self, encoded_segment};
 use crate::form::Form;
-use crate::model::{JobKey, Text};
 use crate::page_context::{PageContext, Refusal};
 use crate::{layout, page};
+use pannier_api::types::diff::JobDiff;
+use pannier_api::types::job::{JobParseRequest, JobPlanRequest, JobPlanResponse, JobRegisterRequest, JobRegisterResponse, JobSubmission};
+use pannier_model::{JobKey, Text};
 
 const EXAMPLE: &str = r#"job "hello" {
   group "web" {
@@ -129,7 +129,7 @@ async fn plan(context: &PageContext, form: &Form) -> Result<Markup, Refusal> {
     let plan: JobPlanResponse = context.call(Method::PUT, &path, &JobPlanRequest { job, diff: true, ..JobPlanRequest::default() }).await?;
     let diff = plan.diff.and_then(|diff| serde_json::from_value::<JobDiff>(diff).ok()).unwrap_or_default();
     let updates = plan.annotations.map(|annotations| annotations.desired_tg_updates).unwrap_or_default();
-    let sum = |count: fn(&crate::api::types::job::DesiredUpdates) -> u64| updates.values().map(count).sum::<u64>();
+    let sum = |count: fn(&pannier_api::types::job::DesiredUpdates) -> u64| updates.values().map(count).sum::<u64>();
     let effects = [
         (sum(|group| group.place), "placed"),
         (sum(|group| group.canary), "placed as canaries"),
@@ -161,7 +161,7 @@ async fn plan(context: &PageContext, form: &Form) -> Result<Markup, Refusal> {
                 button class="go" { "Run this" }
                 " This is refused if the job has changed in the meantime."
             }
-            (components::command(&format!("pannier job run -check-index {} {}.nomad.hcl", plan.job_modify_index, crate::util::shell::quoted(&key.id))))
+            (components::command(&format!("pannier job run -check-index {} {}.nomad.hcl", plan.job_modify_index, pannier_util::shell::quoted(&key.id))))
         }
     })
 }

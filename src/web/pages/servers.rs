@@ -4,10 +4,10 @@ use axum::http::StatusCode;
 use maud::{Markup, html};
 
 use crate::action::{Action, field, token_field};
-use crate::api::types::operator::AutopilotHealth;
-use crate::model::security::Access;
 use crate::page_context::{PageContext, Refusal};
 use crate::{components, layout};
+use pannier_api::types::operator::AutopilotHealth;
+use pannier_model::security::Access;
 
 pub async fn render(context: &PageContext) -> Markup {
     let health = health(context).await;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use maud::{Markup, html};
 
 use super::{job, nodes};
-use crate::model::{JobKey, Node, NodeId, NodeStatus};
 use crate::page_context::PageContext;
-use crate::state::State;
 use crate::{components, layout};
+use pannier_model::{JobKey, Node, NodeId, NodeStatus};
+use pannier_state::State;
 
 /// Up to this many nodes, each has its name and bars with its jobs.
 const MAX_DETAILED: usize = 60;

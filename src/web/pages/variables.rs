@@ -3,10 +3,10 @@
 use maud::{Markup, html};
 
 use crate::action::{Action, token_field};
-use crate::model::security::Access;
 use crate::page_context::PageContext;
-use crate::util::shell::quoted;
 use crate::{components, layout};
+use pannier_model::security::Access;
+use pannier_util::shell::quoted;
 
 const MAX_SHOWN: usize = 200;
 

@@ -4,14 +4,14 @@ use maud::{Markup, html};
 
 use super::{difference, job};
 use crate::action::Action;
-use crate::api::types::diff::JobDiff;
-use crate::api::types::job::JobVersionsResponse;
 use crate::components::{encoded_segment, job_arguments};
-use crate::model::JobKey;
-use crate::model::security::Access;
 use crate::page_context::{PageContext, Refusal};
-use crate::util::clock::Timestamp;
 use crate::{Search, components, layout};
+use pannier_api::types::diff::JobDiff;
+use pannier_api::types::job::JobVersionsResponse;
+use pannier_model::JobKey;
+use pannier_model::security::Access;
+use pannier_util::clock::Timestamp;
 
 pub async fn render(context: &PageContext, name: &str, search: &Search) -> Result<Markup, Refusal> {
     let key = job::key_of(name);

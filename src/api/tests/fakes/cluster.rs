@@ -7,12 +7,12 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, FutureExt as _};
 
 use super::server::{FakeServer, at_once};
-use crate::api::handles::{Answer, ClusterHandle, ClusterHealth, NewApiToken, NewJoinToken, SavedState, ServerError, ServerHealth};
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::security::{Access, ApiToken, JoinToken, Role};
-use crate::model::{Text, TokenId};
-use crate::state::{Command, Rejection};
-use crate::util::clock::Timestamp;
+use crate::handles::{Answer, ClusterHandle, ClusterHealth, NewApiToken, NewJoinToken, SavedState, ServerError, ServerHealth};
+use pannier_model::autopilot::AutopilotConfig;
+use pannier_model::security::{Access, ApiToken, JoinToken, Role};
+use pannier_model::{Text, TokenId};
+use pannier_state::{Command, Rejection};
+use pannier_util::clock::Timestamp;
 
 impl ClusterHandle for FakeServer {
     fn create_join_token(&self, role: Role, ttl: Duration, uses: u32) -> Answer<'_, NewJoinToken> {
@@ -83,7 +83,7 @@ impl ClusterHandle for FakeServer {
 
     fn save_state(&self, _stale: bool) -> Answer<'_, SavedState> {
         let state = self.store.load();
-        let bytes = crate::state::snapshot::encode(&state).unwrap();
+        let bytes = pannier_state::snapshot::encode(&state).unwrap();
         at_once(Ok(SavedState { bytes, index: state.index(), term: 1 }))
     }
 

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{self, StreamExt as _};
 
-use crate::api::handles::{ByteStream, FileFrame, FileInfo, FrameStream, LogRequest, NodeApi, NodeDirectory, NodeError, Origin};
-use crate::api::handles::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest};
-use crate::api::types::check::CheckResult;
-use crate::api::types::node::NodeMetaResponse;
-use crate::api::types::stats::{AllocResourceUsage, HostStats};
-use crate::model::{AllocId, NodeId};
-use crate::util::clock::Timestamp;
+use crate::handles::{ByteStream, FileFrame, FileInfo, FrameStream, LogRequest, NodeApi, NodeDirectory, NodeError, Origin};
+use crate::handles::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest};
+use crate::types::check::CheckResult;
+use crate::types::node::NodeMetaResponse;
+use crate::types::stats::{AllocResourceUsage, HostStats};
+use pannier_model::{AllocId, NodeId};
+use pannier_util::clock::Timestamp;
 
 /// Node 1 runs in this agent. No other node can be reached.
 pub struct FakeNodes;

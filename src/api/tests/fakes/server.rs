@@ -4,26 +4,26 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::FutureExt as _;
 
-use crate::api::handles::{
+use crate::handles::{
     Answer, DeploymentChange, DispatchJob, Dispatched, Drain, NodeChange, Peer, RegisterJob, Registered, ScaleJob, ServerError,
     ServerHandle, ServerStatus,
 };
-use crate::model::namespace::Namespace;
-use crate::model::node::NodeEventKind;
-use crate::model::node_pool::NodePool;
-use crate::model::plan::DeploymentUpdate;
-use crate::model::scaling::ScalingEvent;
-use crate::model::scheduler_config::SchedulerConfig;
-use crate::model::signing_key::KeyId;
-use crate::model::variable::{Items, LockId, RootKey, RootKeyChange, SealedItems, Variable, VariableChange, VariableKey, VariableRequest};
-use crate::model::version_tag::VersionTag;
-use crate::model::{
+use pannier_model::namespace::Namespace;
+use pannier_model::node::NodeEventKind;
+use pannier_model::node_pool::NodePool;
+use pannier_model::plan::DeploymentUpdate;
+use pannier_model::scaling::ScalingEvent;
+use pannier_model::scheduler_config::SchedulerConfig;
+use pannier_model::signing_key::KeyId;
+use pannier_model::variable::{Items, LockId, RootKey, RootKeyChange, SealedItems, Variable, VariableChange, VariableKey, VariableRequest};
+use pannier_model::version_tag::VersionTag;
+use pannier_model::{
     AllocId, DeploymentId, DeploymentStatus, Eligibility, EvalId, EvalTrigger, Evaluation, Job, JobKey, NodeId, Text, fixtures,
 };
-use crate::scheduler::{ChangeCounts, DryRun, Explanation};
-use crate::state::command::{Collected, Request};
-use crate::state::{Command, State, Store, Submission};
-use crate::util::clock::Timestamp;
+use pannier_scheduler::{ChangeCounts, DryRun, Explanation};
+use pannier_state::command::{Collected, Request};
+use pannier_state::{Command, State, Store, Submission};
+use pannier_util::clock::Timestamp;
 
 pub struct FakeServer {
     pub store: Arc<Store>,
@@ -172,7 +172,7 @@ impl ServerHandle for FakeServer {
     }
 
     fn stop_allocation(&self, id: AllocId, _: bool, _: bool) -> Answer<'_, Registered> {
-        let transition = crate::model::allocation::DesiredTransition { reschedule: true, ..Default::default() };
+        let transition = pannier_model::allocation::DesiredTransition { reschedule: true, ..Default::default() };
         let command = Command::SetDesiredTransitions { transitions: vec![(id, transition)], evaluations: Vec::new(), at: Timestamp(1) };
         at_once(self.apply(command).map(|index| Registered { eval_id: Some(EvalId(9)), index, job_modify_index: 0 }))
     }
@@ -211,7 +211,7 @@ impl ServerHandle for FakeServer {
     }
 
     fn drain_node(&self, node: NodeId, drain: Option<Drain>, _: bool) -> Answer<'_, NodeChange> {
-        let drain = drain.map(|drain| crate::model::node::DrainStrategy {
+        let drain = drain.map(|drain| pannier_model::node::DrainStrategy {
             started_at: Timestamp(1),
             force_at: drain.deadline.map(|deadline| Timestamp(1) + deadline),
             ignore_system_jobs: drain.ignore_system_jobs,

@@ -7,11 +7,11 @@ use anyhow::bail;
 use serde_json::Value;
 
 use super::{list, text};
-use crate::api::client::{Client, ClientError, Rows};
-use crate::api::types::node::NodeListStub;
-use crate::api::types::service::ServiceRegistration;
-use crate::template::{self, Answer, Answers, Key, Node, Outcome, Query, ServiceInstance, ServiceName, Template, paths};
-use crate::util::clock::Timestamp;
+use pannier_api::client::{Client, ClientError, Rows};
+use pannier_api::types::node::NodeListStub;
+use pannier_api::types::service::ServiceRegistration;
+use pannier_template::{Answer, Answers, Key, Node, Outcome, Query, ServiceInstance, ServiceName, Template, paths};
+use pannier_util::clock::Timestamp;
 
 pub struct ClusterAnswers {
     client: Client,
@@ -140,12 +140,12 @@ impl ClusterAnswers {
         &self,
         path: &str,
         namespace: Option<&str>,
-    ) -> Result<Option<(template::Variable, BTreeMap<String, String>)>, ClientError> {
+    ) -> Result<Option<(pannier_template::Variable, BTreeMap<String, String>)>, ClientError> {
         let client = namespace.map_or_else(|| self.client.clone(), |namespace| self.client.in_namespace(namespace));
         match client.variable(path).await {
             Ok(found) => {
                 let items = found.items.clone().unwrap_or_default();
-                let variable = template::Variable {
+                let variable = pannier_template::Variable {
                     namespace: found.namespace,
                     path: found.path,
                     create_index: found.create_index,
@@ -161,10 +161,10 @@ impl ClusterAnswers {
         }
     }
 
-    async fn variables(&self, prefix: &str, namespace: Option<&str>) -> Result<Vec<Arc<template::Variable>>, ClientError> {
+    async fn variables(&self, prefix: &str, namespace: Option<&str>) -> Result<Vec<Arc<pannier_template::Variable>>, ClientError> {
         let client = namespace.map_or_else(|| self.client.clone(), |namespace| self.client.in_namespace(namespace));
         let found = client.list_variables(Rows { prefix, ..Rows::default() }).await?.value;
-        let variable = |row: crate::api::types::variable::VariableMetadata| template::Variable {
+        let variable = |row: pannier_api::types::variable::VariableMetadata| pannier_template::Variable {
             namespace: row.namespace,
             path: row.path,
             create_index: row.create_index,

@@ -6,12 +6,12 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use serde::Deserialize;
 
-use crate::api::types::node::{NodePool, NodePoolSchedulerConfiguration};
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::print;
-use crate::cli::specification::{self, Specification};
-use crate::util::go_duration;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::print;
+use crate::specification::{self, Specification};
+use pannier_api::types::node::{NodePool, NodePoolSchedulerConfiguration};
+use pannier_util::go_duration;
 
 /// Create or update a node pool
 #[derive(Args)]
@@ -97,7 +97,7 @@ impl Specification for NodePool {
 mod tests {
     use super::super::init::{HCL_EXAMPLE, JSON_EXAMPLE};
     use super::*;
-    use crate::cli::specification::{from_hcl, from_json};
+    use crate::specification::{from_hcl, from_json};
 
     #[test]
     fn both_examples_describe_the_same_pool() {

@@ -2,9 +2,9 @@
 
 use clap::Args;
 
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::local_files;
-use crate::cli::output::print;
+use crate::exit::{Exit, Outcome};
+use crate::local_files;
+use crate::output::print;
 
 pub const HCL_EXAMPLE: &str = include_str!("pool.nomad.hcl");
 pub const JSON_EXAMPLE: &str = include_str!("pool.nomad.json");

@@ -3,12 +3,12 @@
 use clap::Args;
 
 use super::{PageArgs, note_next};
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::job::status::job_table;
-use crate::cli::node::list::node_table;
-use crate::cli::output::show;
-use crate::cli::resolve;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::job::status::job_table;
+use crate::node::list::node_table;
+use crate::output::show;
+use crate::resolve;
 
 /// List the nodes of a node pool
 #[derive(Args)]

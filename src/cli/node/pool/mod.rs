@@ -6,14 +6,14 @@ mod members;
 
 use clap::{Args, Subcommand};
 
-use crate::api::client::{Indexed, Rows};
-use crate::api::types::node::NodePool;
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{note, print, print_json, show};
-use crate::cli::resolve;
-use crate::cli::style::Style;
-use crate::cli::table::{Pairs, Table, section};
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::{note, print, print_json, show};
+use crate::resolve;
+use crate::style::Style;
+use crate::table::{Pairs, Table, section};
+use pannier_api::client::{Indexed, Rows};
+use pannier_api::types::node::NodePool;
 
 #[derive(Subcommand)]
 pub enum PoolCommand {

@@ -6,9 +6,9 @@ use std::fmt;
 use anyhow::bail;
 use futures_util::future::join_all;
 
-use crate::api::KnownError;
-use crate::api::client::{Client, ClientError};
-use crate::api::types::program::AgentProgram;
+use pannier_api::KnownError;
+use pannier_api::client::{Client, ClientError};
+use pannier_api::types::program::AgentProgram;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
@@ -49,7 +49,7 @@ impl Member {
     }
 
     pub async fn is_leader(&self, client: &Client) -> bool {
-        let leads = |health: crate::api::types::operator::AutopilotHealth| {
+        let leads = |health: pannier_api::types::operator::AutopilotHealth| {
             health.servers.iter().any(|server| server.leader && server.id == self.id)
         };
         client.autopilot_health().await.is_ok_and(leads)
@@ -123,7 +123,7 @@ fn member_status(program: Result<AgentProgram, ClientError>, checksum: &str, pro
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::NO_PATH_TO_NODE;
+    use pannier_api::NO_PATH_TO_NODE;
 
     #[test]
     fn only_members_that_can_receive_the_program_are_pending() {

@@ -17,11 +17,11 @@ use tokio::time::Instant;
 
 use self::members::{Kind, Member, MemberStatus};
 use self::report::Report;
-use crate::api::client::{Client, ClientError};
-use crate::cli::connection::Connection;
-use crate::cli::exit::{Exit, Outcome};
-use crate::util::executable::{Checksum, HEAD, processor};
-use crate::util::go_duration;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use pannier_api::client::{Client, ClientError};
+use pannier_util::executable::{Checksum, HEAD, processor};
+use pannier_util::go_duration;
 
 const RESUME_HINT: &str = "The remaining members are unchanged; run the command again to continue";
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::members::{Member, MemberStatus};
-use crate::cli::output::print;
+use crate::output::print;
 
 pub struct Report {
     pub json: bool,

@@ -11,7 +11,7 @@ use std::process::Command;
 use rustix::process::{Pid, RawPid, Signal, WaitOptions, WaitStatus, getpid, kill_process, set_child_subreaper, wait};
 use tokio::signal::unix::{self, SignalKind};
 
-use crate::cli::exit::Exit;
+use crate::exit::Exit;
 
 pub struct Processes {
     command: RawPid,

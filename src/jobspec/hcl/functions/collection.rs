@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{ANY_NUMBER, Args, Function, Problem, function, set};
-use crate::jobspec::hcl::number::Number;
-use crate::jobspec::hcl::value::{MAX_WEIGHT, TooBig, Value};
+use crate::hcl::number::Number;
+use crate::hcl::value::{MAX_WEIGHT, TooBig, Value};
 
 pub const FUNCTIONS: &[Function] = &[
     function("chunklist", 2, 2, chunk_list),

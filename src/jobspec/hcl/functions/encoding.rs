@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::{Args, Function, Problem, function, yaml};
-use crate::jobspec::hcl::value::Value;
+use crate::hcl::value::Value;
 
 pub const FUNCTIONS: &[Function] = &[
     function("base64decode", 1, 1, base64_decode),

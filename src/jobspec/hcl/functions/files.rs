@@ -5,9 +5,9 @@ use base64::engine::general_purpose::STANDARD;
 use regex::RegexBuilder;
 
 use super::{Args, Problem};
-use crate::jobspec::files::FileAccess;
-use crate::jobspec::hcl::value::{MAX_WEIGHT, Value};
-use crate::util::text_file;
+use crate::files::FileAccess;
+use crate::hcl::value::{MAX_WEIGHT, Value};
+use pannier_util::text_file;
 
 /// All functions of this module, with their number of arguments.
 pub const NAMES: [(&str, usize); 8] =
@@ -130,7 +130,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::jobspec::{Input, VariableSources, parse};
+    use crate::{Input, VariableSources, parse};
 
     #[derive(Debug)]
     struct Pretended(BTreeMap<&'static str, &'static [u8]>);

@@ -1,8 +1,8 @@
 //! `format` and `formatlist`, with Go's format verbs.
 
 use super::{ANY_NUMBER, Args, Function, Problem, function};
-use crate::jobspec::hcl::number::Number;
-use crate::jobspec::hcl::value::{MAX_WEIGHT, TooBig, Value};
+use crate::hcl::number::Number;
+use crate::hcl::value::{MAX_WEIGHT, TooBig, Value};
 
 pub const FUNCTIONS: &[Function] = &[
     function("format", 1, ANY_NUMBER, |args| Ok(format(&args.text(0)?, &args.0[1..])?.into())),

@@ -8,8 +8,8 @@ use sha2::{Digest, Sha256, Sha512};
 use uuid::{Builder, Uuid};
 
 use super::{Args, Function, Problem, function};
-use crate::jobspec::hcl::value::Value;
-use crate::util::random::random_u128;
+use crate::hcl::value::Value;
+use pannier_util::random::random_u128;
 
 /// The maximum cost of `bcrypt`. Higher ones would take too long.
 const MAX_ROUNDS: u32 = 14;

@@ -25,8 +25,8 @@ use hcl_edit::expr::Expression;
 use super::number::Number;
 use super::scope::EvalError;
 use super::value::{TooBig, Value};
-use crate::jobspec::files::FileAccess;
-use crate::util::suggest::did_you_mean;
+use crate::files::FileAccess;
+use pannier_util::suggest::did_you_mean;
 
 /// A function with its minimum and maximum number of arguments.
 pub struct Function {

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::{ANY_NUMBER, Args, Function, Problem, function};
-use crate::jobspec::hcl::value::Value;
+use crate::hcl::value::Value;
 
 pub const FUNCTIONS: &[Function] = &[
     function("cidrhost", 2, 2, host),

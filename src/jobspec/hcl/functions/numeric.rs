@@ -1,8 +1,8 @@
 //! Functions for numbers.
 
 use super::{ANY_NUMBER, Args, Function, Problem, function};
-use crate::jobspec::hcl::number::Number;
-use crate::jobspec::hcl::value::Value;
+use crate::hcl::number::Number;
+use crate::hcl::value::Value;
 
 pub const FUNCTIONS: &[Function] = &[
     function("abs", 1, 1, abs),

@@ -10,7 +10,7 @@ use rsa::pkcs8::DecodePrivateKey as _;
 use rsa::{Pkcs1v15Encrypt, RsaPrivateKey};
 
 use super::{Args, Function, Problem, function};
-use crate::jobspec::hcl::value::Value;
+use crate::hcl::value::Value;
 
 pub const FUNCTIONS: &[Function] = &[function("rsadecrypt", 2, 2, decrypt)];
 

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use super::{ANY_NUMBER, Args, Function, Problem, function};
-use crate::jobspec::hcl::value::{MAX_WEIGHT, TooBig, Value};
+use crate::hcl::value::{MAX_WEIGHT, TooBig, Value};
 
 pub const FUNCTIONS: &[Function] = &[
     function("setintersection", 1, ANY_NUMBER, intersection),

@@ -1,8 +1,8 @@
 //! Functions for text. Positions count characters.
 
 use super::{ANY_NUMBER, Args, Function, Problem, function};
-use crate::jobspec::hcl::value::{MAX_WEIGHT, TooBig, Value};
-use crate::util::go_regex;
+use crate::hcl::value::{MAX_WEIGHT, TooBig, Value};
+use pannier_util::go_regex;
 
 pub const FUNCTIONS: &[Function] = &[
     function("chomp", 1, 1, |args| Ok(Value::string(args.text(0)?.trim_end_matches(['\r', '\n'])))),

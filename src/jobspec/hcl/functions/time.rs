@@ -6,8 +6,8 @@ use jiff::fmt::strtime;
 use jiff::{SignedDuration, Zoned};
 
 use super::{Args, Function, Problem, function};
-use crate::jobspec::hcl::value::Value;
-use crate::util::go_duration;
+use crate::hcl::value::Value;
+use pannier_util::go_duration;
 
 pub const FUNCTIONS: &[Function] = &[function("formatdate", 2, 2, format_date), function("timeadd", 2, 2, time_add)];
 

@@ -1,7 +1,7 @@
 //! Tests for all functions.
 
 use super::{check, run};
-use crate::jobspec::hcl::function_names;
+use crate::hcl::function_names;
 
 #[test]
 fn numeric() {

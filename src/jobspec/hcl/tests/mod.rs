@@ -5,8 +5,8 @@ mod functions;
 
 use super::eval::evaluate;
 use super::{Meter, Scope, Value};
-use crate::jobspec::diagnostic::Source;
-use crate::jobspec::syntax;
+use crate::diagnostic::Source;
+use crate::syntax;
 
 /// Returns the value of an expression as JSON, or its error message.
 fn run(expression: &str) -> String {

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use super::AllocRunner;
-use crate::model::{AllocationUpdate, Job, MebiBytes, Task, TaskGroup, Text};
-use crate::node::alloc_runner::change_script;
-use crate::node::alloc_runner::handle::{AllocMessage, TaskReport};
-use crate::node::alloc_runner::health::HealthWatcher;
-use crate::node::error::NodeError;
-use crate::node::task_runner::launch::LaunchOutcome;
-use crate::node::task_runner::{RestartReason, TaskEffect, TaskInput, TaskMachine, TaskPolicy};
-use crate::node::templates::ChangeAction;
-use crate::rpc::Assignment;
-use crate::runtime::driver::{LaunchEvent, TaskHandle};
+use crate::alloc_runner::change_script;
+use crate::alloc_runner::handle::{AllocMessage, TaskReport};
+use crate::alloc_runner::health::HealthWatcher;
+use crate::error::NodeError;
+use crate::task_runner::launch::LaunchOutcome;
+use crate::task_runner::{RestartReason, TaskEffect, TaskInput, TaskMachine, TaskPolicy};
+use crate::templates::ChangeAction;
+use pannier_model::{AllocationUpdate, Job, MebiBytes, Task, TaskGroup, Text};
+use pannier_rpc::Assignment;
+use pannier_runtime::driver::{LaunchEvent, TaskHandle};
 
 impl AllocRunner {
     pub(super) fn handle(&mut self, message: AllocMessage) {

@@ -8,17 +8,17 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::{AllocRunner, DISCONNECTED_TOO_LONG, RAN_TOO_LONG, random};
-use crate::model::{AllocClientStatus, JobType};
-use crate::node::alloc_dir::AllocDir;
-use crate::node::alloc_runner::checks::Checks;
-use crate::node::alloc_runner::coordinator::Coordinator;
-use crate::node::alloc_runner::handle::{AllocRunnerHandle, AllocView};
-use crate::node::alloc_runner::health::HealthWatcher;
-use crate::node::alloc_runner::tasks::{TaskSlot, Tasks};
-use crate::node::journal::JournalledAllocation;
-use crate::node::shared::Shared;
-use crate::node::task_runner::{TaskInput, TaskMachine, TaskRecord, event};
-use crate::rpc::Assignment;
+use crate::alloc_dir::AllocDir;
+use crate::alloc_runner::checks::Checks;
+use crate::alloc_runner::coordinator::Coordinator;
+use crate::alloc_runner::handle::{AllocRunnerHandle, AllocView};
+use crate::alloc_runner::health::HealthWatcher;
+use crate::alloc_runner::tasks::{TaskSlot, Tasks};
+use crate::journal::JournalledAllocation;
+use crate::shared::Shared;
+use crate::task_runner::{TaskInput, TaskMachine, TaskRecord, event};
+use pannier_model::{AllocClientStatus, JobType};
+use pannier_rpc::Assignment;
 
 impl AllocRunner {
     /// Creates the runner of a new allocation. It starts no task until the allocation is admitted.

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::{KillReason, Phase, RestartReason, STOP_RETRY, TaskEffect, TaskMachine};
-use crate::model::TaskRunState;
-use crate::node::task_runner::event;
-use crate::node::task_runner::restart::{Ending, Verdict};
-use crate::runtime::driver::ExitRecord;
-use crate::util::clock::Timestamp;
+use crate::task_runner::event;
+use crate::task_runner::restart::{Ending, Verdict};
+use pannier_model::TaskRunState;
+use pannier_runtime::driver::ExitRecord;
+use pannier_util::clock::Timestamp;
 
 impl TaskMachine {
     pub(super) fn on_exited(&mut self, exit: &ExitRecord, now: Timestamp, random: u64) -> Vec<TaskEffect> {

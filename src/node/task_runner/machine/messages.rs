@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::node::task_runner::event::FailureKind;
-use crate::node::task_runner::policy::TaskPolicy;
-use crate::runtime::driver::{ExitRecord, LaunchEvent};
+use crate::task_runner::event::FailureKind;
+use crate::task_runner::policy::TaskPolicy;
+use pannier_runtime::driver::{ExitRecord, LaunchEvent};
 
 /// An event or a request for a task.
 #[derive(Clone, Debug, PartialEq, Eq)]

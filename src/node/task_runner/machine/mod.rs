@@ -15,8 +15,8 @@ pub use self::messages::{KillReason, RestartReason, TaskEffect, TaskInput};
 use super::event;
 use super::policy::TaskPolicy;
 use super::restart::RestartTracker;
-use crate::model::{TaskRunState, TaskState};
-use crate::util::clock::Timestamp;
+use pannier_model::{TaskRunState, TaskState};
+use pannier_util::clock::Timestamp;
 
 /// The delay before a failed stop is retried.
 const STOP_RETRY: Duration = Duration::from_secs(5);

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::{Phase, RestartReason, TaskEffect, TaskMachine};
-use crate::model::TaskRunState;
-use crate::node::task_runner::event::{self, FailureKind};
-use crate::node::task_runner::restart::Ending;
-use crate::runtime::driver::ExitRecord;
-use crate::util::clock::Timestamp;
+use crate::task_runner::event::{self, FailureKind};
+use crate::task_runner::restart::Ending;
+use pannier_model::TaskRunState;
+use pannier_runtime::driver::ExitRecord;
+use pannier_util::clock::Timestamp;
 
 impl TaskMachine {
     pub(super) fn on_start(&mut self, now: Timestamp) -> Vec<TaskEffect> {

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::{KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine};
-use crate::model::TaskRunState;
-use crate::model::policy::{RestartMode, RestartPolicy};
-use crate::node::task_runner::event::FailureKind;
-use crate::node::task_runner::policy::TaskPolicy;
-use crate::runtime::driver::ExitRecord;
-use crate::util::clock::Timestamp;
+use crate::task_runner::event::FailureKind;
+use crate::task_runner::policy::TaskPolicy;
+use pannier_model::TaskRunState;
+use pannier_model::policy::{RestartMode, RestartPolicy};
+use pannier_runtime::driver::ExitRecord;
+use pannier_util::clock::Timestamp;
 
 fn policy() -> TaskPolicy {
     TaskPolicy {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::images::ImageConfig;
+use pannier_images::ImageConfig;
 
 /// Docker's default, for images without a `PATH`.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use super::settings::{HostAddress, Resolver};
-use crate::runtime::driver::SandboxContext;
+use crate::driver::SandboxContext;
 
 /// Writes the files. Returns their paths, each with its destination in the container.
 pub fn write(

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::images::HealthCheck;
-use crate::runtime::launch::HealthPlan;
+use crate::launch::HealthPlan;
+use pannier_images::HealthCheck;
 
 const INTERVAL: Duration = Duration::from_secs(30);
 const TIMEOUT: Duration = Duration::from_secs(30);

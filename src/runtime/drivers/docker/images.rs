@@ -12,7 +12,7 @@ use nix::sys::statvfs::statvfs;
 use tokio::sync::OnceCell;
 
 use super::options::{DockerOptions, StorePlace};
-use crate::images::{Digest, Image, ImageError, ImageStore, Reference, Removed};
+use pannier_images::{Digest, Image, ImageError, ImageStore, Reference, Removed};
 
 /// The file in a run directory that holds the digest of the container's image.
 const IMAGE_FILE: &str = "image";

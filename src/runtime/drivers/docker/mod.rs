@@ -30,10 +30,10 @@ pub use self::images::Images;
 pub use self::options::{DockerOptions, StorePlace};
 use self::settings::Settings;
 use super::isolated;
-use crate::isolation::support;
-use crate::model::{ConfigValue, DriverInfo};
-use crate::runtime::driver::{ConfigProblem, FileView, OWN_STOP_SIGNAL, StartError, TaskContext, TaskDriver, TaskNetwork};
-use crate::runtime::launch::LaunchPlan;
+use crate::driver::{ConfigProblem, FileView, OWN_STOP_SIGNAL, StartError, TaskContext, TaskDriver, TaskNetwork};
+use crate::launch::LaunchPlan;
+use pannier_isolation::support;
+use pannier_model::{ConfigValue, DriverInfo};
 
 const NAME: &str = "docker";
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
 use super::reader::{Reader, inner, pairs, scalar};
-use crate::isolation::plan::Propagation;
-use crate::model::ConfigValue;
+use pannier_isolation::plan::Propagation;
+use pannier_model::ConfigValue;
 
 /// The default of `--mount type=tmpfs`.
 const TMPFS_MODE: u32 = 0o1777;

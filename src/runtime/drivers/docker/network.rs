@@ -1,7 +1,7 @@
 //! Reads `network_mode`, `ports` and `port_map`.
 
 use super::reader::Reader;
-use crate::runtime::driver::TaskNetwork;
+use crate::driver::TaskNetwork;
 
 /// Length of an allocation's id: groups of 8, 4, 4, 4 and 12 digits.
 const ID_LENGTH: usize = 36;
@@ -51,7 +51,7 @@ fn task_of(container: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::ConfigValue;
+    use pannier_model::ConfigValue;
 
     fn network(mode: &str) -> Result<TaskNetwork, String> {
         let text = |text: &str| ConfigValue::String(text.to_owned());

@@ -5,11 +5,11 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::images::{Credentials, RegistryConfig, RegistryOptions};
-use crate::isolation::Capabilities;
-use crate::runtime::drivers::parse_capabilities;
-use crate::util::settings;
-use crate::util::settings::HiddenText;
+use crate::drivers::parse_capabilities;
+use pannier_images::{Credentials, RegistryConfig, RegistryOptions};
+use pannier_isolation::Capabilities;
+use pannier_util::settings;
+use pannier_util::settings::HiddenText;
 
 settings! {
     /// The settings. The names are Nomad's, except for `oci_runtime` and `registry`.

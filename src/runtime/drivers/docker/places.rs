@@ -9,8 +9,8 @@ use nix::libc::{O_DIRECTORY, O_NOFOLLOW};
 
 use super::mounts::{Mount, Source};
 use super::options::{DockerOptions, StorePlace};
-use crate::isolation::plan::{DevicePlan, MountKind, MountPlan};
-use crate::runtime::driver::TaskContext;
+use crate::driver::TaskContext;
+use pannier_isolation::plan::{DevicePlan, MountKind, MountPlan};
 
 const VOLUMES_ARE_OFF: &str =
     "this node mounts only what is below the allocation's directory: its docker plugin does not say `volumes { enabled = true }`";

@@ -10,14 +10,14 @@ use nix::unistd::gethostname;
 use super::options::{DockerOptions, StorePlace};
 use super::settings::{Limits, Settings};
 use super::{command, files, health, mounts, places};
-use crate::images::{Image, ImageConfig};
-use crate::isolation::Capabilities;
-use crate::isolation::plan::{IsolationPlan, LinkPlan, MountPlan, Namespace, NetworkPlan, RootPlan};
-use crate::runtime::cgroup::limits::CPU_PERIOD_US;
-use crate::runtime::driver::{SandboxContext, StartError, TaskContext, TaskNetwork};
-use crate::runtime::drivers::resources::{cgroup_plan, launch_plan, oom_score_adj};
-use crate::runtime::launch::{CgroupPlan, LaunchKind, LaunchPlan, ProcessPlan};
-use crate::util::signal;
+use crate::cgroup::limits::CPU_PERIOD_US;
+use crate::driver::{SandboxContext, StartError, TaskContext, TaskNetwork};
+use crate::drivers::resources::{cgroup_plan, launch_plan, oom_score_adj};
+use crate::launch::{CgroupPlan, LaunchKind, LaunchPlan, ProcessPlan};
+use pannier_images::{Image, ImageConfig};
+use pannier_isolation::Capabilities;
+use pannier_isolation::plan::{IsolationPlan, LinkPlan, MountPlan, Namespace, NetworkPlan, RootPlan};
+use pannier_util::signal;
 
 /// Length of a container's host name. Docker uses the first 12 digits of the container's id.
 const HOST_NAME_LENGTH: usize = 12;
@@ -203,7 +203,7 @@ fn limit(plan: &mut CgroupPlan, limits: &Limits, default_pids: Option<u64>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::ConfigValue;
+    use pannier_model::ConfigValue;
 
     fn settings(pairs: &[(&str, ConfigValue)]) -> Settings {
         let image = ("image".to_owned(), ConfigValue::String("redis:7".to_owned()));

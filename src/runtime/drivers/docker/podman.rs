@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::reader::{pairs, scalar};
 use super::settings::parse_size;
-use crate::model::ConfigValue;
+use pannier_model::ConfigValue;
 
 /// Keys that have another name in the docker driver.
 const RENAMED: [(&str, &str); 4] =

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use super::places::within;
 use super::settings::Settings;
-use crate::images::{Image, ImageError, ImageStore, Progress, ProgressCallback, PullPolicy, PullRequest, Reference};
-use crate::runtime::driver::{StartError, TaskContext};
-use crate::util::clock::Timestamp;
+use crate::driver::{StartError, TaskContext};
+use pannier_images::{Image, ImageError, ImageStore, Progress, ProgressCallback, PullPolicy, PullRequest, Reference};
+use pannier_util::clock::Timestamp;
 
 /// The minimum time between two progress events of a download.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::ConfigValue;
-use crate::runtime::driver::ConfigProblem;
-use crate::runtime::drivers::config;
-pub use crate::runtime::drivers::config::scalar;
+use crate::driver::ConfigProblem;
+use crate::drivers::config;
+pub use crate::drivers::config::scalar;
+use pannier_model::ConfigValue;
 
 pub struct Reader<'a> {
     config: &'a ConfigValue,

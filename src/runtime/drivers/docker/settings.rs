@@ -9,13 +9,13 @@ use super::command::TaskCommand;
 use super::mounts::{self, Mount};
 use super::reader::{Reader, inner, pairs, scalar};
 use super::{network, unsupported};
-use crate::images::{Credentials, Reference};
-use crate::isolation::Capabilities;
-use crate::isolation::plan::{DevicePlan, SeccompPlan};
-use crate::isolation::rlimit::{Resource, RlimitPlan};
-use crate::model::ConfigValue;
-use crate::runtime::driver::{ConfigProblem, TaskNetwork};
-use crate::runtime::drivers::config;
+use crate::driver::{ConfigProblem, TaskNetwork};
+use crate::drivers::config;
+use pannier_images::{Credentials, Reference};
+use pannier_isolation::Capabilities;
+use pannier_isolation::plan::{DevicePlan, SeccompPlan};
+use pannier_isolation::rlimit::{Resource, RlimitPlan};
+use pannier_model::ConfigValue;
 
 /// The settings of a container.
 #[derive(Clone, Debug)]

@@ -8,8 +8,8 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 
 use super::files::Found;
-use crate::runtime::machine::guest::{DataDisk, OVERLAY};
-use crate::runtime::shim::plan::Credentials;
+use crate::machine::guest::{DataDisk, OVERLAY};
+use crate::shim::plan::Credentials;
 
 const CLUSTER_BITS: u32 = 16;
 const CLUSTER: u64 = 1 << CLUSTER_BITS;

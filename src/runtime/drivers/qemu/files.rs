@@ -7,8 +7,8 @@ use std::path::{Component, Path, PathBuf};
 
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 
-use crate::isolation::plan::{MountKind, MountPlan};
-use crate::runtime::driver::TaskContext;
+use crate::driver::TaskContext;
+use pannier_isolation::plan::{MountKind, MountPlan};
 
 /// A file that is open for reading.
 pub struct Found {
@@ -103,7 +103,7 @@ fn open_beneath(dir: &Path, path: &Path) -> io::Result<File> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::drivers::resources::tests::context;
+    use crate::drivers::resources::tests::context;
 
     #[test]
     fn only_the_allocations_files_and_allowed_ones_are_found() {

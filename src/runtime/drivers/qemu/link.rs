@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::settings::{GuestMode, Settings};
-use crate::runtime::driver::{SandboxContext, TaskContext};
-use crate::runtime::machine::guest::{Forward, Link};
+use crate::driver::{SandboxContext, TaskContext};
+use crate::machine::guest::{Forward, Link};
 
 /// Selects the network connection.
 pub fn link(settings: &Settings, context: &TaskContext) -> Result<Link, String> {
@@ -38,7 +38,7 @@ pub fn forwards(settings: &Settings, env: &BTreeMap<String, String>, has_address
 mod tests {
     use super::super::settings::tests::{config, text};
     use super::*;
-    use crate::model::ConfigValue;
+    use pannier_model::ConfigValue;
 
     fn env(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
         pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()

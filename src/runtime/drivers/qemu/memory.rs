@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::runtime::driver::StartError;
+use crate::driver::StartError;
 
 /// Fails if the node has less than `wanted` MiB of free huge pages.
 pub fn check(wanted: u64) -> Result<(), StartError> {

@@ -30,14 +30,14 @@ pub use self::options::QemuOptions;
 use self::programs::{find, missing};
 use self::settings::{Accelerator, GuestMode, Settings};
 use super::isolated;
-use crate::isolation::plan::{DevicePlan, MountPlan};
-use crate::model::{ConfigValue, DriverInfo, MebiBytes};
-use crate::runtime::driver::{ConfigProblem, GuestNetwork, OWN_STOP_SIGNAL, StartError, TaskContext, TaskDriver};
-use crate::runtime::launch::{LaunchKind, LaunchPlan, MachinePlan};
-use crate::runtime::machine::guest::{DISK_DIR, DataDisk, Guest, Link, SOCKET_DIR};
-use crate::runtime::machine::hypervisor::{Properties, hypervisor};
-use crate::runtime::shim::plan::Credentials;
-use crate::runtime::{machine, user};
+use crate::driver::{ConfigProblem, GuestNetwork, OWN_STOP_SIGNAL, StartError, TaskContext, TaskDriver};
+use crate::launch::{LaunchKind, LaunchPlan, MachinePlan};
+use crate::machine::guest::{DISK_DIR, DataDisk, Guest, Link, SOCKET_DIR};
+use crate::machine::hypervisor::{Properties, hypervisor};
+use crate::shim::plan::Credentials;
+use crate::{machine, user};
+use pannier_isolation::plan::{DevicePlan, MountPlan};
+use pannier_model::{ConfigValue, DriverInfo, MebiBytes};
 
 const MIB: u64 = 1 << 20;
 

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use super::settings::Settings;
-use crate::runtime::drivers::isolated::IsolationOptions;
-use crate::util::settings;
-use crate::util::settings::absolute_paths;
+use crate::drivers::isolated::IsolationOptions;
+use pannier_util::settings;
+use pannier_util::settings::absolute_paths;
 
 settings! {
     /// The settings. Jobs may use files of their allocations in any case.
@@ -46,7 +46,7 @@ impl QemuOptions {
 mod tests {
     use super::super::settings::tests::{config, text};
     use super::*;
-    use crate::model::ConfigValue;
+    use pannier_model::ConfigValue;
 
     #[test]
     fn jobs_may_have_what_the_operator_lists() {

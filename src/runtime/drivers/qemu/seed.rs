@@ -6,8 +6,8 @@ use std::path::Path;
 
 use super::files::Files;
 use super::{give, own_directory};
-use crate::runtime::machine::guest::SEED;
-use crate::runtime::shim::plan::Credentials;
+use crate::machine::guest::SEED;
+use crate::shim::plan::Credentials;
 
 /// The files that cloud-init looks for. The first one is required.
 const NAMES: [&str; 4] = ["user-data", "meta-data", "network-config", "vendor-data"];

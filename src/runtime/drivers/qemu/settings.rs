@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use crate::model::ConfigValue;
-use crate::runtime::driver::ConfigProblem;
-use crate::runtime::drivers::config;
-use crate::runtime::machine::hypervisor;
+use crate::driver::ConfigProblem;
+use crate::drivers::config;
+use crate::machine::hypervisor;
+use pannier_model::ConfigValue;
 
 #[cfg(target_arch = "aarch64")]
 const DEFAULT_MACHINE: &str = "virt";

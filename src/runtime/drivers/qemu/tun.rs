@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 
 use super::give;
-use crate::isolation::plan::DevicePlan;
-use crate::runtime::shim::plan::Credentials;
+use crate::shim::plan::Credentials;
+use pannier_isolation::plan::DevicePlan;
 
 const DEVICE: &str = "/dev/net/tun";
 const MAJOR: u64 = 10;

@@ -1,9 +1,9 @@
 //! Builds QEMU's command line.
 
 use super::{EVENTS, MONITOR};
-use crate::runtime::driver::GuestLink;
-use crate::runtime::machine::guest::{DISK_DIR, DataDisk, Forward, Guest, Link, OVERLAY, SEED, SOCKET_DIR};
-use crate::runtime::machine::{AGENT, CONSOLE, EXIT_STATUS};
+use crate::driver::GuestLink;
+use crate::machine::guest::{DISK_DIR, DataDisk, Forward, Guest, Link, OVERLAY, SEED, SOCKET_DIR};
+use crate::machine::{AGENT, CONSOLE, EXIT_STATUS};
 
 /// The name of the virtual serial port to which the guest writes its exit status.
 const EXIT_PORT: &str = "org.pannier.exit";

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use self::monitor::Monitor;
 use super::guest::Guest;
 use super::hypervisor::{Hypervisor, Properties, Request};
-use crate::runtime::driver::GuestMemory;
+use crate::driver::GuestMemory;
 
 #[cfg(target_arch = "aarch64")]
 const PROGRAM: &str = "qemu-system-aarch64";

@@ -8,9 +8,9 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::MONITOR;
-use crate::runtime::machine::connect;
-use crate::runtime::machine::json_lines::JsonLines;
-use crate::util::backoff::Backoff;
+use crate::machine::connect;
+use crate::machine::json_lines::JsonLines;
+use pannier_util::backoff::Backoff;
 
 /// Limit in bytes of everything read on one connection. Answers are much shorter.
 const MAX_ANSWERS: u64 = 1 << 20;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::runtime::machine::hypervisor::Properties;
+use crate::machine::hypervisor::Properties;
 
 pub fn properties(program: &Path) -> Properties {
     let ask = |arguments: &[&str]| {

@@ -24,11 +24,11 @@ use super::record::{self, EXIT_FILE, STATE_FILE, ShimState};
 use super::spawn::{Forked, Output, SpawnError, TargetTask};
 use super::start::{ShimError, detach};
 use super::{inherited, oci, protocol as frames, terminal};
-use crate::runtime::cgroup::CgroupPaths;
-use crate::runtime::driver::ExitRecord;
-use crate::runtime::exec::ExecRequest;
-use crate::runtime::launch::{LaunchKind, ProcessPlan};
-use crate::util::open_files;
+use crate::cgroup::CgroupPaths;
+use crate::driver::ExitRecord;
+use crate::exec::ExecRequest;
+use crate::launch::{LaunchKind, ProcessPlan};
+use pannier_util::open_files;
 
 /// Set for a command with a terminal, unless the task defines the variable.
 const TERM: (&str, &str) = ("TERM", "xterm");
@@ -137,7 +137,7 @@ fn send(socket: &UnixStream, report: &Report, handed: &[RawFd]) -> io::Result<()
 /// The exit code that a shell reports: 127 if the program does not exist, 126 if it cannot be executed.
 fn exit_code(error: &ShimError) -> i32 {
     match error {
-        ShimError::Spawn(SpawnError::Isolation(crate::isolation::error::IsolationError::ProgramNotFound(_))) => 127,
+        ShimError::Spawn(SpawnError::Isolation(pannier_isolation::error::IsolationError::ProgramNotFound(_))) => 127,
         ShimError::Spawn(SpawnError::Refused { errno: nix::errno::Errno::ENOENT, .. }) => 127,
         _ => 126,
     }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::runtime::exec::ExecRequest;
+use crate::exec::ExecRequest;
 
 /// Messages of the agent. Closing the connection ends the command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

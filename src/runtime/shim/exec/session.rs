@@ -10,11 +10,11 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::protocol::{Command, Report};
 use super::send;
-use crate::runtime::cgroup::CgroupPaths;
-use crate::runtime::shim::complain;
-use crate::runtime::shim::pidfd::{ExitStatus, Pidfd};
-use crate::runtime::shim::protocol::read_frame;
-use crate::runtime::shim::task::Task;
+use crate::cgroup::CgroupPaths;
+use crate::shim::complain;
+use crate::shim::pidfd::{ExitStatus, Pidfd};
+use crate::shim::protocol::read_frame;
+use crate::shim::task::Task;
 
 /// The time limit for killing the remaining processes of a command.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,6 +1,6 @@
 //! Records which nodes changed, so that a cache can update only those.
 
-use crate::scheduler::packing::NodeOrd;
+use crate::packing::NodeOrd;
 
 /// Every node that changed, once, ordered by its last change.
 #[derive(Debug, Default)]

@@ -6,11 +6,11 @@ use std::ops::Range;
 use foldhash::fast::RandomState;
 use std::sync::Arc;
 
-use crate::model::device::{DevicePosition, DeviceShare};
-use crate::scheduler::packing::device_value::{IdleDevices, Use};
-use crate::scheduler::packing::devices::{ClassOffers, DeviceDemand, DeviceNeed};
-use crate::scheduler::packing::node_fit::shares;
-use crate::scheduler::packing::{Fleet, NodeOrd};
+use crate::packing::device_value::{IdleDevices, Use};
+use crate::packing::devices::{ClassOffers, DeviceDemand, DeviceNeed};
+use crate::packing::node_fit::shares;
+use crate::packing::{Fleet, NodeOrd};
+use pannier_model::device::{DevicePosition, DeviceShare};
 
 /// Interned device states of nodes. Nodes have the same layout if they are of one class and their device groups have the
 /// same shares free, no matter on which device.

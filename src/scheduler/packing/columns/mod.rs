@@ -18,11 +18,11 @@ use super::index::Best;
 use super::node_fit::with_loss;
 use super::score::{self, fixed};
 use super::{Fleet, NodeOrd};
-use crate::model::Ask;
-use crate::model::scheduler_config::SchedulerAlgorithm;
-use crate::util::random::split_mix;
 use changes::Changes;
 use layouts::{Family, KnownOffers, Layouts};
+use pannier_model::Ask;
+use pannier_model::scheduler_config::SchedulerAlgorithm;
+use pannier_util::random::split_mix;
 
 #[derive(Debug, Default)]
 pub struct Columns {

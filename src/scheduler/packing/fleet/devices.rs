@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::Fleet;
-use crate::model::{Allocation, Node, Text};
-use crate::scheduler::packing::NodeOrd;
-use crate::scheduler::packing::device_value::Shape;
+use crate::packing::NodeOrd;
+use crate::packing::device_value::Shape;
+use pannier_model::{Allocation, Node, Text};
 
 impl Fleet {
     pub(super) fn kinds_of(&mut self, node: &Node) -> Vec<Option<u16>> {

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::{Fleet, Row};
-use crate::model::device::{DevicePosition, DeviceShare};
-use crate::model::fit::{self, Dimension};
-use crate::model::{Allocation, Ask};
-use crate::scheduler::packing::NodeOrd;
+use crate::packing::NodeOrd;
+use pannier_model::device::{DevicePosition, DeviceShare};
+use pannier_model::fit::{self, Dimension};
+use pannier_model::{Allocation, Ask};
 
 /// What one instance takes from its node.
 #[derive(Clone, Debug, Default)]
@@ -100,8 +100,8 @@ impl Fleet {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{MebiBytes, MegaHertz, NodeId};
-    use crate::scheduler::testing::node;
+    use crate::testing::node;
+    use pannier_model::{MebiBytes, MegaHertz, NodeId};
 
     #[test]
     fn a_roll_back_gives_everything_back() {

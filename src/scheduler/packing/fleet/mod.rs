@@ -10,10 +10,10 @@ use super::columns::Columns;
 use super::device_value::{Shape, TypicalShapes};
 use super::index::Index;
 use super::{Classes, NodeOrd};
-use crate::model::fit::{self, Dimension, Usage};
-use crate::model::{Allocation, Ask, Node, NodeId, Text};
 use journal::Step;
 pub use journal::{Checkpoint, Grant};
+use pannier_model::fit::{self, Dimension, Usage};
+use pannier_model::{Allocation, Ask, Node, NodeId, Text};
 
 /// The columns that the hot loops read, one entry per ordinal.
 #[derive(Debug, Default)]

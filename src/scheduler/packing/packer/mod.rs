@@ -13,11 +13,11 @@ use super::node_fit::shares;
 use super::ranking::Ranking;
 use super::spreads::Spreads;
 use super::{Fleet, NodeOrd, cores, ports};
-use crate::model::device::DevicePosition;
-use crate::model::fit::{Dimension, Usage};
-use crate::model::scheduler_config::SchedulerAlgorithm;
-use crate::model::{AllocId, Allocation, Ask};
-use crate::util::random::split_mix;
+use pannier_model::device::DevicePosition;
+use pannier_model::fit::{Dimension, Usage};
+use pannier_model::scheduler_config::SchedulerAlgorithm;
+use pannier_model::{AllocId, Allocation, Ask};
+use pannier_util::random::split_mix;
 
 pub use obstacle::Obstacle;
 

@@ -1,10 +1,10 @@
 //! What keeps a node from taking another instance.
 
 use super::Packer;
-use crate::model::Allocation;
-use crate::model::device::DeviceUsage;
-use crate::model::fit::{self, Dimension, Usage};
-use crate::scheduler::packing::{NodeOrd, ports};
+use crate::packing::{NodeOrd, ports};
+use pannier_model::Allocation;
+use pannier_model::device::DeviceUsage;
+use pannier_model::fit::{self, Dimension, Usage};
 
 /// Why a candidate cannot take another instance now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

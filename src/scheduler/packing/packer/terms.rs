@@ -1,11 +1,11 @@
 //! The terms of a candidate's score.
 
 use super::Packer;
-use crate::model::fit;
-use crate::scheduler::packing::NodeOrd;
-use crate::scheduler::packing::demand::Candidate;
-use crate::scheduler::packing::ranking::OwnScore;
-use crate::scheduler::packing::score::{self, ScoredTerm, fixed};
+use crate::packing::NodeOrd;
+use crate::packing::demand::Candidate;
+use crate::packing::ranking::OwnScore;
+use crate::packing::score::{self, ScoredTerm, fixed};
+use pannier_model::fit;
 
 impl Packer<'_> {
     /// The best `count` candidates for the next instance with the terms of their scores and their totals, best first. `penalised` as in

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::super::reference::Reference;
 use super::*;
-use crate::model::AssignedPort;
+use pannier_model::AssignedPort;
 
 /// Upper bound of the error of the packing table.
 const ROUNDING: f64 = 1e-5;

@@ -9,9 +9,9 @@ mod soak;
 use std::sync::Arc;
 
 use super::*;
-use crate::model::scheduler_config::SchedulerAlgorithm;
-use crate::model::{Allocation, Ask, MebiBytes, MegaHertz, Node, NodeId};
-use crate::scheduler::testing;
+use crate::testing;
+use pannier_model::scheduler_config::SchedulerAlgorithm;
+use pannier_model::{Allocation, Ask, MebiBytes, MegaHertz, Node, NodeId};
 
 pub fn ask(cpu: u64, memory: u64) -> Ask {
     Ask { cpu: MegaHertz(cpu), cores: 0, memory: MebiBytes(memory), disk: MebiBytes(0) }

@@ -3,9 +3,9 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::model::Eligibility;
-use crate::model::device::{AssignedDevice, DeviceGroup, DeviceInstance, DevicePosition, DeviceShare};
-use crate::scheduler::packing::score::fixed;
+use crate::packing::score::fixed;
+use pannier_model::Eligibility;
+use pannier_model::device::{AssignedDevice, DeviceGroup, DeviceInstance, DevicePosition, DeviceShare};
 
 fn with_devices(mut node: Node, devices: usize) -> Node {
     let instance = |id: usize| DeviceInstance {

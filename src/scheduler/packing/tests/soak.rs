@@ -71,7 +71,7 @@ impl Cluster {
         match *event {
             Event::Node { id, cpu, memory, eligible } => {
                 let mut node = sized(id.into(), cpu * 1_000, memory * 1_000);
-                node.eligibility = if eligible { crate::model::Eligibility::Eligible } else { crate::model::Eligibility::Ineligible };
+                node.eligibility = if eligible { pannier_model::Eligibility::Eligible } else { pannier_model::Eligibility::Ineligible };
                 let node = Arc::new(node);
                 let known = self.nodes.entry(id.into()).or_insert_with(|| (Arc::clone(&node), Vec::new()));
                 known.0 = node;

@@ -87,8 +87,8 @@ fn the_loser_of_a_pair_is_the_policys_choice() {
         let (mut state, job) = build("n1 same lost60", allocations);
         for (position, total) in [(0, original), (1, replacement)] {
             let node = NodeId(position + 1);
-            let scores = vec![crate::model::plan::NodeScore { node, terms: vec![], total }];
-            let metrics = crate::model::plan::PlacementMetrics { scores, ..Default::default() };
+            let scores = vec![pannier_model::plan::NodeScore { node, terms: vec![], total }];
+            let metrics = pannier_model::plan::PlacementMetrics { scores, ..Default::default() };
             state.edit(AllocId(2000 + position), |row| row.metrics = Arc::new(metrics));
         }
         assert_eq!(plan_for(&mut state, &job).stops[0].alloc, AllocId(2000 + stopped));

@@ -35,13 +35,13 @@ mod systems;
 use std::time::Duration;
 
 use super::*;
-use crate::model::allocation::DeploymentHealth;
-use crate::model::policy::{Reconcile, ReschedulePolicy};
-use crate::model::{
+use crate::testing::{allocation, node};
+use pannier_model::allocation::DeploymentHealth;
+use pannier_model::policy::{Reconcile, ReschedulePolicy};
+use pannier_model::{
     AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, Deployment, DeploymentGroup, DeploymentId, DeploymentStatus, Eligibility,
     EvalId, JobType, NodeId, NodeStatus,
 };
-use crate::scheduler::testing::{allocation, node};
 
 const OLD: DeploymentId = DeploymentId(71);
 const NEW: DeploymentId = DeploymentId(72);
@@ -189,13 +189,13 @@ fn row(token: &str, position: usize, older: &Job, newest: &Job) -> Allocation {
         row.desired_status = AllocDesiredStatus::Stop;
         // Stopped during this deployment.
         row.alloc_modify_index = NEW.0 as u64;
-        row.desired_description = crate::scheduler::reconcile::StopReason::Updated.text().into();
+        row.desired_description = crate::reconcile::StopReason::Updated.text().into();
     }
     row.history.follow_up_eval = has('l').then_some(EvalId(3000 + position as u128));
     row.desired_transition.migrate = has('m');
     row.desired_transition.force_reschedule = has('R');
     let started_at = Some(Timestamp(if has('y') { 900 } else { 100 }));
-    row.task_states = [("main".into(), crate::model::TaskState { started_at, ..Default::default() })].into_iter().collect();
+    row.task_states = [("main".into(), pannier_model::TaskState { started_at, ..Default::default() })].into_iter().collect();
     if flags.contains(['w', 'h', 'u']) {
         row.deployment = Some(if is_new { NEW } else { OLD });
         let healthy = if has('w') { None } else { Some(has('h')) };
@@ -232,7 +232,7 @@ fn deploy(state: &mut FakeState, tokens: &[&str], older: &Job, newest: &Job) {
             require_progress_by: Some(Timestamp(NOW.0 + if late { -1 } else { 600_000_000_000 })),
         };
         let groups = [(job.groups[0].name.clone(), group)].into();
-        let row = Deployment { status, ..crate::scheduler::deployment::started(job, groups, id, NOW) };
+        let row = Deployment { status, ..crate::deployment::started(job, groups, id, NOW) };
         state.deployments.insert(id, Arc::new(Deployment { create_index: id.0 as u64, ..row }));
     }
 }
@@ -240,7 +240,7 @@ fn deploy(state: &mut FakeState, tokens: &[&str], older: &Job, newest: &Job) {
 fn outcome(job: &str, allocations: &str) -> Vec<String> {
     let (mut state, newest) = build(job, allocations);
     let plan = plan_for(&mut state, &newest);
-    let version = |reference: &crate::model::JobRef| if *reference == newest.reference() { 'n' } else { 'o' };
+    let version = |reference: &pannier_model::JobRef| if *reference == newest.reference() { 'n' } else { 'o' };
     let name = |id: AllocId| {
         let row = &state.allocations[&id];
         format!("{}{}", version(&row.job), row.index)
@@ -252,7 +252,7 @@ fn outcome(job: &str, allocations: &str) -> Vec<String> {
             found.push(format!("+{}{index}{canary}", version(&placement.job)));
         }
     }
-    let next_set = |row: &&crate::model::Evaluation| row.trigger == EvalTrigger::RollingUpdate && row.wait_until.is_some();
+    let next_set = |row: &&pannier_model::Evaluation| row.trigger == EvalTrigger::RollingUpdate && row.wait_until.is_some();
     found.extend(plan.evaluations.iter().filter(next_set).map(|_| "&".to_owned()));
     for stop in &plan.stops {
         let lost = if stop.client_status == Some(AllocClientStatus::Lost) { "!" } else { "" };

@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use super::entries::Limits;
 use super::plan_pipeline::{PlanPipeline, Proposal, Step};
-use crate::model::{
+use pannier_model::{
     AllocClientStatus, AllocationUpdate, Constraint, Eligibility, EvalId, EvalStatus, EvalTrigger, Evaluation, Job, JobKey, JobType,
     MebiBytes, MegaHertz, Node, NodeId, Operand, fixtures,
 };
-use crate::state::command::Request;
-use crate::state::store::Publication;
-use crate::state::{Change, Command, State};
-use crate::util::clock::Timestamp;
+use pannier_state::command::Request;
+use pannier_state::store::Publication;
+use pannier_state::{Change, Command, State};
+use pannier_util::clock::Timestamp;
 
 struct Cluster {
     state: State,
@@ -40,7 +40,7 @@ impl Cluster {
         Timestamp(i64::try_from(self.state.index()).unwrap() * 1_000_000_000)
     }
 
-    fn apply(&mut self, id: u128, command: Command) -> crate::state::Reply {
+    fn apply(&mut self, id: u128, command: Command) -> pannier_state::Reply {
         let index = self.state.index() + 1;
         let (outcome, changes) = self.state.apply(index, &Request { id, command });
         let state = Arc::new(self.state.clone());
@@ -68,7 +68,7 @@ impl Cluster {
         key
     }
 
-    fn report(&mut self, row: &crate::model::Allocation, client_status: AllocClientStatus) {
+    fn report(&mut self, row: &pannier_model::Allocation, client_status: AllocClientStatus) {
         let update = AllocationUpdate {
             id: row.id,
             client_status,

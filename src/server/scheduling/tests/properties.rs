@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use super::*;
-use crate::model::NodeStatus;
-use crate::model::fit::Usage;
-use crate::scheduler::{Scheduler, Touched};
-use crate::server::View;
+use crate::View;
+use pannier_model::NodeStatus;
+use pannier_model::fit::Usage;
+use pannier_scheduler::{Scheduler, Touched};
 
 /// The events, with small ordinals instead of ids.
 #[derive(Clone, Debug)]

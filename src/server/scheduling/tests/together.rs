@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::model::{Affinity, AllocId, Allocation};
+use pannier_model::{Affinity, AllocId, Allocation};
 
 fn rows(cluster: &Cluster, job: &JobKey) -> Vec<Arc<Allocation>> {
     cluster.state.allocations_of_job(job).filter(|row| !row.is_terminal()).cloned().collect()
@@ -107,7 +107,7 @@ fn conditions_do_not_starve_under_others_load() {
 /// One node of 8,192 MiB, full with `count` instances of a job with a low priority. Every job may preempt others.
 fn full(count: u32, memory: u64) -> (Cluster, JobKey) {
     let mut cluster = Cluster::new(1_000);
-    let config = crate::model::scheduler_config::SchedulerConfig { preempt_batch: true, ..Default::default() };
+    let config = pannier_model::scheduler_config::SchedulerConfig { preempt_batch: true, ..Default::default() };
     cluster.apply(0, Command::SetSchedulerConfig { config, check_index: None });
     cluster.node(node(1, ""));
     let low = cluster.register(Job { priority: 10, ..job("low", count, memory) });

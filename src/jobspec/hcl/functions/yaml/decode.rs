@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput, Tag};
 
-use crate::jobspec::hcl::number::Number;
-use crate::jobspec::hcl::value::{MAX_DEPTH, Value};
+use crate::hcl::number::Number;
+use crate::hcl::value::{MAX_DEPTH, Value};
 
 type Read<T> = Result<T, String>;
 

@@ -5,7 +5,7 @@ mod decode;
 use std::fmt::Write as _;
 
 pub use self::decode::decode;
-use crate::jobspec::hcl::value::Value;
+use crate::hcl::value::Value;
 
 /// Encodes `value` in block style. Text is always quoted.
 pub fn encode(value: &Value) -> String {

@@ -46,19 +46,19 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::model::{Evaluation, NodeId, Text};
-use crate::raft::{ProposeError, Raft, ReadError};
-use crate::state::command::Request;
-use crate::state::{Command, Reply, State, Store};
-use crate::tls::seal::SealKey;
-use crate::util::clock::Timestamp;
-use crate::util::metrics::Registry;
+use pannier_model::{Evaluation, NodeId, Text};
+use pannier_raft::Raft;
+use pannier_state::command::Request;
+use pannier_state::{Command, Reply, State, Store};
+use pannier_tls::seal::SealKey;
+use pannier_util::clock::Timestamp;
+use pannier_util::metrics::Registry;
 
 pub use autopilot::{HealthReport, ServerHealth};
 pub use snapshots::SavedState;
 pub use view::View;
 
-pub use crate::state::requests::{
+pub use pannier_state::requests::{
     DeploymentChange, DispatchJob, Dispatched, Drain, NodeChange, RegisterJob, Registered, ScaleJob, ServerError,
 };
 
@@ -83,25 +83,6 @@ pub struct ServerConfig {
     pub http_port: u16,
     /// The registry for the server's metrics.
     pub metrics: Arc<Registry>,
-}
-
-impl From<ProposeError> for ServerError {
-    fn from(error: ProposeError) -> Self {
-        match error {
-            ProposeError::Rejected(rejection) => Self::Rejected(rejection),
-            // A server whose disk failed or that is stopping loses the leadership. Another server takes over, so the client should retry.
-            ProposeError::NoLeader | ProposeError::Fatal(_) | ProposeError::ShuttingDown => Self::NoLeader,
-            other => Self::Internal(other.to_string()),
-        }
-    }
-}
-
-impl From<ReadError> for ServerError {
-    fn from(error: ReadError) -> Self {
-        match error {
-            ReadError::NoLeader | ReadError::Fatal(_) | ReadError::ShuttingDown => Self::NoLeader,
-        }
-    }
 }
 
 /// A server. The API, the nodes' connections and the agent share it.
@@ -180,7 +161,7 @@ impl Server {
     }
 
     /// The encoded specification of a job for nodes.
-    fn packed_job(&self, job: &Arc<crate::model::Job>, level: u32) -> Result<bytes::Bytes, crate::rpc::RpcError> {
+    fn packed_job(&self, job: &Arc<pannier_model::Job>, level: u32) -> Result<bytes::Bytes, pannier_rpc::RpcError> {
         self.packed_jobs.lock().unwrap_or_else(std::sync::PoisonError::into_inner).get(job, level)
     }
 
@@ -200,7 +181,7 @@ impl Server {
 }
 
 /// Creates a new pending evaluation.
-fn evaluation_of(job: &crate::model::Job, trigger: crate::model::EvalTrigger, now: Timestamp) -> Evaluation {
+fn evaluation_of(job: &pannier_model::Job, trigger: pannier_model::EvalTrigger, now: Timestamp) -> Evaluation {
     Evaluation::pending(request_id::evaluation_of(&job.key), job.key.clone(), job.job_type, job.priority, trigger, now)
 }
 

@@ -48,8 +48,7 @@ use std::sync::Arc;
 
 use tracing::{error, info, warn};
 
-#[cfg(test)]
-pub(crate) use self::cluster::membership;
+pub use self::cluster::membership;
 /// The messages that joining machines and servers exchange.
 pub use self::cluster::messages;
 use self::data_dir::DataDir;
@@ -58,8 +57,8 @@ pub use self::leave::leave;
 use self::process::End;
 use self::upgrade::Upgrade;
 pub use self::upgrade::roll_back_unless_started;
-use crate::cli::AgentArgs;
-use crate::util::open_files;
+use pannier_cli::AgentArgs;
+use pannier_util::open_files;
 
 /// The reason why the agent did not start or had to stop. The operator sees this text.
 #[derive(Debug, thiserror::Error)]
@@ -71,13 +70,13 @@ pub enum AgentError {
     #[error("data directory {}: {reason}", path.display())]
     DataDirectory { path: std::path::PathBuf, reason: String },
     #[error(transparent)]
-    Raft(#[from] crate::raft::RaftError),
+    Raft(#[from] pannier_raft::RaftError),
     #[error("consensus stopped: {0}")]
     ConsensusStopped(String),
     #[error(transparent)]
-    Node(#[from] crate::node::NodeError),
+    Node(#[from] pannier_node::NodeError),
     #[error(transparent)]
-    Tls(#[from] crate::tls::TlsError),
+    Tls(#[from] pannier_tls::TlsError),
     #[error("cannot join: {0}")]
     Join(String),
     #[error("{0}")]
@@ -118,7 +117,7 @@ pub fn run(args: AgentArgs) -> ExitCode {
         if config.data_dir.is_some() && !config.dev {
             upgrade.enable()?;
         }
-        crate::runtime::umask::set_usual();
+        pannier_runtime::umask::set_usual();
         let data_dir = DataDir::open(&config)?;
         open_files::raise();
         let runtime = tokio::runtime::Builder::new_multi_thread()

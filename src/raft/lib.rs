@@ -49,8 +49,8 @@ pub use self::error::{ProposeError, RaftError, ReadError};
 use self::levels::Levels;
 use self::log_store::LogStore;
 use self::log_store::device::Recovered;
-#[cfg(test)]
-pub(crate) use self::log_store::simulated::{Disk, DiskFault};
+#[cfg(any(test, feature = "testing"))]
+pub use self::log_store::simulated::{Disk, DiskFault};
 pub use self::membership::{MembershipError, ServerMember, ServerProgress};
 pub use self::network::Dialer;
 use self::network::Network;
@@ -58,12 +58,12 @@ use self::snapshots::{Restored, SnapshotDirectory};
 use self::state_machine::StateMachine;
 pub use self::status::RaftStatus;
 use self::types::{Member, TypeConfig};
-use crate::model::security::Identity;
-use crate::rpc::{Channel, RpcError};
-use crate::state::command::Request;
-use crate::state::{Command, Reply, Store};
-use crate::util::blocking;
-use crate::util::random::random_u128;
+use pannier_model::security::Identity;
+use pannier_rpc::{Channel, RpcError};
+use pannier_state::command::Request;
+use pannier_state::{Command, Reply, Store};
+use pannier_util::blocking;
+use pannier_util::random::random_u128;
 
 /// How long a request waits for a leader before it fails.
 pub const LEADER_WAIT: Duration = Duration::from_millis(3_750);
