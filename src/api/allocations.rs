@@ -6,6 +6,7 @@ use super::ApiError;
 use super::call::{Answer, Call};
 use super::convert::allocation::{self, StubFields};
 use super::convert::optional_id;
+use super::handles::StopAllocation;
 use super::page::{self, CreatedKey, IdKey, Page, PageKey};
 use super::query::ListQuery;
 use super::types::allocation::AllocationStopResponse;
@@ -55,7 +56,7 @@ pub async fn read(call: Call) -> Answer {
 pub async fn stop(call: Call) -> Answer {
     let no_shutdown_delay = call.query.flag("no_shutdown_delay", false)?;
     let reschedule = call.query.flag("reschedule", false)?;
-    let stopped = call.api.server.stop_allocation(call.id(NOT_FOUND)?, no_shutdown_delay, reschedule).await?;
+    let stopped = call.api.server.submit(StopAllocation { id: call.id(NOT_FOUND)?, no_shutdown_delay, reschedule }).await?;
     let response = AllocationStopResponse { eval_id: optional_id(stopped.eval_id), index: stopped.index };
     call.written(stopped.index, &response)
 }

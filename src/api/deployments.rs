@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::ApiError;
 use super::call::{Answer, Call};
 use super::convert::allocation::{self, StubFields};
-use super::handles::DeploymentChange;
+use super::handles::{DeploymentChange, FailDeployment, PauseDeployment, PromoteDeployment, SetAllocationHealth};
 use super::page::{self, CreatedKey, IdKey, Page, PageKey};
 use super::query::ListQuery;
 use super::types::deployment::{
@@ -61,14 +61,14 @@ pub async fn allocations(call: Call) -> Answer {
 }
 
 pub async fn fail(call: Call) -> Answer {
-    let change = call.api.server.fail_deployment(call.id(NOT_FOUND)?).await?;
+    let change = call.api.server.submit(FailDeployment { id: call.id(NOT_FOUND)? }).await?;
     changed(&call, &change)
 }
 
 pub async fn pause(call: Call) -> Answer {
     let request: DeploymentPauseRequest = call.json()?;
     check_body_id(&call, &request.deployment_id)?;
-    let change = call.api.server.pause_deployment(call.id(NOT_FOUND)?, request.pause).await?;
+    let change = call.api.server.submit(PauseDeployment { id: call.id(NOT_FOUND)?, pause: request.pause }).await?;
     changed(&call, &change)
 }
 
@@ -79,7 +79,7 @@ pub async fn promote(call: Call) -> Answer {
         return Err(ApiError::bad_request("name the groups to promote, or all of them"));
     }
     let groups = (!request.all).then_some(request.groups);
-    let change = call.api.server.promote_deployment(call.id(NOT_FOUND)?, groups).await?;
+    let change = call.api.server.submit(PromoteDeployment { id: call.id(NOT_FOUND)?, groups }).await?;
     changed(&call, &change)
 }
 
@@ -94,7 +94,7 @@ pub async fn set_health(call: Call) -> Answer {
     if healthy.iter().any(|id| unhealthy.contains(id)) {
         return Err(ApiError::bad_request("an allocation cannot be healthy and unhealthy"));
     }
-    let change = call.api.server.set_allocation_health(call.id(NOT_FOUND)?, healthy, unhealthy).await?;
+    let change = call.api.server.submit(SetAllocationHealth { id: call.id(NOT_FOUND)?, healthy, unhealthy }).await?;
     changed(&call, &change)
 }
 

@@ -7,6 +7,7 @@ use super::ApiError;
 use super::call::{Answer, Call};
 use super::convert::allocation::{self, StubFields};
 use super::filter::Filter;
+use super::handles::DeleteEvaluations;
 use super::page::{self, CreatedKey, IdKey, Page, PageKey};
 use super::query::{ListQuery, Namespace};
 use super::types::evaluation::{EvalCount, EvalDeleteRequest, Evaluation, EvaluationStub};
@@ -79,7 +80,7 @@ pub async fn delete(call: Call) -> Answer {
         _ => return Err(ApiError::bad_request("evals cannot be deleted by both ID and filter")),
     };
     let count = ids.len() as u64;
-    let index = call.api.server.delete_evaluations(ids).await?;
+    let index = call.api.server.submit(DeleteEvaluations { ids }).await?;
     call.written(index, &EvalCount { count })
 }
 

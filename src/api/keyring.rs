@@ -3,6 +3,7 @@
 use super::ApiError;
 use super::call::{Answer, Call, done};
 use super::convert::variable;
+use super::handles::{RemoveRootKey, RotateRootKey};
 use super::types::variable::{RootKey, RootKeyRotation};
 use pannier_state::Table;
 
@@ -12,7 +13,7 @@ pub async fn list(call: Call) -> Answer {
 }
 
 pub async fn rotate(call: Call) -> Answer {
-    let id = call.api.server.rotate_root_key(call.query.flag("full", false)?).await?.to_string();
+    let id = call.api.server.submit(RotateRootKey { full: call.query.flag("full", false)? }).await?.to_string();
     let state = call.api.server.store().load();
     let key = variable::root_keys(&state).into_iter().find(|key: &RootKey| key.key_id == id).unwrap_or_default();
     call.plain(&RootKeyRotation { key })
@@ -21,6 +22,6 @@ pub async fn rotate(call: Call) -> Answer {
 pub async fn remove(call: Call) -> Answer {
     let known = call.api.server.store().load().root_keys().map(|key| key.id).find(|id| id.to_string() == call.parameter());
     let id = known.ok_or_else(|| ApiError::not_found("root key not found"))?;
-    call.api.server.remove_root_key(id).await?;
+    call.api.server.submit(RemoveRootKey { id }).await?;
     Ok(done())
 }

@@ -8,7 +8,7 @@ use super::page::{self, IdKey};
 use super::types::namespace::{Namespace, NamespaceCapabilities, NamespaceNodePools};
 use pannier_model::namespace::{self, DEFAULT};
 use pannier_model::{Job, Text};
-use pannier_state::{State, Table};
+use pannier_state::{Command, State, Table};
 
 /// In characters.
 const MAX_NAME_LENGTH: usize = 128;
@@ -120,12 +120,12 @@ pub async fn write(call: Call) -> Answer {
         meta: request.meta.iter().flatten().map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect(),
         ..namespace::Namespace::default()
     };
-    let index = call.api.server.upsert_namespace(namespace).await?;
+    let index = call.api.server.submit(Command::UpsertNamespace { namespace: Box::new(namespace) }).await?;
     call.written(index, &())
 }
 
 pub async fn delete(call: Call) -> Answer {
-    let index = call.api.server.delete_namespace(call.parameter().into()).await?;
+    let index = call.api.server.submit(Command::DeleteNamespace { name: call.parameter().into() }).await?;
     call.written(index, &())
 }
 

@@ -11,7 +11,7 @@ use super::{ApiError, convert, job_json, jobs, nodes, page};
 use crate::types::node::NodePool;
 use pannier_model::node_pool::{ALL, BUILT_IN};
 use pannier_model::{Job, Text};
-use pannier_state::{State, Table};
+use pannier_state::{Command, State, Table};
 
 /// The tables with the names of pools.
 const TABLES: [Table; 2] = [Table::Nodes, Table::NodePools];
@@ -67,12 +67,12 @@ pub async fn write(call: Call) -> Answer {
     }
     let pool = convert::node_pool::from_request(&request)
         .map_err(|name| ApiError::bad_request(format!("invalid scheduler algorithm {name:?}: expected \"binpack\" or \"spread\"")))?;
-    let index = call.api.server.upsert_node_pool(pool).await?;
+    let index = call.api.server.submit(Command::UpsertNodePool { pool: Box::new(pool) }).await?;
     call.written(index, &())
 }
 
 pub async fn delete(call: Call) -> Answer {
-    let index = call.api.server.delete_node_pool(call.parameter().into()).await?;
+    let index = call.api.server.submit(Command::DeleteNodePool { name: call.parameter().into() }).await?;
     call.written(index, &())
 }
 

@@ -7,7 +7,7 @@ use super::ApiError;
 use super::call::{Answer, Call, View};
 use super::convert::allocation;
 use super::convert::node::{self, StubFields};
-use super::handles::{Drain, NodeChange};
+use super::handles::{Drain, DrainNode, EvaluateNode, NodeChange, PurgeNode, SetNodeEligibility};
 use super::page::{self, IdKey, Page};
 use super::types::node::{DrainSpec, Node, NodeDrainRequest, NodeEligibilityRequest, NodeUpdateResponse};
 use pannier_model::{Eligibility, NodeId};
@@ -73,7 +73,7 @@ pub async fn allocations(call: Call) -> Answer {
 }
 
 pub async fn evaluate(call: Call) -> Answer {
-    let change = call.api.server.evaluate_node(call.id(NOT_FOUND)?).await?;
+    let change = call.api.server.submit(EvaluateNode { id: call.id(NOT_FOUND)? }).await?;
     changed(&call, &change)
 }
 
@@ -83,7 +83,7 @@ pub async fn set_eligibility(call: Call) -> Answer {
         .into_iter()
         .find(|eligibility| eligibility.name() == request.eligibility)
         .ok_or_else(|| ApiError::bad_request(format!("invalid scheduling eligibility {:?}", request.eligibility)))?;
-    let change = call.api.server.set_node_eligibility(call.id(NOT_FOUND)?, eligibility).await?;
+    let change = call.api.server.submit(SetNodeEligibility { id: call.id(NOT_FOUND)?, eligibility }).await?;
     changed(&call, &change)
 }
 
@@ -105,12 +105,12 @@ pub async fn drain(call: Call) -> Answer {
         ignore_system_jobs: spec.ignore_system_jobs,
         meta: request.meta.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
     });
-    let change = call.api.server.drain_node(call.id(NOT_FOUND)?, drain, request.mark_eligible).await?;
+    let change = call.api.server.submit(DrainNode { id: call.id(NOT_FOUND)?, drain, mark_eligible: request.mark_eligible }).await?;
     changed(&call, &change)
 }
 
 pub async fn purge(call: Call) -> Answer {
-    let change = call.api.server.purge_node(call.id(NOT_FOUND)?).await?;
+    let change = call.api.server.submit(PurgeNode { id: call.id(NOT_FOUND)? }).await?;
     changed(&call, &change)
 }
 

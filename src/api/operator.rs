@@ -7,7 +7,7 @@ use super::handles::ServerError;
 use super::types::operator::{
     RaftConfiguration, RaftServer, SchedulerConfiguration, SchedulerConfigurationResponse, SchedulerSetConfigurationResponse,
 };
-use pannier_state::{Rejection, Table};
+use pannier_state::{Command, Rejection, Table};
 
 pub async fn raft_configuration(call: Call) -> Answer {
     let status = call.api.server.status();
@@ -40,7 +40,7 @@ pub async fn set_scheduler(call: Call) -> Answer {
     let config = scheduler::from_request(&request)
         .map_err(|name| ApiError::bad_request(format!("invalid scheduler algorithm {name:?}: expected \"binpack\" or \"spread\"")))?;
     let check_index = call.query.number("cas")?;
-    match call.api.server.set_scheduler_config(config, check_index).await {
+    match call.api.server.submit(Command::SetSchedulerConfig { config, check_index }).await {
         Ok(index) => call.written(index, &SchedulerSetConfigurationResponse { updated: true, index }),
         Err(ServerError::Rejected(Rejection::SchedulerConfigConflict { found, .. })) => {
             call.written(found, &SchedulerSetConfigurationResponse { updated: false, index: found })

@@ -6,10 +6,11 @@ use serde_json::json;
 
 use super::ApiError;
 use super::call::{Answer, Call, done};
+use super::handles::CollectGarbage;
 use pannier_auth::key::{self, ED_DSA, PublicKey, RS256};
 
 pub async fn collect_garbage(call: Call) -> Answer {
-    call.api.server.collect_garbage().await?;
+    call.api.server.submit(CollectGarbage).await?;
     Ok(done())
 }
 

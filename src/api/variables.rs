@@ -9,7 +9,7 @@ use serde_json::json;
 use super::ApiError;
 use super::call::{Answer, Call};
 use super::convert::variable;
-use super::handles::ServerError;
+use super::handles::{ChangeVariable, ServerError};
 use super::namespaces;
 use super::page::{self, NamedKey, Page};
 use super::types::variable::{Variable, VariableLock, VariableMetadata};
@@ -69,7 +69,7 @@ pub async fn write(call: Call) -> Answer {
         let items = body.items.ok_or_else(|| ApiError::bad_request("variable missing required Items object"))?;
         VariableRequest::Write { items, check_index, lock }
     };
-    let index = match call.api.server.change_variable(key.clone(), request).await {
+    let index = match call.api.server.submit(ChangeVariable { key: key.clone(), change: request }).await {
         Ok(index) => index,
         Err(error) => return refusal(&call, &key, error),
     };
@@ -80,7 +80,7 @@ pub async fn write(call: Call) -> Answer {
 pub async fn delete(call: Call) -> Answer {
     let key = VariableKey { namespace: call.one_namespace()?, path: call.parameter().into() };
     let check_index = call.query.number("cas")?;
-    match call.api.server.change_variable(key.clone(), VariableRequest::Delete { check_index }).await {
+    match call.api.server.submit(ChangeVariable { key: key.clone(), change: VariableRequest::Delete { check_index } }).await {
         Ok(index) => {
             let mut response = call.written(index, &())?;
             *response.status_mut() = StatusCode::NO_CONTENT;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{DispatchJob, Dispatched, Registered, Server, ServerError, check_registration, evaluation_of, request_id};
+use super::{DispatchInput, Dispatched, Registered, Server, ServerError, check_registration, evaluation_of, request_id};
 use pannier_model::{EvalTrigger, Job, JobKey, Text};
 use pannier_state::Command;
 use pannier_state::command::Child;
@@ -37,7 +37,7 @@ impl Server {
     }
 
     /// Starts a child of a parameterized job with this payload and metadata.
-    pub async fn dispatch_job(&self, key: JobKey, request: DispatchJob) -> Result<Dispatched, ServerError> {
+    pub async fn dispatch_job(&self, key: JobKey, request: DispatchInput) -> Result<Dispatched, ServerError> {
         let now = Timestamp::now();
         check_registration(&self.store().load())?;
         let parent = self.existing_job(&key)?;
@@ -75,7 +75,7 @@ pub(super) fn scheduled(parent: &Job, at: Timestamp, now: Timestamp) -> Child {
 }
 
 /// The child of a parameterized job. `unique` distinguishes children that are dispatched in the same second.
-fn dispatched(parent: &Job, request: &DispatchJob, now: Timestamp, unique: u32) -> Child {
+fn dispatched(parent: &Job, request: &DispatchInput, now: Timestamp, unique: u32) -> Child {
     let dash = if request.id_prefix.is_empty() { "" } else { "-" };
     let id = format!("{}/dispatch-{}{dash}{}-{unique:08x}", parent.key.id, request.id_prefix, now.seconds());
     let mut meta = parent.meta.clone();
@@ -96,7 +96,7 @@ fn refuse_stopped(parent: &Job) -> Result<(), ServerError> {
 }
 
 /// Checks a dispatch against the rules of its parameterized job. The error texts are Nomad's.
-fn check(parent: &Job, request: &DispatchJob) -> Result<(), String> {
+fn check(parent: &Job, request: &DispatchInput) -> Result<(), String> {
     let rules = parent.parameterized.as_ref().filter(|_| !parent.dispatched);
     let rules = rules.ok_or_else(|| format!("Specified job {:?} is not a parameterized job", parent.key.id))?;
     match (&*rules.payload, request.payload.is_empty()) {
@@ -137,14 +137,14 @@ mod tests {
         Job { parameterized: Some(parameterized), meta, ..fixtures::job("encode", JobType::Batch, 1) }
     }
 
-    fn request(payload_bytes: usize, meta: &[&str]) -> DispatchJob {
+    fn request(payload_bytes: usize, meta: &[&str]) -> DispatchInput {
         let meta = meta.iter().map(|key| ((*key).into(), "value".into())).collect();
-        DispatchJob { payload: vec![7; payload_bytes], meta, ..DispatchJob::default() }
+        DispatchInput { payload: vec![7; payload_bytes], meta, ..DispatchInput::default() }
     }
 
     #[test]
     fn a_dispatch_follows_the_rules_of_its_job() {
-        let cases: &[(&str, DispatchJob, Option<&str>)] = &[
+        let cases: &[(&str, DispatchInput, Option<&str>)] = &[
             ("optional", request(0, &["input"]), None),
             ("optional", request(MAX_PAYLOAD, &["input", "colour"]), None),
             ("optional", request(MAX_PAYLOAD + 1, &["input"]), Some("Payload exceeds maximum size; 16385 > 16384")),
@@ -162,7 +162,7 @@ mod tests {
         assert_eq!(check(&plain, &request(0, &[])).unwrap_err(), "Specified job \"plain\" is not a parameterized job");
         let child = dispatched(&parent("optional"), &request(0, &["input"]), Timestamp(0), 1);
         assert!(check(&child.job, &request(0, &["input"])).is_err(), "a child is not dispatched again");
-        let odd = DispatchJob { id_prefix: "a b".into(), ..request(0, &["input"]) };
+        let odd = DispatchInput { id_prefix: "a b".into(), ..request(0, &["input"]) };
         assert!(check(&parent("optional"), &odd).unwrap_err().contains("prefix"));
     }
 
@@ -189,7 +189,7 @@ mod tests {
         assert_eq!(child.payload, [7; 3]);
         let meta: Vec<(&str, &str)> = child.meta.iter().map(|(key, value)| (&**key, &**value)).collect();
         assert_eq!(meta, [("colour", "value"), ("input", "value"), ("team", "a")]);
-        let named = DispatchJob { id_prefix: "night".into(), ..request };
+        let named = DispatchInput { id_prefix: "night".into(), ..request };
         let child = dispatched(&parent("optional"), &named, Timestamp(5_000_000_000), 1).job;
         assert_eq!(&*child.key.id, "encode/dispatch-night-5-00000001");
     }

@@ -1,13 +1,10 @@
-//! Operations on nodes and on the scheduler's configuration.
+//! Operations on nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Drain, NodeChange, Server, ServerError, evaluation_of};
-use pannier_model::namespace::Namespace;
 use pannier_model::node::{DrainStrategy, NodeEvent, NodeEventKind};
-use pannier_model::node_pool::NodePool;
-use pannier_model::scheduler_config::SchedulerConfig;
-use pannier_model::{Eligibility, EvalTrigger, Evaluation, JobKey, JobType, Node, NodeId, NodeStatus, Text};
+use pannier_model::{Eligibility, EvalTrigger, Evaluation, JobKey, JobType, Node, NodeId, NodeStatus};
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
 
@@ -92,26 +89,6 @@ impl Server {
         let now = Timestamp::now();
         self.with_node_evaluations(node, EvalTrigger::NodeUpdate, now, |evaluations| Command::PurgeNode { node, evaluations, at: now })
             .await
-    }
-
-    pub async fn set_scheduler_config(&self, config: SchedulerConfig, check_index: Option<u64>) -> Result<u64, ServerError> {
-        Ok(self.propose(Command::SetSchedulerConfig { config, check_index }).await?.index)
-    }
-
-    pub async fn upsert_node_pool(&self, pool: NodePool) -> Result<u64, ServerError> {
-        Ok(self.propose(Command::UpsertNodePool { pool: Box::new(pool) }).await?.index)
-    }
-
-    pub async fn delete_node_pool(&self, name: Text) -> Result<u64, ServerError> {
-        Ok(self.propose(Command::DeleteNodePool { name }).await?.index)
-    }
-
-    pub async fn upsert_namespace(&self, namespace: Namespace) -> Result<u64, ServerError> {
-        Ok(self.propose(Command::UpsertNamespace { namespace: Box::new(namespace) }).await?.index)
-    }
-
-    pub async fn delete_namespace(&self, name: Text) -> Result<u64, ServerError> {
-        Ok(self.propose(Command::DeleteNamespace { name }).await?.index)
     }
 
     async fn with_node_evaluations(

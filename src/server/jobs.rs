@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use super::{RegisterJob, Registered, ScaleJob, Server, ServerError, View, check_registration, evaluation_of};
 use pannier_model::scaling::ScalingEvent;
-use pannier_model::version_tag::VersionTag;
 use pannier_model::{EvalTrigger, Evaluation, Job, JobKey, TaskGroup, Text};
 use pannier_scheduler::{DryRun, Explanation, dry_run, explain};
 use pannier_state::{Command, Submission};
@@ -73,7 +72,8 @@ impl Server {
     }
 
     /// Sets a group's count, or only records the message if there is no count. Both appear in the job's scaling events.
-    pub async fn scale_job(&self, key: JobKey, request: ScaleJob) -> Result<Registered, ServerError> {
+    pub async fn scale_job(&self, request: ScaleJob) -> Result<Registered, ServerError> {
+        let key = request.key.clone();
         let now = Timestamp::now();
         if let Some(before) = self.registered_before(&key) {
             return Ok(before);
@@ -168,18 +168,6 @@ impl Server {
             return Err(ServerError::Invalid(problems));
         }
         self.register(job, submission, Some(current.job_modify_index), None, EvalTrigger::JobRegister).await
-    }
-
-    pub async fn set_job_stability(&self, key: JobKey, version: u64, stable: bool) -> Result<u64, ServerError> {
-        Ok(self.propose(Command::SetJobStability { key, version, stable }).await?.index)
-    }
-
-    pub async fn tag_job_version(&self, key: JobKey, version: u64, tag: VersionTag) -> Result<u64, ServerError> {
-        Ok(self.propose(Command::TagJobVersion { key, version, tag }).await?.index)
-    }
-
-    pub async fn untag_job_version(&self, key: JobKey, name: Text) -> Result<u64, ServerError> {
-        Ok(self.propose(Command::UntagJobVersion { key, name }).await?.index)
     }
 
     /// Computes what registering `job` would do now. Changes nothing.

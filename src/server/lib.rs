@@ -22,6 +22,7 @@ mod leader;
 mod missed_heartbeats;
 mod node_data;
 pub mod node_link;
+mod operations;
 mod packed_jobs;
 mod periodic;
 mod push_limiter;
@@ -59,7 +60,7 @@ pub use snapshots::SavedState;
 pub use view::View;
 
 pub use pannier_state::requests::{
-    DeploymentChange, DispatchJob, Dispatched, Drain, NodeChange, RegisterJob, Registered, ScaleJob, ServerError,
+    DeploymentChange, DispatchInput, Dispatched, Drain, NodeChange, RegisterJob, Registered, ScaleJob, ServerError,
 };
 
 use self::server_metrics::ServerMetrics;

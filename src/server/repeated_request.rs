@@ -3,7 +3,7 @@
 //!
 //! A request is recognised by its id ([`super::request_id`]); a dispatch also by the token that its client chose.
 
-use super::{DeploymentChange, DispatchJob, Dispatched, NodeChange, Registered, Server, request_id};
+use super::{DeploymentChange, DispatchInput, Dispatched, NodeChange, Registered, Server, request_id};
 use pannier_model::{DeploymentId, EvalId, JobKey};
 use pannier_state::State;
 
@@ -27,7 +27,7 @@ impl Server {
     }
 
     /// The answer of an earlier dispatch with the same token.
-    pub(super) fn dispatched_before(&self, parent: &JobKey, request: &DispatchJob) -> Option<Dispatched> {
+    pub(super) fn dispatched_before(&self, parent: &JobKey, request: &DispatchInput) -> Option<Dispatched> {
         let state = self.store().load();
         let child = state.dispatched_with(parent, request.idempotency_token.as_deref()?)?;
         Some(Dispatched { job_id: child.key.id.clone(), job_create_index: child.create_index, eval_id: None, index: child.create_index })

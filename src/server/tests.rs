@@ -103,7 +103,7 @@ async fn a_dispatch_sent_again_is_answered_with_the_child_that_runs() {
     let parameterized = Parameterized { payload: "optional".into(), meta_required: Vec::new(), meta_optional: Vec::new() };
     lone.register(Job { parameterized: Some(parameterized), ..fixtures::job("encode", JobType::Batch, 1) }).await;
     let key = JobKey::new("default", "encode");
-    let dispatch = || request_id::scope(7, lone.server.dispatch_job(key.clone(), DispatchJob::default()));
+    let dispatch = || request_id::scope(7, lone.server.dispatch_job(key.clone(), DispatchInput::default()));
     let first = dispatch().await.unwrap();
     assert_eq!(dispatch().await.unwrap(), first);
     let state = lone.server.store().load();
@@ -132,7 +132,7 @@ async fn a_purge_sent_again_succeeds_again() {
 async fn a_deletion_of_evaluations_sent_again_succeeds_again() {
     let lone = Lone::start().await;
     let config = SchedulerConfig { pause_eval_broker: true, ..SchedulerConfig::default() };
-    lone.server.set_scheduler_config(config, None).await.unwrap();
+    lone.server.propose(Command::SetSchedulerConfig { config, check_index: None }).await.unwrap();
     lone.register(fixtures::job("a", JobType::Service, 1)).await;
     let ids: Vec<EvalId> = lone.server.store().load().open_evaluations().map(|row| row.id).collect();
     assert_eq!(ids.len(), 1);
@@ -174,7 +174,9 @@ async fn an_earlier_version_needs_the_permissions_of_a_new_one() {
     let restrict = |disabled: Vec<Text>| {
         let drivers = AllowedNames { disabled, ..AllowedNames::default() };
         let capabilities = Capabilities { drivers, ..Capabilities::default() };
-        server.upsert_namespace(Namespace { name: "default".into(), capabilities, ..Namespace::default() })
+        server.propose(Command::UpsertNamespace {
+            namespace: Box::new(Namespace { name: "default".into(), capabilities, ..Namespace::default() }),
+        })
     };
     restrict(vec![driver]).await.unwrap();
     let problem = server.revert_job(key.clone(), 0, None).await.unwrap_err();
@@ -182,7 +184,8 @@ async fn an_earlier_version_needs_the_permissions_of_a_new_one() {
     restrict(Vec::new()).await.unwrap();
 
     let reject = |reject_job_registration| {
-        server.set_scheduler_config(SchedulerConfig { reject_job_registration, ..SchedulerConfig::default() }, None)
+        let config = SchedulerConfig { reject_job_registration, ..SchedulerConfig::default() };
+        server.propose(Command::SetSchedulerConfig { config, check_index: None })
     };
     reject(true).await.unwrap();
     assert!(matches!(server.revert_job(key.clone(), 0, None).await, Err(ServerError::Forbidden(_))));

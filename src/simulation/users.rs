@@ -316,6 +316,7 @@ pub async fn execute(server: Arc<Server>, Request { id, operation }: Request) ->
             }
             Operation::Scale { key, count } => {
                 let request = ScaleJob {
+                    key,
                     group: "web".into(),
                     count: Some(count),
                     message: "".into(),
@@ -323,7 +324,7 @@ pub async fn execute(server: Arc<Server>, Request { id, operation }: Request) ->
                     meta: ConfigValue::Map(BTreeMap::new()),
                     enforce_index: None,
                 };
-                Ok(Outcome::Done { index: server.scale_job(key, request).await?.index })
+                Ok(Outcome::Done { index: server.scale_job(request).await?.index })
             }
             Operation::Stop(key) => Ok(Outcome::Done { index: server.deregister_job(key, false, false, None).await?.index }),
             Operation::Read { key, by_lease } => {

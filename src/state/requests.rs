@@ -1,16 +1,83 @@
-//! Requests to a server and their results: one set of types from the HTTP API's routes to the server's functions.
+//! Requests to a server and their responses: one set of types from the HTTP API's routes to the server's functions.
+//!
+//! A write that needs no decision of the server is a plain [`Command`]. Every other write has a type in this file.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Rejection, Submission};
-use pannier_model::{ConfigValue, EvalId, Job, Text};
+use super::{Command, Rejection, Submission};
+use pannier_model::signing_key::KeyId;
+use pannier_model::variable::{VariableKey, VariableRequest};
+use pannier_model::{AllocId, ConfigValue, DeploymentId, Eligibility, EvalId, Job, JobKey, NodeId, Text};
+
+/// A write that can be submitted to a server.
+pub trait Request: Send {
+    type Response: Send;
+
+    fn into_operation(self, responder: Responder<'_, Self::Response>) -> Operation<'_>;
+}
+
+/// Takes the response to one request. With it, one function executes requests of all types, and the compiler checks each response.
+pub struct Responder<'a, T>(&'a mut Option<T>);
+
+impl<'a, T> Responder<'a, T> {
+    pub fn new(response: &'a mut Option<T>) -> Self {
+        Self(response)
+    }
+
+    pub fn send(self, response: T) {
+        *self.0 = Some(response);
+    }
+}
+
+/// Each line is `Request -> Response`. A response of type `u64` is the index of the change.
+macro_rules! operations {
+    ($($request:ident -> $response:ty,)*) => {
+        /// A request of any type, with the receiver of its response.
+        pub enum Operation<'a> {
+            $($request(Box<$request>, Responder<'a, $response>),)*
+        }
+
+        $(impl Request for $request {
+            type Response = $response;
+
+            fn into_operation(self, responder: Responder<'_, $response>) -> Operation<'_> {
+                Operation::$request(Box::new(self), responder)
+            }
+        })*
+    };
+}
+
+operations! {
+    Command -> u64,
+    RegisterJob -> Registered,
+    DeregisterJob -> Registered,
+    EvaluateJob -> Registered,
+    ScaleJob -> Registered,
+    RevertJob -> Registered,
+    DispatchJob -> Dispatched,
+    ForcePeriodicJob -> Registered,
+    StopAllocation -> Registered,
+    DeleteEvaluations -> u64,
+    FailDeployment -> DeploymentChange,
+    PauseDeployment -> DeploymentChange,
+    PromoteDeployment -> DeploymentChange,
+    SetAllocationHealth -> DeploymentChange,
+    EvaluateNode -> NodeChange,
+    SetNodeEligibility -> NodeChange,
+    DrainNode -> NodeChange,
+    PurgeNode -> NodeChange,
+    ChangeVariable -> u64,
+    RotateRootKey -> KeyId,
+    RemoveRootKey -> u64,
+    CollectGarbage -> (),
+}
 
 /// Why a request failed. Nothing was changed, unless the variant says otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ServerError {
-    /// The state refused the command.
+    /// The state rejected the command.
     #[error("{0}")]
     Rejected(#[from] Rejection),
     /// There is no leader: no writes, and no reads with the default consistency.
@@ -49,6 +116,7 @@ pub struct RegisterJob {
 /// A new count for a group.
 #[derive(Clone, Debug)]
 pub struct ScaleJob {
+    pub key: JobKey,
     pub group: Text,
     /// `None`: the count stays, and only the message is kept.
     pub count: Option<u32>,
@@ -61,9 +129,16 @@ pub struct ScaleJob {
     pub enforce_index: Option<u64>,
 }
 
+/// Starts a child of a parameterized job.
+#[derive(Clone, Debug)]
+pub struct DispatchJob {
+    pub key: JobKey,
+    pub input: DispatchInput,
+}
+
 /// The input of one run of a parameterized job.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DispatchJob {
+pub struct DispatchInput {
     pub payload: Vec<u8>,
     pub meta: BTreeMap<Text, Text>,
     /// Comes before the time in the child's id.
@@ -72,6 +147,136 @@ pub struct DispatchJob {
     /// A second dispatch with this token returns the child of the first.
     pub idempotency_token: Option<Text>,
 }
+
+/// Stops a job.
+#[derive(Clone, Debug)]
+pub struct DeregisterJob {
+    pub key: JobKey,
+    /// Remove the job at once instead of keeping it stopped.
+    pub purge: bool,
+    pub no_shutdown_delay: bool,
+    pub eval_priority: Option<u8>,
+}
+
+/// Evaluates an unchanged job again.
+#[derive(Clone, Debug)]
+pub struct EvaluateJob {
+    pub key: JobKey,
+    /// Replace failed instances without the delay of their policy.
+    pub force_reschedule: bool,
+}
+
+/// Registers the specification of an earlier version again.
+#[derive(Clone, Debug)]
+pub struct RevertJob {
+    pub key: JobKey,
+    pub version: u64,
+    /// Only if this is the current version.
+    pub enforce_prior: Option<u64>,
+}
+
+/// Starts a child of a periodic job now.
+#[derive(Clone, Debug)]
+pub struct ForcePeriodicJob {
+    pub key: JobKey,
+}
+
+/// Stops an allocation. The scheduler replaces it.
+#[derive(Clone, Debug)]
+pub struct StopAllocation {
+    pub id: AllocId,
+    pub no_shutdown_delay: bool,
+    /// Replace it in the same way as after a failure.
+    pub reschedule: bool,
+}
+
+/// Deletes evaluations. The scheduler must be paused.
+#[derive(Clone, Debug)]
+pub struct DeleteEvaluations {
+    pub ids: Vec<EvalId>,
+}
+
+/// Fails a deployment. The job returns to its stable version if its `update` block has `auto_revert`.
+#[derive(Clone, Debug)]
+pub struct FailDeployment {
+    pub id: DeploymentId,
+}
+
+/// Pauses or resumes a deployment.
+#[derive(Clone, Debug)]
+pub struct PauseDeployment {
+    pub id: DeploymentId,
+    pub pause: bool,
+}
+
+/// Promotes the canaries of a deployment.
+#[derive(Clone, Debug)]
+pub struct PromoteDeployment {
+    pub id: DeploymentId,
+    /// `None`: all groups.
+    pub groups: Option<Vec<String>>,
+}
+
+/// Marks allocations of a deployment as healthy or unhealthy for an operator.
+#[derive(Clone, Debug)]
+pub struct SetAllocationHealth {
+    pub id: DeploymentId,
+    pub healthy: Vec<AllocId>,
+    pub unhealthy: Vec<AllocId>,
+}
+
+/// Evaluates the jobs that run on a node, and all system jobs.
+#[derive(Clone, Debug)]
+pub struct EvaluateNode {
+    pub id: NodeId,
+}
+
+/// Allows or forbids new allocations on a node.
+#[derive(Clone, Debug)]
+pub struct SetNodeEligibility {
+    pub id: NodeId,
+    pub eligibility: Eligibility,
+}
+
+/// Starts or ends the drain of a node.
+#[derive(Clone, Debug)]
+pub struct DrainNode {
+    pub id: NodeId,
+    /// `None` ends the drain.
+    pub drain: Option<Drain>,
+    /// The node accepts new allocations again when the drain is ended.
+    pub mark_eligible: bool,
+}
+
+/// Removes a node at once.
+#[derive(Clone, Debug)]
+pub struct PurgeNode {
+    pub id: NodeId,
+}
+
+/// Writes, deletes or locks a variable. If nothing has to change, the response is the variable's index.
+#[derive(Clone)]
+pub struct ChangeVariable {
+    pub key: VariableKey,
+    pub change: VariableRequest,
+}
+
+/// Creates a new key for variables.
+#[derive(Clone, Debug)]
+pub struct RotateRootKey {
+    /// Encrypt existing variables with it, too.
+    pub full: bool,
+}
+
+/// Removes a key that no variable uses.
+#[derive(Clone, Debug)]
+pub struct RemoveRootKey {
+    pub id: KeyId,
+}
+
+/// Starts a collection of all garbage, independent of its age.
+#[derive(Clone, Debug)]
+pub struct CollectGarbage;
 
 /// The child that a dispatch started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -19,6 +19,4 @@ pub use node::{ByteStream, FileEvent, FileFrame, FileInfo, FrameStream, Instance
 pub use program::{ProgramContent, ProgramHandle, ProgramRefused, ProgramState};
 pub use server::{Answer, Peer, ServerHandle, ServerStatus};
 
-pub use pannier_state::requests::{
-    DeploymentChange, DispatchJob, Dispatched, Drain, NodeChange, RegisterJob, Registered, ScaleJob, ServerError,
-};
+pub use pannier_state::requests::*;

@@ -6,7 +6,7 @@ use super::register::priority;
 use crate::ApiError;
 use crate::call::{Answer, Call};
 use crate::convert::optional_id;
-use crate::handles::DispatchJob;
+use crate::handles::{DispatchInput, DispatchJob, ForcePeriodicJob};
 use crate::types::job::{
     DispatchOutcome, JobDispatchBatchRequest, JobDispatchBatchResponse, JobDispatchRequest, JobDispatchResponse, PeriodicForceResponse,
 };
@@ -20,7 +20,7 @@ pub async fn dispatch(call: Call) -> Answer {
     }
     let token = call.query.get("idempotency_token").map(str::to_owned);
     let request = JobDispatchRequest { idempotency_token: token.unwrap_or(request.idempotency_token), ..request };
-    accept(&call, wanted(request)?).await
+    accept(&call, input_of(request)?).await
 }
 
 /// `PUT /v1/job/:id/dispatch/batch`. Some of the dispatches can fail while others succeed.
@@ -35,7 +35,7 @@ pub async fn dispatch_batch(call: Call) -> Answer {
     while rest.peek().is_some() {
         // Concurrent dispatches share a write to the log.
         let together = rest.by_ref().take(DISPATCH_CONCURRENCY).map(|request| async {
-            let dispatched = call.api.server.dispatch_job(key.clone(), wanted(request)?).await?;
+            let dispatched = call.api.server.submit(DispatchJob { key: key.clone(), input: input_of(request)? }).await?;
             Ok::<_, ApiError>(dispatched)
         });
         for outcome in join_all(together).await {
@@ -56,8 +56,8 @@ pub async fn dispatch_batch(call: Call) -> Answer {
     call.written(response.index, &response)
 }
 
-fn wanted(request: JobDispatchRequest) -> Result<DispatchJob, ApiError> {
-    Ok(DispatchJob {
+fn input_of(request: JobDispatchRequest) -> Result<DispatchInput, ApiError> {
+    Ok(DispatchInput {
         payload: request.payload,
         meta: request.meta.into_iter().map(|(key, value)| (Text::from(key), Text::from(value))).collect(),
         id_prefix: request.id_prefix_template,
@@ -76,7 +76,7 @@ fn token(text: &str) -> Result<Option<Text>, ApiError> {
 /// `PUT /v1/job/:id/dispatch/payload`. The body is the payload.
 pub async fn dispatch_payload(call: Call) -> Answer {
     let idempotency_token = token(call.query.get("idempotency_token").unwrap_or_default())?;
-    let request = DispatchJob { payload: call.body.to_vec(), idempotency_token, ..DispatchJob::default() };
+    let request = DispatchInput { payload: call.body.to_vec(), idempotency_token, ..DispatchInput::default() };
     accept(&call, request).await
 }
 
@@ -88,8 +88,8 @@ const MAX_DISPATCHES: usize = 10_000;
 
 const DISPATCH_CONCURRENCY: usize = 200;
 
-async fn accept(call: &Call, request: DispatchJob) -> Answer {
-    let dispatched = call.api.server.dispatch_job(call.job_key()?, request).await?;
+async fn accept(call: &Call, input: DispatchInput) -> Answer {
+    let dispatched = call.api.server.submit(DispatchJob { key: call.job_key()?, input }).await?;
     let response = JobDispatchResponse {
         dispatched_job_id: dispatched.job_id.to_string(),
         eval_id: optional_id(dispatched.eval_id),
@@ -102,7 +102,7 @@ async fn accept(call: &Call, request: DispatchJob) -> Answer {
 
 /// `PUT /v1/job/:id/periodic/force`.
 pub async fn force_periodic(call: Call) -> Answer {
-    let launched = call.api.server.force_periodic_job(call.job_key()?).await?;
+    let launched = call.api.server.submit(ForcePeriodicJob { key: call.job_key()? }).await?;
     let response =
         PeriodicForceResponse { eval_id: optional_id(launched.eval_id), eval_create_index: launched.index, index: launched.index };
     call.written(launched.index, &response)

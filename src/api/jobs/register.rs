@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 
 use crate::call::{Answer, Call};
-use crate::handles::RegisterJob;
+use crate::handles::{DeregisterJob, EvaluateJob, RegisterJob};
 use crate::types::job::{JobDeregisterResponse, JobEvaluateRequest, JobRegisterRequest, JobRegisterResponse};
 use crate::{ApiError, job_json};
 use pannier_model::JobKey;
@@ -39,7 +39,7 @@ async fn accept(call: &Call, request: JobRegisterRequest, id: Option<&str>) -> A
     let registered = call
         .api
         .server
-        .register_job(RegisterJob {
+        .submit(RegisterJob {
             job: parsed.job,
             submission: submission.map(Into::into),
             enforce_index: request.enforce_index.then_some(request.job_modify_index),
@@ -59,7 +59,7 @@ pub async fn deregister(call: Call) -> Answer {
     let no_shutdown_delay = call.query.flag("no_shutdown_delay", false)?;
     let asked = call.query.number("eval_priority")?.unwrap_or(0);
     let eval_priority = priority(i64::try_from(asked).unwrap_or(i64::MAX))?;
-    match call.api.server.deregister_job(key, purge, no_shutdown_delay, eval_priority).await.map_err(ApiError::from) {
+    match call.api.server.submit(DeregisterJob { key, purge, no_shutdown_delay, eval_priority }).await.map_err(ApiError::from) {
         Ok(registered) => call.written(registered.index, &JobDeregisterResponse::from(&registered)),
         // Deleting a job again is no error, because scripts and Terraform do so.
         Err(error) if error.status == StatusCode::NOT_FOUND => {
@@ -74,7 +74,7 @@ pub async fn deregister(call: Call) -> Answer {
 pub async fn evaluate(call: Call) -> Answer {
     let request: JobEvaluateRequest = call.json_or_default()?;
     let key: JobKey = call.job_key()?;
-    let registered = call.api.server.evaluate_job(key, request.eval_options.force_reschedule).await?;
+    let registered = call.api.server.submit(EvaluateJob { key, force_reschedule: request.eval_options.force_reschedule }).await?;
     call.written(registered.index, &JobRegisterResponse::from(&registered))
 }
 

@@ -90,7 +90,8 @@ pub async fn scale(call: Call) -> Answer {
         let message = format!("a scaling event holds at most {MAX_EVENT} bytes, nested {MAX_NESTING} levels deep");
         return Err(ApiError::bad_request(message));
     }
-    let scale = ScaleJob { group: group.into(), count, message: request.message.into(), error: request.error, meta, enforce_index };
-    let registered = call.api.server.scale_job(call.job_key()?, scale).await?;
+    let key = call.job_key()?;
+    let scale = ScaleJob { key, group: group.into(), count, message: request.message.into(), error: request.error, meta, enforce_index };
+    let registered = call.api.server.submit(scale).await?;
     call.written(registered.index, &JobRegisterResponse::from(&registered))
 }

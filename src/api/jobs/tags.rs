@@ -7,7 +7,7 @@ use crate::types::job::{JobTagRequest, JobTagResponse, JobVersionTag};
 use crate::{ApiError, job_json};
 use pannier_model::Job;
 use pannier_model::version_tag::VersionTag;
-use pannier_state::State;
+use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
 
 /// In characters.
@@ -37,14 +37,14 @@ pub async fn tag(call: Call) -> Answer {
         return Err(ApiError::bad_request(message));
     }
     let tag = VersionTag { name: name.as_str().into(), description: request.description.as_str().into(), tagged_at: Timestamp::now() };
-    let index = call.api.server.tag_job_version(call.job_key()?, request.version, tag.clone()).await?;
+    let index = call.api.server.submit(Command::TagJobVersion { key: call.job_key()?, version: request.version, tag: tag.clone() }).await?;
     let JobVersionTag { name, description, tagged_time } = (&tag).into();
     call.written(index, &JobTagResponse { name, description, tagged_time, index })
 }
 
 pub async fn untag(call: Call) -> Answer {
     let name = name(&call)?;
-    let index = call.api.server.untag_job_version(call.job_key()?, name.as_str().into()).await?;
+    let index = call.api.server.submit(Command::UntagJobVersion { key: call.job_key()?, name: name.as_str().into() }).await?;
     call.written(index, &JobTagResponse { name, index, ..JobTagResponse::default() })
 }
 

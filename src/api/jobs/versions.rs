@@ -8,9 +8,10 @@ use serde_json::Value;
 use super::tags::with_tag;
 use super::{existing_job, index_of_job};
 use crate::call::{Answer, Call};
+use crate::handles::RevertJob;
 use crate::types::job::{JobRegisterResponse, JobRevertRequest, JobSubmission, JobVersionsResponse};
 use crate::{ApiError, job_json};
-use pannier_state::Table;
+use pannier_state::{Command, Table};
 
 pub async fn versions(call: Call) -> Answer {
     let key = call.job_key()?;
@@ -39,7 +40,8 @@ pub async fn versions(call: Call) -> Answer {
 pub async fn revert(call: Call) -> Answer {
     let request: JobRevertRequest = call.json()?;
     check_body_id(&call, &request.job_id)?;
-    let registered = call.api.server.revert_job(call.job_key()?, request.job_version, request.enforce_prior_version).await?;
+    let revert = RevertJob { key: call.job_key()?, version: request.job_version, enforce_prior: request.enforce_prior_version };
+    let registered = call.api.server.submit(revert).await?;
     call.written(registered.index, &JobRegisterResponse::from(&registered))
 }
 
@@ -56,7 +58,8 @@ struct StabilityRequest {
 pub async fn stable(call: Call) -> Answer {
     let request: StabilityRequest = call.json()?;
     check_body_id(&call, &request.job_id)?;
-    let index = call.api.server.set_job_stability(call.job_key()?, request.job_version, request.stable).await?;
+    let command = Command::SetJobStability { key: call.job_key()?, version: request.job_version, stable: request.stable };
+    let index = call.api.server.submit(command).await?;
     call.written(index, &serde_json::json!({ "Index": index, "JobModifyIndex": index }))
 }
 

@@ -5,21 +5,16 @@ use std::sync::{Arc, Mutex};
 use futures_util::future::FutureExt as _;
 
 use crate::handles::{
-    Answer, DeploymentChange, DispatchJob, Dispatched, Drain, NodeChange, Peer, RegisterJob, Registered, ScaleJob, ServerError,
-    ServerHandle, ServerStatus,
+    Answer, ChangeVariable, DeploymentChange, DeregisterJob, DispatchInput, DispatchJob, Dispatched, DrainNode, NodeChange, Operation,
+    Peer, Registered, ScaleJob, ServerError, ServerHandle, ServerStatus, SetAllocationHealth, SetNodeEligibility,
 };
-use pannier_model::namespace::Namespace;
-use pannier_model::node::NodeEventKind;
-use pannier_model::node_pool::NodePool;
+use pannier_model::allocation::DesiredTransition;
+use pannier_model::node::{DrainStrategy, NodeEventKind};
 use pannier_model::plan::DeploymentUpdate;
 use pannier_model::scaling::ScalingEvent;
-use pannier_model::scheduler_config::SchedulerConfig;
 use pannier_model::signing_key::KeyId;
-use pannier_model::variable::{Items, LockId, RootKey, RootKeyChange, SealedItems, Variable, VariableChange, VariableKey, VariableRequest};
-use pannier_model::version_tag::VersionTag;
-use pannier_model::{
-    AllocId, DeploymentId, DeploymentStatus, Eligibility, EvalId, EvalTrigger, Evaluation, Job, JobKey, NodeId, Text, fixtures,
-};
+use pannier_model::variable::{Items, LockId, RootKey, RootKeyChange, SealedItems, Variable, VariableChange, VariableRequest};
+use pannier_model::{DeploymentId, DeploymentStatus, Eligibility, EvalId, EvalTrigger, Evaluation, Job, JobKey, Text, fixtures};
 use pannier_scheduler::{ChangeCounts, DryRun, Explanation};
 use pannier_state::command::{Collected, Request};
 use pannier_state::{Command, State, Store, Submission};
@@ -62,10 +57,143 @@ pub fn at_once<'a, T: Send + 'a>(result: Result<T, ServerError>) -> Answer<'a, T
 }
 
 impl FakeServer {
-    fn change_deployment(&self, id: DeploymentId, status: DeploymentStatus, promote: Vec<Text>) -> Answer<'_, DeploymentChange> {
+    fn execute_now(&self, operation: Operation<'_>) -> Result<(), ServerError> {
+        let at = Timestamp(1);
+        let evaluated = Registered { eval_id: Some(EvalId(7)), index: 7, job_modify_index: 7 };
+        match operation {
+            Operation::Command(command, responder) => responder.send(self.apply(*command)?),
+            Operation::RegisterJob(request, responder) => {
+                responder.send(self.register(request.job, request.submission, request.enforce_index)?);
+            }
+            Operation::DeregisterJob(request, responder) => {
+                let DeregisterJob { key, purge, no_shutdown_delay, .. } = *request;
+                let index = self.apply(Command::DeregisterJob { key, purge, evaluation: None, no_shutdown_delay, at })?;
+                responder.send(Registered { eval_id: None, index, job_modify_index: index });
+            }
+            Operation::EvaluateJob(_, responder) | Operation::ForcePeriodicJob(_, responder) => responder.send(evaluated),
+            Operation::ScaleJob(request, responder) => responder.send(self.scale_job(*request)?),
+            Operation::RevertJob(..) => return Err(ServerError::NotFound("job version not found".into())),
+            Operation::DispatchJob(request, responder) => {
+                let DispatchJob { key, input: DispatchInput { id_prefix, payload, idempotency_token, .. } } = *request;
+                let job_id = format!("{}/{id_prefix}/{}", key.id, String::from_utf8_lossy(&payload)).into();
+                let eval_id = idempotency_token.is_none().then_some(EvalId(7));
+                responder.send(Dispatched { job_id, job_create_index: 7, eval_id, index: 7 });
+            }
+            Operation::StopAllocation(request, responder) => {
+                let transitions = vec![(request.id, DesiredTransition { reschedule: true, ..Default::default() })];
+                let index = self.apply(Command::SetDesiredTransitions { transitions, evaluations: Vec::new(), at })?;
+                responder.send(Registered { eval_id: Some(EvalId(9)), index, job_modify_index: 0 });
+            }
+            Operation::DeleteEvaluations(request, responder) => {
+                let collected = Collected { evaluations: request.ids, ..Collected::default() };
+                responder.send(self.apply(Command::CollectGarbage { collected })?);
+            }
+            Operation::FailDeployment(request, responder) => {
+                responder.send(self.update_deployment(request.id, DeploymentStatus::Failed, Vec::new())?);
+            }
+            Operation::PauseDeployment(request, responder) => {
+                let status = if request.pause { DeploymentStatus::Paused } else { DeploymentStatus::Running };
+                responder.send(self.update_deployment(request.id, status, Vec::new())?);
+            }
+            Operation::PromoteDeployment(request, responder) => {
+                let promote = request.groups.unwrap_or_default().into_iter().map(Into::into).collect();
+                responder.send(self.update_deployment(request.id, DeploymentStatus::Running, promote)?);
+            }
+            Operation::SetAllocationHealth(request, responder) => {
+                let SetAllocationHealth { id: deployment, healthy, unhealthy } = *request;
+                responder.send(self.change_deployment(Command::SetAllocationHealth {
+                    deployment,
+                    healthy,
+                    unhealthy,
+                    evaluation: None,
+                    at,
+                })?);
+            }
+            Operation::EvaluateNode(_, responder) => responder.send(NodeChange { eval_ids: vec![EvalId(1)], index: 5 }),
+            Operation::SetNodeEligibility(request, responder) => {
+                let SetNodeEligibility { id: node, eligibility } = *request;
+                let event = Some(NodeEventKind::Ineligible);
+                responder.send(self.change_node(Command::SetNodeEligibility { node, eligibility, evaluations: Vec::new(), at, event })?);
+            }
+            Operation::DrainNode(request, responder) => responder.send(self.drain_node(*request)?),
+            Operation::PurgeNode(request, responder) => {
+                responder.send(self.change_node(Command::PurgeNode { node: request.id, evaluations: Vec::new(), at })?);
+            }
+            Operation::ChangeVariable(request, responder) => responder.send(self.change_variable(*request)?),
+            Operation::RotateRootKey(_, responder) => {
+                let id = KeyId::new(5);
+                let key = RootKey { id, sealed: vec![1], created: Timestamp::now() };
+                self.apply(Command::ChangeRootKeys { change: Box::new(RootKeyChange::Add(key)) })?;
+                responder.send(id);
+            }
+            Operation::RemoveRootKey(request, responder) => {
+                responder.send(self.apply(Command::ChangeRootKeys { change: Box::new(RootKeyChange::Remove(request.id)) })?);
+            }
+            Operation::CollectGarbage(_, responder) => responder.send(()),
+        }
+        Ok(())
+    }
+
+    fn scale_job(&self, request: ScaleJob) -> Result<Registered, ServerError> {
+        let Some(job) = self.store.load().job(&request.key).cloned() else { return Err(ServerError::NotFound("job not found".into())) };
+        let mut job = Job::clone(&job);
+        let Some(group) = job.groups.iter_mut().find(|group| *group.name == *request.group) else {
+            return Err(ServerError::Invalid(vec!["no such group".into()]));
+        };
+        let event =
+            ScalingEvent { message: request.message.clone(), meta: request.meta, ..fixtures::scaling_event(request.count, group.count) };
+        group.count = request.count.unwrap_or(group.count);
+        let index = self.apply(Command::ScaleJob {
+            key: request.key,
+            group: request.group,
+            event: Box::new(event),
+            job: request.count.map(|_| Arc::new(job)),
+            submission: None,
+            enforce_index: request.enforce_index,
+            evaluation: None,
+            at: Timestamp(1),
+        })?;
+        Ok(Registered { eval_id: Some(EvalId(8)), index, job_modify_index: index })
+    }
+
+    fn update_deployment(&self, id: DeploymentId, status: DeploymentStatus, promote: Vec<Text>) -> Result<DeploymentChange, ServerError> {
         let update = DeploymentUpdate { id, status, description: "".into(), promote, revert_to: None };
-        let command = Command::UpdateDeployment { update, evaluation: None, at: Timestamp(1) };
-        at_once(self.apply(command).map(|index| DeploymentChange { eval_id: Some(EvalId(9)), index, reverted_to: None }))
+        self.change_deployment(Command::UpdateDeployment { update, evaluation: None, at: Timestamp(1) })
+    }
+
+    fn change_deployment(&self, command: Command) -> Result<DeploymentChange, ServerError> {
+        Ok(DeploymentChange { eval_id: Some(EvalId(9)), index: self.apply(command)?, reverted_to: None })
+    }
+
+    fn drain_node(&self, DrainNode { id: node, drain, .. }: DrainNode) -> Result<NodeChange, ServerError> {
+        let at = Timestamp(1);
+        let drain = drain.map(|drain| DrainStrategy {
+            started_at: at,
+            force_at: drain.deadline.map(|deadline| at + deadline),
+            ignore_system_jobs: drain.ignore_system_jobs,
+            meta: drain.meta,
+        });
+        let eligibility = Eligibility::Ineligible;
+        self.change_node(Command::SetNodeDrain { node, drain, eligibility, evaluations: Vec::new(), at, event: None })
+    }
+
+    fn change_node(&self, command: Command) -> Result<NodeChange, ServerError> {
+        Ok(NodeChange { eval_ids: Vec::new(), index: self.apply(command)? })
+    }
+
+    fn change_variable(&self, ChangeVariable { key, change }: ChangeVariable) -> Result<u64, ServerError> {
+        let plain = |items: &Items| SealedItems { key: KeyId(1), bytes: serde_json::to_vec(items).unwrap() };
+        let change = match change {
+            VariableRequest::Write { items, check_index, lock } => VariableChange::Write { items: plain(&items), check_index, lock },
+            VariableRequest::Delete { check_index } => VariableChange::Delete { check_index, lock: None },
+            VariableRequest::Lock { id, ttl, delay, items } => {
+                let (kept, empty) = ((!items.is_empty()).then(|| plain(&items)), plain(&Items::new()));
+                VariableChange::Lock { id: id.unwrap_or(LockId(7)), ttl, delay, items: kept, empty }
+            }
+            VariableRequest::Renew(id) => VariableChange::Renew(id),
+            VariableRequest::Release(id) => VariableChange::Release(id),
+        };
+        self.apply(Command::ChangeVariable { key, change: Box::new(change), at: Timestamp::now() })
     }
 }
 
@@ -103,56 +231,8 @@ impl ServerHandle for FakeServer {
         drivers.filter(|driver| driver.as_ref() == "docker").map(|_| "no driver docker".to_owned()).collect()
     }
 
-    fn register_job(&self, request: RegisterJob) -> Answer<'_, Registered> {
-        at_once(self.register(request.job, request.submission, request.enforce_index))
-    }
-
-    fn deregister_job(&self, key: JobKey, purge: bool, no_shutdown_delay: bool, _: Option<u8>) -> Answer<'_, Registered> {
-        let outcome = self.apply(Command::DeregisterJob { key, purge, evaluation: None, no_shutdown_delay, at: Timestamp(1) });
-        at_once(outcome.map(|index| Registered { eval_id: None, index, job_modify_index: index }))
-    }
-
-    fn evaluate_job(&self, _: JobKey, _: bool) -> Answer<'_, Registered> {
-        at_once(Ok(Registered { eval_id: Some(EvalId(7)), index: 7, job_modify_index: 7 }))
-    }
-
-    fn scale_job(&self, key: JobKey, request: ScaleJob) -> Answer<'_, Registered> {
-        let Some(job) = self.store.load().job(&key).cloned() else { return at_once(Err(ServerError::NotFound("job not found".into()))) };
-        let mut job = Job::clone(&job);
-        let Some(group) = job.groups.iter_mut().find(|group| *group.name == *request.group) else {
-            return at_once(Err(ServerError::Invalid(vec!["no such group".into()])));
-        };
-        let event =
-            ScalingEvent { message: request.message.clone(), meta: request.meta, ..fixtures::scaling_event(request.count, group.count) };
-        group.count = request.count.unwrap_or(group.count);
-        let outcome = self.apply(Command::ScaleJob {
-            key,
-            group: request.group,
-            event: Box::new(event),
-            job: request.count.map(|_| Arc::new(job)),
-            submission: None,
-            enforce_index: request.enforce_index,
-            evaluation: None,
-            at: Timestamp(1),
-        });
-        at_once(outcome.map(|index| Registered { eval_id: Some(EvalId(8)), index, job_modify_index: index }))
-    }
-
-    fn revert_job(&self, _: JobKey, _: u64, _: Option<u64>) -> Answer<'_, Registered> {
-        at_once(Err(ServerError::NotFound("job version not found".into())))
-    }
-
-    fn set_job_stability(&self, key: JobKey, version: u64, stable: bool) -> Answer<'_, u64> {
-        at_once(self.apply(Command::SetJobStability { key, version, stable }))
-    }
-
-    fn dispatch_job(&self, key: JobKey, request: DispatchJob) -> Answer<'_, Dispatched> {
-        let job_id = format!("{}/{}/{}", key.id, request.id_prefix, String::from_utf8_lossy(&request.payload)).into();
-        at_once(Ok(Dispatched { job_id, job_create_index: 7, eval_id: request.idempotency_token.is_none().then_some(EvalId(7)), index: 7 }))
-    }
-
-    fn force_periodic_job(&self, _: JobKey) -> Answer<'_, Registered> {
-        at_once(Ok(Registered { eval_id: Some(EvalId(7)), index: 7, job_modify_index: 7 }))
+    fn execute<'a>(&'a self, operation: Operation<'a>) -> Answer<'a, ()> {
+        at_once(self.execute_now(operation))
     }
 
     fn plan_job(&self, job: Job) -> Answer<'_, DryRun> {
@@ -166,132 +246,8 @@ impl ServerHandle for FakeServer {
         at_once(Err(ServerError::NotFound("job not found".into())))
     }
 
-    fn delete_evaluations(&self, ids: Vec<EvalId>) -> Answer<'_, u64> {
-        let collected = Collected { evaluations: ids, ..Collected::default() };
-        at_once(self.apply(Command::CollectGarbage { collected }))
-    }
-
-    fn stop_allocation(&self, id: AllocId, _: bool, _: bool) -> Answer<'_, Registered> {
-        let transition = pannier_model::allocation::DesiredTransition { reschedule: true, ..Default::default() };
-        let command = Command::SetDesiredTransitions { transitions: vec![(id, transition)], evaluations: Vec::new(), at: Timestamp(1) };
-        at_once(self.apply(command).map(|index| Registered { eval_id: Some(EvalId(9)), index, job_modify_index: 0 }))
-    }
-
-    fn fail_deployment(&self, id: DeploymentId) -> Answer<'_, DeploymentChange> {
-        self.change_deployment(id, DeploymentStatus::Failed, Vec::new())
-    }
-
-    fn pause_deployment(&self, id: DeploymentId, pause: bool) -> Answer<'_, DeploymentChange> {
-        self.change_deployment(id, if pause { DeploymentStatus::Paused } else { DeploymentStatus::Running }, Vec::new())
-    }
-
-    fn promote_deployment(&self, id: DeploymentId, groups: Option<Vec<String>>) -> Answer<'_, DeploymentChange> {
-        let promote = groups.unwrap_or_default().into_iter().map(Into::into).collect();
-        self.change_deployment(id, DeploymentStatus::Running, promote)
-    }
-
-    fn set_allocation_health(
-        &self,
-        deployment: DeploymentId,
-        healthy: Vec<AllocId>,
-        unhealthy: Vec<AllocId>,
-    ) -> Answer<'_, DeploymentChange> {
-        let command = Command::SetAllocationHealth { deployment, healthy, unhealthy, evaluation: None, at: Timestamp(1) };
-        at_once(self.apply(command).map(|index| DeploymentChange { eval_id: Some(EvalId(9)), index, reverted_to: None }))
-    }
-
-    fn evaluate_node(&self, _: NodeId) -> Answer<'_, NodeChange> {
-        at_once(Ok(NodeChange { eval_ids: vec![EvalId(1)], index: 5 }))
-    }
-
-    fn set_node_eligibility(&self, node: NodeId, eligibility: Eligibility) -> Answer<'_, NodeChange> {
-        let event = Some(NodeEventKind::Ineligible);
-        let outcome = self.apply(Command::SetNodeEligibility { node, eligibility, evaluations: Vec::new(), at: Timestamp(1), event });
-        at_once(outcome.map(|index| NodeChange { eval_ids: Vec::new(), index }))
-    }
-
-    fn drain_node(&self, node: NodeId, drain: Option<Drain>, _: bool) -> Answer<'_, NodeChange> {
-        let drain = drain.map(|drain| pannier_model::node::DrainStrategy {
-            started_at: Timestamp(1),
-            force_at: drain.deadline.map(|deadline| Timestamp(1) + deadline),
-            ignore_system_jobs: drain.ignore_system_jobs,
-            meta: drain.meta,
-        });
-        let outcome = self.apply(Command::SetNodeDrain {
-            node,
-            drain,
-            eligibility: Eligibility::Ineligible,
-            evaluations: Vec::new(),
-            at: Timestamp(1),
-            event: None,
-        });
-        at_once(outcome.map(|index| NodeChange { eval_ids: Vec::new(), index }))
-    }
-
-    fn purge_node(&self, node: NodeId) -> Answer<'_, NodeChange> {
-        let outcome = self.apply(Command::PurgeNode { node, evaluations: Vec::new(), at: Timestamp(1) });
-        at_once(outcome.map(|index| NodeChange { eval_ids: Vec::new(), index }))
-    }
-
-    fn set_scheduler_config(&self, config: SchedulerConfig, check_index: Option<u64>) -> Answer<'_, u64> {
-        at_once(self.apply(Command::SetSchedulerConfig { config, check_index }))
-    }
-
-    fn upsert_node_pool(&self, pool: NodePool) -> Answer<'_, u64> {
-        at_once(self.apply(Command::UpsertNodePool { pool: Box::new(pool) }))
-    }
-
-    fn delete_node_pool(&self, name: Text) -> Answer<'_, u64> {
-        at_once(self.apply(Command::DeleteNodePool { name }))
-    }
-
-    fn upsert_namespace(&self, namespace: Namespace) -> Answer<'_, u64> {
-        at_once(self.apply(Command::UpsertNamespace { namespace: Box::new(namespace) }))
-    }
-
-    fn delete_namespace(&self, name: Text) -> Answer<'_, u64> {
-        at_once(self.apply(Command::DeleteNamespace { name }))
-    }
-
-    fn tag_job_version(&self, key: JobKey, version: u64, tag: VersionTag) -> Answer<'_, u64> {
-        at_once(self.apply(Command::TagJobVersion { key, version, tag }))
-    }
-
-    fn untag_job_version(&self, key: JobKey, name: Text) -> Answer<'_, u64> {
-        at_once(self.apply(Command::UntagJobVersion { key, name }))
-    }
-
     /// Nothing is encrypted here.
     fn variable_items(&self, _state: &State, variable: &Variable) -> Result<Items, ServerError> {
         Ok(serde_json::from_slice(&variable.items.bytes).unwrap())
-    }
-
-    fn change_variable(&self, key: VariableKey, request: VariableRequest) -> Answer<'_, u64> {
-        let plain = |items: &Items| SealedItems { key: KeyId(1), bytes: serde_json::to_vec(items).unwrap() };
-        let change = match request {
-            VariableRequest::Write { items, check_index, lock } => VariableChange::Write { items: plain(&items), check_index, lock },
-            VariableRequest::Delete { check_index } => VariableChange::Delete { check_index, lock: None },
-            VariableRequest::Lock { id, ttl, delay, items } => {
-                let (kept, empty) = ((!items.is_empty()).then(|| plain(&items)), plain(&Items::new()));
-                VariableChange::Lock { id: id.unwrap_or(LockId(7)), ttl, delay, items: kept, empty }
-            }
-            VariableRequest::Renew(id) => VariableChange::Renew(id),
-            VariableRequest::Release(id) => VariableChange::Release(id),
-        };
-        at_once(self.apply(Command::ChangeVariable { key, change: Box::new(change), at: Timestamp::now() }))
-    }
-
-    fn rotate_root_key(&self, _full: bool) -> Answer<'_, KeyId> {
-        let key = RootKey { id: KeyId::new(5), sealed: vec![1], created: Timestamp::now() };
-        let id = key.id;
-        at_once(self.apply(Command::ChangeRootKeys { change: Box::new(RootKeyChange::Add(key)) }).map(|_| id))
-    }
-
-    fn remove_root_key(&self, id: KeyId) -> Answer<'_, u64> {
-        at_once(self.apply(Command::ChangeRootKeys { change: Box::new(RootKeyChange::Remove(id)) }))
-    }
-
-    fn collect_garbage(&self) -> Answer<'_, ()> {
-        at_once(Ok(()))
     }
 }

@@ -1,0 +1,54 @@
+//! Passes each request to the function that executes it.
+
+use super::{Server, ServerError};
+use pannier_model::Eligibility;
+use pannier_state::requests::{DeregisterJob, Operation, SetAllocationHealth, StopAllocation};
+
+impl Server {
+    /// Executes a request. On success, the write is durable on a quorum, and the responder has the response.
+    pub async fn execute(&self, operation: Operation<'_>) -> Result<(), ServerError> {
+        match operation {
+            Operation::Command(command, responder) => responder.send(self.propose(*command).await?.index),
+            Operation::RegisterJob(request, responder) => responder.send(self.register_job(*request).await?),
+            Operation::DeregisterJob(request, responder) => {
+                let DeregisterJob { key, purge, no_shutdown_delay, eval_priority } = *request;
+                responder.send(self.deregister_job(key, purge, no_shutdown_delay, eval_priority).await?);
+            }
+            Operation::EvaluateJob(request, responder) => responder.send(self.evaluate_job(request.key, request.force_reschedule).await?),
+            Operation::ScaleJob(request, responder) => responder.send(self.scale_job(*request).await?),
+            Operation::RevertJob(request, responder) => {
+                responder.send(self.revert_job(request.key, request.version, request.enforce_prior).await?);
+            }
+            Operation::DispatchJob(request, responder) => responder.send(self.dispatch_job(request.key, request.input).await?),
+            Operation::ForcePeriodicJob(request, responder) => responder.send(self.force_periodic_job(request.key).await?),
+            Operation::StopAllocation(request, responder) => {
+                let StopAllocation { id, no_shutdown_delay, reschedule } = *request;
+                responder.send(self.stop_allocation(id, no_shutdown_delay, reschedule).await?);
+            }
+            Operation::DeleteEvaluations(request, responder) => responder.send(self.delete_evaluations(request.ids).await?),
+            Operation::FailDeployment(request, responder) => responder.send(self.fail_deployment(request.id).await?),
+            Operation::PauseDeployment(request, responder) => responder.send(self.pause_deployment(request.id, request.pause).await?),
+            Operation::PromoteDeployment(request, responder) => responder.send(self.promote_deployment(request.id, request.groups).await?),
+            Operation::SetAllocationHealth(request, responder) => {
+                let SetAllocationHealth { id, healthy, unhealthy } = *request;
+                responder.send(self.set_allocation_health(id, healthy, unhealthy).await?);
+            }
+            Operation::EvaluateNode(request, responder) => responder.send(self.evaluate_node(request.id).await?),
+            Operation::SetNodeEligibility(request, responder) => {
+                responder.send(self.set_node_eligibility(request.id, request.eligibility == Eligibility::Eligible).await?);
+            }
+            Operation::DrainNode(request, responder) => {
+                responder.send(self.drain_node(request.id, request.drain, request.mark_eligible).await?);
+            }
+            Operation::PurgeNode(request, responder) => responder.send(self.purge_node(request.id).await?),
+            Operation::ChangeVariable(request, responder) => responder.send(self.change_variable(request.key, request.change).await?),
+            Operation::RotateRootKey(request, responder) => responder.send(self.rotate_root_key(request.full).await?),
+            Operation::RemoveRootKey(request, responder) => responder.send(self.remove_root_key(request.id).await?),
+            Operation::CollectGarbage(_, responder) => {
+                self.collect_garbage();
+                responder.send(());
+            }
+        }
+        Ok(())
+    }
+}
