@@ -125,6 +125,8 @@ fn node(id: NodeId, number: usize) -> Node {
         drain: None,
         status_updated_at: Timestamp::now(),
         events: Vec::new(),
+        follows_heartbeat_interval: false,
+        is_suspect: false,
         create_index: 0,
         modify_index: 0,
     }

@@ -31,7 +31,7 @@ impl Paint {
     pub fn for_status(status: &str) -> Self {
         match status {
             "running" | "ready" | "successful" | "alive" | "eligible" | "passing" => Self::Good,
-            "pending" | "starting" | "blocked" | "initializing" | "paused" | "unknown" | "draining" | "leaving" | "warning" => {
+            "pending" | "starting" | "blocked" | "initializing" | "paused" | "unknown" | "draining" | "leaving" | "suspect" | "warning" => {
                 Self::Waiting
             }
             "failed" | "restarting" | "unhealthy" | "unplaced" | "lost" | "down" | "disconnected" | "ineligible" | "critical" => Self::Bad,

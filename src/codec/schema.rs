@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 pub const FIRST_LEVEL: u32 = 1;
 
 /// The schema level of this build: the highest one that it writes and reads. The first addition after a release increases it by one.
-pub const LEVEL: u32 = 3;
+pub const LEVEL: u32 = 4;
 
 /// `(type, field or variant, level that it came with)`. A field of an enum's variant has the type `Enum::Variant`.
 const ADDED: &[(&str, &str, u32)] = &[
@@ -21,13 +21,17 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("Command", "DeleteNamespace", 2),
     ("Command", "TagJobVersion", 2),
     ("Command", "UntagJobVersion", 2),
+    ("Command", "SetSuspectNodes", 4),
     ("Command::SetNodeDrain", "event", 3),
     ("Command::SetNodeEligibility", "event", 3),
     ("Command::SetNodeStatus", "event", 3),
     ("DrainStrategy", "meta", 2),
     ("HeartbeatReply", "complete", 2),
+    ("HeartbeatReply", "interval", 4),
     ("Namespace", "capabilities", 3),
     ("Node", "events", 3),
+    ("Node", "follows_heartbeat_interval", 4),
+    ("Node", "is_suspect", 4),
     ("NodePool", "node_identity_ttl", 2),
     ("Row", "LaterTables", 2),
     ("Row", "Variable", 2),

@@ -124,6 +124,8 @@ pub fn node(id: u128) -> Node {
         drain: None,
         status_updated_at: Timestamp(0),
         events: Vec::new(),
+        follows_heartbeat_interval: false,
+        is_suspect: false,
         create_index: 0,
         modify_index: 0,
     }

@@ -40,6 +40,12 @@ pub struct Node {
     /// The last [`Self::MAX_EVENTS`], oldest first. A registration contains the event to add if the node is new or was not ready.
     #[serde(default)]
     pub events: Vec<NodeEvent>,
+    /// Whether the node sends heartbeats at the short interval that the leader requests. Only such a node can become suspect.
+    #[serde(default)]
+    pub follows_heartbeat_interval: bool,
+    /// The node is ready, but its last heartbeats are missing. Its service instances get no new traffic; nothing is replaced yet.
+    #[serde(default)]
+    pub is_suspect: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,7 +84,9 @@ impl Node {
 
     /// The reason for its status, or the problem that it has although it is ready.
     pub fn description(&self) -> &str {
-        if self.status_description.is_empty() {
+        if self.is_suspect {
+            "heartbeats are missing: its service instances get no new traffic, but are not replaced yet"
+        } else if self.status_description.is_empty() {
             self.attributes.get(DISK_PROBLEM).or_else(|| self.attributes.get(NETWORK_PROBLEM)).map_or("", |problem| problem)
         } else {
             &self.status_description
@@ -98,6 +106,7 @@ impl Node {
             && self.resources == other.resources
             && self.drivers == other.drivers
             && self.host_volumes == other.host_volumes
+            && self.follows_heartbeat_interval == other.follows_heartbeat_interval
     }
 }
 

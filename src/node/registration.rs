@@ -43,12 +43,7 @@ impl Registration {
             number += 1;
             let reply = self.register().await;
             self.registered.send_replace(Some(number));
-            let say_again =
-                async { if reply.complete { std::future::pending().await } else { tokio::time::sleep(REGISTRATION_INTERVAL).await } };
-            tokio::select! {
-                () = self.heartbeat(reply.ttl) => {}
-                () = say_again => {}
-            }
+            self.heartbeat(reply).await;
             self.registered.send_replace(None);
         }
     }
@@ -80,11 +75,13 @@ impl Registration {
     }
 
     /// Returns when a registration is due.
-    async fn heartbeat(&mut self, mut ttl: Duration) {
+    async fn heartbeat(&mut self, mut last: HeartbeatReply) {
         let id = self.shared.node.load().id;
         let mut backoff = Backoff::new(RETRY_BASE, RETRY_MAX);
-        let mut delay = ttl / 2;
-        let mut facts_at = Instant::now();
+        let mut delay = last.period();
+        let mut is_complete = last.complete;
+        let registered_at = Instant::now();
+        let mut facts_at = registered_at;
         loop {
             let is_news = tokio::select! {
                 () = tokio::time::sleep(delay.max(MIN_HEARTBEAT)) => false,
@@ -97,16 +94,21 @@ impl Registration {
                     return;
                 }
             }
+            let sent = Instant::now();
             match self.link.heartbeat(id).await {
                 Ok(reply) => {
                     self.record_contact(reply.ttl);
-                    ttl = reply.ttl;
-                    delay = ttl / 2;
+                    is_complete &= reply.complete;
+                    if !is_complete && registered_at.elapsed() >= REGISTRATION_INTERVAL {
+                        return;
+                    }
+                    last = reply;
+                    delay = reply.period().saturating_sub(sent.elapsed());
                     backoff.reset();
                 }
                 Err(LinkError::UnknownNode) => return,
                 Err(error) => {
-                    delay = backoff.next_delay().min(ttl / 2);
+                    delay = backoff.next_delay().min(last.ttl / 2);
                     tracing::warn!(%error, ?delay, "heartbeat failed, will try again");
                 }
             }

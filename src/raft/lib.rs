@@ -305,6 +305,11 @@ impl Raft {
         *self.inner.leads.borrow()
     }
 
+    /// Whether this server runs without connections to other machines.
+    pub fn is_standalone(&self) -> bool {
+        self.inner.dialer.is_none()
+    }
+
     /// A channel that follows [`Self::is_leader`].
     pub fn watch_leader(&self) -> watch::Receiver<bool> {
         self.inner.leads.clone()

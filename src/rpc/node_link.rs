@@ -107,10 +107,20 @@ pub fn pack_job(job: &Arc<Job>, level: u32) -> Result<Bytes, RpcError> {
 pub struct HeartbeatReply {
     /// The node must send its next heartbeat within this time.
     pub ttl: Duration,
-    /// For registrations: whether everything that the node reported was stored. While a server runs an older release, some of it may not
-    /// be; the node then registers again later.
+    /// Whether everything that the node registered was stored. While a server runs an older release, some of it may not be; the node then
+    /// registers again later.
     #[serde(default)]
     pub complete: bool,
+    /// The time between two heartbeats that the leader requests. A node that misses some of them becomes suspect. `None`: half of `ttl`.
+    #[serde(default)]
+    pub interval: Option<Duration>,
+}
+
+impl HeartbeatReply {
+    /// The time from the start of one heartbeat to the start of the next.
+    pub fn period(&self) -> Duration {
+        self.interval.unwrap_or(self.ttl / 2)
+    }
 }
 
 /// Requests a token for a task on the calling node.
@@ -211,7 +221,10 @@ mod tests {
         let batch = AssignmentBatch { index: 7, complete: true, assignments: vec![Assignment { allocation, job }] };
         assert_golden("register", fixtures::node(1));
         assert_golden("heartbeat", node);
-        assert_golden("heartbeat-reply", Ok::<_, LinkError>(HeartbeatReply { ttl: Duration::from_secs(12), complete: false }));
+        assert_golden(
+            "heartbeat-reply",
+            Ok::<_, LinkError>(HeartbeatReply { ttl: Duration::from_secs(12), complete: false, interval: None }),
+        );
         assert_golden("assignments", (node, 5u64));
         assert_golden("assignments-reply", Ok::<_, LinkError>(PackedBatch::new(batch, |job| pack_job(job, LEVEL)).unwrap()));
         assert_golden("update", (node, vec![update]));

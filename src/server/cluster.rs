@@ -11,6 +11,8 @@ use pannier_util::clock::Timestamp;
 impl Server {
     /// Registers a node. `Ok` means that it is durable. It is `false` if fields were left out because an older server does not know them.
     pub(super) async fn register_node(&self, node: Node) -> Result<bool, ServerError> {
+        // A standalone agent has no other node that could take the traffic, so frequent heartbeats would be wasted.
+        let node = Node { follows_heartbeat_interval: node.follows_heartbeat_interval && !self.raft().is_standalone(), ..node };
         let now = Timestamp::now();
         let state = self.store().load();
         // A node whose heartbeat deadline has passed may be about to be marked as down.

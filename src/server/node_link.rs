@@ -251,7 +251,7 @@ impl LocalLink {
     fn granted(&self, node: NodeId) -> HeartbeatReply {
         let jitter = (random_u128() % 1024) as f64 / 1024.0;
         let ttl = self.0.with_heartbeats(|heartbeats| heartbeats.record_heartbeat(node, tokio::time::Instant::now(), jitter));
-        HeartbeatReply { ttl, complete: true }
+        HeartbeatReply { ttl, complete: true, interval: None }
     }
 
     /// Keeps only reports on the node's own allocations.

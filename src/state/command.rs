@@ -231,6 +231,11 @@ pub enum Command {
         key: JobKey,
         name: Text,
     },
+    /// Sets and clears [`Node::is_suspect`]. Nodes that are not ready are skipped.
+    SetSuspectNodes {
+        suspect: Vec<NodeId>,
+        recovered: Vec<NodeId>,
+    },
 }
 
 impl Command {

@@ -1,5 +1,8 @@
 //! The registry of services. It is derived from what nodes report on their allocations, so nothing has to be registered or cleaned up. An
-//! instance is listed as long as it is wanted, it runs, and its node answers.
+//! instance is listed as long as it is wanted, it runs, and its node is ready.
+//!
+//! Instances on suspect nodes are left out while their service has a passing instance on another node. Without one they stay listed: an
+//! address that may work is better than none.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -8,7 +11,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use super::State;
-use pannier_model::endpoint::ServiceInstance;
+use pannier_model::endpoint::{ServiceInstance, ServiceStatus};
 use pannier_model::{AllocClientStatus, AllocId, Allocation, NodeId, NodeStatus, Text};
 
 /// The instances, by the name of their service.
@@ -23,6 +26,16 @@ pub(super) struct Services {
 struct Entry {
     allocations: OrdSet<AllocId>,
     version: u64,
+    /// Number of instances on suspect nodes.
+    suspect: isize,
+    /// Number of passing instances on other nodes.
+    reliable: isize,
+}
+
+impl Entry {
+    fn hides_suspects(&self) -> bool {
+        self.suspect > 0 && self.reliable > 0
+    }
 }
 
 /// An instance that can be used now, with its allocation.
@@ -52,15 +65,21 @@ impl Services {
 
     /// A version is the sum of one hash per instance. So it can be updated without looking at the other instances, and it is the same on
     /// every server, even on one that started from a snapshot.
-    fn change(&mut self, row: &Allocation, comes: bool) {
+    fn change(&mut self, row: &Allocation, is_suspect: bool, comes: bool) {
+        let step = if comes { 1 } else { -1 };
         for instance in &row.endpoints.services {
             let mut hasher = DefaultHasher::new();
-            (row.id, row.is_canary(), instance).hash(&mut hasher);
+            (row.id, row.is_canary(), is_suspect, instance).hash(&mut hasher);
             let hash = if comes { hasher.finish() } else { hasher.finish().wrapping_neg() };
             self.version = self.version.wrapping_add(hash);
             let key = (lower_case(&instance.name), row.job.key.namespace.clone());
             let entry = self.entries.entry(key.clone()).or_default();
             entry.version = entry.version.wrapping_add(hash);
+            if is_suspect {
+                entry.suspect += step;
+            } else if instance.status == ServiceStatus::Passing {
+                entry.reliable += step;
+            }
             if comes {
                 entry.allocations.insert(row.id);
             } else {
@@ -98,11 +117,23 @@ impl State {
 
     /// The instances of a service in one namespace, or in all.
     pub fn service_instances<'a>(&'a self, name: &'a str, namespace: Option<&'a str>) -> impl Iterator<Item = FoundInstance<'a>> {
-        let ids = self.services.named(name, namespace).flat_map(|entry| &entry.allocations);
-        ids.filter_map(|id| self.allocations.get(id)).flat_map(move |allocation| {
+        let listed = self.services.named(name, namespace).flat_map(move |entry| {
+            let allocations = entry.allocations.iter().filter_map(move |id| self.allocations.get(id));
+            allocations.filter(move |row| !(entry.hides_suspects() && self.is_suspect(row.node_id)))
+        });
+        listed.flat_map(move |allocation| {
             let instances = allocation.endpoints.services.iter().filter(move |instance| instance.name.eq_ignore_ascii_case(name));
             instances.map(move |instance| FoundInstance { allocation, instance })
         })
+    }
+
+    /// The instances of one allocation that [`Self::service_instances`] lists.
+    pub fn service_instances_of<'a>(&'a self, allocation: &'a Arc<Allocation>) -> impl Iterator<Item = FoundInstance<'a>> {
+        let is_hidden = move |name: &str| {
+            self.is_suspect(allocation.node_id) && self.services.named(name, Some(&allocation.job.key.namespace)).any(Entry::hides_suspects)
+        };
+        let listed = allocation.endpoints.services.iter().filter(move |instance| self.is_serving(allocation) && !is_hidden(&instance.name));
+        listed.map(move |instance| FoundInstance { allocation, instance })
     }
 
     /// Changes whenever the instances of this service change; 0 while there are none.
@@ -116,10 +147,14 @@ impl State {
     }
 
     /// Whether an allocation's services can be used.
-    pub fn is_serving(&self, row: &Allocation) -> bool {
+    fn is_serving(&self, row: &Allocation) -> bool {
         !row.is_server_terminal()
             && row.client_status == AllocClientStatus::Running
             && self.nodes.get(&row.node_id).is_some_and(|node| matches!(node.status, NodeStatus::Ready | NodeStatus::Initializing))
+    }
+
+    fn is_suspect(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|node| node.is_suspect)
     }
 
     pub(super) fn index_services(&mut self, before: Option<&Allocation>, after: Option<&Allocation>) {
@@ -133,8 +168,9 @@ impl State {
         if is_same {
             return;
         }
-        before.inspect(|row| self.services.change(row, false));
-        after.inspect(|row| self.services.change(row, true));
+        let is_suspect = before.or(after).is_some_and(|row| self.is_suspect(row.node_id));
+        before.inspect(|row| self.services.change(row, is_suspect, false));
+        after.inspect(|row| self.services.change(row, is_suspect, true));
     }
 
     /// To be called before the node changes or is removed.
@@ -148,9 +184,10 @@ impl State {
     }
 
     fn change_services_on(&mut self, node: NodeId, comes: bool) {
+        let is_suspect = self.is_suspect(node);
         let rows = self.allocations_on_node(node).filter(|row| !row.endpoints.services.is_empty() && self.is_serving(row));
         for row in rows.cloned().collect::<Vec<_>>() {
-            self.services.change(&row, comes);
+            self.services.change(&row, is_suspect, comes);
         }
     }
 }

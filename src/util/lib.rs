@@ -24,6 +24,7 @@ pub mod shell;
 pub mod signal;
 pub mod skipped;
 pub mod suggest;
+pub mod task;
 mod test_modes;
 pub mod text_file;
 #[cfg(target_os = "linux")]

@@ -28,8 +28,5 @@ pub(crate) fn registration(state: &State, found: FoundInstance<'_>) -> ServiceRe
 
 /// The instances of one allocation, if they can be used now.
 pub(crate) fn registrations_of(state: &State, allocation: &Arc<Allocation>) -> Vec<ServiceRegistration> {
-    if !state.is_serving(allocation) {
-        return Vec::new();
-    }
-    allocation.endpoints.services.iter().map(|instance| registration(state, FoundInstance { allocation, instance })).collect()
+    state.service_instances_of(allocation).map(|found| registration(state, found)).collect()
 }

@@ -68,6 +68,8 @@ pub struct NodeListStub {
     pub status: String,
     #[serde(deserialize_with = "null_as_default")]
     pub status_description: String,
+    /// The node is ready, but its heartbeats are missing: its service instances get no new traffic (pannier's own).
+    pub suspect: bool,
     #[serde(deserialize_with = "null_as_default")]
     pub drivers: BTreeMap<String, DriverInfo>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -144,6 +146,8 @@ pub struct Node {
     pub status: String,
     #[serde(deserialize_with = "null_as_default")]
     pub status_description: String,
+    /// The node is ready, but its heartbeats are missing: its service instances get no new traffic (pannier's own).
+    pub suspect: bool,
     /// Unix time in seconds.
     pub status_updated_at: i64,
     #[serde(deserialize_with = "null_as_default")]

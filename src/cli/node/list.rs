@@ -90,7 +90,7 @@ pub fn node_table(nodes: &[NodeListStub], verbose: bool) -> Table {
             (&node.address).into(),
             node.drain.into(),
             Cell::status(&node.scheduling_eligibility),
-            Cell::status(&node.status),
+            Cell::status(if node.suspect { "suspect" } else { &node.status }),
             percent(allocated.cpu, allocated.total_cpu),
             percent(allocated.memory, allocated.total_memory),
         ]);

@@ -148,7 +148,7 @@ impl StatusArgs {
         let message = node.last_drain.as_ref().and_then(|drain| drain.meta.get("message"));
         facts.add_some("Drain Message", message.map_or("", String::as_str));
         facts.add("Eligibility", Cell::status(&node.scheduling_eligibility));
-        facts.add("Status", Cell::status(&node.status));
+        facts.add("Status", Cell::status(if node.suspect { "suspect" } else { &node.status }));
         facts.add_some("Status Description", &node.status_description);
         facts.add("Drivers", usable.join(", "));
         facts.add("Host Volumes", node.host_volumes.keys().cloned().collect::<Vec<_>>().join(", "));

@@ -297,7 +297,7 @@ const NORMAL: usize = 2;
 fn urgency(state: &str) -> usize {
     match state {
         "failed" | "lost" | "restarting" | "unhealthy" | "unplaced" | "down" | "disconnected" => 0,
-        "starting" | "pending" | "stopping" | "unknown" | "initializing" | "draining" | "ineligible" => 1,
+        "starting" | "pending" | "stopping" | "unknown" | "initializing" | "draining" | "ineligible" | "suspect" => 1,
         "running" | "ready" => NORMAL,
         _ => 3,
     }
@@ -314,6 +314,7 @@ fn status(job: &JobListStub) -> String {
 
 fn node_state(node: &NodeListStub) -> &str {
     match node.status.as_str() {
+        "ready" if node.suspect => "suspect",
         "ready" if node.drain => "draining",
         "ready" if node.scheduling_eligibility == "ineligible" => "ineligible",
         status => status,

@@ -77,6 +77,8 @@ pub fn fingerprint(config: &NodeConfig, id: NodeId, drivers: &[Arc<dyn TaskDrive
         drain: None,
         status_updated_at: Timestamp::default(),
         events: Vec::new(),
+        follows_heartbeat_interval: true,
+        is_suspect: false,
         create_index: 0,
         modify_index: 0,
     }

@@ -113,9 +113,14 @@ impl Transaction<'_> {
             Command::SetNodeStatus { node, status, description, evaluations, at, event } => {
                 self.update_node(*node, *at, *event, |row| {
                     row.status = *status;
+                    row.is_suspect = false;
                     row.status_description = description.clone();
                 })?;
                 self.put_evaluations(evaluations);
+            }
+            Command::SetSuspectNodes { suspect, recovered } => {
+                self.set_suspect(suspect, true);
+                self.set_suspect(recovered, false);
             }
             Command::SetNodeEligibility { node, eligibility, evaluations, at, event } => {
                 self.update_node(*node, *at, *event, |row| row.eligibility = *eligibility)?;
@@ -245,7 +250,8 @@ impl Transaction<'_> {
 
     fn put_node(&mut self, node: Node) {
         let node = Arc::new(Node { modify_index: self.index, ..node });
-        let has_new_status = self.state.nodes.get(&node.id).is_some_and(|before| before.status != node.status);
+        let has_new_status =
+            self.state.nodes.get(&node.id).is_some_and(|before| (before.status, before.is_suspect) != (node.status, node.is_suspect));
         if has_new_status {
             self.state.hide_services_on(node.id);
         }

@@ -26,7 +26,15 @@ impl Transaction<'_> {
                 row.add_event(NodeEvent { index: self.index, ..*event });
             }
         }
-        self.put_node(Node { status: NodeStatus::Ready, status_description: "".into(), status_updated_at: at, ..row });
+        self.put_node(Node { status: NodeStatus::Ready, status_description: "".into(), status_updated_at: at, is_suspect: false, ..row });
+    }
+
+    pub(super) fn set_suspect(&mut self, nodes: &[NodeId], is_suspect: bool) {
+        for id in nodes {
+            if let Some(row) = self.state.nodes.get(id).filter(|row| row.status == NodeStatus::Ready && row.is_suspect != is_suspect) {
+                self.put_node(Node { is_suspect, ..Node::clone(row) });
+            }
+        }
     }
 
     pub(super) fn update_node(

@@ -148,6 +148,7 @@ fn samples() -> Vec<(&'static str, Command)> {
             },
         ),
         ("untag-job-version", Command::UntagJobVersion { key: JobKey::new("default", "golden"), name: "good".into() }),
+        ("set-suspect-nodes", Command::SetSuspectNodes { suspect: vec![node], recovered: vec![NodeId(2)] }),
     ]
 }
 
@@ -174,6 +175,7 @@ fn snapshots_keep_their_bytes() {
         "delete-namespace",
         "tag-job-version",
         "untag-job-version",
+        "set-suspect-nodes",
     ];
     let left_out = ["deregister-job", "change-security", "set-node-status", "purge-node", "collect-garbage", "delete-node-pool", "restore"];
     let apply = |state: &mut State, command| {

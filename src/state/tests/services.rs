@@ -95,3 +95,44 @@ fn nothing_is_left_of_a_purged_node() {
     state.must(Command::PurgeNode { node: NodeId(1), evaluations: Vec::new(), at: AT });
     assert_eq!((ports(&state, "api").len(), state.services_version()), (0, 0));
 }
+
+fn set_suspects(state: &mut State, suspect: &[u128], recovered: &[u128]) {
+    let ids = |nodes: &[u128]| nodes.iter().copied().map(NodeId).collect();
+    state.must(Command::SetSuspectNodes { suspect: ids(suspect), recovered: ids(recovered) });
+}
+
+#[test]
+fn suspect_instances_are_listed_only_if_no_other_instance_passes() {
+    let (mut state, ids) = cluster();
+    report(&mut state, ids[0], AllocClientStatus::Running, vec![instance("api", 1), instance("api", 2), instance("admin", 3)]);
+    report(&mut state, ids[1], AllocClientStatus::Running, vec![instance("api", 4)]);
+    let version = state.service_version("api", None);
+
+    set_suspects(&mut state, &[1, 9], &[]);
+    assert_eq!((ports(&state, "api"), ports(&state, "admin")), (vec![4], vec![3]));
+    let of_first: Vec<u16> = state.service_instances_of(state.allocation(ids[0]).unwrap()).map(|found| found.instance.port).collect();
+    assert_eq!(of_first, [3]);
+    assert_ne!(state.service_version("api", None), version);
+    assert_eq!(state.table_index(Table::Services), state.index());
+    assert!(snapshot::decode(&snapshot::encode(&state).unwrap()).unwrap() == state);
+
+    report(&mut state, ids[1], AllocClientStatus::Running, vec![ServiceInstance { status: ServiceStatus::Critical, ..instance("api", 4) }]);
+    assert_eq!(ports(&state, "api"), [1, 2, 4], "the other instance fails its check");
+    report(&mut state, ids[1], AllocClientStatus::Running, vec![instance("api", 4)]);
+    set_suspects(&mut state, &[2], &[]);
+    assert_eq!(ports(&state, "api"), [1, 2, 4], "all instances are suspect");
+    set_suspects(&mut state, &[], &[1]);
+    assert_eq!(ports(&state, "api"), [1, 2]);
+    set_suspects(&mut state, &[], &[2]);
+    assert_eq!((ports(&state, "api"), state.service_version("api", None)), (vec![1, 2, 4], version));
+}
+
+#[test]
+fn a_node_that_is_down_is_not_suspect() {
+    let (mut state, _) = cluster();
+    set_suspects(&mut state, &[1], &[]);
+    set_status(&mut state, NodeStatus::Down);
+    assert!(!state.node(NodeId(1)).unwrap().is_suspect);
+    set_suspects(&mut state, &[1], &[]);
+    assert!(!state.node(NodeId(1)).unwrap().is_suspect);
+}

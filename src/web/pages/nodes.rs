@@ -79,6 +79,7 @@ fn row(state: &State, node: &Node) -> Markup {
 
 pub fn status(node: &Node) -> Markup {
     components::state(match node.status {
+        NodeStatus::Ready if node.is_suspect => "suspect",
         NodeStatus::Ready if node.drain.is_some() => "draining",
         NodeStatus::Ready if !node.is_placeable() => "ineligible",
         status => status.name(),
