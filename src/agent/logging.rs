@@ -148,8 +148,10 @@ fn filter(level: &str) -> Result<EnvFilter, String> {
     if !level.contains('=') && level.parse::<LevelFilter>().is_err() {
         return Err(format!("invalid log level {level:?}: it is one of TRACE, DEBUG, INFO, WARN and ERROR"));
     }
+    // `pannier::raft` is another spelling of the target `pannier_raft`.
+    let own = level.to_ascii_lowercase().replace("pannier::", "pannier_");
     // Only errors and warnings of these libraries are useful.
-    let directives = format!("{},openraft=error,hyper=warn,h2=warn,tower_http=warn", level.to_ascii_lowercase());
+    let directives = format!("{own},openraft=error,hyper=warn,h2=warn,tower_http=warn");
     EnvFilter::try_new(directives).map_err(|error| format!("invalid log level {level:?}: {error}"))
 }
 
@@ -228,6 +230,11 @@ fn level_of(level: Level) -> LogLevel {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_crate_can_be_named_as_a_module_of_the_program() {
+        assert!(filter("info,pannier::raft=debug").unwrap().to_string().contains("pannier_raft=debug"));
+    }
 
     #[test]
     fn a_subscriber_gets_the_level_that_it_asks_for() {
