@@ -12,7 +12,6 @@ use pannier::raft::{Raft, RaftConfig};
 use pannier::rpc::NodeLink;
 use pannier::server::node_link::LocalLink;
 use pannier::server::{RegisterJob, Server, ServerConfig, garbage::GarbageConfig, heartbeats::HeartbeatConfig};
-// What the fixtures name as `crate`.
 use serde_json::json;
 use tokio::task::JoinSet;
 

@@ -21,7 +21,6 @@ mod trace;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-// The included fixtures refer to these as `crate`.
 use simulation::{Outcome, Policy};
 use trace::Trace;
 

@@ -22,7 +22,6 @@ mod table;
 mod testing;
 mod whole_rows;
 
-// The included files refer to these as `crate`.
 use pannier::scheduler::StateView;
 use pannier::scheduler::packing::{Demand, Fleet, NO_VALUE, SpreadAxis, SpreadGoal};
 
