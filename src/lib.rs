@@ -39,6 +39,7 @@ pub use pannier_artifacts as artifacts;
 pub use pannier_auth as auth;
 pub use pannier_cli as cli;
 pub use pannier_codec as codec;
+pub use pannier_config as config;
 pub use pannier_consul as consul;
 pub use pannier_dns as dns;
 pub use pannier_images as images;

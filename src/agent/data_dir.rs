@@ -10,6 +10,7 @@ use nix::fcntl::{Flock, FlockArg};
 use super::AgentError;
 use super::config::AgentConfig;
 use pannier_node::{NodeConfig, unmount_secrets};
+use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::random::random_u128;
 
 /// Version of the directory's layout. A newer one is refused.
@@ -85,11 +86,7 @@ fn check_format(path: &Path) -> Result<(), AgentError> {
             _ => Err(problem(format!("its file `version` reads {:?} instead of {FORMAT}: is this pannier's directory?", text.trim()))),
         },
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let part = path.join("version.part");
-            fs::write(&part, format!("{FORMAT}\n"))
-                .and_then(|()| fs::File::open(&part)?.sync_all())
-                .and_then(|()| fs::rename(&part, &marker))
-                .and_then(|()| fs::File::open(path)?.sync_all())
+            atomic_file::write(&marker, format!("{FORMAT}\n").as_bytes(), Mode::Default, Durability::Synced)
                 .map_err(|error| problem(advice(&error)))
         }
         Err(error) => Err(problem(advice(&error))),

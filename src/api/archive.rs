@@ -65,7 +65,7 @@ pub fn bundle(files: &[(String, Vec<u8>)]) -> std::io::Result<Vec<u8>> {
 pub fn pack(meta: &ArchiveMeta, state: &[u8]) -> Result<Vec<u8>, ArchiveError> {
     let meta = ArchiveMeta { version: VERSION, size: state.len() as u64, ..meta.clone() };
     let meta = serde_json::to_vec_pretty(&meta)?;
-    let sums = format!("{}  {META}\n{}  {STATE}\n", hex(&Sha256::digest(&meta)), hex(&Sha256::digest(state)));
+    let sums = format!("{}  {META}\n{}  {STATE}\n", hex::encode(Sha256::digest(&meta)), hex::encode(Sha256::digest(state)));
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
     for (name, contents) in [(META, meta.as_slice()), (STATE, state), (SUMS, sums.as_bytes())] {
         let mut header = tar::Header::new_gnu();
@@ -95,7 +95,7 @@ pub fn unpack(bytes: &[u8]) -> Result<(ArchiveMeta, Vec<u8>), ArchiveError> {
     let (sums, meta, state) = (take(SUMS)?, take(META)?, take(STATE)?);
     let sums = String::from_utf8_lossy(&sums);
     for (name, contents) in [(META, &meta), (STATE, &state)] {
-        let digest = hex(&Sha256::digest(contents));
+        let digest = hex::encode(Sha256::digest(contents));
         let is_listed = sums.lines().any(|line| line.split_once("  ") == Some((digest.as_str(), name)));
         if !is_listed {
             return Err(ArchiveError::Damaged(name.to_owned()));
@@ -118,10 +118,6 @@ pub fn contents(state: &[u8]) -> Result<Vec<(&'static str, usize)>, String> {
         ("Deployments", state.deployments().count()),
         ("Nodes", state.nodes().count()),
     ])
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use super::error::ApiError;
 use super::filter::Filter;
-use super::percent;
 use pannier_model::Text;
-use pannier_util::go_duration;
+use pannier_util::{go_duration, query_string};
 
 /// The longest time that a blocking query waits, and the default.
 pub const MAX_WAIT: Duration = Duration::from_secs(300);
@@ -48,11 +47,7 @@ impl Namespace {
 
 impl Query {
     pub fn parse(raw: Option<&str>) -> Result<Self, ApiError> {
-        let mut pairs = Vec::new();
-        for pair in raw.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            pairs.push((percent::decode(name, true)?, percent::decode(value, true)?));
-        }
+        let pairs = query_string::parse(raw.unwrap_or_default()).map_err(|error| ApiError::bad_request(error.to_string()))?;
         Ok(Self { pairs })
     }
 

@@ -20,6 +20,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
 use super::first_request::FirstRequest;
+use pannier_util::accept;
 
 /// Limits for connections.
 #[derive(Clone, Debug)]
@@ -46,9 +47,6 @@ impl Default for ServeConfig {
         }
     }
 }
-
-/// Delay after a connection could not be accepted, for example because there are no free file descriptors.
-pub(super) const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 /// The response to a connection above the limit, before it is closed.
 const TOO_MANY: &[u8] = b"HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain; charset=utf-8\r\n\
@@ -107,14 +105,7 @@ pub async fn serve_guarded(
     let mut shutdown = std::pin::pin!(shutdown);
     loop {
         let (stream, remote) = tokio::select! {
-            accepted = listener.accept() => match accepted {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    tracing::warn!(%error, "a connection could not be accepted");
-                    tokio::time::sleep(ACCEPT_RETRY).await;
-                    continue;
-                }
-            },
+            accepted = accept::retrying(|| listener.accept()) => accepted,
             Some(_) = tasks.join_next() => continue,
             () = &mut shutdown => break,
         };

@@ -11,7 +11,8 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::first_request::FirstRequest;
-use super::serve::{ACCEPT_RETRY, ServeConfig, http};
+use super::serve::{ServeConfig, http};
+use pannier_util::accept;
 
 /// The name of the socket for root in an agent's data directory.
 pub const ROOT_SOCKET: &str = "api.sock";
@@ -34,14 +35,7 @@ pub async fn serve_unix(listener: UnixListener, router: axum::Router, config: Se
     let mut shutdown = std::pin::pin!(shutdown);
     loop {
         let (stream, permit) = tokio::select! {
-            accepted = accept() => match accepted {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    tracing::warn!(%error, "a connection could not be accepted");
-                    tokio::time::sleep(ACCEPT_RETRY).await;
-                    continue;
-                }
-            },
+            accepted = accept::retrying(accept) => accepted,
             Some(_) = tasks.join_next() => continue,
             () = &mut shutdown => break,
         };

@@ -25,11 +25,7 @@ pub fn compute(file: &mut File, algorithm: ChecksumAlgorithm) -> io::Result<Stri
         hasher.update(&buffer[..count]);
     }
     file.rewind()?;
-    Ok(hexadecimal(&hasher.finalize()))
-}
-
-pub fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    Ok(hex::encode(hasher.finalize()))
 }
 
 /// Finds the checksum of the file `name` in a list in the format of `sha256sum`, with or without `--tag`, or of `openssl dgst`. The

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use pannier_images::download::DownloadError;
+use pannier_download::DownloadError;
 
 #[derive(Debug, thiserror::Error)]
 #[error("failed to download artifact \"{artifact}\": {problem}")]

@@ -12,14 +12,15 @@ use crate::error::{ArtifactError, Problem, shown};
 use crate::options::ArtifactOptions;
 use crate::place::{Content, Placement};
 use crate::placer::{Input, place};
-use crate::plan::{Landing, NO_DIRECTORY, Plan, decode, plan};
+use crate::plan::{Landing, NO_DIRECTORY, Plan, plan};
 use crate::scratch::Scratch;
 use crate::{checksum, git, http, node_files, s3};
-use pannier_images::download::{self, Expected, Location, Source};
-use pannier_images::text;
+use pannier_download::{Expected, Location, Source};
 use pannier_model::artifact_checksum::ArtifactChecksum;
 use pannier_model::artifact_source::Getter;
 use pannier_util::go_duration;
+use pannier_util::percent;
+use pannier_util::text_file;
 
 /// Attempts for one download. Further attempts depend on the task's restart policy.
 const MAX_ATTEMPTS: u32 = 3;
@@ -164,13 +165,13 @@ impl Fetcher {
         match plan.getter {
             Getter::Git => {
                 if plan.url.scheme() == "file" {
-                    node_files::open_allowed(&self.options.file_source_dirs, Path::new(&decode(plan.url.path())))?;
+                    node_files::open_allowed(&self.options.file_source_dirs, Path::new(&percent::decode_lossy(plan.url.path())))?;
                 }
                 let cloned = git::clone(&plan.url, &plan.options, request.insecure, variables, scratch.path()).await?;
                 return opened(&cloned).map(Input::Directory);
             }
             Getter::File => {
-                let file = node_files::open_allowed(&self.options.file_source_dirs, Path::new(&decode(plan.url.path())))?;
+                let file = node_files::open_allowed(&self.options.file_source_dirs, Path::new(&percent::decode_lossy(plan.url.path())))?;
                 let is_directory = file.metadata().is_ok_and(|found| found.is_dir());
                 return Ok(if is_directory { Input::Directory(file) } else { Input::File(file) });
             }
@@ -190,7 +191,7 @@ impl Fetcher {
 
     async fn receive(&self, source: &impl Source, file: &Path, progress: &(dyn Fn(u64) + Sync)) -> Result<(), Problem> {
         let expected = Expected { digest: None, size: None, max_size: self.options.http_max_size, tries: MAX_ATTEMPTS };
-        download::to_file(source, file, &expected, progress).await?;
+        pannier_download::to_file(source, file, &expected, progress).await?;
         Ok(())
     }
 
@@ -201,10 +202,10 @@ impl Fetcher {
         let url = url.ok_or_else(|| Problem::Invalid(format!("the checksum's file {:?} is no http(s) URL", shown(list))))?;
         let client = http::client(&url, request.insecure)?;
         let location = Location { client: &client, url: url.as_str(), headers: http::headers(&url, &BTreeMap::new())? };
-        let received = download::to_memory(&location, MAX_LIST, MAX_ATTEMPTS).await;
+        let received = pannier_download::to_memory(&location, MAX_LIST, MAX_ATTEMPTS).await;
         let (_, content) = received.map_err(|error| Problem::Checksum(format!("the list of checksums {}: {error}", shown(list))))?;
-        let name = decode(plan.url.path().rsplit('/').next().unwrap_or_default());
-        let found = checksum::find(&text::decode(&content), &name);
+        let name = percent::decode_lossy(plan.url.path().rsplit('/').next().unwrap_or_default());
+        let found = checksum::find(&text_file::source_lossy(&content), &name);
         found.map(Some).ok_or_else(|| Problem::Checksum(format!("{} lists no checksum of {name:?}", shown(list))))
     }
 }

@@ -21,9 +21,9 @@ use tokio::process::Command;
 use crate::confine::confine;
 use crate::error::Problem;
 use crate::netrc::{self, Login};
-use crate::plan::decode;
-use pannier_images::download::is_loopback;
-use pannier_images::text;
+use pannier_download::is_loopback;
+use pannier_util::percent;
+use pannier_util::text_file;
 
 /// Variables of the agent's environment that `git` always gets.
 const PASSED_ON: [&str; 3] = ["PATH", "SSL_CERT_FILE", "SSL_CERT_DIR"];
@@ -106,7 +106,7 @@ fn without_credentials(url: &Url) -> Url {
 fn secrets(url: &Url) -> Vec<String> {
     // A user name without a password is a token.
     let secret = url.password().or_else(|| Some(url.username()).filter(|_| url.scheme().starts_with("http")));
-    secret.filter(|secret| !secret.is_empty()).map_or_else(Vec::new, |secret| vec![secret.to_owned(), decode(secret)])
+    secret.filter(|secret| !secret.is_empty()).map_or_else(Vec::new, |secret| vec![secret.to_owned(), percent::decode_lossy(secret)])
 }
 
 fn environment(
@@ -171,7 +171,7 @@ fn write_key(key: &str, path: &Path) -> Result<(), Problem> {
     let key = key.trim().replace(['\r', '\n'], "").replace(' ', "+");
     let key = STANDARD.decode(key).map_err(|_| Problem::Invalid("sshkey is not a private key in base64".to_owned()))?;
     // `ssh` refuses a key with CRLF, or without a final line end.
-    let key = format!("{}\n", text::decode(&key).trim()).into_bytes();
+    let key = format!("{}\n", text_file::source_lossy(&key).trim()).into_bytes();
     let written = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).and_then(|mut file| file.write_all(&key));
     written.map_err(|error| Problem::Scratch { directory: path.display().to_string(), error })
 }

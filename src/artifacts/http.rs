@@ -10,14 +10,14 @@ use reqwest::{Client, Url};
 
 use crate::error::Problem;
 use crate::netrc::{self, Login};
-use pannier_images::download::{self, ClientOptions, DownloadError, is_loopback};
+use pannier_download::{ClientOptions, DownloadError, is_loopback};
 
 /// How long a server may send nothing before the request fails.
 const INACTIVITY: Duration = Duration::from_secs(60);
 
 pub fn client(url: &Url, insecure: bool) -> Result<Client, DownloadError> {
     let proxies = !is_loopback(url.host_str().unwrap_or_default());
-    download::client(&ClientOptions { ca: None, proxies, insecure, inactivity: INACTIVITY })
+    pannier_download::client(&ClientOptions { ca: None, proxies, insecure, inactivity: INACTIVITY })
 }
 
 /// The headers of the artifact block. If neither they nor the URL contain a password, the one for the host in the agent's `.netrc` is

@@ -9,7 +9,7 @@
 //! | `checksum` | verifies the content before it is unpacked |
 //! | [`place`] | the child process that writes into the allocation's directory |
 //!
-//! Downloads and the protection against hostile archives are shared with container images (`pannier_images::download`, `pannier_images::unpack`).
+//! Downloads and the protection against hostile archives are shared with container images (`pannier_download`, `pannier_images::unpack`).
 
 mod checksum;
 mod confine;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use reqwest::Url;
 
-use pannier_images::text;
+use pannier_util::text_file;
 
 #[derive(Default)]
 pub struct Login {
@@ -16,7 +16,7 @@ pub struct Login {
 /// The login for the host of `url`. The file is named by `NETRC`, or is in the home directory of the agent's user.
 pub fn login(url: &Url) -> Option<Login> {
     let path = env::var_os("NETRC").map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(".netrc")))?;
-    find(&text::read(&path).ok()?, url)
+    find(&text_file::read_lossy(&path).ok()?, url)
 }
 
 /// The first entry for the host with its port, else for the host, else the default one.

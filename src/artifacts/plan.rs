@@ -12,6 +12,7 @@ use crate::place::Content;
 use crate::s3;
 use pannier_model::artifact_checksum::ArtifactChecksum;
 use pannier_model::artifact_source::{ArtifactSource, Getter};
+use pannier_util::percent;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
@@ -127,7 +128,7 @@ fn landing(mode: &str, (getter, content): (Getter, Content), path: &str, filenam
         ("dir", true) if getter == Getter::File => Ok(Landing::Directory),
         ("dir", true) => Err(NO_DIRECTORY.to_owned()),
         (_, true) => {
-            let last = decode(path.rsplit('/').next().unwrap_or_default());
+            let last = percent::decode_lossy(path.rsplit('/').next().unwrap_or_default());
             let stem = if content == Content::Compressed { last.rsplit_once('.').map_or(&*last, |(stem, _)| stem) } else { &last };
             let name = Path::new(filename.unwrap_or(stem));
             if name.as_os_str().is_empty() {
@@ -138,27 +139,6 @@ fn landing(mode: &str, (getter, content): (Getter, Content), path: &str, filenam
             is_below.then(|| Landing::Named(name.to_owned())).ok_or_else(outside)
         }
     }
-}
-
-/// Decodes percent-encoded bytes, such as `%20`.
-pub fn decode(text: &str) -> String {
-    let bytes = text.as_bytes();
-    let mut decoded = Vec::with_capacity(bytes.len());
-    let mut index = 0;
-    while index < bytes.len() {
-        let digits = (bytes[index] == b'%').then(|| text.get(index + 1..index + 3)).flatten();
-        match digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
-            Some(byte) => {
-                decoded.push(byte);
-                index += 3;
-            }
-            None => {
-                decoded.push(bytes[index]);
-                index += 1;
-            }
-        }
-    }
-    String::from_utf8_lossy(&decoded).into_owned()
 }
 
 /// The parameters of the URL and the options of the block.
@@ -176,8 +156,8 @@ impl Parameters {
     /// Removes a parameter and returns its value. The URL takes precedence.
     fn take(&mut self, name: &str) -> Option<String> {
         let value = |parameter: &String| {
-            let (key, value) = parameter.split_once('=').unwrap_or((parameter.as_str(), ""));
-            (decode(key) == name).then(|| decode(&value.replace('+', " ")))
+            let (key, value) = form_urlencoded::parse(parameter.as_bytes()).next()?;
+            (key == name).then(|| value.into_owned())
         };
         let found = self.written.iter().find_map(value);
         self.written.retain(|parameter| value(parameter).is_none());

@@ -7,6 +7,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use hex::FromHex as _;
+
 use super::Secret;
 use pannier_model::security::{Digest, JoinToken, Role};
 use pannier_util::clock::Timestamp;
@@ -36,7 +38,7 @@ impl JoinTokenText {
     /// The whole token, secret included.
     pub fn reveal(&self) -> String {
         let Self { role, expires, id, secret, authority } = self;
-        let fingerprint: String = authority.iter().map(|byte| format!("{byte:02x}")).collect();
+        let fingerprint = hex::encode(authority);
         format!("{PREFIX}.{}.{expires}.{id:032x}.{}.{fingerprint}", role.name(), secret.reveal())
     }
 }
@@ -63,20 +65,9 @@ impl FromStr for JoinTokenText {
             expires: expires.parse().map_err(|_| NoJoinToken)?,
             id,
             secret: secret.parse().map_err(|_| NoJoinToken)?,
-            authority: digest(fingerprint).ok_or(NoJoinToken)?,
+            authority: Digest::from_hex(fingerprint).map_err(|_| NoJoinToken)?,
         })
     }
-}
-
-fn digest(hex: &str) -> Option<Digest> {
-    if hex.len() != 64 || !hex.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        return None;
-    }
-    let mut digest = [0; 32];
-    for (byte, at) in digest.iter_mut().zip((0..).step_by(2)) {
-        *byte = u8::from_str_radix(hex.get(at..at + 2)?, 16).ok()?;
-    }
-    Some(digest)
 }
 
 #[cfg(test)]

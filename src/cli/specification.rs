@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::jobspec_input::{read_source, report};
 use super::output::note;
+use pannier_config::reading;
 use pannier_jobspec::json::unknown;
-use pannier_jobspec::reading;
 
 /// An object of the API that can be written in HCL.
 pub trait Specification: DeserializeOwned {
@@ -44,7 +44,7 @@ pub fn from_json<T: Specification>(source: &str) -> anyhow::Result<T> {
 /// # Errors
 /// When the specification is invalid. Syntax errors name the file and the line.
 pub fn from_hcl<T: Specification>(source: &str, file: &str) -> anyhow::Result<T> {
-    let value = pannier_jobspec::config_from_hcl(source, file).map_err(|problems| report("the specification", &problems))?;
+    let value = pannier_config::config_from_hcl(source, file).map_err(|problems| report("the specification", &problems))?;
     let blocks = reading::read_weakly(&value).map_err(|wrong| anyhow!("{file} cannot be used: {wrong}"))?;
     T::from_blocks(blocks).with_context(|| format!("{file} cannot be used"))
 }

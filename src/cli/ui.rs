@@ -12,6 +12,7 @@ use super::exit::{Exit, Outcome};
 use super::output::{note, print};
 use super::resolve;
 use pannier_api::client::{Address, ApiRequest, UiProxy};
+use pannier_util::percent;
 
 /// Open the web interface in a browser, or print its address
 #[derive(Args)]
@@ -104,18 +105,12 @@ async fn page_of_kind(session: &Session, kind: &str, prefix: &str) -> anyhow::Re
     match kind {
         "job" => {
             let resolve::JobTarget { client, id } = resolve::job(session, prefix).await?;
-            Ok(format!("/ui/jobs/{}@{}", escaped(&id), client.namespace().unwrap_or("default")))
+            Ok(format!("/ui/jobs/{}@{}", percent::encode_path(&id), client.namespace().unwrap_or("default")))
         }
         "alloc" => Ok(format!("/ui/allocations/{}", resolve::allocation(session, prefix).await?)),
         "node" => Ok(format!("/ui/clients/{}", resolve::node(session, prefix).await?)),
         _ => anyhow::bail!("{kind:?}: expected `job`, `alloc` or `node` before {prefix:?}"),
     }
-}
-
-/// Encodes a job's ID for a path.
-fn escaped(id: &str) -> String {
-    let keep = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~/".contains(byte);
-    id.bytes().map(|byte| if keep(&byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
 }
 
 fn is_local(address: &Address) -> bool {

@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::server::Responder;
 use crate::answer;
@@ -25,6 +25,7 @@ use crate::names::{self, Owner};
 use crate::query::{Query, Refusal, Transport};
 use crate::resolver::{Resolver, Settings};
 use crate::upstream::Upstream;
+use pannier_util::accept;
 
 const BY_UDP: u8 = b'u';
 const BY_TCP: u8 = b't';
@@ -112,11 +113,8 @@ impl Responder for Relay {
 pub async fn serve_relays(listener: UnixListener, resolver: Arc<Resolver>) {
     let mut open = JoinSet::new();
     loop {
-        match listener.accept().await {
-            Ok((stream, _)) => drop(open.spawn(answer_relay(stream, Arc::clone(&resolver)))),
-            // No file descriptors are left, so an immediate retry would fail too.
-            Err(_) => sleep(Duration::from_millis(100)).await,
-        }
+        let (stream, _) = accept::retrying(|| listener.accept()).await;
+        open.spawn(answer_relay(stream, Arc::clone(&resolver)));
         while open.try_join_next().is_some() {}
     }
 }

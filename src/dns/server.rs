@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::query::Transport;
+use pannier_util::accept;
 
 /// Limit of concurrent UDP queries. It is higher than the limit of forwarded queries, so that slow name servers do not block the others.
 const QUERIES: usize = 4_000;
@@ -158,15 +159,7 @@ async fn connections(listener: TcpListener, resolver: Arc<impl Responder>) {
     let free = Arc::new(Semaphore::new(CONNECTIONS));
     let mut open = JoinSet::new();
     loop {
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
-            Err(error) => {
-                tracing::debug!(%error, "a DNS connection cannot be accepted");
-                // This usually means that no file descriptors are left, so an immediate retry would fail too.
-                sleep(Duration::from_millis(100)).await;
-                continue;
-            }
-        };
+        let (stream, _) = accept::retrying(|| listener.accept()).await;
         while open.try_join_next().is_some() {}
         let Ok(permit) = Arc::clone(&free).try_acquire_owned() else { continue };
         let resolver = Arc::clone(&resolver);

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use crate::digest::Digest;
 use crate::error::Cause;
 use crate::manifest::check_layer_count;
+use pannier_download::digest::Digest;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ImageConfig {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::download::{DownloadError, shown_reason};
+use pannier_download::{DownloadError, shown_reason};
 
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ImageError {

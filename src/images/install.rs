@@ -6,11 +6,11 @@ use futures_util::future::try_join_all;
 use tokio::sync::SetOnce;
 
 use crate::config;
-use crate::digest::Digest;
 use crate::error::Cause;
 use crate::platform::{Machine, Platform};
 use crate::reference::Reference;
 use crate::store::{Claim, Image, LayerId, Shared};
+use pannier_download::digest::Digest;
 
 /// A layer in its original form, compressed or not.
 pub trait Layer {

@@ -7,7 +7,6 @@
 //! |---|---|
 //! | [`reference`](Reference) | names |
 //! | `registry` | requests to registries, credentials |
-//! | [`download`] | downloads that go on after failures; job artifacts use it, too |
 //! | `manifest`, `config`, `platform` | the documents that describe an image, and whether it runs here |
 //! | `pull`, `archive` | where layers come from |
 //! | `install` | brings them into the store |
@@ -16,8 +15,6 @@
 
 mod archive;
 mod config;
-mod digest;
-pub mod download;
 mod error;
 mod install;
 mod manifest;
@@ -27,12 +24,11 @@ mod reference;
 mod registry;
 mod save;
 mod store;
-pub mod text;
 pub mod unpack;
 
 pub use config::{HealthCheck, ImageConfig};
-pub use digest::{Digest, InvalidDigest};
 pub use error::{Cause, ImageError};
+pub use pannier_download::digest::{Digest, InvalidDigest};
 pub use pull::{FallbackCallback, Progress, ProgressCallback, PullPolicy, PullRequest};
 pub use reference::{DOCKER_HUB, InvalidReference, Reference};
 pub use registry::{Credentials, RegistryConfig, RegistryOptions};

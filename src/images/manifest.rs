@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer};
 
-use crate::digest::Digest;
 use crate::error::Cause;
 use crate::platform::{Machine, Platform};
+use pannier_download::digest::Digest;
 
 /// For the `Accept` header. Registries convert or reject other formats.
 pub const ACCEPTED: &str = "application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, \

@@ -8,8 +8,6 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::digest::Digest;
-use crate::download::DownloadError;
 use crate::error::{Cause, ImageError};
 use crate::install::{Layer, check_platform, install};
 use crate::manifest::{Descriptor, Manifest, select};
@@ -17,6 +15,8 @@ use crate::platform::Machine;
 use crate::reference::Reference;
 use crate::registry::{Credentials, Endpoint, Login, Repository};
 use crate::store::{Image, LayerId, Shared};
+use pannier_download::DownloadError;
+use pannier_download::digest::Digest;
 
 const MAX_CONFIG: usize = 8 * 1024 * 1024;
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::digest::Digest;
+use pannier_download::digest::Digest;
 
 /// Docker Hub is the registry of names without one.
 pub const DOCKER_HUB: &str = "docker.io";

@@ -7,11 +7,11 @@ use std::path::Path;
 
 use serde_json::json;
 
-use crate::digest::Digest;
 use crate::error::{Cause, ImageError};
 use crate::pull::{PullRequest, Resolved, resolve};
 use crate::reference::Reference;
 use crate::registry::{Clients, Endpoint, Login, RegistryConfig, Repository};
+use pannier_download::digest::Digest;
 
 const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use pannier_jobspec::config_from_hcl;
+use pannier_config::config_from_hcl;
 use pannier_util::text_file;
 
 const DEFAULT_DATA_DIR: &str = "/var/lib/pannier";

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hcl_edit::Span as _;
 
-use super::diagnostic::Source;
 use super::hcl::variables::{VariableFile, VariableSources};
 use super::syntax;
+use pannier_config::diagnostic::Source;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeptVariables {

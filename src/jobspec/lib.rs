@@ -4,10 +4,8 @@
 //! into it, JSON is read into it, then `defaults` fills in what was left out and `json::into_model` makes the
 //! model of it. [`validate()`] judges the model, wherever it came from. Pure: no file, clock or network.
 
-mod config;
 mod decode;
 mod defaults;
-pub mod diagnostic;
 pub mod diff;
 pub mod drivers;
 pub mod files;
@@ -17,7 +15,6 @@ mod hcl;
 mod hcl_json;
 pub mod json;
 mod kept_variables;
-pub mod reading;
 pub mod schema;
 mod syntax;
 mod validate;
@@ -28,17 +25,16 @@ mod tests;
 use hcl_edit::Span;
 use hcl_edit::structure::{Block, Structure};
 
-pub use self::config::{ConfigText, config_from_hcl};
-pub use self::diagnostic::{Diagnostic, Severity};
 pub use self::files::FileAccess;
 pub use self::hcl::variables::{VariableFile, VariableSources};
 pub use self::kept_variables::KeptVariables;
 pub use self::validate::{MAX_NESTING, Problem, validate};
+pub use pannier_config::diagnostic::{Diagnostic, Severity};
 
 use self::decode::{Decoder, Spans};
-use self::diagnostic::{Origin, Position, Report, Source};
 use self::hcl::variables::Variables;
 use self::hcl::{EvalError, Meter, Scope};
+use pannier_config::diagnostic::{Origin, Position, Report, Source};
 use pannier_model::Job;
 use pannier_util::suggest::did_you_mean;
 use pannier_util::text_file;

@@ -12,15 +12,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Attempt as _, NetworkError};
 use crate::request::PortMapping;
+use pannier_util::atomic_file::{self, Durability, Mode};
 
 /// The directory below the state directory.
 const DIRECTORY: &str = "leases";
 
 /// Stores the address that was assigned last. A freed address is reused as late as possible, because peers may still send packets to it.
 const LAST: &str = "last-address";
-
-/// The extension of incomplete files.
-const UNFINISHED: &str = "new";
 
 /// The address and the ports of one allocation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +48,7 @@ impl Leases {
         let mut by_alloc = BTreeMap::new();
         for entry in fs::read_dir(&directory).attempt(context)? {
             let path = entry.attempt(context)?.path();
-            if path.extension().is_some_and(|extension| extension == UNFINISHED) {
+            if atomic_file::is_temporary(&path) {
                 fs::remove_file(&path).attempt(context)?;
                 continue;
             }
@@ -158,9 +156,7 @@ fn next_address(subnet: Ipv4Net, last: Option<Ipv4Addr>, used: &HashSet<Ipv4Addr
 
 /// Replaces a file atomically. It is not synced, because a network does not survive a power failure anyway.
 pub fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
-    let temporary = path.with_extension(UNFINISHED);
-    fs::write(&temporary, content)?;
-    fs::rename(&temporary, path)
+    atomic_file::write(path, content, Mode::Default, Durability::Unsynced)
 }
 
 #[cfg(test)]

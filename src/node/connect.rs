@@ -17,13 +17,14 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::alloc_network::AttachedNetwork;
 use super::followed_data::{FollowedData, Follower};
 use pannier_model::connect::Upstream;
 use pannier_model::{Allocation, TaskGroup};
 use pannier_rpc::node_data::{Data, Subject};
+use pannier_util::accept;
 use pannier_util::random::random_u128;
 
 /// How long to wait for an instance to accept a connection before trying another one.
@@ -31,9 +32,6 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How many instances are tried.
 const MAX_ATTEMPTS: usize = 3;
-
-/// The pause after a failed `accept`, which usually means that the file descriptors are used up.
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// The proxies of one allocation. They end when this is dropped.
 #[derive(Default)]
@@ -105,17 +103,14 @@ async fn serve(listener: TcpListener, upstream: Upstream, data: Arc<FollowedData
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-            accepted = listener.accept() => match accepted {
-                Ok((client, _)) => {
-                    let (data, subject, datacenter) = (Arc::clone(&data), subject.clone(), upstream.datacenter.clone());
-                    connections.spawn(async move {
-                        if let Some(server) = connect(&data, &subject, &datacenter).await {
-                            pass_on(client, server).await;
-                        }
-                    });
-                }
-                Err(_) => sleep(PAUSE).await,
-            },
+            (client, _) = accept::retrying(|| listener.accept()) => {
+                let (data, subject, datacenter) = (Arc::clone(&data), subject.clone(), upstream.datacenter.clone());
+                connections.spawn(async move {
+                    if let Some(server) = connect(&data, &subject, &datacenter).await {
+                        pass_on(client, server).await;
+                    }
+                });
+            }
             Some(_) = connections.join_next() => {}
         }
     }
@@ -165,14 +160,11 @@ async fn serve_inside(listener: TcpListener, port: u16) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-            accepted = listener.accept() => match accepted {
-                Ok((client, _)) => drop(connections.spawn(async move {
-                    if let Ok(server) = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await {
-                        pass_on(client, server).await;
-                    }
-                })),
-                Err(_) => sleep(PAUSE).await,
-            },
+            (client, _) = accept::retrying(|| listener.accept()) => drop(connections.spawn(async move {
+                if let Ok(server) = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await {
+                    pass_on(client, server).await;
+                }
+            })),
             Some(_) = connections.join_next() => {}
         }
     }

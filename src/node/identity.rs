@@ -1,11 +1,12 @@
 //! The node's id: created once and kept in the data directory.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::Path;
 
 use super::error::NodeError;
 use pannier_model::NodeId;
+use pannier_util::atomic_file::{self, Durability, Mode};
 
 const FILE: &str = "node-id";
 
@@ -23,14 +24,9 @@ pub fn load_or_create(client_dir: &Path) -> Result<NodeId, NodeError> {
     }
 }
 
-/// Writes a file atomically: syncs a temporary file, renames it and syncs the directory.
+/// Replaces a small file of the node atomically, and syncs it.
 pub fn write_durably(dir: &Path, name: &str, content: &str) -> io::Result<()> {
-    let temporary = dir.join(format!("{name}.tmp"));
-    let mut file = File::create(&temporary)?;
-    file.write_all(content.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&temporary, dir.join(name))?;
-    File::open(dir)?.sync_all()
+    atomic_file::write(&dir.join(name), content.as_bytes(), Mode::Default, Durability::Synced)
 }
 
 #[cfg(test)]

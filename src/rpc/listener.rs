@@ -19,6 +19,7 @@ use super::body::{Body, CallerLevel, refusal};
 use super::{PROTOCOL, PROTOCOL_HEADER, RpcError, keep_alive};
 use pannier_model::security::Identity;
 use pannier_tls::{PeerCertificate, TlsContext, level_of};
+use pannier_util::accept;
 use pannier_util::clock::Timestamp;
 
 /// The sender of a request.
@@ -54,8 +55,6 @@ impl Default for ListenerConfig {
 /// A caller without a certificate only sends a request to join, so its connection is closed after this time.
 const ANONYMOUS_TIMEOUT: Duration = Duration::from_secs(30);
 
-const ACCEPT_RETRY: Duration = Duration::from_millis(100);
-
 /// Listens on the port for nodes and servers.
 pub struct Listener {
     listener: TcpListener,
@@ -75,15 +74,8 @@ impl Listener {
         let mut tasks = JoinSet::new();
         loop {
             let (stream, address) = tokio::select! {
-                accepted = self.listener.accept() => match accepted {
-                    Ok(accepted) => accepted,
-                    Err(error) => {
-                        tracing::warn!(%error, "a connection could not be accepted");
-                        tokio::time::sleep(ACCEPT_RETRY).await;
-                        continue;
-                    }
-                },
-                Some(_) = tasks.join_next() => continue,
+                accepted = accept::retrying(|| self.listener.accept()) => accepted,
+            Some(_) = tasks.join_next() => continue,
             };
             // Connections over the limit are closed without an answer.
             let Ok(place) = Arc::clone(&connections).try_acquire_owned() else { continue };

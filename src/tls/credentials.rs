@@ -1,8 +1,6 @@
 //! A member's key, certificate and trusted authorities, and the files that hold them: `node.key`, `node.pem`, `ca.pem`.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::fs;
 use std::path::Path;
 
 use base64::Engine as _;
@@ -12,6 +10,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use super::TlsError;
+use pannier_util::atomic_file::{self, Durability, Mode};
 
 const KEY: &str = "node.key";
 const CERTIFICATE: &str = "node.pem";
@@ -131,17 +130,7 @@ pub fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
 
 /// Replaces a file atomically. Only its owner can read it.
 pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), TlsError> {
-    let part = path.with_extension("part");
-    let write = || -> io::Result<()> {
-        // A leftover temporary file may have other permissions.
-        let _ = fs::remove_file(&part);
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&part)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&part, path)?;
-        path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
-    };
-    write().map_err(|source| TlsError::File { path: path.to_owned(), source })
+    atomic_file::write(path, bytes, Mode::Private, Durability::Synced).map_err(|source| TlsError::File { path: path.to_owned(), source })
 }
 
 fn bad(path: &Path, reason: impl std::fmt::Display) -> TlsError {

@@ -35,7 +35,7 @@ impl Checksum {
 
     /// Returns the checksum in hexadecimal.
     pub fn text(self) -> String {
-        self.0.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(self.0.finalize())
     }
 }
 

@@ -1,9 +1,12 @@
 //! Helpers for all other modules, such as clocks, random numbers, durations in Go's notation, and metrics. They know nothing of the
 //! cluster.
 
+pub mod accept;
+pub mod atomic_file;
 pub mod backoff;
 pub mod blocking;
 pub mod byte_size;
+pub mod certificate_check;
 pub mod clock;
 pub mod cpu_list;
 #[cfg(target_os = "linux")]
@@ -14,15 +17,21 @@ pub mod errors;
 pub mod executable;
 pub mod go_duration;
 pub mod go_regex;
+#[cfg(target_os = "linux")]
+pub mod interfaces;
 pub mod metrics;
 pub mod open_files;
+pub mod percent;
 pub mod progress;
+pub mod query_string;
 pub mod random;
 pub mod rocksdb_error;
 pub mod settings;
 pub mod shell;
 pub mod signal;
 pub mod skipped;
+#[cfg(target_os = "linux")]
+pub mod sockaddr;
 pub mod suggest;
 pub mod task;
 mod test_modes;

@@ -36,6 +36,19 @@ pub fn source(bytes: &[u8]) -> Result<String, NotText> {
     decode(bytes).map(|text| normalize(&text))
 }
 
+/// Reads a file with [`source_lossy`].
+///
+/// # Errors
+/// The file cannot be read.
+pub fn read_lossy(path: impl AsRef<Path>) -> io::Result<String> {
+    std::fs::read(path).map(|bytes| source_lossy(&bytes))
+}
+
+/// Like [`source`], but replaces invalid bytes. For files of other programs, which accept such bytes in comments.
+pub fn source_lossy(bytes: &[u8]) -> String {
+    source(bytes).unwrap_or_else(|_| normalize(&String::from_utf8_lossy(bytes)))
+}
+
 /// The text of a file that is passed on to a task, such as a template. If all of its lines end with CR LF, that is the editor's doing, and
 /// they get LF. A file with both kinds of line ends, such as an HTTP response, keeps them.
 ///
@@ -93,6 +106,17 @@ pub fn has_extension(path: impl AsRef<Path>, extensions: &[&str]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lossy_source_accepts_every_encoding_and_invalid_bytes() {
+        let windows = "\u{feff}ä\r\nb\r\n";
+        let little: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big: Vec<u8> = windows.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for bytes in ["ä\nb\n".as_bytes(), windows.as_bytes(), "ä\n\u{feff}b\n".as_bytes(), &little, &big] {
+            assert_eq!(source_lossy(bytes), "ä\nb\n");
+        }
+        assert_eq!(source_lossy(b"# \xe4\r\nb"), "# \u{fffd}\nb");
+    }
 
     #[test]
     fn every_form_of_a_file_gives_the_same_text() {

@@ -17,8 +17,7 @@ pub struct Asset {
 
 impl Asset {
     fn new(stem: &str, extension: &str, kind: &'static str, content: &'static str) -> Self {
-        let digest = Sha256::digest(content);
-        let digest: String = digest.iter().take(6).map(|byte| format!("{byte:02x}")).collect();
+        let digest = hex::encode(&Sha256::digest(content)[..6]);
         Self { name: format!("{stem}-{digest}.{extension}"), kind, content }
     }
 

@@ -3,19 +3,15 @@
 use std::collections::BTreeMap;
 
 use crate::page_context::Refusal;
-use pannier_api::percent;
+use pannier_util::query_string;
 
 /// Fields by name.
 pub struct Form(BTreeMap<String, String>);
 
 impl Form {
     pub fn parse(body: &str) -> Result<Self, Refusal> {
-        let decode = |text: &str| percent::decode(text, true).map_err(|_| Refusal::bad("the form is not encoded as browsers do"));
-        let pairs = body.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            Ok((decode(name)?, decode(value)?))
-        });
-        Ok(Self(pairs.collect::<Result<_, _>>()?))
+        let pairs = query_string::parse(body).map_err(|_| Refusal::bad("the form is not encoded as browsers do"))?;
+        Ok(Self(pairs.into_iter().collect()))
     }
 
     /// Empty if there is no such field.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use hyper::Method;
 use serde::Serialize;
 
-use pannier_util::go_duration;
+use pannier_util::{go_duration, percent, query_string};
 
 /// The requested rows of a list. The default is all rows; a text converts to the rows whose ids begin with it.
 #[derive(Debug, Clone, Copy, Default)]
@@ -42,7 +42,7 @@ impl ApiRequest {
         let mut path = "/v1".to_owned();
         for segment in segments {
             path.push('/');
-            escape_into(&mut path, segment);
+            path.push_str(&percent::encode(segment));
         }
         Self::raw(method, path)
     }
@@ -65,9 +65,9 @@ impl ApiRequest {
         if !self.query.is_empty() {
             self.query.push('&');
         }
-        escape_into(&mut self.query, name);
+        self.query.push_str(&percent::encode(name));
         self.query.push('=');
-        escape_into(&mut self.query, value.as_ref());
+        self.query.push_str(&percent::encode(value.as_ref()));
         self
     }
 
@@ -110,26 +110,12 @@ impl ApiRequest {
     }
 
     pub(super) fn has_query(&self, name: &str) -> bool {
-        self.query.split('&').any(|pair| pair.split('=').next() == Some(name))
+        query_string::raw_pairs(&self.query).any(|(key, _)| key == name)
     }
 
     /// Path and query, escaped.
     pub fn target(&self) -> String {
         if self.query.is_empty() { self.path.clone() } else { format!("{}?{}", self.path, self.query) }
-    }
-}
-
-/// Percent-encodes everything but the unreserved characters of RFC 3986.
-fn escape_into(target: &mut String, text: &str) {
-    const HEX: &[u8; 16] = b"0123456789ABCDEF";
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            target.push(char::from(byte));
-        } else {
-            target.push('%');
-            target.push(char::from(HEX[usize::from(byte >> 4)]));
-            target.push(char::from(HEX[usize::from(byte & 15)]));
-        }
     }
 }
 

@@ -5,17 +5,16 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring as provider;
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::error::ClientError;
+use pannier_util::certificate_check::{AnyCertificate, client_config};
 use pannier_util::text_file;
 
 /// The options from flags and the environment.
@@ -39,9 +38,8 @@ impl Tls {
     /// When the authority's file cannot be read or is not given. Machines do not know the cluster's authority by default.
     pub fn new(options: &TlsOptions) -> Result<Self, ClientError> {
         let provider = Arc::new(provider::default_provider());
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions().map_err(setup)?;
         let config = if options.skip_verify {
-            builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate(provider))).with_no_client_auth()
+            client_config(provider, AnyCertificate).map_err(setup)?
         } else {
             let path = options.authority.as_ref().ok_or_else(|| {
                 ClientError::Tls("an https:// address needs the cluster's authority: -ca-cert FILE or NOMAD_CACERT".to_owned())
@@ -51,7 +49,7 @@ impl Tls {
             let mut roots = RootCertStore::empty();
             // Windows exports a certificate in DER by default.
             if roots.add(CertificateDer::from(saved.as_slice())).is_err() {
-                let pem = text_file::source(&saved).unwrap_or_else(|_| String::from_utf8_lossy(&saved).into_owned());
+                let pem = text_file::source_lossy(&saved);
                 for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
                     roots.add(certificate.map_err(|error| unusable(&error))?).map_err(|error| unusable(&error))?;
                 }
@@ -59,6 +57,7 @@ impl Tls {
             if roots.is_empty() {
                 return Err(unusable(&"it holds no certificate"));
             }
+            let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().map_err(setup)?;
             builder.with_root_certificates(roots).with_no_client_auth()
         };
         Ok(Self { config: Arc::new(config), server_name: options.server_name.clone() })
@@ -80,43 +79,4 @@ impl fmt::Debug for Tls {
 
 fn setup(error: impl fmt::Display) -> ClientError {
     ClientError::Tls(error.to_string())
-}
-
-/// Accepts every certificate, for `-tls-skip-verify`.
-#[derive(Debug)]
-struct AnyCertificate(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.0.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.0.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
 }

@@ -54,7 +54,7 @@ mod tests {
     use crate::types::node::{DrainSpec, NodePool};
     use crate::types::operator::{AutopilotConfiguration, JoinTokenRequest};
     use crate::types::variable::VariableLock;
-    use pannier_jobspec::reading::read;
+    use pannier_config::reading::read;
     use pannier_model::autopilot::AutopilotConfig;
 
     #[test]

@@ -4,8 +4,7 @@ use std::borrow::Cow;
 
 use reqwest::Url;
 
-use super::encode;
-use crate::plan::decode;
+use pannier_util::percent;
 
 const AMAZON: &str = ".amazonaws.com";
 
@@ -65,7 +64,7 @@ fn is_region_name(text: &str) -> bool {
 pub fn request_url(url: &Url, region: Option<&str>) -> Url {
     let mut request = url.clone();
     // The path is sent in the form in which it is signed. S3 would read `+` as a space.
-    let path = encode(&decode(url.path()), "/");
+    let path = percent::encode_path(&percent::decode_lossy(url.path()));
     request.set_path(&path);
     let Some(host) = AmazonHost::of(url).filter(AmazonHost::is_ordinary) else { return request };
     // The form `s3-REGION` does not exist for newer regions.

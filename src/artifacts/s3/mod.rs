@@ -12,10 +12,9 @@ use reqwest::header::HeaderMap;
 use reqwest::{Client, Response, Url};
 use sha2::{Digest as _, Sha256};
 
-use crate::checksum::hexadecimal;
 use crate::error::Problem;
-use crate::plan::decode;
-use pannier_images::download::{DownloadError, Source, send, success_or_reason};
+use pannier_download::{DownloadError, Source, send, success_or_reason};
+use pannier_util::percent;
 
 const DEFAULT_REGION: &str = "us-east-1";
 
@@ -52,7 +51,7 @@ impl Object {
         let mut request = self.client.get(url.clone()).headers(headers);
         if let Some(credentials) = &self.credentials {
             let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
-            let mut signed = BTreeMap::from([("x-amz-content-sha256", hexadecimal(&Sha256::digest(b""))), ("x-amz-date", time)]);
+            let mut signed = BTreeMap::from([("x-amz-content-sha256", hex::encode(Sha256::digest(b""))), ("x-amz-date", time)]);
             signed.extend(credentials.token.clone().map(|token| ("x-amz-security-token", token)));
             let authorization = sign(&url, &signed, region.unwrap_or(DEFAULT_REGION), credentials);
             for (name, value) in signed {
@@ -94,19 +93,20 @@ fn sign(url: &Url, headers: &BTreeMap<&str, String>, region: &str, credentials: 
     let time = value("x-amz-date");
     let date = time.get(..8).unwrap_or_default();
 
-    let mut parameters: Vec<(String, String)> = url.query_pairs().map(|(name, value)| (encode(&name, ""), encode(&value, ""))).collect();
+    let mut parameters: Vec<(String, String)> =
+        url.query_pairs().map(|(name, value)| (percent::encode(&name), percent::encode(&value))).collect();
     parameters.sort();
     let parameters: Vec<String> = parameters.into_iter().map(|(name, value)| format!("{name}={value}")).collect();
     let lines: String = headers.iter().map(|(name, value)| format!("{name}:{}\n", value.trim())).collect();
     let names = headers.keys().copied().collect::<Vec<_>>().join(";");
-    let path = encode(&decode(url.path()), "/");
+    let path = percent::encode_path(&percent::decode_lossy(url.path()));
     let request = format!("GET\n{path}\n{}\n{lines}\n{names}\n{}", parameters.join("&"), value("x-amz-content-sha256"));
 
     let scope = format!("{date}/{region}/s3/aws4_request");
-    let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", hexadecimal(&Sha256::digest(request)));
+    let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", hex::encode(Sha256::digest(request)));
     let first = format!("AWS4{}", credentials.secret).into_bytes();
     let key = [date, region, "s3", "aws4_request"].iter().fold(first, |key, part| code(&key, part));
-    let signature = hexadecimal(&code(&key, &text));
+    let signature = hex::encode(code(&key, &text));
     format!("AWS4-HMAC-SHA256 Credential={}/{scope},SignedHeaders={names},Signature={signature}", credentials.key)
 }
 
@@ -115,15 +115,6 @@ fn code(key: &[u8], text: &str) -> Vec<u8> {
     let Ok(mut code) = Hmac::<Sha256>::new_from_slice(key) else { return Vec::new() };
     code.update(text.as_bytes());
     code.finalize().into_bytes().to_vec()
-}
-
-/// Percent-encodes all characters except those that the signature scheme exempts, and those in `kept`.
-fn encode(text: &str, kept: &str) -> String {
-    let encode = |byte: u8| match char::from(byte) {
-        c if c.is_ascii_alphanumeric() || "-_.~".contains(c) || kept.contains(c) => c.to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encode).collect()
 }
 
 #[cfg(test)]
@@ -137,7 +128,7 @@ mod tests {
             Credentials { key: "AKIAIOSFODNN7EXAMPLE".into(), secret: "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY".into(), token: None };
         let headers = BTreeMap::from([
             ("range", "bytes=0-9".to_owned()),
-            ("x-amz-content-sha256", hexadecimal(&Sha256::digest(b""))),
+            ("x-amz-content-sha256", hex::encode(Sha256::digest(b""))),
             ("x-amz-date", "20130524T000000Z".to_owned()),
         ]);
         let url = Url::parse("https://examplebucket.s3.amazonaws.com/test.txt").unwrap();

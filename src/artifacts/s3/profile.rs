@@ -5,7 +5,7 @@ use std::env;
 use std::path::PathBuf;
 
 use crate::error::Problem;
-use pannier_images::text;
+use pannier_util::text_file;
 
 pub struct Credentials {
     pub key: String,
@@ -26,7 +26,7 @@ pub fn find(options: &BTreeMap<String, String>, variables: &[String]) -> Result<
     let variable = |name: &str| variables.iter().any(|allowed| allowed == name).then(|| env::var(name).ok()).flatten();
     let read = |name: &str, default: &str| {
         let path = variable(name).map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(default)));
-        path.and_then(|path| text::read(&path).ok()).unwrap_or_default()
+        path.and_then(|path| text_file::read_lossy(&path).ok()).unwrap_or_default()
     };
     let name = option("aws_profile").or_else(|| variable("AWS_PROFILE")).unwrap_or_else(|| "default".to_owned());
     let mut values = section(&read("AWS_CONFIG_FILE", ".aws/config"), &name);

@@ -1,8 +1,6 @@
 //! `operator snapshot ...`: the cluster's state as a file.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
@@ -13,6 +11,7 @@ use crate::exit::{Exit, Outcome};
 use crate::output::{print, print_json};
 use crate::table::Table;
 use pannier_api::archive::{self, ArchiveMeta};
+use pannier_util::atomic_file::{self, Durability, Mode};
 
 #[derive(Subcommand)]
 pub enum SnapshotCommand {
@@ -62,21 +61,11 @@ impl SaveArgs {
         }
         // Verify the snapshot before it overwrites an older file.
         let (meta, _) = archive::unpack(&bytes).context("what the agent sent cannot be used")?;
-        write(&file, &bytes).with_context(|| format!("cannot write {}", file.display()))?;
+        // A truncated backup is worse than none.
+        atomic_file::write(&file, &bytes, Mode::Private, Durability::Synced).with_context(|| format!("cannot write {}", file.display()))?;
         print(&format!("State at index {} written to {} and verified", meta.index, file.display()))?;
         Ok(Exit::Ok)
     }
-}
-
-/// Writes the file atomically and durably, because a truncated backup is worse than none. Only the owner can read it.
-fn write(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let temporary = path.with_extension("incomplete");
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(directory)?.sync_all()
 }
 
 /// Replace the cluster's state with the state in a file

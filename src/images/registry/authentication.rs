@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::challenge::Challenge;
 use super::{Credentials, refusal};
-use crate::download::{self, DownloadError, Source};
+use pannier_download::{DownloadError, Source};
 
 /// The response of a token service. Docker Hub sends both fields, Harbor leaves one empty, and others send only one.
 #[derive(Deserialize)]
@@ -107,7 +107,7 @@ struct TokenRequest<'a> {
 impl TokenRequest<'_> {
     /// Makes one attempt: the request that needs the token is repeated as a whole.
     async fn send(self) -> Result<Vec<u8>, DownloadError> {
-        download::to_memory(&self, 1024 * 1024, 1).await.map(|(_, response)| response)
+        pannier_download::to_memory(&self, 1024 * 1024, 1).await.map(|(_, response)| response)
     }
 }
 
@@ -117,7 +117,7 @@ impl Source for TokenRequest<'_> {
             Some(body) => self.client.post(self.url.clone()).body(body.clone()),
             None => self.client.get(self.url.clone()),
         };
-        download::success_or_reason(download::send(request.headers(self.headers.clone())).await?, refusal::reason).await
+        pannier_download::success_or_reason(pannier_download::send(request.headers(self.headers.clone())).await?, refusal::reason).await
     }
 }
 

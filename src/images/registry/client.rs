@@ -10,10 +10,10 @@ use reqwest::{Client, Method, Response, StatusCode, Url};
 use super::authentication::authorize;
 use super::challenge::Challenge;
 use super::{Credentials, Endpoint, RegistryConfig, refusal};
-use crate::digest::Digest;
-use crate::download::{self, ClientOptions, DownloadError, Expected, Source, is_loopback, is_same_server};
 use crate::error::Cause;
 use crate::manifest::{self, Descriptor};
+use pannier_download::digest::Digest;
+use pannier_download::{ClientOptions, DownloadError, Expected, Source, is_loopback, is_same_server};
 
 /// The size limit of manifests in bytes, as the distribution specification recommends to registries.
 const MAX_MANIFEST: usize = 4 * 1024 * 1024;
@@ -29,7 +29,8 @@ impl Clients {
             return Ok(client.clone());
         }
         let ca = config.options(host).and_then(|options| options.ca.clone());
-        let client = download::client(&ClientOptions { ca, proxies: !is_loopback(host), insecure: false, inactivity: config.inactivity })?;
+        let client =
+            pannier_download::client(&ClientOptions { ca, proxies: !is_loopback(host), insecure: false, inactivity: config.inactivity })?;
         clients.insert(host.to_owned(), client.clone());
         Ok(client)
     }
@@ -74,7 +75,7 @@ impl Repository {
     /// tell; a request for the manifest then gets it, or an error with an explanation.
     pub async fn digest(&self, reference: &str, tries: u32) -> Result<Option<Digest>, Cause> {
         let resource = Resource { method: Method::HEAD, ..self.manifest_resource(reference) };
-        match download::to_memory(&resource, MAX_MANIFEST, tries).await {
+        match pannier_download::to_memory(&resource, MAX_MANIFEST, tries).await {
             Ok((headers, _)) => Ok(headers.get("docker-content-digest").and_then(|value| value.to_str().ok()?.parse().ok())),
             Err(DownloadError::Status { code, .. }) if code != 429 => Ok(None),
             Err(error) => Err(error.into()),
@@ -83,7 +84,7 @@ impl Repository {
 
     /// The manifest or index with this tag or digest.
     pub async fn manifest(&self, reference: &str, tries: u32) -> Result<Vec<u8>, Cause> {
-        match download::to_memory(&self.manifest_resource(reference), MAX_MANIFEST, tries).await {
+        match pannier_download::to_memory(&self.manifest_resource(reference), MAX_MANIFEST, tries).await {
             Ok((_, content)) => Ok(content),
             Err(DownloadError::Status { code: 404, .. }) => Err(Cause::NotFound),
             Err(error) => Err(self.explain(error)),
@@ -94,14 +95,14 @@ impl Repository {
     pub async fn blob(&self, blob: &Descriptor, target: &Path, progress: &(dyn Fn(u64) + Sync)) -> Result<(), Cause> {
         let resource = self.blob_resource(blob);
         let expected = Expected { digest: Some(blob.digest), size: Some(blob.size), max_size: blob.size, tries: self.tries };
-        download::to_file(&resource, target, &expected, progress).await.map_err(|error| self.explain(error))?;
+        pannier_download::to_file(&resource, target, &expected, progress).await.map_err(|error| self.explain(error))?;
         Ok(())
     }
 
     /// Downloads a small blob to memory.
     pub async fn small_blob(&self, blob: &Descriptor, max_size: usize) -> Result<Vec<u8>, Cause> {
         let resource = self.blob_resource(blob);
-        let (_, content) = download::to_memory(&resource, max_size, self.tries).await.map_err(|error| self.explain(error))?;
+        let (_, content) = pannier_download::to_memory(&resource, max_size, self.tries).await.map_err(|error| self.explain(error))?;
         let received = Digest::of(&content);
         if received == blob.digest { Ok(content) } else { Err(DownloadError::WrongDigest { expected: blob.digest, received }.into()) }
     }
@@ -125,7 +126,7 @@ impl Repository {
 
     /// The challenge of the API's root. Some registries send none for a private repository, but pretend that it does not exist.
     async fn general_challenge(&self) -> Option<Challenge> {
-        let response = download::send(self.client.get(self.api.clone())).await.ok()?;
+        let response = pannier_download::send(self.client.get(self.api.clone())).await.ok()?;
         match challenge(&response).filter(|_| is_same_server(&self.api, response.url()))? {
             // The scope is only an example.
             Challenge::Bearer { realm, service, .. } => Some(Challenge::Bearer { realm, service, scope: None }),
@@ -159,7 +160,7 @@ impl Resource<'_> {
         if let Some(authorization) = authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        download::send(request).await
+        pannier_download::send(request).await
     }
 
     /// Tokens expire during long downloads, so any request may be challenged.
@@ -190,6 +191,6 @@ impl Resource<'_> {
 impl Source for Resource<'_> {
     async fn open(&self, headers: HeaderMap) -> Result<Response, DownloadError> {
         // Boxed, since the future is large and part of many others.
-        download::success_or_reason(Box::pin(self.send_authorized(&headers)).await?, refusal::reason).await
+        pannier_download::success_or_reason(Box::pin(self.send_authorized(&headers)).await?, refusal::reason).await
     }
 }

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use serde::Deserialize;
 
 use super::{Credentials, find_registry};
-use crate::text;
+use pannier_util::text_file;
 
 /// The name of Docker Hub in this file and for credential helpers.
 pub const DOCKER_HUB_KEY: &str = "https://index.docker.io/v1/";
@@ -42,7 +42,7 @@ impl DockerConfig {
     /// Reads the file. A missing file counts as empty.
     pub fn read(path: &Path) -> Result<Self, String> {
         let error = |reason: String| format!("cannot read the credentials in {}: {reason}", path.display());
-        match text::read(path) {
+        match text_file::read_lossy(path) {
             Ok(content) if content.trim().is_empty() => Ok(Self::default()),
             // The parser's message may quote secrets from the file, so only the position is reported.
             Ok(content) => serde_json::from_str(&content)

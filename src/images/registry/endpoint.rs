@@ -1,8 +1,8 @@
 //! The servers that are asked for an image: mirrors and the registry itself.
 
 use super::RegistryConfig;
-use crate::download::is_loopback;
 use crate::reference::DOCKER_HUB;
+use pannier_download::is_loopback;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {

@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use pannier_util::clock::Timestamp;
 
 use super::{ImageStore, Scratch, Shared};
-use crate::digest::Digest;
 use crate::error::ImageError;
+use pannier_download::digest::Digest;
 
 /// How long partial downloads are kept after their last change.
 const KEEP_DOWNLOADS: Duration = Duration::from_secs(24 * 3600);

@@ -5,15 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use super::layer_id::LayerId;
-use super::layers::sync_directory;
 use crate::config::{self, ImageConfig};
-use crate::digest::Digest;
+use pannier_download::digest::Digest;
+use pannier_util::atomic_file::{self, Durability, Mode};
 
 pub struct Index {
     root: PathBuf,
@@ -33,6 +33,10 @@ impl Index {
         let mut images = BTreeMap::new();
         for entry in fs::read_dir(root.join("images"))? {
             let path = entry?.path();
+            if atomic_file::is_temporary(&path) {
+                fs::remove_file(&path)?;
+                continue;
+            }
             let content = fs::read(&path)?;
             let digest = Digest::of(&content);
             let record = Record::parse(digest, &content);
@@ -77,7 +81,7 @@ impl Index {
             Some(record) => Arc::clone(record),
             None => {
                 let record = Record::parse(digest, config).ok_or(io::ErrorKind::InvalidData)?;
-                self.write(&record_path(&self.root, digest), config)?;
+                atomic_file::write(&record_path(&self.root, digest), config, Mode::Default, Durability::Synced)?;
                 let record = Arc::new(record);
                 self.images.insert(digest, Arc::clone(&record));
                 record
@@ -113,18 +117,7 @@ impl Index {
     }
 
     fn write_names(&self) -> io::Result<()> {
-        self.write(&self.root.join("names.json"), &serde_json::to_vec_pretty(&self.names)?)
-    }
-
-    /// Writes a file atomically: after a crash it has either the old or the new content.
-    fn write(&self, path: &Path, content: &[u8]) -> io::Result<()> {
-        // Not below `images/`, where the unfinished file would be read as a record.
-        let unfinished = self.root.join("unfinished.json");
-        let mut file = File::create(&unfinished)?;
-        file.write_all(content)?;
-        file.sync_all()?;
-        fs::rename(&unfinished, path)?;
-        sync_directory(path.parent().unwrap_or(&self.root))
+        atomic_file::write(&self.root.join("names.json"), &serde_json::to_vec_pretty(&self.names)?, Mode::Default, Durability::Synced)
     }
 }
 

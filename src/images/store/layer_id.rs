@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::digest::{Digest, Hasher};
+use pannier_download::digest::{Digest, Hasher};
 
 /// Identifies a layer together with the layers below it, by the digest that OCI calls chain id. The same layer on another base gets another
 /// id, since the attributes of its directories may differ.
@@ -21,7 +21,7 @@ impl LayerId {
             let chain = match below {
                 None => *layer,
                 Some(below) => {
-                    let mut hasher = Hasher::new();
+                    let mut hasher = Hasher::default();
                     hasher.update(format!("{below} {layer}").as_bytes());
                     hasher.finish()
                 }

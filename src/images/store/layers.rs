@@ -14,10 +14,10 @@ use tokio::sync::Semaphore;
 use super::layer_id::LayerId;
 use super::scratch::Scratch;
 use super::{implicit_directories, lower_links};
-use crate::digest::Digest;
 use crate::error::Cause;
 use crate::unpack::UnpackArgs;
 use crate::unpack::report::Report;
+use pannier_download::digest::Digest;
 
 /// The limit for a layer's unpacked size is this plus [`MAX_RATIO`] times its original size. Text compresses to a tenth, zeros to a
 /// thousandth.
@@ -136,6 +136,6 @@ impl Layers {
     }
 }
 
-pub fn sync_directory(path: &Path) -> io::Result<()> {
+fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }

@@ -29,7 +29,6 @@ use rustix::fs::{FlockOperation, flock};
 use tokio::sync::Semaphore;
 
 use crate::config::ImageConfig;
-use crate::digest::Digest;
 use crate::error::{Cause, ImageError};
 use crate::pull::{PullPolicy, PullRequest, pull};
 use crate::reference::Reference;
@@ -38,6 +37,7 @@ pub use garbage::Removed;
 use index::{Index, Record};
 pub(crate) use layer_id::LayerId;
 pub(crate) use layers::{Claim, Layers};
+use pannier_download::digest::Digest;
 pub(crate) use scratch::Scratch;
 use shared_pulls::SharedPulls;
 

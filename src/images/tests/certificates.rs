@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
-use pannier_images::download::{self, ClientOptions, Location};
+use pannier_download::{ClientOptions, Location};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -57,9 +57,9 @@ async fn get(address: &str, ca: Option<&[u8]>) -> Result<(), String> {
     let path = directory.path().join("ca");
     std::fs::write(&path, ca.unwrap_or_default()).unwrap();
     let options = ClientOptions { ca: ca.map(|_| path), proxies: false, insecure: false, inactivity: Duration::from_secs(30) };
-    let client = download::client(&options).unwrap();
+    let client = pannier_download::client(&options).unwrap();
     let location = Location { client: &client, url: &format!("https://{address}/"), headers: Default::default() };
-    download::to_memory(&location, 10, 1).await.map(drop).map_err(|error| error.to_string())
+    pannier_download::to_memory(&location, 10, 1).await.map(drop).map_err(|error| error.to_string())
 }
 
 #[tokio::test]

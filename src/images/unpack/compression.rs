@@ -9,7 +9,7 @@ use ruzstd::decoding::FrameDecoder;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 
 use super::tar::invalid;
-use crate::digest::{Digest, Hasher};
+use pannier_download::digest::{Digest, Hasher};
 
 const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
@@ -93,7 +93,7 @@ pub struct Measured<R> {
 
 impl<R: Read> Measured<R> {
     pub fn new(input: R, limit: u64) -> Self {
-        Self { input, hasher: Hasher::new(), count: 0, limit }
+        Self { input, hasher: Hasher::default(), count: 0, limit }
     }
 
     /// Reads the rest of the input, so that the digest covers all of it.

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::path::PathBuf;
 
-use crate::digest::Digest;
+use pannier_download::digest::Digest;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Report {

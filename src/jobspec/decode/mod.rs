@@ -24,12 +24,12 @@ use serde_json::{Map, Value as Json};
 
 use self::connect::CONNECT;
 use self::schema::{Child, Shape, Stanza};
-use super::diagnostic::{Report, Severity, Source};
 use super::drivers;
 use super::hcl::dynamic;
 use super::hcl::variables::to_diagnostic;
 use super::hcl::{EvalError, Scope};
 use super::validate::Problem;
+use pannier_config::diagnostic::{Report, Severity, Source};
 use pannier_util::suggest::{did_you_mean, nearest, usual_name};
 
 pub use self::stanzas::JOB;

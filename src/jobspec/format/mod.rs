@@ -7,8 +7,8 @@ pub mod lexer;
 #[cfg(test)]
 mod tests;
 
-use super::diagnostic::{Diagnostic, Source};
 use super::syntax;
+use pannier_config::diagnostic::{Diagnostic, Source};
 
 /// Formats `text`. Does not change a text that is already formatted.
 ///

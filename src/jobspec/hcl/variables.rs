@@ -9,8 +9,8 @@ use super::eval::{bool_of, evaluate, text_of};
 use super::scope::{EvalError, Meter, Scope};
 use super::types::{self, Type};
 use super::value::Value;
-use crate::diagnostic::{Diagnostic, Report, Severity, Source};
 use crate::syntax;
+use pannier_config::diagnostic::{Diagnostic, Report, Severity, Source};
 use pannier_util::suggest::did_you_mean;
 
 /// The sources of variable values. Later ones take precedence: `default`, `env`, `files` in order, `flags` in order.

@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use super::template::quoted;
-use super::{Member, Node, Value, Wrong};
 use crate::decode::JOB;
 use crate::decode::schema::{Shape, Stanza};
 use crate::syntax;
+use pannier_config::tree::{Member, Node, Value, Wrong};
 
 /// Ranges of the generated text, with the corresponding ranges of the JSON.
 type Parts = Vec<(Range<usize>, Range<usize>)>;

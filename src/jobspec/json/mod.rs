@@ -12,10 +12,10 @@ pub mod unknown;
 use serde_json::Value as Json;
 
 use self::types::ApiJob;
-use super::diagnostic::{Diagnostic, Severity, Source};
-use super::reading::Path;
 use super::validate::{Problem, validate};
-use super::{KeptVariables, MAX_SOURCE, Parsed, Place, decode, defaults, hcl_json};
+use super::{KeptVariables, MAX_SOURCE, Parsed, Place, decode, defaults};
+use pannier_config::diagnostic::{Diagnostic, Severity, Source};
+use pannier_config::reading::Path;
 use pannier_model::Job;
 
 /// Reads `{"Job": {...}}`, or the job itself. `file` is its name in messages.
@@ -46,7 +46,7 @@ fn from_value(value: Json, place: &Place) -> Result<Parsed, Vec<Diagnostic>> {
     let (api, unknown) = unknown::read(&value).map_err(|error| {
         let message = format!("{}: {}", Path::of("job").then(error.path.clone()), error.message);
         let mut diagnostic = Diagnostic::without_position(Severity::Error, "wrong-type", &place.file, message);
-        let span = hcl_json::place_of(&place.source, &outer.then(error.path));
+        let span = pannier_config::json::place_of(&place.source, &outer.then(error.path));
         diagnostic.position = span.map(|span| Source::new(&place.file, &place.source).position(&span));
         vec![diagnostic]
     })?;

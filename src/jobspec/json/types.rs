@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value as Json;
 
 use super::nanos::Nanos;
-use crate::reading::FieldNames;
+use pannier_config::reading::FieldNames;
 
 /// Declares structs with optional fields and Go's names. They are only read from objects. The implementation that serde derives would also
 /// accept an array with the values of the fields in order.

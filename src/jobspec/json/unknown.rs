@@ -6,8 +6,8 @@ use serde_json::Value as Json;
 
 use super::passthrough::is_unset;
 use super::types::ApiJob;
-use crate::reading::{self, CaseInsensitive, FieldNames, WrongField};
 use crate::validate::Problem;
+use pannier_config::reading::{self, CaseInsensitive, FieldNames, WrongField};
 use pannier_util::suggest::did_you_mean;
 
 /// More than these, and the value was made for something else.

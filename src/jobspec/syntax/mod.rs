@@ -17,7 +17,7 @@ use hcl_edit::parser;
 use hcl_edit::structure::Body;
 use hcl_edit::visit_mut::VisitMut as _;
 
-use super::diagnostic::{Diagnostic, Severity, Source};
+use pannier_config::diagnostic::{Diagnostic, Severity, Source};
 
 /// The maximum number of reported errors. The parser stops at the first one, so the text is corrected and parsed again to find others.
 const MAX_ERRORS: usize = 20;

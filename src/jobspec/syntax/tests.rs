@@ -3,7 +3,7 @@ use crate::{VariableSources, parse_hcl};
 /// The first line of each message, with its line and column.
 fn explained(text: &str) -> Vec<String> {
     let errors = parse_hcl(text, "j", &VariableSources::default()).unwrap_err();
-    let place = |position: &crate::diagnostic::Position| format!("{}:{}", position.line, position.column);
+    let place = |position: &pannier_config::diagnostic::Position| format!("{}:{}", position.line, position.column);
     errors.iter().map(|error| format!("{} {}", error.position.as_ref().map_or_else(String::new, place), error.message)).collect()
 }
 

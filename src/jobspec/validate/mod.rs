@@ -12,7 +12,7 @@ mod unsupported;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
-use super::diagnostic::Severity;
+use pannier_config::diagnostic::Severity;
 use pannier_model::version::{Dialect, VersionRequirements};
 use pannier_model::{Affinity, ConfigValue, Constraint, Job, JobType, Operand, Spread, neighbours};
 use pannier_util::cron::{self, Cron};

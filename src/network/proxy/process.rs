@@ -11,6 +11,7 @@ use tokio::net::{UnixListener, UnixStream};
 
 use super::{ONLY_IPV6, Scope, by_short_path, routes, socket_path, tcp, udp};
 use crate::lease::{Lease, Leases};
+use pannier_util::accept;
 
 /// Runs a proxy until the agent stops it. The arguments are `<state directory> <allocation> [ipv6]`. When it listens, it prints an empty
 /// line to standard output; otherwise it prints the reason. Returns the exit code.
@@ -57,7 +58,7 @@ async fn serve(state_dir: &Path, alloc: &str, lease: &Lease) -> io::Result<UnixS
     writeln!(io::stdout())?;
     let description = serde_json::to_string(lease)? + "\n";
     loop {
-        let Ok((mut agent, _)) = control.accept().await else { continue };
+        let (mut agent, _) = accept::retrying(|| control.accept()).await;
         let written = agent.write_all(description.as_bytes()).await;
         if written.is_ok() && agent.read(&mut [0]).await.is_ok_and(|length| length > 0) {
             let _ = fs::remove_file(&path);

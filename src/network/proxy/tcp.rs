@@ -7,13 +7,11 @@ use std::time::Duration;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::sleep;
+
+use pannier_util::accept;
 
 /// Number of connections that the kernel queues until they are accepted.
 const BACKLOG: i32 = 1024;
-
-/// Pause after `accept` has failed. The usual reason is a lack of file descriptors, so other connections have to end first.
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// Listens immediately, and serves connections in the background.
 pub fn start(listen: SocketAddr, target: SocketAddr) -> io::Result<()> {
@@ -27,12 +25,8 @@ pub fn start(listen: SocketAddr, target: SocketAddr) -> io::Result<()> {
     let listener = TcpListener::from_std(socket.into())?;
     tokio::spawn(async move {
         loop {
-            match listener.accept().await {
-                Ok((client, _)) => {
-                    tokio::spawn(pass_on(client, target));
-                }
-                Err(_) => sleep(PAUSE).await,
-            }
+            let (client, _) = accept::retrying(|| listener.accept()).await;
+            tokio::spawn(pass_on(client, target));
         }
     });
     Ok(())

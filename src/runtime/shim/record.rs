@@ -2,13 +2,14 @@
 //! reader finds the old file, the new file or none.
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::Path;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::identity;
+use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::clock::Timestamp;
 
 pub const STATE_FILE: &str = "state.json";
@@ -34,29 +35,20 @@ impl ShimState {
     }
 }
 
-/// Replaces `dir/name` durably: syncs a temporary file, renames it and syncs the directory.
+/// Replaces `dir/name` durably.
 pub fn write<T: Serialize>(dir: &Path, name: &str, value: &T) -> io::Result<()> {
-    replace(dir, name, value, File::sync_all)?;
-    File::open(dir)?.sync_all()
+    atomic_file::write(&dir.join(name), &serde_json::to_vec(value)?, Mode::Default, Durability::Synced)
 }
 
 /// Replaces `dir/name` without syncing it. The file survives the death of processes, but not a crash of the machine. For data that is
 /// meaningless after a reboot.
 pub fn write_until_reboot<T: Serialize>(dir: &Path, name: &str, value: &T) -> io::Result<()> {
-    replace(dir, name, value, |_| Ok(()))
+    atomic_file::write(&dir.join(name), &serde_json::to_vec(value)?, Mode::Default, Durability::Unsynced)
 }
 
 /// Syncs a file that [`write_until_reboot`] has written.
 pub fn keep(dir: &Path, name: &str) -> io::Result<()> {
     File::open(dir.join(name))?.sync_all()
-}
-
-fn replace<T: Serialize>(dir: &Path, name: &str, value: &T, sync: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
-    let temporary = dir.join(format!("{name}.tmp"));
-    let mut file = File::create(&temporary)?;
-    file.write_all(&serde_json::to_vec(value)?)?;
-    sync(&file)?;
-    fs::rename(&temporary, dir.join(name))
 }
 
 /// Reads a record. `None`: the file does not exist. Fails if the file is invalid.

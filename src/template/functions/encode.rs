@@ -26,10 +26,10 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::pure("hmacSHA256Hex", Arity::exactly(2), |arguments| {
         let mut mac = Hmac::<Sha256>::new_from_slice(bytes(arguments, 1)?).map_err(|error| error.to_string())?;
         mac.update(bytes(arguments, 0)?);
-        Ok(hexadecimal(&mac.finalize().into_bytes()).into())
+        Ok(hex::encode(mac.finalize().into_bytes()).into())
     }),
-    Function::pure("md5sum", Arity::exactly(1), |arguments| Ok(hexadecimal(&Md5::digest(bytes(arguments, 0)?)).into())),
-    Function::pure("sha256Hex", Arity::exactly(1), |arguments| Ok(hexadecimal(&Sha256::digest(bytes(arguments, 0)?)).into())),
+    Function::pure("md5sum", Arity::exactly(1), |arguments| Ok(hex::encode(Md5::digest(bytes(arguments, 0)?)).into())),
+    Function::pure("sha256Hex", Arity::exactly(1), |arguments| Ok(hex::encode(Sha256::digest(bytes(arguments, 0)?)).into())),
     Function::pure("toJSON", Arity::exactly(1), |arguments| Ok(json::write(&arguments[0], json::Style::default())?.into())),
     Function::pure("toJSONPretty", Arity::exactly(1), |arguments| {
         Ok(json::write(&arguments[0], json::Style { pretty: true, ..json::Style::default() })?.into())
@@ -48,8 +48,4 @@ fn decoded(engine: &GeneralPurpose, arguments: &[Value]) -> Outcome {
     // Programs often insert line breaks into Base64.
     let text: Vec<u8> = bytes(arguments, 0)?.iter().copied().filter(|byte| !matches!(byte, b'\n' | b'\r')).collect();
     engine.decode(text).map(Value::from_bytes).map_err(|_| "the argument is not base64".to_owned())
-}
-
-pub(super) fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

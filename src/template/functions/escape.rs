@@ -3,11 +3,12 @@
 use super::{Arity, Function, Outcome};
 use crate::format;
 use crate::value::Value;
+use pannier_util::percent;
 
 pub(super) const FUNCTIONS: &[Function] = &[
     Function::pure("html", Arity::at_least(1), |arguments| escaped(arguments, html)),
     Function::pure("js", Arity::at_least(1), |arguments| escaped(arguments, js)),
-    Function::pure("urlquery", Arity::at_least(1), |arguments| Ok(Value::text(url_query(&format::print(arguments))))),
+    Function::pure("urlquery", Arity::at_least(1), |arguments| Ok(Value::text(percent::encode_with_plus(&format::print(arguments))))),
 ];
 
 fn escaped(arguments: &[Value], escape: fn(char, &mut String)) -> Outcome {
@@ -40,17 +41,4 @@ fn js(c: char, out: &mut String) {
         }
         c => out.push(c),
     }
-}
-
-/// Escapes everything except letters, digits and `-_.~`. Blanks become `+`.
-pub(super) fn url_query(text: &[u8]) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => escaped.push(char::from(*byte)),
-            b' ' => escaped.push('+'),
-            _ => escaped.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    escaped
 }

@@ -8,6 +8,7 @@ use super::{Arity, Function, Outcome};
 use crate::answers::{Answer, Key, Parameters, Place, Query, ServiceInstance};
 use crate::run::Run;
 use crate::value::Value;
+use pannier_util::query_string;
 
 pub(super) const FUNCTIONS: &[Function] = &[
     Function::stateful("datacenters", Arity::between(0, 1), |run, _| names(run, Query::Datacenters)),
@@ -99,7 +100,7 @@ fn place(text: &str) -> (String, Place) {
     let (text, datacenter) = optional_after(&text, '@');
     let (name, parameters) = optional_after(&text, '?');
     let parameters = parameters.unwrap_or_default();
-    let namespace = parameters.split('&').find_map(|parameter| parameter.strip_prefix("ns=")).map(str::to_owned);
+    let namespace = query_string::raw_value(&parameters, "ns").map(str::to_owned);
     (name, Place { namespace, datacenter })
 }
 

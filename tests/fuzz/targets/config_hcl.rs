@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use pannier::jobspec::config_from_hcl;
+use pannier::config::config_from_hcl;
 
 fuzz_target!(|text: &str| {
     match config_from_hcl(text, "agent.hcl") {

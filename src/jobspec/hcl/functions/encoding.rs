@@ -1,13 +1,13 @@
 //! Functions for Base64, JSON, YAML, CSV and URLs.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::{Args, Function, Problem, function, yaml};
 use crate::hcl::value::Value;
+use pannier_util::percent;
 
 pub const FUNCTIONS: &[Function] = &[
     function("base64decode", 1, 1, base64_decode),
@@ -15,7 +15,7 @@ pub const FUNCTIONS: &[Function] = &[
     function("csvdecode", 1, 1, csv_decode),
     function("jsondecode", 1, 1, json_decode),
     function("jsonencode", 1, 1, json_encode),
-    function("urlencode", 1, 1, |args| Ok(url_encode(&args.text(0)?).into())),
+    function("urlencode", 1, 1, |args| Ok(percent::encode_with_plus(args.text(0)?.as_bytes()).into())),
     function("yamldecode", 1, 1, |args| yaml::decode(&args.text(0)?).map_err(|problem| Problem::at(0, problem))),
     function("yamlencode", 1, 1, |args| Ok(yaml::encode(args.value(0)).into())),
 ];
@@ -35,20 +35,6 @@ fn json_encode(args: &Args<'_>) -> Result<Value, Problem> {
     let text = args.value(0).to_json().to_string();
     let escapes = [('<', "\\u003c"), ('>', "\\u003e"), ('&', "\\u0026"), ('\u{2028}', "\\u2028"), ('\u{2029}', "\\u2029")];
     Ok(escapes.iter().fold(text, |text, (from, to)| text.replace(*from, to)).into())
-}
-
-fn url_encode(text: &str) -> String {
-    let mut encoded = String::new();
-    for byte in text.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => encoded.push(char::from(byte)),
-            b' ' => encoded.push('+'),
-            other => {
-                let _ = write!(encoded, "%{other:02X}");
-            }
-        }
-    }
-    encoded
 }
 
 /// Returns a list with a map for each row. The cells of the first row are the keys.

@@ -1,7 +1,5 @@
 //! Functions for hashes and UUIDs.
 
-use std::fmt::Write as _;
-
 use md5::Md5;
 use sha1::Sha1;
 use sha2::{Digest, Sha256, Sha512};
@@ -45,11 +43,7 @@ pub fn bcrypt_work(args: &Args<'_>) -> usize {
 }
 
 fn digest<D: Digest>(args: &Args<'_>) -> Result<Value, Problem> {
-    let mut hex = String::new();
-    for byte in D::digest(args.text(0)?.as_bytes()) {
-        let _ = write!(hex, "{byte:02x}");
-    }
-    Ok(hex.into())
+    Ok(hex::encode(D::digest(args.text(0)?.as_bytes())).into())
 }
 
 /// RFC 4122, section 4.3. `args[0]`: the namespace; `args[1]`: the name.

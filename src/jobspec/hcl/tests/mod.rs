@@ -5,8 +5,8 @@ mod functions;
 
 use super::eval::evaluate;
 use super::{Meter, Scope, Value};
-use crate::diagnostic::Source;
 use crate::syntax;
+use pannier_config::diagnostic::Source;
 
 /// Returns the value of an expression as JSON, or its error message.
 fn run(expression: &str) -> String {

@@ -1,102 +1,46 @@
 //! Reads YAML. The values of aliases are shared, and every collection is measured, so that a small text cannot create a huge value.
 
-use std::collections::HashMap;
-
-use saphyr_parser::{Event, Parser, ScalarStyle, StrInput, Tag};
-
 use crate::limits;
 use crate::value::{Entries, Value};
+use pannier_config::yaml::{self, FromYaml, Position, Problem, Scalar};
 
 type Read<T> = Result<T, String>;
 
 /// Returns the first document of `text`.
 pub(crate) fn read(text: &str) -> Read<Value> {
-    let mut reader = Reader { events: Parser::new_from_str(text), anchors: HashMap::new(), depth: 0 };
-    loop {
-        match reader.next()? {
-            Event::StreamEnd => return Ok(Value::Nil),
-            Event::StreamStart | Event::DocumentStart(_) => {}
-            first => return reader.value(first),
-        }
-    }
+    let document = yaml::first_document(text).map_err(|error| match error.problem {
+        // The parser's message is left out, because the text may be a secret.
+        Problem::Syntax(_) => format!("not YAML: line {}, column {}", error.position.line, error.position.column),
+        problem @ Problem::RecursiveAlias => format!("not YAML: {problem}"),
+        other => other.to_string(),
+    })?;
+    Ok(document.unwrap_or(Value::Nil))
 }
 
-struct Reader<'a> {
-    events: Parser<'a, StrInput<'a>>,
-    /// The values with anchors, by the parser's number of the anchor.
-    anchors: HashMap<usize, Value>,
-    depth: usize,
-}
+impl FromYaml for Value {
+    const MAX_DEPTH: usize = limits::VALUE_DEPTH;
 
-impl<'a> Reader<'a> {
-    fn next(&mut self) -> Read<Event<'a>> {
-        match self.events.next() {
-            Some(Ok((event, _))) => Ok(event),
-            Some(Err(error)) => Err(format!("not YAML: line {}, column {}", error.marker().line(), error.marker().col() + 1)),
-            None => Ok(Event::StreamEnd),
-        }
+    fn scalar(written: &Scalar<'_>, _: Position) -> Read<Self> {
+        Ok(scalar(written))
     }
 
-    fn value(&mut self, event: Event<'a>) -> Read<Value> {
-        let (anchor, value) = match event {
-            Event::Alias(anchor) => {
-                return self.anchors.get(&anchor).cloned().ok_or_else(|| "not YAML: an alias stands for what it is a part of".to_owned());
-            }
-            Event::Scalar(text, style, anchor, tag) => (anchor, scalar(&text, style, tag.as_deref())),
-            Event::SequenceStart(anchor, _) => (anchor, self.nested(Self::sequence)?),
-            Event::MappingStart(anchor, _) => (anchor, self.nested(Self::mapping)?),
-            _ => return Err("not YAML: a value is missing".to_owned()),
-        };
-        if anchor > 0 {
-            self.anchors.insert(anchor, value.clone());
-        }
-        Ok(value)
+    fn sequence(items: Vec<Self>, _: Position) -> Read<Self> {
+        Value::list(items)
     }
 
-    fn nested(&mut self, read: fn(&mut Self) -> Read<Value>) -> Read<Value> {
-        if self.depth >= limits::VALUE_DEPTH {
-            return Err(format!("nested more than {} levels deep", limits::VALUE_DEPTH));
-        }
-        self.depth += 1;
-        let value = read(self);
-        self.depth -= 1;
-        value
-    }
-
-    fn sequence(&mut self) -> Read<Value> {
-        let mut items = Vec::new();
-        loop {
-            match self.next()? {
-                Event::SequenceEnd => return Value::list(items),
-                event => items.push(self.value(event)?),
-            }
-        }
-    }
-
-    /// `<<` adds the pairs of other mappings, unless the key is also defined here.
-    fn mapping(&mut self) -> Read<Value> {
+    /// Of repeated keys the last one counts. `<<` adds the pairs of other mappings, unless the key is also defined here.
+    fn mapping(pairs: Vec<(Self, Self)>, merged: Vec<Self>, _: Position) -> Read<Self> {
         let mut entries = Entries::new();
-        let mut merged = Vec::new();
-        loop {
-            let event = self.next()?;
-            if event == Event::MappingEnd {
-                break;
-            }
-            let is_merge = matches!(&event, Event::Scalar(text, ScalarStyle::Plain, _, _) if text == "<<");
-            let key = self.value(event)?;
-            let event = self.next()?;
-            let value = self.value(event)?;
-            match value {
-                Value::List(list) if is_merge => merged.extend(list.items.iter().cloned()),
-                value if is_merge => merged.push(value),
-                value => {
-                    let mut name = Vec::new();
-                    super::super::write(&mut name, &key);
-                    entries.insert(String::from_utf8_lossy(&name).into(), value);
-                }
-            }
+        for (key, value) in pairs {
+            let mut name = Vec::new();
+            super::super::write(&mut name, &key);
+            entries.insert(String::from_utf8_lossy(&name).into(), value);
         }
-        for source in merged {
+        let sources = merged.iter().flat_map(|value| match value {
+            Value::List(list) => &list.items[..],
+            single => std::slice::from_ref(single),
+        });
+        for source in sources {
             let Value::Map(source) = source else { return Err("`<<` takes a mapping, or a list of them".to_owned()) };
             for (name, value) in &source.entries {
                 entries.entry(name.clone()).or_insert_with(|| value.clone());
@@ -106,9 +50,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Value {
-    let is_string = tag.is_some_and(|tag| tag.is_yaml_core_schema() && tag.suffix == "str");
-    if style != ScalarStyle::Plain || is_string {
+fn scalar(&Scalar { text, is_plain, tag }: &Scalar<'_>) -> Value {
+    if !is_plain || tag == Some("str") {
         return Value::text(text);
     }
     match text {

@@ -6,7 +6,6 @@ use super::convert::{integer, size, text};
 use super::{Arity, Function, Outcome};
 use crate::format::quote;
 use crate::functions::arguments::{bytes, list, printed};
-use crate::functions::encode::hexadecimal;
 use crate::functions::text::{self as plain, join, regex_replace, replace, split_exactly, upper};
 use crate::limits;
 use crate::value::{Entries, MapKind, Value, too_large};
@@ -85,9 +84,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::pure("sprig_replace", Arity::exactly(3), |arguments| {
         Ok(replace(&text(arguments, 2), &text(arguments, 0), &text(arguments, 1))?.into())
     }),
-    Function::pure("sprig_sha1sum", Arity::exactly(1), |arguments| Ok(hexadecimal(&sha1::Sha1::digest(bytes(arguments, 0)?)).into())),
-    Function::pure("sprig_sha256sum", Arity::exactly(1), |arguments| Ok(hexadecimal(&Sha256::digest(bytes(arguments, 0)?)).into())),
-    Function::pure("sprig_sha512sum", Arity::exactly(1), |arguments| Ok(hexadecimal(&Sha512::digest(bytes(arguments, 0)?)).into())),
+    Function::pure("sprig_sha1sum", Arity::exactly(1), |arguments| Ok(hex::encode(sha1::Sha1::digest(bytes(arguments, 0)?)).into())),
+    Function::pure("sprig_sha256sum", Arity::exactly(1), |arguments| Ok(hex::encode(Sha256::digest(bytes(arguments, 0)?)).into())),
+    Function::pure("sprig_sha512sum", Arity::exactly(1), |arguments| Ok(hex::encode(Sha512::digest(bytes(arguments, 0)?)).into())),
     Function::pure("sprig_snakecase", Arity::exactly(1), |arguments| Ok(separated_case(&text(arguments, 0), '_').into())),
     Function::pure("sprig_sortAlpha", Arity::exactly(1), |arguments| {
         let mut texts: Vec<String> = list(arguments, 0)?.iter().map(printed).collect();

@@ -3,99 +3,36 @@
 
 use std::collections::BTreeMap;
 
-use saphyr_parser::{Event, Parser, ScalarStyle, StrInput, Tag};
-
 use crate::hcl::number::Number;
 use crate::hcl::value::{MAX_DEPTH, Value};
+use pannier_config::yaml::{self, FromYaml, Position, Problem, Scalar};
 
 type Read<T> = Result<T, String>;
 
 /// Decodes `text`, which may contain one document. Empty text results in null.
 pub fn decode(text: &str) -> Read<Value> {
-    let mut reader = Reader { events: Parser::new_from_str(text), anchors: BTreeMap::new(), depth: 0 };
-    let mut document = None;
-    loop {
-        match reader.next()? {
-            Event::StreamEnd => return Ok(document.unwrap_or(Value::Null)),
-            Event::DocumentStart(_) if document.is_some() => return Err("there is more than one document".to_owned()),
-            Event::DocumentStart(_) => {
-                let first = reader.next()?;
-                document = Some(reader.value(first)?);
-            }
-            _ => {}
-        }
-    }
+    let document = yaml::only_document(text).map_err(|error| match error.problem {
+        Problem::Syntax(message) => format!("not YAML: line {}: {message}", error.position.line),
+        other => other.to_string(),
+    })?;
+    Ok(document.unwrap_or(Value::Null))
 }
 
-struct Reader<'a> {
-    events: Parser<'a, StrInput<'a>>,
-    /// The values of anchors, by the parser's id.
-    anchors: BTreeMap<usize, Value>,
-    depth: usize,
-}
+impl FromYaml for Value {
+    const MAX_DEPTH: usize = MAX_DEPTH;
 
-impl<'a> Reader<'a> {
-    fn next(&mut self) -> Read<Event<'a>> {
-        match self.events.next() {
-            Some(Ok((event, _))) => Ok(event),
-            Some(Err(error)) => Err(format!("not YAML: line {}: {}", error.marker().line(), error.info())),
-            None => Ok(Event::StreamEnd),
-        }
+    fn scalar(written: &Scalar<'_>, _: Position) -> Read<Self> {
+        scalar(written)
     }
 
-    fn value(&mut self, event: Event<'a>) -> Read<Value> {
-        let (anchor, value) = match event {
-            Event::Alias(anchor) => {
-                return self.anchors.get(&anchor).cloned().ok_or_else(|| "an alias stands for what it is a part of".to_owned());
-            }
-            Event::Scalar(text, style, anchor, tag) => (anchor, scalar(&text, style, tag.as_deref())?),
-            Event::SequenceStart(anchor, _) => (anchor, self.nested(Self::sequence)?),
-            Event::MappingStart(anchor, _) => (anchor, self.nested(Self::mapping)?),
-            other => return Err(format!("not YAML: unexpected {other:?}")),
-        };
-        if anchor > 0 {
-            self.anchors.insert(anchor, value.clone());
-        }
-        Ok(value)
+    fn sequence(items: Vec<Self>, _: Position) -> Read<Self> {
+        Value::list(items).map_err(|error| error.to_string())
     }
 
-    fn nested(&mut self, read: fn(&mut Self) -> Read<Value>) -> Read<Value> {
-        if self.depth >= MAX_DEPTH {
-            return Err(format!("nested more than {MAX_DEPTH} levels deep"));
-        }
-        self.depth += 1;
-        let value = read(self);
-        self.depth -= 1;
-        value
-    }
-
-    fn sequence(&mut self) -> Read<Value> {
-        let mut items = Vec::new();
-        loop {
-            match self.next()? {
-                Event::SequenceEnd => return Value::list(items).map_err(|error| error.to_string()),
-                event => items.push(self.value(event)?),
-            }
-        }
-    }
-
-    /// Decodes a mapping. `<<` adds the pairs of other mappings, except for keys that are present here.
-    fn mapping(&mut self) -> Read<Value> {
+    /// `<<` adds the pairs of other mappings, except for keys that are present here.
+    fn mapping(pairs: Vec<(Self, Self)>, merged: Vec<Self>, _: Position) -> Read<Self> {
         let mut items = BTreeMap::new();
-        let mut merged = Vec::new();
-        loop {
-            let event = self.next()?;
-            if event == Event::MappingEnd {
-                break;
-            }
-            let is_merge = matches!(&event, Event::Scalar(text, ScalarStyle::Plain, _, _) if text == "<<");
-            let key = self.value(event)?;
-            let event = self.next()?;
-            let value = self.value(event)?;
-            if is_merge {
-                merged.push(value);
-                continue;
-            }
+        for (key, value) in pairs {
             let name = key.to_text().ok_or("a key is a collection; keys must be scalars")?;
             if items.insert((*name).to_owned(), value).is_some() {
                 return Err(format!("the key {name:?} is there twice"));
@@ -117,8 +54,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Read<Value> {
-    let tag = tag.filter(|tag| tag.is_yaml_core_schema()).map(|tag| tag.suffix.as_str());
+fn scalar(&Scalar { text, is_plain, tag }: &Scalar<'_>) -> Read<Value> {
     let wrong = |kind: &str| format!("{text:?} is not {kind}");
     match tag {
         Some("str") => return Ok(Value::string(text)),
@@ -127,7 +63,7 @@ fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Read<Value> {
         Some("null") => return Ok(Value::Null),
         _ => {}
     }
-    if style != ScalarStyle::Plain {
+    if !is_plain {
         return Ok(Value::string(text));
     }
     Ok(match text {

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use reqwest::Client;
 use reqwest::redirect::Policy;
-use rustls::ClientConfig;
 
 use super::DownloadError;
 use super::trust::Trust;
+use pannier_util::certificate_check::{AnyCertificate, client_config};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -30,12 +30,8 @@ pub struct ClientOptions {
 pub fn client(options: &ClientOptions) -> Result<Client, DownloadError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let trust = Trust::new(options, provider.signature_verification_algorithms)?;
-    let tls = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| DownloadError::Other(error.to_string()))?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(trust))
-        .with_no_client_auth();
+    let tls = if options.insecure { client_config(provider, AnyCertificate) } else { client_config(provider, trust) };
+    let tls = tls.map_err(|error| DownloadError::Other(error.to_string()))?;
     let mut builder = Client::builder()
         .tls_backend_preconfigured(tls)
         .user_agent(concat!("pannier/", env!("CARGO_PKG_VERSION")))

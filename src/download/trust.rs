@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, OtherError, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, OtherError, RootCertStore};
 use x509_parser::parse_x509_certificate;
 
 use super::{ClientOptions, DownloadError};
 use crate::digest::Digest;
-use crate::text;
+use pannier_util::certificate_check::CertificateCheck;
+use pannier_util::text_file;
 
 /// Why a certificate has no trusted issuer.
 #[derive(Debug, thiserror::Error)]
@@ -38,8 +38,6 @@ pub struct Trust {
     roots: RootCertStore,
     /// The digests of the certificates in `roots`.
     trusted: BTreeSet<Digest>,
-    /// The user chose not to verify certificates.
-    insecure: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -62,7 +60,7 @@ impl Trust {
                 roots.add(certificate).map_err(|error| invalid(error.to_string()))?;
             }
         }
-        Ok(Self { roots, trusted, insecure: options.insecure, algorithms })
+        Ok(Self { roots, trusted, algorithms })
     }
 
     fn explain(&self, error: rustls::Error, certificate: &CertificateDer<'_>) -> rustls::Error {
@@ -77,18 +75,14 @@ impl Trust {
     }
 }
 
-impl ServerCertVerifier for Trust {
-    fn verify_server_cert(
+impl CertificateCheck for Trust {
+    fn check(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        _ocsp: &[u8],
         now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        if self.insecure {
-            return Ok(ServerCertVerified::assertion());
-        }
+    ) -> Result<(), rustls::Error> {
         let parsed = ParsedCertificate::try_from(certificate)?;
         if self.trusted.contains(&Digest::of(certificate)) {
             check_validity(certificate, now)?;
@@ -96,30 +90,7 @@ impl ServerCertVerifier for Trust {
             verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, self.algorithms.all)
                 .map_err(|error| self.explain(error, certificate))?;
         }
-        verify_server_name(&parsed, name)?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        verify_server_name(&parsed, name)
     }
 }
 
@@ -138,7 +109,7 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String
     if parse_x509_certificate(&content).is_ok() {
         return Ok(vec![content.into()]);
     }
-    let pem = text::decode(&content);
+    let pem = text_file::source_lossy(&content);
     let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>().map_err(|error| error.to_string())?;
     if certificates.is_empty() { Err("there is none".to_owned()) } else { Ok(certificates) }
 }

@@ -1,4 +1,4 @@
-//! The problems of a jobspec as data, and their output in a terminal.
+//! The problems of a file as data, and their output in a terminal.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -33,7 +33,7 @@ pub struct Position {
     pub length: usize,
 }
 
-/// A problem in a jobspec. It contains all data for its output, so the source is not needed.
+/// A problem in a file. It contains all data for its output, so the source is not needed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Diagnostic {
     pub severity: Severity,
@@ -84,7 +84,7 @@ impl Diagnostic {
     }
 }
 
-/// The problems of a jobspec. Only the first hundred are created, since more would not help.
+/// The problems of a file. Only the first hundred are created, since more would not help.
 #[derive(Debug, Default)]
 pub struct Report {
     list: Vec<Diagnostic>,

@@ -1,14 +1,13 @@
 //! Reads HCL or JSON that is not a jobspec: the agent's configuration and other specifications.
 
-mod reader;
-
 use std::ops::Range;
 
 use serde_json::{Map, Value as Json};
 
-use super::diagnostic::{Diagnostic, Severity, Source};
-use super::hcl_json::{self, Node, Value, Wrong};
-use super::reading::WrongField;
+use crate::diagnostic::{Diagnostic, Severity, Source};
+use crate::reading::WrongField;
+use crate::tree::{self, Node, Value, Wrong};
+use crate::{hcl, json};
 use pannier_util::text_file;
 
 /// A configuration file.
@@ -25,7 +24,7 @@ impl ConfigText {
     /// The problems in the text, with their positions.
     pub fn read(text: &str, name: &str) -> Result<Self, Vec<Diagnostic>> {
         let text = &text_file::normalize(text);
-        let parsed = if text.trim_start().starts_with('{') { hcl_json::parse(text) } else { reader::parse(text) };
+        let parsed = if text.trim_start().starts_with('{') { json::parse(text) } else { hcl::parse(text) };
         let root = parsed.map_err(|wrong| vec![syntax_error(name, text, wrong)])?;
         Ok(Self { name: name.to_owned(), text: text.to_owned(), root })
     }
@@ -42,7 +41,7 @@ impl ConfigText {
     /// Reports a problem with a field of [`Self::value`] at its position in the text.
     pub fn diagnostic(&self, wrong: &WrongField) -> Diagnostic {
         let source = Source::new(&self.name, &self.text);
-        source.diagnostic(Severity::Error, "wrong-value", Some(hcl_json::place_in(&self.root, &wrong.path)), wrong.to_string())
+        source.diagnostic(Severity::Error, "wrong-value", Some(tree::place_in(&self.root, &wrong.path)), wrong.to_string())
     }
 
     fn json(&self, node: &Node) -> Result<Json, Wrong> {
@@ -87,7 +86,7 @@ fn word(text: &str) -> Json {
     match text {
         "true" => true.into(),
         "false" => false.into(),
-        number => reader::number(number).map_or(Json::Null, Json::Number),
+        number => hcl::number(number).map_or(Json::Null, Json::Number),
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use crate::hcl_json::{Member, Node, Value, Wrong};
+use crate::tree::{Member, Node, Value, Wrong};
 
 /// The maximum nesting depth of values.
 const MAX_DEPTH: usize = 60;

@@ -2,11 +2,14 @@
 
 use std::ops::Range;
 
-use super::{Member, Node, Value, Wrong};
+use crate::reading::Path;
+use crate::tree::{Member, Node, Value, Wrong, place_in};
 
 /// The maximum nesting depth of values.
 const MAX_DEPTH: usize = 60;
 
+/// # Errors
+/// The text is not JSON.
 pub fn parse(text: &str) -> Result<Node, Wrong> {
     let mut reader = Reader { text, at: 0, depth: 0 };
     let node = reader.value()?;
@@ -15,6 +18,11 @@ pub fn parse(text: &str) -> Result<Node, Wrong> {
         None => Ok(node),
         Some(_) => Err(reader.wrong("nothing may follow the JSON value")),
     }
+}
+
+/// The position of a value in a JSON text, see [`place_in`]. `None` if the text is not JSON.
+pub fn place_of(text: &str, path: &Path) -> Option<Range<usize>> {
+    Some(place_in(&parse(text).ok()?, path))
 }
 
 struct Reader<'a> {

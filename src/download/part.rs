@@ -18,7 +18,7 @@ impl Part {
     /// Opens the file. `keep`: continue after the existing content.
     pub async fn open(path: &Path, keep: bool) -> io::Result<Self> {
         let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(!keep).mode(0o600).open(path).await?;
-        let mut hasher = Hasher::new();
+        let mut hasher = Hasher::default();
         let mut length = 0;
         let mut buffer = vec![0; 256 * 1024];
         loop {
@@ -52,7 +52,7 @@ impl Part {
         self.file.flush().await?;
         self.file.get_mut().set_len(0).await?;
         self.file.seek(SeekFrom::Start(0)).await?;
-        self.hasher = Hasher::new();
+        self.hasher = Hasher::default();
         self.length = 0;
         Ok(())
     }

@@ -7,6 +7,7 @@
 //! The HTTP library is `reqwest`. An own client on hyper would replace its 20 small crates by about 500 lines.
 
 mod client;
+pub mod digest;
 mod error;
 mod part;
 mod response;
@@ -19,14 +20,11 @@ use reqwest::header::{CONTENT_RANGE, ETAG, HeaderMap, HeaderValue, IF_RANGE, RAN
 use reqwest::{Client, Response, StatusCode};
 
 pub use client::{ClientOptions, client, is_loopback};
-pub use error::DownloadError;
-pub(crate) use error::shown_reason;
+use digest::Digest;
+pub use error::{DownloadError, shown_reason};
 use pannier_util::backoff::Backoff;
 use part::Part;
-pub(crate) use response::is_same_server;
-pub use response::{send, success, success_or_reason};
-
-use crate::digest::Digest;
+pub use response::{is_same_server, send, success, success_or_reason};
 
 /// The shortest and the longest delay between attempts.
 const FIRST_DELAY: Duration = Duration::from_millis(250);

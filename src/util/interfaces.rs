@@ -1,0 +1,49 @@
+//! Lists the addresses of this machine's network interfaces.
+
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use nix::ifaddrs::{InterfaceAddress, getifaddrs};
+use nix::net::if_::InterfaceFlags;
+use nix::sys::socket::SockaddrStorage;
+
+/// One address of a network interface.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Interface {
+    pub name: String,
+    /// The address with the length of its prefix.
+    pub network: IpNet,
+    pub is_up: bool,
+    pub is_loopback: bool,
+}
+
+impl Interface {
+    pub fn ip(&self) -> IpAddr {
+        self.network.addr()
+    }
+
+    fn of(found: InterfaceAddress) -> Option<Self> {
+        let address = ip(found.address.as_ref())?;
+        let network = ip(found.netmask.as_ref()).and_then(|mask| IpNet::with_netmask(address, mask).ok());
+        Some(Self {
+            name: found.interface_name,
+            network: network.unwrap_or_else(|| address.into()),
+            is_up: found.flags.contains(InterfaceFlags::IFF_UP),
+            is_loopback: found.flags.contains(InterfaceFlags::IFF_LOOPBACK),
+        })
+    }
+}
+
+/// All IPv4 and IPv6 addresses, in the kernel's order.
+///
+/// # Errors
+/// The kernel does not list them.
+pub fn list() -> nix::Result<Vec<Interface>> {
+    Ok(getifaddrs()?.filter_map(Interface::of).collect())
+}
+
+fn ip(storage: Option<&SockaddrStorage>) -> Option<IpAddr> {
+    let storage = storage?;
+    let v4 = storage.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
+    v4.or_else(|| storage.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip())))
+}
