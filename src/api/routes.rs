@@ -113,6 +113,7 @@ pub static ROUTES: &[Route] = routes! {
     Get "/v1/jobs" List Server [blocking namespace list meta] -> Vec<JobListStub> = jobs::list::list => "List jobs";
     Put "/v1/jobs" Submit Leader [namespace] (JobRegisterRequest) -> JobRegisterResponse = jobs::register::register => "Register a job";
     Put "/v1/jobs/parse" Read Server [diagnostics] (JobParseRequest) -> ApiJob = jobs::parse::parse => "Parse a job's HCL into its JSON";
+    Get "/v1/jobs/results" Read Server [blocking namespace list] -> Vec<JobResult> = jobs::results::list => "List the results of jobs that were garbage-collected soon after their end";
     Get "/v1/jobs/statuses" List Server [blocking namespace list] -> Vec<JobState> = jobs::statuses::statuses => "List the states of jobs and their allocations, the latest change first";
     Put "/v1/jobs/statuses" List Server [blocking namespace list] (JobStatusesRequest) -> Vec<JobState> = jobs::statuses::statuses => "List the states of the jobs in the request body";
     Put "/v1/validate/job" Read Server [namespace] (JobValidateRequest) -> JobValidateResponse = jobs::parse::validate => "Check a job without registering it";

@@ -2,6 +2,7 @@
 //!
 //! They are Nomad's names, and are stored and sent as text, so that a server can keep events of kinds that only newer nodes know.
 
+pub const CHECK: &str = "Check";
 pub const DOWNLOADING_ARTIFACTS: &str = "Downloading Artifacts";
 pub const DRIVER: &str = "Driver";
 pub const KILLED: &str = "Killed";

@@ -27,6 +27,7 @@ pub mod fixtures;
 pub mod group;
 pub mod id;
 pub mod job;
+pub mod job_result;
 pub mod namespace;
 pub mod neighbours;
 pub mod network;

@@ -188,13 +188,15 @@ impl DecisionWriter<'_> {
         }
         let description = if decision.put_off > 0 {
             format!("{} allocations wait for the newest ones to be healthy before they are updated", decision.put_off)
+        } else if decision.waits_for_own_instances {
+            "new allocations are placed when the old ones have stopped".to_owned()
         } else {
             String::new()
         };
         let mut primary = self.ended(&self.due.primary, EvalStatus::Complete, &description);
         primary.deployment_id = decision.deployment.or_else(|| self.rolled_out()).or(primary.deployment_id);
         primary.queued = decision.queued.clone();
-        primary.failed_groups = decision.failed.clone();
+        primary.failed_groups = decision.reported_failures();
         primary.blocked = blocked_id;
         primary.next = self.next.or(primary.next);
         plan.evaluations.push(primary);
@@ -227,14 +229,14 @@ impl DecisionWriter<'_> {
     fn still_blocked(&self, kept: &Evaluation, decision: &Decision) -> Option<Evaluation> {
         let (priority, job_modify_index) = self.current_priority(kept);
         let is_as_urgent = (kept.priority, kept.job_modify_index) == (priority, job_modify_index);
-        if kept.queued == decision.queued && kept.failed_groups == decision.failed && is_as_urgent {
+        if kept.queued == decision.queued && kept.failed_groups == decision.reported_failures() && is_as_urgent {
             return None;
         }
         Some(Evaluation {
             priority,
             job_modify_index,
             queued: decision.queued.clone(),
-            failed_groups: decision.failed.clone(),
+            failed_groups: decision.reported_failures(),
             snapshot_index: self.view.index(),
             modify_time: self.now,
             ..kept.clone()
@@ -246,7 +248,7 @@ impl DecisionWriter<'_> {
             status: EvalStatus::Blocked,
             status_description: "waits for capacity to place the remaining allocations".into(),
             queued: decision.queued.clone(),
-            failed_groups: decision.failed.clone(),
+            failed_groups: decision.reported_failures(),
             snapshot_index: self.view.index(),
             ..self.successor(EvalTrigger::QueuedAllocs)
         }

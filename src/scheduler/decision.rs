@@ -37,6 +37,8 @@ pub struct Decision {
     pub reference: Option<JobRef>,
     pub waiting_allocations: Vec<WaitingAllocation>,
     pub failed: BTreeMap<Text, Arc<PlacementMetrics>>,
+    /// All instances without a place get one when old instances of the job have ended, such as those with the same static port.
+    pub waits_for_own_instances: bool,
     /// Number of instances without a place, by group.
     pub queued: BTreeMap<Text, u32>,
     pub put_off: u32,
@@ -98,7 +100,8 @@ impl Scheduler {
         decision.settle_deployment(&job, current, &reconciled, deployment::id_for(seed, due.primary.id), now);
         let deployed = current.or(decision.new_deployment.as_ref());
         let members: BTreeSet<Text> = deployed.iter().flat_map(|deployment| deployment.groups.keys().cloned()).collect();
-        self.place_all(view, &job, due.primary.id, seed, reconciled, &members, &mut decision);
+        let stopping = stopping(&allocations, &decision.stops, &reconciled);
+        self.place_all(view, &job, due.primary.id, seed, reconciled, &members, &stopping, &mut decision);
         decision
     }
 
@@ -121,6 +124,7 @@ impl Scheduler {
         seed: u128,
         reconciled: Vec<Reconciled<'_>>,
         members: &BTreeSet<Text>,
+        stopping: &[&Allocation],
         decision: &mut Decision,
     ) {
         let start = self.fleet.checkpoint();
@@ -130,6 +134,7 @@ impl Scheduler {
         let algorithm = view.algorithm_in(&job.node_pool);
         let preempts = view.config().preempts(job.job_type);
         let mut conditional_stops = Vec::new();
+        let mut lacks_capacity = false;
         for (position, Reconciled { group, profile, changes }) in reconciled.into_iter().enumerate() {
             let deployment = decision.deployment.filter(|_| members.contains(&group.name));
             let GroupChanges { stops, in_place, waiting_allocations, places, put_off, room, next_set, mut counts, keep, .. } = changes;
@@ -159,6 +164,7 @@ impl Scheduler {
                     salt,
                     instance: None,
                     neighbours: &self.neighbours,
+                    stopping,
                 };
                 let preemptor = if preempts { Preemptor::new(view, &self.in_flight, &mut self.residents, job) } else { None };
                 let outcome = group_placement::place_group(&mut self.fleet, &request, places, room, &mut live, preemptor);
@@ -171,6 +177,7 @@ impl Scheduler {
                 counts.preemptions += u32::try_from(outcome.evicted.len()).unwrap_or(u32::MAX);
                 decision.evicted.extend(outcome.evicted);
                 queued += outcome.queued;
+                lacks_capacity |= outcome.queued as usize > outcome.vacated;
             }
             decision.stops.extend(stops);
             decision.in_place.extend(in_place.into_iter().map(|allocation| (allocation, deployment)));
@@ -193,10 +200,16 @@ impl Scheduler {
             decision.queued.values_mut().for_each(|queued| *queued = 0);
         }
         decision.stops.extend(conditional_stops);
+        decision.waits_for_own_instances = !decision.failed.is_empty() && !lacks_capacity;
     }
 }
 
 impl Decision {
+    /// The placement failures that users see. The wait for the job's own old instances is a normal step of an update.
+    pub fn reported_failures(&self) -> BTreeMap<Text, Arc<PlacementMetrics>> {
+        if self.waits_for_own_instances { BTreeMap::new() } else { self.failed.clone() }
+    }
+
     /// Starts the deployment that the groups need, or ends the current one if nothing is left to do.
     fn settle_deployment(
         &mut self,
@@ -239,6 +252,14 @@ fn stop_everything(view: &dyn StateView, key: &JobKey, job: Option<&Job>, alloca
         decision.change_counts.entry(allocation.group.clone()).or_default().stop += 1;
     }
     decision
+}
+
+/// The allocations that hold resources, and were stopped earlier or are stopped now whatever is placed.
+fn stopping<'a>(allocations: &'a [Arc<Allocation>], stops: &[StopOrder], reconciled: &[Reconciled<'_>]) -> Vec<&'a Allocation> {
+    let orders = stops.iter().chain(reconciled.iter().flat_map(|group| &group.changes.stops));
+    let stopped: BTreeSet<AllocId> = orders.map(|order| order.alloc).collect();
+    let rows = allocations.iter().map(|row| &**row);
+    rows.filter(|row| row.holds_room() && (row.is_server_terminal() || stopped.contains(&row.id))).collect()
 }
 
 /// Pending evaluations of the job that are not due yet.

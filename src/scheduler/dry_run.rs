@@ -26,7 +26,9 @@ pub struct DryRun {
 
 /// Decides as if `job` were registered now. The indexes of `job` need not be filled in.
 pub fn dry_run(view: &dyn StateView, job: &Job, now: Timestamp) -> DryRun {
-    let Decision { failed, change_counts, waiting_allocations, evicted, .. } = simulate(view, as_registered(view, job), now);
+    let decision = simulate(view, as_registered(view, job), now);
+    let failed = decision.reported_failures();
+    let Decision { change_counts, waiting_allocations, evicted, .. } = decision;
     DryRun {
         groups: change_counts,
         failed,

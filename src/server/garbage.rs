@@ -1,5 +1,7 @@
 //! Decides which rows the garbage collection removes: a pure function of the state and the time.
 
+mod results;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -100,6 +102,7 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
             collected.nodes.push(node.id);
         }
     }
+    results::add(state, &mut collected, now);
     collected
 }
 

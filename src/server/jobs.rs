@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{RegisterJob, Registered, ScaleJob, Server, ServerError, View, check_registration, evaluation_of};
 use pannier_model::scaling::ScalingEvent;
-use pannier_model::{EvalTrigger, Evaluation, Job, JobKey, TaskGroup, Text};
+use pannier_model::{Deployment, DeploymentStatus, EvalTrigger, Evaluation, Job, JobKey, TaskGroup, Text};
 use pannier_scheduler::{DryRun, Explanation, dry_run, explain};
 use pannier_state::{Command, Submission};
 use pannier_util::clock::Timestamp;
@@ -167,7 +167,21 @@ impl Server {
         if !problems.is_empty() {
             return Err(ServerError::Invalid(problems));
         }
+        let has_failed = |row: &Arc<Deployment>| row.job == current.reference() && row.status == DeploymentStatus::Failed;
+        if current.same_specification(&job) && state.latest_deployment(&key).is_some_and(has_failed) {
+            // A rollback has failed. A registration would change nothing.
+            return self.redeploy(&current).await;
+        }
         self.register(job, submission, Some(current.job_modify_index), None, EvalTrigger::JobRegister).await
+    }
+
+    async fn redeploy(&self, job: &Job) -> Result<Registered, ServerError> {
+        let now = Timestamp::now();
+        let evaluation = self.evaluation_for(job, EvalTrigger::JobRegister, None, now);
+        let eval_id = evaluation.as_ref().map(|evaluation| evaluation.id);
+        let command = Command::RedeployJob { key: job.key.clone(), enforce_index: job.job_modify_index, evaluation, at: now };
+        let reply = self.propose(command).await?;
+        Ok(Registered { eval_id, index: reply.index, job_modify_index: reply.index })
     }
 
     /// Computes what registering `job` would do now. Changes nothing.

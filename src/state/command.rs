@@ -12,6 +12,7 @@ use super::tables::Submission;
 use pannier_codec::Persisted;
 use pannier_model::allocation::DesiredTransition;
 use pannier_model::autopilot::AutopilotConfig;
+use pannier_model::job_result::JobResult;
 use pannier_model::namespace::Namespace;
 use pannier_model::node::{DrainStrategy, NodeEventKind};
 use pannier_model::node_pool::NodePool;
@@ -236,6 +237,13 @@ pub enum Command {
         suspect: Vec<NodeId>,
         recovered: Vec<NodeId>,
     },
+    /// Registers the job's specification as a new version, although it is unchanged. The version gets a deployment of its own.
+    RedeployJob {
+        key: JobKey,
+        enforce_index: u64,
+        evaluation: Option<Box<Evaluation>>,
+        at: Timestamp,
+    },
 }
 
 impl Command {
@@ -249,6 +257,7 @@ impl Command {
             | Self::SetNodeEligibility { .. }
             | Self::UpsertEvaluations { .. }
             | Self::ApplyPlan { .. }
+            | Self::CollectGarbage { .. }
             | Self::UpdateAllocations { .. } => true,
             Self::SetNodeDrain { drain, .. } => drain.as_ref().is_none_or(|drain| drain.meta.is_empty()),
             _ => false,
@@ -271,6 +280,11 @@ pub struct Collected {
     pub allocations: Vec<AllocId>,
     pub deployments: Vec<DeploymentId>,
     pub nodes: Vec<NodeId>,
+    /// Results of collected jobs, which are stored in their place.
+    #[serde(default)]
+    pub results: Vec<JobResult>,
+    #[serde(default)]
+    pub expired_results: Vec<JobKey>,
 }
 
 impl Collected {
@@ -279,8 +293,9 @@ impl Collected {
     }
 
     /// Splits the rows into parts of at most `most` rows, so that each part fits into the log. Jobs go first, because a job without
-    /// its other rows would look like a new one.
+    /// its other rows would look like a new one. The results, whose number is limited, are in the first part.
     pub fn into_parts(mut self, most: usize) -> Vec<Self> {
+        let results = (std::mem::take(&mut self.results), std::mem::take(&mut self.expired_results));
         let mut parts = Vec::new();
         while self.rows() > most {
             let mut part = Self::default();
@@ -292,6 +307,7 @@ impl Collected {
             parts.push(part);
         }
         parts.push(self);
+        (parts[0].results, parts[0].expired_results) = results;
         parts
     }
 }

@@ -2,19 +2,23 @@
 //!
 //! Everything that shows a job uses this module, so that all views agree.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::State;
 use pannier_model::allocation::{TaskRunState, TaskState};
 use pannier_model::endpoint::ServiceStatus;
 use pannier_model::{
-    AllocClientStatus, AllocId, Allocation, DeploymentStatus, EvalStatus, Job, JobType, NodeStatus, TaskEvent, Text, event_kind, node_pool,
+    AllocClientStatus, AllocId, Allocation, DeploymentStatus, EvalStatus, Evaluation, Job, JobType, NodeStatus, TaskEvent, Text,
+    event_kind, node_pool,
 };
 use pannier_util::clock::Timestamp;
 
-/// A task counts as restarting until this time has passed since its last restart.
+/// A task counts as restarting for at most this time after its last restart.
 const STABLE_AFTER: Duration = Duration::from_secs(60);
+
+/// The shortest such time, for a task whose earlier run was much shorter, or was no part of a series of crashes.
+const MIN_STABLE_AFTER: Duration = Duration::from_secs(10);
 
 /// The condition of a job in one word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +77,8 @@ pub enum ProblemKind {
         version: u64,
         /// The newest older version that was deployed successfully.
         stable: Option<u64>,
+        /// The failed version has the same specification as `stable`.
+        is_rollback: bool,
     },
     /// [`JobProblem::next_try`] says whether and when the instances are rescheduled.
     Failed,
@@ -153,7 +159,9 @@ impl State {
             .evaluations_of_job(&job.key)
             .find(|evaluation| evaluation.status == EvalStatus::Pending && evaluation.wait_until.is_none())
             .map(|evaluation| evaluation.create_time);
+        let mut specifications = BTreeSet::new();
         for row in rows.into_iter().filter(|row| !row.is_server_terminal() && !is_replaced(row)) {
+            specifications.insert(row.job.modify_index);
             *instances.entry(&row.group).or_default() += 1;
             is_over &= row.is_client_terminal();
             condition.finished_at = condition.finished_at.max(row.task_states.values().filter_map(|state| state.finished_at).max());
@@ -176,15 +184,25 @@ impl State {
             }
         }
         let mut wanted = 0;
+        let blocked = self.evaluations_of_job(&job.key).filter(|evaluation| evaluation.status == EvalStatus::Blocked);
+        let blocked = blocked.max_by_key(|evaluation| evaluation.create_index);
         for group in &job.groups {
-            let unplaced = self.unplaced(job, &group.name);
+            let queued = blocked.and_then(|evaluation| evaluation.queued.get(&group.name)).copied().unwrap_or_default();
             let there = instances.get(&group.name).copied().unwrap_or_default();
-            wanted += if is_everywhere { there + unplaced.as_ref().map_or(0, |problem| problem.count) } else { group.count };
-            condition.problems.extend(unplaced);
+            wanted += if is_everywhere { there + queued } else { group.count };
+            match blocked.filter(|_| queued > 0) {
+                // The instances only wait until the job's old ones have stopped.
+                Some(evaluation) if evaluation.failed_groups.is_empty() => starting += queued,
+                Some(evaluation) => condition.problems.push(self.unplaced(job, &group.name, queued, evaluation)),
+                None => {}
+            }
         }
         condition.wanted = wanted;
         condition.finished_at = condition.finished_at.filter(|_| is_over);
-        condition.problems.extend(self.failed_deployment(job));
+        let all_run = condition.problems.is_empty() && condition.running >= wanted;
+        let has_recovered = || all_run && specifications.iter().all(|index| self.is_same_as(job, *index));
+        let failed_deployment = self.failed_deployment(job).filter(|_| !has_recovered());
+        condition.problems.extend(failed_deployment);
         condition.problems.sort_by(|a, b| a.kind.cmp(&b.kind).then(b.count.cmp(&a.count)));
         condition.health = match condition.problems.first().map(|problem| problem.kind) {
             Some(ProblemKind::Failed | ProblemKind::Deployment { .. }) => JobHealth::Failed,
@@ -240,24 +258,31 @@ impl State {
                         None,
                     );
                 }
-                if row.health() == Some(false) && row.job.version == job.version {
+                let is_unchecked =
+                    row.endpoints.services.iter().any(|service| service.status == ServiceStatus::Pending && !service.is_tolerated);
+                // The verdict of a deployment does not change, but the instance may have recovered since the deployment ended.
+                let is_judged =
+                    || is_unchecked || row.deployment.and_then(|id| self.deployment(id)).is_some_and(|row| row.status.is_active());
+                if row.health() == Some(false) && row.job.version == job.version && is_judged() {
                     return troubled(ProblemKind::Unhealthy, &nobody, 0, "it did not become healthy in time".to_owned(), None);
                 }
-                Instance::Runs
+                if is_unchecked { Instance::Starts } else { Instance::Runs }
             }
         }
     }
 
-    /// The problem of a group whose instances cannot be placed.
-    fn unplaced(&self, job: &Job, group: &Text) -> Option<JobProblem> {
-        let blocked = self.evaluations_of_job(&job.key).filter(|evaluation| evaluation.status == EvalStatus::Blocked);
-        let evaluation = blocked.max_by_key(|evaluation| evaluation.create_index)?;
-        let count = evaluation.queued.get(group).copied().filter(|count| *count > 0)?;
+    /// Whether the specification that was registered at `index` is that of `job`.
+    fn is_same_as(&self, job: &Job, index: u64) -> bool {
+        self.specifications.get(&(job.key.clone(), index)).is_some_and(|other| other.same_specification(job))
+    }
+
+    /// The problem of a group with `count` instances that the blocked `evaluation` could not place.
+    fn unplaced(&self, job: &Job, group: &Text, count: u32, evaluation: &Evaluation) -> JobProblem {
         let metrics = evaluation.failed_groups.get(group);
         let missing = metrics.into_iter().flat_map(|metrics| &metrics.missing);
         let missing = missing.take(2).map(|missing| missing.what.to_string()).collect::<Vec<_>>();
         let cause = if missing.is_empty() { self.no_candidates(&job.node_pool) } else { format!("no node fits ({})", missing.join("; ")) };
-        Some(JobProblem { kind: ProblemKind::Unplaced, group: group.clone(), count, cause, example: None, next_try: None })
+        JobProblem { kind: ProblemKind::Unplaced, group: group.clone(), count, cause, example: None, next_try: None }
     }
 
     /// Why the scheduler had no node to choose from. Looks at two nodes only, because there may be thousands of jobs and nodes.
@@ -283,8 +308,9 @@ impl State {
         {
             return None;
         }
-        let stable = self.job_versions(&job.key).into_iter().find(|other| other.stable && other.version < job.version);
-        let kind = ProblemKind::Deployment { version: job.version, stable: stable.map(|stable| stable.version) };
+        let stable = self.job_versions(&job.key).into_iter().find(|other| other.stable && !other.stop && other.version < job.version);
+        let is_rollback = stable.as_ref().is_some_and(|stable| stable.same_specification(job));
+        let kind = ProblemKind::Deployment { version: job.version, stable: stable.map(|stable| stable.version), is_rollback };
         let cause = deployment.status_description.to_string();
         Some(JobProblem { kind, group: Text::default(), count: 0, cause, example: None, next_try: None })
     }
@@ -303,7 +329,7 @@ fn add(problems: &mut Vec<JobProblem>, new: JobProblem) {
 
 /// The task of an instance that keeps ending and being restarted. With several, the one that was restarted most often.
 fn restarting_task(row: &Allocation, now: Timestamp) -> Option<(&Text, &TaskState)> {
-    row.task_states.iter().filter(|(_, state)| is_restarting(state, now)).max_by_key(|(_, state)| state.restarts)
+    row.task_states.iter().filter(|(_, state)| is_restarting(row, state, now)).max_by_key(|(_, state)| state.restarts)
 }
 
 /// The condition of an instance in one word: `stopping`, `restarting`, `unhealthy`, or else its client status.
@@ -325,9 +351,9 @@ pub fn next_start(state: &TaskState) -> Option<Timestamp> {
     Some(event.time + Duration::from_nanos(delay))
 }
 
-/// Whether a task keeps ending and being restarted.
-pub fn is_restarting(state: &TaskState, now: Timestamp) -> bool {
-    let is_recent = || state.last_restart.is_some_and(|at| now.since(at) < STABLE_AFTER);
+/// Whether a task of the allocation keeps ending and being restarted.
+pub fn is_restarting(row: &Allocation, state: &TaskState, now: Timestamp) -> bool {
+    let is_recent = || state.last_restart.is_some_and(|at| now.since(at) < STABLE_AFTER) && !has_recovered(row, state, now);
     // One restart after a restart request is expected. Further ones are failures.
     let was_asked_for = || {
         let request = state.events.iter().rposition(|event| &*event.kind == event_kind::RESTART_SIGNALED);
@@ -340,6 +366,30 @@ pub fn is_restarting(state: &TaskState, now: Timestamp) -> bool {
         && !was_asked_for()
 }
 
+/// The events before the task's last start, and those from that start on.
+fn split_at_start(state: &TaskState) -> (&[TaskEvent], &[TaskEvent]) {
+    let start = state.events.iter().rposition(|event| &*event.kind == event_kind::STARTED);
+    state.events.split_at(start.unwrap_or(state.events.len()))
+}
+
+/// Whether a restarted task works again: its checks have passed since its start, or it has run clearly longer than before.
+fn has_recovered(row: &Allocation, state: &TaskState, now: Timestamp) -> bool {
+    let (earlier, current) = split_at_start(state);
+    let newest = |events: &[TaskEvent], kind: &str| events.iter().rfind(|event| *event.kind == *kind).map(|event| event.time);
+    let Some(start) = current.first().filter(|_| newest(current, event_kind::TERMINATED).is_none()) else { return false };
+    let services = &row.endpoints.services;
+    if services.iter().any(|service| service.status != ServiceStatus::Passing) {
+        return false;
+    }
+    if !services.is_empty() && newest(current, event_kind::CHECK).is_some() {
+        return true;
+    }
+    let earlier_run =
+        newest(earlier, event_kind::TERMINATED).zip(newest(earlier, event_kind::STARTED)).map(|(end, start)| end.since(start));
+    let needed = |run: Duration| if run >= STABLE_AFTER { MIN_STABLE_AFTER } else { MIN_STABLE_AFTER.max(run * 2) };
+    earlier_run.is_some_and(|run| now.since(start.time) >= needed(run))
+}
+
 /// Whether the event says what a task waits for before its start.
 fn waits(event: &TaskEvent) -> bool {
     [event_kind::TEMPLATE, event_kind::DRIVER, event_kind::DOWNLOADING_ARTIFACTS].contains(&&*event.kind)
@@ -347,7 +397,10 @@ fn waits(event: &TaskEvent) -> bool {
 
 /// The reason for the task's last exit or failure, as text for users.
 fn cause(state: &TaskState) -> Option<String> {
-    let event = state.events.iter().rfind(|event| !event_kind::is_routine(&event.kind))?;
+    let is_cause = |event: &&TaskEvent| !event_kind::is_routine(&event.kind) && &*event.kind != event_kind::CHECK;
+    // What happened since a running task was started is not the cause of its restart.
+    let events = if state.state == TaskRunState::Running { split_at_start(state).0 } else { &state.events };
+    let event = events.iter().rfind(is_cause)?;
     if &*event.kind != event_kind::TERMINATED {
         return Some(format!("{}: {}", event.kind, event.message));
     }

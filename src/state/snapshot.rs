@@ -10,6 +10,7 @@ use super::tables::{State, Submission, Table};
 use pannier_codec::{CodecError, FIRST_LEVEL, Persisted};
 use pannier_model::allocation::Common;
 use pannier_model::autopilot::AutopilotConfig;
+use pannier_model::job_result::JobResult;
 use pannier_model::namespace::Namespace;
 use pannier_model::node_pool::NodePool;
 use pannier_model::scaling::{ScalingEvent, ScalingEvents};
@@ -63,6 +64,7 @@ enum Row {
     RootKey(u64, Arc<RootKey>),
     Namespace(Arc<Namespace>),
     VersionTag(JobKey, u64, Arc<VersionTag>),
+    JobResult(Arc<JobResult>),
 }
 
 impl Persisted for Row {
@@ -109,6 +111,7 @@ pub fn encode_rows(state: &State) -> impl Iterator<Item = Result<Vec<u8>, CodecE
         .chain(state.root_keys.iter().map(|(index, key)| Row::RootKey(*index, Arc::clone(key))))
         .chain(state.namespaces.values().map(|row| Row::Namespace(Arc::clone(row))))
         .chain(state.version_tags.iter().map(|((key, index), tag)| Row::VersionTag(key.clone(), *index, Arc::clone(tag))))
+        .chain(state.job_results.values().map(|row| Row::JobResult(Arc::clone(row))))
         .chain(later.iter().any(|index| *index > 0).then(|| Row::LaterTables(later.to_vec())))
         .chain(state.staged_restore.parts().map(|(restore, part, bytes)| Row::Staged(restore, part, Arc::clone(bytes))))
         .map(|row| framed(&row))
@@ -287,6 +290,9 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, row: Row) -> Result<
         }
         Row::VersionTag(key, index, tag) => {
             state.version_tags.insert((key, index), tag);
+        }
+        Row::JobResult(row) => {
+            state.job_results.insert(row.key.clone(), row);
         }
         // A newer release may have more tables.
         Row::LaterTables(later) => state.table_indexes[Table::FIRST..].iter_mut().zip(later).for_each(|(index, kept)| *index = kept),

@@ -11,6 +11,7 @@ use super::services::Services;
 use super::text_interner::TextInterner;
 use pannier_model::autopilot::AutopilotConfig;
 use pannier_model::fit::Usage;
+use pannier_model::job_result::JobResult;
 use pannier_model::namespace::{self, Namespace};
 use pannier_model::node_pool::NodePool;
 use pannier_model::scaling::ScalingEvents;
@@ -90,6 +91,8 @@ pub struct State {
     pub(super) dispatch_tokens: OrdMap<JobKey, (JobKey, Text)>,
     /// The events of each registered job.
     pub(super) scaling_events: OrdMap<JobKey, Arc<ScalingEvents>>,
+    /// The results of jobs that were collected soon after their end.
+    pub(super) job_results: OrdMap<JobKey, Arc<JobResult>>,
     /// By the index at which they were added. The newest key signs, all keys verify.
     pub(super) signing_keys: OrdMap<u64, Arc<SigningKey>>,
     pub(super) nodes: OrdMap<NodeId, Arc<Node>>,
@@ -220,6 +223,11 @@ impl State {
     /// All jobs by namespace and id.
     pub fn jobs(&self) -> impl DoubleEndedIterator<Item = &Arc<Job>> {
         self.jobs.values()
+    }
+
+    /// The results of jobs that were collected soon after their end, by namespace and id.
+    pub fn job_results(&self) -> impl Iterator<Item = &Arc<JobResult>> {
+        self.job_results.values()
     }
 
     /// The jobs that a periodic or parameterized job launched, by id.

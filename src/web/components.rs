@@ -66,7 +66,7 @@ pub fn instance(row: &Allocation) -> Markup {
 
 /// The state of a task, as in the condition of its job.
 pub fn task_state(row: &Allocation, task: &TaskState) -> &'static str {
-    if !row.is_terminal() && condition::is_restarting(task, Timestamp::now()) { "restarting" } else { task.state.name() }
+    if !row.is_terminal() && condition::is_restarting(row, task, Timestamp::now()) { "restarting" } else { task.state.name() }
 }
 
 /// A time. The script keeps the text up to date, and uses the viewer's time zone for dates.

@@ -14,6 +14,7 @@ use crate::types::job::{
     JobRegisterResponse, JobRevertRequest, JobSubmission, JobSummary, JobTagRequest, JobTagResponse, JobValidateRequest,
     JobValidateResponse, JobVersionsResponse, PeriodicForceResponse,
 };
+use crate::types::job_result::JobResult;
 use crate::types::scale::{ScaleRequest, ScaleStatus, ScalingPolicy, ScalingPolicyListStub};
 
 /// Options for stopping a job.
@@ -115,6 +116,14 @@ impl Client {
 
     pub async fn job_summary(&self, id: &str) -> Result<JobSummary, ClientError> {
         self.fetch(ApiRequest::get(&["job", id, "summary"])).await
+    }
+
+    /// The results of recently collected jobs whose ids begin with `prefix`. An older server has none.
+    pub async fn job_results(&self, prefix: &str) -> Result<Vec<JobResult>, ClientError> {
+        match self.fetch_list(ApiRequest::get(&["jobs", "results"]).rows(&prefix.into())).await {
+            Err(error) if error.is_not_found() => Ok(Vec::new()),
+            results => results,
+        }
     }
 
     /// `all` includes allocations of an earlier job with the same id.

@@ -38,9 +38,15 @@ fn problem(job: &Job, problem: &condition::JobProblem) -> JobProblem {
     let restarts = example.map_or(0, |example| example.restarts);
     let cause = &problem.cause;
     let message = match problem.kind {
-        ProblemKind::Deployment { version, stable } => {
+        ProblemKind::Deployment { version, stable, is_rollback } => {
             commands.extend(stable.map(|stable| format!("pannier job revert{namespace} {id} {stable}")));
-            let after = stable.map(|stable| format!("; version {stable} ran well")).unwrap_or_default();
+            let after = match stable {
+                Some(stable) if is_rollback => {
+                    format!("; version {stable} is the same and ran well, so remove the cause outside of the job, then deploy it again")
+                }
+                Some(stable) => format!("; version {stable} ran well"),
+                None => String::new(),
+            };
             format!("the deployment of version {version} failed ({cause}){after}")
         }
         ProblemKind::Failed => match problem.next_try.map(|at| at.since(Timestamp::now()).as_secs()) {

@@ -8,6 +8,7 @@ pub mod parse;
 pub mod plan;
 pub mod read;
 pub mod register;
+pub mod results;
 pub mod scale;
 pub mod statuses;
 pub mod tags;

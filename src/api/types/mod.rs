@@ -18,6 +18,7 @@ pub mod explain;
 pub mod files;
 pub mod images;
 pub mod job;
+pub mod job_result;
 pub mod job_state;
 pub mod namespace;
 pub mod node;

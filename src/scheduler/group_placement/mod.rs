@@ -63,6 +63,8 @@ pub struct GroupRequest<'a> {
     pub instance: Option<u32>,
     /// Where the instances of other jobs are.
     pub neighbours: &'a Neighbours,
+    /// Allocations of the job that are being stopped and still hold their resources.
+    pub stopping: &'a [&'a Allocation],
 }
 
 /// The result of a group's placement.
@@ -77,6 +79,8 @@ pub struct GroupOutcome {
     pub failed: Option<Arc<PlacementMetrics>>,
     /// Number of instances without a place.
     pub queued: u32,
+    /// Number of places that become free when stopped instances of the job have ended. Only counted if instances are queued.
+    pub vacated: usize,
     /// Number of destructive updates that must wait for the instances placed now.
     pub put_off: u32,
     /// Allocations that were preempted.
@@ -90,6 +94,7 @@ impl GroupOutcome {
         self.stops.extend(other.stops);
         self.failed = other.failed.or(self.failed.take());
         self.queued += other.queued;
+        self.vacated += other.vacated;
         self.put_off += other.put_off;
         self.evicted.extend(other.evicted);
     }
@@ -188,6 +193,7 @@ fn place_among(
     let GroupPlacer { packer, runs, mut outcome, pushes, .. } = placer;
     if outcome.queued > 0 {
         outcome.failed = Some(Arc::new(counts.failure(&packer, request, outcome.queued)));
+        outcome.vacated += request.stopping.iter().filter(|stopping| could_follow(&packer, request, stopping)).count();
     }
     outcome.placements = runs.finish(&pushes);
     outcome
@@ -243,6 +249,7 @@ impl GroupPlacer<'_, '_> {
             && could_follow(&self.packer, self.request, previous)
         {
             self.outcome.stops.push(stop_of(previous.id, StopReason::Updated));
+            self.outcome.vacated += 1;
         }
     }
 

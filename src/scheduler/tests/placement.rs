@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::*;
 use crate::testing::{allocation, constraint, group, port};
 use pannier_model::scheduler_config::SchedulerAlgorithm;
-use pannier_model::{Affinity, AllocId, AssignedPort, Job, MebiBytes, MegaHertz, Node, NodeId, Operand, Spread, SpreadTarget};
+use pannier_model::{Affinity, AllocId, AssignedPort, Job, JobType, MebiBytes, MegaHertz, Node, NodeId, Operand, Spread, SpreadTarget};
 
 fn nodes_of(state: &FakeState, job: &Job) -> Vec<u128> {
     state.live(&job.key).iter().map(|allocation| allocation.node_id.0).collect()
@@ -202,6 +202,30 @@ fn values_without_a_target_share_the_rest() {
     run(&mut state, &registered);
     let nodes = nodes_of(&state, &registered);
     assert_eq!([0, 1, 2].map(|rest| nodes.iter().filter(|node| **node % 3 == rest).count()), [3, 6, 3]);
+}
+
+#[test]
+fn a_port_of_the_jobs_own_old_instance_is_no_placement_failure() {
+    for (job_type, new_count, fails) in [(JobType::Service, 1, false), (JobType::System, 1, false), (JobType::Service, 2, true)] {
+        let mut state = FakeState::new(1);
+        let mut wanted = Job { job_type, ..job("static", 1) };
+        wanted.groups[0].networks = vec![port("http", Some(8080))];
+        let registered = state.register(wanted);
+        run(&mut state, &registered);
+        state.settle_clients();
+        let mut changed = with_env(&registered, "2");
+        changed.groups[0].count = new_count;
+        assert_eq!(!crate::dry_run(&state, &changed, NOW).failed.is_empty(), fails, "{job_type:?}");
+        let changed = state.register(changed);
+        // The second evaluation finds the old instance still stopping.
+        for _ in 0..2 {
+            let evaluation = state.evaluation(&changed);
+            let plan = plan_of(&state, &[evaluation], NOW);
+            state.apply(&plan);
+            assert_eq!((placed(&plan), blocked(&state).len()), (0, 1), "{job_type:?}");
+            assert_eq!(plan.evaluations.iter().any(|row| !row.failed_groups.is_empty()), fails, "{job_type:?}");
+        }
+    }
 }
 
 #[test]

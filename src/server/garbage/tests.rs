@@ -229,3 +229,27 @@ fn deployments_go_by_their_age_unless_they_are_a_living_jobs_latest() {
         assert_eq!(collected(&state).deployments.len(), goes, "stopped: {stopped}, {age} h");
     }
 }
+
+#[test]
+fn the_result_of_a_job_that_has_just_ended_outlives_it_for_an_hour() {
+    use pannier_model::job_result::JobOutcome;
+    let everything = GarbageConfig::default().everything();
+    let failed = JobOutcome::Failed { cause: "failed".into() };
+    for (status, age, expected) in [
+        (AllocClientStatus::Complete, 0, Some(JobOutcome::Complete)),
+        (AllocClientStatus::Failed, 0, Some(failed)),
+        (AllocClientStatus::Complete, 2, None),
+    ] {
+        let (mut state, key, alloc) = cluster(JobType::Batch, age);
+        state.report(alloc, status, ago(age));
+        let parts = collect(&state, &everything, NOW).into_parts(1);
+        state.must(Command::CollectGarbage { collected: parts[0].clone() });
+        assert!(state.job(&key).is_none());
+        assert_eq!(state.job_results().next().map(|result| result.outcome.clone()), expected, "{status:?} {age}");
+
+        state.must(Command::CollectGarbage { collected: collect(&state, &everything, NOW) });
+        assert_eq!(state.job_results().count(), usize::from(expected.is_some()));
+        state.must(Command::CollectGarbage { collected: collect(&state, &everything, NOW + results::RETENTION) });
+        assert_eq!(state.job_results().count(), 0);
+    }
+}

@@ -1,5 +1,7 @@
 //! Removes finished rows. The leader picks them from an older state, so rows that have become active meanwhile are kept.
 
+use std::sync::Arc;
+
 use super::super::changes::AllocationChange;
 use super::super::command::Collected;
 use super::{Change, Transaction};
@@ -7,6 +9,12 @@ use pannier_model::NodeStatus;
 
 impl Transaction<'_> {
     pub(super) fn collect_garbage(&mut self, collected: &Collected) {
+        for key in &collected.expired_results {
+            self.state.job_results.remove(key);
+        }
+        for result in &collected.results {
+            self.state.job_results.insert(result.key.clone(), Arc::new(result.clone()));
+        }
         for id in &collected.allocations {
             let Some(row) = self.state.allocations.get(id).cloned() else { continue };
             if row.occupies() {

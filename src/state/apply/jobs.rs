@@ -31,14 +31,28 @@ impl Transaction<'_> {
             self.touched_jobs.insert(job.key.clone());
             return Ok(());
         }
+        self.add_version(job, current.as_deref(), submission, at);
+        Ok(())
+    }
+
+    pub(super) fn redeploy_job(&mut self, key: &JobKey, enforce_index: u64, at: Timestamp) -> Result<(), Rejection> {
+        let current = self.state.jobs.get(key).cloned().ok_or(Rejection::JobNotFound)?;
+        check_index(enforce_index, Some(&current))?;
+        let submission = self.state.submission(&current.reference()).cloned();
+        self.add_version(&current, Some(&current), submission.as_ref(), at);
+        Ok(())
+    }
+
+    /// Makes `job` the version after `current`.
+    fn add_version(&mut self, job: &Job, current: Option<&Job>, submission: Option<&Arc<Submission>>, at: Timestamp) {
         let row = Arc::new(Job {
-            version: current.as_ref().map_or(0, |current| current.version + 1),
-            create_index: current.as_ref().map_or(self.index, |current| current.create_index),
+            version: current.map_or(0, |current| current.version + 1),
+            create_index: current.map_or(self.index, |current| current.create_index),
             modify_index: self.index,
             job_modify_index: self.index,
             submit_time: at,
             stable: false,
-            status: current.as_ref().map_or(JobStatus::Pending, |current| current.status),
+            status: current.map_or(JobStatus::Pending, |current| current.status),
             ..Job::clone(job)
         });
         if let Some(submission) = submission {
@@ -48,7 +62,6 @@ impl Transaction<'_> {
         let key = row.key.clone();
         self.put_job_row(row, true);
         self.forget_old_specifications(&key);
-        Ok(())
     }
 
     pub(super) fn deregister_job(&mut self, key: &JobKey, purge: bool, no_shutdown_delay: bool, at: Timestamp) -> Result<(), Rejection> {

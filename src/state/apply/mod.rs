@@ -213,6 +213,10 @@ impl Transaction<'_> {
             Command::DeleteNamespace { name } => self.delete_namespace(name)?,
             Command::TagJobVersion { key, version, tag } => self.tag_version(key, *version, tag)?,
             Command::UntagJobVersion { key, name } => self.untag_version(key, name)?,
+            Command::RedeployJob { key, enforce_index, evaluation, at } => {
+                self.redeploy_job(key, *enforce_index, *at)?;
+                self.put_evaluations(evaluation.as_deref());
+            }
             Command::StageRestore { restore, part, bytes } => self.state.staged_restore.add(*restore, *part, bytes)?,
             Command::Restore { .. } => debug_assert!(false, "a restore is not part of a transaction"),
         }

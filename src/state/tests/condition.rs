@@ -6,6 +6,7 @@ use crate::State;
 use crate::command::Command;
 use crate::condition::{JobCondition, JobHealth, ProblemKind};
 use pannier_model::allocation::HealthReport;
+use pannier_model::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
 use pannier_model::node::DrainStrategy;
 use pannier_model::task_event::EventBody;
 use pannier_model::{
@@ -32,6 +33,23 @@ fn event(kind: &str, details: &[(&str, &str)]) -> TaskEvent {
 }
 
 fn report(state: &mut State, id: AllocId, client_status: AllocClientStatus, task: TaskState) {
+    report_with(state, id, client_status, task, None);
+}
+
+fn report_with(state: &mut State, id: AllocId, client_status: AllocClientStatus, task: TaskState, service: Option<ServiceStatus>) {
+    let service = service.map(|status| ServiceInstance {
+        name: "db".into(),
+        task: "".into(),
+        port_label: "db".into(),
+        address: "192.0.2.1".into(),
+        port: 5432,
+        tags: Default::default(),
+        canary_tags: Default::default(),
+        meta: Default::default(),
+        canary_meta: Default::default(),
+        status,
+        is_tolerated: false,
+    });
     let update = AllocationUpdate {
         id,
         client_status,
@@ -39,7 +57,7 @@ fn report(state: &mut State, id: AllocId, client_status: AllocClientStatus, task
         task_states: [("server".into(), task)].into_iter().collect(),
         health: None::<HealthReport>,
         at: Timestamp(2),
-        endpoints: Default::default(),
+        endpoints: Endpoints { network: None, services: service.into_iter().collect() },
     };
     state.must(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at: Timestamp(2) });
 }
@@ -123,7 +141,10 @@ fn instances_without_a_place_are_counted_until_they_have_one() {
     let job = state.register(fixtures::job("web", JobType::Service, 2), Timestamp(1));
     let pending = Evaluation::pending(EvalId(1), job.key.clone(), job.job_type, 50, EvalTrigger::QueuedAllocs, Timestamp(1));
     let group = job.groups[0].name.clone();
-    let blocked = Evaluation { status: EvalStatus::Blocked, queued: [(group, 2)].into(), ..pending };
+    let behind_old_instances = Evaluation { status: EvalStatus::Blocked, queued: [(group.clone(), 2)].into(), ..pending };
+    state.execute(Plan { evaluations: vec![behind_old_instances.clone()], ..Plan::default() });
+    assert_eq!((at(&state, 1).health, at(&state, 1).problems), (JobHealth::Starting, Vec::new()));
+    let blocked = Evaluation { failed_groups: [(group, Default::default())].into(), ..behind_old_instances };
     state.execute(Plan { evaluations: vec![blocked.clone()], ..Plan::default() });
     let condition = at(&state, 1);
     assert_eq!((condition.health, condition.wanted, condition.problems[0].count), (JobHealth::Unplaced, 2, 2));
@@ -137,4 +158,40 @@ fn instances_without_a_place_are_counted_until_they_have_one() {
     assert!(cause.starts_with("the only node") && cause.ends_with("is being drained"), "{cause}");
     state.execute(Plan { evaluations: vec![Evaluation { status: EvalStatus::Complete, ..blocked }], ..Plan::default() });
     assert!(at(&state, 1).problems.is_empty());
+}
+
+#[test]
+fn a_restarted_task_runs_once_its_checks_pass_or_it_outlasts_its_earlier_run() {
+    use JobHealth::{Restarting, Running};
+    use ServiceStatus::{Critical, Passing, Pending};
+    const RESTART: i64 = 1_000;
+    for (earlier_run, check, seconds, expected) in [
+        (1, Some(Passing), 2, Running),
+        (1, Some(Critical), 30, Restarting),
+        (1, Some(Pending), 2, Restarting),
+        (1, None, 9, Restarting),
+        (1, None, 10, Running),
+        (20, None, 30, Restarting),
+        (20, None, 40, Running),
+        (900, None, 10, Running),
+    ] {
+        let (mut state, ids) = state(JobType::Service);
+        report(&mut state, ids[0], AllocClientStatus::Running, running());
+        let timed = |kind, second: i64| TaskEvent { time: Timestamp(second * SECOND), ..event(kind, &[("exit_code", "3")]) };
+        let mut events = vec![timed("Started", RESTART - earlier_run), timed("Terminated", RESTART), timed("Started", RESTART)];
+        events.extend(check.map(|_| timed("Check", RESTART + 1)));
+        let task = TaskState { restarts: 2, last_restart: Some(Timestamp(RESTART * SECOND)), events, ..running() };
+        report_with(&mut state, ids[1], AllocClientStatus::Running, task, check);
+        let condition = at(&state, RESTART + seconds);
+        assert_eq!(condition.health, expected, "{earlier_run} {check:?} {seconds}");
+        assert!(condition.problems.iter().all(|problem| problem.cause == "it ended with exit code 3"), "{condition:?}");
+    }
+}
+
+#[test]
+fn an_instance_starts_until_its_checks_have_a_result() {
+    let (mut state, ids) = state(JobType::Service);
+    report_with(&mut state, ids[0], AllocClientStatus::Running, running(), Some(ServiceStatus::Passing));
+    report_with(&mut state, ids[1], AllocClientStatus::Running, running(), Some(ServiceStatus::Pending));
+    assert_eq!((at(&state, 1).health, at(&state, 1).running), (JobHealth::Starting, 1));
 }

@@ -5,6 +5,7 @@ use crate::command::{Child, Collected, Command, Request};
 use crate::{State, snapshot};
 use pannier_model::allocation::DesiredTransition;
 use pannier_model::autopilot::AutopilotConfig;
+use pannier_model::job_result::{JobOutcome, JobResult, TaskResult};
 use pannier_model::namespace::Namespace;
 use pannier_model::node_pool::NodePool;
 use pannier_model::plan::DeploymentUpdate;
@@ -149,6 +150,7 @@ fn samples() -> Vec<(&'static str, Command)> {
         ),
         ("untag-job-version", Command::UntagJobVersion { key: JobKey::new("default", "golden"), name: "good".into() }),
         ("set-suspect-nodes", Command::SetSuspectNodes { suspect: vec![node], recovered: vec![NodeId(2)] }),
+        ("redeploy-job", Command::RedeployJob { key: JobKey::new("default", "golden"), enforce_index: 3, evaluation: None, at }),
     ]
 }
 
@@ -176,6 +178,7 @@ fn snapshots_keep_their_bytes() {
         "tag-job-version",
         "untag-job-version",
         "set-suspect-nodes",
+        "redeploy-job",
     ];
     let left_out = ["deregister-job", "change-security", "set-node-status", "purge-node", "collect-garbage", "delete-node-pool", "restore"];
     let apply = |state: &mut State, command| {
@@ -192,4 +195,31 @@ fn snapshots_keep_their_bytes() {
     apply(&mut state, Command::ApplyPlan { plan: Box::new(fixtures::placing(&job, NodeId(1), 0, 3, 9)) });
     assert_eq!((state.nodes().count(), state.allocations().count()), (1, 3));
     pannier_codec::assert_golden("snapshot", &state, &snapshot::encode(&state).unwrap(), snapshot::decode);
+}
+
+#[test]
+fn job_results_keep_their_bytes() {
+    let at = Timestamp(1_700_000_000_000_000_000);
+    let (started_at, finished_at) = (Some(at), Some(at));
+    let task =
+        TaskResult { allocation: AllocId(5), group: "g".into(), index: 1, task: "t".into(), exit_code: Some(3), started_at, finished_at };
+    let result = JobResult {
+        key: JobKey::new("default", "golden"),
+        create_index: 3,
+        job_modify_index: 4,
+        submit_time: at,
+        outcome: JobOutcome::Failed { cause: "it ended with exit code 3".into() },
+        wanted: 2,
+        complete: 1,
+        finished_at,
+        tasks: vec![task],
+        collected_at: at,
+    };
+    let collected = Collected { results: vec![result], expired_results: vec![JobKey::new("default", "old")], ..Default::default() };
+    let request = Request { id: 0, command: Command::CollectGarbage { collected } };
+    pannier_codec::assert_golden("collect-garbage-results", &request, &pannier_codec::encode(&request).unwrap(), pannier_codec::decode);
+    let mut state = State::default();
+    state.must(request.command);
+    assert_eq!(state.job_results().count(), 1);
+    pannier_codec::assert_golden("snapshot-job-results", &state, &snapshot::encode(&state).unwrap(), snapshot::decode);
 }

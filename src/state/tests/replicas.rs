@@ -135,8 +135,8 @@ fn command(state: &State, step: &Step, ordinal: u64) -> Option<Command> {
                 jobs: state.jobs().map(|job| job.key.clone()).collect(),
                 evaluations: state.evaluations().map(|row| row.id).collect(),
                 allocations: state.allocations().map(|row| row.id).collect(),
-                deployments: Vec::new(),
                 nodes: state.nodes().map(|node| node.id).collect(),
+                ..Collected::default()
             },
         },
         Step::Periodic { job } => {

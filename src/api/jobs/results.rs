@@ -1,0 +1,56 @@
+//! `GET /v1/jobs/results`.
+
+use crate::call::{Answer, Call};
+use crate::convert::time_or_never;
+use crate::page::{self, NamedKey};
+use crate::types::job::{JobCondition, JobProblem};
+use crate::types::job_result::{JobResult, TaskResult};
+use pannier_model::job_result::{self, JobOutcome};
+use pannier_state::Table;
+
+pub async fn list(call: Call) -> Answer {
+    let list = call.query.list()?;
+    let namespace = call.query.namespace();
+    let view = call.view_of_tables(&[Table::Jobs]).await?;
+    call.rendered(&view, move |state| {
+        let rows = state.job_results().filter(|row| namespace.includes(&row.key.namespace) && row.key.id.starts_with(&list.prefix));
+        let rows = rows.map(|row| (NamedKey(row.key.clone()), JobResult::from(&**row))).collect();
+        page::paginate(rows, &list, |row| list.keeps(|_| serde_json::to_value(row).unwrap_or_default()))
+    })
+    .await
+}
+
+impl From<&job_result::JobResult> for JobResult {
+    fn from(result: &job_result::JobResult) -> Self {
+        let (status, cause) = match &result.outcome {
+            JobOutcome::Complete => ("complete", ""),
+            JobOutcome::Failed { cause } => ("failed", &**cause),
+            JobOutcome::Stopped => ("stopped", ""),
+        };
+        let problem = || JobProblem { kind: "failed".into(), message: format!("failed: {cause}"), ..JobProblem::default() };
+        let task = |task: &job_result::TaskResult| TaskResult {
+            alloc_id: task.allocation.to_string(),
+            instance: format!("{}.{}[{}]", result.key.id, task.group, task.index),
+            task: task.task.to_string(),
+            exit_code: task.exit_code,
+            started_at: Some(time_or_never(task.started_at)),
+            finished_at: Some(time_or_never(task.finished_at)),
+        };
+        Self {
+            job_id: result.key.id.to_string(),
+            namespace: result.key.namespace.to_string(),
+            create_index: result.create_index,
+            job_modify_index: result.job_modify_index,
+            submit_time: result.submit_time.0,
+            condition: JobCondition {
+                status: status.into(),
+                wanted: result.wanted,
+                complete: result.complete,
+                finished_at: result.finished_at.map_or(0, |at| at.0),
+                problems: (!cause.is_empty()).then(problem).into_iter().collect(),
+                ..JobCondition::default()
+            },
+            tasks: result.tasks.iter().map(task).collect(),
+        }
+    }
+}
