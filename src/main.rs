@@ -21,12 +21,8 @@ fn main() -> ExitCode {
         [mode, rest @ ..] if mode == NAME_SERVER_MODE => return ExitCode::from(name_server_main(rest)),
         _ => {}
     }
-    let exit = pannier::cli::main(
-        pannier::agent::run,
-        pannier::agent::doctor::run,
-        pannier::agent::bundle::save_image,
-        pannier::agent::check_drivers,
-    );
+    let exit =
+        pannier::cli::main(pannier::agent::run, pannier::agent::doctor::run, pannier::agent::bundle::IMAGES, pannier::agent::check_drivers);
     pannier::agent::roll_back_unless_started();
     exit
 }

@@ -68,6 +68,8 @@ settings! {
         pub plugin: Plugins = Plugins::default();
     } also {
         pub dev: bool = false;
+        /// Whether `-client` enables the node, at this start or an earlier one.
+        pub client_by_flag: bool = false;
         pub cluster: ClusterSection = ClusterSection::default();
         /// Names in the files that only Nomad uses.
         pub unused: Vec<String> = Vec::new();

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use super::config::{AgentConfig, DEFAULT_DATA_DIR, DEFAULT_RPC_PORT};
+use super::roles::{self, DisabledRoles};
 use super::{AgentError, config_address, nomad_keys};
 use pannier_auth::JoinTokenText;
 use pannier_cli::AgentArgs;
@@ -22,11 +23,15 @@ const MAX_PROBLEMS: usize = 20;
 /// Defaults, then files in order, then flags.
 pub fn load(args: &AgentArgs) -> Result<AgentConfig, AgentError> {
     let mut config = if args.dev { AgentConfig::dev() } else { AgentConfig::default() };
+    // Only a file that says `enabled = false` changes the roles in this copy.
+    let mut with_all_roles = AgentConfig::default();
+    (with_all_roles.server.enabled, with_all_roles.client.enabled) = (true, true);
     let mut problems = Vec::new();
     for path in args.config.iter().map(|path| files_of(path)).collect::<Result<Vec<_>, _>>()?.into_iter().flatten() {
         let name = path.display().to_string();
         let text = text_file::read(&path).map_err(|error| wrong(&path, &error.to_string()))?;
         problems.extend(apply_text(&mut config, &text, &name));
+        apply_text(&mut with_all_roles, &text, &name);
     }
     if !problems.is_empty() {
         return Err(AgentError::Configuration(problems.iter().map(|problem| without_secrets(&problem.render(false))).collect()));
@@ -47,7 +52,7 @@ pub fn load(args: &AgentArgs) -> Result<AgentConfig, AgentError> {
         address.set_port(config.ports.rpc.unwrap_or(DEFAULT_RPC_PORT));
     }
     if !config.dev {
-        let data_dir = config.data_dir.get_or_insert_with(|| DEFAULT_DATA_DIR.into());
+        let data_dir = config.data_dir.get_or_insert_with(|| DEFAULT_DATA_DIR.into()).clone();
         // An unreadable directory would otherwise look like a missing one.
         if let Err(error) = fs::read_dir(data_dir.join("server"))
             && error.kind() == std::io::ErrorKind::PermissionDenied
@@ -58,13 +63,9 @@ pub fn load(args: &AgentArgs) -> Result<AgentConfig, AgentError> {
             );
             return Err(AgentError::Configuration(vec![problem]));
         }
-        // The agent may have got its role from `-bootstrap` or `-join` at its first start, so the data directory decides.
+        let disabled = DisabledRoles { server: !with_all_roles.server.enabled, client: !with_all_roles.client.enabled };
+        roles::restore(&mut config, args, disabled, &data_dir);
         let credentials = Credentials::load(&data_dir.join("server/tls")).ok().flatten();
-        if !config.server.enabled && !config.client.enabled {
-            config.server.enabled = credentials.is_some();
-            // The node in a server's own process has no credentials of its own.
-            config.client.enabled = data_dir.join(if credentials.is_some() { "client/node-id" } else { "client/tls" }).exists();
-        }
         config.cluster.known_by = credentials.map_or_else(Vec::new, |credentials| pannier_tls::addresses(&credentials.certificate));
     }
     Ok(config)

@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::{Flock, FlockArg};
 
-use super::AgentError;
 use super::config::AgentConfig;
+use super::disk_reserve::DiskReserve;
+use super::{AgentError, roles};
 use pannier_node::{NodeConfig, unmount_secrets};
 use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::random::random_u128;
@@ -27,6 +28,8 @@ pub struct DataDir {
     path: PathBuf,
     /// The lock of a temporary directory.
     temporary: Option<Flock<File>>,
+    /// A dev agent has none.
+    _reserve: Option<DiskReserve>,
 }
 
 impl DataDir {
@@ -38,18 +41,20 @@ impl DataDir {
         let problem = |error: io::Error| AgentError::DataDirectory { path: path.clone(), reason: advice(&error) };
         // Tasks of other users must be able to reach their own directories below this one. The agent's private directories are closed.
         DirBuilder::new().recursive(true).mode(0o711).create(&path).map_err(problem)?;
+        let reserve = (!config.dev).then(|| DiskReserve::open(&path));
         for private in ["server", "client"] {
             let directory = path.join(private);
             DirBuilder::new().recursive(true).mode(0o700).create(&directory).map_err(problem)?;
             fs::set_permissions(&directory, Permissions::from_mode(0o700)).map_err(problem)?;
         }
         check_format(&path)?;
+        roles::record(config, &path).map_err(problem)?;
         let lock = |path: PathBuf| {
             let file = File::create(path)?;
             Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|(_, errno)| errno.into())
         };
         let temporary = if temporary { Some(lock(path.join(LOCK)).map_err(problem)?) } else { None };
-        Ok(Self { path, temporary })
+        Ok(Self { path, temporary, _reserve: reserve })
     }
 
     pub fn path(&self) -> &Path {

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io;
-use std::net::{TcpListener, TcpStream, ToSocketAddrs as _};
+use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs as _};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::ExitCode;
@@ -11,17 +11,19 @@ use std::time::Duration;
 use nix::sys::statvfs::statvfs;
 use serde_json::json;
 
+use super::clock::compare_with_closest;
 use super::cluster::start::with_ports;
 use super::config::{AgentConfig, DEFAULT_DATA_DIR, DEFAULT_RPC_PORT};
 use super::{AgentError, config_file};
 use pannier_api::ROOT_SOCKET;
+use pannier_api::client::{Address, Client, ClientOptions};
 use pannier_cli::{AgentArgs, DoctorArgs};
 use pannier_network::{Inspection, NetworkConfig, NetworkManager};
 use pannier_runtime::cgroup::{CgroupLayer, CgroupMode, Controller};
 use pannier_runtime::drivers::raw_exec::RawExecOptions;
 use pannier_runtime::drivers::{self, DriversConfig};
 use pannier_runtime::shim::pidfd::Pidfd;
-use pannier_tls::{Credentials, PeerCertificate};
+use pannier_tls::{CLOCK_SKEW, ClockComparison, Credentials, PeerCertificate};
 use pannier_util::clock::Timestamp;
 
 /// Images and logs need this much free disk space.
@@ -62,12 +64,16 @@ pub fn run(args: &DoctorArgs) -> ExitCode {
     let data_dir = args.data_dir.as_deref().or(config.data_dir.as_deref()).unwrap_or(Path::new(DEFAULT_DATA_DIR));
     let mut findings = vec![kernel(), cgroups(), namespaces()];
     findings.extend(network(config.client.network(data_dir)));
-    findings.extend([clock(), resolver(), disk(data_dir)]);
+    findings.extend([clock(args, config, data_dir), resolver(), disk(data_dir)]);
     findings.extend(cfg!(target_feature = "crt-static").then(name_services));
     findings.extend(ports(config, data_dir));
     findings.extend(task_drivers());
     findings.extend(with_ports(&args.join).iter().map(|address| server(address)));
     findings.extend(installed.iter().flat_map(installed_agent));
+    // A wrong clock says nothing about the certificate.
+    if !findings.iter().any(|finding| finding.subject == "clock" && finding.verdict == Verdict::Broken) {
+        findings.extend(certificate(data_dir));
+    }
     if args.json {
         let rows =
             findings.iter().map(|finding| json!({"Subject": finding.subject, "Verdict": word(finding.verdict), "Text": finding.text}));
@@ -166,7 +172,21 @@ fn published_ports(has_nft: bool) -> Finding {
     }
 }
 
-fn clock() -> Finding {
+fn clock(args: &DoctorArgs, config: &AgentConfig, data_dir: &Path) -> Finding {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok();
+    let with_servers = runtime.and_then(|runtime| {
+        let mut servers = with_ports(&[&args.join[..], &config.cluster.join].concat());
+        servers.extend(runtime.block_on(known_servers(data_dir)));
+        let comparison = runtime.block_on(compare_with_closest(&servers));
+        // A name lookup that hangs must not delay the report.
+        runtime.shutdown_background();
+        comparison
+    });
+    let with_certificate = || ClockComparison::of_own_certificate(own_certificate(data_dir)?.not_before, Timestamp::now());
+    if let Some(comparison) = with_servers.or_else(with_certificate).filter(ClockComparison::is_significant) {
+        let verdict = if comparison.difference() >= CLOCK_SKEW { Verdict::Broken } else { Verdict::Limited };
+        return Finding::new(verdict, "clock", comparison.to_string());
+    }
     const UNSYNCHRONISED: i32 = 5;
     match clock_state() {
         UNSYNCHRONISED => Finding::new(
@@ -176,6 +196,18 @@ fn clock() -> Finding {
         ),
         _ => Finding::new(Verdict::Fine, "clock", "synchronised"),
     }
+}
+
+/// The RPC addresses of the other servers in this machine's cluster. A client stores them; a server is asked, if it runs.
+async fn known_servers(data_dir: &Path) -> Vec<String> {
+    if let Ok(text) = fs::read_to_string(data_dir.join("client/servers")) {
+        return text.lines().map(str::to_owned).collect();
+    }
+    let address = Address::Unix { path: data_dir.join(ROOT_SOCKET) };
+    let client = Client::new(ClientOptions { address, token: None, namespace: None, region: None, tls: None });
+    let Ok(Ok(found)) = tokio::time::timeout(CONNECT_TIMEOUT, client.server_members()).await else { return Vec::new() };
+    let others = found.members.iter().filter(|member| member.name != found.server_name);
+    others.filter_map(|member| Some(SocketAddr::new(member.addr.parse().ok()?, member.port).to_string())).collect()
 }
 
 /// The state of the kernel's clock.
@@ -277,14 +309,14 @@ fn installed_config() -> Option<Result<AgentConfig, AgentError>> {
     Some(config_file::load(&AgentArgs { config: vec![CONFIG_DIR.into()], ..AgentArgs::default() }))
 }
 
-/// Checks the configuration, the servers and the certificate of an installed agent.
+/// Checks the configuration and the servers of an installed agent.
 fn installed_agent(config: &Result<AgentConfig, AgentError>) -> Vec<Finding> {
     let Ok(config) = config else {
         let text = format!("the agent refuses it: `pannier config validate {CONFIG_DIR}` says why");
         return vec![Finding::new(Verdict::Broken, "configuration", text)];
     };
     let servers = with_ports(&config.cluster.join);
-    servers.iter().map(|address| server(address)).chain(certificate(config)).collect()
+    servers.iter().map(|address| server(address)).collect()
 }
 
 fn server(address: &str) -> Finding {
@@ -303,16 +335,20 @@ fn server(address: &str) -> Finding {
 }
 
 /// `None` if the agent has not joined a cluster.
-fn certificate(config: &AgentConfig) -> Option<Finding> {
-    let data_dir = config.data_dir.as_ref()?;
+fn own_certificate(data_dir: &Path) -> Option<PeerCertificate> {
     let load = |role: &str| Credentials::load(&data_dir.join(role).join("tls")).ok().flatten();
-    let credentials = load("server").or_else(|| load("client"))?;
-    let until = PeerCertificate::parse(&credentials.certificate).ok()?.not_after;
+    PeerCertificate::parse(&load("server").or_else(|| load("client"))?.certificate).ok()
+}
+
+fn certificate(data_dir: &Path) -> Option<Finding> {
+    let until = own_certificate(data_dir)?.not_after;
     Some(if until > Timestamp::now() {
         Finding::new(Verdict::Fine, "certificate", format!("valid until {until}; the agent renews it in time"))
     } else {
-        let text =
-            format!("expired at {until}: if the agent does not get a new one, run `pannier install -token TOKEN` with a new join token");
+        let text = format!(
+            "expired at {until}: check the clock; if it is right and the agent does not get a new certificate from a server, run `pannier install \
+             -token TOKEN` with a new join token"
+        );
         Finding::new(Verdict::Limited, "certificate", text)
     })
 }

@@ -5,6 +5,8 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KnownError {
     NoLeader,
+    /// An agent without a server reaches none.
+    NoServer,
     PermissionDenied,
     /// No server has a connection to the node.
     NoPathToNode,
@@ -15,6 +17,9 @@ pub enum KnownError {
 pub const NO_LEADER: &str = "No cluster leader";
 pub const PERMISSION_DENIED: &str = "Permission denied";
 pub const NO_PATH_TO_NODE: &str = "No path to node";
+
+/// The beginning of a text that goes on with the cause.
+pub const NO_SERVER: &str = "no server can be reached";
 
 /// The beginning of the text of [`pannier_state::Rejection::JobIndexConflict`].
 const JOB_INDEX_CONFLICT: &str = "Enforcing job modify index";
@@ -27,6 +32,7 @@ impl KnownError {
             PERMISSION_DENIED => Some(Self::PermissionDenied),
             NO_PATH_TO_NODE => Some(Self::NoPathToNode),
             text if text.starts_with(JOB_INDEX_CONFLICT) => Some(Self::JobIndexConflict),
+            text if text.starts_with(NO_SERVER) => Some(Self::NoServer),
             _ => None,
         }
     }

@@ -29,6 +29,7 @@ mod instances;
 mod job;
 mod jobspec_input;
 mod local_files;
+mod local_view;
 mod monitor;
 mod namespace;
 mod node;
@@ -63,6 +64,7 @@ use anyhow::Context as _;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 pub use agent::AgentArgs;
+pub use bundle::BundleImages;
 pub use doctor::DoctorArgs;
 use exit::{Exit, Outcome};
 use job::validate::CheckDrivers;
@@ -193,7 +195,7 @@ enum ClientCommand {
 pub fn main(
     run_agent: fn(AgentArgs) -> ExitCode,
     run_doctor: fn(&DoctorArgs) -> ExitCode,
-    save_image: bundle::SaveImage,
+    images: BundleImages,
     check_drivers: CheckDrivers,
 ) -> ExitCode {
     let commands = Cli::command();
@@ -215,7 +217,7 @@ pub fn main(
     let outcome = match command {
         Command::Agent(args) => return run_agent(*args),
         Command::Doctor(args) => return run_doctor(&args),
-        Command::Bundle(args) => return args.run(save_image),
+        Command::Bundle(args) => return args.run(images),
         Command::Config(command) => return run_agent(command.into()),
         Command::Client(command) => run_client(*command, check_drivers),
     };

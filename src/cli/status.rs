@@ -7,6 +7,7 @@ use clap::Args;
 
 use super::connection::Connection;
 use super::exit::{Exit, Outcome};
+use super::local_view::Scope;
 use super::output::{print, print_json};
 use super::progress::short;
 use super::{alloc, eval, job, node};
@@ -56,7 +57,7 @@ impl StatusArgs {
         let Some(prefix) = self.id else {
             return self::all_jobs(self.connection, verbose, json).run().await;
         };
-        let session = self.connection.open()?;
+        let session = self.connection.open()?.or_local_view(Scope::overview(json)).await;
         let matches = session.client.search(&prefix, "all").await?.matches;
         let (kind, id) = choose(&prefix, &matches)?;
         let connection = self.connection;

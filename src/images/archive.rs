@@ -3,20 +3,25 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read as _;
-use std::path::Path;
+use std::path::{Component, Path};
 
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use serde::Deserialize;
 
-use crate::error::Cause;
+use crate::error::{Cause, ImageError};
 use crate::install::{Layer, check_platform, install};
 use crate::manifest::{Descriptor, Manifest, select};
 use crate::platform::Machine;
 use crate::reference::Reference;
 use crate::store::{Image, LayerId, Shared};
+use crate::unpack::{compression, tar, truncated};
 
 /// The size limit of the JSON documents in an archive, in bytes.
 const MAX_DOCUMENT: u64 = 8 * 1024 * 1024;
+
+/// The list of images in an archive of `docker save`, and in an OCI layout.
+const MANIFEST: &str = "manifest.json";
+const INDEX: &str = "index.json";
 
 /// An entry of `manifest.json`, which `docker save` writes. Paths are relative to the archive.
 #[derive(Deserialize)]
@@ -58,19 +63,58 @@ pub async fn load(store: &Shared, archive: &Path, name: Option<&Reference>) -> R
     Ok(loaded)
 }
 
+/// The names that the images in an archive get when it is loaded. Nothing is unpacked, so this needs no rights and no store.
+pub fn names_in_archive(archive: &Path) -> Result<Vec<Reference>, ImageError> {
+    read_names(archive).map_err(|cause| ImageError::Load { archive: archive.to_owned(), cause })
+}
+
+fn read_names(archive: &Path) -> Result<Vec<Reference>, Cause> {
+    let documents = top_level_documents(archive).map_err(|error| Cause::Invalid(truncated(error).to_string()))?;
+    let found: Vec<String> = if let Some(manifest) = documents.get(MANIFEST) {
+        let saved: Vec<Saved> =
+            serde_json::from_slice(manifest).map_err(|error| Cause::Invalid(format!("its {MANIFEST} is invalid: {error}")))?;
+        saved.into_iter().flat_map(|image| image.repo_tags.unwrap_or_default()).collect()
+    } else {
+        let manifests = parse_index(documents.get(INDEX).map(Vec::as_slice))?;
+        manifests.iter().flat_map(|descriptor| names(&descriptor.annotations)).collect()
+    };
+    Ok(found.iter().filter_map(|name| name.parse().ok()).collect())
+}
+
+/// The contents of [`MANIFEST`] and [`INDEX`], as far as the archive has them.
+fn top_level_documents(archive: &Path) -> std::io::Result<BTreeMap<&'static str, Vec<u8>>> {
+    let mut reader = tar::Reader::new(compression::decompress(File::open(archive)?)?);
+    let mut documents = BTreeMap::new();
+    while let Some(entry) = reader.next_entry()? {
+        let path = entry.path.strip_prefix(Component::CurDir).unwrap_or(&entry.path);
+        if let Some(name) = [MANIFEST, INDEX].into_iter().find(|name| path == Path::new(name)) {
+            let mut content = Vec::new();
+            reader.by_ref().take(MAX_DOCUMENT).read_to_end(&mut content)?;
+            documents.insert(name, content);
+        }
+    }
+    Ok(documents)
+}
+
 /// Prefers Docker's description if the archive has both, since it contains the full names.
 fn find(files: &Files) -> Result<Vec<Archived>, Cause> {
-    if let Some(saved) = files.document::<Vec<Saved>>("manifest.json")? {
+    if let Some(saved) = files.document::<Vec<Saved>>(MANIFEST)? {
         let archived = |image: Saved| Archived { names: image.repo_tags.unwrap_or_default(), config: image.config, layers: image.layers };
         return Ok(saved.into_iter().map(archived).collect());
     }
-    let Ok(index) = files.read("index.json") else {
+    let manifests = parse_index(files.read(INDEX).ok().as_deref())?;
+    for_this_machine(&manifests)?.into_iter().map(|descriptor| from_layout(files, descriptor)).collect()
+}
+
+/// The entries in the index of an archive without [`MANIFEST`].
+fn parse_index(index: Option<&[u8]>) -> Result<Vec<Descriptor>, Cause> {
+    let Some(index) = index else {
         return Err(Cause::Invalid(
             "the archive has neither manifest.json nor index.json: it is not one of `docker save` or an OCI layout".to_owned(),
         ));
     };
-    match Manifest::parse(&index)? {
-        Manifest::Index(manifests) => for_this_machine(&manifests)?.into_iter().map(|descriptor| from_layout(files, descriptor)).collect(),
+    match Manifest::parse(index)? {
+        Manifest::Index(manifests) => Ok(manifests),
         Manifest::Image { .. } => Err(Cause::Invalid("its index.json is not an index".to_owned())),
     }
 }

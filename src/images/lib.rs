@@ -26,6 +26,7 @@ mod save;
 mod store;
 pub mod unpack;
 
+pub use archive::names_in_archive;
 pub use config::{HealthCheck, ImageConfig};
 pub use error::{Cause, ImageError};
 pub use pannier_download::digest::{Digest, InvalidDigest};

@@ -64,6 +64,11 @@ impl NodeHandle {
         }
     }
 
+    /// Whether the servers have responded in time to this node's heartbeats.
+    pub fn is_connected(&self) -> bool {
+        self.shared.now().since(self.shared.heard_at()) < self.shared.ttl()
+    }
+
     pub fn node_id(&self) -> NodeId {
         self.shared.node.load().id
     }

@@ -24,7 +24,7 @@ use pannier_codec::FIRST_LEVEL;
 #[cfg(any(test, feature = "testing"))]
 use pannier_codec::LEVEL;
 use pannier_model::security::Identity;
-use pannier_tls::{PeerCertificate, SERVER_NAME, TlsContext, level_of};
+use pannier_tls::{ClockComparison, PeerCertificate, SERVER_NAME, TlsContext, level_of};
 
 /// Time-out for TCP connection and TLS handshake together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -213,7 +213,9 @@ impl Channel {
         let stream = TcpStream::connect(address).await.map_err(|error| unreachable(error.to_string()))?;
         keep_alive::set_up(&stream).map_err(|error| unreachable(error.to_string()))?;
         let name = ServerName::try_from(SERVER_NAME).map_err(|error| RpcError::Failed(error.to_string()))?;
-        let stream = TlsConnector::from(config).connect(name, stream).await.map_err(|error| unreachable(error.to_string()))?;
+        let stream = TlsConnector::from(config).connect(name, stream).await.map_err(|error| {
+            unreachable(ClockComparison::of_handshake(&error).map_or_else(|| error.to_string(), |clock| clock.to_string()))
+        })?;
         if let Some(expected) = expected {
             let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             let found = certificate.and_then(|der| PeerCertificate::parse(der).ok()).map(|peer| peer.identity);

@@ -10,6 +10,7 @@ pub mod command;
 pub mod condition;
 mod indexes;
 mod job_status;
+mod node_view;
 pub mod requests;
 mod restore;
 mod services;

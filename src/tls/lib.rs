@@ -11,6 +11,7 @@
 //! only for opening them, so that a client cannot pose as a server. The identity is a URI in the certificate: `pannier://server/<id>`.
 
 mod authority;
+mod clock;
 mod context;
 mod credentials;
 mod error;
@@ -21,11 +22,12 @@ pub mod seal;
 mod tests;
 
 pub use authority::{CLOCK_SKEW, CertificateAuthority, VALIDITY};
+pub use clock::{ClockComparison, TimeSource};
 pub use context::TlsContext;
 pub use credentials::{Credentials, NewKey, pem_of, read, write_private};
 pub use error::TlsError;
 pub use peer::{PeerCertificate, addresses, fingerprint, is_issued_by, public_key_digest_of_request, valid_from};
-pub use pinned::pinned_client_config;
+pub use pinned::{pinned_client_config, unverified_client_config};
 
 use pannier_codec::{FIRST_LEVEL, LEVEL};
 

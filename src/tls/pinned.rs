@@ -11,11 +11,20 @@ use rustls::{CertificateError, ClientConfig, Error, RootCertStore};
 use super::context::provider;
 use super::{TlsError, fingerprint, member_protocols};
 use pannier_model::security::Digest;
-use pannier_util::certificate_check::{CertificateCheck, client_config};
+use pannier_util::certificate_check::{AnyCertificate, CertificateCheck, client_config};
 
 /// TLS settings that trust a server whose chain ends in the authority with this fingerprint.
 pub fn pinned_client_config(authority: Digest) -> Result<Arc<ClientConfig>, TlsError> {
-    let check = PinnedVerifier { authority, provider: provider() };
+    anonymous_client_config(PinnedVerifier { authority, provider: provider() })
+}
+
+/// TLS settings that accept any certificate. They are only for reading a server's clock: send nothing over such a connection, and trust
+/// nothing that it returns.
+pub fn unverified_client_config() -> Result<Arc<ClientConfig>, TlsError> {
+    anonymous_client_config(AnyCertificate)
+}
+
+fn anonymous_client_config(check: impl CertificateCheck + 'static) -> Result<Arc<ClientConfig>, TlsError> {
     let mut config = client_config(provider(), check).map_err(|error| TlsError::Setup(error.to_string()))?;
     config.alpn_protocols = member_protocols();
     Ok(Arc::new(config))

@@ -1,16 +1,13 @@
 //! Causes faults of machines and networks one by one, while writes continue. After each fault, all acknowledged writes must exist, all jobs
 //! must run, nothing may run twice, and the states of all servers must be identical.
 
-use std::fs::File;
-use std::io::Write as _;
-use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::json;
 
 use crate::support::cluster::Cluster;
 use crate::support::faults::{ANSWER_LIMIT, Load, can_filter};
+use crate::support::small_disk::SmallDisk;
 
 const JOBS: [(&str, usize); 1] = [("web", 6)];
 const CLIENTS: [&str; 3] = ["c1", "c2", "c3"];
@@ -212,33 +209,6 @@ fn a_leader_whose_disk_is_full_makes_way() {
     let mut acknowledged = load.stop().acknowledged;
     acknowledged.extend(["before".to_owned(), "after".to_owned(), "large".to_owned()]);
     cluster.verify(&acknowledged, &[]);
-}
-
-/// A small file system for the data of one agent. Unmounted when this is dropped.
-struct SmallDisk(PathBuf);
-
-impl SmallDisk {
-    fn at(path: PathBuf) -> Self {
-        std::fs::create_dir_all(&path).expect("a directory");
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=128m,mode=0700", "tmpfs"]).arg(&path).status();
-        assert!(mounted.is_ok_and(|status| status.success()), "root can mount a tmpfs");
-        Self(path)
-    }
-
-    /// Fills the disk. Returns the file to remove to free the space.
-    fn fill(&self) -> PathBuf {
-        let filler = self.0.join("filler");
-        let mut file = File::create(&filler).expect("a file");
-        while file.write_all(&[7; 4096]).is_ok() {}
-        filler
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        // Lazy unmount, since after a failed assertion the agent still runs.
-        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
-    }
 }
 
 /// Creates a cluster that runs [`JOBS`] on all of its clients.

@@ -8,6 +8,7 @@ mod linearizability;
 mod membership;
 mod migration;
 mod rolling_restarts;
+mod sites;
 mod strain;
 mod trust;
 mod upkeep;

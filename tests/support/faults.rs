@@ -98,6 +98,11 @@ impl Cluster {
         self.preload.as_ref().expect("the agents were started with it").set_clock(name, offset);
     }
 
+    /// The environment that gives a command the clock of an agent. See [`Cluster::preload`].
+    pub fn preload_env(&self, name: &str) -> Vec<(String, String)> {
+        self.preload.as_ref().expect("the agents were started with it").env(name)
+    }
+
     /// Delays every sync of an agent's files. See [`Cluster::preload`].
     pub fn delay_syncs(&self, name: &str, milliseconds: i64) {
         self.preload.as_ref().expect("the agents were started with it").delay_syncs(name, milliseconds);

@@ -18,6 +18,7 @@ mod program;
 pub mod remote;
 pub mod scripts;
 pub mod sleepers;
+pub mod small_disk;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

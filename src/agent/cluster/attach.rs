@@ -14,6 +14,7 @@ use super::membership::Membership;
 use super::messages::{AUTHORITIES, Admission, RENEW, RenewRequest, SERVERS};
 use super::trust::TrustDirectory;
 use crate::AgentError;
+use crate::clock::{ClockMonitor, ClockStatus};
 use pannier_rpc::{RemoteLink, RpcError};
 use pannier_tls::{NewKey, TlsContext, is_issued_by};
 use pannier_util::backoff::Backoff;
@@ -29,8 +30,8 @@ const REFRESH: Duration = Duration::from_secs(30);
 /// certificate's validity.
 const RENEWAL_TICK: Duration = Duration::from_secs(30);
 
-/// How often a node with an expired certificate asks for a new one.
-const EXPIRED_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval of these checks while an invalid certificate or a wrong clock keeps this agent out of the cluster.
+const RECOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Keeps a tunnel to the current server open. Never returns.
 pub async fn keep_attached(link: Arc<RemoteLink>, gateway: Arc<Gateway>) {
@@ -89,10 +90,24 @@ pub enum Issuer {
     Servers(Arc<RemoteLink>),
 }
 
+impl Issuer {
+    /// The RPC addresses of the servers with which this agent compares its clock.
+    fn other_servers(&self) -> Vec<String> {
+        match self {
+            Self::Own(membership) => {
+                let raft = membership.server.raft();
+                raft.members().into_iter().filter(|member| member.id != raft.id()).map(|member| member.address).collect()
+            }
+            Self::Servers(link) => vec![link.channel().address().to_owned()],
+        }
+    }
+}
+
 /// Renews the certificate after half of its validity, and whenever the trusted authorities changed. New connections use the new
-/// certificate.
+/// certificate. A certificate that was issued under a wrong clock is replaced when the clock is set.
 pub async fn keep_certificate(tls: TlsContext, trust: TrustDirectory, issuer: Issuer, addresses: Vec<IpAddr>) {
     let mut was_out_of_touch = false;
+    let mut clock = ClockMonitor::new();
     loop {
         let known = tls.credentials();
         let (current, is_in_touch) = match &issuer {
@@ -109,28 +124,30 @@ pub async fn keep_certificate(tls: TlsContext, trust: TrustDirectory, issuer: Is
         // The authority may have been replaced while this agent was disconnected. In that case no member trusts its certificate.
         let may_be_left_behind = !is_in_touch && was_out_of_touch && known.authorities.len() > 1;
         let own = tls.own();
+        let clock_status = clock.check(&issuer.other_servers(), is_in_touch, own.not_before).await;
         let is_due = !(own.not_before..own.renew_at()).contains(&Timestamp::now());
         let reached_by = pannier_tls::addresses(&tls.credentials().certificate);
         let has_moved = addresses.iter().any(|address| !reached_by.contains(address));
         // Directly after its start an agent has not heard from any server yet.
-        let mut pause = if is_in_touch || was_out_of_touch { RENEWAL_TICK } else { EXPIRED_RETRY_INTERVAL };
+        let mut is_recovering = !is_in_touch && (!was_out_of_touch || clock_status == ClockStatus::Wrong);
         was_out_of_touch = !is_in_touch;
         if authorities_changed || is_due || has_moved || may_be_left_behind {
-            match renew(&tls, &trust, &issuer, &addresses, may_be_left_behind).await {
-                Ok(()) => tracing::info!("certificate renewed"),
-                Err(error) if has_expired(&tls) => {
+            let renewed = renew(&tls, &trust, &issuer, &addresses, is_in_touch, may_be_left_behind).await;
+            let is_valid = (own.not_before..own.not_after).contains(&Timestamp::now());
+            is_recovering |= renewed.is_err() && !is_valid;
+            match (renewed, clock_status) {
+                (Ok(()), _) => tracing::info!("certificate renewed"),
+                // The log already names the cause.
+                (Err(error), ClockStatus::Wrong) => tracing::debug!(%error, "the certificate could not be renewed yet"),
+                (Err(error), ClockStatus::Right) if !is_valid => {
                     tracing::warn!(%error, "this node's certificate has expired; if it is refused a new one, it needs a join token");
-                    pause = EXPIRED_RETRY_INTERVAL;
                 }
-                Err(error) => tracing::warn!(%error, "the certificate could not be renewed yet"),
+                (Err(error), _) => tracing::warn!(%error, "the certificate could not be renewed yet"),
             }
         }
+        let pause = if is_recovering { RECOVERY_INTERVAL } else { RENEWAL_TICK };
         tokio::time::sleep(with_jitter(pause)).await;
     }
-}
-
-fn has_expired(tls: &TlsContext) -> bool {
-    Timestamp::now() >= tls.own().not_after
 }
 
 async fn renew(
@@ -138,14 +155,16 @@ async fn renew(
     trust: &TrustDirectory,
     issuer: &Issuer,
     addresses: &[IpAddr],
+    is_in_touch: bool,
     may_be_left_behind: bool,
 ) -> Result<(), AgentError> {
     let key = NewKey::of(&tls.credentials())?;
     let request = RenewRequest { request: key.request.clone(), addresses: addresses.to_vec() };
     let admission: Result<Admission, RpcError> = match issuer {
         Issuer::Own(membership) => membership.renew_own(&request, may_be_left_behind.then_some(&tls.credentials().certificate)),
-        // Servers no longer accept such a certificate, so the node has to connect like a machine that joins.
-        Issuer::Servers(link) if has_expired(tls) || may_be_left_behind => {
+        // The servers may reject the certificate: it has expired, is not valid yet, or has an old issuer. The node therefore connects like
+        // a machine that joins.
+        Issuer::Servers(link) if !is_in_touch => {
             let server = link.channel();
             renew_expired(tls, request.request, server.address()).await.inspect_err(|_| link.move_on(&server))
         }

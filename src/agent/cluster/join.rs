@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::messages::{Admission, JOIN, JoinRequest};
 use super::trust::TrustDirectory;
-use crate::AgentError;
+use crate::{AgentError, clock};
 use pannier_auth::JoinTokenText;
-use pannier_model::security::Identity;
+use pannier_model::security::{Identity, Role};
 use pannier_rpc::{Channel, RpcError};
 use pannier_tls::seal::SealKey;
 use pannier_tls::{Credentials, NewKey, TlsContext, fingerprint, pinned_client_config};
@@ -19,7 +19,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(15);
 /// First and longest pause between attempts. Servers may start later than this machine.
 const RETRY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(15));
 
-/// Asks a server for a new certificate when the old one has expired. The cluster recognizes the node by its key.
+/// Asks a server for a new certificate when the servers do not accept the old one. The cluster recognizes the node by its key.
 pub async fn renew_expired(tls: &TlsContext, request: Vec<u8>, server: &str) -> Result<Admission, RpcError> {
     let request =
         JoinRequest { token: 0, secret: String::new(), identity: tls.own().identity, request, addresses: Vec::new(), observed: None };
@@ -55,15 +55,17 @@ pub async fn join(
     expired: Option<&Credentials>,
 ) -> Result<(Credentials, Vec<String>), AgentError> {
     if token.role != identity.role {
-        let wanted = identity.role.name();
+        let way_out = match token.role {
+            Role::Server => "add `-server` to join as a server that also runs tasks",
+            Role::Client => "leave out `-server` and `server { enabled = true }` to join as a client",
+        };
+        let (given, wanted) = (token.role.name(), identity.role.name());
         return Err(AgentError::Join(format!(
-            "the token is for a {}, this agent is to be a {wanted}: create one with `pannier token join create -role {wanted}`",
-            token.role.name()
+            "the token is for a {given}, this agent is to be a {wanted}: {way_out}, or create a token with `pannier token join create -role \
+             {wanted}`"
         )));
     }
-    if token.expires <= Timestamp::now().seconds() {
-        return Err(AgentError::Join("the join token has expired: make a new one with `pannier token join create`".to_owned()));
-    }
+    reject_expired(token, servers).await?;
     // A member whose certificate expired while it was away keeps its key.
     let key = expired.map_or_else(|| trust.joining_key(), |credentials| Ok(NewKey::of(credentials)?))?;
     let request = JoinRequest {
@@ -97,4 +99,19 @@ pub async fn join(
     trust.joined();
     tracing::info!(%identity, "joined the cluster");
     Ok((credentials, admission.servers))
+}
+
+/// A token that has expired only by this machine's clock passes: the servers decide with their own clocks.
+async fn reject_expired(token: &JoinTokenText, servers: &[String]) -> Result<(), AgentError> {
+    let now = Timestamp::now();
+    if token.expires > now.seconds() {
+        return Ok(());
+    }
+    let expired = "the join token has expired: make a new one with `pannier token join create`";
+    match clock::compare_with_closest(servers).await {
+        Some(clock) if token.expires > clock.other.seconds() => Ok(()),
+        Some(clock) if clock.is_significant() => Err(AgentError::Join(format!("{expired}. Also, {clock}"))),
+        Some(_) => Err(AgentError::Join(expired.to_owned())),
+        None => Err(AgentError::Join(format!("{expired}, or set this machine's clock if it is not {now}"))),
+    }
 }

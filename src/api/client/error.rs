@@ -79,6 +79,10 @@ fn way_out(message: &str) -> &'static str {
         Some(KnownError::NoPathToNode) => {
             "; the node's agent does not run, or does not reach the servers: `pannier node status` lists the nodes"
         }
+        Some(KnownError::NoServer) => {
+            "; changes, waiting for results and the state of the cluster need the servers. Root on this machine can still see and reach its \
+             tasks, starting with `sudo pannier job status`"
+        }
         _ => "",
     }
 }

@@ -49,6 +49,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::OnceCell;
 
 use super::known_error::{KnownError, NO_LEADER};
+use super::local_view;
 use super::types::agent::AgentMember;
 
 pub use address::Address;
@@ -115,6 +116,8 @@ pub struct Client {
     options: ClientOptions,
     /// Accept the state that the agent last knew.
     is_stale: bool,
+    /// Send every request to the local view.
+    is_local_view: bool,
 }
 
 /// Names the servers that do not answer, and what to do.
@@ -143,7 +146,7 @@ fn explain_missing_leader(members: &[AgentMember]) -> String {
 impl Client {
     pub fn new(options: ClientOptions) -> Self {
         let http = new_http(Connector::new(options.address.clone(), options.tls.clone()));
-        Self { http, root: Arc::default(), options, is_stale: false }
+        Self { http, root: Arc::default(), options, is_stale: false, is_local_view: false }
     }
 
     pub fn address(&self) -> &Address {
@@ -312,6 +315,9 @@ impl Client {
             let mut value = HeaderValue::from_str(token).map_err(|_| ClientError::InvalidHeader { what: "token" })?;
             value.set_sensitive(true);
             headers.insert(TOKEN_HEADER, value);
+        }
+        if self.is_local_view {
+            headers.insert(local_view::HEADER, HeaderValue::from_static(local_view::Mode::Always.name()));
         }
         for (name, value) in call.headers {
             let name: HeaderName = name.parse().map_err(|_| ClientError::InvalidHeader { what: "header name" })?;

@@ -6,7 +6,8 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::{Response, StatusCode};
 use hyper_util::client::legacy::Client as HttpClient;
 
-use super::{Address, ApiRequest, Client, ClientError, Connector, Incoming, new_http};
+use super::{Address, ApiRequest, Client, ClientError, ClientOptions, Connector, Incoming, new_http};
+use crate::local_view::{self, Mode, Reason};
 use crate::serve_unix::{DATA_DIR_HEADER, ROOT_SOCKET};
 use crate::types::agent::AgentSelf;
 
@@ -40,7 +41,28 @@ impl Client {
         http.request(request).await.map_err(|error| self.transport_error(error))
     }
 
+    /// A client for the local view of this machine's node, and the reason for it. `None` if the cluster responds, if the agent is on
+    /// another machine or has no node, or if this user cannot open its socket.
+    pub async fn local_view(&self) -> Option<(Self, Reason)> {
+        // A node would try to have a token checked by the servers.
+        let options = ClientOptions { token: None, ..self.options.clone() };
+        let address = match &options.address {
+            Address::Unix { .. } => options.address.clone(),
+            address if address.is_plain_loopback() => Self { options: options.clone(), ..self.clone() }.socket_address().await?,
+            _ => return None,
+        };
+        let client = Self::new(ClientOptions { address, ..options });
+        let probe = ApiRequest::get(&["agent", "self"]).header(local_view::HEADER.as_str(), Mode::Auto.name());
+        let reason = Reason::of_response(client.send_by(&client.http, probe).await.ok()?.headers())?;
+        Some((Self { is_local_view: true, ..client }, reason))
+    }
+
     async fn find_socket(&self) -> Option<Http> {
+        Some(new_http(Connector::new(self.socket_address().await?, None)))
+    }
+
+    /// The address of root's socket, if this user can open it.
+    async fn socket_address(&self) -> Option<Address> {
         let answer = self.send_by(&self.http, ApiRequest::get(&["agent", "self"])).await.ok()?;
         let data_dir = match answer.headers().get(DATA_DIR_HEADER) {
             Some(named) => String::from_utf8(named.as_bytes().to_vec()).ok()?,
@@ -51,6 +73,6 @@ impl Client {
         };
         let address = Address::Unix { path: Path::new(&data_dir).join(ROOT_SOCKET) };
         Connector::connect(address.clone(), None).await.ok()?;
-        Some(new_http(Connector::new(address, None)))
+        Some(address)
     }
 }

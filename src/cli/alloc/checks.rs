@@ -7,6 +7,7 @@ use clap::Args;
 use super::task;
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
+use crate::local_view::Scope;
 use crate::output::show;
 use crate::style::Style;
 use crate::table::{Cell, Table};
@@ -38,7 +39,7 @@ pub struct ChecksArgs {
 
 impl ChecksArgs {
     pub async fn run(self) -> Outcome {
-        let session = self.connection.open()?;
+        let session = self.connection.open()?.or_local_view(Scope::Local).await;
         let allocation = task::allocation(&session, &self.allocation, self.job).await?;
         let checks = session.client.allocation_checks(&allocation.id).await?;
         show(self.json, &checks, || self.render(&checks, session.style))?;

@@ -15,6 +15,7 @@ use super::terminal::{self, RawTerminal};
 use crate::argv;
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
+use crate::local_view::Scope;
 use crate::output::{note, print_bytes};
 use pannier_api::client::{ExecInputs, ExecOutputs};
 
@@ -74,7 +75,7 @@ impl ExecArgs {
         if has_terminal && is_interactive && !is_terminal {
             bail!("standard input is no terminal: leave -t out, or use -t=false");
         }
-        let session = self.connection.open()?;
+        let session = self.connection.open()?.or_local_view(Scope::Local).await;
         let allocation = task::allocation_with(&session, &self.allocation, self.job, self.task.as_deref()).await?;
         let task = task::task(&allocation, self.task.as_deref())?;
         let (inputs, outputs) = session.client.exec(&allocation.id, &task, &self.command, has_terminal).await?;

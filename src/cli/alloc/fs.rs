@@ -6,6 +6,7 @@ use super::tail::{self, From, Window};
 use super::task;
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
+use crate::local_view::Scope;
 use crate::output::{print, print_bytes};
 use crate::table::{Cell, Table};
 use crate::time;
@@ -47,7 +48,7 @@ pub struct FsArgs {
 
 impl FsArgs {
     pub async fn run(self) -> Outcome {
-        let session = self.connection.open()?;
+        let session = self.connection.open()?.or_local_view(Scope::Local).await;
         let id = task::allocation(&session, &self.allocation, self.job).await?.id;
         let entry = session.client.stat_file(&id, &self.path).await?;
         if self.stat {

@@ -7,6 +7,7 @@ use super::tail::{self, Window};
 use super::{merged, task};
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
+use crate::local_view::Scope;
 use crate::resolve;
 use pannier_api::client::LogRequest;
 
@@ -48,7 +49,7 @@ pub struct LogsArgs {
 
 impl LogsArgs {
     pub async fn run(self) -> Outcome {
-        let session = self.connection.open()?;
+        let session = self.connection.open()?.or_local_view(Scope::Local).await;
         if self.job && self.window.follow {
             let streams = match (self.stdout, self.stderr) {
                 (true, _) => vec!["stdout"],

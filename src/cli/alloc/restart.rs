@@ -5,6 +5,7 @@ use clap::Args;
 use super::task;
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
+use crate::local_view::Scope;
 use pannier_api::types::allocation::AllocationRestartRequest;
 
 /// Restart an allocation's tasks in place
@@ -33,7 +34,7 @@ pub struct RestartArgs {
 
 impl RestartArgs {
     pub async fn run(self) -> Outcome {
-        let session = self.connection.open()?;
+        let session = self.connection.open()?.or_local_view(Scope::Local).await;
         let allocation = task::allocation(&session, &self.allocation, false).await?;
         let task_name = match self.task.or(self.task_argument) {
             Some(name) => task::task(&allocation, Some(&name))?,

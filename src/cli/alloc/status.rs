@@ -7,6 +7,7 @@ use clap::Args;
 use super::checks;
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
+use crate::local_view::Scope;
 use crate::output::{print, print_json};
 use crate::progress::short;
 use crate::style::Style;
@@ -52,7 +53,7 @@ pub struct StatusArgs {
 
 impl StatusArgs {
     pub async fn run(self) -> Outcome {
-        let session = self.connection.open()?;
+        let session = self.connection.open()?.or_local_view(Scope::Local).await;
         self.show(&session).await
     }
 

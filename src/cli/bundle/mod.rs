@@ -45,7 +45,7 @@ pub struct BundleArgs {
     /// The file to write
     #[arg(short = 'o', long, value_name = "FILE", default_value = "pannier-bundle.tar")]
     output: PathBuf,
-    /// An additional image by its name, or an archive of `docker save`; may be given several times
+    /// An additional image by its name, or an archive of `docker save`, whose images are then not pulled; may be given several times
     #[arg(long, value_name = "IMAGE")]
     image: Vec<String>,
     /// Set an input variable of the job files; may be given several times
@@ -56,12 +56,65 @@ pub struct BundleArgs {
     var_file: Vec<String>,
 }
 
-/// Saves an image as an archive. The arguments are the image's name, the archive to write, and an empty scratch directory.
-pub type SaveImage = fn(&str, &Path, &Path) -> Result<(), String>;
+/// The operations on container images that the command needs. Their errors are texts for users.
+#[derive(Clone, Copy)]
+pub struct BundleImages {
+    /// Pulls an image into an archive. The arguments are the image's name, the archive to write, and an empty scratch directory.
+    pub save: fn(&str, &Path, &Path) -> Result<(), String>,
+    /// Adds the default registry and tag to a name.
+    pub full_name: fn(&str) -> Result<String, String>,
+    /// The full names of the images in an archive.
+    pub names_in: fn(&Path) -> Result<Vec<String>, String>,
+}
+
+/// Where the images of a bundle come from.
+#[derive(Default)]
+struct ImageSources {
+    archives: BTreeSet<String>,
+    /// The full names of the images in `archives`.
+    archived: BTreeSet<String>,
+    /// The images that no archive contains.
+    to_pull: BTreeSet<String>,
+}
+
+impl ImageSources {
+    /// `flags` are the values of `-image`, and `needed` the images of the jobs.
+    fn of(flags: &[String], needed: Vec<String>, images: BundleImages) -> anyhow::Result<Self> {
+        let mut sources = Self::default();
+        let (archives, names): (Vec<String>, Vec<String>) = flags.iter().cloned().partition(|flag| is_archive(flag));
+        for archive in archives {
+            ensure!(Path::new(&archive).is_file(), "-image {archive}: there is no such file");
+            sources.archived.extend((images.names_in)(Path::new(&archive)).map_err(anyhow::Error::msg)?);
+            sources.archives.insert(archive);
+        }
+        let mut included = sources.archived.clone();
+        for name in names.into_iter().chain(needed) {
+            if included.insert((images.full_name)(&name).map_err(anyhow::Error::msg)?) {
+                sources.to_pull.insert(name);
+            }
+        }
+        Ok(sources)
+    }
+
+    /// Explains why an image was pulled although archives were given. Empty without archives.
+    fn hint(&self) -> String {
+        match (self.archives.is_empty(), self.archived.is_empty()) {
+            (true, _) => String::new(),
+            (false, true) => "; the images in the archives have no names: save them by name, as in `docker save web:1`".to_owned(),
+            (false, false) => format!("; the archives contain only {}", Vec::from_iter(self.archived.clone()).join(", ")),
+        }
+    }
+}
+
+/// Whether a value of `-image` names a file. A mistyped file name must not be sent to a registry.
+fn is_archive(flag: &str) -> bool {
+    let has_extension = [".tar", ".tgz", ".tar.gz", ".tar.zst", ".tar.xz", ".tar.bz2"].iter().any(|extension| flag.ends_with(extension));
+    Path::new(flag).is_file() || flag.starts_with(['/', '.']) || (has_extension && !flag.contains(':'))
+}
 
 impl BundleArgs {
-    pub fn run(&self, save_image: SaveImage) -> ExitCode {
-        match self.write(save_image) {
+    pub fn run(&self, images: BundleImages) -> ExitCode {
+        match self.write(images) {
             Ok(exit) => exit.into(),
             Err(error) => {
                 super::output::report(&error);
@@ -70,18 +123,19 @@ impl BundleArgs {
         }
     }
 
-    fn write(&self, save_image: SaveImage) -> Outcome {
-        let (mut jobs, mut images) = (Vec::new(), BTreeSet::from_iter(self.image.clone()));
+    fn write(&self, images: BundleImages) -> Outcome {
+        let (mut jobs, mut needed) = (Vec::new(), Vec::new());
         for path in &self.jobs {
             // The variables are shared by all job files, so one file need not declare all of them.
             let args =
                 JobspecArgs { path: path.clone(), json: false, var: self.var.clone(), var_file: self.var_file.clone(), hcl2_strict: false };
             let input = jobspec_input::read(&args, None)?;
-            images.extend(images_of(&input.job, !self.image.is_empty()).with_context(|| path.clone())?);
+            needed.extend(images_of(&input.job, !self.image.is_empty()).with_context(|| path.clone())?);
             jobs.push((input.id()?.to_owned(), input.job));
         }
+        let sources = ImageSources::of(&self.image, needed, images)?;
         let part = self.output.with_extension("incomplete");
-        let written = self.write_archive(&part, &jobs, &images, save_image);
+        let written = self.write_archive(&part, &jobs, &sources, images);
         let written = written.and_then(|()| Ok(fs::rename(&part, &self.output)?));
         if let Err(error) = written {
             let _ = fs::remove_dir_all(scratch_of(&part));
@@ -91,20 +145,14 @@ impl BundleArgs {
         print(&format!(
             "{}: this program, {} images, {} jobs\nOn the other machine:\n  tar xf {3} pannier\n  sudo ./pannier install -bundle {3} -server -client",
             self.output.display(),
-            images.len(),
+            sources.archived.len().max(sources.archives.len()) + sources.to_pull.len(),
             jobs.len(),
             self.output.file_name().unwrap_or_default().display(),
         ))?;
         Ok(Exit::Ok)
     }
 
-    fn write_archive(
-        &self,
-        target: &Path,
-        jobs: &[(String, Value)],
-        images: &BTreeSet<String>,
-        save_image: SaveImage,
-    ) -> anyhow::Result<()> {
+    fn write_archive(&self, target: &Path, jobs: &[(String, Value)], sources: &ImageSources, images: BundleImages) -> anyhow::Result<()> {
         // The jobs contain the values of their variables, which may be secrets.
         let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(target)?;
         let mut archive = tar::Builder::new(file);
@@ -116,20 +164,19 @@ impl BundleArgs {
             ensure!(names.insert(name.clone()), "two of the jobs are called {id}: put them into two bundles");
             append(&mut archive, &name, &serde_json::to_vec_pretty(job)?)?;
         }
-        for image in images {
-            let name = format!("{IMAGES}/{}.tar", file_name(image.trim_end_matches(".tar")));
-            if Path::new(image).is_file() {
-                archive.append_path_with_name(image, name)?;
-                continue;
-            }
+        let entry = |image: &str| format!("{IMAGES}/{}.tar", file_name(image.trim_end_matches(".tar")));
+        for path in &sources.archives {
+            archive.append_path_with_name(path, entry(path))?;
+        }
+        for image in &sources.to_pull {
             note(&format!("saving {image}"));
             let scratch = scratch_of(target);
             fs::create_dir_all(scratch.join("parts"))?;
             let saved = scratch.join("image.tar");
-            if let Err(problem) = save_image(image, &saved, &scratch.join("parts")) {
-                bail!("{problem}");
+            if let Err(problem) = (images.save)(image, &saved, &scratch.join("parts")) {
+                bail!("{problem}{}", sources.hint());
             }
-            archive.append_path_with_name(&saved, name)?;
+            archive.append_path_with_name(&saved, entry(image))?;
             fs::remove_dir_all(&scratch)?;
         }
         archive.into_inner()?.sync_all()?;
@@ -210,11 +257,15 @@ mod tests {
             var: Vec::new(),
             var_file: Vec::new(),
         };
-        let save: SaveImage = |name, target, _| {
-            if name == "none" { Err("no such image".to_owned()) } else { fs::write(target, name).map_err(|error| error.to_string()) }
+        let save = BundleImages {
+            save: |name, target, _| {
+                if name == "none" { Err("no such image".to_owned()) } else { fs::write(target, name).map_err(|error| error.to_string()) }
+            },
+            full_name: |name| Ok(name.to_owned()),
+            names_in: |_| Ok(vec!["tool:1".to_owned()]),
         };
         let error = format!("{:#}", args("none").write(save).unwrap_err());
-        assert!(error.contains("no such image"), "{error}");
+        assert!(error.contains("no such image; the archives contain only tool:1"), "{error}");
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2, "nothing is left of it");
 
         let twice = BundleArgs { jobs: vec![text(&job), text(&job)], ..args("redis:7") };

@@ -4,6 +4,7 @@ use clap::Args;
 
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
+use crate::local_view::Scope;
 use crate::output::show;
 use crate::progress::short;
 use crate::table::{Cell, Table};
@@ -36,7 +37,7 @@ pub struct AllocsArgs {
 
 impl AllocsArgs {
     pub async fn run(self) -> Outcome {
-        let session = self.connection.open()?;
+        let session = self.connection.open()?.or_local_view(Scope::overview(self.json)).await;
         let target = resolve::job(&session, &self.job).await?;
         let rows = target.client.job_allocations(&target.id, self.all).await?;
         show(self.json, &rows, || {

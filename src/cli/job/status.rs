@@ -8,6 +8,7 @@ use super::children;
 use crate::condition::{self, Problems};
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
+use crate::local_view::Scope;
 use crate::output::{print, print_json};
 use crate::progress::short;
 use crate::style::{Paint, Style, printable};
@@ -71,7 +72,7 @@ struct JobReport {
 
 impl StatusArgs {
     pub async fn run(self) -> Outcome {
-        let session = self.connection.open()?;
+        let session = self.connection.open()?.or_local_view(Scope::overview(self.json)).await;
         let show = async |session: &Session| match &self.job {
             None => self.list(session).await,
             Some(prefix) => self.show(session, prefix).await,

@@ -5,6 +5,7 @@ use clap::Args;
 use super::{list, usage};
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
+use crate::local_view::Scope;
 use crate::output::{print, print_json};
 use crate::progress::short;
 use crate::style::Style;
@@ -55,7 +56,7 @@ pub struct StatusArgs {
 
 impl StatusArgs {
     pub async fn run(self) -> Outcome {
-        let session = self.connection.open()?;
+        let session = self.connection.open()?.or_local_view(if self.own { Scope::Local } else { Scope::overview(self.json) }).await;
         let show = async |session: &Session| {
             let id = match &self.node {
                 _ if self.own => resolve::own_node(&session.client).await?,
