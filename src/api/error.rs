@@ -58,6 +58,7 @@ impl From<ServerError> for ApiError {
                 | Rejection::NodePoolNotFound
                 | Rejection::VariableNotFound
                 | Rejection::NamespaceNotFound
+                | Rejection::ObjectNotFound { .. }
                 | Rejection::RootKeyNotFound,
             )
             | ServerError::Rejected(Rejection::JoinTokenNotFound | Rejection::AuthorityNotFound | Rejection::ApiTokenNotFound)
@@ -75,9 +76,10 @@ impl From<ServerError> for ApiError {
                 | Rejection::RootKeyInUse
                 | Rejection::NamespaceBuiltIn
                 | Rejection::NamespaceInUse { .. }
+                | Rejection::ObjectCheckFailed(_)
                 | Rejection::VersionTagExists(_),
             ) => StatusCode::BAD_REQUEST,
-            ServerError::Rejected(Rejection::VariableConflict | Rejection::VariableLocked | Rejection::VariableNotLocked) => {
+            ServerError::Rejected(Rejection::VariableConflict | Rejection::VariableLocked | Rejection::VariableNotLocked | Rejection::ObjectConflict { .. }) => {
                 StatusCode::CONFLICT
             }
             ServerError::Rejected(Rejection::JoinRefused(_)) | ServerError::Forbidden(_) => StatusCode::FORBIDDEN,

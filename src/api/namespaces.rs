@@ -55,7 +55,7 @@ impl From<NamespaceCapabilities> for namespace::Capabilities {
 
 /// All names. `default` is the first.
 pub fn names(state: &State) -> impl Iterator<Item = &str> {
-    let others = state.namespaces().map(|row| &*row.name).filter(|name| *name != DEFAULT);
+    let others = state.objects::<namespace::Namespace>().map(|row| &*row.name).filter(|name| *name != DEFAULT);
     std::iter::once(DEFAULT).chain(others)
 }
 

@@ -30,7 +30,9 @@
 //!
 //! # How to add a row to snapshots
 //!
-//! Rows are variants of `Row` in `state::snapshot`, so the same rules apply. Write no row while the table is empty;
+//! A stored object (`state::objects`) needs no new row, command or line: it declares its level with [`require_level`].
+//!
+//! Other rows are variants of `Row` in `state::snapshot`, so the same rules apply. Write no row while the table is empty;
 //! older servers can then read the snapshot.
 //!
 //! # What cannot be done
@@ -44,8 +46,8 @@ mod schema;
 mod writer;
 
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Serialize, Serializer};
 
 use self::schema::SCHEMA;
 pub use self::schema::{FIRST_LEVEL, LEVEL};
@@ -135,6 +137,12 @@ pub fn level_of<T: Persisted>(envelope: &[u8]) -> Result<u32, CodecError> {
         return Err(CodecError::TooNew { kind, found, newest: version::<T>(LEVEL) });
     }
     Ok(level)
+}
+
+/// Serializes a marker without bytes. The value that contains the marker needs a reader of `level`; `name` is for the error. A marker is
+/// deserialized as a unit.
+pub fn require_level<S: Serializer>(serializer: S, level: u32, name: &'static str) -> Result<S::Ok, S::Error> {
+    serializer.serialize_unit_variant(writer::LEVEL_MARKER, level, name)
 }
 
 fn version<T: Persisted>(level: u32) -> u16 {

@@ -9,6 +9,9 @@ use serde::ser::{self, Serialize, Serializer};
 use super::schema::{Additions, FIRST_LEVEL, Schema};
 use super::{CONFIG, CodecError, Config};
 
+/// The type name with which [`super::require_level`] passes a level through serde. No type can have this name.
+pub(crate) const LEVEL_MARKER: &str = "$level";
+
 /// Appends `value` to `bytes`. Returns them with the lowest level that contains everything that the value uses. Fields newer than `cap`
 /// are left out, whatever their values are.
 pub(crate) fn write<T: Serialize>(value: &T, schema: &'static Schema, cap: u32, bytes: Vec<u8>) -> Result<(Vec<u8>, u32), CodecError> {
@@ -68,12 +71,18 @@ impl Writer {
     #[inline]
     fn variant(&mut self, owner: &'static str, index: u32, variant: &'static str) -> Result<(), CodecError> {
         if let Some((_, since)) = self.schema.of(owner, "").iter().find(|(name, _)| *name == variant) {
-            if *since > self.cap {
-                return Err(CodecError::NotUnderstood { value: format!("{owner}::{variant}") });
-            }
-            self.needed = self.needed.max(*since);
+            self.require(*since, format_args!("{owner}::{variant}"))?;
         }
         self.put(index)
+    }
+
+    /// Notes a part of the value that cannot be left out, and that came with `level`.
+    fn require(&mut self, level: u32, part: impl Display) -> Result<(), CodecError> {
+        if level > self.cap {
+            return Err(CodecError::NotUnderstood { value: part.to_string() });
+        }
+        self.needed = self.needed.max(level);
+        Ok(())
     }
 
     fn field<T: Serialize + ?Sized>(&mut self, added: Additions, name: &'static str, value: &T) -> Result<(), CodecError> {
@@ -151,7 +160,7 @@ impl<'a> Serializer for &'a mut Writer {
 
     #[inline]
     fn serialize_unit_variant(self, owner: &'static str, index: u32, variant: &'static str) -> Result<(), CodecError> {
-        self.variant(owner, index, variant)
+        if owner == LEVEL_MARKER { self.require(index, variant) } else { self.variant(owner, index, variant) }
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, value: &T) -> Result<(), CodecError> {

@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use super::tables::Table;
-use pannier_model::namespace::Namespace;
-use pannier_model::node_pool::NodePool;
+use super::objects::{AnyObject, Table};
 use pannier_model::variable::Variable;
 use pannier_model::{Allocation, Deployment, Evaluation, Job, JobKey, Node};
 
@@ -43,17 +41,15 @@ pub enum Change {
         after: Option<Arc<Deployment>>,
     },
     SchedulerConfig,
-    NodePool {
-        before: Option<Arc<NodePool>>,
-        after: Option<Arc<NodePool>>,
-    },
     Variable {
         before: Option<Arc<Variable>>,
         after: Option<Arc<Variable>>,
     },
-    Namespace {
-        before: Option<Arc<Namespace>>,
-        after: Option<Arc<Namespace>>,
+    /// A stored object. [`Change::of_object`] returns it with its type.
+    Object {
+        table: Table,
+        before: Option<AnyObject>,
+        after: Option<AnyObject>,
     },
 }
 
@@ -79,9 +75,8 @@ impl Change {
             Self::Evaluation { .. } => Table::Evaluations,
             Self::Deployment { .. } => Table::Deployments,
             Self::SchedulerConfig => Table::SchedulerConfig,
-            Self::NodePool { .. } => Table::NodePools,
             Self::Variable { .. } => Table::Variables,
-            Self::Namespace { .. } => Table::Namespaces,
+            Self::Object { table, .. } => *table,
         }
     }
 }

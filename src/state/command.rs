@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::objects::AnyWrite;
 use super::tables::Submission;
 use pannier_codec::Persisted;
 use pannier_model::allocation::DesiredTransition;
@@ -244,6 +245,10 @@ pub enum Command {
         evaluation: Option<Box<Evaluation>>,
         at: Timestamp,
     },
+    /// Puts and deletes stored objects, in order. If one write is rejected, none is applied.
+    WriteObjects {
+        writes: Vec<AnyWrite>,
+    },
 }
 
 impl Command {
@@ -397,6 +402,14 @@ pub enum Rejection {
     NamespaceInUse { name: Text, what: Text },
     #[error("tag {0:?} already exists on a different version of the job")]
     VersionTagExists(Text),
+    #[error("{noun} not found")]
+    ObjectNotFound { noun: Text },
+    /// An index of 0 means that there is no object.
+    #[error("{noun} was changed meanwhile: expected index {expected}, found {found}")]
+    ObjectConflict { noun: Text, expected: u64, found: u64 },
+    /// A check of the object's type failed. The text says why, and what to do.
+    #[error("{0}")]
+    ObjectCheckFailed(Text),
 }
 
 /// What was found where a certain index was expected.

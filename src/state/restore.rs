@@ -59,6 +59,7 @@ impl State {
 
     /// The state without what only belongs to the running cluster: authorities, tokens and members, and an unfinished restore.
     pub fn without_cluster_data(&self) -> Self {
-        Self { security: Default::default(), staged_restore: Default::default(), ..self.clone() }
+        let objects = self.objects.with_cluster_data_of(&Default::default());
+        Self { objects, security: Default::default(), staged_restore: Default::default(), ..self.clone() }
     }
 }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::tables::{State, Submission, Table};
+use super::objects::{AnyObject, Listed as _};
+use super::tables::{State, Submission};
 use pannier_codec::{CodecError, FIRST_LEVEL, Persisted};
 use pannier_model::allocation::Common;
 use pannier_model::autopilot::AutopilotConfig;
@@ -22,12 +23,18 @@ use pannier_model::version_tag::VersionTag;
 use pannier_model::{Allocation, Ask, Deployment, EvalId, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text};
 use pannier_util::clock::Timestamp;
 
+/// Number of tables in the first release. The header has the indexes of these tables.
+const HEADER_TABLES: usize = 7;
+
+/// Number of tables at format level 3. The objects among them have their own variants of [`Row`].
+const LEVEL_3_TABLES: usize = 10;
+
 /// The order of variants is their tag on disk: append only.
 #[derive(Serialize, Deserialize)]
 enum Row {
     Header {
         index: u64,
-        table_indexes: [u64; Table::FIRST],
+        table_indexes: [u64; HEADER_TABLES],
         scheduler_config: SchedulerConfig,
     },
     Specification(Arc<Job>),
@@ -65,6 +72,7 @@ enum Row {
     Namespace(Arc<Namespace>),
     VersionTag(JobKey, u64, Arc<VersionTag>),
     JobResult(Arc<JobResult>),
+    Object(AnyObject),
 }
 
 impl Persisted for Row {
@@ -82,42 +90,88 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
 }
 
 /// Like [`encode`], but row by row, so that a large state need not be in memory twice.
+#[deny(unused_variables)]
 pub fn encode_rows(state: &State) -> impl Iterator<Item = Result<Vec<u8>, CodecError>> {
-    let (first, later) = state.table_indexes.split_at(Table::FIRST);
-    let mut table_indexes = [0; Table::FIRST];
-    table_indexes.copy_from_slice(first);
-    let header = Row::Header { index: state.index, table_indexes, scheduler_config: state.scheduler_config.clone() };
+    // No `..` here: a new field of the state does not compile until it is written, or listed as derived.
+    let State {
+        index,
+        index_offset,
+        table_indexes,
+        jobs,
+        specifications,
+        submissions,
+        launches,
+        dispatches,
+        scaling_events,
+        job_results,
+        signing_keys,
+        nodes,
+        allocations,
+        collections,
+        evaluations,
+        deployments,
+        scheduler_config,
+        objects,
+        variables,
+        root_keys,
+        version_tags,
+        autopilot,
+        staged_restore,
+        security,
+        requests_by_index,
+        // Derived: `insert` computes these from the rows.
+        children: _,
+        dispatch_tokens: _,
+        allocations_by_job: _,
+        allocations_by_node: _,
+        usage: _,
+        evaluations_by_job: _,
+        open_evaluations: _,
+        deployments_by_job: _,
+        requests: _,
+        texts: _,
+        services: _,
+    } = state;
+    let header = Row::Header {
+        index: *index,
+        table_indexes: std::array::from_fn(|table| table_indexes[table]),
+        scheduler_config: scheduler_config.clone(),
+    };
+    // Unused new tables are left out, so that the bytes equal those of an older server.
+    let tables = table_indexes.iter().rposition(|index| *index > 0).map_or(0, |last| last + 1).max(LEVEL_3_TABLES);
+    let later = &table_indexes[HEADER_TABLES..tables];
     let mut common = CommonRows::new();
     std::iter::once(header)
-        .chain(state.specifications.values().map(|row| Row::Specification(Arc::clone(row))))
-        .chain(state.jobs.iter().map(|(key, job)| Row::Current(key.clone(), job.job_modify_index)))
-        .chain(state.submissions.iter().map(|((key, index), row)| Row::Submission(key.clone(), *index, Arc::clone(row))))
-        .chain(state.nodes.values().map(|row| Row::Node(Arc::clone(row))))
-        .chain(state.allocations.values().flat_map(move |row| common.split(row)))
-        .chain(state.evaluations.values().map(|row| Row::Evaluation(Arc::clone(row))))
-        .chain(state.deployments.values().map(|row| Row::Deployment(Arc::clone(row))))
-        .chain(state.requests_by_index.iter().map(|(index, id)| Row::Request(*index, *id)))
-        .chain(state.collections.iter().map(|(node, index)| Row::Collection(*node, *index)))
-        .chain(state.launches.iter().map(|(key, settled)| Row::Launch(key.clone(), *settled)))
-        .chain(state.dispatches.iter().map(|((parent, token), child)| Row::Dispatch(parent.clone(), token.clone(), child.clone())))
+        .chain(specifications.values().map(|row| Row::Specification(Arc::clone(row))))
+        .chain(jobs.iter().map(|(key, job)| Row::Current(key.clone(), job.job_modify_index)))
+        .chain(submissions.iter().map(|((key, index), row)| Row::Submission(key.clone(), *index, Arc::clone(row))))
+        .chain(nodes.values().map(|row| Row::Node(Arc::clone(row))))
+        .chain(allocations.values().flat_map(move |row| common.split(row)))
+        .chain(evaluations.values().map(|row| Row::Evaluation(Arc::clone(row))))
+        .chain(deployments.values().map(|row| Row::Deployment(Arc::clone(row))))
+        .chain(requests_by_index.iter().map(|(index, id)| Row::Request(*index, *id)))
+        .chain(collections.iter().map(|(node, index)| Row::Collection(*node, *index)))
+        .chain(launches.iter().map(|(key, settled)| Row::Launch(key.clone(), *settled)))
+        .chain(dispatches.iter().map(|((parent, token), child)| Row::Dispatch(parent.clone(), token.clone(), child.clone())))
         // A cluster without security data (a dev agent) has no such row.
-        .chain(state.security.is_initialized().then(|| Row::Security(Arc::clone(&state.security))))
-        .chain(state.scaling_events.iter().flat_map(|(key, events)| events.iter().map(|group| scaling_events(key, group))))
-        .chain(state.signing_keys.iter().map(|(index, key)| Row::SigningKey(*index, Arc::clone(key))))
-        .chain((state.index_offset > 0).then_some(Row::IndexOffset(state.index_offset)))
-        .chain((state.autopilot != AutopilotConfig::default()).then(|| Row::Autopilot(state.autopilot.clone())))
-        .chain(state.node_pools.values().map(|pool| Row::NodePool(Arc::clone(pool))))
-        .chain(state.variables.values().map(|row| Row::Variable(Arc::clone(row))))
-        .chain(state.root_keys.iter().map(|(index, key)| Row::RootKey(*index, Arc::clone(key))))
-        .chain(state.namespaces.values().map(|row| Row::Namespace(Arc::clone(row))))
-        .chain(state.version_tags.iter().map(|((key, index), tag)| Row::VersionTag(key.clone(), *index, Arc::clone(tag))))
-        .chain(state.job_results.values().map(|row| Row::JobResult(Arc::clone(row))))
+        .chain(security.is_initialized().then(|| Row::Security(Arc::clone(security))))
+        .chain(scaling_events.iter().flat_map(|(key, events)| events.iter().map(|group| scaling_row(key, group))))
+        .chain(signing_keys.iter().map(|(index, key)| Row::SigningKey(*index, Arc::clone(key))))
+        .chain((*index_offset > 0).then_some(Row::IndexOffset(*index_offset)))
+        .chain((*autopilot != AutopilotConfig::default()).then(|| Row::Autopilot(autopilot.clone())))
+        .chain(state.objects::<NodePool>().map(|pool| Row::NodePool(Arc::clone(pool))))
+        .chain(variables.values().map(|row| Row::Variable(Arc::clone(row))))
+        .chain(root_keys.iter().map(|(index, key)| Row::RootKey(*index, Arc::clone(key))))
+        .chain(state.objects::<Namespace>().map(|row| Row::Namespace(Arc::clone(row))))
+        .chain(version_tags.iter().map(|((key, index), tag)| Row::VersionTag(key.clone(), *index, Arc::clone(tag))))
+        .chain(job_results.values().map(|row| Row::JobResult(Arc::clone(row))))
+        .chain(objects.all().filter(|object| object.table() as usize >= LEVEL_3_TABLES).map(Row::Object))
         .chain(later.iter().any(|index| *index > 0).then(|| Row::LaterTables(later.to_vec())))
-        .chain(state.staged_restore.parts().map(|(restore, part, bytes)| Row::Staged(restore, part, Arc::clone(bytes))))
+        .chain(staged_restore.parts().map(|(restore, part, bytes)| Row::Staged(restore, part, Arc::clone(bytes))))
         .map(|row| framed(&row))
 }
 
-fn scaling_events(key: &JobKey, (group, events): (&Text, &Vec<ScalingEvent>)) -> Row {
+fn scaling_row(key: &JobKey, (group, events): (&Text, &Vec<ScalingEvent>)) -> Row {
     Row::ScalingEvents(key.clone(), Arc::new(ScalingEvents::from([(group.clone(), events.clone())])))
 }
 
@@ -204,7 +258,7 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, row: Row) -> Result<
     match row {
         Row::Header { index, table_indexes, scheduler_config } => {
             state.index = index;
-            state.table_indexes[..Table::FIRST].copy_from_slice(&table_indexes);
+            state.table_indexes[..HEADER_TABLES].copy_from_slice(&table_indexes);
             state.scheduler_config = scheduler_config;
         }
         Row::Specification(job) => {
@@ -276,18 +330,15 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, row: Row) -> Result<
         }
         Row::IndexOffset(offset) => state.index_offset = offset,
         Row::Autopilot(config) => state.autopilot = config,
-        Row::NodePool(pool) => {
-            state.node_pools.insert(pool.name.clone(), pool);
-        }
+        Row::NodePool(pool) => state.objects.insert(NodePool::into_any(pool)),
         Row::Variable(row) => {
             state.variables.insert(row.key.clone(), row);
         }
         Row::RootKey(index, key) => {
             state.root_keys.insert(index, key);
         }
-        Row::Namespace(row) => {
-            state.namespaces.insert(row.name.clone(), row);
-        }
+        Row::Namespace(row) => state.objects.insert(Namespace::into_any(row)),
+        Row::Object(object) => state.objects.insert(object),
         Row::VersionTag(key, index, tag) => {
             state.version_tags.insert((key, index), tag);
         }
@@ -295,7 +346,7 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, row: Row) -> Result<
             state.job_results.insert(row.key.clone(), row);
         }
         // A newer release may have more tables.
-        Row::LaterTables(later) => state.table_indexes[Table::FIRST..].iter_mut().zip(later).for_each(|(index, kept)| *index = kept),
+        Row::LaterTables(later) => state.table_indexes[HEADER_TABLES..].iter_mut().zip(later).for_each(|(index, kept)| *index = kept),
         Row::Staged(restore, part, bytes) => state.staged_restore.put(restore, part, bytes),
     }
     Ok(())

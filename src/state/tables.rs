@@ -6,14 +6,13 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use super::objects::{Objects, Table};
 use super::restore::StagedRestore;
 use super::services::Services;
 use super::text_interner::TextInterner;
 use pannier_model::autopilot::AutopilotConfig;
 use pannier_model::fit::Usage;
 use pannier_model::job_result::JobResult;
-use pannier_model::namespace::{self, Namespace};
-use pannier_model::node_pool::NodePool;
 use pannier_model::scaling::ScalingEvents;
 use pannier_model::scheduler_config::SchedulerConfig;
 use pannier_model::security::ClusterSecurity;
@@ -22,41 +21,6 @@ use pannier_model::variable::{RootKey, Variable, VariableKey};
 use pannier_model::version_tag::VersionTag;
 use pannier_model::{AllocId, Allocation, Deployment, DeploymentId, EvalId, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text};
 use pannier_util::clock::Timestamp;
-
-/// A table whose last change is recorded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(usize)]
-pub enum Table {
-    Jobs,
-    Nodes,
-    Allocations,
-    Evaluations,
-    Deployments,
-    SchedulerConfig,
-    NodePools,
-    /// The service instances that can be found. They are derived from allocations and nodes.
-    Services,
-    Variables,
-    Namespaces,
-}
-
-impl Table {
-    pub const ALL: [Self; Self::COUNT] = [
-        Self::Jobs,
-        Self::Nodes,
-        Self::Allocations,
-        Self::Evaluations,
-        Self::Deployments,
-        Self::SchedulerConfig,
-        Self::NodePools,
-        Self::Services,
-        Self::Variables,
-        Self::Namespaces,
-    ];
-    pub const COUNT: usize = 10;
-    /// Number of tables in the first release. The header of a snapshot has the indexes of these tables.
-    pub(super) const FIRST: usize = 7;
-}
 
 /// The text a job was submitted as.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,13 +76,10 @@ pub struct State {
     pub(super) deployments: OrdMap<DeploymentId, Arc<Deployment>>,
     pub(super) deployments_by_job: OrdSet<(JobKey, DeploymentId)>,
     pub(super) scheduler_config: SchedulerConfig,
-    /// Only the pools that were created explicitly.
-    pub(super) node_pools: OrdMap<Text, Arc<NodePool>>,
+    pub(super) objects: Objects,
     pub(super) variables: OrdMap<VariableKey, Arc<Variable>>,
     /// By the index at which they were added. The newest key encrypts variables, all keys decrypt.
     pub(super) root_keys: OrdMap<u64, Arc<RootKey>>,
-    /// Only the namespaces that were created explicitly; `default` always exists.
-    pub(super) namespaces: OrdMap<Text, Arc<Namespace>>,
     /// By `job_modify_index`, like the specification that has the name.
     pub(super) version_tags: OrdMap<(JobKey, u64), Arc<VersionTag>>,
     pub(super) autopilot: AutopilotConfig,
@@ -161,15 +122,6 @@ impl State {
         &self.scheduler_config
     }
 
-    /// The pool with this name, if it was created explicitly.
-    pub fn node_pool(&self, name: &str) -> Option<&Arc<NodePool>> {
-        self.node_pools.get(name)
-    }
-
-    pub fn node_pools(&self) -> impl DoubleEndedIterator<Item = &Arc<NodePool>> {
-        self.node_pools.values()
-    }
-
     pub fn variable(&self, namespace: &str, path: &str) -> Option<&Arc<Variable>> {
         self.variables.get(&VariableKey { namespace: namespace.into(), path: path.into() })
     }
@@ -182,19 +134,6 @@ impl State {
     /// Keys that variables are encrypted with, oldest first; the last one encrypts.
     pub fn root_keys(&self) -> impl DoubleEndedIterator<Item = &Arc<RootKey>> {
         self.root_keys.values()
-    }
-
-    /// Namespaces that were created explicitly.
-    pub fn namespaces(&self) -> impl DoubleEndedIterator<Item = &Arc<Namespace>> {
-        self.namespaces.values()
-    }
-
-    pub fn namespace(&self, name: &str) -> Option<&Arc<Namespace>> {
-        self.namespaces.get(name)
-    }
-
-    pub fn has_namespace(&self, name: &str) -> bool {
-        name == namespace::DEFAULT || self.namespaces.contains_key(name)
     }
 
     /// The name of this version of a job.

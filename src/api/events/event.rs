@@ -10,6 +10,8 @@ use crate::{convert, job_json, types};
 use pannier_model::{AllocClientStatus, Allocation, Text};
 use pannier_state::changes::{AllocationChange, Change, Changes};
 use pannier_state::{FoundInstance, State};
+use pannier_state::objects::ObjectChange;
+use pannier_model::node_pool::NodePool;
 
 /// One event, encoded once for all followers.
 #[derive(Debug)]
@@ -80,7 +82,7 @@ struct Parts {
 fn of_change(state: &State, index: u64, change: &Change) -> Option<Event> {
     let parts = match change {
         // Nomad has no events for these.
-        Change::Variable { .. } | Change::Namespace { .. } => return None,
+        Change::Variable { .. } => return None,
         Change::Job { before, after, registered, .. } => {
             let job = after.as_ref().or(before.as_ref())?;
             Parts {
@@ -165,8 +167,9 @@ fn of_change(state: &State, index: u64, change: &Change) -> Option<Event> {
                 payload: json!({ "Deployment": types::deployment::Deployment::from(&**row) }),
             }
         }
-        Change::NodePool { before, after } => {
-            let pool = after.as_ref().or(before.as_ref())?;
+        Change::Object { .. } => {
+            let ObjectChange { before, after } = change.of_object::<NodePool>()?;
+            let pool = after.or(before)?;
             Parts {
                 topic: "NodePool",
                 kind: if after.is_some() { "NodePoolUpserted" } else { "NodePoolDeleted" },

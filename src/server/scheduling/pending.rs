@@ -129,9 +129,8 @@ impl Pending {
             }
             Change::Job { .. }
             | Change::Deployment { .. }
-            | Change::NodePool { .. }
             | Change::Variable { .. }
-            | Change::Namespace { .. } => {}
+            | Change::Object { .. } => {}
         }
     }
 

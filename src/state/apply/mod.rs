@@ -9,9 +9,8 @@ mod deployments;
 mod evaluations;
 mod garbage;
 mod jobs;
-mod namespaces;
-mod node_pools;
 mod nodes;
+mod objects;
 mod plan;
 mod restore;
 mod security;
@@ -24,9 +23,11 @@ use std::sync::Arc;
 use super::changes::AllocationChange;
 use super::command::{Command, Rejection, Reply, Request};
 use super::job_status;
-use super::tables::{State, Table};
-use super::{Change, Changes};
+use super::objects::Write;
+use super::{Change, Changes, State, Table};
 use pannier_model::autopilot::AutopilotConfig;
+use pannier_model::namespace::Namespace;
+use pannier_model::node_pool::NodePool;
 use pannier_model::signing_key::SigningKey;
 use pannier_model::{Allocation, Deployment, DeploymentId, Eligibility, Evaluation, Job, JobKey, Node};
 
@@ -205,12 +206,13 @@ impl Transaction<'_> {
                 let create_index = self.state.autopilot.create_index;
                 self.state.autopilot = AutopilotConfig { create_index, modify_index: self.index, ..config.clone() };
             }
-            Command::UpsertNodePool { pool } => self.upsert_node_pool(pool)?,
-            Command::DeleteNodePool { name } => self.delete_node_pool(name)?,
+            Command::UpsertNodePool { pool } => self.write_objects(&[Write::put(NodePool::clone(pool)).into()])?,
+            Command::DeleteNodePool { name } => self.write_objects(&[Write::<NodePool>::delete(name.clone()).into()])?,
             Command::ChangeVariable { key, change, at } => self.change_variable(key, change, *at)?,
             Command::ChangeRootKeys { change } => self.change_root_keys(change)?,
-            Command::UpsertNamespace { namespace } => self.upsert_namespace(namespace),
-            Command::DeleteNamespace { name } => self.delete_namespace(name)?,
+            Command::UpsertNamespace { namespace } => self.write_objects(&[Write::put(Namespace::clone(namespace)).into()])?,
+            Command::DeleteNamespace { name } => self.write_objects(&[Write::<Namespace>::delete(name.clone()).into()])?,
+            Command::WriteObjects { writes } => self.write_objects(writes)?,
             Command::TagJobVersion { key, version, tag } => self.tag_version(key, *version, tag)?,
             Command::UntagJobVersion { key, name } => self.untag_version(key, name)?,
             Command::RedeployJob { key, enforce_index, evaluation, at } => {

@@ -22,6 +22,7 @@ impl State {
         restored.index_offset = index - log_index;
         restored.table_indexes = [index; Table::COUNT];
         restored.security = self.security.clone();
+        restored.objects = restored.objects.with_cluster_data_of(&self.objects);
         restored.requests = self.requests.clone();
         restored.requests_by_index = self.requests_by_index.clone();
         restored.staged_restore = Default::default();

@@ -151,6 +151,7 @@ fn samples() -> Vec<(&'static str, Command)> {
         ("untag-job-version", Command::UntagJobVersion { key: JobKey::new("default", "golden"), name: "good".into() }),
         ("set-suspect-nodes", Command::SetSuspectNodes { suspect: vec![node], recovered: vec![NodeId(2)] }),
         ("redeploy-job", Command::RedeployJob { key: JobKey::new("default", "golden"), enforce_index: 3, evaluation: None, at }),
+        ("write-objects", Command::WriteObjects { writes: Vec::new() }),
     ]
 }
 
@@ -179,6 +180,7 @@ fn snapshots_keep_their_bytes() {
         "untag-job-version",
         "set-suspect-nodes",
         "redeploy-job",
+        "write-objects",
     ];
     let left_out = ["deregister-job", "change-security", "set-node-status", "purge-node", "collect-garbage", "delete-node-pool", "restore"];
     let apply = |state: &mut State, command| {

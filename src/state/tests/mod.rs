@@ -7,6 +7,7 @@ mod jobs;
 mod namespaces;
 mod node_pools;
 mod nodes;
+pub(crate) mod objects;
 mod plans;
 mod replicas;
 mod restore;

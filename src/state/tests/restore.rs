@@ -22,7 +22,7 @@ fn register(state: &mut State, id: &str) {
     apply(state, 0, command).unwrap();
 }
 
-fn stage(state: &mut State, restore: u128, bytes: &[u8]) -> Command {
+pub(super) fn stage(state: &mut State, restore: u128, bytes: &[u8]) -> Command {
     for (part, piece) in (0..).zip(bytes.chunks(100)) {
         apply(state, 0, Command::StageRestore { restore, part, bytes: Arc::new(piece.to_vec()) }).unwrap();
     }

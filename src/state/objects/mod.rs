@@ -1,0 +1,31 @@
+//! Stored objects: tables whose rows are written and deleted as a whole.
+//!
+//! A type implements [`Object`] in a file of this directory, and gets a line in the list below. It then has a table in the state, writes
+//! with check-and-set ([`Write`]), a change feed, blocking queries, rows in snapshots and backups, and tests for all of these.
+
+mod define;
+mod legacy;
+mod namespace;
+mod node_pool;
+mod object;
+mod write;
+
+pub use object::{Object, ObjectChange, Listed};
+pub use write::Write;
+
+define::tables! {
+    Jobs,
+    Nodes,
+    Allocations,
+    Evaluations,
+    Deployments,
+    SchedulerConfig,
+    /// Only the pools that were created explicitly.
+    NodePools(node_pools: pannier_model::node_pool::NodePool),
+    /// The service instances that can be found. They are derived from allocations and nodes.
+    Services,
+    Variables,
+    /// Only the namespaces that were created explicitly; `default` always exists.
+    Namespaces(namespaces: pannier_model::namespace::Namespace),
+    // The order is stored: add new tables at the end.
+}
