@@ -79,9 +79,9 @@ impl From<ServerError> for ApiError {
                 | Rejection::ObjectCheckFailed(_)
                 | Rejection::VersionTagExists(_),
             ) => StatusCode::BAD_REQUEST,
-            ServerError::Rejected(Rejection::VariableConflict | Rejection::VariableLocked | Rejection::VariableNotLocked | Rejection::ObjectConflict { .. }) => {
-                StatusCode::CONFLICT
-            }
+            ServerError::Rejected(
+                Rejection::VariableConflict | Rejection::VariableLocked | Rejection::VariableNotLocked | Rejection::ObjectConflict { .. },
+            ) => StatusCode::CONFLICT,
             ServerError::Rejected(Rejection::JoinRefused(_)) | ServerError::Forbidden(_) => StatusCode::FORBIDDEN,
             ServerError::Timeout => StatusCode::GATEWAY_TIMEOUT,
             // Nomad sends 500, and its clients recognise the text. 503 tells other clients that they can try again.

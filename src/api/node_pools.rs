@@ -22,7 +22,10 @@ const MAX_DESCRIPTION_LENGTH: usize = 256;
 /// The names of all pools, including those that only nodes name.
 pub fn names(state: &State) -> BTreeSet<Text> {
     let named = state.nodes().map(|node| node.pool.clone()).filter(|name| !name.is_empty());
-    named.chain(state.objects::<pannier_model::node_pool::NodePool>().map(|pool| pool.name.clone())).chain(BUILT_IN.map(Text::from)).collect()
+    named
+        .chain(state.objects::<pannier_model::node_pool::NodePool>().map(|pool| pool.name.clone()))
+        .chain(BUILT_IN.map(Text::from))
+        .collect()
 }
 
 fn pool(state: &State, name: &str) -> NodePool {

@@ -29,7 +29,7 @@ mod tests;
 
 pub use changes::{Change, Changes};
 pub use command::{Command, Rejection, Reply};
+pub use objects::Table;
 pub use services::FoundInstance;
 pub use store::Store;
-pub use objects::Table;
 pub use tables::{State, Submission};

@@ -21,6 +21,7 @@ mod main_path;
 mod names;
 mod old_kernels;
 mod persistent;
+mod releases;
 mod rounds;
 mod services;
 mod task_directories;

@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 use crate::convert::service::{registration, registrations_of};
 use crate::types::service::ServiceRegistration;
 use crate::{convert, job_json, types};
+use pannier_model::node_pool::NodePool;
 use pannier_model::{AllocClientStatus, Allocation, Text};
 use pannier_state::changes::{AllocationChange, Change, Changes};
-use pannier_state::{FoundInstance, State};
 use pannier_state::objects::ObjectChange;
-use pannier_model::node_pool::NodePool;
+use pannier_state::{FoundInstance, State};
 
 /// One event, encoded once for all followers.
 #[derive(Debug)]

@@ -127,10 +127,7 @@ impl Pending {
                     self.less_urgent.remove(&after.key);
                 }
             }
-            Change::Job { .. }
-            | Change::Deployment { .. }
-            | Change::Variable { .. }
-            | Change::Object { .. } => {}
+            Change::Job { .. } | Change::Deployment { .. } | Change::Variable { .. } | Change::Object { .. } => {}
         }
     }
 

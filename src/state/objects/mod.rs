@@ -10,7 +10,7 @@ mod node_pool;
 mod object;
 mod write;
 
-pub use object::{Object, ObjectChange, Listed};
+pub use object::{Listed, Object, ObjectChange};
 pub use write::Write;
 
 define::tables! {

@@ -77,8 +77,7 @@ fn an_object_needs_a_reader_of_its_level() {
 fn a_rejected_write_undoes_the_earlier_writes_of_its_command() {
     let mut state = State::default();
     let command = |pool: &str| {
-        let writes =
-            vec![Write::put(Namespace::sample()).into(), Write::put(NodePool { name: pool.into(), ..NodePool::default() }).into()];
+        let writes = vec![Write::put(Namespace::sample()).into(), Write::put(NodePool { name: pool.into(), ..NodePool::default() }).into()];
         Command::WriteObjects { writes }
     };
     let (outcome, changes) = apply(&mut state, command("all"));

@@ -1,0 +1,146 @@
+//! Opens the data directories and snapshots that earlier releases wrote, and compares the API's responses with those of the release.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use pannier::util::skipped::skipped;
+use serde_json::Value;
+
+use crate::support::TestAgent;
+
+/// A server without a client, which would report that its tasks are gone. The released node must not go down during the test.
+const SERVER: &str = "server {\n  enabled = true\n  heartbeat_grace = \"1h\"\n}\n";
+
+/// The recorded responses of all releases: file and path.
+const RESPONSES: [(&str, &str); 7] = [
+    ("jobs", "/v1/jobs?namespace=*"),
+    ("job_hello_versions", "/v1/job/hello/versions"),
+    ("allocations", "/v1/allocations?namespace=*"),
+    ("deployments", "/v1/deployments?namespace=*"),
+    ("nodes", "/v1/nodes"),
+    ("node_pools", "/v1/node/pools"),
+    ("operator_scheduler_configuration", "/v1/operator/scheduler/configuration"),
+];
+
+const LEVEL_3_RESPONSES: [(&str, &str); 2] = [("namespaces", "/v1/namespaces"), ("services", "/v1/service/shop")];
+
+/// Fields that change as soon as the agent runs: old deadlines have passed, and a periodic job is launched.
+const MOVING: [&str; 6] = ["Index", "JobSummary", "Status", "StatusDescription", "ModifyIndex", "ModifyTime"];
+
+/// Whether `newer` contains everything in `older`. Additional fields and rows are allowed.
+fn has_all(newer: &Value, older: &Value) -> bool {
+    match (newer, older) {
+        (Value::Object(newer), Value::Object(older)) => {
+            // Nodes now have the version of Nomad's API in `Version`, and their own in `PannierVersion`.
+            let own_version = |name: &str| newer.get("PannierVersion").filter(|_| name == "Version");
+            let has = |name: &str, value| own_version(name).or_else(|| newer.get(name)).is_some_and(|newer| has_all(newer, value));
+            // A job's block `update` is now there without values, as in Nomad, where the first release had null.
+            let is_empty_now = |name: &str, value: &Value| name == "Update" && value.is_null() && newer["Update"]["MaxParallel"] == 0;
+            older.iter().all(|(name, value)| MOVING.contains(&name.as_str()) || has(name, value) || is_empty_now(name, value))
+        }
+        (Value::Array(newer), Value::Array(older)) => older.iter().all(|older| newer.iter().any(|newer| has_all(newer, older))),
+        _ => newer == older,
+    }
+}
+
+/// The files of a release. Its `README.md` describes them.
+struct Release(PathBuf);
+
+impl Release {
+    fn at(relative: &str) -> Self {
+        Self(Path::new(env!("CARGO_MANIFEST_DIR")).join(relative))
+    }
+
+    fn response(&self, name: &str) -> Value {
+        let text = fs::read_to_string(self.0.join(format!("{name}.json"))).expect("a recorded response");
+        serde_json::from_str(&text).expect("JSON")
+    }
+
+    /// Prepares an agent with the released data directory.
+    fn unpack(&self, archive: &str, configuration: &str) -> TestAgent {
+        let agent = TestAgent::persistent(configuration, &[]);
+        let unpacked = Command::new("tar").arg("-xzf").arg(self.0.join(archive)).arg("-C").arg(agent.dir.path()).status();
+        assert!(unpacked.expect("tar runs").success());
+        fs::rename(agent.dir.path().join("d"), agent.data_dir()).expect("renamed");
+        agent
+    }
+
+    fn restore(&self, agent: &TestAgent) {
+        agent.cli_ok(&["operator", "snapshot", "restore", "-token", &agent.token, self.0.join("state.snap").to_str().expect("UTF-8")]);
+    }
+
+    fn assert_responses(&self, agent: &TestAgent, responses: &[(&str, &str)]) {
+        for (name, path) in responses {
+            let (recorded, found) = (self.response(name), agent.get(path));
+            assert!(has_all(&found, &recorded), "{path} was\n{recorded}\nand is\n{found}");
+        }
+    }
+}
+
+#[test]
+fn data_of_level_1_opens_completely() {
+    let release = Release::at("tests/golden/release-ef82540");
+    let mut agent = release.unpack("data.tar.gz", SERVER);
+    agent.launch();
+    release.assert_responses(&agent, &RESPONSES);
+
+    agent.interrupt();
+    let client =
+        "client {\n  enabled = true\n  meta {\n    rack = \"r1\"\n  }\n}\nplugin \"raw_exec\" {\n  config {\n    enabled = true\n  }\n}\n";
+    fs::write(agent.dir.path().join("agent.hcl"), format!("{SERVER}{client}")).expect("written");
+    agent.launch();
+    assert_eq!(agent.get("/v1/nodes")[0]["ID"], release.response("nodes")[0]["ID"], "the node is the same");
+    agent.wait_count("hello", "running", 2);
+
+    let other = TestAgent::start_persistent(SERVER);
+    release.restore(&other);
+    release.assert_responses(&other, &RESPONSES);
+}
+
+#[test]
+fn data_of_level_3_opens_completely() {
+    let release = Release::at("../shared/data/releases/ceebfdb");
+    if !release.0.exists() {
+        return skipped(format_args!("data of format level 3: {} is missing", release.0.display()));
+    }
+    let responses = [RESPONSES.as_slice(), &LEVEL_3_RESPONSES].concat();
+    let mut agent = release.unpack("data-ceebfdb.tar.gz", &format!("{SERVER}acl {{\n  enabled = true\n}}\n"));
+    let operator_token = fs::read_to_string(agent.data_dir().join("server/operator-token")).expect("the operator's token");
+    operator_token.trim().clone_into(&mut agent.token);
+    agent.launch();
+    release.assert_responses(&agent, &responses);
+    assert_variables(&release, &agent);
+    assert_tokens(&release, &mut agent);
+
+    // Only this cluster has the key that opens the variables of the snapshot.
+    agent.try_request("DELETE", "/v1/var/kv/app", "").expect("a response");
+    assert_eq!(agent.try_get("/v1/var/kv/app").expect("a response").0, 404);
+    release.restore(&agent);
+    assert_variables(&release, &agent);
+
+    let other = TestAgent::start_persistent(SERVER);
+    release.restore(&other);
+    release.assert_responses(&other, &responses);
+}
+
+fn assert_variables(release: &Release, agent: &TestAgent) {
+    let recorded = release.response("variables");
+    let path = |variable: &Value| Some(format!("/v1/var/{}?namespace={}", variable["Path"].as_str()?, variable["Namespace"].as_str()?));
+    let found: Value = recorded.as_array().expect("a list").iter().map(|variable| agent.get(&path(variable).expect("a key"))).collect();
+    assert_eq!(found, recorded);
+}
+
+/// The first token has the policy `read`, the second one `submit`.
+fn assert_tokens(release: &Release, agent: &mut TestAgent) {
+    let requests = [("GET", "/v1/job/hello"), ("PUT", "/v1/job/hello/evaluate"), ("DELETE", "/v1/node/pool/edge")];
+    let tokens = release.response("tokens");
+    let operator_token = agent.token.clone();
+    for (token, allowed) in [(&tokens[0], [200, 403, 403]), (&tokens[1], [200, 200, 403])] {
+        token["SecretID"].as_str().expect("a secret").clone_into(&mut agent.token);
+        let statuses = requests.map(|(method, path)| agent.try_request(method, path, "").expect("a response").0);
+        assert_eq!(statuses, allowed, "{}", token["Name"]);
+        assert_eq!(agent.get("/v1/acl/token/self")["AccessorID"], token["AccessorID"]);
+    }
+    agent.token = operator_token;
+}
