@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::reconcile::{RescheduleDecision, reschedule_decision};
+use super::reconcile::{RescheduleDecision, is_away, reschedule_decision, waits_for_nodes};
 use super::view::StateView;
 use pannier_model::deployment::description;
 use pannier_model::plan::DeploymentUpdate;
@@ -124,7 +124,35 @@ fn deadlines<'a>(
     deployment: &'a Deployment,
     allocations: &'a [Arc<Allocation>],
 ) -> impl Iterator<Item = Timestamp> + 'a {
-    deployment.groups.iter().filter_map(|(name, group)| deadline(view, deployment, allocations, name, group))
+    deployment.groups.iter().filter_map(|(name, group)| {
+        let due = deadline(view, deployment, allocations, name, group)?;
+        allow_for_absent_nodes(view, deployment, allocations, name, group, due)
+    })
+}
+
+/// Adjusts the deadline of a group whose instances keep their place while their node is away. No progress is due while only such instances
+/// are left, and a node that returns gets a full progress deadline.
+fn allow_for_absent_nodes(
+    view: &dyn StateView,
+    deployment: &Deployment,
+    allocations: &[Arc<Allocation>],
+    name: &str,
+    group: &DeploymentGroup,
+    due: Timestamp,
+) -> Option<Timestamp> {
+    let Some(job) = view.job(&deployment.job.key) else { return Some(due) };
+    let holds_places = job.job_type == JobType::System || job.group(name).is_some_and(waits_for_nodes);
+    if !holds_places || group.awaits_promotion() || group.unhealthy > 0 {
+        return Some(due);
+    }
+    let live: Vec<_> = allocations.iter().filter(|row| *row.group == *name && !row.is_terminal()).collect();
+    let unproved = live.iter().filter(|row| row.job != deployment.job || row.health() != Some(true));
+    let (away, reachable): (Vec<&&Arc<Allocation>>, Vec<_>) = unproved.partition(|row| is_away(view, row));
+    if !away.is_empty() && reachable.is_empty() && live.len() >= group.desired_total as usize {
+        return None;
+    }
+    let last_return = reachable.iter().filter_map(|row| Some(view.node(row.node_id)?.status_updated_at)).max();
+    Some(last_return.map_or(due, |at| due.max(at + group.progress_deadline)))
 }
 
 /// When the group must have made progress; `None` if no progress is due. If a healthy instance has ended, its replacement gets a full

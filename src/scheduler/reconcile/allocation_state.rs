@@ -127,6 +127,22 @@ fn disconnected(context: &Context<'_>, group: &TaskGroup, allocation: &Allocatio
     AllocationState::Away { lost_at: Some(lost_at), marked: follows_up(context.waiting), replaced, holds }
 }
 
+/// Whether the group's allocations keep their place, without a replacement, while their node is away.
+pub fn waits_for_nodes(group: &TaskGroup) -> bool {
+    !group.disconnect.replace || group.disconnect.stop_on_client_after.is_some()
+}
+
+/// Whether the allocation should run, and its node is down or disconnected.
+pub fn is_away(view: &dyn StateView, allocation: &Allocation) -> bool {
+    !allocation.is_terminal()
+        && view.node(allocation.node_id).is_some_and(|node| matches!(node.status, NodeStatus::Down | NodeStatus::Disconnected))
+}
+
+/// Whether its node has reported the start of a task.
+pub fn has_started(allocation: &Allocation) -> bool {
+    allocation.task_states.values().any(|state| state.started_at.is_some())
+}
+
 fn is_down(node: Option<&Node>) -> bool {
     node.is_none_or(|node| node.status == NodeStatus::Down)
 }

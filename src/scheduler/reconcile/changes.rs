@@ -1,5 +1,6 @@
 //! What reconciliation decides for one group.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pannier_model::allocation::RescheduleEvent;
@@ -19,6 +20,8 @@ pub struct GroupChanges {
     /// Allocations that stay where they are and count for spreads and distinct conditions. In-place updates and allocations
     /// that `places` may still stop are among them.
     pub keep: Vec<Arc<Allocation>>,
+    /// Allocations that keep their place while their node is away. They are updated when it returns, and no deployment waits for that.
+    pub away: BTreeSet<AllocId>,
     /// Number of destructive updates that wait until the newest instances run.
     pub put_off: u32,
     /// How many of `places` may replace a running instance, less the number of others that find a place.
@@ -34,6 +37,13 @@ pub struct GroupChanges {
     pub waits: bool,
     /// The deployment still has something to do or to wait for in this group.
     pub unfinished: bool,
+}
+
+impl GroupChanges {
+    /// Whether the group has instances, and all are on nodes that are away.
+    pub fn is_all_away(&self) -> bool {
+        !self.away.is_empty() && self.places.is_empty() && self.keep.iter().all(|allocation| self.away.contains(&allocation.id))
+    }
 }
 
 /// How many instances each kind of change affects, as `job plan` shows it.

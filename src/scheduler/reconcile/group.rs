@@ -18,7 +18,7 @@ pub fn reconcile(
     comparison: &mut Comparison<'_>,
     placeability: &dyn Placeability,
 ) -> GroupChanges {
-    let rollout = Rollout::of(context, group);
+    let rollout = Rollout::of(context, group, allocations);
     let mut changes = GroupChanges::default();
     let (beside, canaries) = sort_canaries(context, group, allocations, &rollout, comparison, &mut changes);
     let ordinary = allocations.iter().filter(|allocation| !beside || !rollout.is_canary(allocation));
@@ -39,7 +39,8 @@ pub fn reconcile(
     changes.counts.ignore += len(&sorted.done);
     let missing = group.count.saturating_sub(sorted.present());
     let lost = u32::try_from(lost_places(context, allocations)).unwrap_or(u32::MAX);
-    let unsettled = stopping(context, allocations) + len(&sorted.now) + missing.min(lost);
+    let silent = rollout.suspiciously_silent(&sorted.kept, &changes.away);
+    let unsettled = stopping(context, allocations) + len(&sorted.now) + missing.min(lost) + silent;
     let outdated = update(&rollout, group, &mut sorted, &mut names, unsettled, comparison, placeability, &mut changes);
     changes.keep.append(&mut sorted.returning);
 
@@ -70,13 +71,16 @@ fn sort_canaries(
         return (false, Sorted::default());
     }
     let canaries = || allocations.iter().filter(|allocation| rollout.is_canary(allocation));
-    for stale in canaries().filter(|canary| !rollout.wants_canary(canary)) {
-        if let Some(stop) = allocation_state::retire_because(context.view, stale, StopReason::CanaryOver) {
+    // A canary is an additional instance, so one that has not reached its node can go to another node.
+    let is_wanted = |canary: &Allocation| rollout.wants_canary(canary) && !context.is_undelivered(group, canary);
+    for stale in canaries().filter(|canary| !is_wanted(canary)) {
+        let reason = if rollout.wants_canary(stale) { StopReason::NotNeeded } else { StopReason::CanaryOver };
+        if let Some(stop) = allocation_state::retire_because(context.view, stale, reason) {
             changes.counts.stop += 1;
             changes.stops.push(stop);
         }
     }
-    let wanted = canaries().filter(|canary| rollout.wants_canary(canary));
+    let wanted = canaries().filter(|canary| is_wanted(canary));
     let mut canaries = sort(context, group, wanted, rollout, comparison, changes);
     canaries.stop_reconnected_duplicates(group, comparison, changes);
     // There are too many if one comes back after its replacement was replaced in turn. Canaries may have names beyond the group's own.
@@ -103,6 +107,12 @@ fn update(
     let mut is_unhealthy = false;
     for allocation in &sorted.kept {
         match comparison.difference(&allocation.job, group) {
+            // Only the servers' record changes, such as a longer `lost_after`. The node gets it when it returns.
+            Difference::InPlace if changes.away.contains(&allocation.id) && placeability.may_stay(allocation) => {
+                changes.counts.in_place += 1;
+                changes.in_place.push(Arc::clone(allocation));
+            }
+            _ if changes.away.contains(&allocation.id) => changes.counts.ignore += 1,
             Difference::Same => {
                 unsettled += u32::from(!rollout.is_settled(allocation));
                 is_unhealthy |= rollout.is_unhealthy(allocation);
@@ -152,7 +162,7 @@ fn conclude(
     canaries: u32,
     changes: &mut GroupChanges,
 ) {
-    let is_new = || !allocations.iter().any(|allocation| allocation.job == context.reference);
+    let is_new = || !allocations.iter().any(|allocation| allocation.job == context.reference) && !changes.is_all_away();
     let updates = || !changes.in_place.is_empty() || changes.counts.destructive + changes.put_off + changes.counts.canary > 0;
     changes.starts_deployment = group.count > 0 && !rollout.is_deployed() && (updates() || is_new());
     changes.initial_state = rollout.initial_state(group.count, canaries);

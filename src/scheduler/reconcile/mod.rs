@@ -15,10 +15,12 @@ mod system;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use self::allocation_state::has_started;
 use crate::view::StateView;
 use pannier_model::{Allocation, Deployment, EvalId, Job, JobRef, JobType, Node, NodeId, TaskGroup};
 use pannier_util::clock::Timestamp;
 
+pub use allocation_state::{is_away, waits_for_nodes};
 pub use changes::{ChangeCounts, GroupChanges, Instance, PredecessorAction, StopOrder, StopReason, WaitingAllocation};
 pub use diff::{Comparison, Difference};
 pub use reschedule::{RescheduleDecision, reschedule_decision};
@@ -41,6 +43,11 @@ pub struct Context<'a> {
 impl Context<'_> {
     fn node(&self, id: NodeId) -> Option<Arc<Node>> {
         self.view.node(id)
+    }
+
+    /// Whether the allocation keeps its place on a node that went away before it reported a start.
+    fn is_undelivered(&self, group: &TaskGroup, allocation: &Allocation) -> bool {
+        waits_for_nodes(group) && !has_started(allocation) && is_away(self.view, allocation)
     }
 }
 

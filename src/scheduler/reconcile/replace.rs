@@ -166,5 +166,8 @@ impl Replacements<'_, '_> {
 pub fn is_unfinished(rollout: &Rollout<'_>, canaries: u32, changes: &GroupChanges) -> bool {
     let has_work = !changes.places.is_empty() || !changes.in_place.is_empty() || changes.put_off > 0 || canaries > 0;
     let waits = changes.waiting_allocations.iter().any(|waiting| !waiting.disconnected);
-    has_work || waits || changes.waits || changes.keep.iter().any(|allocation| !rollout.is_settled(allocation))
+    let mut reachable = changes.keep.iter().filter(|allocation| !changes.away.contains(&allocation.id));
+    // Success marks the version as stable, so at least one instance must have been healthy.
+    let is_untested = changes.is_all_away() && rollout.healthy_in_all_groups() == 0;
+    has_work || waits || changes.waits || is_untested || reachable.any(|allocation| !rollout.is_settled(allocation))
 }

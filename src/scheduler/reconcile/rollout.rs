@@ -1,10 +1,12 @@
 //! What the deployment of the newest specification allows in one group.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Context;
+use super::allocation_state::has_started;
 use pannier_model::policy::UpdateStrategy;
-use pannier_model::{AllocClientStatus, Allocation, Deployment, DeploymentGroup, DeploymentStatus, JobType, TaskGroup};
+use pannier_model::{AllocClientStatus, AllocId, Allocation, Deployment, DeploymentGroup, DeploymentStatus, JobType, TaskGroup};
 use pannier_util::clock::Timestamp;
 
 /// A group without a strategy (batch jobs, `max_parallel = 0`) is in no deployment: its changes are applied at once.
@@ -14,15 +16,19 @@ pub struct Rollout<'a> {
     /// The deployment of the newest specification and the group's state in it.
     deployment: Option<(&'a Deployment, &'a DeploymentGroup)>,
     is_system: bool,
+    /// The newest specification is already rolled out. An instance that missed that, because its node was away, needs no canary.
+    is_rolled_out: bool,
 }
 
 impl<'a> Rollout<'a> {
-    pub fn of(context: &Context<'a>, group: &'a TaskGroup) -> Self {
+    pub fn of(context: &Context<'a>, group: &'a TaskGroup, allocations: &[Arc<Allocation>]) -> Self {
         let takes_steps = !context.job.job_type.is_batch();
         let strategy = group.update.as_ref().filter(|update| takes_steps && update.max_parallel > 0);
         let state = |deployment: &'a Deployment| Some((deployment, deployment.groups.get(&group.name)?));
         let is_system = context.job.job_type == JobType::System;
-        Self { strategy, deployment: context.deployment.and_then(state), is_system }
+        let proves = |row: &Arc<Allocation>| row.job == context.reference && row.health() == Some(true) && !row.is_canary();
+        let is_rolled_out = strategy.is_some_and(|update| update.canary > 0) && allocations.iter().any(proves);
+        Self { strategy, deployment: context.deployment.and_then(state), is_system, is_rolled_out }
     }
 
     fn status(&self) -> Option<DeploymentStatus> {
@@ -69,6 +75,7 @@ impl<'a> Rollout<'a> {
             return if state.awaits_promotion() && !self.has_failed() { state.desired_canaries } else { 0 };
         }
         match self.strategy {
+            _ if self.is_rolled_out => 0,
             Some(strategy) if outdated > 0 && self.is_system => {
                 let outdated = u64::try_from(outdated).unwrap_or(u64::MAX);
                 let share = outdated.saturating_mul(u64::from(strategy.canary.min(100))).div_ceil(100);
@@ -91,6 +98,21 @@ impl<'a> Rollout<'a> {
             return allocation.health() == Some(true) && !allocation.is_client_terminal();
         }
         matches!(allocation.client_status, AllocClientStatus::Running | AllocClientStatus::Unknown)
+    }
+
+    /// How many instances on nodes that are `away` count as unsettled. A node that goes away right after it started the new version
+    /// has usually lost its link. But the version may be the cause, and must then not reach every node. So one such instance is excused,
+    /// and one more for each healthy instance.
+    pub fn suspiciously_silent(&self, allocations: &[Arc<Allocation>], away: &BTreeSet<AllocId>) -> u32 {
+        let Some((deployment, state)) = self.deployment.filter(|_| !away.is_empty()) else { return 0 };
+        let is_placed_by_it = |row: &Allocation| self.owns(row) && row.create_index >= deployment.create_index;
+        let is_silent = |row: &&Arc<Allocation>| away.contains(&row.id) && is_placed_by_it(row) && has_started(row) && row.health() != Some(true);
+        let silent = u32::try_from(allocations.iter().filter(is_silent).count()).unwrap_or(u32::MAX);
+        silent.saturating_sub(state.healthy.saturating_add(1))
+    }
+
+    pub fn healthy_in_all_groups(&self) -> u32 {
+        self.deployment.map_or(0, |(deployment, _)| deployment.groups.values().map(|group| group.healthy).sum())
     }
 
     /// How many instances may be replaced now: `max_parallel` less the `unsettled`, none while one is unhealthy.

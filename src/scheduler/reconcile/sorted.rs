@@ -69,6 +69,7 @@ pub fn sort<'a>(
                     changes.waiting_allocations.push(WaitingAllocation { alloc: Arc::clone(allocation), at: lost_at, disconnected: true });
                 }
                 if holds {
+                    changes.away.insert(allocation.id);
                     sorted.kept.push(Arc::clone(allocation));
                 } else if !replaced {
                     sorted.away.push((Arc::clone(allocation), allocation.index));

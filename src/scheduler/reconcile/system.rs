@@ -27,7 +27,7 @@ pub fn reconcile(
         changes.counts.stop = len(&changes.stops);
         return changes;
     }
-    let rollout = Rollout::of(context, group);
+    let rollout = Rollout::of(context, group, allocations);
     let mut nodes = Nodes { unsettled: stopping(context, allocations), ..Nodes::default() };
     for allocation in allocations {
         let state = allocation_state::of(context, group, allocation, comparison);
@@ -43,7 +43,9 @@ pub fn reconcile(
     let canaries = rollout.canaries(outdated.len());
     // A node holds one instance, so a canary replaces an outdated instance.
     let running_canaries = allocations.iter().filter(|row| rollout.is_canary(row) && rollout.wants_canary(row) && !row.is_terminal());
+    let running_canaries = running_canaries.filter(|row| !changes.away.contains(&row.id) || allocation_state::has_started(row));
     let missing_canaries = if rollout.is_paused() { 0 } else { (canaries as usize).saturating_sub(running_canaries.count()) };
+    let unsettled = unsettled + rollout.suspiciously_silent(allocations, &changes.away);
     let mut room = rollout.room(outdated.len(), unsettled, is_unhealthy);
     let next_set = rollout.next_set(allocations, context).filter(|_| room > 0 && canaries == 0 && !outdated.is_empty());
     if next_set.is_some() {
@@ -76,7 +78,7 @@ pub fn reconcile(
             changes.places.push(Instance { only_on: Some(node), ..Instance::new(INDEX) });
         }
     }
-    let is_new = || !allocations.iter().any(|allocation| allocation.job == context.reference);
+    let is_new = || !allocations.iter().any(|allocation| allocation.job == context.reference) && !changes.is_all_away();
     let updates = || !outdated.is_empty() || !changes.in_place.is_empty();
     changes.starts_deployment = !served.is_empty() && !rollout.is_deployed() && (updates() || is_new());
     changes.initial_state = rollout.initial_state(u32::try_from(served.len()).unwrap_or(u32::MAX), canaries);
@@ -119,6 +121,7 @@ impl Nodes {
             }
             AllocationState::Lost { why, .. } => changes.stops.push(allocation_state::lost(allocation, why)),
             AllocationState::Away { lost_at, marked, .. } => {
+                changes.away.insert(allocation.id);
                 if !marked {
                     changes.counts.disconnect += 1;
                     changes.waiting_allocations.push(WaitingAllocation { alloc: Arc::clone(allocation), at: lost_at, disconnected: true });

@@ -18,6 +18,7 @@
 //! - `w`, `h`, `u`: in the deployment, with unknown health, healthy, unhealthy; `c`: canary.
 //! - `p`: pending; `f`: failed just now; `F`: failed a minute ago; `x`: complete; `?`: unknown; `s`: stopping; `t`: stopped and ended.
 //! - `m`: to be migrated; `R`: to be rescheduled by force; `l`: to be rescheduled later, by an evaluation that waits.
+//! - `v`: its node has never reported on it.
 //! - `d`, `a`, `i`: on a node that is down, disconnected, ineligible.
 //! - `>2`: replaced by the third allocation of the list; `r`: replaces an earlier one; `y`: started later than the others.
 //!
@@ -28,6 +29,7 @@
 //! - `&`: an evaluation for the next set of updates; `new(3,1)`: a new deployment with its total and its canaries.
 //! - `success`, `fail`, `cancel`, `promote`, `revert`: update of a deployment.
 
+mod absent_nodes;
 mod deployments;
 mod groups;
 mod systems;
@@ -194,9 +196,10 @@ fn row(token: &str, position: usize, older: &Job, newest: &Job) -> Allocation {
     row.history.follow_up_eval = has('l').then_some(EvalId(3000 + position as u128));
     row.desired_transition.migrate = has('m');
     row.desired_transition.force_reschedule = has('R');
-    let started_at = Some(Timestamp(if has('y') { 900 } else { 100 }));
+    let started_at = (!has('v')).then_some(Timestamp(if has('y') { 900 } else { 100 }));
     row.task_states = [("main".into(), pannier_model::TaskState { started_at, ..Default::default() })].into_iter().collect();
     if flags.contains(['w', 'h', 'u']) {
+        row.create_index = row.create_index.max(if is_new { NEW.0 as u64 } else { 0 });
         row.deployment = Some(if is_new { NEW } else { OLD });
         let healthy = if has('w') { None } else { Some(has('h')) };
         row.deployment_health = Some(DeploymentHealth { healthy, canary: has('c'), timestamp: NOW, modify_index: 0 });
