@@ -12,7 +12,7 @@ use super::config_address;
 use super::config_server::{ServerJoin, Servers};
 use pannier_artifacts::ArtifactOptions;
 use pannier_network::{MTU_RANGE, NetworkConfig};
-use pannier_node::NodeConfig;
+use pannier_node::{NodeConfig, OfflineCacheOptions};
 use pannier_util::settings;
 
 settings! {
@@ -46,6 +46,7 @@ settings! {
         /// CDI directories; by default `/etc/cdi`, `/var/run/cdi`.
         pub cdi_spec_dirs: Option<Vec<PathBuf>> = None;
         pub artifact: ArtifactOptions = ArtifactOptions::default();
+        pub offline_cache: OfflineCacheOptions = OfflineCacheOptions::default();
         /// Whether to stop allocations that exceed `ephemeral_disk`.
         pub enforce_ephemeral_disk: bool = false;
         /// Maximum `kill_timeout` of a task.

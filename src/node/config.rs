@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use ipnet::IpNet;
 
 use crate::devices::CDI_DIRS;
+use crate::offline_cache::OfflineCacheOptions;
 use pannier_artifacts::ArtifactOptions;
 use pannier_model::{DeviceGroup, HostVolume, MebiBytes, MegaHertz, Text};
 use pannier_network::{NetworkConfig, NetworkError};
@@ -49,6 +50,7 @@ pub struct NodeConfig {
     /// `None`: allocations on the bridge use the machine's name servers.
     pub network_services: Option<Arc<dyn NetworkServices>>,
     pub artifacts: ArtifactOptions,
+    pub offline_cache: OfflineCacheOptions,
     /// Whether to end allocations that use more disk space than their group's `ephemeral_disk`.
     pub enforce_ephemeral_disk: bool,
     /// The cgroup, relative to the cgroup mounts, below which tasks run.
@@ -109,6 +111,7 @@ impl NodeConfig {
             disk_total: None,
             max_kill_timeout: Duration::from_secs(30),
             artifacts: ArtifactOptions::default(),
+            offline_cache: OfflineCacheOptions::default(),
             enforce_ephemeral_disk: false,
             cgroup_parent: "pannier".into(),
         }

@@ -249,6 +249,7 @@ impl NodeHandle {
     pub async fn halt(&self) {
         self.shared.journal.freeze();
         self.shared.reports.freeze();
+        self.shared.followed.cache().freeze();
         self.shutdown(true).await;
     }
 
@@ -280,6 +281,7 @@ impl NodeHandle {
         }
         join_all(loops).await;
         self.runners.abort().await;
+        self.shared.followed.cache().flush().await;
         self.shared.journal.close().await;
     }
 

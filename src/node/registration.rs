@@ -8,9 +8,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::fingerprint;
-use super::offline_start::{self, LastContact};
 use super::shared::Shared;
-use super::supervisor::Runners;
 use pannier_rpc::{HeartbeatReply, LinkError, NodeLink};
 use pannier_util::backoff::Backoff;
 
@@ -31,13 +29,11 @@ pub struct Registration {
     pub registered: watch::Sender<Option<u64>>,
     /// Notified by other parts of the node when the servers don't know the node.
     pub forgotten: Arc<Notify>,
-    pub runners: Arc<Runners>,
-    pub last_contact: LastContact,
 }
 
 impl Registration {
     /// Runs forever.
-    pub async fn run(mut self) {
+    pub async fn run(self) {
         let mut number = 0;
         loop {
             number += 1;
@@ -48,26 +44,20 @@ impl Registration {
         }
     }
 
-    async fn register(&mut self) -> HeartbeatReply {
+    async fn register(&self) -> HeartbeatReply {
         let mut backoff = Backoff::new(RETRY_BASE, RETRY_MAX);
-        let mut failures = 0;
         loop {
             let node = self.shared.node.load_full();
             match self.link.register((*node).clone()).await {
                 Ok(reply) => {
-                    self.record_contact(reply.ttl);
+                    self.shared.record_contact(reply.ttl);
                     tracing::info!(node = %node.id, ttl = ?reply.ttl, "registered");
                     return reply;
                 }
                 Err(error) => {
                     let delay = backoff.next_delay();
                     tracing::warn!(%error, ?delay, "cannot register, will try again");
-                    if matches!(error, LinkError::Unreachable(_) | LinkError::NoLeader) {
-                        failures += 1;
-                        if failures == offline_start::MAX_ATTEMPTS {
-                            self.last_contact.start_offline(&self.runners, &node, self.shared.now());
-                        }
-                    }
+                    self.shared.record_failure(&error);
                     tokio::time::sleep(delay).await;
                 }
             }
@@ -75,7 +65,7 @@ impl Registration {
     }
 
     /// Returns when a registration is due.
-    async fn heartbeat(&mut self, mut last: HeartbeatReply) {
+    async fn heartbeat(&self, mut last: HeartbeatReply) {
         let id = self.shared.node.load().id;
         let mut backoff = Backoff::new(RETRY_BASE, RETRY_MAX);
         let mut delay = last.period();
@@ -97,7 +87,7 @@ impl Registration {
             let sent = Instant::now();
             match self.link.heartbeat(id).await {
                 Ok(reply) => {
-                    self.record_contact(reply.ttl);
+                    self.shared.record_contact(reply.ttl);
                     is_complete &= reply.complete;
                     if !is_complete && registered_at.elapsed() >= REGISTRATION_INTERVAL {
                         return;
@@ -110,14 +100,10 @@ impl Registration {
                 Err(error) => {
                     delay = backoff.next_delay().min(last.ttl / 2);
                     tracing::warn!(%error, ?delay, "heartbeat failed, will try again");
+                    self.shared.record_failure(&error);
                 }
             }
         }
-    }
-
-    fn record_contact(&mut self, ttl: Duration) {
-        self.shared.record_contact(ttl);
-        self.last_contact.record_contact(&self.runners, self.shared.now());
     }
 
     async fn facts_changed(&self) -> bool {

@@ -1,7 +1,7 @@
 //! State that all parts of a running node share.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -12,14 +12,18 @@ use super::alloc_network::AllocNetworks;
 use super::config::NodeConfig;
 use super::followed_data::FollowedData;
 use super::journal::Journal;
+use super::last_contact::LastContact;
 use super::remote_disk::OtherNodes;
 use super::reporter::Reports;
 use super::task_api::TaskApis;
 use super::task_runtime::Runtime;
 use pannier_artifacts::Fetcher;
 use pannier_model::Node;
-use pannier_rpc::NodeLink;
+use pannier_rpc::{LinkError, NodeLink};
 use pannier_util::clock::{SteadyClock, Timestamp};
+
+/// The servers count as unreachable if they have not responded this long after the node's start.
+pub const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct Shared {
     pub config: NodeConfig,
@@ -44,6 +48,9 @@ pub struct Shared {
     pub heard_at: AtomicI64,
     /// The servers expect the next heartbeat within this time, in nanoseconds.
     pub ttl: AtomicU64,
+    pub last_contact: LastContact,
+    /// Whether the servers have rejected the latest registration or heartbeat.
+    pub rejected: AtomicBool,
 }
 
 impl Shared {
@@ -57,6 +64,26 @@ impl Shared {
     pub fn record_contact(&self, ttl: Duration) {
         self.ttl.store(u64::try_from(ttl.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
         self.heard_at.store(self.now().0, Ordering::Relaxed);
+        self.rejected.store(false, Ordering::Relaxed);
+        self.last_contact.renewed.notify_one();
+        self.followed.set_offline(false);
+    }
+
+    /// Notes that a registration or a heartbeat has failed.
+    pub fn record_failure(&self, error: &LinkError) {
+        self.rejected.store(matches!(error, LinkError::Refused(_)), Ordering::Relaxed);
+        self.check_contact();
+    }
+
+    /// Marks the node as offline if the servers have been silent for longer than a heartbeat may take.
+    pub fn check_contact(&self) {
+        if self.now().since(self.heard_at().max(self.started_at)) >= self.ttl().max(CONTACT_TIMEOUT) {
+            self.followed.set_offline(true);
+        }
+    }
+
+    pub fn is_rejected(&self) -> bool {
+        self.rejected.load(Ordering::Relaxed)
     }
 
     pub fn heard_at(&self) -> Timestamp {

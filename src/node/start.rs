@@ -19,7 +19,7 @@ use super::followed_data::FollowedData;
 use super::handle::NodeHandle;
 use super::identity;
 use super::journal::Journal;
-use super::offline_start::LastContact;
+use super::last_contact::{self, LastContact};
 use super::registration::Registration;
 use super::reporter::Reports;
 use super::secrets_dir;
@@ -63,8 +63,10 @@ impl Node {
         let shared = Arc::new(Shared {
             started_at: clock.now(),
             facts_changed: Notify::new(),
-            heard_at: last_contact.noted().unwrap_or(clock.now()).min(clock.now()).0.into(),
+            heard_at: last_contact.stored().unwrap_or(clock.now()).min(clock.now()).0.into(),
             ttl: Default::default(),
+            last_contact,
+            rejected: false.into(),
             clock,
             node: ArcSwap::from_pointee(node),
             runtime,
@@ -82,6 +84,10 @@ impl Node {
             config,
         });
 
+        let cache = shared.followed.cache();
+        let journalled = entries.iter().map(|entry| entry.assignment.allocation.id).collect();
+        cache.open(shared.config.client_dir(), &shared.config.offline_cache, journalled);
+
         // All run directories in the journal are kept, even those of ended tasks: they are needed until the journal has the end.
         let records = entries.iter().flat_map(|entry| entry.tasks.values());
         let known_runs: BTreeSet<PathBuf> = records.filter_map(|record| record.run_dir.clone()).collect();
@@ -92,6 +98,7 @@ impl Node {
         // An earlier agent may have been killed between the end of an allocation and the removal of its secrets.
         for (runner, _) in restored.iter().filter(|(_, handle)| handle.view().over) {
             secrets_dir::unmount(AllocDir::new(&shared.config.alloc_root(), runner.id()).root());
+            cache.remove_allocation(runner.id());
         }
         let networks: Vec<NetworkRequest> = restored.iter().flat_map(|(runner, _)| runner.networks()).collect();
         shared.networks.repair(&networks).await;
@@ -102,14 +109,8 @@ impl Node {
         }
         let (registered, registered_receiver) = watch::channel(None);
         let forgotten = Arc::new(Notify::new());
-        let registration = Registration {
-            shared: Arc::clone(&shared),
-            link: Arc::clone(&link),
-            registered,
-            forgotten: Arc::clone(&forgotten),
-            runners: Arc::clone(&runners),
-            last_contact,
-        };
+        let registration =
+            Registration { shared: Arc::clone(&shared), link: Arc::clone(&link), registered, forgotten: Arc::clone(&forgotten) };
         let supervisor = Supervisor {
             shared: Arc::clone(&shared),
             link: Arc::clone(&link),
@@ -121,6 +122,8 @@ impl Node {
         let following = tokio::spawn(supervisor.run());
         let loops = vec![
             tokio::spawn(registration.run()),
+            tokio::spawn(last_contact::run(Arc::clone(&shared), Arc::clone(&runners))),
+            tokio::spawn(Arc::clone(cache).run()),
             tokio::spawn(Arc::clone(&shared.followed).run(id, Arc::clone(&link))),
             tokio::spawn(async move { reporting.reports.run(id, link, &forgotten).await }),
             tokio::spawn(async move { watching.networks.watch(&watching.facts_changed).await }),

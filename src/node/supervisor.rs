@@ -13,6 +13,8 @@ use tokio::task::JoinSet;
 use super::admission::Occupants;
 use super::alloc_runner::{AllocMessage, AllocRunner, AllocRunnerHandle, AllocView};
 use super::ephemeral_disk;
+use super::last_contact;
+use super::offline_start;
 use super::reconcile::{Action, reconcile};
 use super::shared::Shared;
 use pannier_model::{AllocClientStatus, AllocId, Allocation, AllocationUpdate, Node};
@@ -128,7 +130,20 @@ pub struct Supervisor {
 
 impl Supervisor {
     /// Runs until the registration has ended.
-    pub async fn run(mut self) {
+    pub async fn run(self) {
+        let (shared, runners) = (Arc::clone(&self.shared), Arc::clone(&self.runners));
+        let has_assignments = Notify::new();
+        let start_offline = async {
+            tokio::select! {
+                biased;
+                () = has_assignments.notified() => {}
+                () = offline_start::run(&shared, &runners) => {}
+            }
+        };
+        tokio::join!(self.follow(&has_assignments), start_offline);
+    }
+
+    async fn follow(mut self, has_assignments: &Notify) {
         let node = self.shared.node.load().id;
         let mut backoff = Backoff::new(RETRY_BASE, RETRY_MAX);
         let mut index = 0;
@@ -154,7 +169,9 @@ impl Supervisor {
             match asked {
                 Ok(batch) => {
                     backoff.reset();
+                    last_contact::store_for(&self.shared, &batch.assignments).await;
                     self.apply(&batch, &mut ending);
+                    has_assignments.notify_one();
                     index = batch.index;
                 }
                 Err(error) => {

@@ -1,5 +1,5 @@
 //! The tokens for a task's `identity` and `vault` blocks. They are in its environment and files before it starts, and are renewed in the
-//! files while it runs.
+//! files while it runs. If the servers do not respond, a task that restarts gets its previous tokens.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,11 +9,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::beneath;
+use super::followed_data::FollowedData;
 use super::interpolate::Interpolation;
+use super::offline_cache::{TaskCache, fallback_notice};
 use super::secrets_dir;
 use super::templates::{ChangeAction, Places, TemplateError};
 use pannier_model::workload_identity::{OnRenewal, TokenName};
-use pannier_model::{AllocId, NodeId, Task, Text};
+use pannier_model::{NodeId, Task, Text};
 use pannier_rpc::{LinkError, NodeLink, TokenRequest};
 use pannier_runtime::driver::EventSink;
 use pannier_util::backoff::Backoff;
@@ -35,7 +37,7 @@ const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(15 * 60);
 pub struct TaskTokens {
     tokens: Vec<Token>,
     task: Text,
-    allocation: AllocId,
+    cache: TaskCache,
     places: Places,
     link: Arc<dyn NodeLink>,
     node: NodeId,
@@ -60,7 +62,7 @@ impl TaskTokens {
     /// Prepares the tokens. Fetches and writes nothing yet.
     pub fn of(
         task: &Task,
-        allocation: AllocId,
+        cache: TaskCache,
         places: Places,
         interpolation: &Interpolation<'_>,
         link: Arc<dyn NodeLink>,
@@ -95,14 +97,25 @@ impl TaskTokens {
                 header: String::new(),
             });
         }
-        Ok(Self { tokens, task: task.name.clone(), allocation, places, link, node })
+        Ok(Self { tokens, task: task.name.clone(), cache, places, link, node })
     }
 
     /// Waits until the servers have signed all tokens, writes the files, and returns the variables.
-    pub async fn deliver(&mut self, events: &EventSink) -> Result<BTreeMap<String, String>, TemplateError> {
+    pub async fn deliver(&mut self, followed: &FollowedData, events: &EventSink) -> Result<BTreeMap<String, String>, TemplateError> {
         let mut env = BTreeMap::new();
+        let mut is_reported = false;
         for at in 0..self.tokens.len() {
-            let text = self.fetch(at, events).await;
+            let cached = self.cached(&self.tokens[at]);
+            let signed = tokio::select! {
+                biased;
+                text = self.fetch(at, events) => Some(text),
+                () = followed.start_timeout(), if cached.is_some() => None,
+            };
+            if signed.is_none() && !std::mem::replace(&mut is_reported, true) {
+                events.send(fallback_notice("identity tokens, which may have expired"));
+            }
+            let text = signed.or(cached).unwrap_or_default();
+            self.tokens[at].header = header_of(&text);
             self.write(at, &text)?;
             if let Some((variable, others)) = &self.tokens[at].env {
                 env.insert(variable.clone(), text);
@@ -113,11 +126,26 @@ impl TaskTokens {
     }
 
     pub fn are_renewed(&self) -> bool {
-        self.tokens.iter().any(|token| token.file.is_some())
+        self.tokens.iter().any(|token| token.file.is_some() || self.cached(token).is_none())
+    }
+
+    fn cached(&self, token: &Token) -> Option<String> {
+        self.cache.get()?.tokens.remove(&token.name)
+    }
+
+    fn store(&self, at: usize, text: &str) {
+        self.cache.update(|cached| drop(cached.tokens.insert(self.tokens[at].name.clone(), text.to_owned())));
     }
 
     /// Keeps the files up to date until the future is dropped. The variables of a running task do not change.
     pub async fn renew(mut self, on_change: impl Fn(ChangeAction) + Send) {
+        // The cache lacks tokens if it was turned off, or if an older release started the task.
+        for at in 0..self.tokens.len() {
+            if self.tokens[at].file.is_none() && self.cached(&self.tokens[at]).is_none() {
+                let text = self.fetch(at, &EventSink::default()).await;
+                self.store(at, &text);
+            }
+        }
         self.tokens.retain(|token| token.file.is_some());
         while let Some(at) = (0..self.tokens.len()).min_by_key(|at| self.tokens[*at].due) {
             if let Some(due) = self.tokens[at].due {
@@ -131,7 +159,7 @@ impl TaskTokens {
                 continue;
             }
             if let Err(error) = self.write(at, &text) {
-                tracing::warn!(allocation = %self.allocation, task = %self.task, %error, "a renewed token cannot be written");
+                tracing::warn!(allocation = %self.cache.allocation(), task = %self.task, %error, "a renewed token cannot be written");
             }
             // An earlier agent started the task, so the previous signing key is unknown. The old token was valid, too.
             if is_endless && before.is_empty() {
@@ -151,12 +179,12 @@ impl TaskTokens {
         let begun = Instant::now();
         let mut is_reported = false;
         loop {
-            let request = TokenRequest { allocation: self.allocation, task: self.task.clone(), name: self.tokens[at].name.clone() };
+            let request = TokenRequest { allocation: self.cache.allocation(), task: self.task.clone(), name: self.tokens[at].name.clone() };
             let error: LinkError = match self.link.token(self.node, request).await {
                 Ok(signed) => {
                     let token = &mut self.tokens[at];
                     token.due = Some(Instant::now() + life(token.ttl.and(signed.ttl).unwrap_or(2 * KEY_CHECK_INTERVAL)));
-                    token.header = signed.token.split('.').next().unwrap_or_default().to_owned();
+                    token.header = header_of(&signed.token);
                     return signed.token;
                 }
                 Err(error) => error,
@@ -169,6 +197,7 @@ impl TaskTokens {
     }
 
     fn write(&self, at: usize, text: &str) -> Result<(), TemplateError> {
+        self.store(at, text);
         let Some(file) = &self.tokens[at].file else { return Ok(()) };
         // A container can run as any user of its image. The node's other users cannot enter the directory.
         let is_for_any_user = self.places.owner().is_none() && file.starts_with(Path::new(&*self.task).join(secrets_dir::NAME));
@@ -176,6 +205,10 @@ impl TaskTokens {
         beneath::replace_beneath(self.places.alloc_dir(), file, text.as_bytes(), mode, self.places.owner())
             .map_err(|source| TemplateError::Io { destination: file.display().to_string(), source })
     }
+}
+
+fn header_of(token: &str) -> String {
+    token.split('.').next().unwrap_or_default().to_owned()
 }
 
 /// Half of the lifetime plus up to a tenth of that, so that many tasks do not renew at the same time.
@@ -190,7 +223,7 @@ mod tests {
 
     use super::*;
     use crate::testing::{self, FakeServers};
-    use pannier_model::ConfigValue;
+    use pannier_model::{AllocId, ConfigValue};
 
     fn map(entries: &[(&str, ConfigValue)]) -> ConfigValue {
         ConfigValue::Map(entries.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect())
@@ -209,9 +242,11 @@ mod tests {
         let places = Places::new(dir.path(), &task.name, None);
         let env = BTreeMap::new();
         let interpolation = Interpolation { env: &env, node: &node, region: "global" };
-        let mut tokens = TaskTokens::of(&task, AllocId(1), places, &interpolation, Arc::clone(&servers) as _, node.id).unwrap();
+        let followed = FollowedData::default();
+        let cache = followed.cache().task(AllocId(1), task.name.clone());
+        let mut tokens = TaskTokens::of(&task, cache, places, &interpolation, Arc::clone(&servers) as _, node.id).unwrap();
         std::fs::create_dir(dir.path().join(&*task.name)).unwrap();
-        let env = tokens.deliver(&EventSink::default()).await.unwrap();
+        let env = tokens.deliver(&followed, &EventSink::default()).await.unwrap();
         assert_eq!(env.keys().collect::<Vec<_>>(), ["NOMAD_TOKEN", "VAULT_NAMESPACE", "VAULT_TOKEN"]);
         let secrets = dir.path().join(&*task.name).join("secrets");
         let read = |name: &str| std::fs::read_to_string(secrets.join(name)).unwrap();

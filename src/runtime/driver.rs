@@ -43,6 +43,8 @@ pub struct TaskContext {
     pub run_dir: PathBuf,
     pub logs: LogConfig,
     pub sandbox: SandboxContext,
+    /// The task has run here before, and the node cannot reach its servers. The driver uses what it has downloaded, without a check.
+    pub is_offline_restart: bool,
     pub events: EventSink,
 }
 

@@ -1,12 +1,15 @@
-//! Faults for a cluster in network namespaces: lost and delayed packets. Also writes during a fault, and the checks after it.
+//! Faults for a cluster in network namespaces: lost and delayed packets, and power cuts. Also writes during a fault, and the checks after it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use nix::sched::{CloneFlags, setns};
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::cluster::{Cluster, ClusterAgent, ip_ok};
@@ -35,6 +38,25 @@ pub fn can_delay() -> bool {
 }
 
 impl Cluster {
+    /// Removes everything of a machine that is not on its disk: the agent, shims, tasks, cgroups, mounts, the networks of allocations and
+    /// the firewall's rules. [`Cluster::start`] boots it again.
+    pub fn cut_power(&mut self, name: &str) {
+        self.kill(name);
+        let agent = self.agent(name);
+        super::sweep(&agent.namespace, &agent.data_dir());
+        // Errors are ignored: only a node with a bridge network has these.
+        let _ = agent.within("ip").args(["link", "del", "pannier"]).output();
+        let _ = agent.within("nft").args(["flush", "ruleset"]).output();
+        // The kernel's boot id cannot change, so the records get another one.
+        for run_dir in fs::read_dir(agent.data_dir().join("client/run")).into_iter().flatten().flatten() {
+            let path = run_dir.path().join(pannier::runtime::shim::record::STATE_FILE);
+            let Ok(text) = fs::read_to_string(&path) else { continue };
+            let mut state: Value = serde_json::from_str(&text).expect("the shim's record is JSON");
+            state["boot_id"] = "an earlier boot".into();
+            fs::write(path, state.to_string()).expect("the record is written");
+        }
+    }
+
     /// Changes the address of a stopped agent, as a router may do.
     pub fn readdress(&mut self, name: &str, address: &str) {
         let agent = self.agents.get_mut(name).expect("an agent of the cluster");
@@ -181,6 +203,18 @@ impl Cluster {
     }
 }
 
+impl ClusterAgent {
+    /// Runs `work` in this agent's network namespace. Its sockets, threads and processes stay there.
+    pub fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        let namespace = File::open(format!("/run/netns/{}", self.namespace)).expect("the namespace exists");
+        let enter = || {
+            setns(namespace, CloneFlags::CLONE_NEWNET).expect("the namespace can be entered");
+            work()
+        };
+        thread::scope(|scope| scope.spawn(enter).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+}
+
 /// Reads a server's own state, whether or not there is a leader.
 fn state_digest(agent: &ClusterAgent) -> Option<(u64, [u8; 32])> {
     let url = "http://127.0.0.1:4646/v1/operator/snapshot?stale=true";
@@ -214,7 +248,7 @@ impl Load {
     pub fn start(prefix: &str, servers: Vec<Remote>) -> Self {
         let stopped = Arc::new(AtomicBool::new(false));
         let (flag, prefix) = (Arc::clone(&stopped), prefix.to_owned());
-        let thread = std::thread::spawn(move || {
+        let thread = thread::spawn(move || {
             let mut outcome = Outcome::default();
             for (number, server) in (0..).zip(servers.iter().cycle()) {
                 if flag.load(Ordering::Relaxed) {

@@ -14,6 +14,7 @@ use crate::task_runner::launch::{LaunchRequest, TaskFacts, facts_of_running};
 use pannier_model::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
 use pannier_model::service::Service;
 use pannier_model::{Node, Task, TaskGroup, Text};
+use pannier_rpc::node_data::CatalogueEntry;
 use pannier_runtime::driver::EventSink;
 
 /// A service with its task. For a service of the group, this is a task whose variables the service may use.
@@ -98,6 +99,30 @@ impl AllocRunner {
             ServiceInstance { status, is_tolerated, ..instance }
         });
         Endpoints { network: addresses.network_status(), services: services.collect() }
+    }
+
+    /// Makes the services known on this node, in the form in which the servers list them.
+    pub(super) fn publish_instances(&self, endpoints: &Endpoints) {
+        let (node, allocation) = (self.shared.node.load(), &self.assignment.allocation);
+        let is_canary = allocation.is_canary();
+        let entry = |instance: &ServiceInstance| CatalogueEntry {
+            id: instance.id(allocation.id, &allocation.group).into(),
+            name: instance.name.clone(),
+            namespace: allocation.job.key.namespace.clone(),
+            tags: if is_canary && !instance.canary_tags.is_empty() { instance.canary_tags.to_vec() } else { instance.tags.to_vec() },
+            address: instance.address.clone(),
+            port: instance.port,
+            datacenter: node.datacenter.clone(),
+            status: instance.status.name().into(),
+            meta: BTreeMap::clone(if is_canary && !instance.canary_meta.is_empty() { &instance.canary_meta } else { &instance.meta }),
+            node: node.name.clone(),
+            node_id: node.id.to_string().into(),
+            node_address: node.attributes.get("unique.network.ip-address").cloned().unwrap_or_default(),
+            job: allocation.job.key.id.clone(),
+            allocation: allocation.id.to_string().into(),
+        };
+        let instances = endpoints.services.iter().filter(|_| self.stop.is_none()).map(entry).collect();
+        self.shared.followed.set_own_instances(allocation.id, instances);
     }
 
     pub(super) fn networks_of_tasks(&self) -> BTreeMap<Text, AttachedNetwork> {

@@ -21,6 +21,8 @@ pub enum AllocMessage {
     Assign(Assignment),
     /// The servers have answered since the agent's start, and there are free resources. Waiting tasks may start.
     MayStart,
+    /// The tasks may not start yet. Their events say why.
+    Wait(String),
     /// End every task. Their events contain the reason.
     Stop(String),
     /// End every task, then remove its directories and its journal entry.

@@ -277,6 +277,7 @@ impl AllocRunner {
             at: Timestamp::default(),
             endpoints: self.endpoints(),
         };
+        self.publish_instances(&update.endpoints);
         if self.last_report.as_ref() != Some(&update) {
             self.last_report = Some(update.clone());
             self.shared.reports.push(AllocationUpdate { at: self.shared.now(), ..update });
@@ -336,6 +337,7 @@ impl AllocRunner {
         }
         self.are_networks_removed = true;
         self.proxies = Arc::default();
+        self.shared.followed.cache().remove_allocation(self.id());
         let dirs = self.dirs.clone();
         self.work.spawn_blocking(move || secrets_dir::unmount(dirs.root()));
         let names: BTreeSet<String> = self.all_networks().into_iter().map(|request| request.alloc).collect();

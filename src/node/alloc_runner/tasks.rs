@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use nix::sys::signal::Signal;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -72,12 +73,17 @@ impl TaskSlot {
 
     /// Tells the state machine what was found of the task after an agent restart. If the task has ended, the exit is returned: the caller
     /// has to pass it on.
-    pub fn recover(&mut self, found: Recovered, now: Timestamp, random: u64) -> (Vec<TaskEffect>, Option<ExitRecord>) {
+    pub fn recover(&mut self, found: Recovered, has_rebooted: bool, now: Timestamp, random: u64) -> (Vec<TaskEffect>, Option<ExitRecord>) {
+        // A machine that shuts down signals all processes, and the shim records that like any other exit. A service may even exit with 0.
+        let was_shut_down = |exit: &ExitRecord| has_rebooted && (self.machine.restarts_on_success() || is_shutdown_signal(exit));
+        let is_interrupted = |exit: &ExitRecord| {
+            exit.unknown || was_shut_down(exit) || self.machine.state().events.last().is_some_and(event::is_restart_signal)
+        };
         let (handle, exit) = match found {
             Recovered::Running(handle) => (handle, None),
             // The task did not end by itself: the machine or the shim went down, or the task was being restarted. It waits for the servers,
             // and no restart attempt is counted.
-            Recovered::Exited(exit, handle) if exit.unknown || self.machine.state().events.last().is_some_and(event::is_restart_signal) => {
+            Recovered::Exited(exit, handle) if is_interrupted(&exit) => {
                 self.handle = Some(handle);
                 let mut effects = self.machine.step(TaskInput::Lost, now, random);
                 effects.push(TaskEffect::Release);
@@ -144,6 +150,12 @@ impl TaskSlot {
         let state = self.machine.state();
         TaskView { stage, started: state.started_at.is_some(), failed: state.failed, being_killed: self.machine.is_being_killed() }
     }
+}
+
+/// Whether the task ended by a signal that init systems send at shutdown. A shell reports it as 128 plus the signal's number.
+fn is_shutdown_signal(exit: &ExitRecord) -> bool {
+    let is_cause = |signal: Signal| exit.signal == signal as i32 || exit.exit_code == 128 + signal as i32;
+    !exit.oom_killed && [Signal::SIGTERM, Signal::SIGHUP, Signal::SIGKILL].into_iter().any(is_cause)
 }
 
 /// All tasks of the allocation by name.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
@@ -9,9 +10,11 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::event::FailureKind;
 use super::launch::{LaunchFailure, LaunchRequest};
+use super::secret_artifacts;
 use crate::alloc_dir::locate;
 use crate::beneath::replace_beneath;
 use crate::interpolate::Interpolation;
+use crate::offline_cache::fallback_notice;
 use crate::secrets_dir;
 use pannier_artifacts::{ArtifactError, Destination, Request};
 use pannier_model::Text;
@@ -50,6 +53,34 @@ pub async fn fetch(request: &LaunchRequest, env: &BTreeMap<String, String>, owne
     if wanted.is_empty() {
         return Ok(());
     }
+    if !wanted.iter().any(is_secret) {
+        return download(request, &wanted).await;
+    }
+    let (root, cache) = (request.dirs.root(), request.cache());
+    let failed =
+        |error: std::io::Error| LaunchFailure::transient(FailureKind::Artifact, format!("cannot write to {}: {error}", secrets.display()));
+    let cached = cache.get().and_then(|cached| cached.artifacts).filter(|_| request.ran_before);
+    if let Some(files) = cached.as_ref().filter(|_| request.shared.followed.is_offline()) {
+        request.events.send(fallback_notice("artifacts in `secrets`"));
+        secret_artifacts::restore(root, files, owner).map_err(failed)?;
+    } else {
+        let before = secret_artifacts::list(root, &secrets);
+        match (download(request, &wanted).await, cached) {
+            (Ok(()), _) => match secret_artifacts::read(root, secret_artifacts::list(root, &secrets).difference(&before)) {
+                Ok(files) => cache.update(|cached| cached.artifacts = Some(Arc::new(files))),
+                Err(error) => request.events.send(format!("The artifacts in `secrets` must be downloaded again after a reboot: {error}")),
+            },
+            (Err(failure), Some(files)) if !failure.permanent => {
+                request.events.send(format!("Using the last known artifacts in `secrets`: {}", failure.problem));
+                secret_artifacts::restore(root, &files, owner).map_err(failed)?;
+            }
+            (Err(failure), _) => return Err(failure),
+        }
+    }
+    replace_beneath(root, &marker, b"", 0o600, None).map_err(failed)
+}
+
+async fn download(request: &LaunchRequest, wanted: &[Request]) -> Result<(), LaunchFailure> {
     request.events.send_as(DOWNLOADING_ARTIFACTS, "Client is downloading artifacts".to_owned());
     let fetching = wanted.iter().map(|wanted| async move {
         let last = AtomicI64::new(Timestamp::now().0);
@@ -68,10 +99,6 @@ pub async fn fetch(request: &LaunchRequest, env: &BTreeMap<String, String>, owne
     // In the order of the job, since artifacts may share a directory and replace each other's files.
     for downloaded in downloads {
         request.shared.artifacts.place(downloaded).await?;
-    }
-    if wanted.iter().any(is_secret) {
-        let noted = replace_beneath(request.dirs.root(), &marker, b"", 0o600, None);
-        noted.map_err(|error| LaunchFailure::transient(FailureKind::Artifact, format!("cannot write {}: {error}", marker.display())))?;
     }
     Ok(())
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::RestartReason;
-use pannier_model::event_kind;
 use pannier_model::task_event::{EventBody, TaskEvent, Usual};
+use pannier_model::{TaskState, event_kind};
 use pannier_runtime::driver::{ExitRecord, LaunchEvent};
 use pannier_util::clock::Timestamp;
 use pannier_util::go_duration;
@@ -55,6 +55,16 @@ pub fn terminated(at: Timestamp, exit: &ExitRecord) -> TaskEvent {
     let details =
         [("exit_code", exit.exit_code.to_string()), ("signal", exit.signal.to_string()), ("oom_killed", exit.oom_killed.to_string())];
     event(event_kind::TERMINATED, at, message, &details)
+}
+
+/// The task was running when the previous agent ended, and is gone. The event has no exit code, so views of the job show its message.
+pub fn lost(at: Timestamp, message: &str) -> TaskEvent {
+    event(event_kind::TERMINATED, at, message.to_owned(), &[("lost", "true".to_owned())])
+}
+
+/// Whether the task was [`lost`] and has not been restarted since. Events that explain the wait are skipped.
+pub fn is_lost(state: &TaskState) -> bool {
+    state.events.iter().rfind(|event| *event.kind != *event_kind::DRIVER).is_some_and(|event| event.details.contains_key("lost"))
 }
 
 pub fn restarting(at: Timestamp, delay: Duration, reason: &str) -> TaskEvent {

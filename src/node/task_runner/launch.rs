@@ -22,6 +22,7 @@ use crate::environment::EnvironmentSource;
 use crate::ephemeral_disk;
 use crate::interpolate::Interpolation;
 use crate::network_fields;
+use crate::offline_cache::TaskCache;
 use crate::secrets_dir;
 use crate::shared::Shared;
 use crate::task_api;
@@ -226,7 +227,7 @@ async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPl
         set_up.env = request.describe(set_up.network.clone())?.env;
     }
     let mut tokens = request.tokens(&set_up.env, set_up.owner.clone())?;
-    set_up.env.extend(tokens.deliver(&request.events).await?);
+    set_up.env.extend(tokens.deliver(&request.shared.followed, &request.events).await?);
     // As in Nomad, the address is set only if there is a token, because the API needs one.
     if set_up.socket.is_some() && set_up.env.contains_key("NOMAD_TOKEN") {
         let address = task_api::address(set_up.env.get("NOMAD_SECRETS_DIR").map_or("", String::as_str));
@@ -235,6 +236,7 @@ async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPl
     artifacts::fetch(request, &request.secrets.beside(&set_up.env), set_up.owner.as_ref()).await?;
     let mut templates = request.templates(&set_up.env, set_up.owner.clone())?;
     set_up.env.extend(templates.render_first(&request.events).await?);
+    request.cache().flush().await;
     let mut context = request.context(&set_up)?;
     let driver = request.shared.runtime.driver(&task.driver).ok_or_else(|| invalid(format!("driver {:?} is not known", task.driver)))?;
     let problems = driver.check_config(&context.config);
@@ -259,6 +261,10 @@ impl LaunchRequest {
 
     pub(super) fn task(&self) -> Result<&Task, LaunchFailure> {
         self.group()?.task(&self.task).ok_or_else(|| invalid(format!("the job has no task {:?} in its group", self.task)))
+    }
+
+    pub(super) fn cache(&self) -> TaskCache {
+        self.shared.followed.cache().task(self.assignment.allocation.id, self.task.as_str().into())
     }
 
     fn file_view(&self) -> FileView {
@@ -315,7 +321,7 @@ impl LaunchRequest {
         let node = self.shared.node.load();
         let interpolation = Interpolation { env, node: &node, region: &self.shared.config.region };
         let places = Places::new(self.dirs.root(), &self.task, owner);
-        Ok(TaskTokens::of(self.task()?, self.assignment.allocation.id, places, &interpolation, Arc::clone(&self.shared.link), node.id)?)
+        Ok(TaskTokens::of(self.task()?, self.cache(), places, &interpolation, Arc::clone(&self.shared.link), node.id)?)
     }
 
     fn templates(&self, env: &BTreeMap<String, String>, owner: Option<Credentials>) -> Result<TaskTemplates, LaunchFailure> {
@@ -326,6 +332,7 @@ impl LaunchRequest {
             environment: env.clone(),
             places: Places::new(self.dirs.root(), &self.task, owner),
             ran_before: self.ran_before,
+            cache: self.cache(),
         };
         Ok(TaskTemplates::prepare(self.group()?, self.task()?, scope, &self.shared.followed)?)
     }
@@ -366,6 +373,7 @@ impl LaunchRequest {
             run_dir: self.run_dir.clone(),
             logs: task.logs.clone(),
             sandbox,
+            is_offline_restart: self.ran_before && shared.followed.is_offline(),
             events: self.events.clone(),
         })
     }

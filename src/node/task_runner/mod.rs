@@ -11,6 +11,7 @@ pub mod launch;
 pub mod machine;
 pub mod policy;
 pub mod restart;
+mod secret_artifacts;
 pub mod secrets;
 
 pub use machine::{KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine, TaskRecord};

@@ -6,7 +6,6 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use nix::fcntl::OFlag;
 use nix::sys::stat::Mode;
@@ -16,13 +15,11 @@ use super::launch::{LaunchFailure, LaunchRequest};
 use crate::beneath;
 use crate::followed_data::Follower;
 use crate::interpolate::Interpolation;
+use crate::offline_cache::{MAX_FILE_BYTES, fallback_notice};
 use crate::templates::Access;
 use pannier_model::{ConfigValue, Task};
 use pannier_rpc::node_data::{Data, Subject};
 use pannier_template::paths;
-
-/// After this time, a task reports the missing variables in an event. If it ran before, it starts with the values of its previous start.
-const REPORT_DELAY: Duration = Duration::from_secs(3);
 
 /// The values of the latest start, relative to the task's directory. The next agent needs them to know the task's environment.
 const STORED: &str = "secrets/.secret-blocks.json";
@@ -77,7 +74,7 @@ fn forms_of(value: &str) -> Vec<String> {
 }
 
 /// Waits for the variables, and sets the values of `request.secrets`. `env`: for references in the paths. Returns whether the task
-/// has `secret` blocks.
+/// has `secret` blocks. If the servers do not respond, a task that restarts gets the values of its previous start.
 pub async fn read(request: &LaunchRequest, env: &BTreeMap<String, String>) -> Result<bool, LaunchFailure> {
     let task = request.task()?;
     if blocks(task).is_empty() {
@@ -87,7 +84,9 @@ pub async fn read(request: &LaunchRequest, env: &BTreeMap<String, String>) -> Re
     let mut follower = Follower::new(Arc::clone(&request.shared.followed));
     let mut changes = follower.data().changes();
     follower.follow(subjects.values().map(|(subject, _)| subject.clone()).collect());
-    let report_at = tokio::time::Instant::now() + REPORT_DELAY;
+    let cache = request.cache();
+    let forget = || cache.update(|cached| cached.secrets = None);
+    let mut timeout = std::pin::pin!(follower.data().start_timeout());
     let mut is_reported = false;
     let values = loop {
         changes.mark_unchanged();
@@ -97,9 +96,16 @@ pub async fn read(request: &LaunchRequest, env: &BTreeMap<String, String>) -> Re
             match follower.get(subject).as_deref() {
                 Some(Data::Variables(found)) if !found.is_empty() => drop(items.insert(*name, found[0].items.clone())),
                 Some(Data::Refused(reason)) => {
+                    forget();
                     return Err(LaunchFailure::transient(FailureKind::Setup, format!("secret {name:?}: {reason}")));
                 }
-                _ => missing.push(format!("the variable {path} of secret {name:?}")),
+                response => {
+                    if response.is_some() {
+                        // The variable was deleted.
+                        forget();
+                    }
+                    missing.push(format!("the variable {path} of secret {name:?}"));
+                }
             }
         }
         if missing.is_empty() {
@@ -107,9 +113,10 @@ pub async fn read(request: &LaunchRequest, env: &BTreeMap<String, String>) -> Re
         }
         tokio::select! {
             _ = changes.changed() => {}
-            () = tokio::time::sleep_until(report_at), if !is_reported => {
+            () = &mut timeout, if !is_reported => {
                 let are_servers_away = follower.all().is_empty();
-                if request.ran_before && are_servers_away && let Some(values) = stored(request) {
+                if are_servers_away && let Some(values) = cache.get().and_then(|cached| cached.secrets) {
+                    request.events.send(fallback_notice("secrets"));
                     break values;
                 }
                 is_reported = true;
@@ -120,15 +127,21 @@ pub async fn read(request: &LaunchRequest, env: &BTreeMap<String, String>) -> Re
     let content = serde_json::to_vec(&values).map_err(std::io::Error::other);
     let written = content.and_then(|content| beneath::replace_beneath(request.dirs.root(), &stored_path(request), &content, 0o600, None));
     written.map_err(|error| LaunchFailure::transient(FailureKind::Setup, format!("cannot write {STORED}: {error}")))?;
+    cache.update(|cached| cached.secrets = Some(values.clone()));
     let _ = request.secrets.0.set(values);
     Ok(true)
 }
 
 /// Sets the values of `request.secrets` to those that an earlier agent started the task with.
 pub fn adopt(request: &LaunchRequest) {
-    if let Some(values) = stored(request) {
-        let _ = request.secrets.0.set(values);
+    let Some(values) = stored(request) else { return };
+    // The cache lacks them if it was turned off, or if an older release started the task.
+    if values.iter().map(|(reference, value)| reference.len() + value.len()).sum::<usize>() <= MAX_FILE_BYTES {
+        request.cache().update(|cached| {
+            cached.secrets.get_or_insert_with(|| values.clone());
+        });
     }
+    let _ = request.secrets.0.set(values);
 }
 
 fn stored_path(request: &LaunchRequest) -> PathBuf {

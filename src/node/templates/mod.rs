@@ -14,7 +14,6 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use nix::fcntl::OFlag;
 use nix::sys::stat::Mode;
@@ -23,6 +22,7 @@ use nix::unistd::{getegid, geteuid};
 use crate::beneath;
 use crate::followed_data::{FollowedData, Follower};
 use crate::interpolate::Interpolation;
+use crate::offline_cache::{TaskCache, fallback_notice};
 use pannier_model::task::Template;
 use pannier_model::{ConfigValue, Node, Task, TaskGroup, Text, event_kind};
 use pannier_rpc::node_data::Data;
@@ -38,11 +38,7 @@ pub use places::Places;
 
 const DEFAULT_MODE: u32 = 0o644;
 
-/// A task that waits for its templates' data for this long reports the missing data in an event. A task that restarts then
-/// uses the data that the node has kept.
-const REPORT_DELAY: Duration = Duration::from_secs(3);
-
-/// The maximum number of queries named in that event.
+/// The maximum number of queries named in the event about missing data.
 const NAMED: usize = 3;
 
 #[derive(Debug, thiserror::Error)]
@@ -81,6 +77,7 @@ pub struct Scope {
     pub places: Places,
     /// Whether the task ran on this node before.
     pub ran_before: bool,
+    pub cache: TaskCache,
 }
 
 impl Scope {
@@ -124,10 +121,12 @@ impl TaskTemplates {
         self.templates.is_empty()
     }
 
-    /// Waits for all data, writes the files, and returns the variables that they define.
+    /// Waits for all data, writes the files, and returns the variables that they define. If the servers do not respond, a task that
+    /// restarts uses the last known data.
     pub async fn render_first(&mut self, events: &EventSink) -> Result<BTreeMap<String, String>, TemplateError> {
         let mut changes = self.follower.data().changes();
-        let mut silence = Some(tokio::time::Instant::now() + REPORT_DELAY);
+        let mut timeout = std::pin::pin!(self.follower.data().start_timeout());
+        let mut has_timed_out = false;
         loop {
             changes.mark_unchanged();
             let (texts, missing) = self.render()?;
@@ -136,15 +135,13 @@ impl TaskTemplates {
             }
             tokio::select! {
                 _ = changes.changed() => {}
-                () = async { tokio::time::sleep_until(silence.unwrap_or_else(tokio::time::Instant::now)).await }, if silence.is_some() => {
-                    silence = None;
-                    if self.scope.ran_before {
+                () = &mut timeout, if !has_timed_out => {
+                    has_timed_out = true;
+                    if self.scope.ran_before || self.scope.cache.get().is_some_and(|cached| !cached.subjects.is_empty()) {
                         self.follower.accept_old();
                     }
                     let (_, missing) = self.render()?;
-                    if !missing.is_empty() {
-                        events.send(missing_text(&missing));
-                    }
+                    events.send(if missing.is_empty() { fallback_notice("data for templates") } else { missing_text(&missing) });
                 }
             }
         }
@@ -176,6 +173,9 @@ impl TaskTemplates {
         }
         subjects.retain(|subject| self.scope.access.refusal(subject).is_none());
         self.follower.follow(subjects);
+        if missing.is_empty() && failed.is_none() {
+            self.follower.store(&self.scope.cache);
+        }
         match failed {
             // With data missing, an error may be temporary.
             Some(error) if missing.is_empty() => Err(error),
@@ -297,6 +297,8 @@ fn read(places: &Places, source: &str) -> io::Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::testing;
 
@@ -321,6 +323,7 @@ mod tests {
         let mut job = testing::service_job("web");
         job.groups[0].tasks[0].templates = vec![template(data, destination)];
         let (group, task) = (&job.groups[0], &job.groups[0].tasks[0]);
+        let data = Arc::<FollowedData>::default();
         let scope = Scope {
             node: Arc::new(testing::node()),
             region: "global".into(),
@@ -328,8 +331,9 @@ mod tests {
             environment: BTreeMap::new(),
             places: Places::new(dir, "web", None),
             ran_before: false,
+            cache: data.cache().task(pannier_model::AllocId(1), task.name.clone()),
         };
-        TaskTemplates::prepare(group, task, scope, &Arc::default())?.render_first(&EventSink::default()).await
+        TaskTemplates::prepare(group, task, scope, &data)?.render_first(&EventSink::default()).await
     }
 
     #[tokio::test]

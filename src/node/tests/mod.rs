@@ -23,6 +23,7 @@ mod checks;
 mod crashes;
 mod files;
 mod life;
+mod offline;
 mod rolling_restarts;
 mod servers;
 mod services;

@@ -78,6 +78,7 @@ pub mod tests {
             run_dir: PathBuf::new(),
             logs: LogConfig::default(),
             sandbox: Default::default(),
+            is_offline_restart: false,
             events: Default::default(),
         }
     }

@@ -106,7 +106,8 @@ impl<'a> Rollout<'a> {
     pub fn suspiciously_silent(&self, allocations: &[Arc<Allocation>], away: &BTreeSet<AllocId>) -> u32 {
         let Some((deployment, state)) = self.deployment.filter(|_| !away.is_empty()) else { return 0 };
         let is_placed_by_it = |row: &Allocation| self.owns(row) && row.create_index >= deployment.create_index;
-        let is_silent = |row: &&Arc<Allocation>| away.contains(&row.id) && is_placed_by_it(row) && has_started(row) && row.health() != Some(true);
+        let is_silent =
+            |row: &&Arc<Allocation>| away.contains(&row.id) && is_placed_by_it(row) && has_started(row) && row.health() != Some(true);
         let silent = u32::try_from(allocations.iter().filter(is_silent).count()).unwrap_or(u32::MAX);
         silent.saturating_sub(state.healthy.saturating_add(1))
     }

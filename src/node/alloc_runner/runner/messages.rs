@@ -10,7 +10,7 @@ use crate::error::NodeError;
 use crate::task_runner::launch::LaunchOutcome;
 use crate::task_runner::{RestartReason, TaskEffect, TaskInput, TaskMachine, TaskPolicy};
 use crate::templates::ChangeAction;
-use pannier_model::{AllocationUpdate, Job, MebiBytes, Task, TaskGroup, Text};
+use pannier_model::{AllocationUpdate, Job, LifecycleHook, MebiBytes, Task, TaskGroup, Text, event_kind};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::{LaunchEvent, TaskHandle};
 
@@ -19,6 +19,7 @@ impl AllocRunner {
         match message {
             AllocMessage::Assign(assignment) => self.assign(assignment),
             AllocMessage::MayStart => self.may_start = true,
+            AllocMessage::Wait(message) => self.explain_wait(&message),
             AllocMessage::Stop(why) => {
                 self.stop.get_or_insert(why);
             }
@@ -44,6 +45,21 @@ impl AllocRunner {
             AllocMessage::Task { task, start, report } => self.on_task(&task, start, report),
             AllocMessage::Turn { id, answer } => self.on_turn_answer(id, answer),
             AllocMessage::Detach => {}
+        }
+    }
+
+    /// Adds an event to each task that would start now, unless it is already the task's latest one.
+    fn explain_wait(&mut self, message: &str) {
+        let Some(group) = self.group().filter(|_| !self.may_start && self.stop.is_none()) else { return };
+        let is_uninformed = |task: &&Task| {
+            let machine = self.tasks.slots.get(&task.name).map(|slot| &slot.machine).filter(|machine| machine.is_waiting());
+            task.lifecycle.as_ref().is_none_or(|lifecycle| lifecycle.hook != LifecycleHook::Poststop)
+                && machine.is_some_and(|machine| machine.state().events.last().is_none_or(|event| *event.message != *message))
+        };
+        let names: Vec<Text> = group.tasks.iter().filter(is_uninformed).map(|task| task.name.clone()).collect();
+        for task in names {
+            tracing::warn!(alloc = %self.id(), job = %self.assignment.job.key.id, %task, "{message}");
+            self.feed(&task, TaskInput::Progress(LaunchEvent { kind: event_kind::DRIVER, message: message.to_owned() }));
         }
     }
 

@@ -1,6 +1,7 @@
 //! Creates the runner of an allocation: a new one, or one that is restored from the journal.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -19,10 +20,13 @@ use crate::shared::Shared;
 use crate::task_runner::{TaskInput, TaskMachine, TaskRecord, event};
 use pannier_model::{AllocClientStatus, JobType};
 use pannier_rpc::Assignment;
+use pannier_runtime::shim::identity::boot_id;
+use pannier_runtime::shim::record::{self, STATE_FILE, ShimState};
 
 impl AllocRunner {
     /// Creates the runner of a new allocation. It starts no task until the allocation is admitted.
     pub fn new(shared: Arc<Shared>, assignment: Assignment) -> (Self, AllocRunnerHandle) {
+        shared.followed.cache().add_allocation(assignment.allocation.id);
         let entry = JournalledAllocation { assignment, tasks: BTreeMap::new() };
         let (mut runner, handle) = Self::build(shared, entry);
         runner.journalled_assignment = None;
@@ -46,16 +50,16 @@ impl AllocRunner {
             let slots = runner.tasks.slots.iter();
             let lookups =
                 slots.filter_map(|(name, slot)| Some((name.clone(), slot.run_dir()?.to_owned()))).map(|(name, run_dir)| async move {
-                    let recovered = runtime.recover(&run_dir).await;
-                    (name, recovered)
+                    let has_rebooted = is_of_earlier_boot(&run_dir);
+                    (name, runtime.recover(&run_dir).await, has_rebooted)
                 });
             join_all(lookups).await
         };
         let now = runner.shared.now();
         let mut exits = Vec::new();
-        for (name, recovered) in found {
+        for (name, recovered, has_rebooted) in found {
             if let Some(slot) = runner.tasks.slots.get_mut(&name) {
-                let (effects, exit) = slot.recover(recovered, now, random());
+                let (effects, exit) = slot.recover(recovered, has_rebooted, now, random());
                 match exit {
                     Some(exit) => exits.push((name.clone(), exit)),
                     None if slot.handle.is_some() && !slot.machine.is_waiting() => runner.watch(&name),
@@ -141,4 +145,8 @@ impl AllocRunner {
         runner.note_desired();
         (runner, AllocRunnerHandle { messages: sender, view: view_receiver })
     }
+}
+
+fn is_of_earlier_boot(run_dir: &Path) -> bool {
+    matches!(record::read::<ShimState>(run_dir, STATE_FILE), Ok(Some(state)) if state.boot_id != boot_id())
 }

@@ -52,7 +52,7 @@ impl TaskMachine {
         let killing = event::killing(now, &self.policy.kill_signal, self.policy.kill_timeout, reason.text());
         self.kill = Some(reason);
         match self.phase {
-            Phase::Waiting { .. } | Phase::Delayed { .. } => self.end_killed(now),
+            Phase::Waiting | Phase::Delayed { .. } => self.end_killed(now),
             Phase::Launching => vec![TaskEffect::CancelLaunch],
             Phase::Running => {
                 self.state.push(killing);

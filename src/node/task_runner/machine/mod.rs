@@ -32,10 +32,8 @@ pub struct TaskRecord {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Phase {
-    /// The lifecycle has not reached the task. `lost`: it was running before a restart of the agent, and was not found.
-    Waiting {
-        lost: bool,
-    },
+    /// The lifecycle has not reached the task, or it may not start yet.
+    Waiting,
     Launching,
     Running,
     /// The task has ended and will be restarted.
@@ -77,7 +75,7 @@ impl TaskMachine {
     /// Restores a task from the journal. Unless it is dead, the next input must be [`TaskInput::Adopted`], [`TaskInput::Lost`] or
     /// [`TaskInput::Start`].
     pub fn restored(policy: TaskPolicy, state: TaskState, restarts: RestartTracker) -> Self {
-        let phase = if state.state == TaskRunState::Dead { Phase::Dead } else { Phase::Waiting { lost: false } };
+        let phase = if state.state == TaskRunState::Dead { Phase::Dead } else { Phase::Waiting };
         Self { policy, phase, state, restarts, kill: None, restart_requested: None, starts_over: false, is_unhealthy: false }
     }
 
@@ -94,8 +92,12 @@ impl TaskMachine {
         self.starts_over
     }
 
+    pub fn restarts_on_success(&self) -> bool {
+        self.policy.restart_on_success
+    }
+
     pub fn is_waiting(&self) -> bool {
-        matches!(self.phase, Phase::Waiting { .. })
+        self.phase == Phase::Waiting
     }
 
     pub fn is_running(&self) -> bool {
@@ -133,12 +135,7 @@ impl TaskMachine {
             TaskInput::StartFailed { kind, permanent, problem } => self.on_start_failed(kind, permanent, &problem, now, random),
             TaskInput::LaunchCancelled => self.on_launch_cancelled(now),
             TaskInput::Adopted => self.on_adopted(now),
-            TaskInput::Lost => {
-                if self.is_waiting() {
-                    self.phase = Phase::Waiting { lost: self.state.state == TaskRunState::Running };
-                }
-                Vec::new()
-            }
+            TaskInput::Lost => self.on_lost(now),
             TaskInput::Exited(exit) => self.on_exited(&exit, now, random),
             TaskInput::StopFailed(problem) => self.on_stop_failed(&problem, now),
             TaskInput::Kill { reason, skip_shutdown_delay } => self.on_kill(reason, skip_shutdown_delay, now),

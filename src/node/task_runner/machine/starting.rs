@@ -6,19 +6,16 @@ use super::{Phase, RestartReason, TaskEffect, TaskMachine};
 use crate::task_runner::event::{self, FailureKind};
 use crate::task_runner::restart::Ending;
 use pannier_model::TaskRunState;
-use pannier_runtime::driver::ExitRecord;
 use pannier_util::clock::Timestamp;
 
 impl TaskMachine {
     pub(super) fn on_start(&mut self, now: Timestamp) -> Vec<TaskEffect> {
         match self.phase {
-            Phase::Waiting { lost: true } => {
-                let exit = ExitRecord { unknown: true, finished_at: now, ..ExitRecord::default() };
-                self.state.push(event::terminated(now, &exit));
-                // The node went down, not the task, so this does not count as an attempt.
+            // The node went down, not the task, so this does not count as an attempt.
+            Phase::Waiting if event::is_lost(&self.state) => {
                 self.restart_after(Duration::ZERO, "It was lost while the agent was away", now)
             }
-            Phase::Waiting { lost: false } => match self.delayed_until(now).filter(|until| *until > now) {
+            Phase::Waiting => match self.delayed_until(now).filter(|until| *until > now) {
                 Some(until) => {
                     self.phase = Phase::Delayed { until };
                     Vec::new()
@@ -27,6 +24,17 @@ impl TaskMachine {
             },
             _ => Vec::new(),
         }
+    }
+
+    pub(super) fn on_lost(&mut self, now: Timestamp) -> Vec<TaskEffect> {
+        if self.is_waiting() && self.state.state == TaskRunState::Running {
+            let was_restarting = self.state.events.last().is_some_and(event::is_restart_signal);
+            let message =
+                if was_restarting { "Stopped for a restart while the agent was away" } else { "Stopped because the node restarted" };
+            self.state.push(event::lost(now, message));
+            self.state.state = TaskRunState::Pending;
+        }
+        Vec::new()
     }
 
     /// The end of a restart delay that began before the agent's restart. The clock may have been set back since.
@@ -113,7 +121,7 @@ impl TaskMachine {
 
     /// Resets the task to wait for its place in the lifecycle. Its counters are kept.
     pub(super) fn await_turn(&mut self, now: Timestamp) {
-        self.phase = Phase::Waiting { lost: false };
+        self.phase = Phase::Waiting;
         (self.kill, self.starts_over, self.restart_requested) = (None, false, None);
         self.state.state = TaskRunState::Pending;
         self.state.failed = false;

@@ -28,11 +28,15 @@ pub async fn ensure(
         return load(store, name, archive, context).await;
     }
     let policy = match (settings.force_pull, name.tag()) {
+        _ if context.is_offline_restart => PullPolicy::IfMissing,
         (true, _) => PullPolicy::Always,
         // `latest` may refer to a new image.
         (false, Some(LATEST)) if name.digest().is_none() => PullPolicy::IfChanged,
         _ => PullPolicy::IfMissing,
     };
+    if settings.force_pull && context.is_offline_restart {
+        context.events.send("The servers do not respond: `force_pull` is skipped if the image is on this node".to_owned());
+    }
     let mut request = PullRequest::new(name.clone());
     request.credentials = settings.credentials.clone();
     request.auth_soft_fail = settings.auth_soft_fail;

@@ -98,6 +98,7 @@ impl Bench {
             run_dir: self.run_dir(name),
             logs: LogConfig::default(),
             sandbox: Default::default(),
+            is_offline_restart: false,
             events: Default::default(),
         };
         Self::set_text(&mut context, "command", "/bin/sh");

@@ -4,6 +4,11 @@
 //!
 //! A kept answer can be older than the allocation that needs it: assignments arrive by another request, and a refusal depends on which
 //! allocations the node had. So a [`Follower`] only gets answers to requests that began after its creation.
+//!
+//! Without the servers, the [`OfflineCache`] supplies responses from before the agent's start, and lookups get the current state of the
+//! instances on this node.
+
+mod own_instances;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,9 +18,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use pannier_model::NodeId;
+use self::own_instances::OwnInstances;
+use crate::offline_cache::{OfflineCache, TaskCache};
+use pannier_model::{AllocId, NodeId};
 use pannier_rpc::NodeLink;
-use pannier_rpc::node_data::{Data, DataBatch, Followed, Subject};
+use pannier_rpc::node_data::{CatalogueEntry, Data, DataBatch, Followed, Subject};
 use pannier_util::backoff::Backoff;
 
 const RETRY_BASE: Duration = Duration::from_millis(200);
@@ -28,15 +35,23 @@ const MIN_WAIT: Duration = Duration::from_secs(1);
 /// How long a subject without followers is kept up to date after its last use.
 const IDLE_TTL: Duration = Duration::from_secs(300);
 
+/// How long a task that starts waits for the servers, unless they are already known to be unreachable.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The followed subjects and their last answers.
+#[derive(Default)]
 pub struct FollowedData {
     entries: Mutex<BTreeMap<Subject, Entry>>,
     /// The number of the latest request.
     requests: AtomicU64,
     /// Counts subjects that need an answer at once.
     wanted: watch::Sender<u64>,
-    /// Counts answers.
+    /// Counts changes of the data.
     changed: watch::Sender<u64>,
+    /// Locked after `entries`, if both are needed.
+    own: Mutex<OwnInstances>,
+    is_offline: watch::Sender<bool>,
+    cache: Arc<OfflineCache>,
 }
 
 struct Entry {
@@ -44,6 +59,10 @@ struct Entry {
     last_used: Instant,
     version: Option<u64>,
     data: Option<Arc<Data>>,
+    /// The result of [`FollowedData::get`], once it is computed.
+    lookup: Option<Arc<Data>>,
+    /// Whether a lookup has used the subject, so that its responses are cached.
+    is_looked_up: bool,
     /// The number of the request that returned `data`.
     answered_by: u64,
     /// A follower needs the answer to a request with a higher number.
@@ -57,27 +76,70 @@ impl Entry {
     }
 }
 
-impl Default for FollowedData {
-    fn default() -> Self {
-        Self { entries: Mutex::default(), requests: AtomicU64::new(0), wanted: watch::Sender::new(0), changed: watch::Sender::new(0) }
-    }
-}
-
 impl FollowedData {
-    /// The last answer. `None`: there has been none yet.
+    /// The result of a lookup. `None`: nothing is known yet.
     pub fn get(&self, subject: &Subject) -> Option<Arc<Data>> {
         let mut entries = self.entries();
         let entry = entries.get_mut(subject)?;
         entry.last_used = Instant::now();
-        entry.data.clone()
+        if !std::mem::replace(&mut entry.is_looked_up, true)
+            && let Some(data) = &entry.data
+        {
+            self.cache.insert_lookup(subject, data);
+        }
+        if entry.lookup.is_none() {
+            entry.lookup = if self.is_offline() {
+                self.own().replace_in(subject, entry.data.clone().or_else(|| self.cache.data(subject)))
+            } else {
+                entry.data.clone().map(|data| self.own().add_missing(subject, data))
+            };
+        }
+        entry.lookup.clone()
     }
 
-    /// Signals every new answer.
+    pub(crate) fn cache(&self) -> &Arc<OfflineCache> {
+        &self.cache
+    }
+
+    pub(crate) fn is_offline(&self) -> bool {
+        *self.is_offline.borrow()
+    }
+
+    pub(crate) fn set_offline(&self, is_offline: bool) {
+        if self.is_offline.send_if_modified(|current| std::mem::replace(current, is_offline) != is_offline) {
+            self.invalidate_lookups();
+            // Ends the pause after a failed request.
+            self.wanted.send_modify(|count| *count += 1);
+        }
+    }
+
+    /// Resolves when a task that starts has waited long enough for the servers.
+    pub(crate) fn start_timeout(&self) -> impl Future<Output = ()> + use<> {
+        let mut is_offline = self.is_offline.subscribe();
+        async move {
+            let _ = tokio::time::timeout(START_TIMEOUT, is_offline.wait_for(|is_offline| *is_offline)).await;
+        }
+    }
+
+    /// Replaces the service instances of an allocation on this node.
+    pub(crate) fn set_own_instances(&self, allocation: AllocId, instances: Vec<CatalogueEntry>) {
+        let has_changed = self.own().set(allocation, instances);
+        if has_changed {
+            self.invalidate_lookups();
+        }
+    }
+
+    fn invalidate_lookups(&self) {
+        self.entries().values_mut().for_each(|entry| entry.lookup = None);
+        self.changed.send_modify(|count| *count += 1);
+    }
+
+    /// Signals every change of the data.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
     }
 
-    /// The number of answers so far.
+    /// The number of changes so far.
     pub fn answers(&self) -> u64 {
         *self.changed.borrow()
     }
@@ -112,7 +174,10 @@ impl FollowedData {
             }
             entry.needed_after = needed_after;
         } else {
-            entries.insert(subject.clone(), Entry { followers, last_used, version: None, data: None, answered_by: 0, needed_after });
+            entries.insert(
+                subject.clone(),
+                Entry { followers, last_used, version: None, data: None, lookup: None, is_looked_up: false, answered_by: 0, needed_after },
+            );
         }
         drop(entries);
         self.wanted.send_modify(|count| *count += 1);
@@ -129,6 +194,7 @@ impl FollowedData {
     pub async fn run(self: Arc<Self>, node: NodeId, link: Arc<dyn NodeLink>) {
         let mut backoff = Backoff::new(RETRY_BASE, RETRY_MAX);
         let mut wanted = self.wanted.subscribe();
+        self.own().set_node(node);
         loop {
             wanted.mark_unchanged();
             let (request, followed) = self.next_request();
@@ -173,7 +239,13 @@ impl FollowedData {
         for (subject, version, data) in batch {
             if let Some(entry) = entries.get_mut(&subject) {
                 entry.version = Some(version);
-                entry.data = Some(Arc::new(data));
+                let data = Arc::new(data);
+                if entry.is_looked_up {
+                    self.cache.insert_lookup(&subject, &data);
+                } else {
+                    self.cache.refresh(&subject, &data);
+                }
+                (entry.data, entry.lookup) = (Some(data), None);
                 entry.answered_by = request;
             }
         }
@@ -183,6 +255,10 @@ impl FollowedData {
 
     fn entries(&self) -> MutexGuard<'_, BTreeMap<Subject, Entry>> {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn own(&self) -> MutexGuard<'_, OwnInstances> {
+        self.own.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -211,9 +287,25 @@ impl Follower {
     /// The last answer, unless it is older than this follower.
     pub fn get(&self, subject: &Subject) -> Option<Arc<Data>> {
         let entries = self.data.entries();
-        let entry = entries.get(subject)?;
-        let is_current = entry.answered_by > self.created_after;
-        entry.data.clone().filter(|data| is_current || (self.accepts_old && !matches!(**data, Data::Refused(_))))
+        let entry = entries.get(subject);
+        let data = if entry.is_some_and(|entry| entry.answered_by > self.created_after) {
+            entry?.data.clone()
+        } else if self.accepts_old {
+            let last = entry.and_then(|entry| entry.data.clone()).or_else(|| self.data.cache.data(subject));
+            last.filter(|data| !matches!(**data, Data::Refused(_)))
+        } else {
+            None
+        };
+        drop(entries);
+        Some(self.data.own().add_missing(subject, data?))
+    }
+
+    /// Stores the followed subjects as the data that a task needs to start.
+    pub fn store(&self, cache: &TaskCache) {
+        // The lock keeps a newer response from arriving in between.
+        let entries = self.data.entries();
+        let responses = self.subjects.iter().filter_map(|subject| Some((subject, entries.get(subject)?.data.as_ref()?)));
+        cache.set_subjects(&self.subjects, responses);
     }
 
     /// The answers for all followed subjects.
