@@ -1,9 +1,11 @@
 //! The connection to one peer. It is opened at the first use, and again after it broke.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Shared};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper::header::HeaderValue;
@@ -15,7 +17,6 @@ use rustls::pki_types::ServerName;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
-use tokio::sync::Mutex;
 use tokio_rustls::TlsConnector;
 
 use super::body::{self, Body, MAX_MESSAGE};
@@ -25,6 +26,7 @@ use pannier_codec::FIRST_LEVEL;
 use pannier_codec::LEVEL;
 use pannier_model::security::Identity;
 use pannier_tls::{ClockComparison, PeerCertificate, SERVER_NAME, TlsContext, level_of};
+use pannier_util::task::{self, OwnedTask};
 
 /// Time-out for TCP connection and TLS handshake together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,8 +45,11 @@ struct Inner {
     /// `host:port`. Also appears in error messages.
     address: String,
     dial: Dial,
-    connection: Mutex<Option<Connection>>,
+    attempt: Mutex<Option<Attempt>>,
 }
+
+/// The latest attempt to connect, and then its result.
+type Attempt = Shared<BoxFuture<'static, Result<Connection, RpcError>>>;
 
 #[derive(Clone)]
 struct Connection {
@@ -53,6 +58,7 @@ struct Connection {
     level: u32,
 }
 
+#[derive(Clone)]
 enum Dial {
     /// Over mTLS. If `expected` is set, the peer must prove that identity: a wrong address must not split a cluster.
     Member { tls: TlsContext, expected: Option<Identity> },
@@ -68,7 +74,7 @@ enum Dial {
 /// Delivers a request to a peer in a simulation and returns its response.
 #[cfg(any(test, feature = "testing"))]
 pub trait Wire: Send + Sync {
-    fn round_trip(&self, path: &str, body: Bytes) -> futures_util::future::BoxFuture<'static, Result<(StatusCode, Bytes), RpcError>>;
+    fn round_trip(&self, path: &str, body: Bytes) -> BoxFuture<'static, Result<(StatusCode, Bytes), RpcError>>;
 }
 
 impl Channel {
@@ -92,7 +98,8 @@ impl Channel {
     }
 
     fn with(address: String, dial: Dial, connection: Option<Connection>) -> Self {
-        Self { inner: Arc::new(Inner { address, dial, connection: Mutex::new(connection) }) }
+        let attempt = connection.map(|open| std::future::ready(Ok(open)).boxed().shared());
+        Self { inner: Arc::new(Inner { address, dial, attempt: Mutex::new(attempt) }) }
     }
 
     pub fn address(&self) -> &str {
@@ -171,39 +178,47 @@ impl Channel {
         sent.map_err(|error| RpcError::Unreachable(format!("{}: {error}", self.inner.address)))
     }
 
-    /// Whether the connection is known to be closed.
+    /// Whether the channel has no open connection and is not connecting.
     pub fn is_broken(&self) -> bool {
-        self.inner.connection.try_lock().is_ok_and(|connection| connection.as_ref().is_none_or(|open| open.sender.is_closed()))
+        self.attempt().as_ref().is_none_or(has_failed)
     }
 
-    /// Connecting continues in its own task when the caller times out. Otherwise a distant peer could never be reached with a short
-    /// time-out.
+    /// All callers share one attempt to connect. It continues in its own task when they time out. Otherwise a distant peer could never be
+    /// reached with a short time-out.
     async fn connection(&self) -> Result<Connection, RpcError> {
-        if let Ok(connection) = self.inner.connection.try_lock()
-            && let Some(open) = connection.as_ref().filter(|open| !open.sender.is_closed())
-        {
-            return Ok(open.clone());
-        }
-        let channel = self.clone();
-        let connecting = tokio::spawn(async move { channel.connect().await });
-        connecting.await.map_err(|error| RpcError::Failed(error.to_string()))?
+        let attempt = {
+            let mut current = self.attempt();
+            current.take_if(|attempt| has_failed(attempt));
+            current.get_or_insert_with(|| self.connect()).clone()
+        };
+        attempt.await
     }
 
-    async fn connect(&self) -> Result<Connection, RpcError> {
-        let mut connection = self.inner.connection.lock().await;
-        if let Some(open) = connection.as_ref().filter(|open| !open.sender.is_closed()) {
-            return Ok(open.clone());
-        }
-        let dialled = tokio::time::timeout(CONNECT_TIMEOUT, self.dial()).await;
-        let open = dialled.unwrap_or_else(|_| Err(RpcError::Timeout(self.inner.address.clone())))?;
-        *connection = Some(open.clone());
-        Ok(open)
+    fn connect(&self) -> Attempt {
+        let (dial, address) = (self.inner.dial.clone(), self.inner.address.clone());
+        let connecting = OwnedTask::spawn(async move {
+            let dialled = tokio::time::timeout(CONNECT_TIMEOUT, dial.open(&address)).await;
+            dialled.unwrap_or(Err(RpcError::Timeout(address)))
+        });
+        connecting.map(|ended| ended.map_err(|error| RpcError::Failed(error.to_string()))?).boxed().shared()
     }
 
-    async fn dial(&self) -> Result<Connection, RpcError> {
-        let address = &self.inner.address;
+    fn attempt(&self) -> MutexGuard<'_, Option<Attempt>> {
+        self.inner.attempt.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether the attempt has ended with an error, or its connection was closed since.
+fn has_failed(attempt: &Attempt) -> bool {
+    let is_closed = |result: &Result<Connection, RpcError>| !result.as_ref().is_ok_and(|open| !open.sender.is_closed());
+    // The task may have ended while no caller was waiting, so a clone polls it.
+    attempt.clone().now_or_never().as_ref().is_some_and(is_closed)
+}
+
+impl Dial {
+    async fn open(&self, address: &str) -> Result<Connection, RpcError> {
         let unreachable = |reason: String| RpcError::Unreachable(format!("{address}: {reason}"));
-        let (config, expected) = match &self.inner.dial {
+        let (config, expected) = match self {
             Dial::Member { tls, expected } => (tls.client(), *expected),
             Dial::Anonymous(config) => (Arc::clone(config), None),
             Dial::Given => return Err(unreachable("the connection is closed".to_owned())),
@@ -234,14 +249,15 @@ fn uri(target: &str) -> Result<hyper::Uri, RpcError> {
     format!("https://{SERVER_NAME}{target}").parse().map_err(|_| RpcError::Failed(format!("bad path {target:?}")))
 }
 
-/// Starts HTTP/2 as the client. A task transfers the data. It ends when the last sender is dropped or the peer closes the connection.
+/// Starts HTTP/2 as the client. A task transfers the data until the last sender and the last response body are dropped, or the peer closes
+/// the connection. It is detached because a body may stream for longer than its channel exists.
 pub(super) async fn handshake<T: Read + Write + Unpin + Send + 'static>(stream: T) -> hyper::Result<SendRequest<Body>> {
     let (sender, connection) = Builder::new(TokioExecutor::new())
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .handshake(stream)
         .await?;
-    tokio::spawn(async move {
+    task::detach(async move {
         if let Err(error) = connection.await {
             tracing::debug!(%error, "connection ended");
         }

@@ -1,13 +1,16 @@
 //! The connection of a node to a server over the network. If that server fails, the node moves to another one.
 
+use std::pin::pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::node_data::{DataBatch, Followed};
 use super::node_link::path;
@@ -25,6 +28,12 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(75);
 /// After a failure a node waits for a random time up to this. When a server dies, its nodes then do not all move to the next one at once.
 const SPREAD: Duration = Duration::from_millis(500);
 
+/// A heartbeat without a response also goes to another server after this time, or after two round trips if that is longer. It then arrives
+/// before the node becomes suspect.
+const MIN_HEDGE_DELAY: Duration = Duration::from_millis(600);
+
+type Response<A> = Result<Result<A, LinkError>, RpcError>;
+
 /// Sends each call to the current server.
 pub struct RemoteLink {
     dial: Box<dyn Fn(&str) -> Channel + Send + Sync>,
@@ -36,6 +45,16 @@ struct Servers {
     /// `host:port`; never empty.
     addresses: Vec<String>,
     current: Channel,
+    /// The duration of the last heartbeat that the current server responded to first.
+    round_trip: Duration,
+}
+
+impl Servers {
+    /// The address that follows `address` in the list.
+    fn after(&self, address: &str) -> String {
+        let at = self.addresses.iter().position(|other| other == address);
+        self.addresses[at.map_or(0, |at| (at + 1) % self.addresses.len())].clone()
+    }
 }
 
 impl RemoteLink {
@@ -52,7 +71,11 @@ impl RemoteLink {
         let start = (random_u128() % addresses.len() as u128) as usize;
         addresses.rotate_left(start);
         let current = dial(&addresses[0]);
-        Some(Self { dial: Box::new(dial), servers: Mutex::new(Servers { addresses, current }), moved: Notify::new() })
+        Some(Self {
+            dial: Box::new(dial),
+            servers: Mutex::new(Servers { addresses, current, round_trip: Duration::ZERO }),
+            moved: Notify::new(),
+        })
     }
 
     /// The channel to the current server.
@@ -70,15 +93,17 @@ impl RemoteLink {
 
     /// Moves to the next server, unless another call has already moved away from `failed`.
     pub fn move_on(&self, failed: &Channel) {
-        let mut servers = self.servers();
-        if servers.current.address() != failed.address() {
-            return;
-        }
-        let at = servers.addresses.iter().position(|address| address == failed.address());
-        let next = servers.addresses[at.map_or(0, |at| (at + 1) % servers.addresses.len())].clone();
+        let next = self.servers().after(failed.address());
         if next != failed.address() {
-            tracing::info!(from = failed.address(), to = next, "moving to another server");
-            servers.current = (self.dial)(&next);
+            self.move_to(failed, (self.dial)(&next));
+        }
+    }
+
+    fn move_to(&self, failed: &Channel, next: Channel) {
+        let mut servers = self.servers();
+        if servers.current.address() == failed.address() {
+            tracing::info!(from = failed.address(), to = next.address(), "moving to another server");
+            servers.current = next;
             self.moved.notify_waiters();
         }
     }
@@ -95,39 +120,17 @@ impl RemoteLink {
         }
     }
 
+    /// Sends a call to the current server. It fails when the node moves to another one.
     async fn call<Q, A>(&self, path: &str, message: Q, timeout: Duration) -> Result<A, LinkError>
     where
         Q: Serialize + DeserializeOwned,
         A: Serialize + DeserializeOwned,
     {
         let channel = self.channel();
-        let answered: Result<Result<A, LinkError>, RpcError> = channel.call(path, message, timeout).await;
-        let error = match answered {
-            // That server may be cut off from the others.
-            Ok(Err(LinkError::NoLeader)) => LinkError::NoLeader,
-            Ok(Err(LinkError::Unreachable(reason))) => LinkError::Unreachable(reason),
-            Ok(result) => return result,
-            // A server with an older release answers all other requests, so the node stays with it.
-            Err(error @ RpcError::Unknown(_)) => return Err(LinkError::Refused(format!("{}: {error}", channel.address()))),
-            Err(RpcError::Forbidden(reason)) => LinkError::Refused(reason),
-            Err(error) => LinkError::Unreachable(error.to_string()),
-        };
-        // The pause comes first: `poll` cancels this call when the node moves, and its reason would be lost.
-        spread().await;
-        self.move_on(&channel);
-        Err(error)
-    }
-
-    /// A call that the server answers when there is news. It fails when the node moves to another server.
-    async fn poll<Q, A>(&self, path: &str, message: Q) -> Result<A, LinkError>
-    where
-        Q: Serialize + DeserializeOwned,
-        A: Serialize + DeserializeOwned,
-    {
-        let channel = self.channel();
+        let calling = async { self.settle(&channel, channel.call(path, message, timeout).await).await };
         tokio::select! {
             biased;
-            answer = self.call(path, message, POLL_TIMEOUT) => answer,
+            result = calling => result,
             () = self.left(&channel) => {
                 spread().await;
                 Err(LinkError::Unreachable(format!("{} does not answer any more", channel.address())))
@@ -135,9 +138,88 @@ impl RemoteLink {
         }
     }
 
+    /// Converts the response of a server, and moves to another server if this one is of no use.
+    async fn settle<A>(&self, channel: &Channel, response: Response<A>) -> Result<A, LinkError> {
+        let error = match response {
+            // That server may be cut off from the others.
+            Ok(Err(error @ (LinkError::NoLeader | LinkError::Unreachable(_)))) => error,
+            Ok(result) => return result,
+            // A server with an older release answers all other requests, so the node stays with it.
+            Err(error @ RpcError::Unknown(_)) => return Err(LinkError::Refused(format!("{}: {error}", channel.address()))),
+            Err(RpcError::Forbidden(reason)) => LinkError::Refused(reason),
+            Err(error) => LinkError::Unreachable(error.to_string()),
+        };
+        // The pause comes first: `call` cancels this function when the node moves, and the error would be lost.
+        spread().await;
+        self.move_on(channel);
+        Err(error)
+    }
+
+    /// Sends a heartbeat to the current server and, while no response comes, also to others. A short time-out would find a dead server as
+    /// quickly, but no heartbeat would ever succeed on a slow link.
+    async fn hedged_heartbeat(&self, node: NodeId) -> Result<HeartbeatReply, LinkError> {
+        let (current, began) = (self.channel(), Instant::now());
+        let mut first = pin!(send_heartbeat(&current, node));
+        let (other, reply, round_trip) = tokio::select! {
+            biased;
+            response = &mut first => {
+                if matches!(response, Ok(Ok(_))) {
+                    self.servers().round_trip = began.elapsed();
+                }
+                return self.settle(&current, response).await;
+            }
+            delivered = self.hedge(&current, node) => delivered,
+        };
+        if other.address() == current.address() {
+            return Ok(reply);
+        }
+        // Moving ends sessions and downloads. So the node stays if only its connection is congested, or if the server was just late.
+        let fresh = (self.dial)(current.address());
+        let responds = tokio::select! {
+            biased;
+            Ok(Ok(_)) = &mut first => true,
+            Ok(Ok(_)) = send_heartbeat(&fresh, node) => true,
+            () = tokio::time::sleep(MIN_HEDGE_DELAY + round_trip * 2) => false,
+        };
+        if !responds {
+            self.move_to(&current, other);
+        }
+        Ok(reply)
+    }
+
+    /// Sends heartbeats over new connections, to one server after another, until one succeeds. Returns its channel, reply and duration.
+    async fn hedge(&self, current: &Channel, node: NodeId) -> (Channel, HeartbeatReply, Duration) {
+        let mut delay = (self.servers().round_trip * 2).max(MIN_HEDGE_DELAY);
+        let mut address = current.address().to_owned();
+        let mut attempts = FuturesUnordered::new();
+        let mut timer = pin!(tokio::time::sleep(delay));
+        loop {
+            tokio::select! {
+                biased;
+                Some(delivered) = attempts.next() => match delivered {
+                    Some(delivered) => return delivered,
+                    None => continue,
+                },
+                () = &mut timer => {}
+            }
+            address = self.servers().after(&address);
+            let (channel, began) = ((self.dial)(&address), Instant::now());
+            attempts.push(async move {
+                let reply = send_heartbeat(&channel, node).await.ok()?.ok()?;
+                Some((channel, reply, began.elapsed()))
+            });
+            delay += delay / 2;
+            timer.as_mut().reset(began + delay);
+        }
+    }
+
     fn servers(&self) -> MutexGuard<'_, Servers> {
         self.servers.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+async fn send_heartbeat(channel: &Channel, node: NodeId) -> Response<HeartbeatReply> {
+    channel.call(path::HEARTBEAT, node, CALL_TIMEOUT).await
 }
 
 async fn spread() {
@@ -150,19 +232,19 @@ impl NodeLink for RemoteLink {
     }
 
     fn heartbeat(&self, node: NodeId) -> BoxFuture<'_, Result<HeartbeatReply, LinkError>> {
-        self.call(path::HEARTBEAT, node, CALL_TIMEOUT).boxed()
+        self.hedged_heartbeat(node).boxed()
     }
 
     fn assignments(&self, node: NodeId, after: u64) -> BoxFuture<'_, Result<AssignmentBatch, LinkError>> {
         async move {
-            let packed: PackedBatch = self.poll(path::ASSIGNMENTS, (node, after)).await?;
+            let packed: PackedBatch = self.call(path::ASSIGNMENTS, (node, after), POLL_TIMEOUT).await?;
             packed.unpack().map_err(|error| LinkError::Unreachable(error.to_string()))
         }
         .boxed()
     }
 
     fn follow(&self, node: NodeId, followed: Followed) -> BoxFuture<'_, Result<DataBatch, LinkError>> {
-        self.poll(path::DATA, (node, followed)).boxed()
+        self.call(path::DATA, (node, followed), POLL_TIMEOUT).boxed()
     }
 
     fn token(&self, node: NodeId, request: TokenRequest) -> BoxFuture<'_, Result<WorkloadToken, LinkError>> {
@@ -177,3 +259,6 @@ impl NodeLink for RemoteLink {
         self.call(path::UPDATE, (node, updates), CALL_TIMEOUT).boxed()
     }
 }
+
+#[cfg(test)]
+mod tests;

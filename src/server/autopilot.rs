@@ -2,11 +2,13 @@
 //! away from a server whose disk is too slow.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::controller::{Controller, OnError, RoundError};
 use super::{Server, ServerError};
 use pannier_model::autopilot::AutopilotConfig;
 use pannier_raft::ServerProgress;
@@ -120,32 +122,45 @@ fn may_leave(dead: &[(u64, bool)], voters: usize, min_quorum: u32) -> Vec<u64> {
     learners.chain(dead_voters.first().copied().filter(|_| majority_lives && enough_stay)).collect()
 }
 
-/// Runs while this server leads.
-pub(super) async fn run(server: &Server) {
-    let mut autopilot = Autopilot::default();
-    let leads_since = Instant::now();
-    loop {
-        if let Some(progress) = server.raft().progress() {
-            let config = server.store().load().autopilot().clone();
-            server.raft().set_stabilization(config.server_stabilization);
-            let (report, leaving) = autopilot.step(progress, &config, Timestamp::now());
-            let slowest = server.raft().slowest_write();
-            if slowest > SLOW_WRITE {
-                // Every new leader gives the nodes extra time for their heartbeats. If all disks are slow and the leadership changed too
-                // often, no leader would ever notice a missed heartbeat. So each leads for a minimum time.
-                let shortest_lead = server.with_heartbeats(|heartbeats| heartbeats.failover_ttl()) + TICK * 10;
-                let successor = report.successor().filter(|_| leads_since.elapsed() > shortest_lead);
-                hand_over_leadership(server, slowest, successor).await;
-            }
-            let known = std::mem::replace(&mut *server.health.lock().unwrap_or_else(std::sync::PoisonError::into_inner), report.clone());
-            log_changes(&known, &report);
-            for id in leaving {
-                match server.raft().remove_server(id).await {
-                    Ok(()) => info!(server = id, "a dead server was removed from the cluster"),
-                    Err(error) => warn!(server = id, %error, "a dead server could not be removed yet"),
-                }
+pub(super) struct AutopilotController {
+    autopilot: Autopilot,
+    leads_since: Instant,
+}
+
+impl Controller for AutopilotController {
+    const NAME: &'static str = "autopilot";
+    const ON_ERROR: OnError = OnError::Wait;
+
+    fn new(_: &Server) -> Self {
+        Self { autopilot: Autopilot::default(), leads_since: Instant::now() }
+    }
+
+    async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
+        let Some(progress) = server.raft().progress() else { return Ok(()) };
+        let config = server.store().load().autopilot().clone();
+        server.raft().set_stabilization(config.server_stabilization);
+        let (report, leaving) = self.autopilot.step(progress, &config, Timestamp::now());
+        let slowest = server.raft().slowest_write();
+        if slowest > SLOW_WRITE {
+            // Every new leader gives the nodes extra time for their heartbeats. If all disks are slow and the leadership changed too
+            // often, no leader would ever notice a missed heartbeat. So each leads for a minimum time.
+            let shortest_lead = server.with_heartbeats(|heartbeats| heartbeats.failover_ttl()) + TICK * 10;
+            let successor = report.successor().filter(|_| self.leads_since.elapsed() > shortest_lead);
+            hand_over_leadership(server, slowest, successor).await;
+        }
+        let known = std::mem::replace(&mut *server.health.lock().unwrap_or_else(std::sync::PoisonError::into_inner), report.clone());
+        log_changes(&known, &report);
+        let mut outcome = Ok(());
+        for id in leaving {
+            match server.raft().remove_server(id).await {
+                Ok(()) => info!(server = id, "a dead server was removed from the cluster"),
+                Err(error) => outcome = Err(RoundError::new(format!("the dead server {id} could not be removed yet"), error)),
             }
         }
+        outcome
+    }
+
+    async fn wait(&mut self, _: &Server) {
         tokio::time::sleep(TICK).await;
     }
 }

@@ -40,7 +40,11 @@ impl Server {
                 })
                 .collect(),
             CONSUL => servers().map(|(address, member)| self.of_server(&member, address, CONSUL, &[], 8300)).collect(),
-            CLIENTS => state.nodes().filter(|node| node.status == NodeStatus::Ready).filter_map(|node| of_client(node)).collect(),
+            CLIENTS => {
+                let ready = || state.nodes().filter(|node| node.status == NodeStatus::Ready);
+                let all_are_suspect = ready().all(|node| node.is_suspect);
+                ready().filter(|node| all_are_suspect || !node.is_suspect).filter_map(|node| of_client(node)).collect()
+            }
             _ => Vec::new(),
         }
     }

@@ -5,8 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::warn;
+use tokio::sync::watch;
 
+use super::controller::{Controller, OnError, RoundError, changed, until};
 use super::repeated_request::deployment_changed_before;
 use super::{DeploymentChange, Server, ServerError, View, evaluation_of};
 use pannier_model::deployment::description;
@@ -130,23 +131,35 @@ fn is_about_to_be_evaluated(state: &State, deployment: &Deployment) -> bool {
     state.evaluations_of_job(&deployment.job.key).any(|row| row.status == EvalStatus::Pending && row.wait_until.is_none())
 }
 
-/// Watches progress deadlines while this server leads.
-pub(super) async fn watch(server: &Server) {
-    let mut deployments = server.store().watch_table(Table::Deployments);
-    loop {
-        deployments.mark_unchanged();
-        let now = Timestamp::now();
-        let (evaluations, next) = overdue(&server.store().load(), now);
-        if !evaluations.is_empty()
-            && let Err(error) = server.propose(Command::UpsertEvaluations { evaluations }).await
-        {
-            warn!(%error, "a deployment's deadline passed, and its job could not be evaluated; trying again");
-            tokio::time::sleep(super::RETRY).await;
-            continue;
+/// Watches progress deadlines.
+pub(super) struct DeploymentWatcher {
+    deployments: watch::Receiver<u64>,
+    next: Option<Timestamp>,
+}
+
+impl Controller for DeploymentWatcher {
+    const NAME: &'static str = "deployments";
+    const ON_ERROR: OnError = OnError::RETRY_SOON;
+
+    fn new(server: &Server) -> Self {
+        Self { deployments: server.store().watch_table(Table::Deployments), next: None }
+    }
+
+    async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
+        self.deployments.mark_unchanged();
+        let (evaluations, next) = overdue(&server.store().load(), Timestamp::now());
+        self.next = next;
+        if !evaluations.is_empty() {
+            let proposed = server.propose(Command::UpsertEvaluations { evaluations }).await;
+            proposed.map_err(|error| RoundError::new("a deployment's deadline passed, and its job could not be evaluated", error))?;
         }
+        Ok(())
+    }
+
+    async fn wait(&mut self, _: &Server) {
         tokio::select! {
-            changed = deployments.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(next.map_or(Duration::from_secs(3600), |next| next.since(now))) => {}
+            () = changed(&mut self.deployments) => {}
+            () = until(self.next) => {}
         }
     }
 }

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::{info, warn};
+use tokio::sync::watch;
+use tracing::info;
 
+use super::controller::{Controller, OnError, RoundError, changed, until};
 use super::{Server, ServerError, evaluation_of};
 use pannier_model::allocation::DesiredTransition;
 use pannier_model::endpoint::ServiceStatus;
@@ -140,31 +142,43 @@ fn is_system(state: &State, row: &Allocation) -> bool {
     matches!(job_type(state, row), Some(JobType::System | JobType::SysBatch))
 }
 
-/// Drains nodes while this server leads.
-pub(super) async fn run(server: &Server) {
-    let mut nodes = server.store().watch_table(Table::Nodes);
-    let mut allocations = server.store().watch_table(Table::Allocations);
-    loop {
-        nodes.mark_unchanged();
-        allocations.mark_unchanged();
+pub(super) struct Drainer {
+    nodes: watch::Receiver<u64>,
+    allocations: watch::Receiver<u64>,
+    is_draining: bool,
+    /// How long the last step took.
+    took: Duration,
+    next: Option<Timestamp>,
+}
+
+impl Controller for Drainer {
+    const NAME: &'static str = "drains";
+    const ON_ERROR: OnError = OnError::RETRY_SOON;
+
+    fn new(server: &Server) -> Self {
+        let (nodes, allocations) = (server.store().watch_table(Table::Nodes), server.store().watch_table(Table::Allocations));
+        Self { nodes, allocations, is_draining: false, took: Duration::ZERO, next: None }
+    }
+
+    async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
+        self.nodes.mark_unchanged();
+        self.allocations.mark_unchanged();
         let state = server.store().load();
         let now = Timestamp::now();
         let began = tokio::time::Instant::now();
         let step = blocking::in_place(|| step(&state, now));
-        let took = began.elapsed();
-        if let Err(error) = execute(server, &state, &step, now).await {
-            warn!(%error, "a drain cannot continue yet");
-            tokio::time::sleep(super::RETRY).await;
-            continue;
-        }
-        // For large services the step above takes long. The pause leaves half of the time to other work.
-        tokio::time::sleep(took).await;
-        let is_draining = state.nodes().any(|node| node.drain.is_some());
-        let until_next = step.next.map_or(Duration::from_secs(3600), |deadline| deadline.since(now));
+        (self.took, self.next) = (began.elapsed(), step.next);
+        self.is_draining = state.nodes().any(|node| node.drain.is_some());
+        execute(server, &state, &step, now).await.map_err(|error| RoundError::new("a drain cannot continue yet", error))
+    }
+
+    async fn wait(&mut self, _: &Server) {
+        // For large services a step takes long. The pause leaves half of the time to other work.
+        tokio::time::sleep(self.took).await;
         tokio::select! {
-            changed = nodes.changed() => if changed.is_err() { return },
-            changed = allocations.changed(), if is_draining => if changed.is_err() { return },
-            () = tokio::time::sleep(until_next), if step.next.is_some() => {}
+            () = changed(&mut self.nodes) => {}
+            () = changed(&mut self.allocations), if self.is_draining => {}
+            () = until(self.next) => {}
         }
     }
 }

@@ -30,6 +30,27 @@ impl Default for HeartbeatConfig {
     }
 }
 
+impl HeartbeatConfig {
+    /// The times for this number of nodes. They grow with it, so that the load on the leader is bounded.
+    pub(super) fn pace(&self, nodes: usize) -> Pace {
+        let rate_limited = Duration::from_secs_f64(nodes as f64 / self.max_heartbeats_per_second.max(0.001));
+        let ttl = self.min_heartbeat_ttl.max(rate_limited);
+        let interval = (self.min_heartbeat_ttl / 10).max(MIN_INTERVAL).max(rate_limited / 2).min(ttl / 2);
+        Pace { ttl, interval }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Pace {
+    /// A node is down after this time plus the grace without a heartbeat. Jitter at most doubles it.
+    pub ttl: Duration,
+    /// The time between two heartbeats of a node that can become suspect.
+    pub interval: Duration,
+}
+
+/// More frequent heartbeats would not find a dead node sooner: a few seconds of silence are normal on a busy machine.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Time for an election, and for a node to give up on stopped servers and find the leader.
 const FIND_LEADER: Duration = Duration::from_secs(30);
 
@@ -46,17 +67,19 @@ pub struct Heartbeats {
     heard: BTreeSet<NodeId>,
     /// Nodes that came with a restored snapshot and never contacted this leader. They belong to a cluster whose servers were lost.
     orphans: BTreeSet<NodeId>,
+    /// The time of the last call of [`Self::lead`].
+    leads_since: Option<Instant>,
 }
 
 impl Heartbeats {
     pub fn new(config: HeartbeatConfig) -> Self {
-        Self { config, deadlines: BTreeMap::new(), heard: BTreeSet::new(), orphans: BTreeSet::new() }
+        Self { config, deadlines: BTreeMap::new(), heard: BTreeSet::new(), orphans: BTreeSet::new(), leads_since: None }
     }
 
     /// Records a heartbeat and returns the ttl: the node must send the next one within that time. The ttl grows with the number of nodes,
     /// so that the leader receives at most `max_heartbeats_per_second`. `jitter` (0..=1) spreads the heartbeats over time.
     pub fn record_heartbeat(&mut self, node: NodeId, now: Instant, jitter: f64) -> Duration {
-        let base = self.base_ttl(self.deadlines.len());
+        let base = self.pace().ttl;
         let ttl = base + base.mul_f64(jitter.clamp(0.0, 1.0));
         self.deadlines.insert(node, now + ttl + self.config.heartbeat_grace);
         self.heard.insert(node);
@@ -64,21 +87,33 @@ impl Heartbeats {
         ttl
     }
 
-    /// The ttl for this number of nodes, without jitter. Jitter at most doubles it.
-    fn base_ttl(&self, nodes: usize) -> Duration {
-        let rate_limited = Duration::from_secs_f64(nodes as f64 / self.config.max_heartbeats_per_second.max(0.001));
-        self.config.min_heartbeat_ttl.max(rate_limited)
+    pub(super) fn pace(&self) -> Pace {
+        self.config.pace(self.deadlines.len())
     }
 
     /// Gives these nodes time to find this leader, which is new or was itself suspended.
     pub fn lead(&mut self, nodes: impl Iterator<Item = NodeId>, now: Instant) {
         self.heard.clear();
+        self.leads_since = Some(now);
         // The deadline depends on the number of nodes, so all of them are inserted first.
         self.deadlines = nodes.map(|node| (node, now)).collect();
         let deadline = now + self.failover_ttl();
         self.deadlines.values_mut().for_each(|at| *at = deadline);
         for node in &self.orphans {
             self.deadlines.entry(*node).and_modify(|at| *at = now + REJOIN_TIMEOUT);
+        }
+    }
+
+    /// Gives a node only the usual time since [`Self::lead`], because it is known to be silent, not to be looking for the leader. A
+    /// configured `failover_heartbeat_ttl` still applies.
+    pub fn end_failover_grace(&mut self, node: NodeId) {
+        if let Some(since) = self.leads_since
+            && self.config.failover_heartbeat_ttl.is_none()
+            && !self.has_heard(node)
+            && !self.is_orphan(node)
+        {
+            let deadline = since + self.pace().ttl + self.config.heartbeat_grace;
+            self.deadlines.entry(node).and_modify(|at| *at = deadline.min(*at));
         }
     }
 
@@ -98,7 +133,7 @@ impl Heartbeats {
 
     /// How long a new leader waits for nodes to contact it.
     pub fn failover_ttl(&self) -> Duration {
-        let computed = || self.base_ttl(self.deadlines.len()) * 2 + self.config.heartbeat_grace + FIND_LEADER;
+        let computed = || self.pace().ttl * 2 + self.config.heartbeat_grace + FIND_LEADER;
         self.config.failover_heartbeat_ttl.unwrap_or_else(computed)
     }
 
@@ -183,6 +218,28 @@ mod tests {
         let quick = HeartbeatConfig { min_heartbeat_ttl: Duration::from_secs(2), ..HeartbeatConfig::default() };
         assert_eq!(expiry(quick.clone(), 3), 44);
         assert_eq!(expiry(HeartbeatConfig { failover_heartbeat_ttl: Some(Duration::from_secs(300)), ..quick }, 3), 300);
+    }
+
+    #[test]
+    fn a_node_that_is_known_to_be_silent_gets_no_failover_grace() {
+        let start = Instant::now();
+        let expiry = |failover_heartbeat_ttl| {
+            let mut heartbeats = Heartbeats::new(HeartbeatConfig { failover_heartbeat_ttl, ..HeartbeatConfig::default() });
+            heartbeats.lead((0..3).map(NodeId), start);
+            heartbeats.end_failover_grace(NodeId(1));
+            let expired = (0..1_000).map(|seconds| (seconds, heartbeats.expired(start + Duration::from_secs(seconds)).len()));
+            expired.filter(|(_, count)| *count > 0).collect::<Vec<_>>()
+        };
+        assert_eq!(expiry(None), [(20, 1), (60, 2)]);
+        assert_eq!(expiry(Some(Duration::from_secs(300))), [(300, 3)]);
+    }
+
+    #[test]
+    fn the_interval_follows_the_ttl_and_the_number_of_nodes() {
+        for (min_ttl, nodes, milliseconds) in [(10, 3, 1_000), (10, 100, 1_000), (10, 5_000, 50_000), (60, 3, 6_000), (1, 3, 500)] {
+            let config = HeartbeatConfig { min_heartbeat_ttl: Duration::from_secs(min_ttl), ..HeartbeatConfig::default() };
+            assert_eq!(config.pace(nodes).interval, Duration::from_millis(milliseconds), "{min_ttl} s, {nodes} nodes");
+        }
     }
 
     #[test]

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::{info, warn};
+use tracing::info;
 
+use super::controller::{Controller, OnError, RoundError};
 use super::{Server, ServerError};
 use pannier_auth::key::{self, KeyError};
 use pannier_model::Task;
@@ -12,9 +13,6 @@ use pannier_model::signing_key::{KeyId, SigningKey};
 use pannier_raft::Consistency;
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
-
-/// Time between attempts to add the first key.
-const RETRY: Duration = Duration::from_secs(5);
 
 /// Time between checks for old keys.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
@@ -24,32 +22,41 @@ const MIN_RETENTION: Duration = Duration::from_secs(3 * 24 * 3600);
 
 /// Creates a key if the state has none, then removes old keys when they are no longer needed. Only the leader runs this, so normally only
 /// one key is created. Two would do no harm: both are published, and the newer one signs.
-pub(super) async fn keep_keys(server: &Server) {
-    while let Err(problem) = make_if_missing(server).await {
-        warn!(problem, "identities cannot be signed yet");
-        tokio::time::sleep(RETRY).await;
+pub(super) struct SigningKeys;
+
+impl Controller for SigningKeys {
+    const NAME: &'static str = "signing_keys";
+    const ON_ERROR: OnError = OnError::RetryAfter(Duration::from_secs(5));
+
+    fn new(_: &Server) -> Self {
+        Self
     }
-    loop {
-        let over = expired_keys(&server.store().load(), Timestamp::now());
-        for id in over {
-            match server.propose(Command::RemoveSigningKey { id }).await {
-                Ok(_) => info!(key = %id, "an old key for identities was removed"),
-                Err(error) => warn!(key = %id, %error, "an old key for identities could not be removed yet"),
-            }
+
+    async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
+        make_if_missing(server).await.map_err(|error| RoundError::new("identities cannot be signed yet", error))?;
+        let expired = expired_keys(&server.store().load(), Timestamp::now());
+        for id in expired {
+            let proposed = server.propose(Command::RemoveSigningKey { id }).await;
+            proposed.map_err(|error| RoundError::new(format!("the old key {id} for identities could not be removed yet"), error))?;
+            info!(key = %id, "an old key for identities was removed");
         }
+        Ok(())
+    }
+
+    async fn wait(&mut self, _: &Server) {
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
-async fn make_if_missing(server: &Server) -> Result<(), String> {
+async fn make_if_missing(server: &Server) -> Result<(), ServerError> {
     // A key that an earlier leader added must be visible before the check.
-    server.raft().read_barrier(Consistency::Quorum).await.map_err(|error| error.to_string())?;
+    server.raft().read_barrier(Consistency::Quorum).await?;
     if server.store().load().signing_keys().next().is_some() {
         return Ok(());
     }
-    let key = key::generate(Timestamp::now()).map_err(|error| error.to_string())?;
+    let key = key::generate(Timestamp::now()).map_err(|error| ServerError::Internal(error.to_string()))?;
     let id = key.id;
-    server.propose(Command::AddSigningKey { key: Box::new(key) }).await.map_err(|error| error.to_string())?;
+    server.propose(Command::AddSigningKey { key: Box::new(key) }).await?;
     info!(key = %id, "a key that signs identities was created");
     Ok(())
 }

@@ -1,22 +1,41 @@
-//! Runs the leader's loops while this server leads.
+//! Runs the controllers while this server leads.
 
 use std::sync::Arc;
 
-use tokio::sync::watch;
-use tracing::{info, warn};
+use tokio::task::JoinSet;
+use tracing::{error, info};
 
+use super::Server;
+use super::autopilot::AutopilotController;
+use super::controller::run;
+use super::deployments::DeploymentWatcher;
+use super::drains::Drainer;
+use super::garbage_collector::GarbageCollector;
 use super::heartbeats::Heartbeats;
-use super::{Server, autopilot, deployments, drains, garbage, keyring, missed_heartbeats, periodic, root_keys, scheduling};
+use super::keyring::SigningKeys;
+use super::missed_heartbeats::DownNodes;
+use super::periodic::PeriodicJobs;
+use super::root_keys::RootKeys;
+use super::scheduling::Scheduler;
+use super::suspect_nodes::SuspectNodes;
 use pannier_model::NodeStatus;
-use pannier_state::Command;
-use pannier_util::blocking;
-use pannier_util::clock::Timestamp;
-use pannier_util::random::random_u128;
 
-/// Limits the rows that one command removes, so that its log entry stays at a few megabytes.
-const MAX_COLLECTED: usize = 100_000;
+fn start_controllers(server: &Arc<Server>) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    tasks.spawn(run::<Scheduler>(Arc::clone(server)));
+    tasks.spawn(run::<DownNodes>(Arc::clone(server)));
+    tasks.spawn(run::<SuspectNodes>(Arc::clone(server)));
+    tasks.spawn(run::<Drainer>(Arc::clone(server)));
+    tasks.spawn(run::<DeploymentWatcher>(Arc::clone(server)));
+    tasks.spawn(run::<PeriodicJobs>(Arc::clone(server)));
+    tasks.spawn(run::<GarbageCollector>(Arc::clone(server)));
+    tasks.spawn(run::<SigningKeys>(Arc::clone(server)));
+    tasks.spawn(run::<RootKeys>(Arc::clone(server)));
+    tasks.spawn(run::<AutopilotController>(Arc::clone(server)));
+    tasks
+}
 
-/// Follows leadership until the server shuts down.
+/// Follows leadership until the server shuts down. Also returns if a controller panics, which stops the agent.
 pub(super) async fn lead(server: Arc<Server>) {
     let mut leadership = server.raft().watch_leader();
     let mut replacements = server.store().watch_replacements();
@@ -27,6 +46,7 @@ pub(super) async fn lead(server: Arc<Server>) {
         info!("this server is now the leader");
         replacements.mark_unchanged();
         server.restart_turns.step_up(server.store().load().index());
+        let mut controllers = start_controllers(&server);
         tokio::select! {
             biased;
             stepped_down = leadership.wait_for(|leads| !*leads) => {
@@ -37,69 +57,19 @@ pub(super) async fn lead(server: Arc<Server>) {
                 server.with_heartbeats(Heartbeats::step_down);
                 server.restart_turns.step_down();
             }
-            // The loops have cached data from the replaced state, so they are restarted.
+            // The controllers have cached data from the replaced state, so they are restarted.
             Ok(()) = replacements.changed() => {
                 info!("the state was restored from a snapshot");
                 let state = server.store().load();
                 let nodes = state.nodes().filter(|node| node.status != NodeStatus::Down).map(|node| node.id);
                 server.with_heartbeats(|heartbeats| heartbeats.restored(nodes));
             }
-            () = scheduling::run(&server) => {}
-            () = missed_heartbeats::watch(&server) => {}
-            () = drains::run(&server) => {}
-            () = deployments::watch(&server) => {}
-            () = periodic::run(&server) => {}
-            () = collect_garbage(&server) => {}
-            () = keyring::keep_keys(&server) => {}
-            () = root_keys::ensure_key(&server) => {}
-            () = autopilot::run(&server) => {}
-        }
-    }
-}
-
-/// Removes the staged pieces of a snapshot restore that was abandoned. It is abandoned if no piece was added since the previous call, which
-/// returned `before`.
-async fn drop_abandoned_restore(server: &Server, before: Option<(u128, usize)>) -> Option<(u128, usize)> {
-    let staged = server.store().load().staged_restore();
-    if staged.is_some() && staged == before {
-        let (restore, bytes) = (random_u128(), Arc::new(Vec::new()));
-        let _ = server.propose(Command::StageRestore { restore, part: 0, bytes }).await;
-    }
-    staged
-}
-
-/// Collects garbage: by age on a timer, and everything that has ended when a user asks for it.
-async fn collect_garbage(server: &Server) {
-    let config = server.config().garbage.clone();
-    let mut forced: watch::Receiver<u64> = server.force_garbage.subscribe();
-    let mut timer = tokio::time::interval(config.interval);
-    timer.tick().await;
-    let mut abandoned = None;
-    loop {
-        let thresholds = tokio::select! {
-            _ = timer.tick() => {
-                abandoned = drop_abandoned_restore(server, abandoned).await;
-                config.clone()
-            }
-            changed = forced.changed() => match changed {
-                Ok(()) => config.everything(),
-                Err(_) => return,
-            },
-        };
-        let state = server.store().load();
-        let collected = blocking::in_place(|| garbage::collect(&state, &thresholds, Timestamp::now()));
-        if collected == Default::default() {
-            continue;
-        }
-        for collected in collected.into_parts(MAX_COLLECTED) {
-            let rows = collected.rows();
-            match server.propose(Command::CollectGarbage { collected }).await {
-                Ok(_) => info!(rows, "garbage collected"),
-                Err(error) => {
-                    warn!(%error, "garbage could not be collected");
-                    break;
-                }
+            Some(Err(error)) = controllers.join_next() => {
+                error!(%error, "a controller has failed");
+                return;
             }
         }
+        // Waits for their end, so that no controller ever runs twice.
+        controllers.shutdown().await;
     }
 }

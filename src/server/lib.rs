@@ -1,19 +1,21 @@
 //! The server: operations that change the state, and the leader's background loops.
 //!
 //! Every operation builds a [`Command`] and proposes it. Ids and times are generated here, so that `apply` is deterministic. An operation
-//! returns only after the command is durable on a quorum. The leader's loops are the scheduler, missed heartbeats, periodic jobs, drains
-//! and garbage collection. Each consists of a pure decision and a small driver.
+//! returns only after the command is durable on a quorum. The leader's loops are controllers (`controller.rs`); `leader.rs` lists
+//! them. Each consists of a pure decision and a small driver.
 
 mod allocations;
 mod autopilot;
 mod children;
 mod cluster;
 mod cluster_services;
+mod controller;
 mod deployments;
 mod drains;
 mod evaluate;
 mod evaluations;
 pub mod garbage;
+mod garbage_collector;
 pub mod heartbeats;
 pub mod identities;
 mod jobs;
@@ -35,6 +37,8 @@ mod scheduling;
 mod security;
 mod server_metrics;
 mod snapshots;
+mod suspect_nodes;
+mod suspicion;
 #[cfg(test)]
 mod tests;
 mod variable_access;
@@ -42,7 +46,7 @@ mod variables;
 mod view;
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -92,6 +96,7 @@ pub struct Server {
     config: ServerConfig,
     server_metrics: ServerMetrics,
     heartbeats: Mutex<heartbeats::Heartbeats>,
+    suspicion: Mutex<suspicion::Suspicion>,
     /// The health of all servers, while this one leads.
     health: Mutex<HealthReport>,
     /// Incremented to start garbage collection at once, independent of the thresholds.
@@ -110,6 +115,7 @@ impl Server {
         let (reports, reported) = reports::queue();
         let server = Arc::new(Self {
             heartbeats: Mutex::new(heartbeats::Heartbeats::new(config.heartbeats.clone())),
+            suspicion: Mutex::new(suspicion::Suspicion::new(config.heartbeats.pace(0), tokio::time::Instant::now())),
             raft,
             server_metrics: ServerMetrics::new(&config.metrics),
             config,
@@ -176,6 +182,10 @@ impl Server {
         self.with_heartbeats(|heartbeats| heartbeats.is_orphan(node))
     }
 
+    fn with_suspicion<T>(&self, use_it: impl FnOnce(&mut suspicion::Suspicion) -> T) -> T {
+        use_it(&mut self.suspicion.lock().unwrap_or_else(std::sync::PoisonError::into_inner))
+    }
+
     fn with_heartbeats<T>(&self, use_them: impl FnOnce(&mut heartbeats::Heartbeats) -> T) -> T {
         use_them(&mut self.heartbeats.lock().unwrap_or_else(std::sync::PoisonError::into_inner))
     }
@@ -185,9 +195,6 @@ impl Server {
 fn evaluation_of(job: &pannier_model::Job, trigger: pannier_model::EvalTrigger, now: Timestamp) -> Evaluation {
     Evaluation::pending(request_id::evaluation_of(&job.key), job.key.clone(), job.job_type, job.priority, trigger, now)
 }
-
-/// How long a leader waits before it repeats a failed step.
-const RETRY: Duration = Duration::from_millis(200);
 
 /// Fails while the operator rejects new and changed jobs.
 fn check_registration(state: &State) -> Result<(), ServerError> {

@@ -8,6 +8,7 @@ use futures_util::stream::{self, StreamExt as _};
 use tokio::time::Instant;
 use tracing::warn;
 
+use super::controller::{Controller, OnError, RoundError};
 use super::{Server, ServerError, evaluation_of};
 use pannier_model::{AllocClientStatus, Allocation, EvalTrigger, Evaluation, JobKey, Node, NodeId, NodeStatus};
 use pannier_state::{Command, State};
@@ -22,35 +23,54 @@ const SUSPENSION_THRESHOLD: Duration = Duration::from_secs(5);
 /// Number of nodes that are marked in parallel.
 const CONCURRENCY: usize = 16;
 
-/// Checks heartbeats while this server leads.
-pub(super) async fn watch(server: &Server) {
-    extend_deadlines(server);
-    let mut last = Instant::now();
-    let mut late_placements = LatePlacements::default();
-    loop {
-        tokio::time::sleep(TICK).await;
+pub(super) struct DownNodes {
+    /// The end of the last round with a quorum.
+    checked_at: Instant,
+    late_placements: LatePlacements,
+}
+
+impl Controller for DownNodes {
+    const NAME: &'static str = "down_nodes";
+    const ON_ERROR: OnError = OnError::Wait;
+
+    fn new(server: &Server) -> Self {
+        extend_deadlines(server);
+        Self { checked_at: Instant::now(), late_placements: LatePlacements::default() }
+    }
+
+    async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
         // Without a quorum no heartbeat is accepted, so none counts as missed.
         if server.raft().staleness() > TICK {
-            continue;
+            return Ok(());
         }
         let now = Instant::now();
-        if now.duration_since(last) > TICK + SUSPENSION_THRESHOLD {
-            warn!(
-                seconds = now.duration_since(last).as_secs(),
-                "this server was suspended, or most servers did not answer: nodes get more time to report"
-            );
+        let gap = now - self.checked_at;
+        if gap > TICK + SUSPENSION_THRESHOLD {
+            warn!(seconds = gap.as_secs(), "this server was suspended, or most servers did not answer: nodes get more time to report");
             extend_deadlines(server);
         }
         let expired = server.with_heartbeats(|heartbeats| heartbeats.expired(now));
         stream::iter(expired).for_each_concurrent(CONCURRENCY, |node| mark_unreachable(server, node, now)).await;
-        let evaluations = late_placements.evaluations(&server.store().load(), Timestamp::now());
+        let evaluated = self.evaluate_late_placements(server).await;
+        self.checked_at = Instant::now();
+        evaluated
+    }
+
+    async fn wait(&mut self, _: &Server) {
+        tokio::time::sleep(TICK).await;
+    }
+}
+
+impl DownNodes {
+    async fn evaluate_late_placements(&mut self, server: &Server) -> Result<(), RoundError> {
+        let evaluations = self.late_placements.evaluations(&server.store().load(), Timestamp::now());
         if !evaluations.is_empty()
             && let Err(error) = server.propose(Command::UpsertEvaluations { evaluations }).await
         {
-            warn!(%error, "the allocations of a lost node will be evaluated again later");
-            late_placements = LatePlacements::default();
+            self.late_placements = LatePlacements::default();
+            return Err(RoundError::new("the allocations of a lost node will be evaluated again later", error));
         }
-        last = Instant::now();
+        Ok(())
     }
 }
 
@@ -83,6 +103,9 @@ fn extend_deadlines(server: &Server) {
     let now = Instant::now();
     server.with_heartbeats(|heartbeats| {
         heartbeats.lead(nodes, now);
+        for node in state.nodes().filter(|node| node.is_suspect) {
+            heartbeats.end_failover_grace(node.id);
+        }
         for (node, left) in disconnected_nodes(&state, Timestamp::now()) {
             heartbeats.wait_until(node, now + left);
         }

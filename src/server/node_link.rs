@@ -11,11 +11,12 @@ use futures_util::future::BoxFuture;
 use hyper::{Request, Response};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 
 use super::{Server, ServerError};
 use pannier_model::security::Identity;
 use pannier_model::{Allocation, AllocationUpdate, Node, NodeId, NodeStatus};
-use pannier_raft::Consistency;
+use pannier_raft::{Consistency, LEADER_WAIT};
 use pannier_rpc::node_data::{DataBatch, Followed};
 use pannier_rpc::node_link::path;
 use pannier_rpc::restart_turn::TurnRequest;
@@ -34,6 +35,9 @@ const POLL: Duration = Duration::from_secs(60);
 
 /// Time-out for requests that are forwarded to the leader.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// How often a heartbeat that waits for a leader is tried again.
+const LEADER_RETRY: Duration = Duration::from_millis(200);
 
 /// How long a leader may take to regain its lease. A busy leader may briefly miss answers of its followers.
 const LEASE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -60,18 +64,13 @@ impl NodeLink for LocalLink {
 
     fn heartbeat(&self, node: NodeId) -> BoxFuture<'_, Result<HeartbeatReply, LinkError>> {
         async move {
-            if !self.0.raft().is_leader() {
-                return self.forward(path::HEARTBEAT, node).await;
-            }
-            // A leader that is cut off still believes that it leads. Its nodes must learn that they are cut off, too.
-            if !self.0.raft().regains_lease(LEASE_TIMEOUT).await {
-                return Err(LinkError::NoLeader);
-            }
-            let state = self.0.store().load();
-            match state.node(node).map(|row| row.status) {
-                // A node that was marked as down or disconnected must register again, so that its jobs are evaluated again.
-                Some(NodeStatus::Down | NodeStatus::Disconnected) | None => Err(LinkError::UnknownNode),
-                Some(_) => Ok(self.granted(node)),
+            // The heartbeat waits for an election. An error would make every node move to another server.
+            let deadline = Instant::now() + LEADER_WAIT;
+            loop {
+                match self.try_heartbeat(node).await {
+                    Err(LinkError::NoLeader) if Instant::now() < deadline => tokio::time::sleep(LEADER_RETRY).await,
+                    result => return result,
+                }
             }
         }
         .boxed()
@@ -82,7 +81,7 @@ impl NodeLink for LocalLink {
             self.catch_up(after).await?;
             let store = self.0.store();
             let mut changed = store.watch_node(node);
-            let deadline = tokio::time::Instant::now() + POLL;
+            let deadline = Instant::now() + POLL;
             loop {
                 changed.mark_unchanged();
                 if has_changes(&store.load(), node, after) {
@@ -160,6 +159,7 @@ impl LocalLink {
                 let heartbeat = |node: NodeId| async move {
                     may_speak_for(node)?;
                     Ok(match here(self) {
+                        Ok(()) if passed_on => self.try_heartbeat(node).await,
                         Ok(()) => self.heartbeat(node).await,
                         Err(error) => Err(error),
                     })
@@ -225,8 +225,15 @@ impl LocalLink {
         A: Serialize + DeserializeOwned,
     {
         let raft = self.0.raft();
-        let leader = raft.leader().and_then(|(id, address)| raft.channel_to(id, &address)).ok_or(LinkError::NoLeader)?;
-        leader.call(path, message, FORWARD_TIMEOUT).await.map_err(|error| match error {
+        let (id, address) = raft.leader().ok_or(LinkError::NoLeader)?;
+        let leader = raft.channel_to(id, &address).ok_or(LinkError::NoLeader)?;
+        let response = tokio::select! {
+            biased;
+            response = leader.call(path, message, FORWARD_TIMEOUT) => response,
+            // A dead machine closes no connection.
+            () = raft.leader_is_gone(id, Instant::now() + FORWARD_TIMEOUT) => return Err(LinkError::NoLeader),
+        };
+        response.map_err(|error| match error {
             RpcError::Failed(reason) => LinkError::Refused(reason),
             error @ RpcError::Unknown(_) => LinkError::Refused(format!("the leader: {error}")),
             // This includes a revoked server: its nodes have to find another one.
@@ -248,10 +255,33 @@ impl LocalLink {
         }
     }
 
+    async fn try_heartbeat(&self, node: NodeId) -> Result<HeartbeatReply, LinkError> {
+        if !self.0.raft().is_leader() {
+            return self.forward(path::HEARTBEAT, node).await;
+        }
+        // A leader that is cut off still believes that it leads. Its nodes must learn that they are cut off, too.
+        if !self.0.raft().regains_lease(LEASE_TIMEOUT).await {
+            return Err(LinkError::NoLeader);
+        }
+        match self.0.store().load().node(node).map(|row| row.status) {
+            // A node that was marked as down or disconnected must register again, so that its jobs are evaluated again.
+            Some(NodeStatus::Down | NodeStatus::Disconnected) | None => Err(LinkError::UnknownNode),
+            Some(_) => Ok(self.granted(node)),
+        }
+    }
+
+    /// Records a heartbeat, and tells the node when to send the next one.
     fn granted(&self, node: NodeId) -> HeartbeatReply {
-        let jitter = (random_u128() % 1024) as f64 / 1024.0;
-        let ttl = self.0.with_heartbeats(|heartbeats| heartbeats.record_heartbeat(node, tokio::time::Instant::now(), jitter));
-        HeartbeatReply { ttl, complete: true, interval: None }
+        let (now, jitter) = (Instant::now(), (random_u128() % 1024) as f64 / 1024.0);
+        if !self.0.store().load().node(node).is_some_and(|row| row.follows_heartbeat_interval) {
+            let ttl = self.0.with_heartbeats(|heartbeats| heartbeats.record_heartbeat(node, now, jitter));
+            // An older leader may have dropped the field from the registration. Older nodes ignore `complete` in a heartbeat.
+            return HeartbeatReply { ttl, complete: self.0.raft().is_standalone(), interval: None };
+        }
+        // The jitter goes into the interval instead of the ttl, so that a dead node is down after a fixed time.
+        let (ttl, pace) = self.0.with_heartbeats(|heartbeats| (heartbeats.record_heartbeat(node, now, 0.0), heartbeats.pace()));
+        self.0.with_suspicion(|suspicion| suspicion.record_heartbeat(node, pace, now));
+        HeartbeatReply { ttl, complete: true, interval: Some(pace.interval.mul_f64(1.0 - jitter / 10.0)) }
     }
 
     /// Keeps only reports on the node's own allocations.

@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::{info, warn};
+use tokio::sync::watch;
+use tracing::info;
 
+use super::controller::{Controller, OnError, RoundError, changed, until};
 use super::{Server, ServerError, children};
 use pannier_model::{Job, JobKey, JobStatus};
 use pannier_state::{Command, Rejection, State, Table};
@@ -80,27 +82,39 @@ fn launch(state: &State, job: &Arc<Job>, due: Timestamp, now: Timestamp) -> Laun
     Launch { parent: Arc::clone(job), scheduled, is_skipped }
 }
 
-/// Launches periodic jobs while this server leads.
-pub(super) async fn run(server: &Server) {
-    let mut jobs = server.store().watch_table(Table::Jobs);
-    let mut launcher = Launcher::default();
-    loop {
-        jobs.mark_unchanged();
+pub(super) struct PeriodicJobs {
+    jobs: watch::Receiver<u64>,
+    launcher: Launcher,
+    next: Option<Timestamp>,
+}
+
+impl Controller for PeriodicJobs {
+    const NAME: &'static str = "periodic_jobs";
+    const ON_ERROR: OnError = OnError::RETRY_SOON;
+
+    fn new(server: &Server) -> Self {
+        Self { jobs: server.store().watch_table(Table::Jobs), launcher: Launcher::default(), next: None }
+    }
+
+    async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
+        self.jobs.mark_unchanged();
         let now = Timestamp::now();
-        let step = launcher.step(&server.store().load(), now);
-        let mut pause = step.next.map(|next| next.since(now).min(MAX_SLEEP));
+        let step = self.launcher.step(&server.store().load(), now);
+        // After a launch, only another step finds the job's next time.
+        self.next = if step.due.is_empty() { step.next.map(|next| next.min(now + MAX_SLEEP)) } else { Some(now) };
+        let mut outcome = Ok(());
         for launch in &step.due {
             if let Err(error) = execute(server, launch, now).await {
-                warn!(job = %launch.parent.key, %error, "a periodic job could not be started yet");
-                pause = Some(super::RETRY);
+                outcome = Err(RoundError::new(format!("the periodic job {} could not be started yet", launch.parent.key), error));
             }
         }
-        if !step.due.is_empty() && pause != Some(super::RETRY) {
-            continue;
-        }
+        outcome
+    }
+
+    async fn wait(&mut self, _: &Server) {
         tokio::select! {
-            changed = jobs.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
+            () = changed(&mut self.jobs) => {}
+            () = until(self.next) => {}
         }
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::stream::{StreamExt as _, TryStreamExt as _};
 use tracing::{info, warn};
 
+use super::controller::{Controller, OnError, RoundError};
 use super::{Server, ServerError, request_id};
 use pannier_model::signing_key::KeyId;
 use pannier_model::variable::{RootKey, RootKeyChange, Variable, VariableChange};
@@ -16,34 +17,34 @@ use pannier_tls::seal::SealKey;
 use pannier_util::clock::Timestamp;
 use pannier_util::random::random_u128;
 
-/// Time between attempts to create the first key.
-const RETRY: Duration = Duration::from_secs(5);
-
 /// Number of variables that are re-encrypted in parallel.
 const CONCURRENCY: usize = 32;
 
-/// Creates a key if this server cannot use any. Seals keys again that were sealed before this server joined its cluster. Never resolves.
-pub(super) async fn ensure_key(server: &Server) {
-    if server.config.seal_keys.is_empty() {
-        return std::future::pending().await;
+/// Creates a key if this server cannot use any. Seals keys again that were sealed before this server joined its cluster.
+pub(super) struct RootKeys;
+
+impl Controller for RootKeys {
+    const NAME: &'static str = "root_keys";
+    const ON_ERROR: OnError = OnError::RetryAfter(Duration::from_secs(5));
+
+    fn new(_: &Server) -> Self {
+        Self
     }
-    let mut reported = false;
-    loop {
-        match prepare(server).await {
-            Ok(()) => return std::future::pending().await,
-            // Reported once: the problem lasts as long as one server runs an older version.
-            Err(problem) if !reported => warn!(%problem, "variables cannot be written yet"),
-            Err(_) => {}
-        }
-        reported = true;
-        tokio::time::sleep(RETRY).await;
+
+    async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
+        prepare(server).await.map_err(|error| RoundError::new("variables cannot be written yet", error))
+    }
+
+    /// One successful round is enough for each leader.
+    async fn wait(&mut self, _: &Server) {
+        std::future::pending().await
     }
 }
 
 async fn prepare(server: &Server) -> Result<(), ServerError> {
+    let Some((current, earlier)) = server.config.seal_keys.split_first() else { return Ok(()) };
     server.raft().read_barrier(Consistency::Quorum).await?;
     let state = server.store().load();
-    let Some((current, earlier)) = server.config.seal_keys.split_first() else { return Ok(()) };
     for row in state.root_keys().filter(|row| open(current, row).is_err()) {
         let Some(key) = earlier.iter().find_map(|earlier| open(earlier, row).ok()) else {
             warn!(key = %row.id, "this server cannot decrypt a key of variables: variables that are encrypted with it cannot be read");

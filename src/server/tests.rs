@@ -1,5 +1,7 @@
 //! Tests of requests that are repeated because their answer was lost. The server has a real log.
 
+use std::time::Duration;
+
 use super::*;
 use pannier_model::namespace::{AllowedNames, Capabilities, Namespace};
 use pannier_model::scheduler_config::SchedulerConfig;

@@ -23,6 +23,7 @@ use tracing::{debug, warn};
 use self::entries::Limits;
 use self::plan_pipeline::{PlanPipeline, Proposal, Step};
 use super::Server;
+use super::controller::{Controller, OnError, RoundError};
 use pannier_raft::ProposeError;
 use pannier_state::command::Request;
 use pannier_state::store::Publication;
@@ -34,54 +35,73 @@ use pannier_util::random::random_u128;
 
 type Outcome = (u128, Result<Reply, ProposeError>);
 
-/// Schedules until dropped.
-pub(super) async fn run(server: &Server) {
-    let feed = server.store().subscribe();
-    let state = server.store().load();
-    let pipeline = PlanPipeline::new(&state, Limits::default());
-    // A plan that could not be applied is decided again after a delay, never in a hot loop.
-    let backoff = Backoff::new(Duration::from_millis(5), Duration::from_secs(1));
-    Loop { server, feed, state, pipeline, backoff, commits: FuturesUnordered::new() }.run().await;
-}
-
-struct Loop<'a> {
-    server: &'a Server,
+pub(super) struct Scheduler {
     feed: broadcast::Receiver<Publication>,
     /// The state of the last publication that was noted. Decisions must not use a newer state than the changes that were noted.
     state: Arc<State>,
     pipeline: PlanPipeline,
+    /// A plan that could not be applied is decided again after a delay, never in a hot loop.
     backoff: Backoff,
-    commits: FuturesUnordered<BoxFuture<'a, Outcome>>,
+    commits: FuturesUnordered<BoxFuture<'static, Outcome>>,
+    /// Whether the last round proposed nothing.
+    is_idle: bool,
 }
 
-impl Loop<'_> {
-    async fn run(mut self) {
-        while self.read_feed() {
-            // Placing thousands of instances takes milliseconds of computation. Other tasks of this worker can run meanwhile.
-            let now = Timestamp::now();
-            let Step { decided, proposals } = blocking::in_place(|| self.pipeline.step(&self.state, random_u128(), now));
-            if decided > 0 {
-                self.server.server_metrics.decisions.record(Timestamp::now().since(now));
-                debug!(evaluations = decided, elapsed_us = Timestamp::now().since(now).as_micros(), "decided");
-            }
-            let is_idle = proposals.is_empty();
-            for proposal in proposals {
-                self.propose(proposal).await;
-            }
-            if is_idle && !self.wait().await {
-                return;
-            }
-        }
+impl Controller for Scheduler {
+    const NAME: &'static str = "scheduler";
+    // No round fails: commits end after their round, and `settle` handles their errors.
+    const ON_ERROR: OnError = OnError::Wait;
+
+    fn new(server: &Server) -> Self {
+        let feed = server.store().subscribe();
+        let state = server.store().load();
+        let pipeline = PlanPipeline::new(&state, Limits::default());
+        let backoff = Backoff::new(Duration::from_millis(5), Duration::from_secs(1));
+        Self { feed, state, pipeline, backoff, commits: FuturesUnordered::new(), is_idle: false }
     }
 
-    /// Reads everything that is in the feed. Returns `false` if the feed has ended.
-    fn read_feed(&mut self) -> bool {
+    async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
+        self.read_feed(server);
+        // Placing thousands of instances takes milliseconds of computation. Other tasks of this worker can run meanwhile.
+        let now = Timestamp::now();
+        let Step { decided, proposals } = blocking::in_place(|| self.pipeline.step(&self.state, random_u128(), now));
+        if decided > 0 {
+            server.server_metrics.decisions.record(Timestamp::now().since(now));
+            debug!(evaluations = decided, elapsed_us = Timestamp::now().since(now).as_micros(), "decided");
+        }
+        self.is_idle = proposals.is_empty();
+        for proposal in proposals {
+            self.propose(server, proposal).await;
+        }
+        Ok(())
+    }
+
+    /// Waits until something changes or falls due.
+    async fn wait(&mut self, server: &Server) {
+        if !self.is_idle {
+            return;
+        }
+        let next = self.pipeline.next_wait(&self.state).map(|at| at.since(Timestamp::now()));
+        tokio::select! {
+            Some(outcome) = self.commits.next(), if !self.commits.is_empty() => self.settle(server, outcome).await,
+            received = self.feed.recv() => match received {
+                Ok(publication) => self.note(&publication),
+                Err(RecvError::Lagged(_)) => self.start_over(server),
+                Err(RecvError::Closed) => std::future::pending().await,
+            },
+            () = tokio::time::sleep(next.unwrap_or(Duration::from_secs(3600))) => {}
+        }
+    }
+}
+
+impl Scheduler {
+    /// Reads everything that is in the feed.
+    fn read_feed(&mut self, server: &Server) {
         loop {
             match self.feed.try_recv() {
                 Ok(publication) => self.note(&publication),
-                Err(TryRecvError::Lagged(_)) => self.start_over(),
-                Err(TryRecvError::Empty) => return true,
-                Err(TryRecvError::Closed) => return false,
+                Err(TryRecvError::Lagged(_)) => self.start_over(server),
+                Err(TryRecvError::Empty | TryRecvError::Closed) => return,
             }
         }
     }
@@ -93,47 +113,31 @@ impl Loop<'_> {
         }
     }
 
-    fn start_over(&mut self) {
-        self.state = self.server.store().load();
+    fn start_over(&mut self, server: &Server) {
+        self.state = server.store().load();
         self.pipeline.start_over(&self.state);
     }
 
     /// The first poll hands over the entry, so the log keeps the order of the proposals.
-    async fn propose(&mut self, Proposal { ticket, plan }: Proposal) {
+    async fn propose(&mut self, server: &Arc<Server>, Proposal { ticket, plan }: Proposal) {
         let request = Request { id: ticket, command: Command::ApplyPlan { plan: Box::new(plan) } };
-        let raft = self.server.raft();
-        let (begun, server_metrics) = (Instant::now(), &self.server.server_metrics);
+        let (begun, proposer) = (Instant::now(), Arc::clone(server));
         let commit = async move {
-            let outcome = raft.propose_request(request).await;
-            server_metrics.plans.record(begun.elapsed());
+            let outcome = proposer.raft().propose_request(request).await;
+            proposer.server_metrics.plans.record(begun.elapsed());
             (ticket, outcome)
         };
         self.commits.push(commit.boxed());
-        server_metrics.plans_under_way.set(self.commits.len() as f64);
+        server.server_metrics.plans_under_way.set(self.commits.len() as f64);
         if let std::task::Poll::Ready(Some(outcome)) = poll!(self.commits.next()) {
-            self.settle(outcome).await;
+            self.settle(server, outcome).await;
         }
     }
 
-    /// Waits until something changes or falls due. Returns `false` if the feed has ended.
-    async fn wait(&mut self) -> bool {
-        let next = self.pipeline.next_wait(&self.state).map(|at| at.since(Timestamp::now()));
-        tokio::select! {
-            Some(outcome) = self.commits.next(), if !self.commits.is_empty() => self.settle(outcome).await,
-            received = self.feed.recv() => match received {
-                Ok(publication) => self.note(&publication),
-                Err(RecvError::Lagged(_)) => self.start_over(),
-                Err(RecvError::Closed) => return false,
-            },
-            () = tokio::time::sleep(next.unwrap_or(Duration::from_secs(3600))) => {}
-        }
-        true
-    }
-
-    async fn settle(&mut self, (ticket, outcome): Outcome) {
-        self.server.server_metrics.plans_under_way.set(self.commits.len() as f64);
+    async fn settle(&mut self, server: &Server, (ticket, outcome): Outcome) {
+        server.server_metrics.plans_under_way.set(self.commits.len() as f64);
         // The state was published before the answer arrived.
-        self.read_feed();
+        self.read_feed(server);
         match outcome {
             Ok(reply) if reply.dropped_placements > 0 => {
                 warn!(dropped = reply.dropped_placements, "part of a plan was out of date when it was applied; scheduling again");
@@ -147,14 +151,14 @@ impl Loop<'_> {
             Err(error @ (ProposeError::TooLarge { .. } | ProposeError::Unwritable(_))) => {
                 warn!(%error, "a plan cannot be committed; its evaluations fail");
                 let evaluations = self.pipeline.fail_evaluations(&self.state, ticket, &error.to_string(), Timestamp::now());
-                if let Err(error) = self.server.propose(Command::UpsertEvaluations { evaluations }).await {
+                if let Err(error) = server.propose(Command::UpsertEvaluations { evaluations }).await {
                     warn!(%error, "this failure could not be recorded either");
                 }
             }
             Err(error) => {
                 warn!(%error, "a plan could not be committed; its evaluations are processed again");
-                self.wait_for_certainty().await;
-                self.read_feed();
+                self.wait_for_certainty(server).await;
+                self.read_feed(server);
                 self.pipeline.failed(&self.state, ticket);
             }
         }
@@ -162,12 +166,12 @@ impl Loop<'_> {
 
     /// An entry with an unknown outcome is applied before a later entry or never. So the outcome is
     /// certain once a later entry is committed.
-    async fn wait_for_certainty(&mut self) {
+    async fn wait_for_certainty(&mut self, server: &Server) {
         loop {
             tokio::time::sleep(self.backoff.next_delay()).await;
-            match self.server.propose(Command::Noop).await {
+            match server.propose(Command::Noop).await {
                 Ok(_) => return,
-                Err(error) => debug!(%error, "still no word from consensus"),
+                Err(error) => debug!(%error, "the outcome of a plan is still unknown"),
             }
         }
     }

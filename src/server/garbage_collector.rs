@@ -1,0 +1,86 @@
+//! Collects garbage: by age on a timer, and everything that has ended when a user asks for it. [`garbage`] decides what is removed.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, Interval};
+use tracing::info;
+
+use super::controller::{Controller, OnError, RoundError, changed};
+use super::{Server, garbage};
+use pannier_state::Command;
+use pannier_util::blocking;
+use pannier_util::clock::Timestamp;
+use pannier_util::random::random_u128;
+
+/// Limits the rows that one command removes, so that its log entry stays at a few megabytes.
+const MAX_COLLECTED: usize = 100_000;
+
+pub(super) struct GarbageCollector {
+    timer: Interval,
+    requests: watch::Receiver<u64>,
+    /// `None` in the first round: a new leader has more urgent work.
+    trigger: Option<Trigger>,
+    /// The id of the staged snapshot restore and its number of pieces, at the timer's previous tick.
+    staged_restore: Option<(u128, usize)>,
+}
+
+#[derive(Clone, Copy)]
+enum Trigger {
+    Timer,
+    User,
+}
+
+impl Controller for GarbageCollector {
+    const NAME: &'static str = "garbage";
+    const ON_ERROR: OnError = OnError::Wait;
+
+    fn new(server: &Server) -> Self {
+        let interval = server.config().garbage.interval;
+        let timer = tokio::time::interval_at(Instant::now() + interval, interval);
+        Self { timer, requests: server.force_garbage.subscribe(), trigger: None, staged_restore: None }
+    }
+
+    async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
+        let thresholds = match self.trigger {
+            None => return Ok(()),
+            Some(Trigger::User) => server.config().garbage.everything(),
+            Some(Trigger::Timer) => {
+                self.drop_abandoned_restore(server).await?;
+                server.config().garbage.clone()
+            }
+        };
+        let state = server.store().load();
+        let collected = blocking::in_place(|| garbage::collect(&state, &thresholds, Timestamp::now()));
+        if collected.rows() == 0 {
+            return Ok(());
+        }
+        for collected in collected.into_parts(MAX_COLLECTED) {
+            let rows = collected.rows();
+            let proposed = server.propose(Command::CollectGarbage { collected }).await;
+            proposed.map_err(|error| RoundError::new("garbage could not be collected", error))?;
+            info!(rows, "garbage collected");
+        }
+        Ok(())
+    }
+
+    async fn wait(&mut self, _: &Server) {
+        self.trigger = Some(tokio::select! {
+            _ = self.timer.tick() => Trigger::Timer,
+            () = changed(&mut self.requests) => Trigger::User,
+        });
+    }
+}
+
+impl GarbageCollector {
+    /// Removes the staged pieces of a snapshot restore if none was added since the previous call.
+    async fn drop_abandoned_restore(&mut self, server: &Server) -> Result<(), RoundError> {
+        let staged = server.store().load().staged_restore();
+        let before = std::mem::replace(&mut self.staged_restore, staged);
+        if staged.is_some() && staged == before {
+            let proposed = server.propose(Command::StageRestore { restore: random_u128(), part: 0, bytes: Arc::default() }).await;
+            proposed.map_err(|error| RoundError::new("an abandoned restore could not be removed", error))?;
+        }
+        Ok(())
+    }
+}
