@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use pannier_api::types::check::CheckResult;
+use pannier_api::types::status::{CheckMode, CheckStatus};
 use pannier_model::AllocId;
 use pannier_model::endpoint::ServiceStatus;
 use pannier_node::alloc_runner::CheckView;
@@ -15,17 +16,17 @@ pub fn results(alloc: AllocId, name: &str, checks: Vec<CheckView>) -> BTreeMap<S
 fn result(alloc: AllocId, name: &str, check: CheckView) -> CheckResult {
     let place = check.key.places.map_or_else(|| "image".to_owned(), |(service, check)| format!("{service}-{check}"));
     let owner = if check.key.task.is_empty() { "group" } else { &*check.key.task };
-    let (status, health) = match check.status {
-        ServiceStatus::Pending => ("pending", "pending"),
-        ServiceStatus::Passing => ("success", check.status.name()),
-        ServiceStatus::Warning | ServiceStatus::Critical => ("failure", check.status.name()),
+    let status = match check.status {
+        ServiceStatus::Pending => CheckStatus::Pending,
+        ServiceStatus::Passing => CheckStatus::Success,
+        ServiceStatus::Warning | ServiceStatus::Critical => CheckStatus::Failure,
     };
     let (status_code, output) = check.finding.map_or((0, String::new()), |finding| (finding.status_code, finding.output));
     CheckResult {
         id: format!("_nomad-check-{alloc}-{owner}-{place}"),
-        mode: if check.decides_health { "healthiness" } else { "readiness" }.to_owned(),
-        status: status.to_owned(),
-        health: health.to_owned(),
+        mode: if check.decides_health { CheckMode::Healthiness } else { CheckMode::Readiness },
+        status,
+        health: check.status.into(),
         status_code,
         output,
         timestamp: check.at.0 / 1_000_000_000,

@@ -7,6 +7,7 @@ use super::failures::plural;
 use super::style::{Paint, Style, printable};
 use pannier_api::client::{Client, LogRequest};
 use pannier_api::types::job::{JobCondition, JobProblem};
+use pannier_api::types::status::{ConditionStatus, ProblemKind};
 
 /// Number of lines shown from a failing task's standard error.
 const LINES: usize = 3;
@@ -20,8 +21,8 @@ const MAX_FETCHED: usize = 3;
 /// The condition in short form, such as `restarting (1 of 2 run)`. Normal states such as `running` have no counts.
 pub fn brief(condition: &JobCondition) -> String {
     let status = &condition.status;
-    match status.as_str() {
-        "running" | "complete" | "stopped" | "template" => status.clone(),
+    match status {
+        ConditionStatus::Running | ConditionStatus::Complete | ConditionStatus::Stopped | ConditionStatus::Template => status.to_string(),
         _ => format!("{status} ({} run)", condition.counts()),
     }
 }
@@ -32,10 +33,10 @@ pub fn sentence(condition: &JobCondition) -> String {
     let running = condition.running_without_canaries();
     let canaries = condition.and_canaries();
     let instances = format!("{wanted} instance{}", plural(u64::from(*wanted)));
-    match status.as_str() {
-        "stopped" | "template" => status.clone(),
-        "complete" => format!("complete: {complete} of {instances} finished"),
-        "running" if running == *wanted => format!("running: {instances}{canaries}"),
+    match status {
+        ConditionStatus::Stopped | ConditionStatus::Template => status.to_string(),
+        ConditionStatus::Complete => format!("complete: {complete} of {instances} finished"),
+        ConditionStatus::Running if running == *wanted => format!("running: {instances}{canaries}"),
         _ => format!("{status}: {running} of {instances}{canaries} run"),
     }
 }
@@ -48,7 +49,7 @@ impl Problems {
     pub async fn of(client: &Client, condition: &JobCondition) -> Self {
         let mut problems = Vec::new();
         for (index, problem) in condition.problems.iter().enumerate() {
-            let has_errors = index < MAX_FETCHED && matches!(problem.kind.as_str(), "failed" | "restarting");
+            let has_errors = index < MAX_FETCHED && matches!(problem.kind, ProblemKind::Failed | ProblemKind::Restarting);
             let errors = if has_errors { last_errors(client, problem).await } else { String::new() };
             problems.push((problem.clone(), errors));
         }

@@ -3,6 +3,7 @@
 use super::style::{Paint, Style, printable};
 pub use pannier_api::types::diff::JobDiff;
 use pannier_api::types::diff::{FieldDiff, ObjectDiff, jobspec_name, readable};
+use pannier_api::types::status::DiffType;
 
 /// Blocks whose keys are chosen by the job's author. These keys are shown unchanged.
 const NAMED_BY_AUTHOR: [&str; 6] = ["Config", "Env", "GetterHeaders", "GetterOptions", "Header", "Volumes"];
@@ -40,15 +41,15 @@ struct Tree {
 }
 
 impl Tree {
-    fn shows(&self, change: &str) -> bool {
-        self.verbose || change != "None"
+    fn shows(&self, change: &DiffType) -> bool {
+        self.verbose || *change != DiffType::None
     }
 
-    fn line(&mut self, depth: usize, change: &str, text: &str) {
+    fn line(&mut self, depth: usize, change: &DiffType, text: &str) {
         let (mark, paint) = match change {
-            "Added" => ("+  ", Paint::Good),
-            "Deleted" => ("-  ", Paint::Bad),
-            "Edited" => ("+/-", Paint::Waiting),
+            DiffType::Added => ("+  ", Paint::Good),
+            DiffType::Deleted => ("-  ", Paint::Bad),
+            DiffType::Edited => ("+/-", Paint::Waiting),
             _ => ("   ", Paint::Plain),
         };
         self.lines.push(format!("{} {}{}", self.style.paint(paint, mark), "  ".repeat(depth), printable(text)).trim_end().to_owned());
@@ -61,9 +62,9 @@ impl Tree {
             if !self.shows(&field.r#type) || is_label {
                 continue;
             }
-            let values = match field.r#type.as_str() {
-                "Deleted" => format_value(&field.name, &field.old),
-                "Edited" => format!("{} => {}", format_value(&field.name, &field.old), format_value(&field.name, &field.new)),
+            let values = match field.r#type {
+                DiffType::Deleted => format_value(&field.name, &field.old),
+                DiffType::Edited => format!("{} => {}", format_value(&field.name, &field.old), format_value(&field.name, &field.new)),
                 _ => format_value(&field.name, &field.new),
             };
             let name = if PORTS.contains(&block) && field.name == "Value" { "static".to_owned() } else { name_in(block, &field.name) };
@@ -85,7 +86,7 @@ impl Tree {
             self.fields(depth + 1, inner, object.fields.as_deref());
             self.objects(depth + 1, inner, object.objects.as_deref());
             if !is_task {
-                self.line(depth, "", "}");
+                self.line(depth, &DiffType::None, "}");
             }
         }
     }

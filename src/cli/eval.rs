@@ -82,8 +82,8 @@ impl StatusArgs {
         facts.add("Modify Time", time::ago(evaluation.modify_time, now));
         facts.add("Status", Cell::status(&evaluation.status));
         facts.add("Status Description", &evaluation.status_description);
-        facts.add("Type", &evaluation.r#type);
-        facts.add("Triggered By", &evaluation.triggered_by);
+        facts.add("Type", evaluation.r#type.as_str());
+        facts.add("Triggered By", evaluation.triggered_by.as_str());
         facts.add_some("Job ID", &evaluation.job_id);
         facts.add_some("Node ID", self.id(&evaluation.node_id));
         facts.add("Namespace", &evaluation.namespace);

@@ -11,6 +11,7 @@ use super::time;
 use pannier_api::client::Client;
 use pannier_api::types::check::CheckResult;
 use pannier_api::types::deployment::{Deployment, DeploymentState};
+use pannier_api::types::status::{CheckMode, CheckStatus, ClientStatus};
 use pannier_util::clock::Timestamp;
 
 /// Time between two looks at the checks. A check is reported if it fails at two of them in a row: most checks fail while a program starts.
@@ -46,13 +47,13 @@ impl FailingChecks {
         let failed_before = std::mem::take(&mut self.failing);
         let mut rows = client.deployment_allocations(&deployment.id).await.unwrap_or_default();
         rows.retain(|row| {
-            row.client_status == "running" && row.deployment_status.as_ref().is_none_or(|status| status.healthy != Some(true))
+            row.client_status == ClientStatus::Running && row.deployment_status.as_ref().is_none_or(|status| status.healthy != Some(true))
         });
         for (group, state) in &deployment.task_groups {
             let reported_before = lines.len();
             for row in rows.iter().filter(|row| row.task_group == *group).take(MAX_ASKED) {
                 let checks = client.allocation_checks(&row.id).await.unwrap_or_default();
-                for check in checks.values().filter(|check| check.status == "failure" && check.mode != "readiness") {
+                for check in checks.values().filter(|check| check.status == CheckStatus::Failure && check.mode != CheckMode::Readiness) {
                     let key = (row.id.clone(), name(check));
                     if failed_before.contains(&key) && self.reported.insert((group.clone(), name(check))) {
                         lines.push(Line::Detail(printable(&format!(

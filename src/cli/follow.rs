@@ -13,10 +13,11 @@ use super::output::print;
 use super::progress::{Line, Progress, deployment_ended_or_waits, evaluation_ended, is_unplaced, lacks_only_capacity, settled};
 use super::style::Style;
 use super::time;
-use pannier_api::client::{Client, Indexed};
+use pannier_api::client::{Client, ClientError, Indexed};
 use pannier_api::types::deployment::{Deployment, DeploymentState};
 use pannier_api::types::evaluation::Evaluation;
 use pannier_api::types::job::{JobCondition, JobProblem};
+use pannier_api::types::status::{ClientStatus, DeploymentStatus, DesiredStatus, EvalStatus, JobType};
 use pannier_util::clock::Timestamp;
 
 /// Duration of a blocking query.
@@ -38,25 +39,10 @@ const MAX_ROLLBACK_POLLS: u32 = 50;
 /// When the agent cannot be asked, or the evaluation fails.
 pub async fn evaluation(session: &Session, evaluation_id: &str, full_ids: bool) -> Outcome {
     let mut follower = Follower::new(session, full_ids, Some(CAPACITY_TIMEOUT));
-    let shown = follower.progress.id(evaluation_id).to_owned();
-    follower.print(vec![Line::Headline(format!("Monitoring evaluation {shown:?}"))])?;
-    let mut evaluation = follower.until_evaluated(evaluation_id).await?;
-    while evaluation.status == "canceled" && !evaluation.next_eval.is_empty() {
-        // The evaluation was merged into another evaluation of the same job.
-        let next = evaluation.next_eval;
-        evaluation = follower.until_evaluated(&next).await?;
-    }
+    let evaluation = follower.until_complete(evaluation_id).await?;
     let verdict = follower.progress.verdict(&evaluation);
     let placed = evaluation.failed_tg_allocs.is_empty();
-    if evaluation.status != "complete" {
-        follower.print(verdict)?;
-        if !evaluation.next_eval.is_empty() {
-            let next = follower.progress.id(&evaluation.next_eval).to_owned();
-            follower.print(vec![Line::Headline(format!("It will be tried again by evaluation {next:?}"))])?;
-        }
-        anyhow::bail!("evaluation {shown:?} ended as {}", evaluation.status);
-    }
-    if matches!(evaluation.r#type.as_str(), "service" | "system") {
+    if matches!(evaluation.r#type, JobType::Service | JobType::System) {
         follower.until_settled(&evaluation).await?;
     }
     follower.print(verdict)?;
@@ -64,6 +50,34 @@ pub async fn evaluation(session: &Session, evaluation_id: &str, full_ids: bool) 
         return Ok(if placed { Exit::Ok } else { Exit::NotAchieved });
     }
     follower.until_deployed(&evaluation.deployment_id).await
+}
+
+/// Follows the evaluation that stops a job. Its last line says "complete" only if the tasks have ended. `still_stopping` is awaited after
+/// the evaluation, and gives the number of allocations that have not ended; this number is returned.
+///
+/// # Errors
+/// When the agent cannot be asked, or the evaluation fails.
+pub async fn stop(
+    session: &Session,
+    evaluation_id: &str,
+    full_ids: bool,
+    still_stopping: impl Future<Output = anyhow::Result<usize>>,
+) -> anyhow::Result<usize> {
+    let mut follower = Follower::new(session, full_ids, None);
+    let evaluation = follower.until_complete(evaluation_id).await?;
+    let count = still_stopping.await?;
+    let shown = follower.progress.id(&evaluation.id);
+    follower.print(match count {
+        0 => follower.progress.verdict(&evaluation),
+        1 => vec![Line::Headline(format!("Evaluation {shown:?} finished, but 1 allocation is still stopping"))],
+        _ => vec![Line::Headline(format!("Evaluation {shown:?} finished, but {count} allocations are still stopping"))],
+    })?;
+    Ok(count)
+}
+
+/// Whether following failed only because the agent was away, or because the followed object was garbage-collected.
+pub fn is_interrupted(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<ClientError>().is_some_and(|error| error.is_transient() || error.is_not_found())
 }
 
 /// Follows a deployment until it ends, is paused or waits for manual promotion. If it fails, also follows the rollback. There is no time
@@ -82,15 +96,15 @@ pub async fn deployment(session: &Session, id: &str, full_ids: bool) -> Outcome 
 pub async fn until_running(client: &Client, evaluation: &str) -> anyhow::Result<Option<String>> {
     let mut evaluation = client.await_evaluation(evaluation, 0, WAIT).await?.value;
     // The evaluation was merged into another evaluation of the same job.
-    while evaluation.status == "canceled" && !evaluation.next_eval.is_empty() {
+    while evaluation.status == EvalStatus::Canceled && !evaluation.next_eval.is_empty() {
         evaluation = client.await_evaluation(&evaluation.next_eval, 0, WAIT).await?.value;
     }
     let mut index = 0;
     loop {
         let answer = client.await_evaluation_allocations(&evaluation.id, index, WAIT).await?;
         if settled(&answer.value) {
-            let mut wanted = answer.value.into_iter().filter(|row| row.desired_status == "run");
-            return Ok(wanted.find(|row| !matches!(row.client_status.as_str(), "running" | "complete")).map(|row| row.id));
+            let mut wanted = answer.value.into_iter().filter(|row| row.desired_status == DesiredStatus::Run);
+            return Ok(wanted.find(|row| !matches!(row.client_status, ClientStatus::Running | ClientStatus::Complete)).map(|row| row.id));
         }
         index = next_index(index, &answer).await;
     }
@@ -112,8 +126,29 @@ impl<'a> Follower<'a> {
     /// Whether the deployment had ended before the evaluation was created. Its result then does not concern the current request.
     async fn deployment_ended_earlier(&self, evaluation: &Evaluation) -> anyhow::Result<bool> {
         let deployment = self.client.deployment(&evaluation.deployment_id).await?;
-        let is_over = matches!(deployment.status.as_str(), "failed" | "successful" | "cancelled");
+        let is_over = deployment.status.is_terminal();
         Ok(is_over && deployment.modify_index < evaluation.create_index)
+    }
+
+    /// Follows an evaluation and those that it is merged into. Fails unless the last one is complete.
+    async fn until_complete(&mut self, evaluation_id: &str) -> anyhow::Result<Evaluation> {
+        let shown = self.progress.id(evaluation_id).to_owned();
+        self.print(vec![Line::Headline(format!("Monitoring evaluation {shown:?}"))])?;
+        let mut evaluation = self.until_evaluated(evaluation_id).await?;
+        while evaluation.status == EvalStatus::Canceled && !evaluation.next_eval.is_empty() {
+            // The evaluation was merged into another evaluation of the same job.
+            let next = evaluation.next_eval;
+            evaluation = self.until_evaluated(&next).await?;
+        }
+        if evaluation.status != EvalStatus::Complete {
+            self.print(self.progress.verdict(&evaluation))?;
+            if !evaluation.next_eval.is_empty() {
+                let next = self.progress.id(&evaluation.next_eval).to_owned();
+                self.print(vec![Line::Headline(format!("It will be tried again by evaluation {next:?}"))])?;
+            }
+            anyhow::bail!("evaluation {shown:?} ended as {}", evaluation.status);
+        }
+        Ok(evaluation)
     }
 
     async fn until_evaluated(&mut self, id: &str) -> anyhow::Result<Evaluation> {
@@ -152,8 +187,8 @@ impl<'a> Follower<'a> {
     async fn until_deployed(&mut self, id: &str) -> Outcome {
         let deployment = self.watch_deployment(id).await?;
         let shown = self.progress.id(id).to_owned();
-        match deployment.status.as_str() {
-            "failed" => {
+        match deployment.status {
+            DeploymentStatus::Failed => {
                 self.print(vec![Line::Headline(format!("Deployment {shown:?} failed: {}", deployment.status_description))])?;
                 if self.was_reverted(&deployment).await?
                     && let Some(rollback) = self.next_deployment(&deployment).await?
@@ -162,11 +197,11 @@ impl<'a> Follower<'a> {
                 }
                 Ok(Exit::DeploymentFailed)
             }
-            "cancelled" => {
+            DeploymentStatus::Cancelled => {
                 self.print(vec![Line::Headline(format!("Deployment {shown:?} was cancelled: {}", deployment.status_description))])?;
                 Ok(Exit::DeploymentFailed)
             }
-            "successful" => Ok(Exit::Ok),
+            DeploymentStatus::Successful => Ok(Exit::Ok),
             _ if !deployment_ended_or_waits(&deployment) => {
                 self.print_missing_capacity(&deployment).await?;
                 Ok(Exit::NotAchieved)
@@ -252,8 +287,7 @@ impl<'a> Follower<'a> {
         if !failed.task_groups.values().any(|group| group.auto_revert) {
             return Ok(false);
         }
-        let job = self.client.job(&failed.job_id).await?;
-        Ok(job["Version"].as_u64().is_some_and(|version| version > failed.job_version))
+        Ok(self.client.job(&failed.job_id).await?.version > failed.job_version)
     }
 
     /// The deployment created after `failed`. `None` if none appears in time.

@@ -64,10 +64,8 @@ pub struct JobspecInput {
 }
 
 impl JobspecInput {
-    /// # Errors
-    /// When the job has no ID. This does not happen for a parsed job.
-    pub fn id(&self) -> anyhow::Result<&str> {
-        self.job.get("ID").and_then(Value::as_str).filter(|id| !id.is_empty()).context("the job has no ID")
+    pub fn id(&self) -> &str {
+        &self.model.key.id
     }
 
     /// A client for the job's namespace.

@@ -10,6 +10,7 @@ use pannier_api::types::allocation::AllocationListStub;
 use pannier_api::types::deployment::Deployment;
 use pannier_api::types::evaluation::Evaluation;
 use pannier_api::types::job::JobProblem;
+use pannier_api::types::status::{ClientStatus, DeploymentStatus, DesiredStatus, EvalStatus, EvalTrigger, ProblemKind};
 
 const SHORT_ID_LENGTH: usize = 8;
 
@@ -34,9 +35,9 @@ type Health = BTreeMap<String, (u64, u64)>;
 #[derive(Debug, Default)]
 pub struct Progress {
     full_ids: bool,
-    evaluation_status: String,
+    evaluation_status: Option<EvalStatus>,
     /// Client status of each allocation seen.
-    allocations: BTreeMap<String, String>,
+    allocations: BTreeMap<String, ClientStatus>,
     /// The deployment's description and health as last reported.
     deployment: Option<(String, Health)>,
     /// The problems already reported. Many allocations fail for the same reason, which is printed only once.
@@ -56,18 +57,20 @@ impl Progress {
     pub fn evaluation(&mut self, evaluation: &Evaluation) -> Vec<Line> {
         let mut lines = Vec::new();
         let status = evaluation.status.clone();
-        if self.evaluation_status.is_empty() {
-            lines.push(Line::detail(&match evaluation.triggered_by.as_str() {
-                "node-update" | "node-drain" => format!("Evaluation triggered by node {:?}", self.id(&evaluation.node_id)),
+        if self.evaluation_status.is_none() {
+            lines.push(Line::detail(&match evaluation.triggered_by {
+                EvalTrigger::NodeUpdate | EvalTrigger::NodeDrain => {
+                    format!("Evaluation triggered by node {:?}", self.id(&evaluation.node_id))
+                }
                 _ => format!("Evaluation triggered by job {:?}", evaluation.job_id),
             }));
             if !evaluation.deployment_id.is_empty() {
                 lines.push(Line::detail(&format!("Evaluation within deployment: {:?}", self.id(&evaluation.deployment_id))));
             }
-        } else if self.evaluation_status != status {
-            lines.push(Line::detail(&format!("Evaluation status changed: {:?} -> {status:?}", self.evaluation_status)));
+        } else if let Some(before) = self.evaluation_status.as_ref().filter(|before| **before != status) {
+            lines.push(Line::detail(&format!("Evaluation status changed: {before:?} -> {status:?}")));
         }
-        self.evaluation_status = status;
+        self.evaluation_status = Some(status);
         lines
     }
 
@@ -77,7 +80,7 @@ impl Progress {
         for row in rows {
             let id = self.id(&row.id);
             match self.allocations.get(&row.id) {
-                None if row.desired_status != "run" => {
+                None if row.desired_status != DesiredStatus::Run => {
                     lines.push(Line::detail(&format!("Allocation {id:?} is stopped: {}", row.desired_description)));
                 }
                 None => {
@@ -151,32 +154,33 @@ impl Progress {
 
 /// True when the evaluation will not change any more.
 pub fn evaluation_ended(evaluation: &Evaluation) -> bool {
-    matches!(evaluation.status.as_str(), "complete" | "failed" | "canceled")
+    matches!(evaluation.status, EvalStatus::Complete | EvalStatus::Failed | EvalStatus::Canceled)
 }
 
 /// True when no allocation that should run is still pending.
 pub fn settled(rows: &[AllocationListStub]) -> bool {
-    rows.iter().all(|row| row.desired_status != "run" || row.client_status != "pending")
+    rows.iter().all(|row| row.desired_status != DesiredStatus::Run || row.client_status != ClientStatus::Pending)
 }
 
 /// True when the deployment has ended, is paused, or waits for manual promotion.
 pub fn deployment_ended_or_waits(deployment: &Deployment) -> bool {
     let waiting = || deployment.task_groups.values().filter(|group| group.desired_canaries > 0 && !group.promoted);
     let needs_manual_promotion = waiting().any(|group| !group.auto_promote);
-    let waits =
-        deployment.status == "paused" || needs_manual_promotion && waiting().all(|group| group.healthy_allocs >= group.desired_canaries);
-    waits || matches!(deployment.status.as_str(), "successful" | "failed" | "cancelled")
+    let waits = deployment.status == DeploymentStatus::Paused
+        || needs_manual_promotion && waiting().all(|group| group.healthy_allocs >= group.desired_canaries);
+    waits || deployment.status.is_terminal()
 }
 
 pub fn is_unplaced(problem: &JobProblem) -> bool {
-    problem.kind == "unplaced"
+    problem.kind == ProblemKind::Unplaced
 }
 
 /// True when only capacity is missing: the health of all placed allocations is known, no retry is pending, and the rest is unplaced.
 pub fn lacks_only_capacity(deployment: &Deployment, problems: &[JobProblem]) -> bool {
     let mut groups = deployment.task_groups.values();
     let is_known = groups.all(|group| group.healthy_allocs + group.unhealthy_allocs >= group.placed_allocs);
-    let is_in_progress = |problem: &JobProblem| !problem.next_try.is_empty() || matches!(problem.kind.as_str(), "restarting" | "starting");
+    let is_in_progress =
+        |problem: &JobProblem| !problem.next_try.is_empty() || matches!(problem.kind, ProblemKind::Restarting | ProblemKind::Starting);
     is_known && problems.iter().any(is_unplaced) && !problems.iter().any(is_in_progress)
 }
 

@@ -11,7 +11,8 @@ pub struct Cell {
 
 impl Cell {
     /// A status word in its colour.
-    pub fn status(status: &str) -> Self {
+    pub fn status(status: &(impl AsRef<str> + ?Sized)) -> Self {
+        let status = status.as_ref();
         Self { text: printable(status), paint: Paint::for_status(status) }
     }
 

@@ -1,16 +1,18 @@
 //! `-wait`: waits for the result of a job, and prints it. An unknown result is never a success.
 
+mod retry;
 mod service;
+pub mod stop;
 mod watch;
 
 use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
-use serde::Serialize;
 use tokio::time::Instant;
 
-use self::watch::Watch;
+pub use self::retry::retry;
+use self::watch::{Observation, Watch};
 use super::condition::{self, Problems};
 use super::connection::Session;
 use super::exit::{Exit, Outcome};
@@ -20,6 +22,8 @@ use super::progress::short;
 use super::table::{Cell, Table};
 use pannier_api::types::allocation::AllocationListStub;
 use pannier_api::types::job::JobCondition;
+use pannier_api::types::job_result::TaskResult;
+use pannier_api::types::status::{ConditionStatus, ProblemKind};
 use pannier_api::types::task::TaskState;
 use pannier_util::go_duration;
 
@@ -39,18 +43,12 @@ pub struct WaitFlags {
     pub result_json: bool,
 }
 
-/// The result of one task of a finished job.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct TaskResult {
-    #[serde(rename = "AllocID")]
-    alloc_id: String,
-    instance: String,
-    task: String,
-    /// `None` if the task never ran.
-    exit_code: Option<i32>,
-    started_at: Option<String>,
-    finished_at: Option<String>,
+/// The job that a command has registered or dispatched.
+#[derive(Clone, Copy)]
+pub struct AwaitedJob<'a> {
+    pub id: &'a str,
+    /// The job's `JobModifyIndex` after the request. It tells the job from earlier and later ones with the same id.
+    pub index: u64,
 }
 
 impl WaitFlags {
@@ -67,30 +65,40 @@ impl WaitFlags {
     ///
     /// # Errors
     /// When the agent cannot be asked, or the timeout expires.
-    pub async fn until_ended(&self, session: &Session, job: &str) -> Outcome {
-        let client = &session.client;
-        let mut watch = Watch::new(session, job);
+    pub async fn until_ended(&self, session: &Session, awaited: AwaitedJob<'_>) -> Outcome {
+        let (client, job) = (&session.client, awaited.id);
+        let mut watch = Watch::new(session, awaited);
         let waiting = async {
-            loop {
+            let condition = loop {
                 match watch.next().await? {
-                    Some(condition) if condition.status == "template" => bail!("job {job:?} only launches other jobs, so it has no result"),
-                    // Without instances, the status stays `running`.
-                    Some(condition) if has_ended(&condition) || (condition.status == "running" && condition.wanted == 0) => {
-                        return Ok(condition);
+                    Observation::Collected(result) => return Ok((result.condition, result.tasks)),
+                    Observation::Settled(condition) if condition.status == ConditionStatus::Template => {
+                        bail!("job {job:?} only launches other jobs, so it has no result")
                     }
-                    _ => {}
+                    // Without instances, the status stays `running`.
+                    Observation::Settled(condition)
+                        if has_ended(&condition) || (condition.status == ConditionStatus::Running && condition.wanted == 0) =>
+                    {
+                        break condition;
+                    }
+                    Observation::Settled(_) | Observation::BeingScheduled => {}
                 }
-            }
+            };
+            let allocations = retry(|| client.job_allocations(job, false)).await?;
+            // The job may have been collected before its allocations were read.
+            Ok(match watch.stored_result().await? {
+                Some(result) => (result.condition, result.tasks),
+                None => (condition, results(&allocations)),
+            })
         };
-        let condition = self.in_time(session, job, "has not ended", waiting).await?;
-        let results = results(&client.job_allocations(job, false).await?);
+        let (condition, results) = self.in_time(session, job, "has not ended", waiting).await?;
         // If several tasks failed, the exit code of the first one is used.
         let exit = match results.iter().filter_map(|result| result.exit_code).find(|code| *code != 0) {
             _ if has_succeeded(&condition) => Exit::Ok,
             Some(code) => Exit::OfCommand(u8::try_from(code).unwrap_or(1)),
             None => {
-                note(&match (condition.status.as_str(), condition.wanted) {
-                    ("stopped", _) => format!("Job {job:?} was stopped"),
+                note(&match (&condition.status, condition.wanted) {
+                    (ConditionStatus::Stopped, _) => format!("Job {job:?} was stopped"),
                     (_, 0) => format!("Job {job:?} has no instance, so nothing ran"),
                     (_, wanted) => {
                         format!("Job {job:?} has ended, but {} of {wanted} instances are known to have finished", condition.complete)
@@ -142,15 +150,15 @@ pub fn keep_exit(exit: Exit, printed: anyhow::Result<()>) -> Outcome {
 
 /// True when every instance of a batch job has finished its work.
 pub fn has_succeeded(condition: &JobCondition) -> bool {
-    condition.status == "complete" && condition.complete >= condition.wanted
+    condition.status == ConditionStatus::Complete && condition.complete >= condition.wanted
 }
 
 /// True when nothing of the job runs and no retry is pending.
 pub fn has_ended(condition: &JobCondition) -> bool {
-    let is_tried_again = condition.problems.iter().any(|problem| !problem.next_try.is_empty() || problem.kind != "failed");
-    match condition.status.as_str() {
-        "complete" | "stopped" => true,
-        "failed" => condition.running == 0 && !is_tried_again,
+    let is_tried_again = condition.problems.iter().any(|problem| !problem.next_try.is_empty() || problem.kind != ProblemKind::Failed);
+    match condition.status {
+        ConditionStatus::Complete | ConditionStatus::Stopped => true,
+        ConditionStatus::Failed => condition.running == 0 && !is_tried_again,
         _ => false,
     }
 }

@@ -263,7 +263,7 @@ fn stop_record(order: &StopOrder) -> Stop {
     Stop {
         alloc: order.alloc,
         desired: AllocDesiredStatus::Stop,
-        description: order.reason.text().into(),
+        description: order.reason.code().into(),
         client_status: order.client_status,
         follow_up_eval: None,
         preempted_by: None,

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::support::{TestAgent, free_port, is_alive, is_root, program};
 
-const CONFIGURATION: &str = r#"
+pub const CONFIGURATION: &str = r#"
 datacenter = "edge-1"
 server {
   enabled          = true

@@ -3,9 +3,9 @@
 use std::fs;
 use std::process::{Child, Command, Stdio};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::support::{TestAgent, program};
+use crate::support::{TestAgent, free_port, program, signal};
 
 /// Writes a job whose task runs `script` in the agent's directory, and is not retried. `of_job` and `of_group` are further lines.
 fn job(agent: &TestAgent, of_job: &str, of_group: &str, script: &str) -> String {
@@ -48,16 +48,33 @@ const BATCH: &str = "type = \"batch\"";
 const UPDATE: &str = "update {\n min_healthy_time = \"100ms\"\n auto_revert = true\n }";
 const UNTIL_GO: &str = "until [ -e go ]; do sleep 0.05; done";
 
-/// Starts the CLI. Its output goes to the file `said`.
+/// Starts the CLI. Its output goes to the file `said`, and its standard error to `noted`.
 fn start(agent: &TestAgent, args: &[&str]) -> Child {
     let said = fs::File::create(agent.dir.path().join("said")).expect("a file");
     let mut command = Command::new(program());
     command.args(args).env("NOMAD_ADDR", agent.address()).env("TMPDIR", agent.dir.path());
-    command.stdin(Stdio::null()).stdout(said).spawn().expect("the CLI runs")
+    command
+        .stdin(Stdio::null())
+        .stdout(said)
+        .stderr(fs::File::create(agent.dir.path().join("noted")).expect("a file"))
+        .spawn()
+        .expect("the CLI runs")
 }
 
 fn said(agent: &TestAgent) -> String {
     fs::read_to_string(agent.dir.path().join("said")).expect("the output")
+}
+
+fn noted(agent: &TestAgent) -> String {
+    fs::read_to_string(agent.dir.path().join("noted")).expect("the output")
+}
+
+fn create(agent: &TestAgent, file: &str) {
+    fs::write(agent.dir.path().join(file), "").expect("the file is written");
+}
+
+fn condition(agent: &TestAgent) -> Value {
+    agent.get("/v1/job/j/summary")["Condition"].clone()
 }
 
 fn exit_code(agent: &TestAgent, child: &mut Child) -> Option<i32> {
@@ -79,24 +96,127 @@ fn a_changed_batch_job_has_the_result_of_its_new_run() {
     assert_eq!(command.stdout(output).status().expect("the CLI runs").code(), Some(4));
 }
 
+/// Pauses a waiting command until its `runs` tasks have ended and are collected. It continues while the agent is down.
+fn result_after_collection(agent: &mut TestAgent, args: &[&str], runs: usize) -> (Option<i32>, Value) {
+    let _ = fs::remove_file(agent.dir.path().join("go"));
+    let mut child = start(agent, &[&args[..2], &["-wait", "-result-json"], &args[2..]].concat());
+    let count = |agent: &TestAgent, status: &str| {
+        agent.get("/v1/allocations").as_array().into_iter().flatten().filter(|row| row["ClientStatus"] == status).count()
+    };
+    agent.wait("the runs to start", || count(agent, "running") == runs);
+    signal(child.id(), "STOP");
+    create(agent, "go");
+    agent.wait("their collection", || agent.cli(&["system", "gc"]).status.success() && agent.get("/v1/allocations") == json!([]));
+    agent.kill_agent();
+    signal(child.id(), "CONT");
+    agent.wait("the outage to be noticed", || !noted(agent).is_empty());
+    agent.launch();
+    let code = exit_code(agent, &mut child);
+    (code, serde_json::from_str(&said(agent)).unwrap_or_else(|_| panic!("{}", noted(agent))))
+}
+
 #[test]
-fn runs_that_are_removed_meanwhile_are_no_success() {
-    let agent = TestAgent::start();
+fn the_result_of_a_collected_run_reaches_its_waiter_after_a_restart_of_the_agent() {
+    let mut agent = TestAgent::start_persistent(crate::persistent::CONFIGURATION);
+    let file = job(&agent, BATCH, "", &format!("{UNTIL_GO}; exit 3"));
+    let (code, result) = result_after_collection(&mut agent, &["job", "run", &file], 1);
+    assert_eq!((code, &result["Status"], &result["Tasks"][0]["ExitCode"]), (Some(3), &json!("failed"), &json!(3)));
+
     let of_job = format!("{BATCH}\n parameterized {{\n meta_required = [\"code\"]\n }}");
-    agent.cli_ok(&["job", "run", &job(&agent, &of_job, "", &format!("[ $NOMAD_META_code = 0 ] || exit 1; {UNTIL_GO}"))]);
+    agent.cli_ok(&["job", "run", &job(&agent, &of_job, "", &format!("{UNTIL_GO}; exit $NOMAD_META_code"))]);
+    let (code, result) = result_after_collection(&mut agent, &["job", "dispatch", "-meta", "code=0", "j"], 1);
+    assert_eq!((code, &result["Status"]), (Some(0), &json!("complete")));
+
     let runs = agent.dir.path().join("runs");
     fs::write(&runs, "code=1\ncode=0\n").expect("the batch is written");
-    let mut child = start(&agent, &["job", "dispatch", "-wait", "-result-json", "-batch", runs.to_str().expect("UTF-8"), "j"]);
-    let statuses =
-        || -> Vec<Value> { agent.get("/v1/jobs?prefix=j/").as_array().into_iter().flatten().map(|run| run["Status"].clone()).collect() };
-    agent.wait("the first run to fail", || statuses().contains(&"dead".into()));
-    agent.wait("its collection", || agent.cli(&["system", "gc"]).status.success() && statuses().len() == 1);
-    fs::write(agent.dir.path().join("go"), "").expect("the file is written");
-    assert_eq!(exit_code(&agent, &mut child), Some(1));
-    let result: Value = serde_json::from_str(&said(&agent)).expect("JSON");
+    let (code, result) = result_after_collection(&mut agent, &["job", "dispatch", "-batch", runs.to_str().expect("UTF-8"), "j"], 2);
     let mut states: Vec<_> = result["Runs"].as_object().expect("runs").values().filter_map(Value::as_str).collect();
     states.sort_unstable();
-    assert!(matches!(states[..], ["complete", "failed" | "unknown"]), "{result}");
+    assert_eq!((code, states), (Some(1), vec!["complete", "failed"]));
+}
+
+#[test]
+fn a_purged_run_does_not_get_the_result_of_an_earlier_one() {
+    let agent = TestAgent::start();
+    agent.cli_ok(&["job", "run", "-wait", &job(&agent, BATCH, "", "exit 0")]);
+    agent.wait("the collection", || agent.cli(&["system", "gc"]).status.success() && agent.get("/v1/jobs") == json!([]));
+    let mut child = start(&agent, &["job", "run", "-wait", &job(&agent, BATCH, "", UNTIL_GO)]);
+    agent.wait_count("j", "running", 1);
+    agent.cli_ok(&["job", "stop", "-purge", "j"]);
+    assert!(exit_code(&agent, &mut child) == Some(1) && noted(&agent).contains("result is unknown"), "{}", noted(&agent));
+}
+
+#[test]
+fn a_stop_of_a_parameterized_job_waits_for_its_runs() {
+    let agent = TestAgent::start();
+    agent.cli_ok(&["job", "run", &job(&agent, &format!("{BATCH}\n parameterized {{}}"), "", UNTIL_GO)]);
+    agent.cli_ok(&["job", "dispatch", "j"]);
+    let mut child = start(&agent, &["job", "stop", "-wait", "j"]);
+    agent.wait("the note about the run", || noted(&agent).contains("still has 1 run") || said(&agent).contains("ended"));
+    assert!(!said(&agent).contains("ended"));
+    create(&agent, "go");
+    assert_eq!((exit_code(&agent, &mut child), agent.task_pids()), (Some(0), Vec::new()));
+}
+
+/// A service whose check passes while the file `healthy` exists.
+fn checked_service(agent: &TestAgent, update: &str, script: &str) -> String {
+    let test = format!("command = \"/usr/bin/test\"\n args = [\"-e\", \"{}/healthy\"]", agent.dir.path().display());
+    let check = format!("check {{\n type = \"script\"\n task = \"t\"\n {test}\n interval = \"1s\"\n timeout = \"1s\"\n }}");
+    job(
+        agent,
+        "",
+        &format!("update {{\n min_healthy_time = \"100ms\"\n {update}\n }}\n service {{\n name = \"web\"\n {check}\n }}"),
+        script,
+    )
+}
+
+#[test]
+fn checks_decide_the_result_without_a_deployment() {
+    let agent = TestAgent::start();
+    let file = checked_service(&agent, "max_parallel = 0\n healthy_deadline = \"2s\"", "exec sleep 1000");
+    let output = agent.cli(&["job", "run", "-wait", &file]);
+    assert!(output.status.code() == Some(1) && String::from_utf8_lossy(&output.stdout).contains("healthy_deadline"), "{output:?}");
+    create(&agent, "healthy");
+    agent.cli_ok(&["job", "run", "-wait", &checked_service(&agent, "max_parallel = 0", "exec sleep 1001")]);
+}
+
+#[test]
+fn the_advice_after_a_failed_rollback_works() {
+    let agent = TestAgent::start();
+    let service = |script| job(&agent, "", &UPDATE.replace("100ms", "2s"), script);
+    create(&agent, "database");
+    agent.cli_ok(&["job", "run", &service("[ -e database ] && exec sleep 1000")]);
+    fs::remove_file(agent.dir.path().join("database")).expect("the file is removed");
+    assert!(!agent.cli(&["job", "run", &service("exit 1")]).status.success());
+    let problem = || condition(&agent)["Problems"][0].clone();
+    agent.wait("the rollback to fail", || problem()["Message"].as_str().is_some_and(|text| text.contains("version 2 failed")));
+    assert_eq!(problem()["Commands"], json!(["pannier job revert j 0"]));
+
+    create(&agent, "database");
+    let output = agent.cli_ok(&["job", "revert", "j", "0"]);
+    assert_eq!((&condition(&agent)["Status"], &agent.get("/v1/job/j")["Version"]), (&json!("running"), &json!(3)), "{output}");
+}
+
+#[test]
+fn a_job_that_recovers_after_a_failed_deployment_is_running() {
+    let agent = TestAgent::start();
+    let file = checked_service(&agent, "healthy_deadline = \"1s\"\n progress_deadline = \"0s\"", "exec sleep 1000");
+    assert!(!agent.cli(&["job", "run", &file]).status.success());
+    assert_eq!(condition(&agent)["Status"], "failed");
+    create(&agent, "healthy");
+    agent.wait("the recovery", || condition(&agent)["Status"] == "running");
+}
+
+#[test]
+fn an_update_does_not_warn_of_the_static_port_of_its_old_instance() {
+    let agent = TestAgent::start();
+    let of_group = format!("{UPDATE}\n network {{\n port \"http\" {{\n static = {}\n }}\n }}", free_port());
+    agent.cli_ok(&["job", "run", &job(&agent, "", &of_group, "exec sleep 1000")]);
+    let changed = job(&agent, "", &of_group, "exec sleep 1001");
+    let plan = String::from_utf8_lossy(&agent.cli(&["job", "plan", &changed]).stdout).into_owned();
+    assert!(plan.contains("All tasks would be placed"), "{plan}");
+    let run = agent.cli_ok(&["job", "run", &changed]);
+    assert!(!run.contains("collision") && !run.contains("not be placed") && run.contains("successful"), "{run}");
 }
 
 #[test]
@@ -107,11 +227,13 @@ fn a_service_is_awaited_until_it_is_healthy_and_until_it_has_ended() {
     assert!(exit_code(&agent, &mut child) == Some(0) && said(&agent).ends_with("Job \"j\" is running: 1 instance\n"), "{}", said(&agent));
     agent.wait("the trap", || agent.dir.path().join("trapped").exists());
 
+    let plain = agent.cli_ok(&["job", "stop", "j"]);
+    assert!(plain.contains("1 allocation is still stopping") && !plain.contains("finished with status"), "{plain}");
     let late = agent.cli(&["job", "stop", "-wait", "-timeout", "100ms", "j"]);
     assert!(late.status.code() == Some(1) && String::from_utf8_lossy(&late.stderr).contains("not ended in time"), "{late:?}");
     let mut child = start(&agent, &["job", "stop", "-wait", "-purge", "j"]);
-    agent.wait("the purge", || said(&agent).contains("finished with status"));
-    fs::write(agent.dir.path().join("go"), "").expect("the file is written");
+    agent.wait("the purge", || said(&agent).contains("still stopping"));
+    create(&agent, "go");
     assert_eq!((exit_code(&agent, &mut child), agent.task_pids()), (Some(0), Vec::new()));
 }
 

@@ -14,6 +14,7 @@ mod strain;
 mod trust;
 mod upkeep;
 mod versions;
+mod waiting;
 
 #[path = "../support/mod.rs"]
 mod support;

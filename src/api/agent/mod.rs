@@ -14,6 +14,7 @@ use super::types::agent::{
     AgentSelf, HostData, ServerMembers,
 };
 use super::{ApiError, NO_LEADER, NO_PATH_TO_NODE};
+use crate::types::status::MemberStatus;
 use pannier_model::NodeId;
 
 /// `GET /v1/agent/self`.
@@ -90,7 +91,7 @@ fn member(peer: &Peer, status: &ServerStatus, build: Option<&String>) -> AgentMe
         addr: address.to_owned(),
         port: port.parse().unwrap_or_default(),
         tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value)).collect(),
-        status: if build.is_some() { "alive" } else { "failed" }.to_owned(),
+        status: if build.is_some() { MemberStatus::Alive } else { MemberStatus::Failed },
         protocol_min: 1,
         protocol_max: 5,
         protocol_cur: 2,

@@ -10,10 +10,11 @@ use crate::types::evaluation::Evaluation;
 use crate::types::explain::JobExplanation;
 use crate::types::job::{
     EvalOptions, JobAction, JobDeregisterResponse, JobDispatchBatchRequest, JobDispatchBatchResponse, JobDispatchRequest,
-    JobDispatchResponse, JobEvaluateRequest, JobListStub, JobParseRequest, JobPlanRequest, JobPlanResponse, JobRegisterRequest,
-    JobRegisterResponse, JobRevertRequest, JobSubmission, JobSummary, JobTagRequest, JobTagResponse, JobValidateRequest,
-    JobValidateResponse, JobVersionsResponse, PeriodicForceResponse,
+    JobDispatchResponse, JobEvaluateRequest, JobListStub, JobPlanRequest, JobPlanResponse, JobRegisterRequest, JobRegisterResponse,
+    JobRevertRequest, JobSubmission, JobSummary, JobTagRequest, JobTagResponse, JobValidateRequest, JobValidateResponse,
+    PeriodicForceResponse,
 };
+use crate::types::job_fields::{JobDocument, JobVersions};
 use crate::types::job_result::JobResult;
 use crate::types::scale::{ScaleRequest, ScaleStatus, ScalingPolicy, ScalingPolicyListStub};
 
@@ -33,7 +34,7 @@ impl Client {
         self.fetch_list(ApiRequest::get(&["jobs"]).rows(&rows.into())).await
     }
 
-    pub async fn job(&self, id: &str) -> Result<Value, ClientError> {
+    pub async fn job(&self, id: &str) -> Result<JobDocument, ClientError> {
         self.fetch(ApiRequest::get(&["job", id])).await
     }
 
@@ -64,10 +65,6 @@ impl Client {
     pub async fn validate_job(&self, job: Value) -> Result<JobValidateResponse, ClientError> {
         let body = JobValidateRequest { job, ..Default::default() };
         self.put(ApiRequest::new(Method::PUT, &["validate", "job"]), &body).await
-    }
-
-    pub async fn parse_job(&self, request: &JobParseRequest) -> Result<Value, ClientError> {
-        self.put(ApiRequest::new(Method::PUT, &["jobs", "parse"]), request).await
     }
 
     pub async fn stop_job(&self, id: &str, options: &StopOptions) -> Result<JobDeregisterResponse, ClientError> {
@@ -149,7 +146,7 @@ impl Client {
         self.put(ApiRequest::new(Method::PUT, &["job", id, "revert"]), &body).await
     }
 
-    pub async fn job_versions(&self, id: &str, diffs: bool) -> Result<JobVersionsResponse, ClientError> {
+    pub async fn job_versions(&self, id: &str, diffs: bool) -> Result<JobVersions, ClientError> {
         self.fetch(ApiRequest::get(&["job", id, "versions"]).flag("diffs", diffs)).await
     }
 

@@ -63,6 +63,7 @@ pub use tls::{Tls, TlsOptions};
 pub use ui_proxy::UiProxy;
 pub use variables::VariableChanged;
 
+use crate::types::status::MemberStatus;
 use connector::Connector;
 use root::Http;
 
@@ -122,11 +123,14 @@ pub struct Client {
 
 /// Names the servers that do not answer, and what to do.
 fn explain_missing_leader(members: &[AgentMember]) -> String {
-    let silent: Vec<String> =
-        members.iter().filter(|member| member.status != "alive").map(|member| member.name.clone() + " at " + &member.addr).collect();
+    let silent: Vec<String> = members
+        .iter()
+        .filter(|member| member.status != MemberStatus::Alive)
+        .map(|member| member.name.clone() + " at " + &member.addr)
+        .collect();
     let all = members.len();
     // A server that rejects this server is alive, but has an empty `build` tag.
-    if members.iter().any(|member| member.status == "alive" && member.tags.get("build").is_some_and(String::is_empty)) {
+    if members.iter().any(|member| member.status == MemberStatus::Alive && member.tags.get("build").is_some_and(String::is_empty)) {
         return format!(
             "{NO_LEADER}: this server was removed from the cluster. To join again, stop its agent, move `server` in its data directory away, \
              and start it with a new token"

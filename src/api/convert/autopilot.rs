@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::handles::ClusterHealth;
 use crate::types::operator::{AutopilotConfiguration, AutopilotHealth, AutopilotServer};
+use crate::types::status::MemberStatus;
 use pannier_model::autopilot::AutopilotConfig;
 use pannier_util::go_duration;
 
@@ -67,7 +68,7 @@ pub fn health(health: ClusterHealth, builds: &BTreeMap<String, String>) -> Autop
         id: server.id,
         name: server.name,
         address: server.address,
-        serf_status: if server.alive { "alive" } else { "failed" }.to_owned(),
+        serf_status: if server.alive { MemberStatus::Alive } else { MemberStatus::Failed },
         leader: server.leader,
         last_contact: server.last_contact.map(|age| format!("{}ms", age.as_millis())).unwrap_or_default(),
         last_term: server.last_term,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::types::job::{JobCondition, JobProblem};
+use crate::types::status;
 use pannier_model::Job;
 use pannier_state::State;
 use pannier_state::condition::{self, ProblemKind};
@@ -12,7 +13,7 @@ use pannier_util::go_duration;
 pub fn of(state: &State, job: &Job) -> JobCondition {
     let condition = state.condition(job, Timestamp::now());
     JobCondition {
-        status: condition.health.name().to_owned(),
+        status: condition.health.into(),
         wanted: condition.wanted,
         running: condition.running,
         canaries: condition.canaries,
@@ -70,7 +71,7 @@ fn problem(job: &Job, problem: &condition::JobProblem) -> JobProblem {
         ProblemKind::Starting => format!("waiting to start: {cause}"),
     };
     JobProblem {
-        kind: name(problem.kind).to_owned(),
+        kind: problem.kind.into(),
         group: problem.group.to_string(),
         count: problem.count,
         message,
@@ -82,14 +83,16 @@ fn problem(job: &Job, problem: &condition::JobProblem) -> JobProblem {
     }
 }
 
-fn name(kind: ProblemKind) -> &'static str {
-    match kind {
-        ProblemKind::Deployment { .. } => "deployment",
-        ProblemKind::Failed => "failed",
-        ProblemKind::Restarting => "restarting",
-        ProblemKind::Unplaced => "unplaced",
-        ProblemKind::Unhealthy => "unhealthy",
-        ProblemKind::Disconnected => "disconnected",
-        ProblemKind::Starting => "starting",
+impl From<ProblemKind> for status::ProblemKind {
+    fn from(kind: ProblemKind) -> Self {
+        match kind {
+            ProblemKind::Deployment { .. } => Self::Deployment,
+            ProblemKind::Failed => Self::Failed,
+            ProblemKind::Restarting => Self::Restarting,
+            ProblemKind::Unplaced => Self::Unplaced,
+            ProblemKind::Unhealthy => Self::Unhealthy,
+            ProblemKind::Disconnected => Self::Disconnected,
+            ProblemKind::Starting => Self::Starting,
+        }
     }
 }

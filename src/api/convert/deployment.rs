@@ -16,7 +16,7 @@ impl From<&pannier_model::Deployment> for Deployment {
             job_spec_modify_index: deployment.job.modify_index,
             job_create_index: deployment.job_create_index,
             task_groups: deployment.groups.iter().map(|(name, group)| (name.to_string(), group.into())).collect(),
-            status: deployment.status.name().to_owned(),
+            status: deployment.status.into(),
             status_description: deployment.status_description.to_string(),
             create_index: deployment.create_index,
             modify_index: deployment.modify_index,

@@ -11,7 +11,7 @@ impl From<&pannier_scheduler::Explanation> for JobExplanation {
         Self {
             id: job.key.id.to_string(),
             namespace: job.key.namespace.to_string(),
-            r#type: job.job_type.name().to_owned(),
+            r#type: job.job_type.into(),
             version: job.version,
             priority: job.priority,
             idle: job.stop || job.is_template(),
@@ -51,7 +51,7 @@ fn placed(allocation: &Allocation, why: &str) -> PlacedAllocation {
         name: allocation.name(),
         node_id: allocation.node_id.to_string(),
         node_name: allocation.node_name.to_string(),
-        client_status: allocation.client_status.name().to_owned(),
+        client_status: allocation.client_status.into(),
         reason: why.to_owned(),
         scores: score.iter().flat_map(|score| &score.terms).map(|(name, value)| (name.to_string(), *value)).collect(),
         norm_score: score.map_or(0.0, |score| score.total),

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use super::{nanoseconds, signed, strings};
 use crate::types::node::{DrainMetadata, DrainStrategy, DriverInfo, HostVolumeInfo, Node, NodeEvent, NodeListStub, NodeUse};
 use crate::types::resources::Resources;
+use crate::types::status::DrainStatus;
 use pannier_model::node::NodeEventKind;
 use pannier_state::State;
 use pannier_util::version::NOMAD_VERSION;
@@ -32,8 +33,8 @@ pub fn stub(state: &State, node: &pannier_model::Node, fields: StubFields) -> No
         version: node.attributes.get("nomad.version").map_or(NOMAD_VERSION, |version| version).to_owned(),
         pannier_version: node.version.to_string(),
         drain: node.drain.is_some(),
-        scheduling_eligibility: node.eligibility.name().to_owned(),
-        status: node.status.name().to_owned(),
+        scheduling_eligibility: node.eligibility.into(),
+        status: node.status.into(),
         status_description: node.description().to_owned(),
         suspect: node.is_suspect,
         drivers: drivers(node),
@@ -81,8 +82,8 @@ impl From<&pannier_model::Node> for Node {
             node_pool: node.pool.to_string(),
             drain: node.drain.is_some(),
             drain_strategy: node.drain.as_ref().map(Into::into),
-            scheduling_eligibility: node.eligibility.name().to_owned(),
-            status: node.status.name().to_owned(),
+            scheduling_eligibility: node.eligibility.into(),
+            status: node.status.into(),
             status_description: node.description().to_owned(),
             suspect: node.is_suspect,
             status_updated_at: node.status_updated_at.seconds(),
@@ -138,7 +139,7 @@ impl From<&pannier_model::node::DrainStrategy> for DrainStrategy {
 impl From<&pannier_model::node::DrainStrategy> for DrainMetadata {
     fn from(drain: &pannier_model::node::DrainStrategy) -> Self {
         let started_at = Some(drain.started_at.rfc3339());
-        Self { updated_at: started_at.clone(), started_at, status: "draining".to_owned(), meta: strings(&drain.meta), ..Self::default() }
+        Self { updated_at: started_at.clone(), started_at, status: DrainStatus::Draining, meta: strings(&drain.meta), ..Self::default() }
     }
 }
 

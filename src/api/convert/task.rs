@@ -6,7 +6,7 @@ use crate::types::task::{TaskEvent, TaskState};
 impl From<&pannier_model::TaskState> for TaskState {
     fn from(state: &pannier_model::TaskState) -> Self {
         Self {
-            state: state.state.name().to_owned(),
+            state: state.state.into(),
             failed: state.failed,
             restarts: state.restarts.into(),
             last_restart: Some(time_or_never(state.last_restart)),

@@ -1,5 +1,6 @@
 //! Variables and their keys.
 
+use crate::types::status::KeyState;
 use crate::types::variable::{RootKey, Variable, VariableLock, VariableMetadata};
 use pannier_model::variable::{Items, VariableKey};
 use pannier_state::State;
@@ -48,7 +49,7 @@ pub fn root_keys(state: &State) -> Vec<RootKey> {
         key_id: key.id.to_string(),
         algorithm: "aes256-gcm".to_owned(),
         create_time: key.created.0,
-        state: if position == 0 { "active" } else { "inactive" }.to_owned(),
+        state: if position == 0 { KeyState::Active } else { KeyState::Inactive },
     };
     state.root_keys().rev().enumerate().map(key).collect()
 }

@@ -5,6 +5,7 @@ use crate::convert::time_or_never;
 use crate::page::{self, NamedKey};
 use crate::types::job::{JobCondition, JobProblem};
 use crate::types::job_result::{JobResult, TaskResult};
+use crate::types::status::{ConditionStatus, ProblemKind};
 use pannier_model::job_result::{self, JobOutcome};
 use pannier_state::Table;
 
@@ -23,11 +24,11 @@ pub async fn list(call: Call) -> Answer {
 impl From<&job_result::JobResult> for JobResult {
     fn from(result: &job_result::JobResult) -> Self {
         let (status, cause) = match &result.outcome {
-            JobOutcome::Complete => ("complete", ""),
-            JobOutcome::Failed { cause } => ("failed", &**cause),
-            JobOutcome::Stopped => ("stopped", ""),
+            JobOutcome::Complete => (ConditionStatus::Complete, ""),
+            JobOutcome::Failed { cause } => (ConditionStatus::Failed, &**cause),
+            JobOutcome::Stopped => (ConditionStatus::Stopped, ""),
         };
-        let problem = || JobProblem { kind: "failed".into(), message: format!("failed: {cause}"), ..JobProblem::default() };
+        let problem = || JobProblem { kind: ProblemKind::Failed, message: format!("failed: {cause}"), ..JobProblem::default() };
         let task = |task: &job_result::TaskResult| TaskResult {
             alloc_id: task.allocation.to_string(),
             instance: format!("{}.{}[{}]", result.key.id, task.group, task.index),
@@ -43,7 +44,7 @@ impl From<&job_result::JobResult> for JobResult {
             job_modify_index: result.job_modify_index,
             submit_time: result.submit_time.0,
             condition: JobCondition {
-                status: status.into(),
+                status,
                 wanted: result.wanted,
                 complete: result.complete,
                 finished_at: result.finished_at.map_or(0, |at| at.0),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::null_as_default;
+use super::status::MemberStatus;
 
 /// `GET /v1/agent/self`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -32,8 +33,7 @@ pub struct AgentMember {
     #[serde(deserialize_with = "null_as_default")]
     pub tags: BTreeMap<String, String>,
     /// `alive`, `leaving`, `left` or `failed`.
-    #[serde(deserialize_with = "null_as_default")]
-    pub status: String,
+    pub status: MemberStatus,
     pub protocol_min: u8,
     pub protocol_max: u8,
     pub protocol_cur: u8,

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::job_fields::JobFields;
 use super::null_as_default;
 use super::resources::{AllocatedResources, Resources};
+use super::status::{ClientStatus, DesiredStatus, JobType};
 use super::task::TaskState;
 
 /// One row of `GET /v1/allocations`.
@@ -27,21 +29,18 @@ pub struct AllocationListStub {
     pub node_name: String,
     #[serde(rename = "JobID", deserialize_with = "null_as_default")]
     pub job_id: String,
-    #[serde(deserialize_with = "null_as_default")]
-    pub job_type: String,
+    pub job_type: JobType,
     pub job_version: u64,
     #[serde(deserialize_with = "null_as_default")]
     pub task_group: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allocated_resources: Option<AllocatedResources>,
     /// `run`, `stop` or `evict`.
-    #[serde(deserialize_with = "null_as_default")]
-    pub desired_status: String,
+    pub desired_status: DesiredStatus,
     #[serde(deserialize_with = "null_as_default")]
     pub desired_description: String,
     /// `pending`, `running`, `complete`, `failed`, `lost` or `unknown`.
-    #[serde(deserialize_with = "null_as_default")]
-    pub client_status: String,
+    pub client_status: ClientStatus,
     /// `restarting`, `unhealthy` or `stopping`. Absent if `ClientStatus` says everything. Nomad has no such field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub condition: Option<String>,
@@ -70,7 +69,7 @@ pub struct AllocationListStub {
 impl AllocationListStub {
     /// The status to show to people.
     pub fn shown_status(&self) -> &str {
-        self.condition.as_ref().unwrap_or(&self.client_status)
+        self.condition.as_deref().unwrap_or(self.client_status.as_str())
     }
 }
 
@@ -103,13 +102,11 @@ pub struct Allocation {
     pub task_resources: BTreeMap<String, Resources>,
     pub allocated_resources: Option<AllocatedResources>,
     pub metrics: Option<AllocationMetric>,
-    #[serde(deserialize_with = "null_as_default")]
-    pub desired_status: String,
+    pub desired_status: DesiredStatus,
     #[serde(deserialize_with = "null_as_default")]
     pub desired_description: String,
     pub desired_transition: DesiredTransition,
-    #[serde(deserialize_with = "null_as_default")]
-    pub client_status: String,
+    pub client_status: ClientStatus,
     /// `restarting`, `unhealthy` or `stopping`. Absent if `ClientStatus` says everything. Nomad has no such field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub condition: Option<String>,
@@ -141,9 +138,14 @@ pub struct Allocation {
 }
 
 impl Allocation {
+    /// The job as it was when this allocation was placed. All fields are empty if the response has no job.
+    pub fn job_fields(&self) -> JobFields {
+        self.job.as_ref().and_then(|job| JobFields::deserialize(job).ok()).unwrap_or_default()
+    }
+
     /// The status to show to people.
     pub fn shown_status(&self) -> &str {
-        self.condition.as_ref().unwrap_or(&self.client_status)
+        self.condition.as_deref().unwrap_or(self.client_status.as_str())
     }
 }
 

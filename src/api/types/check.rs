@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::null_as_default;
+use super::status::{CheckMode, CheckStatus, Health};
 
 /// One value of `GET /v1/client/allocation/:id/checks`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -12,14 +13,11 @@ pub struct CheckResult {
     #[serde(rename = "ID", deserialize_with = "null_as_default")]
     pub id: String,
     /// `healthiness`, or `readiness` where no deployment waits for it.
-    #[serde(deserialize_with = "null_as_default")]
-    pub mode: String,
+    pub mode: CheckMode,
     /// `success`, `failure` or `pending`.
-    #[serde(deserialize_with = "null_as_default")]
-    pub status: String,
+    pub status: CheckStatus,
     /// The same in the words of the service registry: `passing`, `warning`, `critical` or `pending`. Nomad has no such field.
-    #[serde(deserialize_with = "null_as_default")]
-    pub health: String,
+    pub health: Health,
     /// Of an HTTP answer.
     #[serde(skip_serializing_if = "is_zero")]
     pub status_code: u16,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::null_as_default;
+use super::status::DeploymentStatus;
 
 /// `GET /v1/deployment/:id`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -25,8 +26,7 @@ pub struct Deployment {
     #[serde(deserialize_with = "null_as_default")]
     pub task_groups: BTreeMap<String, DeploymentState>,
     /// `running`, `paused`, `failed`, `successful`, `cancelled`, `initializing`, `pending`, `blocked` or `unblocking`.
-    #[serde(deserialize_with = "null_as_default")]
-    pub status: String,
+    pub status: DeploymentStatus,
     #[serde(deserialize_with = "null_as_default")]
     pub status_description: String,
     pub eval_priority: i64,

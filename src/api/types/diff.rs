@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
+use super::status::DiffType;
 use pannier_util::go_duration;
 
 /// Blocks whose keys the author of a job chooses. They contain no defaults.
@@ -14,7 +15,7 @@ const OF_OTHERS: [&str; 3] = ["Config", "Env", "Meta"];
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JobDiff {
-    pub r#type: String,
+    pub r#type: DiffType,
     #[serde(rename = "ID")]
     pub id: String,
     pub fields: Option<Vec<FieldDiff>>,
@@ -25,7 +26,7 @@ pub struct JobDiff {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct GroupDiff {
-    pub r#type: String,
+    pub r#type: DiffType,
     pub name: String,
     pub fields: Option<Vec<FieldDiff>>,
     pub objects: Option<Vec<ObjectDiff>>,
@@ -38,7 +39,7 @@ pub struct GroupDiff {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ObjectDiff {
-    pub r#type: String,
+    pub r#type: DiffType,
     pub name: String,
     pub fields: Option<Vec<FieldDiff>>,
     pub objects: Option<Vec<ObjectDiff>>,
@@ -48,7 +49,7 @@ pub struct ObjectDiff {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FieldDiff {
-    pub r#type: String,
+    pub r#type: DiffType,
     pub name: String,
     pub old: String,
     pub new: String,
@@ -90,15 +91,18 @@ fn fields_beyond(fields: &mut Option<Vec<FieldDiff>>, defaults: Option<&[FieldDi
         None => matches!(field.new.as_str(), "" | "0" | "false"),
     };
     // A task's driver is always shown.
-    let stays = |field: &FieldDiff| field.r#type != "Added" || field.name == "Driver" || !is_default(field);
+    let stays = |field: &FieldDiff| field.r#type != DiffType::Added || field.name == "Driver" || !is_default(field);
     fields.iter_mut().for_each(|fields| fields.retain(stays));
 }
 
 fn objects_beyond(objects: &mut Option<Vec<ObjectDiff>>, defaults: Option<&[ObjectDiff]>) {
-    for object in objects.iter_mut().flatten().filter(|object| object.r#type == "Added" && !OF_OTHERS.contains(&object.name.as_str())) {
+    for object in
+        objects.iter_mut().flatten().filter(|object| object.r#type == DiffType::Added && !OF_OTHERS.contains(&object.name.as_str()))
+    {
         object.leave_out(defaults.into_iter().flatten().find(|default| default.name == object.name));
     }
-    let is_explicit = |object: &ObjectDiff| object.r#type != "Added" || OF_OTHERS.contains(&object.name.as_str()) || !object.is_empty();
+    let is_explicit =
+        |object: &ObjectDiff| object.r#type != DiffType::Added || OF_OTHERS.contains(&object.name.as_str()) || !object.is_empty();
     objects.iter_mut().for_each(|objects| objects.retain(is_explicit));
 }
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::allocation::AllocationMetric;
 use super::null_as_default;
+use super::status::{EvalStatus, EvalTrigger, JobType};
 
 /// Body of `DELETE /v1/evaluations`: ids, or a filter.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -35,10 +36,8 @@ pub struct Evaluation {
     pub id: String,
     pub priority: i64,
     /// The scheduler: `service`, `batch`, `system`, `sysbatch` or `_core`.
-    #[serde(deserialize_with = "null_as_default")]
-    pub r#type: String,
-    #[serde(deserialize_with = "null_as_default")]
-    pub triggered_by: String,
+    pub r#type: JobType,
+    pub triggered_by: EvalTrigger,
     #[serde(deserialize_with = "null_as_default")]
     pub namespace: String,
     #[serde(rename = "JobID", deserialize_with = "null_as_default")]
@@ -50,8 +49,7 @@ pub struct Evaluation {
     #[serde(rename = "DeploymentID", deserialize_with = "null_as_default")]
     pub deployment_id: String,
     /// `blocked`, `pending`, `complete`, `failed` or `canceled`.
-    #[serde(deserialize_with = "null_as_default")]
-    pub status: String,
+    pub status: EvalStatus,
     #[serde(deserialize_with = "null_as_default")]
     pub status_description: String,
     /// Nanoseconds.
@@ -92,10 +90,8 @@ pub struct EvaluationStub {
     #[serde(rename = "ID", deserialize_with = "null_as_default")]
     pub id: String,
     pub priority: i64,
-    #[serde(deserialize_with = "null_as_default")]
-    pub r#type: String,
-    #[serde(deserialize_with = "null_as_default")]
-    pub triggered_by: String,
+    pub r#type: JobType,
+    pub triggered_by: EvalTrigger,
     #[serde(deserialize_with = "null_as_default")]
     pub namespace: String,
     #[serde(rename = "JobID", deserialize_with = "null_as_default")]
@@ -104,8 +100,7 @@ pub struct EvaluationStub {
     pub node_id: String,
     #[serde(rename = "DeploymentID", deserialize_with = "null_as_default")]
     pub deployment_id: String,
-    #[serde(deserialize_with = "null_as_default")]
-    pub status: String,
+    pub status: EvalStatus,
     #[serde(deserialize_with = "null_as_default")]
     pub status_description: String,
     pub wait_until: Option<String>,

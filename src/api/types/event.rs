@@ -2,6 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::allocation::Allocation;
+use super::deployment::Deployment;
+use super::job_fields::JobFields;
+use super::node::Node;
 use super::null_as_default;
 
 /// One line of `GET /v1/event/stream`. An empty one is a heartbeat.
@@ -33,6 +37,16 @@ pub struct Event {
     pub index: u64,
     /// The object after the change, under the name of its kind.
     pub payload: serde_json::Value,
+}
+
+/// [`Event::payload`] as a client reads it. Only the field of the event's topic is set.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct EventPayload {
+    pub job: Option<JobFields>,
+    pub deployment: Option<Deployment>,
+    pub allocation: Option<Allocation>,
+    pub node: Option<Node>,
 }
 
 fn is_zero(value: &u64) -> bool {

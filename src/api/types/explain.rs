@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::allocation::AllocationMetric;
 use super::null_as_default;
+use super::status::{ClientStatus, JobType};
 
 /// Answer of `GET /v1/job/:id/explain`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -15,7 +16,7 @@ pub struct JobExplanation {
     #[serde(rename = "ID")]
     pub id: String,
     pub namespace: String,
-    pub r#type: String,
+    pub r#type: JobType,
     pub version: u64,
     pub priority: u8,
     /// The job was stopped, or only launches others.
@@ -58,7 +59,7 @@ pub struct PlacedAllocation {
     #[serde(rename = "NodeID")]
     pub node_id: String,
     pub node_name: String,
-    pub client_status: String,
+    pub client_status: ClientStatus,
     /// What spoke for the node, in words.
     pub reason: String,
     /// Terms of the node's score when it was chosen, by Nomad's names; empty: it was not among the best that are remembered.

@@ -1,5 +1,5 @@
 //! Jobs as lists, summaries and the answers to registering, planning, validating and stopping one.
-//! The full job is a `serde_json::Value` here: its shape belongs to `jobspec::json`.
+//! The full job is a `serde_json::Value` here: its shape belongs to `jobspec::json`, and clients read it through `job_fields`.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::allocation::{AllocationListStub, AllocationMetric};
 use super::null_as_default;
+use super::status::{ConditionStatus, JobStatus, JobType, ProblemKind};
 
 /// One row of `GET /v1/jobs`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -26,14 +27,12 @@ pub struct JobListStub {
     #[serde(deserialize_with = "null_as_default")]
     pub node_pool: String,
     /// `service`, `batch`, `system` or `sysbatch`.
-    #[serde(deserialize_with = "null_as_default")]
-    pub r#type: String,
+    pub r#type: JobType,
     pub priority: i64,
     pub periodic: bool,
     pub parameterized_job: bool,
     pub stop: bool,
-    #[serde(deserialize_with = "null_as_default")]
-    pub status: String,
+    pub status: JobStatus,
     #[serde(deserialize_with = "null_as_default")]
     pub status_description: String,
     pub job_summary: Option<JobSummary>,
@@ -70,7 +69,7 @@ pub struct JobSummary {
 #[serde(rename_all = "PascalCase", default)]
 pub struct JobCondition {
     /// `running`, `starting`, `complete`, `stopped`, `template`, `restarting`, `unhealthy`, `unplaced` or `failed`.
-    pub status: String,
+    pub status: ConditionStatus,
     /// Instances that there should be.
     pub wanted: u32,
     /// Instances that run, and of which nothing bad is known.
@@ -112,7 +111,7 @@ impl JobCondition {
 #[serde(rename_all = "PascalCase", default)]
 pub struct JobProblem {
     /// `deployment`, `failed`, `restarting`, `unplaced`, `unhealthy`, `disconnected` or `starting`.
-    pub kind: String,
+    pub kind: ProblemKind,
     /// Empty: the whole job.
     pub group: String,
     /// How many instances.
@@ -210,6 +209,13 @@ pub struct JobRegisterResponse {
     #[serde(deserialize_with = "null_as_default")]
     pub warnings: String,
     pub index: u64,
+}
+
+impl JobRegisterResponse {
+    /// Whether the job was already registered like this, so that it was only evaluated again.
+    pub fn is_unchanged(&self) -> bool {
+        self.job_modify_index < self.eval_create_index
+    }
 }
 
 /// Answer to `DELETE /v1/job/:id`.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::allocation::AllocationDeploymentStatus;
+use super::status::{ClientStatus, DeploymentStatus, JobStatus, JobType};
 
 /// Which jobs are asked for; none means all.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -32,20 +33,20 @@ pub struct JobState {
     pub id: String,
     pub namespace: String,
     pub name: String,
-    pub r#type: String,
+    pub r#type: JobType,
     pub priority: u8,
     pub node_pool: String,
     pub datacenters: Vec<String>,
     pub version: u64,
     pub stop: bool,
-    pub status: String,
+    pub status: JobStatus,
     #[serde(rename = "ParentID")]
     pub parent_id: String,
     pub submit_time: i64,
     pub modify_index: u64,
     pub group_count_sum: u64,
     /// `None`: it is not one that has children.
-    pub child_statuses: Option<Vec<String>>,
+    pub child_statuses: Option<Vec<JobStatus>>,
     #[serde(rename = "LatestDeployment")]
     pub latest_deployment: Option<LatestDeployment>,
     pub allocs: Vec<AllocationState>,
@@ -58,7 +59,7 @@ pub struct AllocationState {
     #[serde(rename = "ID")]
     pub id: String,
     pub group: String,
-    pub client_status: String,
+    pub client_status: ClientStatus,
     #[serde(rename = "NodeID")]
     pub node_id: String,
     pub job_version: u64,
@@ -76,7 +77,7 @@ pub struct LatestDeployment {
     pub id: String,
     pub is_active: bool,
     pub job_version: u64,
-    pub status: String,
+    pub status: DeploymentStatus,
     pub status_description: String,
     pub all_auto_promote: bool,
     pub requires_promotion: bool,

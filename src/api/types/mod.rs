@@ -18,6 +18,7 @@ pub mod explain;
 pub mod files;
 pub mod images;
 pub mod job;
+pub mod job_fields;
 pub mod job_result;
 pub mod job_state;
 pub mod namespace;
@@ -30,6 +31,7 @@ pub mod search;
 pub mod search_fuzzy;
 pub mod service;
 pub mod stats;
+pub mod status;
 pub mod task;
 pub mod variable;
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::resources::{NodeReservedResources, NodeResources, Resources};
+use super::status::{DrainStatus, Eligibility, NodeStatus};
 use super::{duration, null_as_default};
 
 /// A node pool, as it is read and written.
@@ -62,10 +63,8 @@ pub struct NodeListStub {
     #[serde(deserialize_with = "null_as_default")]
     pub pannier_version: String,
     pub drain: bool,
-    #[serde(deserialize_with = "null_as_default")]
-    pub scheduling_eligibility: String,
-    #[serde(deserialize_with = "null_as_default")]
-    pub status: String,
+    pub scheduling_eligibility: Eligibility,
+    pub status: NodeStatus,
     #[serde(deserialize_with = "null_as_default")]
     pub status_description: String,
     /// The node is ready, but its heartbeats are missing: its service instances get no new traffic (pannier's own).
@@ -140,10 +139,8 @@ pub struct Node {
     pub computed_class: String,
     pub drain: bool,
     pub drain_strategy: Option<DrainStrategy>,
-    #[serde(deserialize_with = "null_as_default")]
-    pub scheduling_eligibility: String,
-    #[serde(deserialize_with = "null_as_default")]
-    pub status: String,
+    pub scheduling_eligibility: Eligibility,
+    pub status: NodeStatus,
     #[serde(deserialize_with = "null_as_default")]
     pub status_description: String,
     /// The node is ready, but its heartbeats are missing: its service instances get no new traffic (pannier's own).
@@ -242,8 +239,7 @@ pub struct DrainMetadata {
     pub started_at: Option<String>,
     pub updated_at: Option<String>,
     /// `draining`, `complete` or `canceled`.
-    #[serde(deserialize_with = "null_as_default")]
-    pub status: String,
+    pub status: DrainStatus,
     #[serde(rename = "AccessorID", deserialize_with = "null_as_default")]
     pub accessor_id: String,
     #[serde(deserialize_with = "null_as_default")]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::status::MemberStatus;
 use super::{duration, null_as_default};
 
 /// Settings of the scheduler, cluster-wide.
@@ -213,7 +214,7 @@ pub struct AutopilotServer {
     pub name: String,
     pub address: String,
     /// `alive` or `failed`.
-    pub serf_status: String,
+    pub serf_status: MemberStatus,
     pub version: String,
     pub leader: bool,
     /// `31ms`; empty before the leader heard of it.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::null_as_default;
+use super::status::TaskRunState;
 
 /// How one task is doing.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -12,8 +13,7 @@ use super::null_as_default;
 #[serde(rename_all = "PascalCase", default)]
 pub struct TaskState {
     /// `pending`, `running` or `dead`.
-    #[serde(deserialize_with = "null_as_default")]
-    pub state: String,
+    pub state: TaskRunState,
     pub failed: bool,
     pub restarts: u64,
     /// RFC 3339; the year 1 or null stand for never.

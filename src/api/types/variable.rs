@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::status::KeyState;
 use super::{duration, null_as_default};
 
 /// `/v1/var/:path`.
@@ -79,8 +80,7 @@ pub struct RootKey {
     pub algorithm: String,
     pub create_time: i64,
     /// `active` encrypts, `inactive` only decrypts.
-    #[serde(deserialize_with = "null_as_default")]
-    pub state: String,
+    pub state: KeyState,
 }
 
 /// `PUT /v1/operator/keyring/rotate`.

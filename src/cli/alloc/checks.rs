@@ -72,7 +72,7 @@ pub fn table(checks: &BTreeMap<String, CheckResult>, style: Style) -> String {
             (&check.service).into(),
             if check.task.is_empty() { "(group)".into() } else { (&check.task).into() },
             (&check.check).into(),
-            (&check.mode).into(),
+            check.mode.as_str().into(),
             Cell::status(&check.health),
             time::at(check.timestamp.saturating_mul(1_000_000_000)).into(),
             output.into(),

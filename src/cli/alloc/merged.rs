@@ -14,6 +14,7 @@ use crate::style::{Paint, Style};
 use pannier_api::client::{ApiRequest, Client, ClientError, LogRequest};
 use pannier_api::log_lines::{LogLine, LogLines};
 use pannier_api::types::allocation::AllocationListStub;
+use pannier_api::types::status::{DesiredStatus, JobStatus, TaskRunState};
 
 /// Duration of a blocking query.
 const WAIT: Duration = Duration::from_secs(30);
@@ -61,7 +62,8 @@ pub async fn follow(target: &JobTarget, style: Style, selection: &Selection) -> 
     let shown_first = initial_allocations(&answer.value);
     let old = spawn_readers(&mut readers, &mut followed, client, &shown_first, selection, selection.from, &sender);
     // Allocations that had ended before are not followed.
-    let already_ended: BTreeSet<String> = answer.value.iter().filter(|row| is_terminal(row)).map(|row| row.id.clone()).collect();
+    let already_ended: BTreeSet<String> =
+        answer.value.iter().filter(|row| row.client_status.is_terminal()).map(|row| row.id.clone()).collect();
     print_in_order(&mut events, old, selection.from, style).await?;
     loop {
         tokio::select! {
@@ -76,7 +78,11 @@ pub async fn follow(target: &JobTarget, style: Style, selection: &Selection) -> 
                 spawn_readers(&mut readers, &mut followed, client, &rows, selection, From::Start, &sender);
             }
         }
-        if readers.is_empty() && events.is_empty() && answer.value.iter().all(is_terminal) && is_stopped(client, id).await {
+        if readers.is_empty()
+            && events.is_empty()
+            && answer.value.iter().all(|row| row.client_status.is_terminal())
+            && is_stopped(client, id).await
+        {
             note("The job has ended.");
             return Ok(());
         }
@@ -91,21 +97,17 @@ async fn list(client: &Client, id: &str, index: u64) -> Result<Answer, ClientErr
     Ok(Answer { index: answer.index, next_token: answer.next_token, value: answer.value.unwrap_or_default() })
 }
 
-fn is_terminal(row: &AllocationListStub) -> bool {
-    matches!(row.client_status.as_str(), "complete" | "failed" | "lost")
-}
-
 async fn is_stopped(client: &Client, id: &str) -> bool {
     // A deleted job has ended, too. Other errors can be temporary.
     match client.job(id).await {
-        Ok(job) => job["Stop"] == true || job["Status"] == "dead",
+        Ok(job) => job.stop || job.status == JobStatus::Dead,
         Err(error) => error.is_not_found(),
     }
 }
 
 /// The first allocations to show: those that should run, or if there are none, the newest ones.
 fn initial_allocations(rows: &[AllocationListStub]) -> Vec<AllocationListStub> {
-    let live = |row: &&AllocationListStub| !is_terminal(row) && row.desired_status == "run";
+    let live = |row: &&AllocationListStub| !row.client_status.is_terminal() && row.desired_status == DesiredStatus::Run;
     let newest = rows.iter().map(|row| row.create_index).max();
     let any = rows.iter().any(|row| live(&row));
     rows.iter().filter(|row| if any { live(row) } else { Some(row.create_index) == newest }).cloned().collect()
@@ -126,7 +128,7 @@ fn spawn_readers(
         let started = row
             .task_states
             .iter()
-            .filter(|(task, state)| state.state != "pending" && selection.task.as_ref().is_none_or(|name| name == *task));
+            .filter(|(task, state)| state.state != TaskRunState::Pending && selection.task.as_ref().is_none_or(|name| name == *task));
         for (task, _) in started {
             for stream in &selection.streams {
                 let source = Source { allocation: row.id.clone(), task: task.clone(), stream };

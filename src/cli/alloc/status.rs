@@ -17,6 +17,7 @@ use pannier_api::types::allocation::{Allocation, AllocationMetric};
 use pannier_api::types::check::CheckResult;
 use pannier_api::types::resources::{AllocatedResources, AllocatedTaskResources};
 use pannier_api::types::stats::{AllocResourceUsage, ResourceUsage};
+use pannier_api::types::status::ClientStatus;
 use pannier_api::types::task::TaskState;
 use pannier_util::byte_size::human_size;
 use pannier_util::clock::Timestamp;
@@ -66,8 +67,8 @@ impl StatusArgs {
         }
         let usage = if self.stats { Some(session.client.allocation_stats(&id).await?) } else { None };
         // An error here is not fatal, because the node may be unreachable.
-        let checks = match &*allocation.client_status {
-            "running" => session.client.allocation_checks(&id).await.unwrap_or_default(),
+        let checks = match allocation.client_status {
+            ClientStatus::Running => session.client.allocation_checks(&id).await.unwrap_or_default(),
             _ => BTreeMap::new(),
         };
         print(&self.render(&allocation, usage.as_ref(), &checks, session.style, Timestamp::now()))?;
@@ -114,7 +115,7 @@ impl StatusArgs {
     }
 
     fn facts(&self, allocation: &Allocation, now: Timestamp) -> Pairs {
-        let version = allocation.job.as_ref().and_then(|job| job.get("Version")).and_then(serde_json::Value::as_u64).unwrap_or(0);
+        let version = allocation.job_fields().version;
         let moment = |nanos| if self.verbose { time::at(nanos) } else { time::ago(nanos, now) };
         let mut facts = Pairs::default();
         facts.add("ID", &allocation.id);
@@ -127,7 +128,7 @@ impl StatusArgs {
         facts.add("Client Status", Cell::status(&allocation.client_status));
         facts.add_some("Condition", allocation.condition.as_deref().unwrap_or_default());
         facts.add("Client Description", &allocation.client_description);
-        facts.add("Desired Status", &allocation.desired_status);
+        facts.add("Desired Status", allocation.desired_status.as_str());
         facts.add("Desired Description", &allocation.desired_description);
         facts.add("Created", moment(allocation.create_time));
         facts.add("Modified", moment(allocation.modify_time));

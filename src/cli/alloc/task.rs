@@ -5,6 +5,7 @@ use anyhow::{anyhow, bail};
 use crate::connection::Session;
 use crate::resolve;
 use pannier_api::types::allocation::{Allocation, AllocationListStub};
+use pannier_api::types::status::ClientStatus;
 
 /// The allocation whose id begins with `prefix`. With `-job`, an allocation of that job, if possible a running one.
 ///
@@ -30,8 +31,9 @@ pub async fn allocation_with(session: &Session, prefix: &str, is_job: bool, task
 }
 
 fn newest<'a>(rows: &'a [AllocationListStub], task: Option<&str>) -> Option<&'a AllocationListStub> {
-    rows.iter()
-        .max_by_key(|row| (task.is_some_and(|task| row.task_states.contains_key(task)), row.client_status == "running", row.create_index))
+    rows.iter().max_by_key(|row| {
+        (task.is_some_and(|task| row.task_states.contains_key(task)), row.client_status == ClientStatus::Running, row.create_index)
+    })
 }
 
 /// The task with this name. Without a name, the only task.

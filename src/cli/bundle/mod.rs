@@ -21,6 +21,7 @@ use serde_json::Value;
 use super::exit::{Exit, Outcome};
 use super::jobspec_input::{self, JobspecArgs};
 use super::output::{note, print};
+use pannier_model::{ConfigValue, Job};
 
 pub const PROGRAM: &str = "pannier";
 pub const IMAGES: &str = "images";
@@ -130,8 +131,8 @@ impl BundleArgs {
             let args =
                 JobspecArgs { path: path.clone(), json: false, var: self.var.clone(), var_file: self.var_file.clone(), hcl2_strict: false };
             let input = jobspec_input::read(&args, None)?;
-            needed.extend(images_of(&input.job, !self.image.is_empty()).with_context(|| path.clone())?);
-            jobs.push((input.id()?.to_owned(), input.job));
+            needed.extend(images_of(&input.model, !self.image.is_empty()).with_context(|| path.clone())?);
+            jobs.push((input.id().to_owned(), input.job));
         }
         let sources = ImageSources::of(&self.image, needed, images)?;
         let part = self.output.with_extension("incomplete");
@@ -202,16 +203,15 @@ fn file_name(text: &str) -> String {
 
 /// The images that a job's containers pull from a registry. Names with run-time variables are only accepted if the command has
 /// `-image` flags, which must then list the possible images.
-fn images_of(job: &Value, has_image_flags: bool) -> anyhow::Result<Vec<String>> {
-    let list = |value: &Value, name: &str| value[name].as_array().cloned().unwrap_or_default();
-    let tasks = list(job, "TaskGroups").into_iter().flat_map(|group| list(&group, "Tasks"));
+fn images_of(job: &Job, has_image_flags: bool) -> anyhow::Result<Vec<String>> {
     let mut images = Vec::new();
-    for task in tasks.filter(|task| matches!(task["Driver"].as_str(), Some("docker" | "podman"))) {
-        let Some(image) = task["Config"]["image"].as_str().filter(|_| task["Config"]["load"].is_null()) else { continue };
+    for task in job.groups.iter().flat_map(|group| &group.tasks).filter(|task| matches!(&*task.driver, "docker" | "podman")) {
+        let is_loaded = task.config.get("load").is_some_and(|load| *load != ConfigValue::Null);
+        let Some(image) = task.config.get("image").and_then(ConfigValue::as_str).filter(|_| !is_loaded) else { continue };
         if !image.contains("${") {
             images.push(image.trim_start_matches("docker://").to_owned());
         } else if !has_image_flags {
-            bail!("task {}: its image {image:?} is known only where it runs: name it with -image", task["Name"]);
+            bail!("task {:?}: its image {image:?} is known only where it runs: name it with -image", &*task.name);
         }
     }
     Ok(images)
@@ -233,7 +233,7 @@ mod tests {
                 {"Name": "b", "Driver": "docker", "Config": {"image": "own:1", "load": "own.tar"}},
                 {"Name": "c", "Driver": "exec", "Config": {"command": "/bin/sh"}},
             ]);
-            json!({"TaskGroups": [{"Tasks": tasks}]})
+            pannier_jobspec::json::job_from_value(json!({"ID": "j", "TaskGroups": [{"Name": "g", "Tasks": tasks}]})).unwrap().job
         };
         assert_eq!(images_of(&job("redis:7"), false).unwrap(), ["redis:7"]);
         assert!(images_of(&job("redis:${meta.version}"), false).unwrap_err().to_string().contains("-image"));

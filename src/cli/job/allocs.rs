@@ -59,7 +59,7 @@ pub fn allocation_table(rows: &[AllocationListStub], verbose: bool, now: Timesta
             id(&row.node_id),
             (&row.task_group).into(),
             row.job_version.into(),
-            (&row.desired_status).into(),
+            row.desired_status.as_str().into(),
             Cell::status(row.shown_status()),
             time::ago(row.create_time, now).into(),
             time::ago(row.modify_time, now).into(),

@@ -1,30 +1,27 @@
 //! Lists and renders the children of periodic and parameterized jobs.
 
-use serde_json::Value;
-
 use crate::table::{Cell, Table};
 use crate::time;
 use pannier_api::client::{Client, ClientError};
 use pannier_api::types::job::{JobCondition, JobListStub};
+use pannier_api::types::job_fields::JobFields;
+use pannier_api::types::status::{ConditionStatus, JobStatus};
 use pannier_util::clock::Timestamp;
 use pannier_util::cron;
 
-fn is_set(job: &Value, field: &str) -> bool {
-    job.get(field).is_some_and(|value| !value.is_null())
-}
-
-/// Whether a job only runs through its children.
-pub fn is_template(job: &Value) -> bool {
-    is_set(job, "Periodic") || awaits_dispatch(job)
-}
-
-fn awaits_dispatch(job: &Value) -> bool {
-    is_set(job, "ParameterizedJob") && job.get("Dispatched").and_then(Value::as_bool) != Some(true)
+/// The columns of the summary.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Pending,
+    Running,
+    Complete,
+    Failed,
+    Stopped,
 }
 
 /// The title of the list of children.
-pub fn heading(job: &Value) -> &'static str {
-    if awaits_dispatch(job) { "Dispatched Jobs" } else { "Previously Launched Jobs" }
+pub fn heading(job: &JobFields) -> &'static str {
+    if job.awaits_dispatch() { "Dispatched Jobs" } else { "Previously Launched Jobs" }
 }
 
 /// The children, newest first.
@@ -40,16 +37,9 @@ pub async fn list(client: &Client, parent: &str) -> Result<Vec<JobListStub>, Cli
 
 /// The number of children in each status.
 pub fn summary_table(children: &[JobListStub]) -> Table {
-    let count = |wanted: &[&str]| children.iter().filter(|child| wanted.contains(&status(child))).count().to_string().into();
+    let count = |wanted: Phase| children.iter().filter(|child| phase(child) == Some(wanted)).count().to_string().into();
     let mut table = Table::new(["Pending", "Running", "Complete", "Failed", "Stopped"]);
-    let running = ["running", "restarting", "unhealthy"];
-    table.row([
-        count(&["pending", "starting", "unplaced"]),
-        count(&running),
-        count(&["complete"]),
-        count(&["failed"]),
-        count(&["stopped", "dead"]),
-    ]);
+    table.row([Phase::Pending, Phase::Running, Phase::Complete, Phase::Failed, Phase::Stopped].map(count));
     table
 }
 
@@ -58,8 +48,8 @@ pub fn table(children: &[JobListStub], now: Timestamp) -> Table {
     let mut table = Table::new(["ID", "Status", "Submitted", "Duration"]);
     for child in children {
         let finished = condition(child).map_or(0, |condition| condition.finished_at);
-        let end = match status(child) {
-            "complete" | "failed" | "stopped" | "dead" => finished,
+        let end = match phase(child) {
+            Some(Phase::Complete | Phase::Failed | Phase::Stopped) => finished,
             _ => now.0,
         };
         let duration = if end > child.submit_time { time::elapsed(end - child.submit_time) } else { String::new() };
@@ -74,26 +64,42 @@ pub fn condition(child: &JobListStub) -> Option<&JobCondition> {
 
 /// The status from the child's condition. Falls back to the job status if the agent is too old to report a condition, or if the child is a
 /// dispatched periodic job, which only launches other jobs.
-pub fn status(child: &JobListStub) -> &str {
-    let condition = condition(child).filter(|condition| condition.status != "template");
+fn status(child: &JobListStub) -> &str {
+    let condition = condition(child).filter(|condition| condition.status != ConditionStatus::Template);
     condition.map_or(child.status.as_str(), |condition| condition.status.as_str())
 }
 
+/// Falls back to the job status as [`status`] does. `None` for a status that this build does not know.
+fn phase(child: &JobListStub) -> Option<Phase> {
+    match condition(child).map(|condition| &condition.status) {
+        Some(ConditionStatus::Starting | ConditionStatus::Unplaced) => Some(Phase::Pending),
+        Some(ConditionStatus::Running | ConditionStatus::Restarting | ConditionStatus::Unhealthy) => Some(Phase::Running),
+        Some(ConditionStatus::Complete) => Some(Phase::Complete),
+        Some(ConditionStatus::Failed) => Some(Phase::Failed),
+        Some(ConditionStatus::Stopped) => Some(Phase::Stopped),
+        Some(ConditionStatus::Other(_)) => None,
+        Some(ConditionStatus::Template) | None => match child.status {
+            JobStatus::Pending => Some(Phase::Pending),
+            JobStatus::Running => Some(Phase::Running),
+            JobStatus::Dead => Some(Phase::Stopped),
+            JobStatus::Other(_) => None,
+        },
+    }
+}
+
 /// The next launch time of a periodic job and the time until then. `None` if the job is not launched automatically.
-pub fn next_launch(job: &Value, now: Timestamp) -> Option<String> {
-    let periodic = job.get("Periodic").filter(|periodic| !periodic.is_null())?;
-    let is_on = |field: &str| periodic.get(field).and_then(Value::as_bool);
+pub fn next_launch(job: &JobFields, now: Timestamp) -> Option<String> {
+    let periodic = job.periodic.as_ref()?;
     // The schedule of a parameterized job applies only to its dispatched children.
-    if awaits_dispatch(job) {
+    if job.awaits_dispatch() || job.stop || periodic.enabled == Some(false) {
         return None;
     }
-    let is_stopped = job.get("Stop").and_then(Value::as_bool).unwrap_or(false);
-    if is_stopped || is_on("Enabled") == Some(false) {
-        return None;
-    }
-    let single = periodic.get("Spec").and_then(Value::as_str).filter(|spec| !spec.is_empty());
-    let several = periodic.get("Specs").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
-    let zone = periodic.get("TimeZone").and_then(Value::as_str).filter(|zone| !zone.is_empty()).unwrap_or("UTC");
-    let next = cron::next_of_all(single.into_iter().chain(several), zone, now).ok()??;
-    Some(format!("{} ({} from now)", time::at(next.0), time::span(next.since(now).as_secs())))
+    let single = Some(periodic.spec.as_str()).filter(|spec| !spec.is_empty());
+    let zone = if periodic.time_zone.is_empty() { "UTC" } else { &periodic.time_zone };
+    let next = cron::next_of_all(single.into_iter().chain(periodic.specs.iter().map(String::as_str)), zone, now).ok()??;
+    Some(launch_time(next, now))
+}
+
+pub fn launch_time(next: Timestamp, now: Timestamp) -> String {
+    format!("{} ({} from now)", time::at(next.0), time::span(next.since(now).as_secs()))
 }

@@ -11,7 +11,7 @@ use crate::exit::{Exit, Outcome};
 use crate::jobspec_input::read_source;
 use crate::output::print;
 use crate::table::Pairs;
-use crate::wait::WaitFlags;
+use crate::wait::{AwaitedJob, WaitFlags};
 use crate::{follow, resolve, stdin};
 use pannier_api::types::job::JobDispatchRequest;
 
@@ -93,7 +93,8 @@ impl DispatchArgs {
         };
         let answer = client.dispatch_job(&id, &request).await?;
         if self.wait.is_set() {
-            return self.wait.until_ended(&Session { client, style: session.style }, &answer.dispatched_job_id).await;
+            let run = AwaitedJob { id: &answer.dispatched_job_id, index: answer.job_create_index };
+            return self.wait.until_ended(&Session { client, style: session.style }, run).await;
         }
         let mut facts = Pairs::default();
         facts.add("Dispatched Job ID", &answer.dispatched_job_id);

@@ -13,11 +13,14 @@ use crate::connection::Session;
 use crate::exit::{Exit, Outcome};
 use crate::failures::plural;
 use crate::output::{note, print, print_json};
-use crate::wait::{WaitFlags, has_ended, has_succeeded, keep_exit};
-use pannier_api::types::job::{JobDispatchBatchRequest, JobDispatchRequest, JobListStub};
+use crate::wait::{WaitFlags, has_ended, has_succeeded, keep_exit, retry};
+use pannier_api::client::{Client, ClientError};
+use pannier_api::types::job::{JobDispatchBatchRequest, JobDispatchRequest, JobListStub, JobSummary};
+use pannier_api::types::job_result::JobResult;
+use pannier_api::types::status::{ConditionStatus, JobStatus};
 use pannier_util::clock::Timestamp;
 
-/// Shortest pause between two polls. A run that ends and is collected within one pause has no known result.
+/// Shortest pause between two polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The pause is at least this many times as long as a poll takes, so that a large batch does not keep the server busy.
@@ -92,17 +95,23 @@ pub async fn dispatch(session: &Session, job: &str, runs: Vec<JobDispatchRequest
         return keep_exit(exit_of(refused.is_empty()), printed.map_err(Into::into));
     }
     let mut results = Results { open: ids.into_iter().collect(), refused, ..Results::default() };
-    loop {
-        let started = Instant::now();
-        results.record(children::list(&session.client, job).await?);
-        if results.open.is_empty() {
-            return keep_exit(exit_of(results.complete.len() == count), results.print(session, job, wait));
+    let waiting = results.until_ended(&session.client, job);
+    match deadline {
+        None => waiting.await?,
+        Some(deadline) => {
+            let Ok(ended) = tokio::time::timeout_at(deadline, waiting).await else {
+                bail!("{} of {count} runs have not ended in time; they continue", results.open.len());
+            };
+            ended?;
         }
-        if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            bail!("{} of {count} runs have not ended in time; they continue", results.open.len());
-        }
-        tokio::time::sleep(POLL_INTERVAL.max(started.elapsed() * PAUSE_PER_POLL)).await;
     }
+    keep_exit(exit_of(results.complete.len() == count), results.print(session, job, wait))
+}
+
+/// A collected run as the list of jobs would show it.
+fn collected_run(result: JobResult) -> JobListStub {
+    let job_summary = Some(JobSummary { condition: Some(result.condition), ..Default::default() });
+    JobListStub { id: result.job_id, status: JobStatus::Dead, submit_time: result.submit_time, job_summary, ..Default::default() }
 }
 
 fn exit_of(is_success: bool) -> Exit {
@@ -115,20 +124,38 @@ struct Results {
     open: BTreeSet<String>,
     complete: Vec<String>,
     failed: Vec<JobListStub>,
-    /// Runs that were removed before their end was seen.
+    /// Runs that were removed before their end was seen, and of which the servers have no result.
     unknown: Vec<String>,
     refused: Vec<String>,
 }
 
 impl Results {
-    /// `runs` are all runs of the job that still exist.
+    async fn until_ended(&mut self, client: &Client, job: &str) -> Result<(), ClientError> {
+        let prefix = format!("{job}/");
+        loop {
+            let started = Instant::now();
+            let mut runs = retry(|| children::list(client, job)).await?;
+            if runs.iter().filter(|run| self.open.contains(&run.id)).count() < self.open.len() {
+                runs.extend(retry(|| client.job_results(&prefix)).await?.into_iter().map(collected_run));
+            }
+            self.record(runs);
+            if self.open.is_empty() {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_INTERVAL.max(started.elapsed() * PAUSE_PER_POLL)).await;
+        }
+    }
+
+    /// `runs` are all runs of the job that still exist or have a result.
     fn record(&mut self, runs: Vec<JobListStub>) {
         let mut unseen = std::mem::take(&mut self.open);
         for run in runs.into_iter().filter(|run| unseen.remove(&run.id)) {
             match children::condition(&run) {
                 Some(condition) if has_succeeded(condition) => self.complete.push(run.id),
                 // Instances that were stopped, such as by a drain, are still to be replaced.
-                Some(condition) if condition.status == "complete" && run.status != "dead" => _ = self.open.insert(run.id),
+                Some(condition) if condition.status == ConditionStatus::Complete && run.status != JobStatus::Dead => {
+                    _ = self.open.insert(run.id)
+                }
                 Some(condition) if has_ended(condition) => self.failed.push(run),
                 _ => _ = self.open.insert(run.id),
             }
@@ -139,7 +166,9 @@ impl Results {
     fn print(&self, session: &Session, job: &str, wait: &WaitFlags) -> anyhow::Result<()> {
         if wait.result_json {
             let mut states: BTreeMap<&str, &str> = self.complete.iter().map(|id| (id.as_str(), "complete")).collect();
-            let status = |run: &JobListStub| if children::status(run) == "stopped" { "stopped" } else { "failed" };
+            let is_stopped =
+                |run: &JobListStub| children::condition(run).is_some_and(|condition| condition.status == ConditionStatus::Stopped);
+            let status = |run: &JobListStub| if is_stopped(run) { "stopped" } else { "failed" };
             states.extend(self.failed.iter().map(|run| (run.id.as_str(), status(run))));
             states.extend(self.unknown.iter().map(|id| (id.as_str(), "unknown")));
             return print_json(&serde_json::json!({ "JobID": job, "Runs": states, "Refused": self.refused }));

@@ -17,6 +17,7 @@ use crate::{resolve, task_errors};
 use pannier_api::types::allocation::AllocationListStub;
 use pannier_api::types::explain::{GroupExplanation, JobExplanation, PlacedAllocation};
 use pannier_api::types::job::JobCondition;
+use pannier_api::types::status::{ClientStatus, Eligibility, JobType, NodeStatus};
 
 /// Explain why each instance of a job runs on its node, and what would help those that cannot be placed
 #[derive(Args)]
@@ -55,7 +56,10 @@ impl ExplainArgs {
             let problems = Problems::of(&client, &condition).await;
             print(&render(&explanation, &condition, &newest_per_instance(&rows), self.verbose, session.style))?;
             let nodes = client.list_nodes("").await?;
-            let ready = nodes.iter().filter(|node| node.status == "ready" && node.scheduling_eligibility == "eligible").count();
+            let ready = nodes
+                .iter()
+                .filter(|node| node.status == NodeStatus::Ready && node.scheduling_eligibility == Eligibility::Eligible)
+                .count();
             for hint in single_node_groups(&explanation, ready) {
                 print(&format!("\n{hint}"))?;
             }
@@ -72,7 +76,7 @@ fn show_conditions(job: &mut JobExplanation, rows: &[AllocationListStub]) {
     let conditions: BTreeMap<&String, &String> = rows.iter().filter_map(|row| Some((&row.id, row.condition.as_ref()?))).collect();
     for row in job.groups.iter_mut().flat_map(|group| &mut group.placed) {
         if let Some(condition) = conditions.get(&row.id) {
-            row.client_status.clone_from(condition);
+            row.client_status = condition.as_str().into();
         }
     }
 }
@@ -93,7 +97,7 @@ fn single_node_groups(job: &JobExplanation, ready_nodes: usize) -> Vec<String> {
             group.name, group.name, job.id
         )
     };
-    let may_move = job.r#type == "service" && ready_nodes > 1;
+    let may_move = job.r#type == JobType::Service && ready_nodes > 1;
     job.groups.iter().filter(|_| may_move).filter(is_on_one_node).map(describe).collect()
 }
 
@@ -124,7 +128,7 @@ fn verdict(job: &JobExplanation, condition: &JobCondition, ended: &[&AllocationL
         (0, 0) if ended.is_empty() => "nothing is placed, and nothing waits".to_owned(),
         (0, 0) => {
             let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-            ended.iter().for_each(|row| *counts.entry(&row.client_status).or_default() += 1);
+            ended.iter().for_each(|row| *counts.entry(row.client_status.as_str()).or_default() += 1);
             let counts: Vec<String> = counts.iter().map(|(status, count)| format!("{count} {status}")).collect();
             format!("nothing runs any more: {}", counts.join(", "))
         }
@@ -138,7 +142,7 @@ fn verdict(job: &JobExplanation, condition: &JobCondition, ended: &[&AllocationL
 fn render_ended(group: &str, ended: &[&AllocationListStub], verbose: bool, style: Style) -> String {
     let mut table = Table::new(["ID", "Name", "Node", "Status", "What happened"]);
     for row in ended.iter().filter(|row| row.task_group == group) {
-        let failure = if row.client_status == "failed" { task_errors::newest(&row.task_states) } else { None };
+        let failure = if row.client_status == ClientStatus::Failed { task_errors::newest(&row.task_states) } else { None };
         table.row([
             short(&row.id, verbose).into(),
             instance(&row.name).into(),

@@ -2,7 +2,6 @@
 
 use anyhow::bail;
 use clap::Args;
-use serde_json::Value;
 
 use crate::connection::Connection;
 use crate::diff::{self, JobDiff};
@@ -11,6 +10,7 @@ use crate::output::{print, print_json, to_json};
 use crate::style::Style;
 use crate::table::Pairs;
 use crate::{resolve, time};
+use pannier_api::types::job_fields::JobFields;
 
 /// List the versions of a job
 #[derive(Args)]
@@ -46,9 +46,9 @@ impl HistoryArgs {
         let answer = client.job_versions(&id, self.patch).await?;
         let mut differences = answer.diffs.into_iter();
         // The n-th diff compares the n-th version with its predecessor. The oldest version has no diff.
-        let mut versions: Vec<(Value, Option<Value>)> = answer.versions.into_iter().map(|job| (job, differences.next())).collect();
+        let mut versions: Vec<_> = answer.versions.into_iter().map(|job| (job, differences.next())).collect();
         if let Some(wanted) = self.version {
-            versions.retain(|(job, _)| job.get("Version").and_then(Value::as_u64) == Some(wanted));
+            versions.retain(|(job, _)| job.version == wanted);
             if versions.is_empty() {
                 bail!("job {id:?} has no version {wanted}");
             }
@@ -59,7 +59,7 @@ impl HistoryArgs {
         }
         let mut parts = Vec::new();
         for (job, difference) in versions {
-            let mut text = render(&job, difference, session.style)?;
+            let mut text = render(&job, difference, session.style);
             if self.full {
                 text = format!("{text}\n{}", to_json(&job)?);
             }
@@ -70,18 +70,17 @@ impl HistoryArgs {
     }
 }
 
-fn render(job: &Value, difference: Option<Value>, style: Style) -> anyhow::Result<String> {
+fn render(job: &JobFields, difference: Option<JobDiff>, style: Style) -> String {
     let mut facts = Pairs::default();
-    facts.add("Version", job.get("Version").and_then(Value::as_u64).unwrap_or(0));
-    facts.add("Stable", job.get("Stable").and_then(Value::as_bool).unwrap_or(false));
-    facts.add("Submit Date", time::at(job.get("SubmitTime").and_then(Value::as_i64).unwrap_or(0)));
-    if let Some(tag) = job.get("VersionTag").and_then(|tag| tag.get("Name")).and_then(Value::as_str) {
-        facts.add("Tag Name", tag);
+    facts.add("Version", job.version);
+    facts.add("Stable", job.stable);
+    facts.add("Submit Date", time::at(job.submit_time));
+    if let Some(tag) = &job.version_tag {
+        facts.add("Tag Name", &tag.name);
     }
-    let mut text = facts.render(style);
-    if let Some(difference) = difference {
-        let difference: JobDiff = serde_json::from_value(difference)?;
-        text = format!("{text}\nDiff        =\n{}", diff::render(&difference, style, false));
+    let text = facts.render(style);
+    match difference {
+        Some(difference) => format!("{text}\nDiff        =\n{}", diff::render(&difference, style, false)),
+        None => text,
     }
-    Ok(text)
 }

@@ -2,7 +2,7 @@
 
 use anyhow::anyhow;
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
@@ -37,17 +37,16 @@ impl InspectArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
         let resolve::JobTarget { client, id } = resolve::job(&session, &self.job).await?;
-        let version_of = |job: &Value| job.get("Version").and_then(Value::as_u64).unwrap_or(0);
         let job = match self.version {
             None => client.job(&id).await?,
             Some(wanted) => {
                 let versions = client.job_versions(&id, false).await?.versions;
-                let found = versions.into_iter().find(|job| version_of(job) == wanted);
+                let found = versions.into_iter().find(|job| job.version == wanted);
                 found.ok_or_else(|| anyhow!("job {id:?} has no version {wanted}"))?
             }
         };
         if self.hcl {
-            let submission = client.job_submission(&id, version_of(&job)).await?;
+            let submission = client.job_submission(&id, job.version).await?;
             print(&submission.source)?;
         } else {
             print_json(&json!({ "Job": job }))?;

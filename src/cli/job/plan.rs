@@ -1,9 +1,9 @@
 //! `job plan`: what registering a job would do, without doing it.
 
 use clap::{ArgAction, Args};
-use serde_json::{Value, json};
+use serde::Deserialize as _;
+use serde_json::json;
 
-use super::children;
 use crate::connection::{Connection, Session};
 use crate::diff::{self, JobDiff};
 use crate::exit::{Exit, Outcome};
@@ -12,6 +12,8 @@ use crate::jobspec_input::{self, JobspecArgs};
 use crate::output::{is_closed_pipe, print, print_json, report};
 use crate::style::{Paint, Style};
 use pannier_api::types::job::{JobPlanRequest, JobPlanResponse};
+use pannier_api::types::status::DiffType;
+use pannier_model::{Job, Task, TaskGroup};
 
 /// Show what submitting a job would change, without changing anything
 #[derive(Args)]
@@ -59,11 +61,11 @@ impl PlanArgs {
         let Session { client, style } = self.connection.open()?;
         let input = jobspec_input::read(&self.jobspec, client.namespace())?;
         let client = input.client(&client);
-        let id = input.id()?.to_owned();
+        let id = input.id().to_owned();
         // The diff is requested even with `-diff=false`. It shows whether a periodic or parameterized job is new or changed.
         let request = JobPlanRequest { job: input.job.clone(), diff: true, policy_override: self.policy_override, ..Default::default() };
         let mut answer = client.plan_job(&id, &request).await?;
-        let exit = if changes(&answer) || (children::is_template(&input.job) && differs(&answer)) { Exit::Changes } else { Exit::Ok };
+        let exit = if changes(&answer) || (input.model.is_template() && differs(&answer)) { Exit::Changes } else { Exit::Ok };
         if !self.diff {
             answer.diff = None;
         }
@@ -71,7 +73,7 @@ impl PlanArgs {
             print_json(&answer)?;
         } else {
             answer.warnings = input.unreported(&answer.warnings);
-            let defaults = if self.verbose { None } else { defaults_of(&input.job) };
+            let defaults = if self.verbose { None } else { defaults_of(&input.model) };
             print(&render(&answer, &self.jobspec.command_line(), style, defaults.as_ref())?)?;
         }
         Ok(exit)
@@ -86,17 +88,19 @@ fn changes(answer: &JobPlanResponse) -> bool {
 
 /// True when the job itself is new or changed.
 fn differs(answer: &JobPlanResponse) -> bool {
-    answer.diff.as_ref().and_then(|diff| diff.get("Type")).is_some_and(|kind| kind != "None")
+    answer.diff.as_ref().and_then(|diff| JobDiff::deserialize(diff).ok()).is_some_and(|diff| diff.r#type != DiffType::None)
 }
 
 /// The diff of a new job that has the same groups and tasks as `job`, but only default values.
-fn defaults_of(job: &Value) -> Option<JobDiff> {
-    let named = |items: &Value, map: &dyn Fn(&Value) -> Value| Value::Array(items.as_array().into_iter().flatten().map(map).collect());
+fn defaults_of(job: &Job) -> Option<JobDiff> {
     let services = json!([{"Checks": [{}]}]);
-    let task = |task: &Value| json!({"Name": task["Name"], "Driver": task["Driver"], "Services": services, "Templates": [{}]});
-    let group =
-        |group: &Value| json!({"Name": group["Name"], "Tasks": named(&group["Tasks"], &task), "Services": services, "Networks": [{}]});
-    let bare = json!({"ID": job["ID"], "Type": job["Type"], "TaskGroups": named(&job["TaskGroups"], &group)});
+    let task = |task: &Task| json!({"Name": &*task.name, "Driver": &*task.driver, "Services": services, "Templates": [{}]});
+    let group = |group: &TaskGroup| {
+        let tasks: Vec<_> = group.tasks.iter().map(task).collect();
+        json!({"Name": &*group.name, "Tasks": tasks, "Services": services, "Networks": [{}]})
+    };
+    let groups: Vec<_> = job.groups.iter().map(group).collect();
+    let bare = json!({"ID": &*job.key.id, "Type": job.job_type.name(), "TaskGroups": groups});
     let parsed = pannier_jobspec::json::job_from_value(bare).ok()?;
     serde_json::from_value(serde_json::to_value(pannier_jobspec::diff::job_diff(None, Some(&parsed.job))).ok()?).ok()
 }
@@ -172,10 +176,10 @@ mod tests {
     fn a_new_job_is_shown_as_it_was_written() {
         let job = json!({"ID": "web", "Type": "service", "TaskGroups": [{"Name": "g", "Count": 2, "Tasks": [{
             "Name": "t", "Driver": "raw_exec", "KillTimeout": 30_000_000_000_u64, "Config": {"command": "true"}}]}]});
-        let parsed = pannier_jobspec::json::job_from_value(job.clone()).unwrap();
+        let parsed = pannier_jobspec::json::job_from_value(job).unwrap();
         let diff = serde_json::to_value(pannier_jobspec::diff::job_diff(None, Some(&parsed.job))).unwrap();
         let answer = JobPlanResponse { diff: Some(diff), ..Default::default() };
-        let text = render(&answer, "web.hcl", Style::PLAIN, defaults_of(&job).as_ref()).unwrap();
+        let text = render(&answer, "web.hcl", Style::PLAIN, defaults_of(&parsed.job).as_ref()).unwrap();
         let expected = "\
 +   Job: \"web\"
 +   Task Group: \"g\"

@@ -13,6 +13,7 @@ use crate::progress::short;
 use crate::{follow, resolve, stdin, task_errors};
 use pannier_api::client::Client;
 use pannier_api::types::allocation::{Allocation, AllocationListStub, AllocationRestartRequest};
+use pannier_api::types::status::{CheckMode, CheckStatus, ClientStatus, DesiredStatus, TaskRunState};
 use pannier_api::types::task::TaskState;
 use pannier_util::go_duration;
 
@@ -83,7 +84,7 @@ impl RestartArgs {
         };
         let session = Session { client, style: session.style };
         let mut rows = session.client.job_allocations(&id, false).await?;
-        rows.retain(|row| row.client_status == "running" && row.desired_status == "run");
+        rows.retain(|row| row.client_status == ClientStatus::Running && row.desired_status == DesiredStatus::Run);
         rows.retain(|row| self.group.is_empty() || self.group.contains(&row.task_group));
         rows.retain(|row| self.task.is_empty() || self.task.iter().any(|task| runs(row, task)));
         if rows.is_empty() {
@@ -159,7 +160,7 @@ impl RestartArgs {
         loop {
             let answer = client.await_allocation(&before.id, index, WAIT).await?;
             let now = answer.value;
-            if matches!(now.client_status.as_str(), "complete" | "failed" | "lost") {
+            if now.client_status.is_terminal() {
                 let why = task_errors::newest(&now.task_states).unwrap_or(now.client_description);
                 bail!("allocation {:?} did not come back: {why}", now.id);
             }
@@ -178,7 +179,7 @@ async fn until_healthy(client: &Client, allocation: &Allocation) -> anyhow::Resu
     let mut healthy_since = None;
     loop {
         let checks = client.allocation_checks(&allocation.id).await?;
-        let failing = checks.values().find(|check| check.mode != "readiness" && check.status != "success");
+        let failing = checks.values().find(|check| check.mode != CheckMode::Readiness && check.status != CheckStatus::Success);
         match failing {
             None if healthy_since.get_or_insert_with(Instant::now).elapsed() >= min_healthy_time => return Ok(()),
             None => {}
@@ -198,24 +199,25 @@ async fn until_healthy(client: &Client, allocation: &Allocation) -> anyhow::Resu
 
 /// The value from the group's `update` block. Zero if there is no such block.
 fn min_healthy_time(allocation: &Allocation) -> Duration {
-    let groups = allocation.job.as_ref().and_then(|job| job["TaskGroups"].as_array());
-    let group = groups.into_iter().flatten().find(|group| group["Name"] == *allocation.task_group);
-    Duration::from_nanos(group.and_then(|group| group["Update"]["MinHealthyTime"].as_u64()).unwrap_or(0))
+    let group = allocation.job_fields().task_groups.into_iter().find(|group| group.name == allocation.task_group);
+    Duration::from_nanos(group.map_or(0, |group| group.update.min_healthy_time))
 }
 
 /// True when all tasks that were running have started again. If `named` is not empty, only those tasks count.
 fn has_restarted(before: &Allocation, now: &Allocation, named: &[String]) -> bool {
-    let is_selected = |name: &String, state: &TaskState| state.state == "running" && (named.is_empty() || named.contains(name));
+    let is_selected = |name: &String, state: &TaskState| state.state == TaskRunState::Running && (named.is_empty() || named.contains(name));
     before
         .task_states
         .iter()
         .filter(|(name, state)| is_selected(name, state))
         // A short-lived task may already have ended again.
-        .all(|(name, old)| now.task_states.get(name).is_some_and(|state| state.state != "pending" && state.started_at != old.started_at))
+        .all(|(name, old)| {
+            now.task_states.get(name).is_some_and(|state| state.state != TaskRunState::Pending && state.started_at != old.started_at)
+        })
 }
 
 fn runs(row: &AllocationListStub, task: &str) -> bool {
-    row.task_states.get(task).is_some_and(|state| state.state == "running")
+    row.task_states.get(task).is_some_and(|state| state.state == TaskRunState::Running)
 }
 
 #[cfg(test)]

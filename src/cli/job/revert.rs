@@ -52,6 +52,6 @@ impl RevertArgs {
 
 async fn tagged(client: &Client, job: &str, tag: &str) -> anyhow::Result<u64> {
     let versions = client.job_versions(job, false).await?.versions;
-    let found = versions.iter().find(|version| version["VersionTag"]["Name"] == tag);
-    found.and_then(|version| version["Version"].as_u64()).with_context(|| format!("no version of job {job:?} has the name {tag:?}"))
+    let found = versions.iter().find(|version| version.version_tag.as_ref().is_some_and(|known| known.name == tag));
+    found.map(|version| version.version).with_context(|| format!("no version of job {job:?} has the name {tag:?}"))
 }

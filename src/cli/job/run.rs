@@ -8,10 +8,11 @@ use crate::exit::{Exit, Outcome};
 use crate::follow;
 use crate::jobspec_input::{self, JobspecArgs, JobspecInput};
 use crate::output::{note, print, print_json};
-use crate::wait::WaitFlags;
+use crate::wait::{AwaitedJob, WaitFlags};
 use pannier_api::KnownError;
 use pannier_api::client::ClientError;
 use pannier_api::types::job::JobRegisterRequest;
+use pannier_api::types::status::ConditionStatus;
 use pannier_util::clock::Timestamp;
 
 /// Submit a job, new or changed, and follow it until it is deployed
@@ -90,8 +91,9 @@ impl RunArgs {
         if answer.eval_id.is_empty() {
             // Periodic and parameterized jobs only run through their children.
             print("Job registration successful")?;
-            if let Some(next) = children::next_launch(&request.job, Timestamp::now()) {
-                print(&format!("Approximate next launch time: {next}"))?;
+            let (job, now) = (&input.model, Timestamp::now());
+            if let Some(next) = job.periodic.as_ref().filter(|_| job.is_scheduled()).and_then(|periodic| periodic.next_launch(now)) {
+                print(&format!("Approximate next launch time: {}", children::launch_time(next, now)))?;
             }
             if self.wait.is_set() {
                 note("There is no run to wait for: this job only launches other jobs");
@@ -100,22 +102,22 @@ impl RunArgs {
         }
         if self.wait.is_set() {
             if !input.model.job_type.is_batch() {
-                return Box::pin(self.wait.until_healthy(&session, input.id()?, &answer.eval_id, self.verbose)).await;
+                return Box::pin(self.wait.until_healthy(&session, &input.model, &answer, self.verbose)).await;
             }
-            if answer.job_modify_index < answer.eval_create_index {
+            if answer.is_unchanged() {
                 note(&format!(
                     "Job {0:?} is unchanged, so this is the result of its last run; `pannier job start {0}` runs it again",
-                    input.id()?
+                    input.id()
                 ));
             }
-            return self.wait.until_ended(&session, input.id()?).await;
+            return self.wait.until_ended(&session, AwaitedJob { id: input.id(), index: answer.job_modify_index }).await;
         }
         if self.detach {
             print(&format!("Job registration successful\nEvaluation ID: {}", answer.eval_id))?;
             return Ok(Exit::Ok);
         }
         let exit = follow::evaluation(&session, &answer.eval_id, self.verbose).await?;
-        if answer.job_modify_index < answer.eval_create_index {
+        if answer.is_unchanged() {
             print_unchanged(&session, &input, &answer.eval_id).await?;
         }
         Ok(exit)
@@ -124,14 +126,14 @@ impl RunArgs {
 
 /// Prints why nothing happened, and how to run the job again.
 async fn print_unchanged(session: &Session, input: &JobspecInput, evaluation: &str) -> anyhow::Result<()> {
-    let id = input.id()?;
+    let id = input.id();
     if !session.client.evaluation_allocations(evaluation).await?.is_empty() {
         return Ok(());
     }
     // An older agent does not report a condition.
     let condition = session.client.job_summary(id).await?.condition.unwrap_or_default();
-    let text = match condition.status.as_str() {
-        "complete" | "failed" if condition.finished_at != 0 => {
+    let text = match condition.status {
+        ConditionStatus::Complete | ConditionStatus::Failed if condition.finished_at != 0 => {
             let why = condition.problems.first().map(|problem| format!(" ({})", problem.message)).unwrap_or_default();
             format!("Job {id:?} is unchanged and has already ended{why}; `pannier job start {id}` runs it again")
         }

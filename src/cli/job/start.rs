@@ -2,7 +2,6 @@
 
 use anyhow::bail;
 use clap::Args;
-use serde_json::Value;
 
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
@@ -35,21 +34,18 @@ impl StartArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
         let resolve::JobTarget { client, id } = resolve::job(&session, &self.job).await?;
-        let mut job = client.job(&id).await?;
-        if job.get("Stop").and_then(Value::as_bool) != Some(true) {
+        let job = client.job(&id).await?;
+        if !job.stop {
             let condition = client.job_summary(&id).await?.condition.unwrap_or_default();
-            let is_batch = matches!(job.get("Type").and_then(Value::as_str), Some("batch" | "sysbatch"));
-            if !is_batch || condition.finished_at == 0 {
+            if !job.r#type.is_batch() || condition.finished_at == 0 {
                 bail!("job {id:?} has not been stopped, and has not ended; `pannier job restart {id}` restarts its tasks");
             }
             // A batch job that has ended runs again only after it was stopped.
             client.stop_job(&id, &StopOptions::default()).await?;
         }
         // The source is submitted again, so that the new version keeps it. A job without a stored source is started anyway.
-        let version = job.get("Version").and_then(Value::as_u64).unwrap_or(0);
-        let submission = client.job_submission(&id, version).await.ok();
-        job["Stop"] = Value::Bool(false);
-        let answer = client.register_job(&JobRegisterRequest { job, submission, ..Default::default() }).await?;
+        let submission = client.job_submission(&id, job.version).await.ok();
+        let answer = client.register_job(&JobRegisterRequest { job: job.into_started(), submission, ..Default::default() }).await?;
         if answer.eval_id.is_empty() {
             print(&format!("Job {id:?} started"))?;
             return Ok(Exit::Ok);

@@ -1,7 +1,7 @@
 //! `job status`: all jobs, or one with its groups and allocations.
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::allocs::allocation_table;
 use super::children;
@@ -18,6 +18,8 @@ use pannier_api::types::allocation::AllocationListStub;
 use pannier_api::types::deployment::Deployment;
 use pannier_api::types::evaluation::Evaluation;
 use pannier_api::types::job::{JobListStub, JobSummary};
+use pannier_api::types::job_fields::{JobDocument, JobFields};
+use pannier_api::types::status::{ConditionStatus, EvalStatus, MemberStatus, NodeStatus};
 use pannier_util::clock::Timestamp;
 
 /// Maximum number of jobs, and of nodes, whose problems are shown above the job list.
@@ -60,7 +62,7 @@ pub struct StatusArgs {
 
 /// Everything shown about one job.
 struct JobReport {
-    job: Value,
+    job: JobDocument,
     summary: JobSummary,
     evaluations: Vec<Evaluation>,
     allocations: Vec<AllocationListStub>,
@@ -99,7 +101,7 @@ impl StatusArgs {
         let resolve::JobTarget { client, id } = resolve::job(session, prefix).await?;
         let job = client.job(&id).await?;
         let mut report = JobReport {
-            children: if children::is_template(&job) { children::list(&client, &id).await? } else { Vec::new() },
+            children: if job.is_template() { children::list(&client, &id).await? } else { Vec::new() },
             job,
             summary: client.job_summary(&id).await?,
             evaluations: client.job_evaluations(&id).await?,
@@ -123,14 +125,14 @@ impl StatusArgs {
 
     fn render(&self, report: &JobReport, style: Style, now: Timestamp) -> String {
         let mut facts = job_facts(&report.job, now);
-        if let Some(condition) = report.summary.condition.as_ref().filter(|condition| condition.status != "template") {
+        if let Some(condition) = report.summary.condition.as_ref().filter(|condition| condition.status != ConditionStatus::Template) {
             facts.add("Condition", condition::sentence(condition));
         }
         let mut text = format!("{}\n", facts.render(style));
         if self.short {
             return text;
         }
-        if children::is_template(&report.job) {
+        if report.job.is_template() {
             text.push_str(&section(style, "Children Job Summary", &children::summary_table(&report.children).render(style)));
             let table = children::table(&report.children, now);
             let listed = if table.is_empty() { "No instances of this job were launched".to_owned() } else { table.render(style) };
@@ -165,7 +167,7 @@ async fn server_problems(session: &Session) -> String {
     // Jobs are listed even if servers cannot be.
     let members = session.client.server_members().await.map(|found| found.members).unwrap_or_default();
     let bad = |text: &str| session.style.paint(Paint::Bad, &printable(text));
-    let failed_servers = members.iter().filter(|member| member.status == "failed");
+    let failed_servers = members.iter().filter(|member| member.status == MemberStatus::Failed);
     let failed_servers: Vec<String> =
         failed_servers.map(|member| bad(&format!("server {} at {} does not answer: start its agent", member.name, member.addr))).collect();
     if failed_servers.is_empty() && members.len() == 2 {
@@ -179,11 +181,12 @@ async fn server_problems(session: &Session) -> String {
 async fn node_problems(session: &Session) -> String {
     // Jobs are listed even if nodes cannot be.
     let nodes = session.client.list_nodes("").await.unwrap_or_default();
-    let troubled =
-        nodes.iter().filter(|node| !matches!(node.status.as_str(), "ready" | "initializing") || !node.status_description.is_empty());
+    let troubled = nodes
+        .iter()
+        .filter(|node| !matches!(node.status, NodeStatus::Ready | NodeStatus::Initializing) || !node.status_description.is_empty());
     let lines = troubled.take(MAX_LISTED).map(|node| {
         let why = if node.status_description.is_empty() { String::new() } else { format!(": {}", node.status_description) };
-        let is_unreachable = matches!(node.status.as_str(), "down" | "disconnected");
+        let is_unreachable = matches!(node.status, NodeStatus::Down | NodeStatus::Disconnected);
         let advice = if is_unreachable { "; start its agent, or check its connection to the servers" } else { "" };
         let line = printable(&format!("node {} at {} is {}{why}{advice}", node.name, node.address, node.status));
         format!("{}\n  pannier node status {}", session.style.paint(Paint::Bad, &line), short(&node.id))
@@ -197,7 +200,7 @@ async fn problems_of(session: &Session, jobs: &[JobListStub]) -> String {
     for job in jobs {
         let condition = job.job_summary.as_ref().and_then(|summary| summary.condition.as_ref());
         let is_new = Timestamp::now().seconds() - Timestamp(job.submit_time).seconds() < USUAL_START;
-        let is_usual = |status: &str| status == "starting" && is_new;
+        let is_usual = |status: &ConditionStatus| *status == ConditionStatus::Starting && is_new;
         let Some(condition) = condition.filter(|condition| !condition.problems.is_empty() && !is_usual(&condition.status)) else {
             continue;
         };
@@ -227,7 +230,7 @@ pub fn job_table(jobs: &[JobListStub], with_namespace: bool) -> Table {
 }
 
 fn kind(job: &JobListStub) -> String {
-    let mut kind = job.r#type.clone();
+    let mut kind = job.r#type.to_string();
     if job.periodic {
         kind.push_str("/periodic");
     }
@@ -241,35 +244,32 @@ fn status(job: &JobListStub) -> Cell {
     let condition = job.job_summary.as_ref().and_then(|summary| summary.condition.as_ref());
     match condition {
         _ if job.stop => format!("{} (stopped)", job.status).into(),
-        Some(condition) if condition.status != "template" => Cell::status(&condition.status).with_text(&condition::brief(condition)),
+        Some(condition) if condition.status != ConditionStatus::Template => {
+            Cell::status(&condition.status).with_text(&condition::brief(condition))
+        }
         _ => Cell::status(&job.status),
     }
 }
 
-fn job_facts(job: &Value, now: Timestamp) -> Pairs {
-    let text = |name: &str| job.get(name).and_then(Value::as_str).unwrap_or_default();
-    let number = |name: &str| job.get(name).and_then(Value::as_i64).unwrap_or_default();
-    let is_set = |name: &str| job.get(name).is_some_and(|value| !value.is_null());
-    let stopped = job.get("Stop").and_then(Value::as_bool).unwrap_or(false);
-    let datacenters: Vec<&str> = job.get("Datacenters").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str).collect();
+fn job_facts(job: &JobFields, now: Timestamp) -> Pairs {
     let mut facts = Pairs::default();
-    facts.add("ID", text("ID"));
-    facts.add("Name", text("Name"));
-    facts.add("Submit Date", time::at(number("SubmitTime")));
-    facts.add("Type", text("Type"));
-    facts.add("Priority", number("Priority"));
-    facts.add("Datacenters", datacenters.join(","));
-    facts.add("Namespace", text("Namespace"));
-    facts.add("Node Pool", text("NodePool"));
-    facts.add("Status", if stopped { format!("{} (stopped)", text("Status")).into() } else { Cell::status(text("Status")) });
-    facts.add_some("Status Description", text("StatusDescription"));
-    facts.add("Periodic", is_set("Periodic"));
+    facts.add("ID", &job.id);
+    facts.add("Name", &job.name);
+    facts.add("Submit Date", time::at(job.submit_time));
+    facts.add("Type", job.r#type.as_str());
+    facts.add("Priority", job.priority);
+    facts.add("Datacenters", job.datacenters.join(","));
+    facts.add("Namespace", &job.namespace);
+    facts.add("Node Pool", &job.node_pool);
+    facts.add("Status", if job.stop { format!("{} (stopped)", job.status).into() } else { Cell::status(&job.status) });
+    facts.add_some("Status Description", &job.status_description);
+    facts.add("Periodic", job.periodic.is_some());
     if let Some(next) = children::next_launch(job, now) {
         facts.add("Next Periodic Launch", next);
     }
-    facts.add("Parameterized", is_set("ParameterizedJob"));
-    facts.add_some("Parent Job", text("ParentID"));
-    facts.add("Version", number("Version"));
+    facts.add("Parameterized", job.parameterized_job.is_some());
+    facts.add_some("Parent Job", &job.parent_id);
+    facts.add("Version", job.version);
     facts
 }
 
@@ -287,12 +287,15 @@ pub fn evaluation_table(evaluations: &[Evaluation], verbose: bool) -> Table {
     let mut table = Table::new(["ID", "Priority", "Triggered By", "Job", "Status", "Placement Failures"]);
     for evaluation in evaluations {
         let id = if verbose { &evaluation.id } else { short(&evaluation.id) };
-        let failures =
-            if evaluation.status == "blocked" { "N/A - In Progress".into() } else { Cell::from(!evaluation.failed_tg_allocs.is_empty()) };
+        let failures = if evaluation.status == EvalStatus::Blocked {
+            "N/A - In Progress".into()
+        } else {
+            Cell::from(!evaluation.failed_tg_allocs.is_empty())
+        };
         table.row([
             id.into(),
             evaluation.priority.into(),
-            (&evaluation.triggered_by).into(),
+            evaluation.triggered_by.as_str().into(),
             (&evaluation.job_id).into(),
             Cell::status(&evaluation.status),
             failures,
@@ -336,10 +339,14 @@ fn deployed_table(deployment: &Deployment) -> Table {
 mod tests {
     use super::*;
 
+    fn job(json: serde_json::Value) -> JobDocument {
+        serde_json::from_value(json).unwrap()
+    }
+
     fn report() -> JobReport {
         JobReport {
-            job: json!({"ID": "web", "Name": "web", "Type": "service", "Priority": 50, "Datacenters": ["dc1", "dc2"], "Status": "running",
-                        "Namespace": "default", "NodePool": "default", "SubmitTime": 1_700_000_000_000_000_000_i64, "Periodic": null}),
+            job: job(json!({"ID": "web", "Name": "web", "Type": "service", "Priority": 50, "Datacenters": ["dc1", "dc2"], "Status": "running",
+                        "Namespace": "default", "NodePool": "default", "SubmitTime": 1_700_000_000_000_000_000_i64, "Periodic": null})),
             summary: serde_json::from_value(json!({"JobID": "web", "Summary": {"front": {"Running": 2, "Queued": 1}}})).unwrap(),
             evaluations: serde_json::from_value(json!([
                 {"ID": "e1", "CreateIndex": 5, "Status": "complete"},
@@ -386,8 +393,8 @@ mod tests {
     #[test]
     fn a_periodic_job_is_shown_with_what_it_launched() {
         let mut periodic = report();
-        periodic.job = json!({"ID": "backup", "Type": "batch", "Status": "running",
-            "Periodic": {"Enabled": true, "Specs": ["0 3 * * *"], "SpecType": "cron", "TimeZone": "UTC"}});
+        periodic.job = job(json!({"ID": "backup", "Type": "batch", "Status": "running",
+            "Periodic": {"Enabled": true, "Specs": ["0 3 * * *"], "SpecType": "cron", "TimeZone": "UTC"}}));
         let child = |id: &str, status: &str, seconds: i64| {
             let condition = json!({"Status": status, "FinishedAt": seconds * 1_000_000_000});
             json!({"ID": id, "Status": "dead", "SubmitTime": 10_800_000_000_000_i64, "JobSummary": {"Condition": condition}})
@@ -403,7 +410,7 @@ mod tests {
             assert!(text.contains(part), "{part:?} in\n{text}");
         }
         assert!(!text.contains("Allocations"));
-        periodic.job["Periodic"]["Enabled"] = json!(false);
+        periodic.job = job(json!({"Periodic": {"Enabled": false, "Specs": ["0 3 * * *"]}}));
         assert!(!args().render(&periodic, Style::PLAIN, Timestamp(0)).contains("Next Periodic Launch"));
     }
 
@@ -411,8 +418,8 @@ mod tests {
     #[test]
     fn dispatched_jobs_with_a_schedule_are_counted_as_running() {
         let mut parent = report();
-        parent.job = json!({"ID": "import", "Type": "batch", "Status": "running", "ParameterizedJob": {},
-            "Periodic": {"Enabled": true, "Specs": ["0 3 * * *"], "SpecType": "cron", "TimeZone": "UTC"}});
+        parent.job = job(json!({"ID": "import", "Type": "batch", "Status": "running", "ParameterizedJob": {},
+            "Periodic": {"Enabled": true, "Specs": ["0 3 * * *"], "SpecType": "cron", "TimeZone": "UTC"}}));
         let summary = json!({"Condition": {"Status": "template"}});
         let child = json!([{"ID": "import/dispatch-1", "Status": "running", "Periodic": true, "JobSummary": summary}]);
         parent.children = serde_json::from_value(child).unwrap();

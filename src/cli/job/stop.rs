@@ -1,21 +1,21 @@
 //! `job stop`: stop jobs and follow the resulting evaluations.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::{anyhow, bail};
+use anyhow::anyhow;
 use clap::Args;
 
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::output::{is_closed_pipe, note, print};
-use crate::progress::short;
 use crate::resolve::JobTarget;
+use crate::wait::stop::{StoppingJob, describe_runs, open_runs};
 use crate::{follow, resolve};
-use pannier_api::client::{Client, ClientError, StopOptions};
+use pannier_api::client::StopOptions;
 use pannier_util::go_duration;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Most tasks end within this time, so that the command can report their end even without `-wait`.
+const USUAL_STOP: Duration = Duration::from_secs(2);
 
 /// Stop one job or several
 #[derive(Args)]
@@ -40,7 +40,7 @@ pub struct StopArgs {
     /// Return as soon as the request is accepted, printing the evaluation's id
     #[arg(long)]
     detach: bool,
-    /// Return only when all tasks have ended
+    /// Return only when all tasks have ended, including those of the runs that the job has launched
     #[arg(long, conflicts_with = "detach")]
     wait: bool,
     /// Stop waiting after this time, with an error
@@ -78,20 +78,19 @@ impl StopArgs {
         }
         let mut stopping = Vec::new();
         for target in &targets {
-            // After the stop, an allocation on a node that does not answer counts as lost.
-            stopping.push(if self.wait { live_allocations(target).await? } else { BTreeSet::new() });
-            let answer = target.client.stop_job(&target.id, &options).await?;
-            match self.report(&session, target, &answer.eval_id).await {
-                Err(error) if !is_closed_pipe(&error) => return Err(error),
-                _ => {}
+            let mut job = if self.detach { None } else { Some(StoppingJob::observe(target).await?) };
+            let response = target.client.stop_job(&target.id, &options).await?;
+            match self.report(&session, target, &response.eval_id, job.as_mut()).await {
+                Err(error) if !is_closed_pipe(&error) && !(self.wait && follow::is_interrupted(&error)) => return Err(error),
+                _ => stopping.extend(job),
             }
         }
         if !self.wait {
             return Ok(Exit::Ok);
         }
         let waiting = async {
-            for (target, before) in targets.iter().zip(stopping) {
-                until_ended(target, before).await?;
+            for job in stopping {
+                job.until_ended().await?;
             }
             anyhow::Ok(())
         };
@@ -101,43 +100,32 @@ impl StopArgs {
         Ok(Exit::Ok)
     }
 
-    async fn report(&self, session: &Session, target: &JobTarget, evaluation: &str) -> anyhow::Result<()> {
+    /// `job` is `None` with `-detach`.
+    async fn report(
+        &self,
+        session: &Session,
+        target: &JobTarget,
+        evaluation: &str,
+        job: Option<&mut StoppingJob<'_>>,
+    ) -> anyhow::Result<()> {
         if evaluation.is_empty() {
             print(&format!("Job {:?} stopped", target.id))?;
-        } else if self.detach {
-            print(evaluation)?;
-        } else {
-            follow::evaluation(&Session { client: target.client.clone(), style: session.style }, evaluation, self.verbose).await?;
-            if !self.wait && !live_allocations(target).await?.is_empty() {
-                note(&format!("Tasks of job {:?} are still stopping; -wait waits until they have ended", target.id));
+            let runs = if self.wait || self.detach { Vec::new() } else { open_runs(target).await? };
+            if !runs.is_empty() {
+                note(&describe_runs(target, &runs));
             }
+            return Ok(());
+        }
+        let Some(job) = job else { return Ok(print(evaluation)?) };
+        let still_stopping = async {
+            let limit = self.timeout.map_or(USUAL_STOP, |timeout| timeout.min(USUAL_STOP));
+            tokio::time::timeout(limit, job.until_none_is_live()).await.unwrap_or(Ok(()))?;
+            anyhow::Ok(job.live())
+        };
+        let session = Session { client: target.client.clone(), style: session.style };
+        if follow::stop(&session, evaluation, self.verbose, still_stopping).await? > 0 && !self.wait {
+            note(&format!("Tasks of job {:?} are still stopping; -wait waits until they have ended", target.id));
         }
         Ok(())
     }
-}
-
-/// The allocations whose tasks may run.
-async fn live_allocations(target: &JobTarget) -> Result<BTreeSet<String>, ClientError> {
-    let rows = target.client.job_allocations(&target.id, true).await?.into_iter();
-    Ok(rows.filter(|row| !matches!(row.client_status.as_str(), "complete" | "failed" | "lost")).map(|row| row.id).collect())
-}
-
-/// `seen` are the allocations that were live before the stop.
-async fn until_ended(target: &JobTarget, mut seen: BTreeSet<String>) -> anyhow::Result<()> {
-    loop {
-        let live = live_allocations(target).await?;
-        if live.is_empty() {
-            return refuse_lost(&target.client, &target.id, &seen).await;
-        }
-        seen.extend(live);
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-async fn refuse_lost(client: &Client, job: &str, seen: &BTreeSet<String>) -> anyhow::Result<()> {
-    let rows = client.job_allocations(job, true).await?;
-    if let Some(row) = rows.iter().find(|row| row.client_status == "lost" && seen.contains(&row.id)) {
-        bail!("allocation {:?} may still run: its node {:?} does not answer, and stops it when it is back", short(&row.id), row.node_name);
-    }
-    Ok(())
 }

@@ -52,7 +52,7 @@ impl ApplyArgs {
         let resolve::JobTarget { client, id } = resolve::job(&session, &self.job).await?;
         let version = match self.version {
             Some(version) => version,
-            None => client.job(&id).await?["Version"].as_u64().unwrap_or_default(),
+            None => client.job(&id).await?.version,
         };
         client.tag_job_version(&id, &self.name, &JobTagRequest { version, description: self.description }).await?;
         print(&format!("Job {id:?} version {version} has the name {:?}", self.name))?;

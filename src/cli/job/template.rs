@@ -4,13 +4,13 @@ mod answers;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use serde_json::Value;
 
 use self::answers::ClusterAnswers;
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::jobspec_input::{self, JobspecArgs};
 use crate::output::{note, print_bytes};
+use pannier_model::Task;
 use pannier_template::{Options, Template};
 
 /// Render the templates of a job file without running the job
@@ -37,13 +37,14 @@ impl TemplateArgs {
         let session = self.connection.open()?;
         let input = jobspec_input::read(&self.jobspec, session.client.namespace())?;
         let mut answers = ClusterAnswers::new(input.client(&session.client));
-        let job = &input.job;
+        let job = &input.model;
+        let is_selected = |task: &&Task| self.task.as_deref().is_none_or(|wanted| *task.name == *wanted);
         let mut count = 0;
-        for group in list(&job["TaskGroups"]) {
-            for task in list(&group["Tasks"]).filter(|task| self.task.as_deref().is_none_or(|wanted| task["Name"] == wanted)) {
+        for group in &job.groups {
+            for task in group.tasks.iter().filter(is_selected) {
                 answers.environment = answers::environment(job, group, task);
-                for spec in list(&task["Templates"]) {
-                    let place = format!("{}/{}: {}", text(group, "Name"), text(task, "Name"), text(spec, "DestPath"));
+                for spec in &task.templates {
+                    let place = format!("{}/{}: {}", group.name, task.name, spec.destination);
                     note(&format!("==> {place}"));
                     let rendered = answers.render(&parse(spec)?).await.with_context(|| place.clone())?;
                     print_bytes(&rendered)?;
@@ -58,23 +59,14 @@ impl TemplateArgs {
     }
 }
 
-fn parse(spec: &Value) -> anyhow::Result<Template> {
-    if !text(spec, "SourcePath").is_empty() {
-        bail!("the template {:?} is a file of the node: only `data` can be rendered here", text(spec, "SourcePath"));
+fn parse(spec: &pannier_model::task::Template) -> anyhow::Result<Template> {
+    if !spec.source.is_empty() {
+        bail!("the template {:?} is a file of the node: only `data` can be rendered here", &*spec.source);
     }
     let options = Options {
-        left_delimiter: text(spec, "LeftDelim").to_owned(),
-        right_delimiter: text(spec, "RightDelim").to_owned(),
-        error_on_missing_key: spec["ErrMissingKey"] == true,
+        left_delimiter: spec.left_delimiter.to_string(),
+        right_delimiter: spec.right_delimiter.to_string(),
+        error_on_missing_key: spec.error_on_missing_key,
     };
-    pannier_template::Template::parse(text(spec, "EmbeddedTmpl"), &options)
-        .map_err(|error| anyhow::anyhow!("template for {:?}: {error}", text(spec, "DestPath")))
-}
-
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
-}
-
-fn text<'a>(value: &'a Value, key: &str) -> &'a str {
-    value[key].as_str().unwrap_or_default()
+    Template::parse(&spec.data, &options).map_err(|error| anyhow::anyhow!("template for {:?}: {error}", &*spec.destination))
 }

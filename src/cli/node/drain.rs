@@ -12,6 +12,7 @@ use crate::exit::{Exit, Outcome};
 use crate::output::print;
 use crate::time;
 use pannier_api::types::node::{DrainSpec, NodeDrainRequest};
+use pannier_api::types::status::Eligibility;
 use pannier_util::clock::Timestamp;
 use pannier_util::go_duration;
 
@@ -133,7 +134,7 @@ async fn follow(session: &Session, id: &str, full_ids: bool) -> Outcome {
             print(&format!("    {}: {line}", time::at(Timestamp::now().0)))?;
         }
         if node.drain_strategy.is_none() {
-            let (what, exit) = if node.scheduling_eligibility == "eligible" {
+            let (what, exit) = if node.scheduling_eligibility == Eligibility::Eligible {
                 (format!("Somebody ended the drain of node {id:?}"), Exit::NotAchieved)
             } else {
                 (format!("Node {id:?} is drained"), Exit::Ok)

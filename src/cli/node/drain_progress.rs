@@ -7,13 +7,14 @@ use crate::progress::short;
 use crate::time;
 use pannier_api::types::allocation::Allocation;
 use pannier_api::types::node::Node;
+use pannier_api::types::status::{ClientStatus, DesiredStatus};
 
 #[derive(Debug, Default)]
 pub struct DrainProgress {
     full_ids: bool,
     is_started: bool,
     /// For each allocation seen: its client status, and whether it has to leave the node.
-    seen: BTreeMap<String, (String, bool)>,
+    seen: BTreeMap<String, (ClientStatus, bool)>,
     remaining: usize,
 }
 
@@ -38,10 +39,10 @@ impl DrainProgress {
                 _ => "nothing is stopped by force".to_owned(),
             });
         }
-        let is_terminal = |row: &Allocation| matches!(row.client_status.as_str(), "complete" | "failed" | "lost");
+        let is_terminal = |row: &Allocation| row.client_status.is_terminal();
         for row in allocations {
             let id = if self.full_ids { row.id.as_str() } else { short(&row.id) };
-            let leaves = row.desired_transition.migrate.unwrap_or(false) || row.desired_status != "run";
+            let leaves = row.desired_transition.migrate.unwrap_or(false) || row.desired_status != DesiredStatus::Run;
             match self.seen.get(&row.id) {
                 None if is_terminal(row) => {}
                 None if leaves => lines.push(format!("allocation {id:?} of job {:?} leaves", row.job_id)),

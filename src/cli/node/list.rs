@@ -14,21 +14,30 @@ use crate::table::{Cell, Table};
 use pannier_api::client::{Client, Rows};
 use pannier_api::types::node::NodeListStub;
 use pannier_api::types::stats::HostStats;
+use pannier_api::types::status::NodeStatus;
 
 /// Number of nodes that are asked for their usage at the same time.
 const CONCURRENCY: usize = 32;
 const STATS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A row of the JSON output.
+#[derive(serde::Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct NodeRow<'a> {
+    #[serde(flatten)]
+    node: &'a NodeListStub,
+    /// Left out without `-stats`, and `null` if the node did not respond.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    host_stats: Option<Option<&'a HostStats>>,
+}
 
 pub async fn run(args: &StatusArgs, session: &Session) -> Outcome {
     let rows = Rows { filter: args.filter.as_deref().unwrap_or_default(), ..Rows::default() };
     let nodes = session.client.list_nodes(rows).await?;
     let stats = if args.stats { host_stats(&session.client, &nodes).await } else { Vec::new() };
     if args.json {
-        let mut rows = serde_json::to_value(&nodes)?;
-        for (position, host) in stats.iter().enumerate() {
-            rows[position]["HostStats"] = serde_json::to_value(host)?;
-        }
-        print_json(&rows)?;
+        let rows = nodes.iter().enumerate().map(|(position, node)| NodeRow { node, host_stats: stats.get(position).map(Option::as_ref) });
+        print_json(&rows.collect::<Vec<_>>())?;
         return Ok(Exit::Ok);
     }
     if nodes.is_empty() {
@@ -54,8 +63,8 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Outcome {
 
 /// The usage of each node. `None` for those that do not answer.
 async fn host_stats(client: &Client, nodes: &[NodeListStub]) -> Vec<Option<HostStats>> {
-    let ask = async |node: &NodeListStub| match node.status.as_str() {
-        "ready" => tokio::time::timeout(STATS_TIMEOUT, client.host_stats(&node.id)).await.ok()?.ok(),
+    let ask = async |node: &NodeListStub| match node.status {
+        NodeStatus::Ready => tokio::time::timeout(STATS_TIMEOUT, client.host_stats(&node.id)).await.ok()?.ok(),
         _ => None,
     };
     stream::iter(nodes).map(ask).buffered(CONCURRENCY).collect().await
@@ -90,7 +99,7 @@ pub fn node_table(nodes: &[NodeListStub], verbose: bool) -> Table {
             (&node.address).into(),
             node.drain.into(),
             Cell::status(&node.scheduling_eligibility),
-            Cell::status(if node.suspect { "suspect" } else { &node.status }),
+            Cell::status(if node.suspect { "suspect" } else { node.status.as_str() }),
             percent(allocated.cpu, allocated.total_cpu),
             percent(allocated.memory, allocated.total_memory),
         ]);

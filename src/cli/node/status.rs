@@ -13,6 +13,7 @@ use crate::table::{Cell, Pairs, Table, section};
 use crate::{resolve, time};
 use pannier_api::types::allocation::Allocation;
 use pannier_api::types::node::Node;
+use pannier_api::types::status::ClientStatus;
 use pannier_util::clock::Timestamp;
 
 /// List nodes, or show one with its resources and allocations
@@ -119,7 +120,7 @@ impl StatusArgs {
                 self.id(&row.id).into(),
                 (&row.job_id).into(),
                 (&row.task_group).into(),
-                (&row.desired_status).into(),
+                row.desired_status.as_str().into(),
                 Cell::status(row.shown_status()),
                 time::ago(row.create_time, now).into(),
                 time::ago(row.modify_time, now).into(),
@@ -149,7 +150,7 @@ impl StatusArgs {
         let message = node.last_drain.as_ref().and_then(|drain| drain.meta.get("message"));
         facts.add_some("Drain Message", message.map_or("", String::as_str));
         facts.add("Eligibility", Cell::status(&node.scheduling_eligibility));
-        facts.add("Status", Cell::status(if node.suspect { "suspect" } else { &node.status }));
+        facts.add("Status", Cell::status(if node.suspect { "suspect" } else { node.status.as_str() }));
         facts.add_some("Status Description", &node.status_description);
         facts.add("Drivers", usable.join(", "));
         facts.add("Host Volumes", node.host_volumes.keys().cloned().collect::<Vec<_>>().join(", "));
@@ -171,7 +172,8 @@ fn resource_table(node: &Node, allocations: &[Allocation]) -> Table {
     let capacity = node.node_resources.clone().unwrap_or_default();
     let reserved = node.reserved_resources.clone().unwrap_or_default();
     let (mut cpu, mut memory, mut disk) = (0, 0, 0);
-    let current = allocations.iter().filter(|row| matches!(row.client_status.as_str(), "pending" | "running" | "unknown"));
+    let current =
+        allocations.iter().filter(|row| matches!(row.client_status, ClientStatus::Pending | ClientStatus::Running | ClientStatus::Unknown));
     for resources in current.filter_map(|row| row.allocated_resources.as_ref()) {
         cpu += resources.tasks.values().map(|task| task.cpu.cpu_shares).sum::<i64>();
         memory += resources.tasks.values().map(|task| task.memory.memory_mb).sum::<i64>();

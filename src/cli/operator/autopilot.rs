@@ -166,7 +166,7 @@ fn server_table(health: &AutopilotHealth) -> Table {
             (&server.id).into(),
             (&server.name).into(),
             (&server.address).into(),
-            (&server.serf_status).into(),
+            server.serf_status.as_str().into(),
             (&server.version).into(),
             server.leader.into(),
             server.voter.into(),

@@ -1,16 +1,17 @@
 //! The newest events of the cluster, from its event stream.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use serde::Deserialize as _;
 use tokio::time::{Instant, timeout_at};
 
 use crate::progress::short;
 use pannier_api::client::{ApiRequest, Client, ClientError, Rows};
-use pannier_api::types::event::Event;
+use pannier_api::types::event::{Event, EventPayload};
 use pannier_api::types::job::JobListStub;
 use pannier_api::types::node::NodeEvent;
-use pannier_api::types::task::{TaskEvent, TaskState};
+use pannier_api::types::task::TaskEvent;
 use pannier_model::event_kind;
 use pannier_util::clock::Timestamp;
 
@@ -65,25 +66,22 @@ impl Events {
 
 /// An event contains the whole object, with everything that has happened to it.
 fn describe(event: &Event) -> Vec<EventLine> {
-    let object = &event.payload[&event.topic];
-    let text = |name: &str| object[name].as_str().unwrap_or_default();
-    let time = |name: &str| Timestamp(object[name].as_i64().unwrap_or_default());
-    match (event.topic.as_str(), event.r#type.as_str()) {
-        ("Job", "JobRegistered") => {
+    let Ok(payload) = EventPayload::deserialize(&event.payload) else { return Vec::new() };
+    match (payload, event.r#type.as_str()) {
+        (EventPayload { job: Some(job), .. }, "JobRegistered") => {
             vec![EventLine {
-                at: time("SubmitTime"),
+                at: Timestamp(job.submit_time),
                 subject: event.key.clone(),
-                text: format!("version {} was submitted", object["Version"]),
+                text: format!("version {} was submitted", job.version),
             }]
         }
-        ("Deployment", "DeploymentStatusUpdate" | "DeploymentPromotion") => {
-            let text = format!("deployment of version {}: {}", object["JobVersion"], text("StatusDescription"));
-            vec![EventLine { at: time("ModifyTime"), subject: event.filter_keys.first().cloned().unwrap_or_default(), text }]
+        (EventPayload { deployment: Some(deployment), .. }, "DeploymentStatusUpdate" | "DeploymentPromotion") => {
+            let text = format!("deployment of version {}: {}", deployment.job_version, deployment.status_description);
+            vec![EventLine { at: Timestamp(deployment.modify_time), subject: event.filter_keys.first().cloned().unwrap_or_default(), text }]
         }
-        ("Allocation", _) => {
-            let subject = format!("{} {}", text("Name"), short(&event.key));
-            let tasks: BTreeMap<String, TaskState> = serde_json::from_value(object["TaskStates"].clone()).unwrap_or_default();
-            let events = tasks.iter().flat_map(|(task, state)| state.events.iter().map(move |event| (task, event)));
+        (EventPayload { allocation: Some(allocation), .. }, _) => {
+            let subject = format!("{} {}", allocation.name, short(&event.key));
+            let events = allocation.task_states.iter().flat_map(|(task, state)| state.events.iter().map(move |event| (task, event)));
             let events = events.filter(|(_, event)| !event_kind::is_preparation(&event.r#type));
             let line = |(task, event): (&String, &TaskEvent)| EventLine {
                 at: Timestamp(event.time),
@@ -92,13 +90,12 @@ fn describe(event: &Event) -> Vec<EventLine> {
             };
             events.map(line).collect()
         }
-        ("Node", _) => {
-            let events: Vec<NodeEvent> = serde_json::from_value(object["Events"].clone()).unwrap_or_default();
-            let line = |event: NodeEvent| {
+        (EventPayload { node: Some(node), .. }, _) => {
+            let line = |event: &NodeEvent| {
                 let at = event.timestamp.as_deref().and_then(Timestamp::from_rfc3339)?;
-                Some(EventLine { at, subject: text("Name").to_owned(), text: event.message })
+                Some(EventLine { at, subject: node.name.clone(), text: event.message.clone() })
             };
-            events.into_iter().filter_map(line).collect()
+            node.events.iter().filter_map(line).collect()
         }
         _ => Vec::new(),
     }

@@ -8,6 +8,7 @@ use pannier_api::log_lines::LogLines;
 use pannier_api::types::allocation::AllocationListStub;
 use pannier_api::types::job::{JobCondition, JobListStub};
 use pannier_api::types::node::NodeListStub;
+use pannier_api::types::status::DesiredStatus;
 use pannier_util::clock::Timestamp;
 
 /// How much of the end of each output stream is shown, in bytes.
@@ -66,7 +67,7 @@ pub async fn fetch(client: &Client, view: &View, events: &mut Events) -> Result<
             let mut instances = client.job_allocations(&job.id, false).await?;
             // Instances that should run come first. Within each part, the newest is first.
             instances.sort_by_cached_key(|row| {
-                (row.desired_status != "run" || !row.next_allocation.is_empty(), Reverse(row.create_index), row.name.clone())
+                (row.desired_status != DesiredStatus::Run || !row.next_allocation.is_empty(), Reverse(row.create_index), row.name.clone())
             });
             Data::Job { condition, instances }
         }

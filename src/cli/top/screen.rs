@@ -10,6 +10,7 @@ use crate::{condition, task_errors, time};
 use pannier_api::types::allocation::AllocationListStub;
 use pannier_api::types::job::{JobCondition, JobListStub};
 use pannier_api::types::node::NodeListStub;
+use pannier_api::types::status::{Eligibility, NodeStatus};
 use pannier_util::clock::Timestamp;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -309,15 +310,15 @@ fn id_of_job(job: &JobListStub) -> ObjectId {
 
 fn status(job: &JobListStub) -> String {
     let condition = job.job_summary.as_ref().and_then(|summary| summary.condition.as_ref());
-    condition.map_or_else(|| job.status.clone(), |condition| condition.status.clone())
+    condition.map_or_else(|| job.status.to_string(), |condition| condition.status.to_string())
 }
 
 fn node_state(node: &NodeListStub) -> &str {
-    match node.status.as_str() {
-        "ready" if node.suspect => "suspect",
-        "ready" if node.drain => "draining",
-        "ready" if node.scheduling_eligibility == "ineligible" => "ineligible",
-        status => status,
+    match &node.status {
+        NodeStatus::Ready if node.suspect => "suspect",
+        NodeStatus::Ready if node.drain => "draining",
+        NodeStatus::Ready if node.scheduling_eligibility == Eligibility::Ineligible => "ineligible",
+        status => status.as_str(),
     }
 }
 

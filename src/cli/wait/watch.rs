@@ -4,63 +4,96 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 
+use super::{AwaitedJob, retry};
 use crate::condition::Problems;
 use crate::connection::Session;
 use crate::output::note;
 use crate::progress::Progress;
 use pannier_api::client::ClientError;
+use pannier_api::types::evaluation::Evaluation;
 use pannier_api::types::job::JobCondition;
+use pannier_api::types::job_result::JobResult;
+use pannier_api::types::status::{EvalStatus, EvalTrigger, ProblemKind};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// What one poll has found.
+pub enum Observation {
+    /// The scheduler has work for the job, so its condition may still be that of an earlier run.
+    BeingScheduled,
+    Settled(JobCondition),
+    Collected(JobResult),
+}
+
 pub struct Watch<'a> {
     session: &'a Session,
-    job: &'a str,
+    job: AwaitedJob<'a>,
     progress: Progress,
     is_first: bool,
 }
 
 impl<'a> Watch<'a> {
-    pub fn new(session: &'a Session, job: &'a str) -> Self {
+    pub fn new(session: &'a Session, job: AwaitedJob<'a>) -> Self {
         Self { session, job, progress: Progress::default(), is_first: true }
     }
 
-    /// The condition after a pause. `None` while the scheduler has work for the job: the condition may still be that of an earlier run.
+    /// Polls after a pause.
     ///
     /// # Errors
-    /// When the agent cannot be asked, or the job is gone.
-    pub async fn next(&mut self) -> anyhow::Result<Option<JobCondition>> {
+    /// When the agent cannot be asked, or the job is gone without a result.
+    pub async fn next(&mut self) -> anyhow::Result<Observation> {
         if !std::mem::take(&mut self.is_first) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let condition = self.settled_condition().await.map_err(|error| match error.is_not_found() {
-            true => anyhow!("job {:?} was purged or collected, so its result is unknown", self.job),
-            false => error.into(),
-        })?;
-        if let Some(condition) = &condition {
+        let observation = match retry(|| self.observe()).await? {
+            Some(observation) => observation,
+            None => {
+                let unknown = || anyhow!("job {:?} was purged or collected, so its result is unknown", self.job.id);
+                Observation::Collected(self.stored_result().await?.ok_or_else(unknown)?)
+            }
+        };
+        if let Observation::Settled(condition) = &observation {
             self.report(condition).await;
         }
-        Ok(condition)
+        Ok(observation)
     }
 
-    async fn settled_condition(&self) -> Result<Option<JobCondition>, ClientError> {
+    /// The result that the servers have kept, if they have collected the job.
+    ///
+    /// # Errors
+    /// When the agent cannot be asked.
+    pub async fn stored_result(&self) -> Result<Option<JobResult>, ClientError> {
+        let AwaitedJob { id, index } = self.job;
+        let results = retry(|| self.session.client.job_results(id)).await?;
+        Ok(results.into_iter().find(|result| result.job_id == id && (result.create_index..=result.job_modify_index).contains(&index)))
+    }
+
+    /// `None` if the job is gone. A later job with the same id does not count.
+    async fn observe(&self) -> Result<Option<Observation>, ClientError> {
         if self.is_being_scheduled().await? {
-            return Ok(None);
+            return Ok(Some(Observation::BeingScheduled));
         }
-        let condition = self.session.client.job_summary(self.job).await?.condition.unwrap_or_default();
-        Ok((!self.is_being_scheduled().await?).then_some(condition))
+        let summary = match self.session.client.job_summary(self.job.id).await {
+            Ok(summary) if summary.create_index <= self.job.index => summary,
+            Err(error) if !error.is_not_found() => return Err(error),
+            _ => return Ok(None),
+        };
+        if self.is_being_scheduled().await? {
+            return Ok(Some(Observation::BeingScheduled));
+        }
+        Ok(Some(Observation::Settled(summary.condition.unwrap_or_default())))
     }
 
-    /// A delayed retry does not count, because the condition tells of it.
+    /// A delayed retry does not count, because the condition shows it.
     async fn is_being_scheduled(&self) -> Result<bool, ClientError> {
-        let evaluations = self.session.client.job_evaluations(self.job).await?;
-        Ok(evaluations.iter().any(|row| row.status == "pending" && (row.wait_until.is_none() || row.triggered_by == "rolling-update")))
+        let is_due = |row: &Evaluation| row.wait_until.is_none() || row.triggered_by == EvalTrigger::RollingUpdate;
+        Ok(self.session.client.job_evaluations(self.job.id).await?.iter().any(|row| row.status == EvalStatus::Pending && is_due(row)))
     }
 
     /// Reports once why the wait may never end.
     async fn report(&mut self, condition: &JobCondition) {
         let mut problems = self.progress.new_problems(&condition.problems);
-        problems.retain(|problem| !matches!(problem.kind.as_str(), "failed" | "deployment") || !problem.next_try.is_empty());
+        problems.retain(|problem| !matches!(problem.kind, ProblemKind::Failed | ProblemKind::Deployment) || !problem.next_try.is_empty());
         let problems = Problems::of(&self.session.client, &JobCondition { problems, ..JobCondition::default() }).await;
         if !problems.is_empty() {
             note(&problems.render(None, self.session.style));

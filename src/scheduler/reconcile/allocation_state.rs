@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::changes::{StopOrder, StopReason};
+use super::changes::StopOrder;
 use super::reschedule::{self, RescheduleDecision};
+use super::stop_reason::StopReason;
 use super::{Comparison, Context};
 use crate::view::StateView;
 use pannier_model::{AllocClientStatus, Allocation, EvalId, Node, NodeStatus, TaskGroup};

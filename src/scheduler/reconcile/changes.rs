@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::stop_reason::StopReason;
 use pannier_model::allocation::RescheduleEvent;
 use pannier_model::{AllocClientStatus, AllocId, Allocation, DeploymentGroup, JobRef, NodeId};
 use pannier_util::clock::Timestamp;
@@ -147,42 +148,4 @@ pub enum PredecessorAction {
     StopWhenPlaced,
     /// Stopped once the replacement has a place, or if the replacement could run in its place.
     StopToMakeRoom,
-}
-
-/// Why allocations stop.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StopReason {
-    NotNeeded,
-    NodeLost,
-    DisconnectedTooLong,
-    Migrating,
-    /// The job changed.
-    Updated,
-    Rescheduled,
-    /// Another instance with the same name runs.
-    Duplicate,
-    /// Its deployment is over.
-    CanaryOver,
-    NodeUnfit,
-}
-
-impl StopReason {
-    /// The text that is stored and that `DesiredDescription` shows.
-    pub fn text(self) -> &'static str {
-        match self {
-            Self::NotNeeded => "alloc not needed by the job",
-            Self::NodeLost => "alloc is lost since its node is down",
-            Self::DisconnectedTooLong => "alloc is lost since its node stayed disconnected",
-            Self::Migrating => "alloc is being migrated",
-            Self::Updated => "alloc is being updated due to job update",
-            Self::Rescheduled => "alloc was rescheduled because it failed",
-            Self::Duplicate => "alloc stopped since another instance of its name runs",
-            Self::CanaryOver => "alloc not needed as its deployment is over",
-            Self::NodeUnfit => "alloc stopped since its node no longer fits the job",
-        }
-    }
-
-    pub fn is_of(self, allocation: &Allocation) -> bool {
-        *allocation.desired_description == *self.text()
-    }
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::changes::{GroupChanges, Instance, PredecessorAction, StopReason};
+use super::changes::{GroupChanges, Instance, PredecessorAction};
 use super::names::NameIndex;
 use super::replace::{self, Replacements};
 use super::rollout::Rollout;
 use super::sorted::{Sorted, sort};
+use super::stop_reason::StopReason;
 use super::{Comparison, Context, Difference, Placeability, allocation_state, len};
 use pannier_model::{AllocClientStatus, Allocation, NodeStatus, TaskGroup};
 
@@ -175,7 +176,7 @@ fn conclude(
 fn lost_places(context: &Context<'_>, allocations: &[Arc<Allocation>]) -> usize {
     let Some(deployment) = context.deployment else { return 0 };
     let is_emptied = |row: &&Arc<Allocation>| {
-        StopReason::Updated.is_of(row)
+        StopReason::of(row) == Some(StopReason::Updated)
             && row.is_client_terminal()
             && row.history.next.is_none()
             && row.alloc_modify_index >= deployment.create_index

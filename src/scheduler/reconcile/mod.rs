@@ -10,6 +10,7 @@ mod replace;
 mod reschedule;
 mod rollout;
 mod sorted;
+mod stop_reason;
 mod system;
 
 use std::collections::BTreeSet;
@@ -21,9 +22,10 @@ use pannier_model::{Allocation, Deployment, EvalId, Job, JobRef, JobType, Node, 
 use pannier_util::clock::Timestamp;
 
 pub use allocation_state::{is_away, waits_for_nodes};
-pub use changes::{ChangeCounts, GroupChanges, Instance, PredecessorAction, StopOrder, StopReason, WaitingAllocation};
+pub use changes::{ChangeCounts, GroupChanges, Instance, PredecessorAction, StopOrder, WaitingAllocation};
 pub use diff::{Comparison, Difference};
 pub use reschedule::{RescheduleDecision, reschedule_decision};
+pub use stop_reason::StopReason;
 
 /// What a reconciliation may look at.
 pub struct Context<'a> {

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use super::changes::{GroupChanges, Instance, PredecessorAction, StopReason};
+use super::changes::{GroupChanges, Instance, PredecessorAction};
 use super::names::NameIndex;
 use super::reschedule;
 use super::rollout::Rollout;
 use super::sorted::Sorted;
+use super::stop_reason::StopReason;
 use super::{Comparison, Context, Difference, allocation_state, len};
 use pannier_model::{Allocation, JobRef, TaskGroup};
 

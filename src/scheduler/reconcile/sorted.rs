@@ -5,10 +5,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::allocation_state::{self, AllocationState};
-use super::changes::{GroupChanges, StopReason, WaitingAllocation};
+use super::changes::{GroupChanges, WaitingAllocation};
 use super::names::NameIndex;
 use super::reschedule::RescheduleDecision;
 use super::rollout::Rollout;
+use super::stop_reason::StopReason;
 use super::{Comparison, Context, Difference, len};
 use pannier_model::policy::Reconcile;
 use pannier_model::{AllocClientStatus, AllocId, Allocation, TaskGroup};
@@ -98,8 +99,9 @@ impl Sorted {
         // An allocation that was stopped because another one reconnected does not count, and
         // neither do its predecessors with the same name.
         let speaks_for = |row: &Allocation, next| context.view.allocation(next).is_none_or(|next| next.index == row.index);
-        let has_say =
-            |row: &&Arc<Allocation>| !row.history.next.is_some_and(|next| speaks_for(row, next)) && !StopReason::Duplicate.is_of(row);
+        let has_say = |row: &&Arc<Allocation>| {
+            !row.history.next.is_some_and(|next| speaks_for(row, next)) && StopReason::of(row) != Some(StopReason::Duplicate)
+        };
         for allocation in allocations.filter(has_say) {
             let age = newest.entry(allocation.index).or_insert((0, AllocId(0)));
             *age = (allocation.create_index, allocation.id).max(*age);

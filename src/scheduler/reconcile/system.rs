@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::allocation_state::{self, AllocationState};
-use super::changes::{GroupChanges, Instance, PredecessorAction, StopReason, WaitingAllocation};
+use super::changes::{GroupChanges, Instance, PredecessorAction, WaitingAllocation};
 use super::group::stopping;
 use super::replace::is_unfinished;
 use super::reschedule::RescheduleDecision;
 use super::rollout::Rollout;
+use super::stop_reason::StopReason;
 use super::{Comparison, Context, Difference, Placeability, len};
 use pannier_model::{Allocation, JobType, NodeId, TaskGroup};
 

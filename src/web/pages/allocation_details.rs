@@ -60,7 +60,7 @@ pub async fn checks(context: &PageContext, row: &Allocation) -> Markup {
                 h2 { "Health checks" }
                 table {
                     thead { tr { th { "Check" } th { "State" } th { "Output" } } }
-                    tbody { @for check in checks.values() { tr { td { (check.check) } td { (components::state(&check.health)) } td { (check.output) } } } }
+                    tbody { @for check in checks.values() { tr { td { (check.check) } td { (components::state(check.health.as_str())) } td { (check.output) } } } }
                 }
             }
         }

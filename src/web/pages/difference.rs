@@ -3,13 +3,14 @@
 use maud::{Markup, html};
 
 use pannier_api::types::diff::{FieldDiff, JobDiff, ObjectDiff, readable};
+use pannier_api::types::status::DiffType;
 
 pub fn render(diff: &JobDiff) -> Markup {
     html! {
         ul class="diff" {
             (fields(diff.fields.as_deref()))
             (objects(diff.objects.as_deref(), ""))
-            @for group in diff.task_groups.iter().flatten().filter(|group| group.r#type != "None" || group.updates.is_some()) {
+            @for group in diff.task_groups.iter().flatten().filter(|group| group.r#type != DiffType::None || group.updates.is_some()) {
                 li {
                     (mark(&group.r#type)) " group " strong { (group.name) }
                     @for (kind, count) in group.updates.iter().flatten() { " · " (count) " " (kind) }
@@ -24,11 +25,11 @@ pub fn render(diff: &JobDiff) -> Markup {
     }
 }
 
-fn mark(kind: &str) -> Markup {
+fn mark(kind: &DiffType) -> Markup {
     let (class, sign, word) = match kind {
-        "Added" => ("good", "+", "added"),
-        "Deleted" => ("bad", "−", "removed"),
-        "Edited" => ("attention", "~", "changed"),
+        DiffType::Added => ("good", "+", "added"),
+        DiffType::Deleted => ("bad", "−", "removed"),
+        DiffType::Edited => ("attention", "~", "changed"),
         _ => ("over", " ", "unchanged"),
     };
     html! { span class={ "sign " (class) } title=(word) { (sign) } }
@@ -36,12 +37,12 @@ fn mark(kind: &str) -> Markup {
 
 fn fields(fields: Option<&[FieldDiff]>) -> Markup {
     html! {
-        @for field in fields.into_iter().flatten().filter(|field| field.r#type != "None") {
+        @for field in fields.into_iter().flatten().filter(|field| field.r#type != DiffType::None) {
             li {
                 (mark(&field.r#type)) " " (field.name) ": "
-                @if field.r#type != "Added" { del { (readable(&field.name, &field.old)) } " " }
-                @if field.r#type == "Edited" { "→ " }
-                @if field.r#type != "Deleted" { ins { (readable(&field.name, &field.new)) } }
+                @if field.r#type != DiffType::Added { del { (readable(&field.name, &field.old)) } " " }
+                @if field.r#type == DiffType::Edited { "→ " }
+                @if field.r#type != DiffType::Deleted { ins { (readable(&field.name, &field.new)) } }
             }
         }
     }
@@ -49,7 +50,7 @@ fn fields(fields: Option<&[FieldDiff]>) -> Markup {
 
 fn objects(objects: Option<&[ObjectDiff]>, what: &str) -> Markup {
     html! {
-        @for object in objects.into_iter().flatten().filter(|object| object.r#type != "None") {
+        @for object in objects.into_iter().flatten().filter(|object| object.r#type != DiffType::None) {
             li {
                 (mark(&object.r#type)) " " (what) strong { (object.name) }
                 ul { (fields(object.fields.as_deref())) (self::objects(object.objects.as_deref(), "")) }

@@ -38,7 +38,7 @@ pub fn render(context: &PageContext, name: &str, search: &Search) -> Option<Mark
     let order = Order::new(&components::job_address(&job.key), &[], &search.sort);
     order.arrange(&mut rows, |column, one, other| compare(column, one, other));
     let content = html! {
-        h1 { (job.key.id) " " (components::state(&condition.status)) }
+        h1 { (job.key.id) " " (components::state(condition.status.as_str())) }
         p class="facts" {
             @if condition.wanted > 0 { (condition.running_without_canaries()) " of " (condition.wanted) " instances" (condition.and_canaries()) " are running. " }
             "Type " (job.job_type.name()) ", version " (job.version) ", priority " (job.priority) ", submitted " (components::time(job.submit_time))
@@ -194,7 +194,7 @@ fn children(state: &State, job: &Job) -> Markup {
                 thead { tr { th { "Job" } th { "State" } th { "Launched" } } }
                 tbody {
                     @for child in launched.iter().take(MAX_LAUNCHES) {
-                        tr { td { (components::job(&child.key)) } td { (components::state(&job_condition(state, child).status)) } td { (components::time(child.submit_time)) } }
+                        tr { td { (components::job(&child.key)) } td { (components::state(job_condition(state, child).status.as_str())) } td { (components::time(child.submit_time)) } }
                     }
                 }
             }

@@ -6,6 +6,7 @@ use crate::action::{Action, field};
 use crate::components::{self, job_arguments};
 use crate::page_context::PageContext;
 use pannier_api::types::job::JobCondition;
+use pannier_api::types::status::ProblemKind;
 use pannier_model::security::Access;
 use pannier_model::{Deployment, DeploymentGroup, Job, JobType};
 use pannier_util::shell::quoted;
@@ -25,7 +26,10 @@ pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Mar
         needs: Access::Submit,
     };
     let instances = |count: u32| if count == 1 { "1 instance".to_owned() } else { format!("{count} instances") };
-    let is_troubled = condition.problems.iter().any(|problem| matches!(problem.kind.as_str(), "failed" | "unplaced" | "restarting"));
+    let is_troubled = condition
+        .problems
+        .iter()
+        .any(|problem| matches!(problem.kind, ProblemKind::Failed | ProblemKind::Unplaced | ProblemKind::Restarting));
     html! {
         div class="actions" {
             @if job.stop {

@@ -22,7 +22,7 @@ pub fn render(context: &PageContext, search: &Search) -> Markup {
     let (part, status) = (search.q.as_str(), search.status.as_str());
     let named = state.jobs().filter(|job| job.key.id.contains(part) || job.name.contains(part));
     let rows = named.map(|job| (&**job, job_condition(state, job)));
-    let mut rows: Vec<Row<'_>> = rows.filter(|(_, condition)| status.is_empty() || condition.status == status).collect();
+    let mut rows: Vec<Row<'_>> = rows.filter(|(_, condition)| status.is_empty() || condition.status.as_str() == status).collect();
     let order = Order::new("/ui/jobs", &[("q", part), ("status", status)], &search.sort);
     order.arrange(&mut rows, compare);
     let (shown, parts) = order.part(&rows, search.page);
@@ -48,7 +48,7 @@ pub fn render(context: &PageContext, search: &Search) -> Markup {
                     @for (job, condition) in shown {
                         tr id={ (job.key.id) "@" (job.key.namespace) } {
                             td { (components::job(&job.key)) }
-                            td { (components::state(&condition.status)) }
+                            td { (components::state(condition.status.as_str())) }
                             td { @if condition.wanted > 0 { (condition.counts()) } }
                             td { (job.job_type.name()) }
                             td { (components::time(job.submit_time)) }
@@ -79,7 +79,7 @@ fn compare(column: &str, one: &Row<'_>, other: &Row<'_>) -> Ordering {
     match column {
         "job" => one.0.key.id.cmp(&other.0.key.id),
         "state" => {
-            let rank = |row: &Row<'_>| (Severity::of(&row.1.status), row.1.status.clone());
+            let rank = |row: &Row<'_>| (Severity::of(row.1.status.as_str()), row.1.status.to_string());
             rank(one).cmp(&rank(other))
         }
         "running" => one.1.running.cmp(&other.1.running),

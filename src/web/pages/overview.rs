@@ -9,6 +9,7 @@ use crate::page_context::PageContext;
 use crate::{components, layout};
 use pannier_api::job_condition;
 use pannier_api::types::job::JobCondition;
+use pannier_api::types::status::ConditionStatus;
 use pannier_model::{Deployment, Job, Node, NodeStatus};
 
 /// More jobs with problems than this are only counted.
@@ -18,8 +19,9 @@ pub fn render(context: &PageContext) -> Markup {
     let state = &*context.state;
     let jobs: Vec<(&Job, JobCondition)> = state.jobs().map(|job| (&**job, job_condition(state, job))).collect();
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    jobs.iter().for_each(|(_, condition)| *counts.entry(&condition.status).or_default() += 1);
-    let troubled: Vec<_> = jobs.iter().filter(|(_, condition)| !condition.problems.is_empty() && condition.status != "starting").collect();
+    jobs.iter().for_each(|(_, condition)| *counts.entry(condition.status.as_str()).or_default() += 1);
+    let troubled: Vec<_> =
+        jobs.iter().filter(|(_, condition)| !condition.problems.is_empty() && condition.status != ConditionStatus::Starting).collect();
     let waiting: Vec<&Deployment> = state.deployments().filter(|row| job_actions::is_ready(row)).map(|row| &**row).collect();
     let nodes: Vec<&Node> = state.nodes().filter(|node| node.status != NodeStatus::Ready).map(|node| &**node).collect();
     let is_calm = troubled.is_empty() && waiting.is_empty() && nodes.is_empty();
@@ -33,7 +35,7 @@ pub fn render(context: &PageContext) -> Markup {
         @if jobs.is_empty() { (first_job()) }
         @else if is_calm { p { "No problems, and no deployment waits for promotion." } }
         @for (job, condition) in troubled.iter().take(MAX_SHOWN) {
-            section { h2 { (components::job(&job.key)) " " (components::state(&condition.status)) } (problems::render(condition)) }
+            section { h2 { (components::job(&job.key)) " " (components::state(condition.status.as_str())) } (problems::render(condition)) }
         }
         @if troubled.len() > MAX_SHOWN { p { a href="/ui/jobs" { "and " (troubled.len() - MAX_SHOWN) " more jobs" } } }
         @for deployment in waiting {

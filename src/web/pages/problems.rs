@@ -4,6 +4,7 @@ use maud::{Markup, html};
 
 use crate::components;
 use pannier_api::types::job::JobCondition;
+use pannier_api::types::status::ProblemKind;
 use pannier_util::clock::Timestamp;
 
 /// Number of lines of a failing task's error output that are shown.
@@ -21,7 +22,7 @@ pub fn render(condition: &JobCondition) -> Markup {
                     (problem.message)
                     @if let Some(next) = Timestamp::from_rfc3339(&problem.next_try) { ", next try " (components::future_time(next)) }
                     @if !problem.alloc_id.is_empty() { " " a href={ "/ui/allocations/" (problem.alloc_id) } { "events and output" } }
-                    @if number < MAX_READ && !problem.task.is_empty() && matches!(problem.kind.as_str(), "failed" | "restarting") {
+                    @if number < MAX_READ && !problem.task.is_empty() && matches!(problem.kind, ProblemKind::Failed | ProblemKind::Restarting) {
                         @let address = format!("/ui/output/{}?task={}&type=stderr&lines={LINES}", problem.alloc_id, components::encoded_segment(&problem.task));
                         // The script fills this in. It stays hidden if there is no output.
                         pre class="output tail" tabindex="0" data-source=(address) data-quiet {}

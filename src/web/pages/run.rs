@@ -15,6 +15,7 @@ use crate::page_context::{PageContext, Refusal};
 use crate::{layout, page};
 use pannier_api::types::diff::JobDiff;
 use pannier_api::types::job::{JobParseRequest, JobPlanRequest, JobPlanResponse, JobRegisterRequest, JobRegisterResponse, JobSubmission};
+use pannier_api::types::status::DiffType;
 use pannier_model::{JobKey, Text};
 
 const EXAMPLE: &str = r#"job "hello" {
@@ -141,7 +142,7 @@ async fn plan(context: &PageContext, form: &Form) -> Result<Markup, Refusal> {
     ];
     Ok(html! {
         section class="plan" {
-            h2 { @if diff.r#type == "Added" { "New job " } @else { "Changes to job " } (key.id) }
+            h2 { @if diff.r#type == DiffType::Added { "New job " } @else { "Changes to job " } (key.id) }
             ul {
                 @for (count, what) in effects.iter().filter(|(count, _)| *count > 0) { li { (count) @if *count == 1 { " instance is " } @else { " instances are " } (what) } }
                 @if effects.iter().all(|(count, _)| *count == 0) { li { "No instance is affected." } }
@@ -151,8 +152,8 @@ async fn plan(context: &PageContext, form: &Form) -> Result<Markup, Refusal> {
                 ul { @for missing in &metrics.missing { li { (missing.nodes) " nodes: " (missing.what) } } @for change in &metrics.changes { li { "Possible solution: " (change) } } }
             }
             @if !plan.warnings.is_empty() { pre class="output" tabindex="0" { (plan.warnings) } }
-            @if diff.r#type == "None" { p { "The job has no changes." } }
-            @else if diff.r#type == "Edited" { (difference::render(&diff)) }
+            @if diff.r#type == DiffType::None { p { "The job has no changes." } }
+            @else if diff.r#type == DiffType::Edited { (difference::render(&diff)) }
             form method="post" action="/ui/jobs/run" {
                 input type="hidden" name="proof" value=(context.form_proof());
                 input type="hidden" name="index" value=(plan.job_modify_index);

@@ -9,6 +9,7 @@ use crate::page_context::{PageContext, Refusal};
 use crate::{Search, components, layout};
 use pannier_api::types::diff::JobDiff;
 use pannier_api::types::job::JobVersionsResponse;
+use pannier_api::types::status::DiffType;
 use pannier_model::JobKey;
 use pannier_model::security::Access;
 use pannier_util::clock::Timestamp;
@@ -27,7 +28,7 @@ pub async fn render(context: &PageContext, name: &str, search: &Search) -> Resul
                 h2 { "Version " (number) @if position == 0 { " (current)" } @if version["Stable"].as_bool() == Some(true) { " " (components::state("stable")) } }
                 p class="facts" { "Submitted " (components::time(Timestamp(version["SubmitTime"].as_i64().unwrap_or(0)))) }
                 @match diff(position) {
-                    Some(diff) if diff.r#type != "None" => { p { "Changed since version " (number.saturating_sub(1)) ":" } (difference::render(&diff)) }
+                    Some(diff) if diff.r#type != DiffType::None => { p { "Changed since version " (number.saturating_sub(1)) ":" } (difference::render(&diff)) }
                     Some(_) => p { "No changes." },
                     None => p class="aside" { "The oldest version that is stored." },
                 }
@@ -65,7 +66,7 @@ async fn comparison(context: &PageContext, key: &JobKey, stored: &[u64], search:
             let found: JobVersionsResponse = context.get(&format!("{}&diff_version={from}", api_path(key))).await?;
             // There is one difference for each version except `from`.
             let diff = numbers(&found).into_iter().filter(|number| *number != from).zip(found.diffs).find(|(number, _)| *number == to);
-            let diff = diff.and_then(|(_, diff)| serde_json::from_value::<JobDiff>(diff).ok()).filter(|diff| diff.r#type != "None");
+            let diff = diff.and_then(|(_, diff)| serde_json::from_value::<JobDiff>(diff).ok()).filter(|diff| diff.r#type != DiffType::None);
             html! {
                 section class="plan" {
                     h2 { "From version " (from) " to " (to) }

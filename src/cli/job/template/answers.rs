@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::bail;
-use serde_json::Value;
 
-use super::{list, text};
 use pannier_api::client::{Client, ClientError, Rows};
 use pannier_api::types::node::NodeListStub;
 use pannier_api::types::service::ServiceRegistration;
+use pannier_model::{Job, Task, TaskGroup};
 use pannier_template::{Answer, Answers, Key, Node, Outcome, Query, ServiceInstance, ServiceName, Template, paths};
 use pannier_util::clock::Timestamp;
 
@@ -208,31 +207,24 @@ fn node(node: &NodeListStub) -> Node {
 }
 
 /// The part of a task's environment that is known before an allocation exists.
-pub fn environment(job: &Value, group: &Value, task: &Value) -> BTreeMap<String, String> {
-    let mut env: BTreeMap<String, String> = [
-        ("NOMAD_JOB_ID", text(job, "ID")),
-        ("NOMAD_JOB_NAME", text(job, "Name")),
-        ("NOMAD_GROUP_NAME", text(group, "Name")),
-        ("NOMAD_TASK_NAME", text(task, "Name")),
-        ("NOMAD_NAMESPACE", text(job, "Namespace")),
-        ("NOMAD_REGION", text(job, "Region")),
+pub fn environment(job: &Job, group: &TaskGroup, task: &Task) -> BTreeMap<String, String> {
+    let names: [(&str, &str); 7] = [
+        ("NOMAD_JOB_ID", &job.key.id),
+        ("NOMAD_JOB_NAME", &job.name),
+        ("NOMAD_GROUP_NAME", &group.name),
+        ("NOMAD_TASK_NAME", &task.name),
+        ("NOMAD_NAMESPACE", &job.key.namespace),
+        ("NOMAD_REGION", &job.region),
         ("NOMAD_ALLOC_INDEX", "0"),
-    ]
-    .into_iter()
-    .map(|(name, value)| (name.to_owned(), value.to_owned()))
-    .collect();
-    for layer in [job, group, task] {
-        for (key, value) in layer["Meta"].as_object().into_iter().flatten() {
-            let value = value.as_str().unwrap_or_default();
-            env.insert(format!("NOMAD_META_{key}"), value.to_owned());
-            env.insert(format!("NOMAD_META_{}", key.to_uppercase()), value.to_owned());
-        }
+    ];
+    let mut env: BTreeMap<String, String> = names.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    for (key, value) in job.meta.iter().chain(&group.meta).chain(&task.meta) {
+        env.insert(format!("NOMAD_META_{key}"), value.to_string());
+        env.insert(format!("NOMAD_META_{}", key.to_uppercase()), value.to_string());
     }
-    for port in list(&group["Networks"]).flat_map(|network| list(&network["ReservedPorts"])) {
-        env.insert(format!("NOMAD_PORT_{}", text(port, "Label")), port["Value"].to_string());
+    for port in group.networks.iter().flat_map(|network| &network.ports) {
+        env.extend(port.static_port.map(|number| (format!("NOMAD_PORT_{}", port.label), number.to_string())));
     }
-    env.extend(
-        task["Env"].as_object().into_iter().flatten().map(|(key, value)| (key.clone(), value.as_str().unwrap_or_default().to_owned())),
-    );
+    env.extend(task.env.iter().map(|(key, value)| (key.to_string(), value.to_string())));
     env
 }

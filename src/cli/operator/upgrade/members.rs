@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use pannier_api::KnownError;
 use pannier_api::client::{Client, ClientError};
 use pannier_api::types::program::AgentProgram;
+use pannier_api::types::status::NodeStatus;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
@@ -84,7 +85,7 @@ pub async fn all(client: &Client, checksum: &str, processor: &str) -> anyhow::Re
         (kind, server.id.clone(), server.name.clone(), true)
     });
     let nodes = client.list_nodes("").await?;
-    let nodes = nodes.iter().map(|node| (Kind::Node, node.id.clone(), node.name.clone(), node.status == "ready"));
+    let nodes = nodes.iter().map(|node| (Kind::Node, node.id.clone(), node.name.clone(), node.status == NodeStatus::Ready));
     let asked = servers.chain(nodes).map(|(kind, id, name, is_up)| async move {
         let mut member =
             Member { kind, id, name, status: MemberStatus::Skipped("it is down: run the command again when it is back".to_owned()) };
