@@ -32,7 +32,8 @@ const TABLE: &[(&str, &[&str])] = &[
     ("runtime", &["util", "model", "images", "isolation"]),
     ("node", &["util", "model", "codec", "rpc", "runtime", "isolation", "network", "template", "artifacts"]),
     ("api", &["util", "model", "jobspec", "state", "scheduler", "auth"]),
-    ("web", &["util", "model", "manual", "jobspec", "state", "api"]),
+    ("web", &["util", "model", "manual", "jobspec", "state", "auth", "api"]),
+    ("front", &["util", "model", "state", "tls", "auth", "rpc", "raft", "server", "network", "runtime", "node", "api", "web"]),
     ("cli", &["util", "model", "manual", "installer", "jobspec", "template", "api"]),
     (
         "agent",
@@ -58,7 +59,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "node",
             "api",
             "cli",
-            "web",
+            "front",
         ],
     ),
 ];

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use serde::de::{Deserialize as _, Deserializer, Error as _};
 
-use super::browser_guard::Pages;
 use super::config_address;
 pub use super::config_client::ClientSection;
 pub use super::config_server::{ServerSection, SharedSecret};
 use pannier_api::ServeConfig;
+use pannier_front::BrowserGuard;
 use pannier_auth::JoinTokenText;
 use pannier_raft::SnapshotThresholds;
 use pannier_runtime::drivers::docker::DockerOptions;
@@ -62,7 +62,7 @@ settings! {
         pub acl: Acl = Acl::default();
         pub limits: Limits = Limits::default();
         /// HTTP headers to add to every response.
-        pub http_api_response_headers: Pages = Pages::default(), from |headers: BTreeMap<_, _>| Pages::new(&headers);
+        pub http_api_response_headers: BrowserGuard = BrowserGuard::default(), from |headers: BTreeMap<_, _>| BrowserGuard::new(&headers);
         pub server: ServerSection = ServerSection::default();
         pub client: ClientSection = ClientSection::default();
         pub plugin: Plugins = Plugins::default();

@@ -13,9 +13,9 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use super::callers::is_of_task;
 use super::config::AgentConfig;
 use pannier_consul::{Agent, Catalogue, Instance, Registrant, router};
+use pannier_front::is_of_task;
 use pannier_model::NodeId;
 use pannier_node::FollowedData;
 use pannier_rpc::node_data::{CatalogueEntry, Data, Subject};

@@ -3,9 +3,7 @@
 //! The start begins with steps that may fail (configuration, port, data directory). The node, which starts tasks, comes last. The shutdown
 //! has the reverse order. A second signal ends the process immediately, which loses nothing that was acknowledged.
 
-mod browser_guard;
 pub mod bundle;
-mod callers;
 mod clock;
 mod cluster;
 mod cluster_handle;
@@ -20,6 +18,7 @@ mod disk_reserve;
 mod dns;
 pub mod doctor;
 mod driver_check;
+mod http;
 mod leave;
 mod local_agent;
 mod log_file;

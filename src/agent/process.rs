@@ -6,29 +6,24 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tower::ServiceExt as _;
 use tracing::{info, warn};
 
 use super::AgentError;
-use super::callers::{self, Callers};
 use super::cluster;
-use super::cluster::local_api::{self, TokenCheck};
 use super::cluster::trust::TrustDirectory;
-use super::cluster_handle::LocalCluster;
 use super::config::AgentConfig;
 use super::config_client::{self, Device, DeviceName};
 use super::consul_api;
 use super::dns::Dns;
+use super::http::{self, Backend};
 use super::local_agent::LocalAgent;
 use super::logging::LogLines;
 use super::network_services::{BridgeServices, ConsulApi, Supervisor};
 use super::node_handle::{LocalNode, LocalNodes};
 use super::reload::Reload;
-use super::server_handle::LocalServer;
 use super::service_manager;
 use super::signals::StopSignal;
 use super::sockets::{self, TaskRouter};
@@ -38,6 +33,7 @@ use super::usage::Usage;
 use pannier_api::ApiContext;
 use pannier_api::events::EventBroker;
 use pannier_api::handles::{ClusterHandle, ServerHandle};
+use pannier_front::Callers;
 use pannier_model::{DeviceGroup, DeviceInstance, HostVolume, MebiBytes, MegaHertz, NodeId, Text};
 use pannier_node::config::{HostNetwork, Reserved};
 use pannier_node::{FollowedData, Node, NodeConfig, NodeHandle, OtherNodes};
@@ -92,44 +88,14 @@ async fn start_standalone(config: &AgentConfig, data_dir: &Path, lines: LogLines
     };
     let raft = Raft::open(raft_config).await?;
     let mut parts = Parts::new(config, data_dir)?;
-    let seal_key = TrustDirectory::new(data_dir, "server").standalone_seal_key()?;
-    let form_key = cluster::web_access::form_key(&seal_key);
-    let server = Server::start(raft.clone(), server_config(config, vec![Arc::new(seal_key)], &parts.metrics), &mut parts.tasks);
+    let seal_key = Arc::new(TrustDirectory::new(data_dir, "server").standalone_seal_key()?);
+    let server = Server::start(raft.clone(), server_config(config, vec![Arc::clone(&seal_key)], &parts.metrics), &mut parts.tasks);
     parts.raft = Some(raft);
     parts.start_node(config, data_dir, address, Arc::new(LocalLink(Arc::clone(&server)))).await?;
     // Nothing listens at this address, but clients expect a server to have an RPC port.
     let rpc = SocketAddr::new(address.ip(), config.rpc_address().port());
-    let handle = local_server(&server, config, rpc);
     let agent = LocalAgent::new(config, address, rpc, lines, upgrade);
-    let context =
-        parts.context(Arc::new(handle), Arc::new(LocalCluster { server: Arc::clone(&server), trust: None }), agent, server.store());
-    let is_dev = config.dev;
-    let limits_tasks = !is_dev && config.needs_token();
-    let pages = Arc::new(config.http_api_response_headers.clone());
-    let guard = Arc::clone(&pages);
-    let config = config.serve_config();
-    let api = pannier_api::router(context).layer(axum::middleware::from_fn(cluster::forward::with_request_id));
-    // `api.sock` shows variables without a token. Here any user of this machine could read them.
-    let open = if is_dev { api.clone() } else { api.clone().layer(axum::middleware::from_fn(cluster::edge::reject_root_secrets)) };
-    let open = if limits_tasks { open.layer(axum::middleware::from_fn(callers::limit_tasks)) } else { open };
-    let answers = open.clone();
-    let answering: pannier_web::ApiHandler =
-        Arc::new(move |request| answers.clone().oneshot(request).map(|answer| answer.unwrap_or_else(|never| match never {})).boxed());
-    let token_check = TokenCheck::State { store: Arc::clone(server.store()), token_needed: true };
-    // The sockets do not serve the web pages: their forms may do everything that is allowed to anybody on this machine.
-    parts.serve_local_api(data_dir, api.clone(), local_api::for_tasks(api.clone(), token_check));
-    // A single server is its own leader, so its state is never stale.
-    let site = pannier_web::router(pannier_web::Site::new(Arc::clone(server.store()), answering, Arc::new(|| Duration::ZERO), form_key));
-    let site = if limits_tasks { site.layer(axum::middleware::from_fn(callers::limit_pages)) } else { site };
-    let router = site
-        .merge(open)
-        .layer(axum::middleware::from_fn(move |request, next| Arc::clone(&guard).reject_cross_origin(request, next)))
-        .layer(axum::middleware::from_fn(move |request, next| Arc::clone(&pages).add_headers(request, next)));
-    for listener in listeners {
-        let callers = limits_tasks.then(|| Arc::new(parts.callers.clone()) as _);
-        parts.serving.spawn(pannier_api::serve_guarded(listener, router.clone(), config.clone(), callers, parts.stopped()));
-    }
-    info!(%address, node = parts.node_id().map(tracing::field::display), "the HTTP API answers");
+    http::start(&mut parts, config, data_dir, Backend::Standalone { server, seal_key, rpc }, agent, listeners);
     info!("the web interface: http://{address}/ui/");
     Ok(parts)
 }
@@ -354,16 +320,6 @@ async fn is_ready(node: Option<Arc<NodeHandle>>, raft: Option<Raft>) {
             }
         }
         (None, None) => {}
-    }
-}
-
-/// `rpc` is the address at which other servers reach this one.
-pub fn local_server(server: &Arc<Server>, config: &AgentConfig, rpc: SocketAddr) -> LocalServer {
-    LocalServer {
-        server: Arc::clone(server),
-        datacenter: config.datacenter.clone(),
-        address: rpc.to_string(),
-        drivers: super::driver_check::all_drivers(),
     }
 }
 

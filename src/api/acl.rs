@@ -109,10 +109,10 @@ pub async fn own_token(call: Call) -> Answer {
     let view = call.view_of_tables(&[]).await?;
     let (security, now) = (view.state.security(), Timestamp::now());
     let unknown = || ApiError::new(axum::http::StatusCode::FORBIDDEN, "ACL token not found");
-    let secret = call.secret.as_ref().ok_or_else(unknown)?.digest();
-    match security.api_tokens.get(&secret).filter(|token| token.is_valid(now)) {
+    let digest = call.token.ok_or_else(unknown)?;
+    match security.api_tokens.get(&digest).filter(|token| token.is_valid(now)) {
         Some(token) => call.plain(&shown(token)),
-        None if security.access(&secret, now).is_some() => call.plain(&AclToken {
+        None if security.access(&digest, now).is_some() => call.plain(&AclToken {
             name: "The operator's token".to_owned(),
             r#type: "management".to_owned(),
             global: true,

@@ -17,8 +17,9 @@ use super::page::Page;
 use super::query::{Namespace, Query};
 use super::sorting::Sorting;
 use super::{ApiContext, ApiError};
-use pannier_auth::Secret;
+use pannier_auth::Principal;
 use pannier_jobspec::json::unknown;
+use pannier_model::security::Digest;
 use pannier_model::{JobKey, Text};
 use pannier_state::State;
 use pannier_util::text_file;
@@ -31,8 +32,10 @@ pub struct Call {
     pub api: ApiContext,
     pub method: Method,
     pub query: Query,
-    /// The request's token, if it has the form of this cluster's tokens.
-    pub secret: Option<Secret>,
+    /// The caller. It has the capability of the route.
+    pub principal: Principal,
+    /// The hash of the request's API token. This server may not know the token yet.
+    pub token: Option<Digest>,
     /// The variables of the path, decoded, in their order.
     pub parameters: Vec<String>,
     pub body: Bytes,

@@ -17,8 +17,9 @@ use futures_util::{SinkExt as _, StreamExt as _};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::jobs::actions;
-use super::{ApiError, matching};
+use super::routes::Transfer;
+use super::{ApiError, Target};
+use pannier_auth::Principal;
 
 /// Largest size of a message in bytes.
 pub const MAX_MESSAGE: usize = 1 << 20;
@@ -29,21 +30,10 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of messages that can wait to be forwarded.
 const QUEUE: usize = 16;
 
-const TEMPLATE: &str = "/v1/client/allocation/{id}/exec";
-
-fn is_exec(path: &str) -> bool {
-    matching::find(path).is_some_and(|found| found.routes.iter().any(|route| [TEMPLATE, actions::TEMPLATE].contains(&route.template)))
-}
-
 /// Whether a request opens a WebSocket to a command.
 pub fn is_socket(request: &Request<Body>) -> bool {
     let is_upgrade = request.version() >= Version::HTTP_2 || request.headers().contains_key(header::UPGRADE);
-    is_upgrade && matches!(*request.method(), Method::GET | Method::CONNECT) && is_exec(request.uri().path())
-}
-
-/// Whether the body of a request continues after its response has begun. The client sends nothing before that.
-pub fn is_streamed(method: &Method, path: &str) -> bool {
-    matches!(*method, Method::PUT | Method::POST) && is_exec(path)
+    is_upgrade && request.method() == Method::GET && Target::new(&Method::PUT, request.uri()).transfer() == Transfer::Session
 }
 
 /// A body that can be written to while it is sent.
@@ -67,6 +57,7 @@ pub async fn bridge<F: Future<Output = Response>>(request: Request<Body>, next: 
     *streamed.method_mut() = Method::PUT;
     *streamed.uri_mut() = head.uri.clone();
     *streamed.headers_mut() = head.headers.clone();
+    streamed.extensions_mut().insert(head.extensions.remove::<Principal>().unwrap_or_default());
     for name in [header::CONNECTION, header::UPGRADE, header::SEC_WEBSOCKET_KEY, header::SEC_WEBSOCKET_VERSION, header::ACCEPT_ENCODING] {
         streamed.headers_mut().remove(name);
     }

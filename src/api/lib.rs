@@ -56,6 +56,7 @@ mod snapshots;
 mod sorting;
 mod status;
 mod system;
+mod target;
 pub mod types;
 mod unsupported;
 mod variables;
@@ -63,13 +64,12 @@ mod variables;
 #[cfg(test)]
 mod tests;
 
-pub use agent::program::is_program_upload;
 pub use context::ApiContext;
 pub use convert::condition::of as job_condition;
 pub use error::ApiError;
 pub use jobs::actions::as_command as action_as_command;
 pub use known_error::{KnownError, NO_LEADER, NO_PATH_TO_NODE, NO_SERVER, PERMISSION_DENIED};
-pub use matching::{find as find_route, route_of};
-pub use router::{MAX_BODY, body_limit, router, token_of};
+pub use router::{router, token_of};
 pub use serve::{Caller, Guard, Remote, ServeConfig, Stream, serve, serve_guarded};
 pub use serve_unix::{DATA_DIR_HEADER, ROOT_SOCKET, serve_unix};
+pub use target::{MAX_BODY, Target};

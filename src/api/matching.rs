@@ -1,4 +1,4 @@
-//! Finds the route of a request, for the router and for the code that forwards requests.
+//! Finds the route of a request.
 //!
 //! A variable matches one segment of the path; `{path}` matches all remaining ones. Job ids can contain slashes. So in the routes of a job,
 //! the id is everything between `/v1/job/` and the rest of the template, and the longest template wins.
@@ -6,9 +6,7 @@
 use std::cmp::Reverse;
 use std::sync::LazyLock;
 
-use axum::http::Method;
-
-use super::routes::{ROUTES, Route, Verb};
+use super::routes::{self, Route, Verb};
 
 const JOB_TEMPLATE: &str = "/v1/job/{id}";
 
@@ -21,7 +19,7 @@ struct Template {
 /// The most specific templates first.
 static TEMPLATES: LazyLock<Vec<Template>> = LazyLock::new(|| {
     let mut templates: Vec<Template> = Vec::new();
-    for route in ROUTES {
+    for route in routes::all() {
         match templates.iter_mut().find(|template| template.text == route.template) {
             Some(template) => template.routes.push(route),
             None => templates.push(Template { text: route.template, routes: vec![route] }),
@@ -65,11 +63,6 @@ pub fn find(path: &str) -> Option<Found<'_>> {
         };
         Some(Found { routes: &template.routes, variables })
     })
-}
-
-/// The route of a request, if there is one.
-pub fn route_of(method: &Method, path: &str) -> Option<&'static Route> {
-    find(path)?.route(Verb::of(method)?)
 }
 
 /// The job's id, and the value of the variable in the rest of the template, if it has one.

@@ -14,24 +14,13 @@ use tower_http::CompressionLevel;
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::{CompressionLayer, Predicate};
 
-use super::agent::program::is_program_upload;
 use super::call::{Answer, Call, Warnings};
 use super::query::Query;
-use super::routes::Verb;
-use super::{ApiContext, ApiError, exec_socket, matching, parameter_names, percent, unsupported};
+use super::routes::Transfer;
+use super::{ApiContext, ApiError, PERMISSION_DENIED, Target, exec_socket, matching, parameter_names, percent, unsupported};
+use pannier_auth::{Principal, Secret};
 
-/// Largest size of a request's body, in bytes.
-pub const MAX_BODY: usize = 32 << 20;
-
-/// Largest size of an archive with the whole state, in bytes.
-pub const MAX_SNAPSHOT: usize = 4 << 30;
-
-/// Largest size of the body of a request for `path`, in bytes.
-pub fn body_limit(path: &str) -> usize {
-    if path == "/v1/operator/snapshot" { MAX_SNAPSHOT } else { MAX_BODY }
-}
-
-/// Every endpoint of the API.
+/// Every endpoint of the API. A request carries its [`Principal`] as an extension; without one it is anonymous.
 pub fn router(context: ApiContext) -> axum::Router {
     axum::Router::new()
         .fallback(|Shared(context): Shared<ApiContext>, request: Request| answer(context, request))
@@ -97,13 +86,19 @@ async fn answer(context: ApiContext, request: Request) -> Response {
 async fn run(context: ApiContext, request: Request) -> Answer {
     let path = request.uri().path();
     let Some(found) = matching::find(path) else { return unsupported::answer(request.method(), path) };
-    let Some(route) = Verb::of(request.method()).and_then(|verb| found.route(verb)) else {
+    let target = Target::of(&request);
+    let Some(route) = target.route else {
         let mut response = ApiError::invalid_method().into_response();
         if let Ok(methods) = found.methods().parse() {
             response.headers_mut().insert(header::ALLOW, methods);
         }
         return Ok(response);
     };
+    // The front has decided this already. A request that did not pass it must not reach a handler.
+    let principal: Principal = request.extensions().get().cloned().unwrap_or_default();
+    if !target.allows(&principal) {
+        return Err(ApiError::new(StatusCode::FORBIDDEN, PERMISSION_DENIED));
+    }
     let parameters = found.variables.iter().map(|text| percent::decode(text, false)).collect::<Result<_, _>>()?;
     let query = Query::parse(request.uri().query())?;
     let region = context.agent.description().region;
@@ -112,15 +107,14 @@ async fn run(context: ApiContext, request: Request) -> Answer {
     }
     let odd = parameter_names::unknown(route, &query);
     let method = request.method().clone();
-    let secret = token_of(request.headers()).and_then(|text| text.parse().ok());
-    let is_streamed = exec_socket::is_streamed(&method, path) || is_program_upload(&method, path);
-    let (body, stream) = match is_streamed {
-        true => (bytes::Bytes::new(), request.into_body()),
-        false => (read_body(request).await?, Body::empty()),
+    let token = token_of(request.headers()).and_then(|text| text.parse::<Secret>().ok()).map(|secret| secret.digest());
+    let (body, stream) = match route.transfer {
+        Transfer::Session | Transfer::Program => (bytes::Bytes::new(), request.into_body()),
+        Transfer::Message | Transfer::Archive => (read_body(request, target.body_limit()).await?, Body::empty()),
     };
     let warnings = Warnings::default();
     let stream = Mutex::new(stream);
-    let call = Call { api: context, method, secret, query, parameters, body, stream, warnings: warnings.clone() };
+    let call = Call { api: context, method, principal, token, query, parameters, body, stream, warnings: warnings.clone() };
     match (route.handler)(call).await {
         Ok(mut response) => {
             for sentence in odd {
@@ -147,8 +141,7 @@ pub fn token_of(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Reads the whole body. Returns an error as soon as the body is known to be too large.
-async fn read_body(request: Request) -> Result<bytes::Bytes, ApiError> {
-    let limit = body_limit(request.uri().path());
+async fn read_body(request: Request, limit: usize) -> Result<bytes::Bytes, ApiError> {
     let too_large = || ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the request body is larger than {limit} bytes"));
     let announced = request.headers().get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
     if announced.is_some_and(|length| length > limit) {

@@ -21,42 +21,6 @@ pub const OWN_AUDIENCE: &str = "nomadproject.io";
 /// The audience of tokens for tasks with a `vault` block.
 pub const SECRETS_AUDIENCE: &str = "pannier/secrets";
 
-/// A workload that was authenticated by its token.
-pub struct Workload {
-    claims: Claims,
-    /// Whether the token belongs to a `vault` block.
-    reads_secrets: bool,
-}
-
-impl Workload {
-    /// `None` if this cluster did not sign the token, it is for another audience, or its allocation has ended.
-    pub fn of(state: &State, token: &str, now: Timestamp) -> Option<Self> {
-        let claims = jwt::verify(state.signing_keys().map(|key| &**key), token, now)?;
-        let reads_secrets = match &claims.aud {
-            Audience::One(audience) if &**audience == OWN_AUDIENCE => false,
-            Audience::One(audience) if &**audience == SECRETS_AUDIENCE => true,
-            _ => return None,
-        };
-        let allocation = state.allocation(claims.nomad_allocation_id)?;
-        (!allocation.is_client_terminal()).then_some(Self { claims, reads_secrets })
-    }
-
-    /// A workload may read the variables of its own job, like templates do. With a `vault` block it may instead read `secret/` in its
-    /// namespace.
-    pub fn may_read(&self, state: &State, namespace: &str, path: &str) -> bool {
-        let Claims { nomad_namespace, nomad_job_id: job, nomad_task: task, nomad_allocation_id, .. } = &self.claims;
-        if namespace != &**nomad_namespace {
-            return false;
-        }
-        if self.reads_secrets {
-            return path.starts_with("secret/");
-        }
-        let Some(group) = state.allocation(*nomad_allocation_id).map(|row| &row.group) else { return false };
-        let own = ["nomad/jobs", &**job, &**group, &**task];
-        (1..=own.len()).any(|depth| own[..depth].join("/") == path)
-    }
-}
-
 impl Server {
     /// Signs a token for a task that runs on `node`.
     pub(super) async fn sign_token(&self, node: NodeId, request: &TokenRequest) -> Result<WorkloadToken, LinkError> {
@@ -153,54 +117,5 @@ fn block(job: &Job, allocation: &Allocation, request: &TokenRequest) -> Option<I
             Some(block)
         }
         TokenName::Vault => task.vault().map(|_| IdentityBlock::named("vault", SECRETS_AUDIENCE)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-    use pannier_model::{JobType, fixtures};
-
-    #[test]
-    fn a_workload_reads_its_own_variables_and_with_vault_the_secrets() {
-        let at = Timestamp::now();
-        let mut state = State::default();
-        state.add_node(1, at);
-        let job = state.register(fixtures::job("web", JobType::Service, 1), at);
-        state.execute(fixtures::placing(&job, NodeId(1), 0, 1, 100));
-        let key = key::generate(at).unwrap();
-        state.must(Command::AddSigningKey { key: Box::new(key.clone()) });
-        let allocation = state.allocations_on_node(NodeId(1)).next().unwrap().clone();
-        let task = job.groups[0].tasks[0].name.clone();
-        let token = |audience: &str, exp: Option<Duration>| {
-            let claims = Claims {
-                aud: Audience::new(vec![audience.into()]),
-                sub: String::new(),
-                iss: None,
-                iat: 0,
-                nbf: 0,
-                exp: exp.map(|_| 1),
-                jti: String::new(),
-                nomad_namespace: "default".into(),
-                nomad_job_id: "web".into(),
-                nomad_allocation_id: allocation.id,
-                nomad_task: task.clone(),
-                extra_claims: Default::default(),
-            };
-            jwt::sign(&key, Algorithm::EdDsa, &claims).unwrap()
-        };
-        let own = Workload::of(&state, &token(OWN_AUDIENCE, None), at).unwrap();
-        let vault = Workload::of(&state, &token(SECRETS_AUDIENCE, None), at).unwrap();
-        let readable = |workload: &Workload| {
-            let paths = ["nomad/jobs", "nomad/jobs/web", "nomad/jobs/db", "nomad/jobs/web/x", "secret/db", "secretive"];
-            paths.map(|path| workload.may_read(&state, "default", path))
-        };
-        assert_eq!(readable(&own), [true, true, false, false, false, false]);
-        assert_eq!(readable(&vault), [false, false, false, false, true, false]);
-        assert!(!vault.may_read(&state, "other", "secret/db"));
-        assert!(Workload::of(&state, &token("vault.io", None), at).is_none(), "it is for somebody else to read");
-        assert!(Workload::of(&state, &token(OWN_AUDIENCE, Some(Duration::ZERO)), at).is_none(), "its time is over");
     }
 }

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use crate::components;
 use crate::page_context::PageContext;
-use pannier_model::security::Access;
+use pannier_auth::Capability;
 
 pub struct Action<'a> {
     /// Part of the URL that the form is sent to; see [`crate::actions`].
@@ -18,11 +18,11 @@ pub struct Action<'a> {
     pub hidden: &'a [(&'a str, &'a str)],
     /// Input fields.
     pub inputs: Option<Markup>,
-    pub needs: Access,
+    pub needs: Capability,
 }
 
 impl Action<'_> {
-    /// Empty if the viewer lacks the permission.
+    /// Empty if the viewer lacks the capability.
     pub fn render(&self, context: &PageContext) -> Markup {
         html! {
             @if context.may(self.needs) {

@@ -16,36 +16,29 @@ mod output;
 mod page_context;
 mod pages;
 mod restarts;
+mod routes;
 mod terminal;
 #[cfg(test)]
 mod test_states;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, Query};
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
-use axum::routing::{any, get, post};
 use maud::Markup;
 use serde::Deserialize;
-use tower_http::CompressionLevel;
-use tower_http::compression::CompressionLayer;
-use tower_http::compression::predicate::SizeAbove;
 
 pub use page_context::{ApiHandler, Site, Viewer};
+pub use routes::{LOGIN, LOGOUT, is_own_page, is_page, page_paths, router};
 
 use crate::page_context::{PageContext, Refusal};
 use pannier_state::Store;
 
 /// How long a request for changes waits. Then the page is updated anyway, because a warning about a missing leader depends on the time.
 const WAIT: Duration = Duration::from_secs(10);
-
-/// In bytes. Smaller responses fit into one packet.
-const MIN_COMPRESSED_SIZE: u64 = 1400;
 
 /// Headers of all pages. They forbid frames, and scripts and styles within the page.
 const HEADERS: [(HeaderName, HeaderValue); 5] = [
@@ -89,75 +82,6 @@ struct Known {
     index: u64,
 }
 
-/// The routes below `/ui`.
-pub fn router(site: Arc<Site>) -> Router {
-    use pages::{allocation, events, files, jobs, manual, node, nodes, overview, run, servers, services, topology, variables};
-    Router::new()
-        .route("/", get(|| async { Redirect::temporary("/ui/") }))
-        .route("/ui", get(|| async { Redirect::temporary("/ui/") }))
-        // Requests that need a login do not get here.
-        .route("/ui/login", get(|| async { Redirect::temporary("/ui/") }))
-        .route("/ui/", get(|context: PageContext| async move { page(overview::render(&context)) }))
-        .route("/ui/jobs", get(|context: PageContext, Query(search): Query<Search>| async move { page(jobs::render(&context, &search)) }))
-        .route(
-            "/ui/jobs/run",
-            get(|context: PageContext, Query(search): Query<Search>| async move { page(run::empty(&context, &search.from)) })
-                .post(run::submit),
-        )
-        .route("/ui/jobs/{*job}", get(about_job))
-        .route(
-            "/ui/allocations/{id}",
-            get(|context: PageContext, Path(id): Path<String>| async move { found(&context, allocation::render(&context, &id).await) }),
-        )
-        .route(
-            "/ui/allocations/{id}/fs",
-            get(|context: PageContext, Path(id): Path<String>, Query(location)| async move {
-                asked(&context, files::render(&context, &id, &location).await)
-            }),
-        )
-        .route(
-            "/ui/allocations/{id}/download",
-            get(|context: PageContext, Path(id): Path<String>, Query(location)| async move {
-                files::download(&context, &id, &location).await.map_err(|refusal| actions::refused(&context, &refusal))
-            }),
-        )
-        .route(
-            "/ui/topology",
-            get(|context: PageContext, Query(search): Query<Search>| async move { page(topology::render(&context, &search.job)) }),
-        )
-        .route(
-            "/ui/docs",
-            get(|context: PageContext, Query(search): Query<Search>| async move { page(manual::contents(&context, &search.q)) }),
-        )
-        .route(
-            "/ui/docs/{name}",
-            get(|context: PageContext, Path(name): Path<String>| async move { found(&context, manual::render(&context, &name)) }),
-        )
-        .route(
-            "/ui/clients",
-            get(|context: PageContext, Query(search): Query<Search>| async move { page(nodes::render(&context, &search)) }),
-        )
-        .route(
-            "/ui/clients/{id}",
-            get(|context: PageContext, Path(id): Path<String>| async move { found(&context, node::render(&context, &id)) }),
-        )
-        .route("/ui/services", get(|context: PageContext| async move { page(services::render(&context)) }))
-        .route("/ui/events", get(|context: PageContext| async move { page(events::render(&context)) }))
-        .route("/ui/variables", get(|context: PageContext| async move { page(variables::render(&context)) }))
-        .route("/ui/servers", get(|context: PageContext| async move { page(servers::render(&context).await) }))
-        .route("/ui/do/{action}", post(actions::act))
-        .route("/ui/output/{id}", get(output::serve))
-        .route("/ui/terminal/{id}", any(terminal::connect))
-        .route(
-            "/ui/changes",
-            get(|State(site): State<Arc<Site>>, Query(known): Query<Known>| async move { next_index(&site.store, known.index).await }),
-        )
-        .route("/ui/assets/{name}", get(|Path(name): Path<String>| async move { assets::serve(&name) }))
-        .route("/ui/{*other}", get(other_page))
-        .layer(CompressionLayer::new().gzip(true).quality(CompressionLevel::Fastest).compress_when(SizeAbove::new(MIN_COMPRESSED_SIZE)))
-        .with_state(site)
-}
-
 /// The page of a job, of its versions or of its output. The id may contain slashes, the namespace may not.
 async fn about_job(
     context: PageContext,
@@ -191,11 +115,6 @@ async fn other_page(context: PageContext, Path(path): Path<String>) -> Response 
 /// The login form. `next` is the page to open after the login.
 pub fn login_page(next: &str, problem: Option<&str>) -> Response {
     page(layout::login(next, problem))
-}
-
-/// See [`layout::reload_page`].
-pub fn reload_page() -> Response {
-    page(layout::reload_page())
 }
 
 fn page(markup: Markup) -> Response {

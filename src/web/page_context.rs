@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
+use axum::http::{Extensions, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -15,8 +15,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::restarts::Restart;
 use pannier_api::Remote;
+use pannier_auth::{Capability, Principal, Resource, authorize};
 use pannier_model::JobKey;
-use pannier_model::security::Access;
 use pannier_state::{State, Store};
 use pannier_util::clock::Timestamp;
 
@@ -46,19 +46,27 @@ impl Site {
     }
 }
 
-/// The user. The access control adds this to the request as an extension; without it, everything is allowed.
+/// The user of a page.
 #[derive(Clone)]
 pub struct Viewer {
-    pub access: Access,
+    pub principal: Principal,
     /// The token for requests to the API.
     pub token: Option<String>,
     /// Whether the user has logged in, and can log out.
     pub has_session: bool,
 }
 
-impl Default for Viewer {
-    fn default() -> Self {
-        Self { access: Access::Manage, token: None, has_session: false }
+impl Viewer {
+    pub fn without_token(principal: Principal) -> Self {
+        Self { principal, token: None, has_session: false }
+    }
+
+    pub(crate) fn of(extensions: &Extensions) -> Self {
+        extensions.get().cloned().unwrap_or_else(|| Self::without_token(Principal::Anonymous))
+    }
+
+    pub(crate) fn may(&self, capability: Capability) -> bool {
+        authorize(&self.principal, capability, Resource::Cluster)
     }
 }
 
@@ -95,7 +103,7 @@ impl FromRequestParts<Arc<Site>> for PageContext {
         Ok(Self {
             site: Arc::clone(site),
             state: site.store.load(),
-            viewer: parts.extensions.get().cloned().unwrap_or_default(),
+            viewer: Viewer::of(&parts.extensions),
             done: query.split('&').find_map(|pair| pair.strip_prefix("done=")).unwrap_or_default().to_owned(),
             remote: parts.extensions.get().cloned(),
         })
@@ -158,9 +166,9 @@ impl PageContext {
         digest.iter().take(16).map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// Whether the viewer has this permission.
-    pub fn may(&self, needed: Access) -> bool {
-        self.viewer.access >= needed
+    /// Whether the viewer has this capability.
+    pub fn may(&self, capability: Capability) -> bool {
+        self.viewer.may(capability)
     }
 
     /// The restart of a job that is in progress, or has just ended.

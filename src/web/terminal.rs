@@ -15,7 +15,7 @@ use crate::page_context::{PageContext, Refusal};
 use crate::{assets, layout};
 use pannier_api::exec_socket;
 use pannier_api::types::exec::{ExecOutputFrame, ExecStream};
-use pannier_model::security::Access;
+use pannier_auth::Capability;
 use pannier_model::{AllocId, Allocation, TaskRunState};
 use pannier_util::shell::quoted;
 
@@ -42,7 +42,7 @@ pub fn action(context: &PageContext, row: &Allocation) -> Markup {
         command: format!("pannier alloc exec -it {} {SHELL}", row.id.short()),
         hidden: &[("allocation", &id)],
         inputs: Some(inputs),
-        needs: Access::Submit,
+        needs: Capability::AllocExec,
     };
     html! { @if !running.is_empty() { (action.render(context)) } }
 }

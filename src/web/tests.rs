@@ -12,6 +12,7 @@ use serde_json::json;
 use tower::ServiceExt as _;
 
 use super::{ApiHandler, Site, Viewer, test_states};
+use pannier_auth::Principal;
 use pannier_model::endpoint::Endpoints;
 use pannier_model::security::Access;
 use pannier_model::task_event::EventBody;
@@ -57,7 +58,9 @@ fn site(state: State, asked: &Asked) -> Arc<Site> {
     Site::new(Store::new(state), recording_api(asked), Arc::new(|| Duration::ZERO), [1; 32])
 }
 
-async fn send(site: &Arc<Site>, request: Request<Body>) -> (Response<()>, String) {
+/// The viewer may do everything, unless the request names another one.
+async fn send(site: &Arc<Site>, mut request: Request<Body>) -> (Response<()>, String) {
+    request.extensions_mut().get_or_insert(Viewer::without_token(Principal::Root));
     let (head, body) = super::router(Arc::clone(site)).oneshot(request).await.unwrap().into_parts();
     let body = axum::body::to_bytes(body, 1 << 20).await.unwrap();
     (Response::from_parts(head, ()), String::from_utf8(body.to_vec()).unwrap())
@@ -132,7 +135,7 @@ async fn pages_of_a_huge_cluster_are_short() {
         let (_, page) = send(&site, Request::get(path).body(Body::empty()).unwrap()).await;
         check(path, &page);
         let request = Request::get(path).header(header::ACCEPT_ENCODING, "gzip").body(Body::empty()).unwrap();
-        let answer = super::router(Arc::clone(&site)).oneshot(request).await.unwrap();
+        let answer = super::router(Arc::clone(&site)).layer(axum::Extension(Viewer::without_token(Principal::Root))).oneshot(request).await.unwrap();
         let size = axum::body::to_bytes(answer.into_body(), 1 << 20).await.unwrap().len();
         assert!(size <= MAX_PAGE_SIZE, "{path}: {size} bytes, of {} uncompressed", page.len());
     }
@@ -268,7 +271,7 @@ async fn a_terminal_opens_for_a_form_alone() {
 async fn a_viewer_is_offered_what_the_token_allows() {
     let site = site(usual(), &Asked::default());
     for (access, job, node) in [(Access::Read, false, false), (Access::Submit, true, false), (Access::Manage, true, true)] {
-        let viewer = Viewer { access, token: None, has_session: true };
+        let viewer = Viewer { principal: Principal::Token(access), token: None, has_session: true };
         let ask = |path: &str| Request::get(path).extension(viewer.clone()).body(Body::empty()).unwrap();
         let (_, page) = send(&site, ask("/ui/jobs/web@default")).await;
         assert_eq!(page.contains("/ui/do/stop-job"), job, "{access:?}");

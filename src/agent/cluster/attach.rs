@@ -8,13 +8,13 @@ use std::time::Duration;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 
-use super::gateway::{self, Gateway};
 use super::join::renew_expired;
 use super::membership::Membership;
 use super::messages::{AUTHORITIES, Admission, RENEW, RenewRequest, SERVERS};
 use super::trust::TrustDirectory;
 use crate::AgentError;
 use crate::clock::{ClockMonitor, ClockStatus};
+use pannier_front::Front;
 use pannier_rpc::{RemoteLink, RpcError};
 use pannier_tls::{NewKey, TlsContext, is_issued_by};
 use pannier_util::backoff::Backoff;
@@ -34,7 +34,7 @@ const RENEWAL_TICK: Duration = Duration::from_secs(30);
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Keeps a tunnel to the current server open. Never returns.
-pub async fn keep_attached(link: Arc<RemoteLink>, gateway: Arc<Gateway>) {
+pub async fn keep_attached(link: Arc<RemoteLink>, front: Arc<Front>) {
     let mut backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(15));
     loop {
         let channel = link.channel();
@@ -44,10 +44,10 @@ pub async fn keep_attached(link: Arc<RemoteLink>, gateway: Arc<Gateway>) {
             Ok(stream) => {
                 tracing::debug!(server = channel.address(), "attached");
                 backoff.reset();
-                let gateway = Arc::clone(&gateway);
+                let front = Arc::clone(&front);
                 let service = service_fn(move |request: hyper::Request<Incoming>| {
-                    let gateway = Arc::clone(&gateway);
-                    async move { Ok::<_, Infallible>(gateway::answer_tunnel(gateway, request).await) }
+                    let front = Arc::clone(&front);
+                    async move { Ok::<_, Infallible>(front.serve_tunnel(request).await) }
                 });
                 let ended = tokio::select! {
                     ended = pannier_rpc::serve_tunnel(stream, service) => ended,

@@ -14,9 +14,6 @@ pub const AUTHORITIES: &str = "/v1/cluster/authorities";
 pub const ANNOUNCE: &str = "/v1/cluster/announce";
 pub const PEER_STATUS: &str = "/v1/cluster/standing";
 
-/// Prefix for the path of a forwarded API request.
-pub const API_PREFIX: &str = "/http";
-
 /// A machine's request to join. It is sent over a connection whose authority was checked by fingerprint.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct JoinRequest {

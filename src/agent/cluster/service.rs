@@ -7,13 +7,9 @@ use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response};
 
-use super::edge;
-use super::forward::{self, FORWARDED, OF_ROOT};
-use super::gateway::{self, Gateway};
-use super::local_api::may_root_read;
 use super::membership::Membership;
-use super::messages::{ANNOUNCE, API_PREFIX, AUTHORITIES, JOIN, PEER_STATUS, RENEW, SERVERS};
-use super::tunnels::Tunnels;
+use super::messages::{ANNOUNCE, AUTHORITIES, JOIN, PEER_STATUS, RENEW, SERVERS};
+use pannier_front::{API_PREFIX, Front, Tunnels};
 use pannier_model::NodeId;
 use pannier_model::security::Identity;
 use pannier_rpc::node_link::path::PREFIX as NODE_PREFIX;
@@ -30,9 +26,7 @@ pub struct ClusterService {
     pub membership: Arc<Membership>,
     pub link: LocalLink,
     pub tunnels: Arc<Tunnels>,
-    pub gateway: Arc<Gateway>,
-    /// Whether the users of nodes need a token for the API.
-    pub token_needed: bool,
+    pub front: Arc<Front>,
 }
 
 impl Handler for ClusterService {
@@ -67,7 +61,7 @@ impl ClusterService {
             return self.link.handle(identity, request).await;
         }
         if path.starts_with(API_PREFIX) {
-            return self.handle_api(identity, request).await;
+            return self.front.serve_member(identity, request).await;
         }
         match path {
             RENEW => pannier_rpc::answer(request, SMALL, |renew| async move { self.membership.renew(caller, &renew) }).await,
@@ -96,25 +90,5 @@ impl ClusterService {
             }
         });
         response
-    }
-
-    /// Answers forwarded API requests. Another server has already checked the ones that it forwards. Requests from a node come from its
-    /// users and need a token. Two kinds do not: those for data that the node's own allocations take over, and those that root on the node
-    /// may send.
-    async fn handle_api(&self, identity: Identity, request: Request<Incoming>) -> Response<Body> {
-        let Some(mut request) = forward::from_wire(request) else {
-            return pannier_rpc::refusal(&RpcError::Protocol("bad path".to_owned()));
-        };
-        if !identity.is_server() {
-            request.headers_mut().remove(FORWARDED);
-            let state = self.membership.server.store().load();
-            let is_of_root = request.headers_mut().remove(OF_ROOT).is_some();
-            let may_node = |node| gateway::takes_over_data(&state, node, &request) || (is_of_root && may_root_read(&state, node, &request));
-            let is_the_nodes = identity.node().is_some_and(may_node);
-            if self.token_needed && !is_the_nodes && !edge::is_allowed(&state, &request) {
-                return forward::to_wire(edge::permission_denied());
-            }
-        }
-        forward::to_wire(self.gateway.serve(request).await)
     }
 }

@@ -11,26 +11,21 @@ use tracing::{info, warn};
 use super::addresses::Addresses;
 use super::attach::{self, Issuer};
 use super::bootstrap::Round;
-use super::edge::{Edge, EdgeGuard};
-use super::gateway::{Gateway, Place};
 use super::join::{self, join, names_another_authority};
-use super::local_api::{self, TokenCheck};
 use super::membership::{self, Membership};
 use super::messages::Announcement;
 use super::own_address::{own_ip_towards, reachable};
 use super::service::ClusterService;
 use super::trust::{self, NewCluster, TrustDirectory};
-use super::tunnels::Tunnels;
-use super::web_access::WebAccess;
 use crate::AgentError;
-use crate::cluster_handle::LocalCluster;
 use crate::config::{AgentConfig, DEFAULT_RPC_PORT, SharedSecret};
+use crate::http::{self, Backend};
 use crate::local_agent::LocalAgent;
 use crate::logging::LogLines;
-use crate::no_server::NoServer;
-use crate::process::{Parts, listen, listen_http, local_server, server_config};
+use crate::process::{Parts, listen, listen_http, server_config};
 use crate::upgrade::Upgrade;
 use pannier_auth::Secret;
+use pannier_front::Tunnels;
 use pannier_model::security::{Authority, ClusterSecurity, Identity, SecurityChange};
 use pannier_raft::{Formation, OpenedLog, RaftConfig};
 use pannier_rpc::{Channel, Listener, ListenerConfig, RemoteLink};
@@ -111,18 +106,16 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     // The advertised address must be a single one: other agents cannot connect to `0.0.0.0`.
     let api_advertised = SocketAddr::new(advertised.ip(), api_address.port());
     parts.start_node(config, data_dir, api_advertised, Arc::new(link.clone())).await?;
-    let handle = local_server(&server, config, advertised);
     let agent = LocalAgent::new(config, api_advertised, advertised, lines, upgrade);
-    let cluster = LocalCluster { server: Arc::clone(&server), trust: Some((Arc::clone(&seal_key), tls.clone())) };
-    let context = parts.context(Arc::new(handle), Arc::new(cluster), agent, server.store());
     let tunnels = Arc::new(Tunnels::default());
-    let gateway = Arc::new(Gateway {
-        router: pannier_api::router(context),
-        local_node: parts.node_id(),
-        place: Place::Server { server: Arc::clone(&server), tunnels: Arc::clone(&tunnels) },
-    });
-    parts.connect_node(Arc::clone(&gateway) as _);
-    let session_key = Arc::clone(&seal_key);
+    let backend = Backend::Server {
+        server: Arc::clone(&server),
+        seal_key: Arc::clone(&seal_key),
+        rpc: advertised,
+        tls: tls.clone(),
+        tunnels: Arc::clone(&tunnels),
+    };
+    let front = http::start(&mut parts, config, data_dir, backend, agent, api_listeners);
     let membership = Arc::new(Membership {
         server: Arc::clone(&server),
         seal_key,
@@ -130,35 +123,10 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
         addresses: addresses_of_servers,
         found: Mutex::default(),
     });
-    let service = ClusterService {
-        membership: Arc::clone(&membership),
-        link,
-        tunnels,
-        gateway: Arc::clone(&gateway),
-        token_needed: config.needs_token(),
-    };
+    let service = ClusterService { membership: Arc::clone(&membership), link, tunnels, front };
     let listener = Listener::new(rpc_listener, tls.clone(), ListenerConfig::default());
     parts.tasks.spawn(listener.serve(Arc::new(service)));
     info!(address = %rpc_address, %advertised, id = raft.id(), "listening for other agents");
-
-    let token_check = TokenCheck::State { store: Arc::clone(server.store()), token_needed: config.needs_token() };
-    let for_tasks = local_api::for_tasks(local_api::forward_all(Arc::clone(&gateway)), token_check);
-    parts.serve_local_api(data_dir, local_api::for_root(Arc::clone(&gateway)), for_tasks);
-    let edge = Arc::new(Edge {
-        gateway,
-        store: Arc::clone(server.store()),
-        token_needed: config.needs_token(),
-        token_on_loopback: config.needs_token_on_loopback(),
-        data_dir: data_dir.to_owned(),
-        pages: config.http_api_response_headers.clone(),
-    });
-    let router = Arc::clone(&edge).router(Some(Arc::new(WebAccess::new(edge, session_key))));
-    let guard = Arc::new(EdgeGuard { tls: tls.clone(), plain_everywhere: !config.tls.http, callers: parts.callers.clone() });
-    for listener in api_listeners {
-        let (router, guard, stopped) = (router.clone(), Arc::clone(&guard), parts.stopped());
-        parts.serving.spawn(pannier_api::serve_guarded(listener, router, config.serve_config(), Some(guard), stopped));
-    }
-    info!(address = %api_address, node = parts.node_id().map(tracing::field::display), "the HTTP API answers");
 
     let announcement = Announcement { id: raft.id(), address: advertised.to_string(), name: config.node_name() };
     let dialler = tls.clone();
@@ -377,30 +345,11 @@ async fn start_client(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     let towards = link.channel().address().to_owned();
     let advertised = SocketAddr::new(own_ip_towards(&towards).unwrap_or(api_address.ip()), api_address.port());
     parts.start_node(config, data_dir, advertised, Arc::clone(&link) as _).await?;
-    let handle = Arc::new(NoServer::new(config.region.clone(), config.datacenter.clone()));
     let agent = LocalAgent::new(config, api_address, api_address, lines, upgrade);
-    let context = parts.context(Arc::clone(&handle) as _, Arc::clone(&handle) as _, agent, &handle.store);
-    let place = Place::Client { link: Arc::clone(&link) };
-    let gateway = Arc::new(Gateway { router: pannier_api::router(context), local_node: parts.node_id(), place });
-    parts.connect_node(Arc::clone(&gateway) as _);
-    let guard = Arc::new(EdgeGuard { tls: tls.clone(), plain_everywhere: false, callers: parts.callers.clone() });
-    let for_tasks = local_api::for_tasks(local_api::forward_all(Arc::clone(&gateway)), TokenCheck::Servers(Arc::clone(&gateway)));
-    parts.serve_local_api(data_dir, local_api::for_root(Arc::clone(&gateway)), for_tasks);
-    // The servers check the requests that this agent forwards.
-    let edge = Edge {
-        gateway: Arc::clone(&gateway),
-        store: Arc::clone(&handle.store),
-        token_needed: true,
-        token_on_loopback: config.needs_token_on_loopback(),
-        data_dir: data_dir.to_owned(),
-        pages: config.http_api_response_headers.clone(),
-    };
-    let router = Arc::new(edge).router(None);
-    let stopped = parts.stopped();
-    parts.serving.spawn(pannier_api::serve_guarded(api_listener, router, config.serve_config(), Some(guard), stopped));
-    info!(address = %api_address, %node, "the HTTP API answers");
+    let backend = Backend::Client { link: Arc::clone(&link), tls: tls.clone() };
+    let front = http::start(&mut parts, config, data_dir, backend, agent, vec![api_listener]);
 
-    parts.tasks.spawn(attach::keep_attached(Arc::clone(&link), gateway));
+    parts.tasks.spawn(attach::keep_attached(Arc::clone(&link), front));
     let configured = with_ports(&config.cluster.join);
     parts.tasks.spawn(attach::keep_servers(Arc::clone(&link), configured, move |servers| remember(&server_file, servers)));
     parts.tasks.spawn(attach::keep_certificate(tls, directory, Issuer::Servers(link), Vec::new()));

@@ -3,20 +3,12 @@
 use std::sync::PoisonError;
 
 use axum::body::Body;
-use axum::http::Method;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 
 use super::require_this_agent;
 use crate::ApiError;
 use crate::call::{Answer, Call, done};
 use crate::types::program::AgentProgram;
-
-const PROGRAM: &str = "/v1/agent/program";
-
-/// Whether the body of a request is a program, which is written to the disk as it arrives.
-pub fn is_program_upload(method: &Method, path: &str) -> bool {
-    matches!(*method, Method::PUT | Method::POST) && path == PROGRAM
-}
 
 /// `node_id` and `server_id` select an agent. Requests for other agents were forwarded before.
 pub async fn read(call: Call) -> Answer {

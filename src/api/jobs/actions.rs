@@ -11,13 +11,12 @@ use crate::call::{Answer, Call};
 use crate::client::ApiRequest;
 use crate::handles::Instance;
 use crate::query::Query;
+use crate::routes::{Route, Scope, Transfer};
 use crate::types::job::JobAction;
 use crate::{matching, percent};
 use pannier_jobspec::json::passthrough;
 use pannier_model::{AllocClientStatus, AllocId, Allocation, Job, JobKey, Task};
 use pannier_state::{State, Table};
-
-pub const TEMPLATE: &str = "/v1/job/{id}/action";
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -91,7 +90,8 @@ fn task_with(job: &Job, group: &str, task: Option<&str>, action: &str) -> Option
 
 /// Converts a request for an action to one for a command in an allocation, which agents can forward. `None` for other requests.
 pub fn as_command(state: &State, uri: &Uri) -> Option<Result<Uri, ApiError>> {
-    let found = matching::find(uri.path()).filter(|found| found.routes.iter().any(|route| route.template == TEMPLATE))?;
+    let is_action = |route: &&Route| route.transfer == Transfer::Session && route.scope == Scope::Job;
+    let found = matching::find(uri.path()).filter(|found| found.routes.iter().any(is_action))?;
     let id = found.variables.first().copied().unwrap_or_default();
     let translated = || -> Result<Uri, ApiError> {
         let query = Query::parse(uri.query())?;

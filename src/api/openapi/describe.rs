@@ -9,14 +9,14 @@ use serde_json::{Map, Value, json};
 
 use super::documented::Shape;
 use super::parameters::{self, Parameter};
-use crate::routes::{ROUTES, Route, Verb};
+use crate::routes::{self, Route, Verb};
 use pannier_util::version::VERSION;
 
-fn describe(routes: &[Route]) -> Value {
+fn describe() -> Value {
     let settings = SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = "/components/schemas".into());
     let mut generator = settings.into_generator();
     let mut paths = Map::new();
-    for route in routes {
+    for route in routes::all() {
         let path = paths.entry(route.template).or_insert_with(|| json!({}));
         for method in methods(route.verb) {
             path[*method] = operation(route, method, &mut generator);
@@ -135,7 +135,7 @@ fn operation_id(template: &str, method: &str) -> String {
 /// `PANNIER_BLESS=1` regenerates the document.
 #[test]
 fn the_document_is_that_of_the_routes_and_types() {
-    let made = describe(ROUTES);
+    let made = describe();
     if std::env::var_os("PANNIER_BLESS").is_some() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("openapi/document.json");
         std::fs::write(path, serde_json::to_string_pretty(&made).unwrap() + "\n").unwrap();
@@ -156,9 +156,9 @@ fn the_document_is_that_of_the_routes_and_types() {
 
 #[test]
 fn every_route_is_described_once() {
-    let document = describe(ROUTES);
+    let document = describe();
     let mut ids = BTreeSet::new();
-    for route in ROUTES {
+    for route in routes::all() {
         for method in methods(route.verb) {
             let operation = &document["paths"][route.template][*method];
             assert_eq!(operation["summary"], route.summary);

@@ -7,7 +7,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::parameter_names::expanded;
-use crate::routes::ROUTES;
+use crate::routes;
 
 /// One parameter of query strings.
 #[derive(Debug)]
@@ -134,7 +134,7 @@ fn every_parameter_that_is_read_is_described_and_every_described_one_used() {
     assert!(read.contains("purge"), "{read:?}");
     // The router reads it for all routes.
     read.remove("region");
-    let used: BTreeSet<String> = ROUTES.iter().flat_map(|route| expanded(route.parameters)).map(str::to_owned).collect();
+    let used: BTreeSet<String> = routes::all().flat_map(|route| expanded(route.parameters)).map(str::to_owned).collect();
     assert_eq!(read.difference(&used).collect::<Vec<_>>(), Vec::<&String>::new(), "read, but in no route of the list");
     let described: BTreeSet<String> = PARAMETERS.iter().map(|parameter| parameter.name.to_owned()).collect();
     assert_eq!(described, used, "described (left) and used in the list of routes (right)");

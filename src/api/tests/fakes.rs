@@ -58,7 +58,7 @@ impl World {
     }
 
     pub fn router(&self) -> Router {
-        router(self.context.clone())
+        router(self.context.clone()).layer(axum::Extension(pannier_auth::Principal::Root))
     }
 
     pub fn apply(&self, command: Command) -> u64 {

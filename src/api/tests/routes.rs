@@ -1,10 +1,12 @@
 //! Checks that the list of routes and the router agree.
 
 use axum::body::Body;
-use axum::http::{Method, StatusCode};
+use axum::http::{Method, Request, StatusCode};
+use tower::ServiceExt as _;
 
 use super::World;
-use crate::routes::{ROUTES, Verb};
+use crate::routes::{self, Verb};
+use pannier_auth::Capability;
 
 fn method_of(verb: Verb) -> Method {
     match verb {
@@ -21,7 +23,7 @@ fn example(template: &str) -> String {
 #[tokio::test]
 async fn every_listed_route_is_served_and_every_other_method_refused() {
     let world = World::new();
-    for route in ROUTES {
+    for route in routes::all() {
         let path = example(route.template);
         // Streams never end, so only the head of the response is read.
         let served = world.respond(method_of(route.verb), &path, Body::empty()).await;
@@ -31,12 +33,23 @@ async fn every_listed_route_is_served_and_every_other_method_refused() {
             let text = axum::body::to_bytes(served.into_body(), 1000).await.unwrap();
             assert!(!text.starts_with(b"no such endpoint"), "{path}");
         }
-        let verbs: Vec<Verb> = ROUTES.iter().filter(|other| other.template == route.template).map(|other| other.verb).collect();
+        let verbs: Vec<Verb> = routes::all().filter(|other| other.template == route.template).map(|other| other.verb).collect();
         for verb in [Verb::Get, Verb::Put, Verb::Delete].into_iter().filter(|verb| !verbs.contains(verb)) {
             let refused = world.send(method_of(verb), &path, Body::empty()).await;
             assert_eq!((refused.status, refused.text.as_str()), (StatusCode::METHOD_NOT_ALLOWED, "Invalid method"), "{verb:?} {path}");
         }
         assert_eq!(world.send(Method::PATCH, &path, Body::empty()).await.status, StatusCode::METHOD_NOT_ALLOWED, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn a_request_without_a_principal_reaches_only_public_handlers() {
+    let world = World::new();
+    for route in routes::all() {
+        let request = Request::builder().method(method_of(route.verb)).uri(example(route.template)).body(Body::empty()).unwrap();
+        let response = crate::router(world.context.clone()).oneshot(request).await.unwrap();
+        let text = axum::body::to_bytes(response.into_body(), 1000).await.unwrap();
+        assert_eq!(text == crate::PERMISSION_DENIED, route.capability != Capability::Public, "{}", route.template);
     }
 }
 
@@ -93,7 +106,7 @@ async fn job_ids_may_hold_slashes_and_the_names_of_suffixes() {
 #[tokio::test]
 async fn the_document_lists_the_routes() {
     let document = World::new().get("/v1/openapi.json").await.json();
-    for route in ROUTES {
+    for route in routes::all() {
         assert!(document["paths"][route.template].is_object(), "{}", route.template);
     }
 }
@@ -116,7 +129,7 @@ async fn answers_have_the_type_that_the_list_of_routes_names() {
     let (node, allocation) = (world.ids("/v1/nodes").await.remove(0), world.ids("/v1/allocations").await.remove(0));
     let mut checked = 0;
     // The event stream has no end.
-    for route in ROUTES.iter().filter(|route| route.verb == Verb::Get && route.template != "/v1/event/stream") {
+    for route in routes::all().filter(|route| route.verb == Verb::Get && route.template != "/v1/event/stream") {
         let Some(shape) = route.documented.answer else { continue };
         let id = if route.template.starts_with("/v1/node/") {
             &node

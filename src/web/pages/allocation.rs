@@ -6,7 +6,7 @@ use super::{allocation_details, files, logs};
 use crate::action::{Action, field};
 use crate::page_context::PageContext;
 use crate::{components, layout, terminal};
-use pannier_model::security::Access;
+use pannier_auth::Capability;
 use pannier_model::{Allocation, TaskState};
 
 pub async fn render(context: &PageContext, id: &str) -> Option<Markup> {
@@ -71,7 +71,7 @@ fn actions(context: &PageContext, row: &Allocation) -> Markup {
             command,
             hidden: &[("allocation", &id)],
             inputs,
-            needs: Access::Submit,
+            needs: Capability::AllocLifecycle,
         }
         .render(context)
     };
@@ -93,7 +93,7 @@ fn actions(context: &PageContext, row: &Allocation) -> Markup {
                 (action("signal-allocation", "Signal…", "Sends a signal to the tasks.", "signal -s SIGHUP", Some(signal)))
                 (terminal::action(context, row))
             }
-            @if context.may(Access::Submit) { a class="button" href=(files::address(row.id, "")) { "Files" } }
+            @if context.may(Capability::ReadFs) { a class="button" href=(files::address(row.id, "")) { "Files" } }
             a class="button" href=(output_address(row)) { "Output by time" }
             a class="button" href={ (components::job_address(&row.job.key)) "/logs" } data-key="l" { "Output of all instances" }
         }

@@ -7,7 +7,7 @@ use crate::components::{self, job_arguments};
 use crate::page_context::PageContext;
 use pannier_api::types::job::JobCondition;
 use pannier_api::types::status::ProblemKind;
-use pannier_model::security::Access;
+use pannier_auth::Capability;
 use pannier_model::{Deployment, DeploymentGroup, Job, JobType};
 use pannier_util::shell::quoted;
 
@@ -23,7 +23,7 @@ pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Mar
         command: format!("pannier job {command} {arguments}"),
         hidden: &hidden,
         inputs: None,
-        needs: Access::Submit,
+        needs: Capability::SubmitJob,
     };
     let instances = |count: u32| if count == 1 { "1 instance".to_owned() } else { format!("{count} instances") };
     let is_troubled = condition
@@ -56,7 +56,7 @@ pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Mar
                 }
                 (action("stop-job", "Stop…", format!("Stops {}. The job stays in the list and can be started again.", instances(condition.running)), "stop").render(context))
             }
-            @if context.may(Access::Submit) {
+            @if context.may(Capability::SubmitJob) {
                 a class="button" href={ "/ui/jobs/run?from=" (components::encoded_segment(&format!("{id}@{namespace}"))) } { "Edit" }
             }
             a class="button" href={ (components::job_address(&job.key)) "/versions" } { "Versions" }
@@ -81,7 +81,7 @@ fn scale(context: &PageContext, job: &Job, group: &str, count: u32) -> Markup {
         command: format!("pannier job scale {} {} COUNT", job_arguments(&job.key), quoted(group)),
         hidden: &[("namespace", &*job.key.namespace), ("job", &*job.key.id), ("group", group)],
         inputs: Some(field("Instances", &input)),
-        needs: Access::Submit,
+        needs: Capability::SubmitJob,
     };
     action.render(context)
 }
@@ -94,7 +94,7 @@ pub fn of_deployment(context: &PageContext, deployment: &Deployment) -> Markup {
     let short = deployment.id.short();
     let action = |name, label, effect: String| {
         let command = format!("pannier deployment {name} {short}");
-        Action { name, target: &id, label, effect, command, hidden: &[("deployment", &id)], inputs: None, needs: Access::Submit }
+        Action { name, target: &id, label, effect, command, hidden: &[("deployment", &id)], inputs: None, needs: Capability::SubmitJob }
             .render(context)
     };
     let replaced: u32 = deployment.groups.values().map(|group| group.desired_total.saturating_sub(group.desired_canaries)).sum();

@@ -12,7 +12,7 @@ use crate::{Search, components, layout};
 use pannier_api::job_condition;
 use pannier_api::types::job::JobCondition;
 use pannier_model::Job;
-use pannier_model::security::Access;
+use pannier_auth::Capability;
 
 type Row<'a> = (&'a Job, JobCondition);
 
@@ -65,7 +65,7 @@ pub fn render(context: &PageContext, search: &Search) -> Markup {
 fn filter(context: &PageContext, part: &str, status: &str) -> Markup {
     html! {
         form class="filter" action="/ui/jobs" {
-            @if context.may(Access::Submit) { a class="button" href="/ui/jobs/run" { "Run a job" } }
+            @if context.may(Capability::SubmitJob) { a class="button" href="/ui/jobs/run" { "Run a job" } }
             input type="search" name="q" value=(part) aria-label="Part of the name";
             @if !status.is_empty() { input type="hidden" name="status" value=(status); }
             button { "Find" }

@@ -6,7 +6,7 @@ use super::{migrations, nodes};
 use crate::action::{Action, field};
 use crate::page_context::PageContext;
 use crate::{components, layout};
-use pannier_model::security::Access;
+use pannier_auth::Capability;
 use pannier_model::{Eligibility, Node};
 
 pub fn render(context: &PageContext, id: &str) -> Option<Markup> {
@@ -69,7 +69,7 @@ fn actions(context: &PageContext, node: &Node, live: usize) -> Markup {
     let short = node.id.short();
     let action = |name, label, effect: String, command: &str, inputs| {
         let command = format!("pannier node {command} {short}");
-        Action { name, target: &id, label, effect, command, hidden: &[("node", &id)], inputs, needs: Access::Manage }.render(context)
+        Action { name, target: &id, label, effect, command, hidden: &[("node", &id)], inputs, needs: Capability::NodeWrite }.render(context)
     };
     let drained =
         format!("Moves the instances ({live}) to other nodes, as the migrate blocks of their jobs say, and places nothing new here.");

@@ -7,7 +7,7 @@ use crate::action::{Action, field, token_field};
 use crate::page_context::{PageContext, Refusal};
 use crate::{components, layout};
 use pannier_api::types::operator::AutopilotHealth;
-use pannier_model::security::Access;
+use pannier_auth::Capability;
 
 pub async fn render(context: &PageContext) -> Markup {
     let health = health(context).await;
@@ -35,7 +35,7 @@ pub async fn render(context: &PageContext) -> Markup {
                 command: "pannier system gc".to_owned(),
                 hidden: &[],
                 inputs: None,
-                needs: Access::Manage,
+                needs: Capability::OperatorWrite,
             }.render(context))
         }
     };
@@ -88,7 +88,7 @@ fn join(context: &PageContext, role: &'static str, label: &str, effect: &str) ->
         command: format!("pannier token join create -role {role} -uses 1"),
         hidden: &[("role", role)],
         inputs: Some(html! { (field("Machines", &uses)) (token_field(context)) }),
-        needs: Access::Manage,
+        needs: Capability::OperatorWrite,
     };
     action.render(context)
 }

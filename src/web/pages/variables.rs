@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use crate::action::{Action, token_field};
 use crate::page_context::PageContext;
 use crate::{components, layout};
-use pannier_model::security::Access;
+use pannier_auth::Capability;
 use pannier_util::shell::quoted;
 
 const MAX_SHOWN: usize = 200;
@@ -46,7 +46,8 @@ fn show(context: &PageContext, namespace: &str, path: &str) -> Markup {
         command: format!("pannier var get {arguments}{}", quoted(path)),
         hidden: &[("namespace", namespace), ("path", path)],
         inputs: Some(token_field(context)),
-        needs: Access::Manage,
+        // Not `VariablesRead`: users on this machine lack it, and enter a token in the form.
+        needs: Capability::OperatorWrite,
     };
     action.render(context)
 }

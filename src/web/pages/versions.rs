@@ -11,7 +11,7 @@ use pannier_api::types::diff::JobDiff;
 use pannier_api::types::job::JobVersionsResponse;
 use pannier_api::types::status::DiffType;
 use pannier_model::JobKey;
-use pannier_model::security::Access;
+use pannier_auth::Capability;
 use pannier_util::clock::Timestamp;
 
 pub async fn render(context: &PageContext, name: &str, search: &Search) -> Result<Markup, Refusal> {
@@ -41,7 +41,7 @@ pub async fn render(context: &PageContext, name: &str, search: &Search) -> Resul
                         command: format!("pannier job revert {} {number}", job_arguments(&key)),
                         hidden: &[("namespace", &*key.namespace), ("job", &*key.id), ("version", &number.to_string())],
                         inputs: None,
-                        needs: Access::Submit,
+                        needs: Capability::SubmitJob,
                     }.render(context))
                 }
             }

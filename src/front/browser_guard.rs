@@ -9,15 +9,15 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, 
 use axum::middleware::Next;
 use axum::response::IntoResponse as _;
 
-use super::cluster::forward;
+use crate::response;
 
 /// The response headers that the operator configured (`http_api_response_headers`). They may allow the pages of one other site.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Pages {
+pub struct BrowserGuard {
     headers: HeaderMap,
 }
 
-impl Pages {
+impl BrowserGuard {
     pub fn new(headers: &BTreeMap<String, String>) -> Result<Self, String> {
         let header = |(name, value): (&String, &String)| {
             let parsed = Some((name.parse::<HeaderName>().ok()?, value.parse::<HeaderValue>().ok()?));
@@ -28,11 +28,11 @@ impl Pages {
         Ok(Self { headers })
     }
 
-    /// Refuses a request without a token if a page of another site sent it, or if its host name is not this machine's. The name has to be
+    /// Rejects a request without a token if a page of another site sent it, or if its host name is not this machine's. The name has to be
     /// checked because anyone can point a domain name at this machine's address.
-    pub fn refusal(&self, request: &Request<Body>) -> Option<Response<Body>> {
+    pub(crate) fn rejection(&self, request: &Request<Body>) -> Option<Response<Body>> {
         let problem = problem(request.headers(), request.uri(), &own_name(), self.allowed())?;
-        Some(forward::answer(StatusCode::FORBIDDEN, problem))
+        Some(response::text(StatusCode::FORBIDDEN, problem))
     }
 
     /// The origin that the configured headers allow. `*` allows pages to read responses, but not to send requests without a token.
@@ -40,10 +40,10 @@ impl Pages {
         self.headers.get(header::ACCESS_CONTROL_ALLOW_ORIGIN).and_then(|origin| origin.to_str().ok())
     }
 
-    /// Middleware for every API: adds the configured headers, and answers preflight requests (CORS) of allowed pages.
-    pub async fn add_headers(self: Arc<Self>, request: Request<Body>, next: Next) -> Response<Body> {
-        let is_question = request.method() == Method::OPTIONS && request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
-        let mut response = if is_question && self.allowed().is_some() {
+    /// Middleware for every API: adds the configured headers, and responds to preflight requests (CORS) of allowed pages.
+    pub(crate) async fn add_headers(self: Arc<Self>, request: Request<Body>, next: Next) -> Response<Body> {
+        let is_preflight = request.method() == Method::OPTIONS && request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
+        let mut response = if is_preflight && self.allowed().is_some() {
             let mut response = StatusCode::NO_CONTENT.into_response();
             let methods = HeaderValue::from_static("GET, PUT, POST, DELETE");
             response.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
@@ -56,14 +56,6 @@ impl Pages {
         };
         response.headers_mut().extend(self.headers.clone());
         response
-    }
-
-    /// Middleware for an API that needs no token on this machine.
-    pub async fn reject_cross_origin(self: Arc<Self>, request: Request<Body>, next: Next) -> Response<Body> {
-        match self.refusal(&request) {
-            Some(refusal) => refusal,
-            None => next.run(request).await,
-        }
     }
 }
 
@@ -98,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_of_others_and_names_of_others_are_refused() {
+    fn other_origins_and_other_host_names_are_rejected() {
         let cases: [(&str, Option<&str>, bool); 16] = [
             ("127.0.0.1:4646", None, true),
             ("[::1]:4646", None, true),
@@ -126,7 +118,7 @@ mod tests {
                 "{host} {origin:?}"
             );
         }
-        let pages = |value: &str| Pages::new(&BTreeMap::from([("Access-Control-Allow-Origin".to_owned(), value.to_owned())]));
+        let pages = |value: &str| BrowserGuard::new(&BTreeMap::from([("Access-Control-Allow-Origin".to_owned(), value.to_owned())]));
         assert_eq!(pages("http://dash.example").unwrap().allowed(), Some("http://dash.example"));
         assert!(pages("a\nb").unwrap_err().contains("Access-Control-Allow-Origin"));
         assert_eq!(problem(&HeaderMap::new(), &Uri::from_static("/v1/jobs"), "edge1", None), None, "no browser leaves it out");

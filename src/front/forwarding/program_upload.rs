@@ -7,9 +7,9 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{Request, Response, StatusCode, Uri};
 
-use super::forward::{self, FORWARDED};
-use super::gateway::{Gateway, Place, is_no_path, no_path, node_response, other_server};
-use super::tunnels::Tunnels;
+use super::wire::{self, FORWARDED};
+use super::{Forwarder, Role, Tunnels, is_no_path, no_path, node_response, other_server};
+use crate::response::text;
 use pannier_model::NodeId;
 use pannier_model::security::Identity;
 use pannier_rpc::Channel;
@@ -18,12 +18,13 @@ use pannier_server::Server;
 /// Long enough for a slow link.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
-impl Gateway {
+impl Forwarder {
     pub(super) async fn send_program(&self, request: Request<Body>) -> Response<Body> {
-        let is_last_hop = matches!(self.place, Place::Server { .. });
+        let is_last_hop = matches!(self.role, Role::Server { .. });
         let was_forwarded = request.headers().contains_key(FORWARDED);
-        let way = match &self.place {
-            Place::Server { server, tunnels } => {
+        let way = match &self.role {
+            Role::Standalone { .. } => Ok(None),
+            Role::Server { server, tunnels } => {
                 let (other, node) = (other_server(server, &request), self.node_of(server, &request));
                 match (other, node) {
                     (Some(channel), _) => Ok(Some(channel)),
@@ -34,17 +35,17 @@ impl Gateway {
                 }
             }
             // The servers find the target agent and check the token.
-            Place::Client { link } => Ok(targets_another_agent(self, &request).then(|| link.channel())),
+            Role::Client { link } => Ok(targets_another_agent(self, &request).then(|| link.channel())),
         };
         let channel = match way {
             Ok(Some(channel)) => channel,
             Ok(None) => return self.local(request).await,
             Err(NoChannel) => return no_path(),
         };
-        match tokio::time::timeout(TRANSFER_TIMEOUT, forward::send(&channel, request, is_last_hop)).await {
+        match tokio::time::timeout(TRANSFER_TIMEOUT, wire::send(&channel, request, is_last_hop)).await {
             Ok(Ok(response)) => response,
-            Ok(Err(error)) => forward::answer(StatusCode::BAD_GATEWAY, format!("the program did not reach the agent: {error}")),
-            Err(_) => forward::answer(StatusCode::GATEWAY_TIMEOUT, "the program did not reach the agent in time"),
+            Ok(Err(error)) => text(StatusCode::BAD_GATEWAY, format!("the program did not reach the agent: {error}")),
+            Err(_) => text(StatusCode::GATEWAY_TIMEOUT, "the program did not reach the agent in time"),
         }
     }
 }
@@ -58,9 +59,9 @@ async fn channel_to_node(server: &Server, tunnels: &Tunnels, node: NodeId, uri: 
     let members = raft.members().into_iter().filter(|_| !was_forwarded);
     let others = members.filter_map(|member| raft.channel_to(member.id, &member.address));
     for channel in own.into_iter().chain(others) {
-        let mut question = Request::new(Body::empty());
-        *question.uri_mut() = uri.clone();
-        if !is_no_path(&node_response(forward::send(&channel, question, true)).await) {
+        let mut probe = Request::new(Body::empty());
+        *probe.uri_mut() = uri.clone();
+        if !is_no_path(&node_response(wire::send(&channel, probe, true)).await) {
             return Ok(channel);
         }
     }
@@ -70,9 +71,9 @@ async fn channel_to_node(server: &Server, tunnels: &Tunnels, node: NodeId, uri: 
 /// No server has a connection to the node.
 struct NoChannel;
 
-fn targets_another_agent(gateway: &Gateway, request: &Request<Body>) -> bool {
+fn targets_another_agent(forwarder: &Forwarder, request: &Request<Body>) -> bool {
     let query = request.uri().query().unwrap_or_default();
-    let own = gateway.local_node.map(|node| node.to_string());
+    let own = forwarder.local_node.map(|node| node.to_string());
     let named = |name: &str| query.split('&').find_map(|pair| pair.strip_prefix(name)).filter(|value| !value.is_empty());
     let is_another = named("server_id=").is_some() || named("node_id=").is_some_and(|id| Some(id) != own.as_deref());
     is_another && !request.headers().contains_key(FORWARDED)

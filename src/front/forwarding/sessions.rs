@@ -9,33 +9,31 @@ use axum::body::Body;
 use axum::http::{Request, Response, StatusCode, request::Parts};
 use axum::response::IntoResponse as _;
 use futures_util::StreamExt as _;
+use http_body_util::BodyExt as _;
+use tokio::task::JoinSet;
 
-use super::forward::{self, FORWARDED};
-use super::gateway::{Gateway, Place, is_no_path, no_path, node_response};
-use super::tunnels::Tunnels;
+use super::wire::{self, FORWARDED};
+use super::{Forwarder, Role, Tunnels, is_no_path, no_path, node_response};
 use pannier_api::exec_socket::open_body;
 use pannier_model::security::Identity;
 use pannier_raft::Consistency;
 use pannier_rpc::Channel;
 use pannier_server::Server;
 
-impl Gateway {
+impl Forwarder {
     pub(super) async fn serve_session(&self, request: Request<Body>) -> Response<Body> {
-        match &self.place {
-            Place::Server { server, tunnels } => self.forward_to_node(server, tunnels, request).await,
-            Place::Client { link } => {
+        match &self.role {
+            Role::Standalone { .. } => self.local(request).await,
+            Role::Server { server, tunnels } => self.forward_to_node(server, tunnels, request).await,
+            Role::Client { link } => {
                 let (head, body) = request.into_parts();
                 let (sender, own) = open_body();
-                let answer = self.local(Request::from_parts(head.clone(), own)).await;
+                let response = self.local(Request::from_parts(head.clone(), own)).await;
                 // This node does not have it. The servers know which node does.
-                if answer.status() != StatusCode::NOT_FOUND || head.headers.contains_key(FORWARDED) {
-                    connect(body, sender);
-                    return answer;
+                if response.status() != StatusCode::NOT_FOUND || head.headers.contains_key(FORWARDED) {
+                    return connect(body, sender, response);
                 }
-                attempt(&link.channel(), &head, false).await.map_or_else(no_path, |(answer, sender)| {
-                    connect(body, sender);
-                    answer
-                })
+                attempt(&link.channel(), &head, false).await.map_or_else(no_path, |(response, sender)| connect(body, sender, response))
             }
         }
     }
@@ -43,7 +41,7 @@ impl Gateway {
     async fn forward_to_node(&self, server: &Arc<Server>, tunnels: &Tunnels, mut request: Request<Body>) -> Response<Body> {
         match pannier_api::action_as_command(&server.store().load(), request.uri()) {
             Some(Ok(uri)) => *request.uri_mut() = uri,
-            Some(Err(refusal)) => return refusal.into_response(),
+            Some(Err(rejection)) => return rejection.into_response(),
             None => {}
         }
         let mut node = self.node_of(server, &request);
@@ -61,9 +59,8 @@ impl Gateway {
         let members = raft.members().into_iter().filter(|_| !head.headers.contains_key(FORWARDED));
         let others = members.filter_map(|member| raft.channel_to(member.id, &member.address));
         for channel in own.into_iter().chain(others) {
-            if let Some((answer, sender)) = attempt(&channel, &head, true).await {
-                connect(body, sender);
-                return answer;
+            if let Some((response, sender)) = attempt(&channel, &head, true).await {
+                return connect(body, sender, response);
             }
         }
         no_path()
@@ -75,13 +72,14 @@ type Sender = tokio::sync::mpsc::Sender<Result<bytes::Bytes, std::convert::Infal
 /// `None` if the node cannot be reached through this channel.
 async fn attempt(channel: &Channel, head: &Parts, is_last_hop: bool) -> Option<(Response<Body>, Sender)> {
     let (sender, body) = open_body();
-    let answer = node_response(forward::send(channel, Request::from_parts(head.clone(), body), is_last_hop)).await;
-    (!is_no_path(&answer)).then_some((answer, sender))
+    let response = node_response(wire::send(channel, Request::from_parts(head.clone(), body), is_last_hop)).await;
+    (!is_no_path(&response)).then_some((response, sender))
 }
 
-/// Forwards the client's data until either side closes the connection.
-fn connect(body: Body, sender: Sender) {
-    tokio::spawn(async move {
+/// Forwards the client's data until either side closes the connection. The response's body owns the task that does this.
+fn connect(body: Body, sender: Sender, response: Response<Body>) -> Response<Body> {
+    let mut input = JoinSet::new();
+    input.spawn(async move {
         let mut pieces = body.into_data_stream();
         while let Some(Ok(piece)) = pieces.next().await {
             if sender.send(Ok(piece)).await.is_err() {
@@ -89,4 +87,10 @@ fn connect(body: Body, sender: Sender) {
             }
         }
     });
+    response.map(|output| {
+        Body::new(output.map_err(move |error| {
+            input.abort_all();
+            error
+        }))
+    })
 }

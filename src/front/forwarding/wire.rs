@@ -4,16 +4,18 @@ use std::time::Duration;
 
 use axum::body::Body as ApiBody;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
-use axum::middleware::Next;
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 
-use super::messages::API_PREFIX;
-use pannier_api::NO_LEADER;
+use crate::response::text;
+use pannier_api::{NO_LEADER, Target};
+use pannier_auth::Principal;
 use pannier_rpc::{Channel, RpcError};
-use pannier_server::request_id;
 use pannier_util::go_duration;
 use pannier_util::random::random_u128;
+
+/// Prefix for the path of a forwarded API request.
+pub const API_PREFIX: &str = "/http";
 
 /// The id of a request. A request is carried out once, even if it is sent several times with the same id.
 pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-pannier-request-id");
@@ -32,21 +34,24 @@ pub const NOT_LEADER: HeaderName = HeaderName::from_static("x-pannier-not-leader
 
 /// A request with its whole body, so that it can be sent more than once.
 #[derive(Clone)]
-pub struct Whole {
+pub struct BufferedRequest {
     pub method: Method,
     pub uri: Uri,
     pub headers: HeaderMap,
     pub body: Bytes,
+    pub principal: Principal,
 }
 
-impl Whole {
-    /// Reads a body of at most `limit` bytes. Adds a request id if there is none.
-    pub async fn read(request: Request<ApiBody>, limit: usize) -> Result<Self, Box<Response<ApiBody>>> {
+impl BufferedRequest {
+    /// Reads the body, up to the limit of its route. Adds a request id if there is none.
+    pub async fn read(request: Request<ApiBody>) -> Result<Self, Box<Response<ApiBody>>> {
+        let limit = Target::of(&request).body_limit();
         let (mut head, body) = request.into_parts();
-        let too_large = |_| Box::new(answer(StatusCode::PAYLOAD_TOO_LARGE, format!("the request body is larger than {limit} bytes")));
+        let too_large = |_| Box::new(text(StatusCode::PAYLOAD_TOO_LARGE, format!("the request body is larger than {limit} bytes")));
         let body = axum::body::to_bytes(body, limit).await.map_err(too_large)?;
         head.headers.entry(REQUEST_ID).or_insert_with(|| id_value(random_u128()));
-        Ok(Self { method: head.method, uri: head.uri, headers: head.headers, body })
+        let principal = head.extensions.remove().unwrap_or_default();
+        Ok(Self { method: head.method, uri: head.uri, headers: head.headers, body, principal })
     }
 
     pub fn id(&self) -> u128 {
@@ -58,21 +63,17 @@ impl Whole {
         *request.method_mut() = self.method.clone();
         *request.uri_mut() = self.uri.clone();
         *request.headers_mut() = self.headers.clone();
+        request.extensions_mut().insert(self.principal.clone());
         request
     }
 }
 
 /// The id may be any text that a client chose, so it is hashed.
-fn id_of(headers: &HeaderMap) -> u128 {
+pub fn id_of(headers: &HeaderMap) -> u128 {
     use sha2::Digest as _;
-    let Some(text) = headers.get(REQUEST_ID) else { return random_u128() };
-    let digest = sha2::Sha256::digest(text.as_bytes());
+    let Some(id) = headers.get(REQUEST_ID) else { return random_u128() };
+    let digest = sha2::Sha256::digest(id.as_bytes());
     digest.iter().take(16).fold(0, |id, byte| (id << 8) | u128::from(*byte))
-}
-
-/// Middleware for an API that is not behind the edge: derives the ids of proposals from the request's id.
-pub async fn with_request_id(request: Request<ApiBody>, next: Next) -> Response<ApiBody> {
-    request_id::scope(id_of(request.headers()), next.run(request)).await
 }
 
 fn id_value(id: u128) -> HeaderValue {
@@ -117,17 +118,9 @@ pub fn to_wire(response: Response<ApiBody>) -> Response<pannier_rpc::Body> {
     response.map(|body| body.map_err(Into::into).boxed_unsync())
 }
 
-/// A plain text response, like the API's errors.
-pub fn answer(status: StatusCode, text: impl Into<String>) -> Response<ApiBody> {
-    let mut response = Response::new(ApiBody::from(text.into()));
-    *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-    response
-}
-
 /// A 503 response that tells the client when to retry.
-pub fn unavailable(text: impl Into<String>) -> Response<ApiBody> {
-    let mut response = answer(StatusCode::SERVICE_UNAVAILABLE, text);
+pub fn unavailable(reason: impl Into<String>) -> Response<ApiBody> {
+    let mut response = text(StatusCode::SERVICE_UNAVAILABLE, reason);
     response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
     response
 }

@@ -13,8 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::http::{Request, Response, StatusCode};
-use axum::middleware::Next;
+use axum::http::Request;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use nix::unistd::{Uid, geteuid};
@@ -22,12 +21,8 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
 use self::cgroups::{Cgroups, Place};
-use super::cluster::forward;
-use pannier_api::routes::Permission;
-use pannier_api::{Caller, Guard, PERMISSION_DENIED, Remote, Stream};
-use pannier_model::security::Access;
+use pannier_api::{Caller, Guard, Remote, Stream};
 use pannier_network::TcpSocket;
-use pannier_web::Viewer;
 
 /// Limit of concurrent searches. Each occupies a thread.
 const SEARCHES: usize = 4;
@@ -71,7 +66,6 @@ impl Guard for Callers {
     }
 
     fn caller(&self, stream: &TcpStream, remote: SocketAddr) -> BoxFuture<'static, Caller> {
-        let is_loopback = |address: SocketAddr| address.ip().to_canonical().is_loopback();
         let Some(local) = stream.local_addr().ok().filter(|local| is_loopback(*local) || is_loopback(remote)) else {
             return ready(Caller::Task).boxed();
         };
@@ -95,6 +89,11 @@ impl Guard for Callers {
     }
 }
 
+/// On a socket for both address families, `127.0.0.1` appears as `::ffff:127.0.0.1`.
+pub fn is_loopback(address: SocketAddr) -> bool {
+    address.ip().to_canonical().is_loopback()
+}
+
 /// Whether the request comes from a task, or cannot be told from a task's.
 pub fn is_of_task(request: &Request<Body>) -> impl Future<Output = bool> + Send + use<> {
     let caller = request.extensions().get::<Remote>().map(|remote| remote.caller.clone());
@@ -104,40 +103,6 @@ pub fn is_of_task(request: &Request<Body>) -> impl Future<Output = bool> + Send 
             None => true,
         }
     }
-}
-
-/// Whether a task sends the request, and it needs more than the permission to read.
-pub fn is_beyond_task(request: &Request<Body>) -> impl Future<Output = bool> + Send + use<> {
-    let is_more = pannier_api::route_of(request.method(), request.uri().path()).is_some_and(|route| route.permission > Permission::Read);
-    let is_of_task = is_of_task(request);
-    async move { is_more && is_of_task.await }
-}
-
-/// What a task sees of the web interface without a token.
-pub fn task_viewer() -> Viewer {
-    Viewer { access: Access::Read, ..Viewer::default() }
-}
-
-/// `way_out` says how the caller gets the permission.
-pub fn task_refusal(way_out: &str) -> Response<Body> {
-    let problem = "this connection comes from a task, or its owner was not found, and without a token it may only read";
-    forward::answer(StatusCode::FORBIDDEN, format!("{PERMISSION_DENIED}: {problem}; {way_out}"))
-}
-
-/// Middleware for the API of an agent that has no tokens.
-pub async fn limit_tasks(request: Request<Body>, next: Next) -> Response<Body> {
-    if is_beyond_task(&request).await {
-        return task_refusal("`acl { enabled = true }` in the agent's configuration enables tokens");
-    }
-    next.run(request).await
-}
-
-/// Middleware for the web interface of such an agent.
-pub async fn limit_pages(mut request: Request<Body>, next: Next) -> Response<Body> {
-    if is_of_task(&request).await {
-        request.extensions_mut().insert(task_viewer());
-    }
-    next.run(request).await
 }
 
 #[cfg(test)]

@@ -1,0 +1,103 @@
+//! Assembles the HTTP stack of an agent. Standalone agents, servers and clients differ only in their [`Backend`].
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use tokio::net::TcpListener;
+use tracing::info;
+
+use crate::cluster_handle::LocalCluster;
+use crate::config::AgentConfig;
+use crate::driver_check;
+use crate::local_agent::LocalAgent;
+use crate::no_server::NoServer;
+use crate::process::Parts;
+use crate::server_handle::LocalServer;
+use pannier_api::{ApiContext, Guard};
+use pannier_front::{Forwarder, Front, FrontConfig, Protection, Role, TlsGuard, Tunnels};
+use pannier_rpc::RemoteLink;
+use pannier_server::Server;
+use pannier_tls::TlsContext;
+use pannier_tls::seal::SealKey;
+
+/// Where an agent has the cluster's state. `rpc` is the address at which other servers reach this one.
+pub enum Backend {
+    Standalone { server: Arc<Server>, seal_key: Arc<SealKey>, rpc: SocketAddr },
+    Server { server: Arc<Server>, seal_key: Arc<SealKey>, rpc: SocketAddr, tls: TlsContext, tunnels: Arc<Tunnels> },
+    Client { link: Arc<RemoteLink>, tls: TlsContext },
+}
+
+/// Serves the API and the web interface on `listeners`, and the API on the sockets of root and of tasks. The node must have started.
+/// The result serves the requests that other agents forward.
+pub fn start(
+    parts: &mut Parts,
+    config: &AgentConfig,
+    data_dir: &Path,
+    backend: Backend,
+    agent: LocalAgent,
+    listeners: Vec<TcpListener>,
+) -> Arc<Front> {
+    let api = pannier_api::router(context(parts, config, &backend, agent));
+    let protection = protection(config, &backend);
+    let guard = connection_guard(parts, config, &backend, protection);
+    let (role, seal_key) = match backend {
+        Backend::Standalone { server, seal_key, .. } => (Role::Standalone { server }, Some(seal_key)),
+        Backend::Server { server, seal_key, tunnels, .. } => (Role::Server { server, tunnels }, Some(seal_key)),
+        Backend::Client { link, .. } => (Role::Client { link }, None),
+    };
+    let forwarder = Arc::new(Forwarder { api, local_node: parts.node_id(), role });
+    if !protection.is_standalone() {
+        parts.connect_node(Arc::clone(&forwarder) as _);
+    }
+    let browser_guard = config.http_api_response_headers.clone();
+    let front = Front::new(forwarder, FrontConfig { protection, browser_guard, data_dir: data_dir.to_owned(), seal_key });
+
+    parts.serve_local_api(data_dir, front.root_router(), front.task_router());
+    let address = listeners.first().and_then(|listener| listener.local_addr().ok());
+    let router = front.network_router();
+    for listener in listeners {
+        parts.serving.spawn(pannier_api::serve_guarded(listener, router.clone(), config.serve_config(), guard.clone(), parts.stopped()));
+    }
+    info!(address = address.map(tracing::field::display), node = parts.node_id().map(tracing::field::display), "the HTTP API answers");
+    front
+}
+
+/// The parts of the agent that the API's handlers use.
+fn context(parts: &mut Parts, config: &AgentConfig, backend: &Backend, agent: LocalAgent) -> ApiContext {
+    let (server, rpc, trust) = match backend {
+        Backend::Standalone { server, rpc, .. } => (server, rpc, None),
+        Backend::Server { server, seal_key, rpc, tls, .. } => (server, rpc, Some((Arc::clone(seal_key), tls.clone()))),
+        Backend::Client { .. } => {
+            let handle = Arc::new(NoServer::new(config.region.clone(), config.datacenter.clone()));
+            return parts.context(Arc::clone(&handle) as _, Arc::clone(&handle) as _, agent, &handle.store);
+        }
+    };
+    let handle = LocalServer {
+        server: Arc::clone(server),
+        datacenter: config.datacenter.clone(),
+        address: rpc.to_string(),
+        drivers: driver_check::all_drivers(),
+    };
+    parts.context(Arc::new(handle), Arc::new(LocalCluster { server: Arc::clone(server), trust }), agent, server.store())
+}
+
+fn protection(config: &AgentConfig, backend: &Backend) -> Protection {
+    match backend {
+        Backend::Standalone { .. } if config.dev => Protection::Development,
+        Backend::Standalone { .. } => Protection::Standalone { limits_tasks: config.needs_token() },
+        _ if config.needs_token_on_loopback() => Protection::TokensEverywhere,
+        // Only servers can turn tokens off.
+        Backend::Server { .. } if !config.needs_token() => Protection::Off,
+        Backend::Server { .. } | Backend::Client { .. } => Protection::Tokens,
+    }
+}
+
+fn connection_guard(parts: &Parts, config: &AgentConfig, backend: &Backend, protection: Protection) -> Option<Arc<dyn Guard>> {
+    let callers = parts.callers.clone();
+    match backend {
+        Backend::Standalone { .. } => (protection == Protection::Standalone { limits_tasks: true }).then(|| Arc::new(callers) as _),
+        Backend::Server { tls, .. } => Some(Arc::new(TlsGuard { tls: tls.clone(), plain_everywhere: !config.tls.http, callers })),
+        Backend::Client { tls, .. } => Some(Arc::new(TlsGuard { tls: tls.clone(), plain_everywhere: false, callers })),
+    }
+}

@@ -1,0 +1,11 @@
+//! The routes of evaluations.
+
+use crate::evaluations;
+
+routes! {
+    Get "/v1/evaluations" ListJobs Server [blocking namespace list job status] -> Vec<Evaluation> = evaluations::list => "List evaluations";
+    Delete "/v1/evaluations" OperatorWrite Leader (EvalDeleteRequest) -> EvalCount = evaluations::delete => "Delete evaluations while the scheduler is paused";
+    Get "/v1/evaluations/count" ReadJob Server [blocking namespace prefix filter job status] -> EvalCount = evaluations::count => "Count evaluations";
+    Get "/v1/evaluation/{id}" ReadJob Server [blocking related] -> Evaluation = evaluations::read => "Read an evaluation";
+    Get "/v1/evaluation/{id}/allocations" ReadJob Server [blocking] -> Vec<AllocationListStub> = evaluations::allocations => "List the allocations an evaluation placed";
+}

@@ -1,0 +1,7 @@
+//! The routes of the event stream.
+
+use crate::events;
+
+routes! {
+    Get "/v1/event/stream" ReadJob Server [index namespace topic stale] -> EventBatch = events::stream::stream => "Stream the cluster's events as lines of JSON";
+}

@@ -1,0 +1,146 @@
+//! The table of all documented routes, with one file for each noun. It is the only place that knows paths: the router, access control
+//! and forwarding read their facts from it, and a test generates `/v1/openapi.json` from it.
+
+/// Defines the `ROUTES` of a noun:
+/// `Verb "template" Capability(Scope) ServedBy + Transfer [parameters] (Body) -> Response = handler => "summary";`.
+/// Scope, transfer, parameters, body and response are optional.
+macro_rules! routes {
+    ($(
+        $verb:ident $template:literal $capability:ident $(($scope:ident))? $served_by:ident $(+ $transfer:ident)?
+        $([$($parameter:ident)+])? $(($body:ty))? $(-> $response:ty =)? $handler:path => $summary:literal;
+    )*) => {
+        #[cfg(test)]
+        use $crate::openapi::documented::*;
+
+        pub(super) static ROUTES: &[super::Route] = &[$(super::Route {
+            verb: super::Verb::$verb,
+            template: $template,
+            capability: pannier_auth::Capability::$capability,
+            scope: routes!(@variant Scope $($scope)? Cluster),
+            served_by: super::ServedBy::$served_by,
+            transfer: routes!(@variant Transfer $($transfer)? Message),
+            summary: $summary,
+            handler: |call| Box::pin($handler(call)),
+            parameters: &[$($(stringify!($parameter)),+)?],
+            #[cfg(test)]
+            documented: Documented {
+                body: routes!(@shape $($body)?),
+                answer: routes!(@shape $($response)?),
+            },
+        }),*];
+    };
+    (@variant $enum:ident $variant:ident $($default:ident)?) => { super::$enum::$variant };
+    (@shape) => { None };
+    (@shape $type:ty) => { Some(Shape::of::<$type>()) };
+}
+
+mod acl;
+mod agent;
+mod allocations;
+mod deployments;
+mod documents;
+mod evaluations;
+mod events;
+mod jobs;
+mod namespaces;
+mod node_pools;
+mod node_requests;
+mod nodes;
+mod operator;
+mod scaling;
+mod search;
+mod services;
+mod variables;
+
+use axum::http::Method;
+use futures_util::future::BoxFuture;
+
+use crate::call::{Answer, Call};
+use pannier_auth::Capability;
+
+static NOUNS: &[&[Route]] = &[jobs::ROUTES, nodes::ROUTES, node_pools::ROUTES, allocations::ROUTES, services::ROUTES, evaluations::ROUTES, deployments::ROUTES, variables::ROUTES, namespaces::ROUTES, scaling::ROUTES, search::ROUTES, events::ROUTES, node_requests::ROUTES, acl::ROUTES, operator::ROUTES, agent::ROUTES, documents::ROUTES];
+
+/// All routes.
+pub fn all() -> impl Iterator<Item = &'static Route> {
+    NOUNS.iter().copied().flatten()
+}
+
+/// The HTTP method of a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Verb {
+    Get,
+    /// PUT or POST, which are equivalent in all routes.
+    Put,
+    Delete,
+}
+
+impl Verb {
+    pub fn of(method: &Method) -> Option<Self> {
+        match *method {
+            Method::GET | Method::HEAD => Some(Self::Get),
+            Method::PUT | Method::POST => Some(Self::Put),
+            Method::DELETE => Some(Self::Delete),
+            _ => None,
+        }
+    }
+}
+
+/// The kind of resource that the first variable of a path names. The capability is checked for this resource. A route whose body can
+/// name another object than its path has the scope `Cluster`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    Cluster,
+    Namespace,
+    /// In the namespace of the query.
+    Job,
+    Allocation,
+    Node,
+    /// In the namespace of the query.
+    Variable,
+}
+
+/// The agent that answers a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServedBy {
+    /// Any server. It first catches up with the leader, unless the client accepts old data.
+    Server,
+    Leader,
+    /// The node of the allocation in the path, or the node in the query.
+    Node,
+    /// The agent that receives the request.
+    Agent,
+}
+
+/// How the body of a request is transferred.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Transfer {
+    /// It is read whole before the handler runs.
+    Message,
+    /// The same, but it may be as large as the whole state.
+    Archive,
+    /// It is written to the disk as it arrives.
+    Program,
+    /// It continues after the response has begun, and the client sends nothing before that. A WebSocket to the same path is
+    /// converted to such a request.
+    Session,
+}
+
+/// A handler as a plain function pointer.
+pub type Handler = fn(Call) -> BoxFuture<'static, Answer>;
+
+/// A route. `matching` explains the variables in templates, such as `{id}`.
+#[derive(Clone, Copy)]
+pub struct Route {
+    pub verb: Verb,
+    pub template: &'static str,
+    pub capability: Capability,
+    pub scope: Scope,
+    pub served_by: ServedBy,
+    pub transfer: Transfer,
+    pub summary: &'static str,
+    pub handler: Handler,
+    /// Names of query parameters, or of groups of them (see `parameter_names`).
+    pub parameters: &'static [&'static str],
+    #[cfg(test)]
+    pub documented: crate::openapi::documented::Documented,
+}

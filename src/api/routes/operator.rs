@@ -1,0 +1,30 @@
+//! The routes of the cluster's servers, keys and settings.
+
+use crate::{authorities, autopilot, keyring, members, operator, snapshots, status, system};
+
+routes! {
+    Get "/v1/status/leader" StatusRead Server -> String = status::leader => "Address of the leader";
+    Get "/v1/status/peers" StatusRead Server -> Vec<String> = status::peers => "Addresses of the servers that vote";
+    Get "/v1/regions" StatusRead Server -> Vec<String> = status::regions => "Names of the known regions";
+    Get "/v1/operator/raft/configuration" OperatorRead Server -> RaftConfiguration = operator::raft_configuration => "List the servers of the Raft group";
+    Delete "/v1/operator/raft/peer" OperatorWrite Leader [id address] members::remove_peer => "Remove a server from the Raft group";
+    Put "/v1/operator/raft/transfer-leadership" OperatorWrite Leader [id address] members::transfer_leadership => "Make another server the leader";
+    Put "/v1/agent/force-leave" AgentWrite Leader [node] members::force_leave => "Remove a server or a node from the cluster permanently";
+    Get "/v1/operator/join-tokens" AclManage Server -> Vec<JoinTokenInfo> = members::join_tokens => "List the join tokens";
+    Put "/v1/operator/join-tokens" IssueCredentials Leader (JoinTokenRequest) -> JoinTokenInfo = members::create_join_token => "Create a join token";
+    Delete "/v1/operator/join-token/{id}" AclManage Leader members::revoke_join_token => "Revoke a join token";
+    Get "/v1/operator/scheduler/configuration" OperatorRead Server [blocking] -> SchedulerConfigurationResponse = operator::read_scheduler => "Read the scheduler's settings";
+    Put "/v1/operator/scheduler/configuration" OperatorWrite Leader [cas] (SchedulerConfiguration) -> SchedulerSetConfigurationResponse = operator::set_scheduler => "Change the scheduler's settings, with cas=N only if unchanged since";
+    Get "/v1/operator/keyring/keys" KeyringRead Server [blocking] -> Vec<RootKey> = keyring::list => "List the keys that variables are encrypted with";
+    Put "/v1/operator/keyring/rotate" KeyringRotate Leader [full] -> RootKeyRotation = keyring::rotate => "Create new keys to encrypt variables and to sign identities";
+    Delete "/v1/operator/keyring/key/{id}" KeyringDelete Leader keyring::remove => "Delete a key that no variable is encrypted with";
+    Get "/v1/operator/autopilot/configuration" OperatorRead Server [blocking] -> AutopilotConfiguration = autopilot::read => "Read the settings of the autopilot, which manages the servers";
+    Put "/v1/operator/autopilot/configuration" OperatorWrite Leader [cas] (AutopilotConfiguration) -> bool = autopilot::set => "Change the settings of the autopilot, with cas=N only if unchanged since";
+    Get "/v1/operator/autopilot/health" OperatorRead Leader -> AutopilotHealth = autopilot::health => "Read the health of the servers; 429 if one is unhealthy";
+    Put "/v1/operator/ca/rotate" IssueCredentials Leader [force] -> AuthorityStep = authorities::rotate => "Carry out the next step of replacing the certificate authority";
+    Put "/v1/operator/token/rotate" IssueCredentials Leader -> OperatorToken = authorities::rotate_token => "Replace the operator's token";
+    Get "/v1/operator/snapshot" SnapshotSave Server [stale] snapshots::save => "Save the state as an archive";
+    Put "/v1/operator/snapshot" SnapshotRestore Leader + Archive snapshots::restore => "Replace the state with the state in an archive";
+    Put "/v1/system/gc" OperatorWrite Leader system::collect_garbage => "Delete finished jobs, evaluations, allocations and deployments now";
+    Put "/v1/system/reconcile/summaries" OperatorWrite Server system::reconcile_summaries => "Does nothing: summaries are always up to date";
+}

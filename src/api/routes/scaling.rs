@@ -1,0 +1,8 @@
+//! The routes of scaling policies.
+
+use crate::scaling;
+
+routes! {
+    Get "/v1/scaling/policies" ListScalingPolicies Server [blocking namespace job type] -> Vec<ScalingPolicyListStub> = scaling::list => "List the scaling blocks of jobs for an autoscaler";
+    Get "/v1/scaling/policy/{id}" ReadScalingPolicy Server [blocking] -> ScalingPolicy = scaling::read => "Read a group's scaling block";
+}

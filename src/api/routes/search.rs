@@ -1,0 +1,8 @@
+//! The routes of the search.
+
+use crate::{search, search_fuzzy};
+
+routes! {
+    Put "/v1/search" ListJobs Server [namespace] (SearchRequest) -> SearchResponse = search::search => "Find objects by the beginning of their id";
+    Put "/v1/search/fuzzy" ReadJob Server [namespace] (FuzzySearchRequest) -> FuzzySearchResponse = search_fuzzy::search => "Find objects by a part of their name";
+}

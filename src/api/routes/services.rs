@@ -1,0 +1,9 @@
+//! The routes of services.
+
+use crate::services;
+
+routes! {
+    Get "/v1/services" ReadServices Server [blocking namespace] -> Vec<ServiceListStub> = services::list => "List the services that have running instances";
+    Get "/v1/service/{name}" ReadServices Server [blocking namespace list health choose] -> Vec<ServiceRegistration> = services::read => "List the instances of a service";
+    Delete "/v1/service/{name}/{id}" SubmitJob Server services::delete => "Accepted for compatibility: registrations are removed automatically";
+}

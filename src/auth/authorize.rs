@@ -1,0 +1,134 @@
+//! The one decision about access: whether a principal may use a capability on a resource.
+
+use crate::capability::{Capability, Level};
+use crate::principal::{Loopback, NodeScope, Principal, Workload};
+use pannier_model::security::Access;
+use pannier_model::{AllocId, JobKey, NodeId};
+
+/// The object of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource<'a> {
+    /// No single object. Rights that are limited to certain objects do not apply.
+    Cluster,
+    Namespace(&'a str),
+    Job(&'a JobKey),
+    Allocation(AllocId),
+    Node(NodeId),
+    Variable { namespace: &'a str, path: &'a str },
+}
+
+/// Whether `principal` has `capability` for `resource`. Whatever is not granted here is denied.
+#[must_use]
+pub fn authorize(principal: &Principal, capability: Capability, resource: Resource<'_>) -> bool {
+    capability.level() <= level_of(principal) || has_grant(principal, capability, resource)
+}
+
+/// The rights that a principal has for all resources.
+fn level_of(principal: &Principal) -> Level {
+    match principal {
+        Principal::Anonymous | Principal::Node(_) | Principal::Loopback(Loopback::Monitoring) => Level::Public,
+        Principal::Workload(_) => Level::Discover,
+        // The specifications of jobs on other nodes may contain secrets.
+        Principal::RootOfNode(_) => Level::List,
+        Principal::Token(Access::Read) | Principal::Loopback(Loopback::Unverified) => Level::Read,
+        Principal::Token(Access::Submit) => Level::Submit,
+        // Any user of the machine can connect to loopback, so secrets need a token or root.
+        Principal::Loopback(Loopback::User) => Level::Operate,
+        Principal::Loopback(Loopback::StandaloneUser) => Level::Credentials,
+        Principal::Token(Access::Manage) | Principal::Root | Principal::Agent | Principal::Unrestricted => Level::Everything,
+    }
+}
+
+/// The rights that a principal has above its level.
+fn has_grant(principal: &Principal, capability: Capability, resource: Resource<'_>) -> bool {
+    match (principal, capability, resource) {
+        (Principal::Loopback(Loopback::Monitoring), Capability::MetricsRead | Capability::StatusRead, _) => true,
+        (Principal::Workload(workload), Capability::VariablesRead, Resource::Variable { namespace, path }) => {
+            owns_variable(workload, namespace, path)
+        }
+        (Principal::Node(scope) | Principal::RootOfNode(scope), Capability::AllocMigrate, Resource::Allocation(id)) => {
+            scope.predecessors.contains(&id)
+        }
+        (Principal::RootOfNode(scope), _, _) => capability.level() <= Level::Read && is_on_node(scope, resource),
+        _ => false,
+    }
+}
+
+/// A workload may read the variables of its own job, like templates do. With a `vault` block it may instead read `secret/` in its
+/// namespace.
+fn owns_variable(workload: &Workload, namespace: &str, path: &str) -> bool {
+    if namespace != &*workload.namespace {
+        return false;
+    }
+    if workload.reads_secrets {
+        return path.starts_with("secret/");
+    }
+    let own = ["nomad/jobs", &*workload.job, &*workload.group, &*workload.task];
+    (1..=own.len()).any(|depth| own[..depth].join("/") == path)
+}
+
+fn is_on_node(scope: &NodeScope, resource: Resource<'_>) -> bool {
+    match resource {
+        Resource::Node(id) => id == scope.node,
+        Resource::Job(key) => scope.jobs.contains(key),
+        Resource::Allocation(id) => scope.allocations.contains(&id),
+        Resource::Cluster | Resource::Namespace(_) | Resource::Variable { .. } => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[test]
+    fn the_default_principal_has_only_public_rights() {
+        assert!(authorize(&Principal::default(), Capability::Public, Resource::Cluster));
+        for capability in [Capability::ReadServices, Capability::StatusRead, Capability::ListJobs] {
+            assert!(!authorize(&Principal::default(), capability, Resource::Cluster), "{capability:?}");
+        }
+    }
+
+    #[test]
+    fn a_workload_reads_its_own_variables_and_with_vault_the_secrets() {
+        let may = |reads_secrets, capability, namespace, path| {
+            let workload = Workload { namespace: "default".into(), job: "web".into(), group: "g".into(), task: "t".into(), reads_secrets };
+            authorize(&Principal::Workload(Arc::new(workload)), capability, Resource::Variable { namespace, path })
+        };
+        let paths = ["nomad/jobs", "nomad/jobs/web/g/t", "nomad/jobs/db", "nomad/jobs/web/x", "secret/db", "secretive"];
+        let readable = |reads_secrets| paths.map(|path| may(reads_secrets, Capability::VariablesRead, "default", path));
+        assert_eq!(readable(false), [true, true, false, false, false, false]);
+        assert_eq!(readable(true), [false, false, false, false, true, false]);
+        assert!(!may(true, Capability::VariablesRead, "other", "secret/db"));
+        assert!(!may(false, Capability::VariablesWrite, "default", "nomad/jobs/web"));
+    }
+
+    #[test]
+    fn a_node_and_its_root_are_limited_to_what_is_placed_on_it() {
+        let (own, other) = (JobKey::new("default", "web"), JobKey::new("other", "web"));
+        let scope = Arc::new(NodeScope {
+            node: NodeId(1),
+            jobs: [own.clone()].into(),
+            allocations: [AllocId(1)].into(),
+            predecessors: [AllocId(2)].into(),
+        });
+        let principals = [Principal::Node(Arc::clone(&scope)), Principal::RootOfNode(scope)];
+        for (capability, resource, expected) in [
+            (Capability::ListJobs, Resource::Cluster, [false, true]),
+            (Capability::ReadJob, Resource::Job(&own), [false, true]),
+            (Capability::ReadJob, Resource::Allocation(AllocId(1)), [false, true]),
+            (Capability::ReadJob, Resource::Node(NodeId(1)), [false, true]),
+            (Capability::AllocMigrate, Resource::Allocation(AllocId(2)), [true, true]),
+            (Capability::AllocMigrate, Resource::Allocation(AllocId(1)), [false, false]),
+            (Capability::ReadJob, Resource::Job(&other), [false, false]),
+            (Capability::ReadJob, Resource::Allocation(AllocId(2)), [false, false]),
+            (Capability::ReadJob, Resource::Node(NodeId(2)), [false, false]),
+            (Capability::ReadJob, Resource::Cluster, [false, false]),
+            (Capability::SubmitJob, Resource::Job(&own), [false, false]),
+        ] {
+            let allowed = principals.each_ref().map(|principal| authorize(principal, capability, resource));
+            assert_eq!(allowed, expected, "{capability:?} {resource:?}");
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Who sends a request. A principal holds all the facts that [`crate::authorize()`] needs about the sender.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use pannier_model::security::Access;
+use pannier_model::{AllocId, JobKey, NodeId, Text};
+
+/// The authenticated sender of a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Principal {
+    #[default]
+    Anonymous,
+    /// The holder of an API token.
+    Token(Access),
+    /// A task with its identity token.
+    Workload(Arc<Workload>),
+    /// A process on this machine, without a token.
+    Loopback(Loopback),
+    /// Root, on the socket in this agent's data directory.
+    Root,
+    /// A node, by its certificate.
+    Node(Arc<NodeScope>),
+    /// Root on a node, whose agent has forwarded the request.
+    RootOfNode(Arc<NodeScope>),
+    /// This agent itself, or a server that has authorized the request and forwarded it.
+    Agent,
+    /// Any sender, where access control is off: `-dev` and `acl { enabled = false }`.
+    Unrestricted,
+}
+
+/// How far an agent trusts a process that connects over loopback.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loopback {
+    /// Any process, with `acl { enabled = true }`. It may use the routes that Nomad serves without a token.
+    Monitoring,
+    /// A task, or a process whose owner is not known.
+    Unverified,
+    /// A user or program that is no task.
+    User,
+    /// The same, on a standalone agent. It has no tokens, so its users need none for snapshots.
+    StandaloneUser,
+}
+
+/// A task, according to its identity token.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Workload {
+    pub namespace: Text,
+    /// For a launched job, the id of its parent.
+    pub job: Text,
+    pub group: Text,
+    pub task: Text,
+    /// Whether the token belongs to a `vault` block.
+    pub reads_secrets: bool,
+}
+
+/// A node, and what is placed on it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeScope {
+    pub node: NodeId,
+    pub jobs: BTreeSet<JobKey>,
+    pub allocations: BTreeSet<AllocId>,
+    /// The allocations that these replace.
+    pub predecessors: BTreeSet<AllocId>,
+}

@@ -1,0 +1,213 @@
+//! Selects the principal of a request.
+//!
+//! A request may prove two principals: one by its token, and one by its origin. It runs as the first that is authorized for its route.
+
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
+
+use crate::authentication;
+use crate::browser_guard::BrowserGuard;
+use crate::callers::is_of_task;
+use crate::forwarding::Forwarder;
+use crate::forwarding::wire::{FORWARDED, OF_ROOT};
+use crate::protection::{Protection, is_local};
+use crate::response::text;
+use pannier_api::routes::ServedBy;
+use pannier_api::{DATA_DIR_HEADER, PERMISSION_DENIED, Target};
+use pannier_auth::Principal;
+use pannier_model::NodeId;
+use pannier_util::clock::Timestamp;
+
+/// The way by which a request has arrived.
+#[derive(Clone, Copy)]
+pub enum Origin {
+    /// A TCP listener.
+    Network,
+    RootSocket,
+    TaskSocket,
+    /// Forwarded by a node, for one of its users or for itself.
+    Node(NodeId),
+    /// Forwarded by a server, which has authorized it.
+    Server,
+}
+
+/// What the token of a request proves.
+enum Token {
+    Missing,
+    Invalid,
+    /// This agent has no server, so it knows no tokens.
+    Unchecked,
+    Valid(Principal),
+}
+
+/// Why a request is rejected.
+enum Denial {
+    Forbidden,
+    /// Forbidden for a process on a cluster's machine. Root's commands then repeat the request through the socket.
+    ForbiddenLocally,
+    /// A task on loopback tries to do more than read.
+    Task,
+    /// The socket of a task always needs a valid token.
+    MissingToken,
+    InvalidToken,
+    /// The response of the [`BrowserGuard`].
+    Browser(Box<Response<Body>>),
+}
+
+pub struct AccessControl {
+    pub forwarder: Arc<Forwarder>,
+    pub protection: Protection,
+    pub browser_guard: BrowserGuard,
+    pub data_dir: PathBuf,
+}
+
+impl AccessControl {
+    /// Authorizes a request of the API and serves it.
+    pub async fn serve(&self, origin: Origin, mut request: Request<Body>) -> Response<Body> {
+        // Only agents may set these headers, over mTLS.
+        let is_of_root = request.headers_mut().remove(OF_ROOT).is_some();
+        if !matches!(origin, Origin::Server) {
+            request.headers_mut().remove(FORWARDED);
+        }
+        let admitted = match origin {
+            Origin::Network => self.admit_network(&mut request).await,
+            Origin::RootSocket => {
+                // The servers limit what root on a node may read.
+                request.headers_mut().insert(OF_ROOT, HeaderValue::from_static("1"));
+                Ok(Principal::Root)
+            }
+            Origin::TaskSocket => self.admit_task(&Target::of(&request), request.headers()).await,
+            Origin::Node(node) => self.admit_node(node, is_of_root, &request),
+            Origin::Server => Ok(Principal::Agent),
+        };
+        match admitted {
+            Ok(principal) => self.forwarder.serve(principal, request).await,
+            Err(denial) => self.response_to(denial),
+        }
+    }
+
+    /// The reference is mutable only because a request cannot be shared between threads.
+    async fn admit_network(&self, request: &mut Request<Body>) -> Result<Principal, Denial> {
+        let target = Target::of(request);
+        let is_standalone = self.protection.is_standalone();
+        let token = if is_standalone { Token::Missing } else { self.token(request.headers()) };
+        if is_standalone {
+            self.check_browser(request)?;
+        }
+        let holder = token.principal();
+        if target.allows(&holder) {
+            return Ok(holder);
+        }
+        // An API token is a limit, even an invalid one. A workload's token only adds rights.
+        let is_limit = matches!(token, Token::Invalid | Token::Valid(Principal::Token(_))) && self.protection != Protection::Off;
+        let mut denial = if !is_standalone && is_local(request) { Denial::ForbiddenLocally } else { Denial::Forbidden };
+        if let Some(rights) = self.protection.without_token(request).filter(|_| !is_limit) {
+            let mut principal = rights.anybody;
+            // In a cluster, a task is told nothing special about a route that users may not use either.
+            if !target.allows(&principal)
+                && let Some(user) = rights.user.filter(|user| is_standalone || target.allows(user))
+            {
+                if is_of_task(request).await { denial = Denial::Task } else { principal = user }
+            }
+            if target.allows(&principal) {
+                if !is_standalone && is_local(request) {
+                    self.check_browser(request)?;
+                }
+                return Ok(principal);
+            }
+        }
+        if self.forwarder.role.server().is_some() {
+            return Err(denial);
+        }
+        // Where loopback needs no token, tokens count on a node only for tasks and for the requests that it forwards.
+        let may_use_token = is_for_servers(&target) || self.protection == Protection::TokensEverywhere || matches!(denial, Denial::Task);
+        if may_use_token { self.admit_by_servers(&target, request.headers()).await.ok_or(denial) } else { Err(denial) }
+    }
+
+    async fn admit_task(&self, target: &Target, headers: &HeaderMap) -> Result<Principal, Denial> {
+        if pannier_api::token_of(headers).is_none_or(str::is_empty) {
+            return Err(Denial::MissingToken);
+        }
+        match self.token(headers) {
+            Token::Missing | Token::Invalid => Err(Denial::InvalidToken),
+            Token::Unchecked => self.admit_by_servers(target, headers).await.ok_or(Denial::Forbidden),
+            Token::Valid(holder) if target.allows(&holder) => Ok(holder),
+            Token::Valid(_) if self.protection == Protection::Off => Ok(Principal::Unrestricted),
+            Token::Valid(_) => Err(Denial::Forbidden),
+        }
+    }
+
+    fn admit_node(&self, node: NodeId, is_of_root: bool, request: &Request<Body>) -> Result<Principal, Denial> {
+        let target = Target::of(request);
+        let holder = self.token(request.headers()).principal();
+        if target.allows(&holder) {
+            return Ok(holder);
+        }
+        if self.protection == Protection::Off {
+            return Ok(Principal::Unrestricted);
+        }
+        let member = self.forwarder.role.server().map(|server| authentication::node(&server.store().load(), node, is_of_root));
+        member.filter(|member| target.allows(member)).ok_or(Denial::Forbidden)
+    }
+
+    /// On an agent without a server. The servers authorize the requests that it forwards. For the others, it asks them about the token.
+    async fn admit_by_servers(&self, target: &Target, headers: &HeaderMap) -> Option<Principal> {
+        if is_for_servers(target) || target.route.is_none() || target.allows(&Principal::Anonymous) {
+            return Some(Principal::Anonymous);
+        }
+        authentication::ask_servers(&self.forwarder, headers).await.filter(|holder| target.allows(holder))
+    }
+
+    fn token(&self, headers: &HeaderMap) -> Token {
+        let Some(token) = pannier_api::token_of(headers) else { return Token::Missing };
+        let Some(server) = self.forwarder.role.server() else { return Token::Unchecked };
+        authentication::token(&server.store().load(), token, Timestamp::now()).map_or(Token::Invalid, Token::Valid)
+    }
+
+    fn check_browser(&self, request: &Request<Body>) -> Result<(), Denial> {
+        self.browser_guard.rejection(request).map_or(Ok(()), |response| Err(Denial::Browser(Box::new(response))))
+    }
+
+    fn response_to(&self, denial: Denial) -> Response<Body> {
+        match denial {
+            Denial::Forbidden => text(StatusCode::FORBIDDEN, PERMISSION_DENIED),
+            Denial::ForbiddenLocally => {
+                let mut response = text(StatusCode::FORBIDDEN, PERMISSION_DENIED);
+                if let Ok(data_dir) = HeaderValue::from_bytes(self.data_dir.as_os_str().as_bytes()) {
+                    response.headers_mut().insert(DATA_DIR_HEADER, data_dir);
+                }
+                response
+            }
+            Denial::Task => {
+                let problem = "this connection comes from a task, or its owner was not found, and without a token it may only read";
+                let way_out = if self.protection.is_standalone() {
+                    "`acl { enabled = true }` in the agent's configuration enables tokens"
+                } else {
+                    "send a token, as NOMAD_TOKEN; `pannier acl token create` makes one"
+                };
+                text(StatusCode::FORBIDDEN, format!("{PERMISSION_DENIED}: {problem}; {way_out}"))
+            }
+            // The texts are Nomad's.
+            Denial::MissingToken => text(StatusCode::UNAUTHORIZED, "Unauthorized"),
+            Denial::InvalidToken => text(StatusCode::FORBIDDEN, "Forbidden"),
+            Denial::Browser(response) => *response,
+        }
+    }
+}
+
+impl Token {
+    fn principal(&self) -> Principal {
+        match self {
+            Self::Valid(holder) => holder.clone(),
+            Self::Missing | Self::Invalid | Self::Unchecked => Principal::Anonymous,
+        }
+    }
+}
+
+fn is_for_servers(target: &Target) -> bool {
+    matches!(target.served_by(), ServedBy::Server | ServedBy::Leader)
+}

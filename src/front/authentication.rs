@@ -1,0 +1,126 @@
+//! Finds the principals that tokens and the certificates of nodes prove.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::{HeaderMap, Request, StatusCode, Uri, header};
+
+use crate::forwarding::Forwarder;
+use crate::forwarding::wire::TOKEN;
+use pannier_api::types::acl::AclToken;
+use pannier_auth::jwt::{self, Audience};
+use pannier_auth::{NodeScope, Principal, Secret, Workload};
+use pannier_model::NodeId;
+use pannier_model::security::Access;
+use pannier_server::identities::{OWN_AUDIENCE, SECRETS_AUDIENCE};
+use pannier_state::State;
+use pannier_util::clock::Timestamp;
+
+/// The holder of an API token or of an identity token. `None` if the token is from another cluster, was revoked, or has expired.
+pub fn token(state: &State, token: &str, now: Timestamp) -> Option<Principal> {
+    api_token(state, token, now).or_else(|| identity_token(state, token, now))
+}
+
+pub fn api_token(state: &State, token: &str, now: Timestamp) -> Option<Principal> {
+    state.security().access(&token.parse::<Secret>().ok()?.digest(), now).map(Principal::Token)
+}
+
+/// `None` if this cluster did not sign the token, it is for another audience, or its allocation has ended.
+fn identity_token(state: &State, token: &str, now: Timestamp) -> Option<Principal> {
+    let claims = jwt::verify(state.signing_keys().map(|key| &**key), token, now)?;
+    let reads_secrets = match &claims.aud {
+        Audience::One(audience) if &**audience == OWN_AUDIENCE => false,
+        Audience::One(audience) if &**audience == SECRETS_AUDIENCE => true,
+        _ => return None,
+    };
+    let allocation = state.allocation(claims.nomad_allocation_id).filter(|row| !row.is_client_terminal())?;
+    Some(Principal::Workload(Arc::new(Workload {
+        namespace: claims.nomad_namespace,
+        job: claims.nomad_job_id,
+        group: allocation.group.clone(),
+        task: claims.nomad_task,
+        reads_secrets,
+    })))
+}
+
+/// A node, or root on it.
+pub fn node(state: &State, node: NodeId, is_root: bool) -> Principal {
+    let rows = || state.allocations_on_node(node);
+    let scope = Arc::new(NodeScope {
+        node,
+        jobs: rows().map(|row| row.job.key.clone()).collect(),
+        allocations: rows().map(|row| row.id).collect(),
+        predecessors: rows().filter_map(|row| row.history.previous).collect(),
+    });
+    if is_root { Principal::RootOfNode(scope) } else { Principal::Node(scope) }
+}
+
+/// Asks the servers about the API token in `headers`, on an agent that knows no tokens. `None` if they do not confirm one.
+pub async fn ask_servers(forwarder: &Forwarder, headers: &HeaderMap) -> Option<Principal> {
+    let mut request = Request::new(Body::empty());
+    *request.uri_mut() = Uri::from_static("/v1/acl/token/self");
+    for name in [TOKEN, header::AUTHORIZATION] {
+        if let Some(value) = headers.get(&name) {
+            request.headers_mut().insert(name, value.clone());
+        }
+    }
+    let response = forwarder.serve(Principal::Anonymous, request).await;
+    if response.status() != StatusCode::OK {
+        return None;
+    }
+    let body = axum::body::to_bytes(response.into_body(), pannier_api::MAX_BODY).await.ok()?;
+    let token: AclToken = serde_json::from_slice(&body).ok()?;
+    let access = if token.r#type == "management" {
+        Access::Manage
+    } else if token.policies.iter().any(|policy| policy == "submit") {
+        Access::Submit
+    } else {
+        Access::Read
+    };
+    Some(Principal::Token(access))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pannier_auth::jwt::Claims;
+    use pannier_model::workload_identity::Algorithm;
+    use pannier_model::{JobType, fixtures};
+    use pannier_state::Command;
+
+    #[test]
+    fn an_identity_token_proves_a_workload_only_for_this_cluster_and_until_it_expires() {
+        let at = Timestamp::now();
+        let mut state = State::default();
+        state.add_node(1, at);
+        let job = state.register(fixtures::job("web", JobType::Service, 1), at);
+        state.execute(fixtures::placing(&job, NodeId(1), 0, 1, 100));
+        let key = pannier_auth::key::generate(at).unwrap();
+        state.must(Command::AddSigningKey { key: Box::new(key.clone()) });
+        let allocation = state.allocations_on_node(NodeId(1)).next().unwrap();
+        let holder = |audience: &str, exp: Option<i64>| {
+            let claims = Claims {
+                aud: Audience::new(vec![audience.into()]),
+                sub: String::new(),
+                iss: None,
+                iat: 0,
+                nbf: 0,
+                exp,
+                jti: String::new(),
+                nomad_namespace: "default".into(),
+                nomad_job_id: "web".into(),
+                nomad_allocation_id: allocation.id,
+                nomad_task: "t".into(),
+                extra_claims: Default::default(),
+            };
+            token(&state, &jwt::sign(&key, Algorithm::EdDsa, &claims).unwrap(), at)
+        };
+        for (audience, reads_secrets) in [(OWN_AUDIENCE, false), (SECRETS_AUDIENCE, true)] {
+            let group = allocation.group.clone();
+            let expected = Workload { namespace: "default".into(), job: "web".into(), group, task: "t".into(), reads_secrets };
+            assert_eq!(holder(audience, None), Some(Principal::Workload(Arc::new(expected))));
+        }
+        assert_eq!(holder("vault.io", None), None);
+        assert_eq!(holder(OWN_AUDIENCE, Some(1)), None);
+    }
+}

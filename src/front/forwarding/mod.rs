@@ -1,0 +1,274 @@
+//! Accepts any request of the HTTP API on any agent, and forwards it to the agent that can serve it.
+//!
+//! | request | served by |
+//! |---|---|
+//! | about a node's files, logs, usage (`/v1/client/...`) | that node, through whichever server it is attached to |
+//! | a command inside a task, which streams in both directions | that node, see `sessions` |
+//! | a new program for an agent | that agent, see `program_upload` |
+//! | a write, and the servers' health | the leader; forwarded over at most one hop, and retried with the same id if the leader changes |
+//! | a read | this server: the API asks the leader how new the state must be, unless the read is `stale` |
+//! | any request to an agent that is not a server | its own node if the request is about that node, otherwise a server; see `client` |
+
+mod client;
+mod program_upload;
+mod sessions;
+mod tunnels;
+pub mod wire;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{HeaderValue, Method, Request, Response, StatusCode};
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use tokio::time::Instant;
+use tower::ServiceExt as _;
+
+pub use self::tunnels::Tunnels;
+use self::wire::{BufferedRequest, FORWARDED, HEAD_TIMEOUT, NOT_LEADER, no_leader};
+use crate::response::text;
+use pannier_api::routes::{ServedBy, Transfer};
+use pannier_api::{NO_PATH_TO_NODE, Target, exec_socket};
+use pannier_auth::Principal;
+use pannier_model::security::Identity;
+use pannier_model::{AllocId, NodeId};
+use pannier_node::{DataStream, NoData, OtherNodes};
+use pannier_raft::{Consistency, LEADER_WAIT};
+use pannier_rpc::{Channel, RemoteLink, RpcError};
+use pannier_server::{Server, request_id};
+
+const RETRY: Duration = Duration::from_millis(50);
+
+/// If a node has not responded after this time, this server also tries to reach it through other servers.
+const HEDGE_DELAY: Duration = Duration::from_secs(1);
+
+/// Serves the authorized requests of this agent, here or on another agent.
+pub struct Forwarder {
+    /// This agent's own API.
+    pub api: axum::Router,
+    pub local_node: Option<NodeId>,
+    pub role: Role,
+}
+
+/// The role of an agent, with its connections to other agents.
+pub enum Role {
+    /// A server that is not part of a cluster. It serves every request itself.
+    Standalone { server: Arc<Server> },
+    Server { server: Arc<Server>, tunnels: Arc<Tunnels> },
+    /// An agent without a server.
+    Client { link: Arc<RemoteLink> },
+}
+
+impl Role {
+    pub(crate) fn server(&self) -> Option<&Arc<Server>> {
+        match self {
+            Self::Standalone { server } | Self::Server { server, .. } => Some(server),
+            Self::Client { .. } => None,
+        }
+    }
+}
+
+impl Forwarder {
+    /// Serves a request as `principal`, who was authorized for it.
+    pub(crate) async fn serve(&self, principal: Principal, mut request: Request<Body>) -> Response<Body> {
+        request.extensions_mut().insert(principal);
+        match &self.role {
+            Role::Standalone { .. } => request_id::scope(wire::id_of(request.headers()), self.local(request)).await,
+            _ if exec_socket::is_socket(&request) => exec_socket::bridge(request, |request| self.route(request)).await,
+            _ => self.route(request).await,
+        }
+    }
+
+    async fn route(&self, request: Request<Body>) -> Response<Body> {
+        let target = Target::of(&request);
+        match target.transfer() {
+            Transfer::Session => return self.serve_session(request).await,
+            Transfer::Program => return self.send_program(request).await,
+            Transfer::Message | Transfer::Archive => {}
+        }
+        let request = match with_node_id(&target, request).await {
+            Ok(request) => request,
+            Err(rejection) => return *rejection,
+        };
+        match (&self.role, target.served_by()) {
+            (Role::Client { link }, _) => self.serve_on_client(link, &target, request).await,
+            (Role::Server { server, tunnels }, ServedBy::Node) => self.serve_node_request(server, tunnels, request).await,
+            (Role::Server { server, .. }, ServedBy::Leader) => self.write(server, request).await,
+            (Role::Server { .. }, ServedBy::Server | ServedBy::Agent) | (Role::Standalone { .. }, _) => self.local(request).await,
+        }
+    }
+
+    /// Serves a request with this agent's own API, as the principal in its extensions.
+    pub(crate) async fn local(&self, request: Request<Body>) -> Response<Body> {
+        match self.api.clone().oneshot(request).await {
+            Ok(response) => response,
+            Err(never) => match never {},
+        }
+    }
+
+    /// Without a leader, this waits for at most [`LEADER_WAIT`].
+    async fn write(&self, server: &Arc<Server>, request: Request<Body>) -> Response<Body> {
+        let raft = server.raft();
+        let was_forwarded = request.headers().contains_key(FORWARDED);
+        let buffered = match BufferedRequest::read(request).await {
+            Ok(buffered) => buffered,
+            Err(rejection) => return *rejection,
+        };
+        let deadline = Instant::now() + LEADER_WAIT;
+        loop {
+            if raft.holds_lease().await {
+                let work = request_id::scope(buffered.id(), self.local(buffered.to_request()));
+                tokio::select! {
+                    response = work => if response.status() != StatusCode::SERVICE_UNAVAILABLE { return response },
+                    () = raft.quorum_is_lost(deadline) => {}
+                }
+                // This server no longer leads, or leads without a quorum. Its last proposals may or may not be committed. The request goes
+                // to the next leader with the same id, so it is applied only once.
+            }
+            if was_forwarded {
+                return no_leader();
+            }
+            if let Some((id, address)) = raft.leader()
+                && let Some(channel) = raft.channel_to(id, &address)
+            {
+                tokio::select! {
+                    sent = wire::send(&channel, buffered.to_request(), true) => match sent {
+                        Ok(response) if !response.headers().contains_key(NOT_LEADER) => return response,
+                        Ok(_) | Err(RpcError::Unreachable(_) | RpcError::Timeout(_)) => {}
+                        Err(error) => return text(StatusCode::BAD_GATEWAY, error.to_string()),
+                    },
+                    // The request goes to the next leader with the same id.
+                    () = raft.leader_is_gone(id, deadline) => {}
+                }
+            }
+            if Instant::now() >= deadline {
+                return no_leader();
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    async fn serve_node_request(&self, server: &Arc<Server>, tunnels: &Tunnels, request: Request<Body>) -> Response<Body> {
+        if let Some(channel) = other_server(server, &request) {
+            return node_response(wire::send(&channel, request, true)).await;
+        }
+        let mut node = self.node_of(server, &request);
+        if node.is_none() && Target::of(&request).allocation().is_some() {
+            // The allocation may have been placed a moment ago. Without a leader, the state of this server has to be enough.
+            drop(server.raft().read_barrier(Consistency::Lease).await);
+            node = self.node_of(server, &request);
+        }
+        let Some(node) = node else { return self.local(request).await };
+        if self.local_node == Some(node) {
+            return self.local(request).await;
+        }
+        // The tunnel of a revoked node may still be open.
+        let is_member = server.store().load().security().admits(&Identity::client(node));
+        let own = tunnels.get(node).filter(|_| is_member);
+        let was_forwarded = request.headers().contains_key(FORWARDED);
+        let buffered = match BufferedRequest::read(request).await {
+            Ok(buffered) => buffered,
+            Err(rejection) => return *rejection,
+        };
+        // The node may have moved to another server, and its tunnel here may be dead. Other servers are therefore asked too, but a request
+        // that changes something is sent only once.
+        let asks_others = !was_forwarded && (own.is_none() || buffered.method == Method::GET);
+        let after = if own.is_some() { HEDGE_DELAY } else { Duration::ZERO };
+        let ask = |channel: Channel, after| {
+            let request = buffered.to_request();
+            async move {
+                tokio::time::sleep(after).await;
+                node_response(wire::send(&channel, request, true)).await
+            }
+        };
+        let raft = server.raft();
+        let members = raft.members().into_iter().filter(|_| asks_others);
+        let others = members.filter_map(|member| raft.channel_to(member.id, &member.address)).map(|channel| ask(channel, after));
+        let mut asked: FuturesUnordered<_> = own.map(|channel| ask(channel, Duration::ZERO)).into_iter().chain(others).collect();
+        while let Some(response) = asked.next().await {
+            if !is_no_path(&response) {
+                return response;
+            }
+        }
+        no_path()
+    }
+
+    /// The node for a request below `/v1/client/`: that of the allocation in its path, or the one named in its query.
+    fn node_of(&self, server: &Server, request: &Request<Body>) -> Option<NodeId> {
+        let query = request.uri().query().unwrap_or_default();
+        let named = query.split('&').find_map(|pair| pair.strip_prefix("node_id=")).and_then(|id| id.parse().ok());
+        named.or_else(|| Some(server.store().load().allocation(Target::of(request).allocation()?)?.node_id))
+    }
+
+}
+
+impl OtherNodes for Forwarder {
+    fn data_of(&self, alloc: AllocId) -> BoxFuture<'_, Result<DataStream, NoData>> {
+        async move {
+            let mut request = Request::new(Body::empty());
+            *request.uri_mut() = format!("/v1/client/allocation/{alloc}/snapshot").parse().map_err(|error| NoData::Unreachable(format!("{error}")))?;
+            let response = self.serve(Principal::Agent, request).await;
+            match response.status() {
+                StatusCode::OK => Ok(response.into_body().into_data_stream().map_err(std::io::Error::other).boxed()),
+                StatusCode::BAD_REQUEST => Err(NoData::StillRuns),
+                other => Err(NoData::Unreachable(format!("its node does not answer ({other})"))),
+            }
+        }
+        .boxed()
+    }
+}
+
+/// The channel to the server that the request names with `server_id`. `None` if it names no other server.
+fn other_server(server: &Server, request: &Request<Body>) -> Option<Channel> {
+    let may_name_a_server = Target::of(request).has_parameter("server_id") && !request.headers().contains_key(FORWARDED);
+    let query = request.uri().query().filter(|_| may_name_a_server)?;
+    let asked = query.split('&').find_map(|pair| pair.strip_prefix("server_id="))?;
+    let raft = server.raft();
+    let leader = raft.leader().map(|(id, _)| id);
+    let region = &server.config().region;
+    let is_meant = |id: u64, name: &str| {
+        asked == name || asked == format!("{name}.{region}") || asked == id.to_string() || (asked == "leader" && leader == Some(id))
+    };
+    let member = raft.members().into_iter().find(|member| is_meant(member.id, &member.name))?;
+    raft.channel_to(member.id, &member.address)
+}
+
+/// Adds the node to the query if only the body names it, as when Nomad's clients change a node's metadata.
+async fn with_node_id(target: &Target, request: Request<Body>) -> Result<Request<Body>, Box<Response<Body>>> {
+    let uri = request.uri();
+    let is_named = uri.query().is_some_and(|query| query.contains("node_id="));
+    if is_named || !matches!(*request.method(), Method::PUT | Method::POST) || !target.has_parameter("node_id") {
+        return Ok(request);
+    }
+    let mut buffered = BufferedRequest::read(request).await?;
+    let body: serde_json::Value = serde_json::from_slice(&buffered.body).unwrap_or_default();
+    if let Some(id) = body["NodeID"].as_str().and_then(|id| id.parse::<NodeId>().ok()) {
+        let query = buffered.uri.query().map_or_else(String::new, |query| format!("{query}&"));
+        // Neither part needs escaping: the id was parsed, and the rest was already a query string.
+        buffered.uri = format!("{}?{query}node_id={id}", buffered.uri.path()).parse().unwrap_or(buffered.uri);
+    }
+    Ok(buffered.to_request())
+}
+
+/// Returns the node's response, or the error text that clients know for an unreachable node.
+async fn node_response(sending: impl Future<Output = Result<Response<Body>, RpcError>>) -> Response<Body> {
+    match tokio::time::timeout(HEAD_TIMEOUT, sending).await {
+        Ok(Ok(response)) => response,
+        _ => no_path(),
+    }
+}
+
+fn no_path() -> Response<Body> {
+    let mut response = text(StatusCode::NOT_FOUND, NO_PATH_TO_NODE);
+    response.headers_mut().insert(NO_PATH, HeaderValue::from_static("1"));
+    response
+}
+
+/// Distinguishes "the node is not connected here" from a 404 of the node itself.
+const NO_PATH: axum::http::HeaderName = axum::http::HeaderName::from_static("x-pannier-no-path");
+
+fn is_no_path(response: &Response<Body>) -> bool {
+    response.headers().contains_key(NO_PATH)
+}

@@ -1,0 +1,125 @@
+//! The way of an HTTP request from its connection to its handler, on every kind of agent.
+//!
+//! | module | step |
+//! |---|---|
+//! | `tls_guard`, `callers` | accepts a TCP connection, and tells the tasks of this machine from its users |
+//! | `protection`, `authentication` | finds the principals that the connection and the token prove |
+//! | `access` | selects the principal that [`pannier_auth::authorize()`] admits, or rejects the request |
+//! | `forwarding` | passes the request to this agent's API, the leader or a node |
+//! | `web` | finds the viewer of a page; logins and logouts |
+
+mod access;
+mod authentication;
+mod browser_guard;
+mod callers;
+mod forwarding;
+mod protection;
+mod response;
+mod tls_guard;
+mod web;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::http::{Request, Response, StatusCode};
+use hyper::body::Incoming;
+
+use self::access::{AccessControl, Origin};
+pub use self::browser_guard::BrowserGuard;
+pub use self::callers::{Callers, is_of_task};
+use self::forwarding::wire;
+pub use self::forwarding::wire::API_PREFIX;
+pub use self::forwarding::{Forwarder, Role, Tunnels};
+pub use self::protection::Protection;
+pub use self::tls_guard::TlsGuard;
+use self::web::WebAccess;
+use pannier_api::Target;
+use pannier_api::routes::ServedBy;
+use pannier_model::security::Identity;
+use pannier_rpc::RpcError;
+use pannier_tls::seal::SealKey;
+
+const NO_PAGES: &str = "This agent is no server: the web interface is at the servers' addresses, at /ui/";
+
+pub struct FrontConfig {
+    pub protection: Protection,
+    pub browser_guard: BrowserGuard,
+    /// It contains root's socket.
+    pub data_dir: PathBuf,
+    /// A server's key for the sessions and forms of the web interface.
+    pub seal_key: Option<Arc<SealKey>>,
+}
+
+/// The entry points of an agent's HTTP API.
+pub struct Front {
+    access: Arc<AccessControl>,
+    /// Only servers have the web interface.
+    web: Option<WebAccess>,
+}
+
+impl Front {
+    pub fn new(forwarder: Arc<Forwarder>, config: FrontConfig) -> Arc<Self> {
+        let FrontConfig { protection, browser_guard, data_dir, seal_key } = config;
+        let server = forwarder.role.server().cloned();
+        let access = Arc::new(AccessControl { forwarder, protection, browser_guard, data_dir });
+        let web = server.zip(seal_key).map(|(server, seal_key)| WebAccess::new(Arc::clone(&access), server, seal_key));
+        Arc::new(Self { access, web })
+    }
+
+    /// The API and the web interface for TCP listeners, with the headers that the operator configured.
+    pub fn network_router(self: &Arc<Self>) -> Router {
+        let front = Arc::clone(self);
+        let router = Router::new().fallback(move |request: Request<Body>| {
+            let front = Arc::clone(&front);
+            async move {
+                match (&front.web, pannier_web::is_page(request.uri().path())) {
+                    (Some(web), true) => web.serve(request).await,
+                    (None, true) => response::text(StatusCode::NOT_FOUND, NO_PAGES),
+                    (_, false) => front.access.serve(Origin::Network, request).await,
+                }
+            }
+        });
+        let headers = Arc::new(self.access.browser_guard.clone());
+        router.layer(axum::middleware::from_fn(move |request, next| Arc::clone(&headers).add_headers(request, next)))
+    }
+
+    /// The API for the socket in the data directory.
+    pub fn root_router(&self) -> Router {
+        self.socket_router(Origin::RootSocket)
+    }
+
+    /// The API for the sockets of tasks.
+    pub fn task_router(&self) -> Router {
+        self.socket_router(Origin::TaskSocket)
+    }
+
+    /// Sockets do not serve the web interface: its forms may do everything that is allowed to anybody on this machine.
+    fn socket_router(&self, origin: Origin) -> Router {
+        let access = Arc::clone(&self.access);
+        Router::new().fallback(move |request: Request<Body>| {
+            let access = Arc::clone(&access);
+            async move { access.serve(origin, request).await }
+        })
+    }
+
+    /// On a server: serves a request that another member has forwarded over mTLS.
+    pub async fn serve_member(&self, member: Identity, request: Request<Incoming>) -> Response<pannier_rpc::Body> {
+        let Some(request) = wire::from_wire(request) else {
+            return pannier_rpc::refusal(&RpcError::Protocol("bad path".to_owned()));
+        };
+        wire::to_wire(self.access.serve(member.node().map_or(Origin::Server, Origin::Node), request).await)
+    }
+
+    /// On a node: serves a request that a server has forwarded through the tunnel.
+    pub async fn serve_tunnel(&self, request: Request<Incoming>) -> Response<pannier_rpc::Body> {
+        // The API responds to unknown routes with an error.
+        let is_for_nodes = |request: &Request<Body>| Target::of(request).route.is_none_or(|route| route.served_by == ServedBy::Node);
+        let Some(mut request) = wire::from_wire(request).filter(is_for_nodes) else {
+            return pannier_rpc::refusal(&RpcError::Forbidden("a node answers for its allocations only".to_owned()));
+        };
+        request.extensions_mut().insert(pannier_auth::Principal::Agent);
+        wire::to_wire(self.access.forwarder.local(request).await)
+    }
+}
