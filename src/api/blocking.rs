@@ -32,7 +32,7 @@ impl Call {
             let state = store.load();
             let index = index_of(&state).max(1);
             if seen == 0 || index > seen {
-                return Ok(View { state, index });
+                return Ok(View { state: self.visible(state), index });
             }
             tokio::select! {
                 () = any_changed(&mut changed) => {}
@@ -43,9 +43,9 @@ impl Call {
                         self.api.server.read_barrier(consistent).await?;
                     }
                     let state = store.load();
-                    return Ok(View { index: index_of(&state).max(1), state });
+                    return Ok(View { index: index_of(&state).max(1), state: self.visible(state) });
                 }
-                () = self.api.stopped() => return Ok(View { state, index }),
+                () = self.api.stopped() => return Ok(View { state: self.visible(state), index }),
             }
         }
     }

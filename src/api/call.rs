@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::page::Page;
 use super::query::{Namespace, Query};
 use super::sorting::Sorting;
-use super::{ApiContext, ApiError};
+use super::{ApiContext, ApiError, VisibleState};
 use pannier_auth::Principal;
 use pannier_jobspec::json::unknown;
 use pannier_model::security::Digest;
@@ -65,12 +65,17 @@ const ENVELOPE: [&str; 5] = ["Region", "Namespace", "SecretID", "AuthToken", "He
 /// The data for the response to a read: an immutable state, and the index for the client's next blocking query.
 #[derive(Clone)]
 pub struct View {
-    pub state: Arc<State>,
+    pub state: VisibleState,
     /// At least 1.
     pub index: u64,
 }
 
 impl Call {
+    /// The state as the caller may see it.
+    pub fn visible(&self, state: Arc<State>) -> VisibleState {
+        VisibleState::new(state, self.principal.clone())
+    }
+
     /// The first variable of the path.
     pub fn parameter(&self) -> &str {
         self.parameters.first().map_or("", String::as_str)
@@ -127,9 +132,9 @@ impl Call {
     pub async fn rendered<T, F>(&self, view: &View, render: F) -> Answer
     where
         T: Serialize,
-        F: FnOnce(&State) -> Result<Page<T>, ApiError> + Send + 'static,
+        F: FnOnce(&VisibleState) -> Result<Page<T>, ApiError> + Send + 'static,
     {
-        let state = Arc::clone(&view.state);
+        let state = view.state.clone();
         let pretty = self.query.pretty();
         let sorting = Sorting::of(&self.query)?;
         let encoded = tokio::task::spawn_blocking(move || {

@@ -11,6 +11,7 @@ use super::handles::DeleteEvaluations;
 use super::page::{self, CreatedKey, IdKey, Page, PageKey};
 use super::query::{ListQuery, Namespace};
 use super::types::evaluation::{EvalCount, EvalDeleteRequest, Evaluation, EvaluationStub};
+use crate::VisibleState;
 use pannier_model::EvalId;
 use pannier_state::{State, Table};
 
@@ -74,7 +75,7 @@ pub async fn delete(call: Call) -> Answer {
                 Filter::parse(filter).map_err(|error| ApiError::bad_request(format!("failed to read filter expression: {error}")))?;
             let list = ListQuery { filter: Some(filter), ..ListQuery::default() };
             let wanted = Wanted { namespace: Namespace::All, status: String::new(), job: String::new() };
-            let state = call.api.server.store().load();
+            let state = call.visible(call.api.server.store().load());
             select(&state, &wanted, &list)?.rows.into_iter().map(|row| row.id).collect()
         }
         _ => return Err(ApiError::bad_request("evals cannot be deleted by both ID and filter")),
@@ -84,7 +85,7 @@ pub async fn delete(call: Call) -> Answer {
     call.written(index, &EvalCount { count })
 }
 
-fn select<'a>(state: &'a State, wanted: &Wanted, list: &ListQuery) -> Result<Page<&'a Arc<pannier_model::Evaluation>>, ApiError> {
+fn select<'a>(state: &'a VisibleState, wanted: &Wanted, list: &ListQuery) -> Result<Page<&'a Arc<pannier_model::Evaluation>>, ApiError> {
     let rows = state.evaluations().filter(|row| wanted.includes(row));
     if list.prefix.is_empty() {
         return paginate(rows.map(|row| (CreatedKey(row.create_index, row.id), row)).collect(), list);

@@ -60,6 +60,7 @@ mod target;
 pub mod types;
 mod unsupported;
 mod variables;
+mod visible_state;
 
 #[cfg(test)]
 mod tests;
@@ -73,3 +74,4 @@ pub use router::{router, token_of};
 pub use serve::{Caller, Guard, Remote, ServeConfig, Stream, serve, serve_guarded};
 pub use serve_unix::{DATA_DIR_HEADER, ROOT_SOCKET, serve_unix};
 pub use target::{MAX_BODY, Target};
+pub use visible_state::VisibleState;

@@ -10,8 +10,9 @@ use super::convert::node::{self, StubFields};
 use super::handles::{Drain, DrainNode, EvaluateNode, NodeChange, PurgeNode, SetNodeEligibility};
 use super::page::{self, IdKey, Page};
 use super::types::node::{DrainSpec, Node, NodeDrainRequest, NodeEligibilityRequest, NodeUpdateResponse};
+use crate::VisibleState;
 use pannier_model::{Eligibility, NodeId};
-use pannier_state::{State, Table};
+use pannier_state::Table;
 
 const NOT_FOUND: &str = "node not found";
 
@@ -32,7 +33,7 @@ pub async fn list(call: Call) -> Answer {
 
 /// A page of the nodes whose id begins with `prefix`.
 pub fn rows<'a>(
-    state: &'a State,
+    state: &'a VisibleState,
     prefix: &str,
     wanted: impl Fn(&pannier_model::Node) -> bool,
 ) -> Vec<(IdKey<NodeId>, &'a Arc<pannier_model::Node>)> {

@@ -5,9 +5,10 @@ use sha2::{Digest as _, Sha256};
 use super::ApiError;
 use super::call::{Answer, Call};
 use super::types::scale::{ScalingPolicy, ScalingPolicyListStub};
+use crate::VisibleState;
 use pannier_jobspec::json::passthrough;
 use pannier_model::{Job, JobKey, PolicyId, Scaling, TaskGroup};
-use pannier_state::{State, Table};
+use pannier_state::Table;
 
 /// The only type of policies for groups.
 const HORIZONTAL: &str = "horizontal";
@@ -43,7 +44,7 @@ pub async fn read(call: Call) -> Answer {
 }
 
 /// The policies of all jobs that are not stopped.
-fn policies(state: &State) -> impl Iterator<Item = (&Job, &TaskGroup, &Scaling)> {
+fn policies(state: &VisibleState) -> impl Iterator<Item = (&Job, &TaskGroup, &Scaling)> {
     let running = state.jobs().map(|job| &**job).filter(|job| !job.stop);
     running.flat_map(|job| job.groups.iter().filter_map(move |group| Some((job, group, group.scaling.as_ref()?))))
 }

@@ -6,7 +6,8 @@ use super::call::{Answer, Call};
 use super::query::Namespace;
 use super::types::search::{SearchRequest, SearchResponse};
 use super::{ApiError, namespaces, node_pools};
-use pannier_state::{State, Table};
+use crate::VisibleState;
+use pannier_state::Table;
 
 /// Largest number of matches in a context.
 const LIMIT: usize = 20;
@@ -38,7 +39,7 @@ pub async fn search(call: Call) -> Answer {
     call.found(&view, &response)
 }
 
-fn matches(state: &State, context: &str, prefix: &str, namespace: &Namespace) -> (Vec<String>, bool) {
+fn matches(state: &VisibleState, context: &str, prefix: &str, namespace: &Namespace) -> (Vec<String>, bool) {
     match context {
         "jobs" => first(state.jobs().filter(|row| namespace.includes(&row.key.namespace)).map(|row| &row.key.id), prefix),
         "evals" => first(state.evaluations().filter(|row| namespace.includes(&row.job.namespace)).map(|row| row.id), prefix),
@@ -53,7 +54,7 @@ fn matches(state: &State, context: &str, prefix: &str, namespace: &Namespace) ->
 }
 
 /// Nodes whose id begins with the prefix. If there are none, those whose name does.
-fn nodes(state: &State, prefix: &str) -> (Vec<String>, bool) {
+fn nodes(state: &VisibleState, prefix: &str) -> (Vec<String>, bool) {
     let by_id = first(state.nodes().map(|node| node.id), prefix);
     if !by_id.0.is_empty() {
         return by_id;

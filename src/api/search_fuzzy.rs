@@ -6,8 +6,9 @@ use super::call::{Answer, Call};
 use super::query::Namespace;
 use super::types::search_fuzzy::{FuzzyMatch, FuzzySearchRequest, FuzzySearchResponse};
 use super::{ApiError, namespaces};
+use crate::VisibleState;
 use pannier_model::{ConfigValue, Job, Task};
-use pannier_state::{State, Table};
+use pannier_state::Table;
 
 /// Largest number of matches in a context.
 const LIMIT: usize = 100;
@@ -44,7 +45,7 @@ struct Found {
 }
 
 impl Found {
-    fn search_state(&mut self, state: &State, namespace: &Namespace) {
+    fn search_state(&mut self, state: &VisibleState, namespace: &Namespace) {
         for job in state.jobs().filter(|job| namespace.includes(&job.key.namespace)) {
             self.search_job(job);
         }

@@ -10,9 +10,10 @@ use super::convert::service::{registration, registrations_of};
 use super::page::{self, IdKey, Page};
 use super::query::Namespace;
 use super::types::service::{ServiceListStub, ServiceRegistration, ServiceStub};
+use crate::VisibleState;
 use pannier_model::AllocId;
 use pannier_model::endpoint::ServiceStatus;
-use pannier_state::{FoundInstance, State, Table};
+use pannier_state::{FoundInstance, Table};
 
 pub async fn list(call: Call) -> Answer {
     let namespace = call.query.namespace();
@@ -21,7 +22,7 @@ pub async fn list(call: Call) -> Answer {
 }
 
 /// Lists services by namespace, with the tags of all their instances.
-fn names(state: &State, namespace: &Namespace) -> Vec<ServiceListStub> {
+fn names(state: &VisibleState, namespace: &Namespace) -> Vec<ServiceListStub> {
     let mut found: BTreeMap<&str, Vec<ServiceStub>> = BTreeMap::new();
     for (name, in_namespace) in state.service_names().filter(|(_, in_namespace)| namespace.includes(in_namespace)) {
         let instances = state.service_instances(name, Some(in_namespace));

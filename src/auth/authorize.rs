@@ -14,7 +14,10 @@ pub enum Resource<'a> {
     Job(&'a JobKey),
     Allocation(AllocId),
     Node(NodeId),
-    Variable { namespace: &'a str, path: &'a str },
+    Variable {
+        namespace: &'a str,
+        path: &'a str,
+    },
 }
 
 /// Whether `principal` has `capability` for `resource`. Whatever is not granted here is denied.

@@ -68,6 +68,7 @@ pub(crate) fn is_from_loopback(request: &Request<Body>) -> bool {
 
 /// Whether the request comes from this machine, and not from a proxy here that forwards it for somebody else.
 pub(crate) fn is_local(request: &Request<Body>) -> bool {
-    let is_proxied = [HeaderName::from_static("x-forwarded-for"), header::FORWARDED].iter().any(|name| request.headers().contains_key(name));
+    let is_proxied =
+        [HeaderName::from_static("x-forwarded-for"), header::FORWARDED].iter().any(|name| request.headers().contains_key(name));
     is_from_loopback(request) && !is_proxied
 }

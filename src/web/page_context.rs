@@ -14,10 +14,10 @@ use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
 
 use crate::restarts::Restart;
-use pannier_api::Remote;
+use pannier_api::{Remote, VisibleState};
 use pannier_auth::{Capability, Principal, Resource, authorize};
 use pannier_model::JobKey;
-use pannier_state::{State, Store};
+use pannier_state::Store;
 use pannier_util::clock::Timestamp;
 
 /// Handles a request to the HTTP API, including the check of permissions.
@@ -74,7 +74,7 @@ impl Viewer {
 #[derive(Clone)]
 pub struct PageContext {
     pub site: Arc<Site>,
-    pub state: Arc<State>,
+    pub state: VisibleState,
     pub viewer: Viewer,
     /// The name of the action that redirected here.
     pub done: String,
@@ -100,10 +100,11 @@ impl FromRequestParts<Arc<Site>> for PageContext {
 
     async fn from_request_parts(parts: &mut Parts, site: &Arc<Site>) -> Result<Self, Self::Rejection> {
         let query = parts.uri.query().unwrap_or_default();
+        let viewer = Viewer::of(&parts.extensions);
         Ok(Self {
             site: Arc::clone(site),
-            state: site.store.load(),
-            viewer: Viewer::of(&parts.extensions),
+            state: VisibleState::new(site.store.load(), viewer.principal.clone()),
+            viewer,
             done: query.split('&').find_map(|pair| pair.strip_prefix("done=")).unwrap_or_default().to_owned(),
             remote: parts.extensions.get().cloned(),
         })

@@ -45,38 +45,60 @@ fn pages() -> Vec<Page> {
         // For a viewer who is logged in already.
         Page::new(LOGIN, ReadJob, get(|| async { Redirect::temporary("/ui/") })),
         Page::new("/ui/", ReadJob, get(|context: PageContext| async move { page(overview::render(&context)) })),
-        Page::new("/ui/jobs", ReadJob, get(|context: PageContext, Query(search): Query<Search>| async move { page(jobs::render(&context, &search)) })),
-        Page::new("/ui/jobs/run", ReadJob,
+        Page::new(
+            "/ui/jobs",
+            ReadJob,
+            get(|context: PageContext, Query(search): Query<Search>| async move { page(jobs::render(&context, &search)) }),
+        ),
+        Page::new(
+            "/ui/jobs/run",
+            ReadJob,
             get(|context: PageContext, Query(search): Query<Search>| async move { page(run::empty(&context, &search.from)) })
                 .post(run::submit),
         ),
         Page::new("/ui/jobs/{*job}", ReadJob, get(about_job)),
-        Page::new("/ui/allocations/{id}", ReadJob,
+        Page::new(
+            "/ui/allocations/{id}",
+            ReadJob,
             get(|context: PageContext, Path(id): Path<String>| async move { found(&context, allocation::render(&context, &id).await) }),
         ),
-        Page::new("/ui/allocations/{id}/fs", ReadJob,
+        Page::new(
+            "/ui/allocations/{id}/fs",
+            ReadJob,
             get(|context: PageContext, Path(id): Path<String>, Query(location)| async move {
                 asked(&context, files::render(&context, &id, &location).await)
             }),
         ),
-        Page::new("/ui/allocations/{id}/download", ReadJob,
+        Page::new(
+            "/ui/allocations/{id}/download",
+            ReadJob,
             get(|context: PageContext, Path(id): Path<String>, Query(location)| async move {
                 files::download(&context, &id, &location).await.map_err(|refusal| actions::refused(&context, &refusal))
             }),
         ),
-        Page::new("/ui/topology", NodeRead,
+        Page::new(
+            "/ui/topology",
+            NodeRead,
             get(|context: PageContext, Query(search): Query<Search>| async move { page(topology::render(&context, &search.job)) }),
         ),
-        Page::new("/ui/docs", AgentRead,
+        Page::new(
+            "/ui/docs",
+            AgentRead,
             get(|context: PageContext, Query(search): Query<Search>| async move { page(manual::contents(&context, &search.q)) }),
         ),
-        Page::new("/ui/docs/{name}", AgentRead,
+        Page::new(
+            "/ui/docs/{name}",
+            AgentRead,
             get(|context: PageContext, Path(name): Path<String>| async move { found(&context, manual::render(&context, &name)) }),
         ),
-        Page::new("/ui/clients", NodeRead,
+        Page::new(
+            "/ui/clients",
+            NodeRead,
             get(|context: PageContext, Query(search): Query<Search>| async move { page(nodes::render(&context, &search)) }),
         ),
-        Page::new("/ui/clients/{id}", NodeRead,
+        Page::new(
+            "/ui/clients/{id}",
+            NodeRead,
             get(|context: PageContext, Path(id): Path<String>| async move { found(&context, node::render(&context, &id)) }),
         ),
         Page::new("/ui/services", ReadJob, get(|context: PageContext| async move { page(services::render(&context)) })),
@@ -86,7 +108,9 @@ fn pages() -> Vec<Page> {
         Page::new("/ui/do/{action}", ReadJob, post(actions::act)),
         Page::new("/ui/output/{id}", ReadJob, get(output::serve)),
         Page::new("/ui/terminal/{id}", ReadJob, any(terminal::connect)),
-        Page::new("/ui/changes", ReadJob,
+        Page::new(
+            "/ui/changes",
+            ReadJob,
             get(|State(site): State<Arc<Site>>, Query(known): Query<Known>| async move { next_index(&site.store, known.index).await }),
         ),
         Page::new("/ui/assets/{*name}", Public, get(|Path(name): Path<String>| async move { assets::serve(&name) })),

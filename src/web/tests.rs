@@ -135,7 +135,8 @@ async fn pages_of_a_huge_cluster_are_short() {
         let (_, page) = send(&site, Request::get(path).body(Body::empty()).unwrap()).await;
         check(path, &page);
         let request = Request::get(path).header(header::ACCEPT_ENCODING, "gzip").body(Body::empty()).unwrap();
-        let answer = super::router(Arc::clone(&site)).layer(axum::Extension(Viewer::without_token(Principal::Root))).oneshot(request).await.unwrap();
+        let answer =
+            super::router(Arc::clone(&site)).layer(axum::Extension(Viewer::without_token(Principal::Root))).oneshot(request).await.unwrap();
         let size = axum::body::to_bytes(answer.into_body(), 1 << 20).await.unwrap().len();
         assert!(size <= MAX_PAGE_SIZE, "{path}: {size} bytes, of {} uncompressed", page.len());
     }

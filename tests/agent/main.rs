@@ -1,5 +1,6 @@
 //! Tests a single agent from end to end, with the real program and real tasks.
 
+mod access;
 mod bad_input;
 mod clock;
 mod conditions;

@@ -7,8 +7,9 @@ use serde_json::{Value, json};
 use crate::convert::service::{registration, registrations_of};
 use crate::types::service::ServiceRegistration;
 use crate::{convert, job_json, types};
+use pannier_auth::{Capability, Principal, Resource, authorize};
 use pannier_model::node_pool::NodePool;
-use pannier_model::{AllocClientStatus, Allocation, Text};
+use pannier_model::{AllocClientStatus, Allocation, JobKey};
 use pannier_state::changes::{AllocationChange, Change, Changes};
 use pannier_state::objects::ObjectChange;
 use pannier_state::{FoundInstance, State};
@@ -18,11 +19,21 @@ use pannier_state::{FoundInstance, State};
 pub struct Event {
     pub topic: &'static str,
     pub key: String,
-    /// Empty for objects without a namespace.
-    pub namespace: String,
+    /// The job that the object belongs to. `None` for nodes and their pools.
+    pub job: Option<JobKey>,
     /// More keys that subscriptions can use, such as the job of an allocation or the deployment of an evaluation.
     pub filter_keys: Vec<String>,
     pub encoded: String,
+}
+
+impl Event {
+    /// Whether `principal` may read the object in the payload.
+    pub fn is_visible_to(&self, principal: &Principal) -> bool {
+        match &self.job {
+            Some(job) => authorize(principal, Capability::ReadJob, Resource::Job(job)),
+            None => authorize(principal, Capability::NodeRead, Resource::Cluster),
+        }
+    }
 }
 
 /// The events of one log entry, in the order of its changes.
@@ -60,7 +71,7 @@ fn of_services(state: &State, index: u64, change: &Change) -> Vec<Event> {
             topic: "Service",
             kind,
             key: service.id.clone(),
-            namespace: Some(service.namespace.as_str().into()),
+            job: Some(JobKey::new(service.namespace.as_str(), service.job_id.as_str())),
             filter_keys: vec![service.job_id.clone(), service.service_name.clone()],
             payload: json!({ "Service": service }),
         };
@@ -74,7 +85,7 @@ struct Parts {
     topic: &'static str,
     kind: &'static str,
     key: String,
-    namespace: Option<Text>,
+    job: Option<JobKey>,
     filter_keys: Vec<String>,
     payload: Value,
 }
@@ -96,7 +107,7 @@ fn of_change(state: &State, index: u64, change: &Change) -> Option<Event> {
                     (Some(_), false) => "EvaluationUpdated",
                 },
                 key: job.key.id.to_string(),
-                namespace: Some(job.key.namespace.clone()),
+                job: Some(job.key.clone()),
                 filter_keys: Vec::new(),
                 payload: json!({ "Job": job_json::to_value(job) }),
             }
@@ -114,7 +125,7 @@ fn of_change(state: &State, index: u64, change: &Change) -> Option<Event> {
                 topic: "Node",
                 kind,
                 key: node.id.to_string(),
-                namespace: None,
+                job: None,
                 filter_keys: vec![node.name.to_string()],
                 payload: json!({ "Node": types::node::Node::from(&**node) }),
             }
@@ -132,7 +143,7 @@ fn of_change(state: &State, index: u64, change: &Change) -> Option<Event> {
                 topic: "Allocation",
                 kind,
                 key: row.id.to_string(),
-                namespace: Some(row.job.key.namespace.clone()),
+                job: Some(row.job.key.clone()),
                 filter_keys: [row.job.key.id.to_string()].into_iter().chain(deployment).collect(),
                 payload: json!({ "Allocation": convert::allocation::full_in(state, row, false) }),
             }
@@ -144,7 +155,7 @@ fn of_change(state: &State, index: u64, change: &Change) -> Option<Event> {
                 topic: "Evaluation",
                 kind: "EvaluationUpdated",
                 key: row.id.to_string(),
-                namespace: Some(row.job.namespace.clone()),
+                job: Some(row.job.clone()),
                 filter_keys: [row.job.id.to_string()].into_iter().chain(deployment).collect(),
                 payload: json!({ "Evaluation": types::evaluation::Evaluation::from(&**row) }),
             }
@@ -162,7 +173,7 @@ fn of_change(state: &State, index: u64, change: &Change) -> Option<Event> {
                 topic: "Deployment",
                 kind,
                 key: row.id.to_string(),
-                namespace: Some(row.job.key.namespace.clone()),
+                job: Some(row.job.key.clone()),
                 filter_keys: vec![row.job.key.id.to_string()],
                 payload: json!({ "Deployment": types::deployment::Deployment::from(&**row) }),
             }
@@ -174,7 +185,7 @@ fn of_change(state: &State, index: u64, change: &Change) -> Option<Event> {
                 topic: "NodePool",
                 kind: if after.is_some() { "NodePoolUpserted" } else { "NodePoolDeleted" },
                 key: pool.name.to_string(),
-                namespace: None,
+                job: None,
                 filter_keys: Vec::new(),
                 payload: json!({ "NodePool": types::node::NodePool::from(&**pool) }),
             }
@@ -189,17 +200,17 @@ fn newly_promoted(before: &pannier_model::DeploymentGroup, after: Option<&pannie
 }
 
 fn finish(index: u64, parts: Parts) -> Event {
-    let namespace = parts.namespace.map(|name| name.to_string()).unwrap_or_default();
+    let namespace = parts.job.as_ref().map(|job| job.namespace.to_string()).unwrap_or_default();
     let event = types::event::Event {
         topic: parts.topic.to_owned(),
         r#type: parts.kind.to_owned(),
         key: parts.key.clone(),
-        namespace: namespace.clone(),
+        namespace,
         filter_keys: parts.filter_keys.clone(),
         index,
         payload: parts.payload,
     };
     // The types' only maps have text keys, so encoding cannot fail; an empty event would still be valid JSON.
     let encoded = serde_json::to_string(&event).unwrap_or_else(|_| "{}".to_owned());
-    Event { topic: parts.topic, key: parts.key, namespace, filter_keys: parts.filter_keys, encoded }
+    Event { topic: parts.topic, key: parts.key, job: parts.job, filter_keys: parts.filter_keys, encoded }
 }

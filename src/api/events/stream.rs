@@ -18,6 +18,7 @@ use super::broker::{Batch, Delivery};
 use super::topics::Topics;
 use crate::ApiContext;
 use crate::call::{Answer, Call};
+use pannier_auth::Principal;
 
 /// Interval of heartbeats. It is much shorter than the 30 seconds that clients expect, so that dead connections are found early.
 const HEARTBEAT: Duration = Duration::from_secs(10);
@@ -36,6 +37,7 @@ pub async fn stream(call: Call) -> Answer {
     let subscription = call.api.events.subscribe(from);
     let follower = Follower {
         context: call.api.clone(),
+        principal: call.principal.clone(),
         topics,
         from,
         history: subscription.history,
@@ -59,6 +61,7 @@ enum Phase {
 
 struct Follower {
     context: ApiContext,
+    principal: Principal,
     topics: Topics,
     /// The client has seen the events before this index.
     from: u64,
@@ -112,7 +115,7 @@ impl Follower {
                     () = self.context.stopped() => return None,
                 },
             };
-            if let Some(line) = line_of(&batch, &self.topics).filter(|_| batch.index >= self.from) {
+            if let Some(line) = line_of(&batch, &self.topics, &self.principal).filter(|_| batch.index >= self.from) {
                 return Some(line);
             }
         }
@@ -125,9 +128,10 @@ impl Follower {
     }
 }
 
-/// The events of a batch that match the subscription, if there are any.
-fn line_of(batch: &Batch, topics: &Topics) -> Option<Bytes> {
-    let wanted: Vec<&str> = batch.events().iter().filter(|event| topics.include(event)).map(|event| event.encoded.as_str()).collect();
+/// The events of a batch that match the subscription and that the principal may see, if there are any.
+fn line_of(batch: &Batch, topics: &Topics, principal: &Principal) -> Option<Bytes> {
+    let events = batch.events().iter().filter(|event| topics.include(event) && event.is_visible_to(principal));
+    let wanted: Vec<&str> = events.map(|event| event.encoded.as_str()).collect();
     if wanted.is_empty() {
         return None;
     }

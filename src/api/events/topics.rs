@@ -57,7 +57,7 @@ impl Topics {
     }
 
     pub fn include(&self, event: &Event) -> bool {
-        let in_namespace = event.namespace.is_empty() || self.namespace.includes(&event.namespace);
+        let in_namespace = event.job.as_ref().is_none_or(|job| self.namespace.includes(&job.namespace));
         in_namespace
             && self.wanted.iter().any(|(topic, key)| {
                 (topic == ANY || topic == event.topic)

@@ -58,7 +58,25 @@ use futures_util::future::BoxFuture;
 use crate::call::{Answer, Call};
 use pannier_auth::Capability;
 
-static NOUNS: &[&[Route]] = &[jobs::ROUTES, nodes::ROUTES, node_pools::ROUTES, allocations::ROUTES, services::ROUTES, evaluations::ROUTES, deployments::ROUTES, variables::ROUTES, namespaces::ROUTES, scaling::ROUTES, search::ROUTES, events::ROUTES, node_requests::ROUTES, acl::ROUTES, operator::ROUTES, agent::ROUTES, documents::ROUTES];
+static NOUNS: &[&[Route]] = &[
+    jobs::ROUTES,
+    nodes::ROUTES,
+    node_pools::ROUTES,
+    allocations::ROUTES,
+    services::ROUTES,
+    evaluations::ROUTES,
+    deployments::ROUTES,
+    variables::ROUTES,
+    namespaces::ROUTES,
+    scaling::ROUTES,
+    search::ROUTES,
+    events::ROUTES,
+    node_requests::ROUTES,
+    acl::ROUTES,
+    operator::ROUTES,
+    agent::ROUTES,
+    documents::ROUTES,
+];
 
 /// All routes.
 pub fn all() -> impl Iterator<Item = &'static Route> {

@@ -14,6 +14,7 @@ mod routes;
 mod services;
 mod serving;
 mod variables;
+mod visibility;
 mod writes;
 
 use axum::body::Body;

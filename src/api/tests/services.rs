@@ -9,7 +9,7 @@ use pannier_state::Command;
 use pannier_util::clock::Timestamp;
 
 /// Two instances of `api`, the second one with a failed check.
-async fn world() -> World {
+pub async fn world() -> World {
     let world = World::new();
     world.node(1);
     let job = world.service("web");

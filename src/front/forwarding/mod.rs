@@ -55,10 +55,17 @@ pub struct Forwarder {
 /// The role of an agent, with its connections to other agents.
 pub enum Role {
     /// A server that is not part of a cluster. It serves every request itself.
-    Standalone { server: Arc<Server> },
-    Server { server: Arc<Server>, tunnels: Arc<Tunnels> },
+    Standalone {
+        server: Arc<Server>,
+    },
+    Server {
+        server: Arc<Server>,
+        tunnels: Arc<Tunnels>,
+    },
     /// An agent without a server.
-    Client { link: Arc<RemoteLink> },
+    Client {
+        link: Arc<RemoteLink>,
+    },
 }
 
 impl Role {
@@ -72,12 +79,12 @@ impl Role {
 
 impl Forwarder {
     /// Serves a request as `principal`, who was authorized for it.
-    pub(crate) async fn serve(&self, principal: Principal, mut request: Request<Body>) -> Response<Body> {
+    pub(crate) fn serve(&self, principal: Principal, mut request: Request<Body>) -> BoxFuture<'_, Response<Body>> {
         request.extensions_mut().insert(principal);
         match &self.role {
-            Role::Standalone { .. } => request_id::scope(wire::id_of(request.headers()), self.local(request)).await,
-            _ if exec_socket::is_socket(&request) => exec_socket::bridge(request, |request| self.route(request)).await,
-            _ => self.route(request).await,
+            Role::Standalone { .. } => request_id::scope(wire::id_of(request.headers()), self.local(request)).boxed(),
+            _ if exec_socket::is_socket(&request) => exec_socket::bridge(request, |request| self.route(request)).boxed(),
+            _ => self.route(request).boxed(),
         }
     }
 
@@ -201,14 +208,14 @@ impl Forwarder {
         let named = query.split('&').find_map(|pair| pair.strip_prefix("node_id=")).and_then(|id| id.parse().ok());
         named.or_else(|| Some(server.store().load().allocation(Target::of(request).allocation()?)?.node_id))
     }
-
 }
 
 impl OtherNodes for Forwarder {
     fn data_of(&self, alloc: AllocId) -> BoxFuture<'_, Result<DataStream, NoData>> {
         async move {
             let mut request = Request::new(Body::empty());
-            *request.uri_mut() = format!("/v1/client/allocation/{alloc}/snapshot").parse().map_err(|error| NoData::Unreachable(format!("{error}")))?;
+            *request.uri_mut() =
+                format!("/v1/client/allocation/{alloc}/snapshot").parse().map_err(|error| NoData::Unreachable(format!("{error}")))?;
             let response = self.serve(Principal::Agent, request).await;
             match response.status() {
                 StatusCode::OK => Ok(response.into_body().into_data_stream().map_err(std::io::Error::other).boxed()),

@@ -146,5 +146,4 @@ mod tests {
             assert_eq!(is_of_another_site(&request(method, &headers)), expected, "{method} {headers:?}");
         }
     }
-
 }

@@ -57,7 +57,7 @@ fn add_task<'a>(newest: &mut Newest<'a>, row: &'a Allocation, task: &str, events
 }
 
 pub fn render(context: &PageContext) -> Markup {
-    let state = &*context.state;
+    let state = &context.state;
     let mut newest = Newest::default();
     for row in state.allocations() {
         for (task, task_state) in row.task_states.iter() {

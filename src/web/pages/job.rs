@@ -26,7 +26,7 @@ pub fn key_of(name: &str) -> JobKey {
 
 /// `search` has the order and the page of the table of instances.
 pub fn render(context: &PageContext, name: &str, search: &Search) -> Option<Markup> {
-    let state = &*context.state;
+    let state = &context.state;
     let job = state.job(&key_of(name))?;
     let condition = job_condition(state, job);
     let mut rows: Vec<&Arc<Allocation>> =

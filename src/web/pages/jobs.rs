@@ -11,14 +11,14 @@ use crate::page_context::PageContext;
 use crate::{Search, components, layout};
 use pannier_api::job_condition;
 use pannier_api::types::job::JobCondition;
-use pannier_model::Job;
 use pannier_auth::Capability;
+use pannier_model::Job;
 
 type Row<'a> = (&'a Job, JobCondition);
 
 /// `search.q` is a part of the name, `search.status` a state of [`JobCondition`]. Both may be empty.
 pub fn render(context: &PageContext, search: &Search) -> Markup {
-    let state = &*context.state;
+    let state = &context.state;
     let (part, status) = (search.q.as_str(), search.status.as_str());
     let named = state.jobs().filter(|job| job.key.id.contains(part) || job.name.contains(part));
     let rows = named.map(|job| (&**job, job_condition(state, job)));

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use maud::{Markup, html};
 
 use crate::components;
+use pannier_api::VisibleState;
 use pannier_model::{Allocation, Node};
 use pannier_state::State;
 
 /// Only the newest are shown.
 const MAX_SHOWN: usize = 100;
 
-pub fn render(state: &State, node: &Node) -> Markup {
+pub fn render(state: &VisibleState, node: &Node) -> Markup {
     let mut left: Vec<&Arc<Allocation>> =
         state.allocations_on_node(node.id).filter(|row| row.desired_transition.migrate && row.is_server_terminal()).collect();
     left.sort_unstable_by_key(|row| (std::cmp::Reverse(row.modify_index), row.index));

@@ -10,7 +10,7 @@ use pannier_auth::Capability;
 use pannier_model::{Eligibility, Node};
 
 pub fn render(context: &PageContext, id: &str) -> Option<Markup> {
-    let state = &*context.state;
+    let state = &context.state;
     let node = state.node(id.parse().ok()?)?;
     let live: Vec<_> = state.allocations_on_node(node.id).filter(|row| !row.is_terminal()).collect();
     let content = html! {

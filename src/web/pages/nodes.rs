@@ -7,12 +7,13 @@ use maud::{Markup, html};
 use crate::order::Order;
 use crate::page_context::PageContext;
 use crate::{Search, components, layout};
+use pannier_api::VisibleState;
 use pannier_model::{Node, NodeStatus};
 use pannier_state::State;
 
 /// `search.q` is a part of the name.
 pub fn render(context: &PageContext, search: &Search) -> Markup {
-    let (state, part) = (&*context.state, search.q.as_str());
+    let (state, part) = (&context.state, search.q.as_str());
     let mut nodes: Vec<&Node> = state.nodes().map(|node| &**node).collect();
     // Nodes with problems come first.
     nodes.sort_by_key(|node| (node.status == NodeStatus::Ready, node.is_placeable(), &node.name));
@@ -62,7 +63,7 @@ fn compare(state: &State, column: &str, one: &Node, other: &Node) -> Ordering {
     }
 }
 
-fn row(state: &State, node: &Node) -> Markup {
+fn row(state: &VisibleState, node: &Node) -> Markup {
     let live = state.allocations_on_node(node.id).filter(|row| !row.is_terminal()).count();
     html! {
         tr id=(node.id) {

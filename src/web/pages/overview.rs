@@ -16,7 +16,7 @@ use pannier_model::{Deployment, Job, Node, NodeStatus};
 const MAX_SHOWN: usize = 20;
 
 pub fn render(context: &PageContext) -> Markup {
-    let state = &*context.state;
+    let state = &context.state;
     let jobs: Vec<(&Job, JobCondition)> = state.jobs().map(|job| (&**job, job_condition(state, job))).collect();
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     jobs.iter().for_each(|(_, condition)| *counts.entry(condition.status.as_str()).or_default() += 1);

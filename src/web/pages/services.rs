@@ -11,7 +11,7 @@ use crate::{components, layout};
 const MAX_SHOWN: usize = 50;
 
 pub fn render(context: &PageContext) -> Markup {
-    let state = &*context.state;
+    let state = &context.state;
     let names: BTreeSet<_> = state.service_names().collect();
     let content = html! {
         h1 { "Services" }

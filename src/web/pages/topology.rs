@@ -7,6 +7,7 @@ use maud::{Markup, html};
 use super::{job, nodes};
 use crate::page_context::PageContext;
 use crate::{components, layout};
+use pannier_api::VisibleState;
 use pannier_model::{JobKey, Node, NodeId, NodeStatus};
 use pannier_state::State;
 
@@ -22,7 +23,7 @@ const MAX_SHOWN: usize = 10_000;
 
 /// `name` is the job to mark, or empty.
 pub fn render(context: &PageContext, name: &str) -> Markup {
-    let state = &*context.state;
+    let state = &context.state;
     let selected = state.job(&job::key_of(name.trim())).map(|job| &job.key);
     let instances = selected.into_iter().flat_map(|key| state.allocations_of_job(key)).filter(|row| !row.is_terminal());
     let marked: BTreeSet<NodeId> = instances.map(|row| row.node_id).collect();
@@ -58,7 +59,7 @@ pub fn render(context: &PageContext, name: &str) -> Markup {
     layout::page(context, "Topology", "/ui/topology", &content)
 }
 
-fn details(state: &State, node: &Node, selected: Option<&JobKey>) -> Markup {
+fn details(state: &VisibleState, node: &Node, selected: Option<&JobKey>) -> Markup {
     let (mut cpu, mut memory) = (BTreeMap::new(), BTreeMap::new());
     for row in state.allocations_on_node(node.id).filter(|row| !row.is_terminal()) {
         *cpu.entry(&row.job.key).or_default() += row.ask.cpu.0;

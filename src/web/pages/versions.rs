@@ -10,8 +10,8 @@ use crate::{Search, components, layout};
 use pannier_api::types::diff::JobDiff;
 use pannier_api::types::job::JobVersionsResponse;
 use pannier_api::types::status::DiffType;
-use pannier_model::JobKey;
 use pannier_auth::Capability;
+use pannier_model::JobKey;
 use pannier_util::clock::Timestamp;
 
 pub async fn render(context: &PageContext, name: &str, search: &Search) -> Result<Markup, Refusal> {

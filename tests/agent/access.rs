@@ -1,0 +1,356 @@
+//! Sends a request to every route and page as each kind of principal, and compares who gets through with a table.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{BufRead as _, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde_json::json;
+
+use self::Needs::*;
+use crate::support::containers::{can_run, enter_own_network};
+use crate::support::{TestAgent, free_port};
+
+/// The least rights that a route needs. Each level includes the ones before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Needs {
+    Nothing,
+    Discover,
+    List,
+    Reading,
+    Submit,
+    Operate,
+    Credentials,
+    Everything,
+}
+
+/// Each entry is a path with its methods.
+#[rustfmt::skip]
+const ROUTES: &[(Needs, &[&str])] = &[
+    (Nothing, &[
+        "GET /v1/agent/health", "PUT /v1/acl/bootstrap", "GET /v1/acl/token/self", "GET /.well-known/jwks.json",
+        "GET /.well-known/openid-configuration",
+    ]),
+    (Discover, &[
+        "GET /v1/services", "GET /v1/service/{name}",
+    ]),
+    (List, &[
+        "GET /v1/jobs", "GET PUT /v1/jobs/statuses", "GET /v1/nodes", "GET /v1/node/{id}", "GET /v1/node/pools", "GET /v1/allocations",
+        "GET /v1/evaluations", "GET /v1/deployments", "GET /v1/namespaces", "PUT /v1/search", "GET /v1/agent/members",
+        "GET /v1/agent/servers", "GET /v1/status/leader", "GET /v1/status/peers", "GET /v1/regions",
+    ]),
+    (Reading, &[
+        "PUT /v1/jobs/parse", "PUT /v1/validate/job", "GET /v1/jobs/results", "GET /v1/job/{id}", "GET /v1/job/{id}/allocations", "GET /v1/job/{id}/evaluations",
+        "GET /v1/job/{id}/deployments", "GET /v1/job/{id}/deployment", "GET /v1/job/{id}/summary", "GET /v1/job/{id}/explain",
+        "GET /v1/job/{id}/versions", "GET /v1/job/{id}/actions", "GET /v1/job/{id}/submission", "GET /v1/job/{id}/scale",
+        "GET /v1/job/{id}/services", "GET /v1/node/{id}/allocations", "GET /v1/node/pool/{name}", "GET /v1/node/pool/{name}/jobs",
+        "GET /v1/node/pool/{name}/nodes", "GET /v1/allocation/{id}", "GET /v1/allocation/{id}/checks", "GET /v1/allocation/{id}/services",
+        "GET /v1/evaluations/count", "GET /v1/evaluation/{id}", "GET /v1/evaluation/{id}/allocations", "GET /v1/deployment/{id}",
+        "GET /v1/deployment/allocations/{id}", "GET /v1/vars", "GET /v1/namespace/{name}", "GET /v1/scaling/policies",
+        "GET /v1/scaling/policy/{id}", "PUT /v1/search/fuzzy", "GET /v1/event/stream", "GET /v1/client/images", "GET /v1/client/stats",
+        "GET /v1/client/allocation/{id}/stats", "GET /v1/client/allocation/{id}/checks", "GET /v1/client/metadata", "GET /v1/agent/self",
+        "GET /v1/agent/host", "GET /v1/agent/schedulers", "GET /v1/agent/schedulers/config", "GET /v1/agent/program", "GET /v1/metrics",
+        "GET /v1/operator/raft/configuration", "GET /v1/acl/policies", "GET /v1/acl/policy/{name}",
+        "GET /v1/operator/scheduler/configuration", "GET /v1/operator/keyring/keys", "GET /v1/operator/autopilot/configuration",
+        "GET /v1/operator/autopilot/health", "GET /v1/openapi.json",
+    ]),
+    (Submit, &[
+        "PUT /v1/jobs", "PUT DELETE /v1/job/{id}", "PUT /v1/job/{id}/evaluate", "PUT /v1/job/{id}/dispatch",
+        "PUT /v1/job/{id}/dispatch/batch", "PUT /v1/job/{id}/dispatch/payload", "PUT /v1/job/{id}/periodic/force",
+        "PUT /v1/job/{id}/plan", "PUT DELETE /v1/job/{id}/versions/{name}/tag", "GET PUT /v1/job/{id}/action", "PUT /v1/job/{id}/revert",
+        "PUT /v1/job/{id}/stable", "PUT /v1/job/{id}/scale", "PUT /v1/allocation/{id}/stop", "DELETE /v1/service/{name}/{id}",
+        "PUT /v1/deployment/fail/{id}", "PUT /v1/deployment/pause/{id}", "PUT /v1/deployment/promote/{id}",
+        "PUT /v1/deployment/allocation-health/{id}", "PUT /v1/deployment/unblock/{id}", "GET /v1/client/fs/ls/{alloc}",
+        "GET /v1/client/fs/stat/{alloc}", "GET /v1/client/fs/cat/{alloc}", "GET /v1/client/fs/readat/{alloc}",
+        "GET /v1/client/fs/stream/{alloc}", "GET /v1/client/fs/logs/{alloc}", "GET /v1/client/fs/search/{alloc}",
+        "GET PUT /v1/client/allocation/{id}/exec", "GET /v1/client/allocation/{id}/snapshot", "PUT /v1/client/allocation/{id}/restart",
+        "PUT /v1/client/allocation/{id}/signal",
+    ]),
+    (Operate, &[
+        "PUT /v1/node/{id}/evaluate", "PUT /v1/node/{id}/eligibility", "PUT /v1/node/{id}/drain", "PUT /v1/node/{id}/purge",
+        "PUT /v1/node/pools", "PUT DELETE /v1/node/pool/{name}", "DELETE /v1/evaluations", "PUT /v1/namespace",
+        "PUT DELETE /v1/namespace/{name}", "PUT /v1/client/images/pull", "PUT /v1/client/images/import", "PUT /v1/client/images/prune",
+        "PUT /v1/client/metadata", "GET PUT /v1/client/gc", "GET PUT /v1/client/allocation/{id}/gc", "PUT /v1/agent/servers",
+        "PUT /v1/agent/join", "GET /v1/agent/monitor", "DELETE /v1/operator/raft/peer", "PUT /v1/operator/raft/transfer-leadership",
+        "PUT /v1/agent/force-leave", "GET /v1/operator/join-tokens", "DELETE /v1/operator/join-token/{id}",
+        "PUT DELETE /v1/acl/policy/{name}", "GET /v1/acl/tokens", "GET DELETE /v1/acl/token/{id}",
+        "PUT /v1/operator/scheduler/configuration", "PUT /v1/operator/keyring/rotate", "DELETE /v1/operator/keyring/key/{id}",
+        "PUT /v1/operator/autopilot/configuration", "PUT /v1/system/gc", "PUT /v1/system/reconcile/summaries",
+    ]),
+    (Credentials, &[
+        "PUT /v1/operator/join-tokens", "PUT /v1/acl/token", "PUT /v1/acl/token/{id}", "PUT /v1/operator/ca/rotate",
+        "PUT /v1/operator/token/rotate", "GET PUT /v1/operator/snapshot",
+    ]),
+    (Everything, &[
+        "GET PUT DELETE /v1/var/{path}", "PUT /v1/agent/program",
+    ]),
+];
+
+/// Where loopback needs a token, these routes need none.
+const MONITORING: [&str; 4] = ["/v1/metrics", "/v1/regions", "/v1/status/leader", "/v1/status/peers"];
+
+#[rustfmt::skip]
+const PAGES: &[(Needs, &[&str])] = &[
+    (Nothing, &["/ui/assets/{*name}"]),
+    (Reading, &[
+        "/", "/ui", "/ui/", "/ui/login", "/ui/jobs", "/ui/jobs/run", "/ui/jobs/{*job}", "/ui/allocations/{id}", "/ui/allocations/{id}/fs",
+        "/ui/allocations/{id}/download", "/ui/topology", "/ui/docs", "/ui/docs/{name}", "/ui/clients", "/ui/clients/{id}", "/ui/services",
+        "/ui/events", "/ui/variables", "/ui/servers", "/ui/do/{action}", "/ui/output/{id}", "/ui/terminal/{id}", "/ui/changes",
+        "/ui/{*other}",
+    ]),
+];
+
+const NODE: &str = "client {\n  enabled = true\n}\nplugin \"raw_exec\" {\n  config {\n    enabled = true\n  }\n}\n";
+const SERVER: &str = "server {\n  enabled = true\n}\n";
+
+/// An agent takes a request with this header for one from another machine.
+const PROXIED: &str = "x-forwarded-for: 192.0.2.7\r\n";
+
+/// An agent rejects an authorized request for another region before its handler runs, so no request changes anything.
+const OTHER_REGION: &str = "?region=elsewhere";
+
+/// Method, template and level of each route.
+fn routes() -> impl Iterator<Item = (&'static str, &'static str, Needs)> {
+    ROUTES.iter().flat_map(|(needs, entries)| {
+        entries.iter().flat_map(move |entry| {
+            let (methods, template) = entry.rsplit_once(' ').expect("methods and a path");
+            methods.split(' ').map(move |method| (method, template, *needs))
+        })
+    })
+}
+
+fn pages() -> impl Iterator<Item = (&'static str, Needs)> {
+    PAGES.iter().flat_map(|(needs, paths)| paths.iter().map(|path| (*path, *needs)))
+}
+
+fn example(template: &str) -> String {
+    template.split('/').map(|segment| if segment.starts_with('{') { "x" } else { segment }).collect::<Vec<_>>().join("/")
+}
+
+/// A way to reach an agent, with the headers of all requests.
+#[derive(Clone, Debug)]
+enum Sender {
+    Tcp(u16, String),
+    Socket(PathBuf, String),
+}
+
+impl Sender {
+    fn send(&self, method: &str, path: &str) -> (u16, String) {
+        let timeout = Some(Duration::from_secs(60));
+        match self {
+            Self::Tcp(port, headers) => {
+                let stream = TcpStream::connect(("127.0.0.1", *port)).expect("the agent listens");
+                stream.set_read_timeout(timeout).expect("a time-out");
+                exchange(stream, headers, method, path)
+            }
+            Self::Socket(socket, headers) => {
+                let stream = UnixStream::connect(socket).expect("the agent listens");
+                stream.set_read_timeout(timeout).expect("a time-out");
+                exchange(stream, headers, method, path)
+            }
+        }
+    }
+
+    /// Asserts that the routes for which `is_allowed` is true are served, and that the others get `rejection`.
+    #[track_caller]
+    fn assert_routes(&self, rejection: (u16, &str), is_allowed: impl Fn(&str, Needs) -> bool) {
+        let mut wrong = Vec::new();
+        for (method, template, needs) in routes() {
+            let (status, text) = self.send(method, &format!("{}{OTHER_REGION}", example(template)));
+            // A server looks for the job of an action before it reads the region.
+            let expected =
+                if is_allowed(template, needs) { &[(500, "No path to region"), (404, "job not found")][..] } else { &[rejection] };
+            if !expected.contains(&(status, text.as_str())) {
+                wrong.push(format!("{method} {template}: {status} {text}"));
+            }
+        }
+        assert!(wrong.is_empty(), "{self:?}:\n{}", wrong.join("\n"));
+    }
+
+    #[track_caller]
+    fn assert_level(&self, level: Needs) {
+        self.assert_routes(DENIED, |_, needs| needs <= level);
+    }
+
+    /// Asserts that the pages above `level` ask for a login, and no others.
+    #[track_caller]
+    fn assert_pages(&self, level: Needs) {
+        for (template, needs) in pages() {
+            let (status, text) = self.send("GET", &example(template));
+            assert_eq!(text.contains("action=\"/ui/login\""), needs > level, "{self:?}: {template}: {status} {text}");
+        }
+    }
+}
+
+const DENIED: (u16, &str) = (403, "Permission denied");
+
+fn exchange(mut stream: impl Read + Write, headers: &str, method: &str, path: &str) -> (u16, String) {
+    let request = format!("{method} {path} HTTP/1.0\r\nhost: localhost\r\n{headers}content-length: 0\r\n\r\n");
+    stream.write_all(request.as_bytes()).expect("the request is sent");
+    let mut lines = BufReader::new(stream).lines().map(|line| line.expect("a response"));
+    let status = lines.next().and_then(|line| line.split(' ').nth(1)?.parse().ok()).expect("a status");
+    (status, lines.skip_while(|line| !line.is_empty()).collect())
+}
+
+fn token(secret: &str) -> String {
+    format!("x-nomad-token: {}\r\n", secret.trim())
+}
+
+fn loopback(agent: &TestAgent, headers: &str) -> Sender {
+    Sender::Tcp(agent.port, headers.to_owned())
+}
+
+fn root(agent: &TestAgent) -> Sender {
+    Sender::Socket(agent.data_dir().join("api.sock"), String::new())
+}
+
+/// Starts the first server of a cluster, which then sends the operator's token. Also returns its address for other agents.
+fn start_server() -> (TestAgent, String) {
+    let port = free_port().to_string();
+    let mut server = TestAgent::persistent(&format!("{SERVER}{NODE}"), &["-bootstrap", "-rpc-port", &port]);
+    server.launch();
+    fs::read_to_string(server.data_dir().join("server/operator-token")).expect("the operator's token").trim().clone_into(&mut server.token);
+    (server, format!("127.0.0.1:{port}"))
+}
+
+/// The header of each kind of API token, with its rights.
+fn tokens(server: &TestAgent) -> Vec<(String, Needs)> {
+    let create = |policy| token(server.put("/v1/acl/token", &json!({"Policies": [policy]}))["SecretID"].as_str().expect("a secret"));
+    vec![(token("wrong"), Nothing), (create("read"), Reading), (create("submit"), Submit), (token(&server.token), Everything)]
+}
+
+/// Runs a task on `node`. Returns its socket and the header with its identity token.
+fn start_task(server: &TestAgent, node: &TestAgent) -> (PathBuf, String) {
+    let datacenter = node.get("/v1/agent/self")["config"]["Datacenter"].clone();
+    let config = json!({"command": "/bin/sleep", "args": ["600"]});
+    let task =
+        json!({"Name": "t", "Driver": "raw_exec", "Config": config, "Identity": {"File": true}, "Resources": {"CPU": 20, "MemoryMB": 32}});
+    server.put("/v1/jobs", &json!({"Job": {"ID": "web", "Datacenters": [datacenter], "TaskGroups": [{"Name": "g", "Tasks": [task]}]}}));
+    server.wait_count("web", "running", 1);
+    let id = server.allocations("web")[0]["ID"].as_str().expect("an id").to_owned();
+    // The full path is too long for the address of a socket.
+    let secrets = node.dir.path().join("s");
+    std::os::unix::fs::symlink(node.data_dir().join(format!("alloc/{id}/t/secrets")), &secrets).expect("a link");
+    (secrets.join("api.sock"), token(&fs::read_to_string(secrets.join("nomad_token")).expect("the task's token")))
+}
+
+/// The socket of a task on an agent that knows tokens.
+fn assert_task_socket(socket: &std::path::Path, identity: &str) {
+    let with = |headers: &str| Sender::Socket(socket.to_owned(), headers.to_owned());
+    with("").assert_routes((401, "Unauthorized"), |_, _| false);
+    with(&token("wrong")).assert_routes((403, "Forbidden"), |_, _| false);
+    with(identity).assert_level(Discover);
+}
+
+#[test]
+fn the_tables_have_every_route_and_page() {
+    let served: BTreeSet<_> =
+        pannier_api::routes::all().map(|route| (format!("{:?}", route.verb).to_uppercase(), route.template)).collect();
+    let listed: BTreeSet<_> = routes().map(|(method, template, _)| (method.to_owned(), template)).collect();
+    assert_eq!(served.symmetric_difference(&listed).collect::<Vec<_>>(), Vec::<&(String, &str)>::new());
+    assert_eq!(pannier_web::page_paths().collect::<BTreeSet<_>>(), pages().map(|(path, _)| path).collect());
+}
+
+#[test]
+fn a_standalone_agent_ignores_tokens_on_loopback() {
+    if !can_run(&["ip"]) {
+        return;
+    }
+    enter_own_network();
+    for (agent, level) in [(TestAgent::start(), Everything), (TestAgent::start_persistent(&format!("{SERVER}{NODE}")), Credentials)] {
+        let (socket, identity) = start_task(&agent, &agent);
+        for headers in ["", PROXIED, &token("wrong"), &identity] {
+            loopback(&agent, headers).assert_level(level);
+            loopback(&agent, headers).assert_pages(level);
+        }
+        root(&agent).assert_level(Everything);
+        assert_task_socket(&socket, &identity);
+    }
+}
+
+#[test]
+fn a_server_grants_each_principal_its_rights() {
+    if !can_run(&["ip"]) {
+        return;
+    }
+    enter_own_network();
+    let (server, _) = start_server();
+    let (socket, identity) = start_task(&server, &server);
+    let others = [(String::new(), Operate), (PROXIED.to_owned(), Nothing)];
+    for (headers, level) in tokens(&server).into_iter().chain(others) {
+        loopback(&server, &headers).assert_level(level);
+        loopback(&server, &headers).assert_pages(level);
+    }
+    loopback(&server, &identity).assert_level(Operate);
+    loopback(&server, &format!("{identity}{PROXIED}")).assert_level(Discover);
+    loopback(&server, &identity).assert_pages(Nothing);
+    root(&server).assert_level(Everything);
+    assert_task_socket(&socket, &identity);
+    let workload = Sender::Socket(socket, identity);
+    assert_eq!(["web", "db"].map(|job| workload.send("GET", &format!("/v1/var/nomad/jobs/{job}")).0), [404, 403]);
+}
+
+#[test]
+fn the_acl_setting_closes_loopback_or_opens_everything() {
+    if !can_run(&["ip"]) {
+        return;
+    }
+    enter_own_network();
+    let restarted_with_acl = |enabled: bool| {
+        let (mut server, _) = start_server();
+        server.interrupt();
+        let configuration = format!("{SERVER}{NODE}bind_addr = \"127.0.0.1\"\nacl {{\n  enabled = {enabled}\n}}\n");
+        fs::write(server.dir.path().join("agent.hcl"), configuration).unwrap();
+        server.launch();
+        server
+    };
+    let closed = restarted_with_acl(true);
+    loopback(&closed, "").assert_routes(DENIED, |template, needs| needs == Nothing || MONITORING.contains(&template));
+    loopback(&closed, "").assert_pages(Nothing);
+    loopback(&closed, PROXIED).assert_level(Nothing);
+    tokens(&closed).into_iter().for_each(|(headers, level)| loopback(&closed, &headers).assert_level(level));
+    root(&closed).assert_level(Everything);
+
+    let open = restarted_with_acl(false);
+    for headers in ["", PROXIED, &token("wrong")] {
+        loopback(&open, headers).assert_level(Everything);
+    }
+    loopback(&open, PROXIED).assert_pages(Everything);
+}
+
+#[test]
+fn a_node_serves_its_own_routes_and_the_servers_authorize_the_others() {
+    if !can_run(&["ip"]) {
+        return;
+    }
+    enter_own_network();
+    let (server, address) = start_server();
+    let join = server.put("/v1/operator/join-tokens", &json!({"Role": "client"}))["Token"].as_str().expect("a token").to_owned();
+    let mut node = TestAgent::persistent(&format!("datacenter = \"edge\"\n{NODE}"), &["-join", &address, "-token", &join]);
+    node.token.clone_from(&server.token);
+    node.launch();
+    let (socket, identity) = start_task(&server, &node);
+    let is_local = |template: &str| {
+        use pannier_api::routes::ServedBy;
+        pannier_api::routes::all().any(|route| route.template == template && matches!(route.served_by, ServedBy::Agent | ServedBy::Node))
+    };
+    let others = [(String::new(), Nothing), (identity, Discover)];
+    for (headers, level) in tokens(&server).into_iter().chain(others) {
+        loopback(&node, &headers).assert_routes(DENIED, |template, needs| needs <= if is_local(template) { Operate } else { level });
+        if !headers.is_empty() {
+            let task = Sender::Socket(socket.clone(), headers);
+            task.assert_level(level);
+        }
+    }
+    root(&node).assert_routes(DENIED, |template, needs| is_local(template) || needs <= List);
+    let own = &server.allocations("web")[0];
+    let text = |name: &str| own[name].as_str().expect("an id");
+    for path in ["/v1/job/web".to_owned(), format!("/v1/allocation/{}", text("ID")), format!("/v1/node/{}/allocations", text("NodeID"))] {
+        assert_eq!((root(&node).send("GET", &path).0, loopback(&node, "").send("GET", &path).0), (200, 403), "{path}");
+    }
+    assert_eq!(root(&node).send("GET", "/v1/job/web?namespace=other").0, 403);
+    assert_eq!(loopback(&node, "").send("GET", "/ui/").0, 404);
+}
