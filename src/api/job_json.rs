@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 use serde_json::Value;
 
+use super::ApiError;
 use super::call::Call;
-use super::{ApiError, namespaces};
+use crate::objects::namespaces;
 use pannier_jobspec::diff::Updates;
 use pannier_jobspec::{Diagnostic, Severity, VariableFile, VariableSources};
 use pannier_model::{Job, MebiBytes, Text};

@@ -2,11 +2,12 @@
 
 use std::fmt::Display;
 
+use super::ApiError;
 use super::call::{Answer, Call};
 use super::query::Namespace;
 use super::types::search::{SearchRequest, SearchResponse};
-use super::{ApiError, namespaces, node_pools};
 use crate::VisibleState;
+use crate::objects::{namespaces, node_pools};
 use pannier_state::Table;
 
 /// Largest number of matches in a context.

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use super::ApiError;
 use super::call::{Answer, Call};
 use super::query::Namespace;
 use super::types::search_fuzzy::{FuzzyMatch, FuzzySearchRequest, FuzzySearchResponse};
-use super::{ApiError, namespaces};
 use crate::VisibleState;
+use crate::objects::namespaces;
 use pannier_model::{ConfigValue, Job, Task};
 use pannier_state::Table;
 

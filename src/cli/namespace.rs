@@ -8,14 +8,19 @@ use clap::{Args, Subcommand};
 use self::apply::ApplyArgs;
 use super::connection::Connection;
 use super::exit::{Exit, Outcome};
-use super::output::{print, print_json, show};
+use super::objects::{CliObject, DeleteArgs};
+use super::output::{print_json, show};
+use super::style::Style;
 use super::table::{Pairs, Table};
+use pannier_api::client::{ClientError, Rows};
 use pannier_api::types::namespace::Namespace;
 
 #[derive(Subcommand)]
 pub enum NamespaceCommand {
     Apply(ApplyArgs),
-    Delete(DeleteArgs),
+    /// Delete an empty namespace
+    #[command(after_help = "Examples:\n  pannier namespace delete team-a")]
+    Delete(DeleteArgs<Namespace>),
     Inspect(InspectArgs),
     List(ListArgs),
     Status(StatusArgs),
@@ -33,22 +38,32 @@ impl NamespaceCommand {
     }
 }
 
-/// Delete an empty namespace
-#[derive(Args)]
-#[command(after_help = "Examples:\n  pannier namespace delete team-a")]
-pub struct DeleteArgs {
-    /// Name of the namespace
-    #[arg(value_name = "NAMESPACE")]
-    name: String,
-    #[command(flatten)]
-    connection: Connection,
-}
+impl CliObject for Namespace {
+    const ARGUMENT: &str = "NAMESPACE";
 
-impl DeleteArgs {
-    async fn run(self) -> Outcome {
-        self.connection.open()?.client.delete_namespace(&self.name).await?;
-        print(&format!("Successfully deleted namespace {:?}!", self.name))?;
-        Ok(Exit::Ok)
+    fn table(namespaces: &[Self]) -> Table {
+        let mut table = Table::new(["Name", "Description"]);
+        namespaces.iter().for_each(|row| table.row([(&row.name).into(), (&row.description).into()]));
+        table
+    }
+
+    fn render(&self, style: Style) -> String {
+        let mut facts = Pairs::default();
+        facts.add("Name", &self.name);
+        facts.add("Description", &self.description);
+        let meta: Vec<String> = self.meta.iter().flatten().map(|(key, value)| format!("{key}={value}")).collect();
+        facts.add_some("Meta", &meta.join(", "));
+        if let Some(capabilities) = &self.capabilities {
+            facts.add_some("Enabled Drivers", &capabilities.enabled_task_drivers.join(", "));
+            facts.add_some("Disabled Drivers", &capabilities.disabled_task_drivers.join(", "));
+            facts.add_some("Enabled Network Modes", &capabilities.enabled_network_modes.join(", "));
+            facts.add_some("Disabled Network Modes", &capabilities.disabled_network_modes.join(", "));
+        }
+        facts.render(style)
+    }
+
+    fn delete_error(_: &str, error: ClientError) -> anyhow::Error {
+        error.into()
     }
 }
 
@@ -88,26 +103,13 @@ impl StatusArgs {
     async fn run(self) -> Outcome {
         let found = find(&self.connection, &self.name).await?;
         let style = self.connection.open()?.style;
-        show(self.json, &found, || {
-            let mut facts = Pairs::default();
-            facts.add("Name", &found.name);
-            facts.add("Description", &found.description);
-            let meta: Vec<String> = found.meta.iter().flatten().map(|(key, value)| format!("{key}={value}")).collect();
-            facts.add_some("Meta", &meta.join(", "));
-            if let Some(capabilities) = &found.capabilities {
-                facts.add_some("Enabled Drivers", &capabilities.enabled_task_drivers.join(", "));
-                facts.add_some("Disabled Drivers", &capabilities.disabled_task_drivers.join(", "));
-                facts.add_some("Enabled Network Modes", &capabilities.enabled_network_modes.join(", "));
-                facts.add_some("Disabled Network Modes", &capabilities.disabled_network_modes.join(", "));
-            }
-            facts.render(style)
-        })?;
+        show(self.json, &found, || found.render(style))?;
         Ok(Exit::Ok)
     }
 }
 
 async fn find(connection: &Connection, name: &str) -> anyhow::Result<Namespace> {
-    let all = connection.open()?.client.list_namespaces().await?;
+    let all = connection.open()?.client.list_objects::<Namespace>(Rows::default()).await?.value;
     match all.into_iter().find(|row| row.name == name) {
         Some(found) => Ok(found),
         None => bail!("there is no namespace {name:?}"),
@@ -128,14 +130,8 @@ pub struct ListArgs {
 impl ListArgs {
     async fn run(self) -> Outcome {
         let session = self.connection.open()?;
-        let all = session.client.list_namespaces().await?;
-        show(self.json, &all, || {
-            let mut table = Table::new(["Name", "Description"]);
-            for row in &all {
-                table.row([(&row.name).into(), (&row.description).into()]);
-            }
-            table.render(session.style)
-        })?;
+        let all = session.client.list_objects::<Namespace>(Rows::default()).await?.value;
+        show(self.json, &all, || Namespace::table(&all).render(session.style))?;
         Ok(Exit::Ok)
     }
 }

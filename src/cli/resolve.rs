@@ -4,7 +4,7 @@ use anyhow::{anyhow, bail};
 
 use super::connection::Session;
 use super::stdin;
-use pannier_api::client::{Client, ClientError, Rows};
+use pannier_api::client::{Client, ClientError};
 
 const UUID_LENGTH: usize = 36;
 const MIN_PREFIX_LENGTH: usize = 2;
@@ -114,15 +114,6 @@ fn is_id(text: &str) -> bool {
     text.chars().all(|letter| letter.is_ascii_hexdigit() || letter == '-')
 }
 
-/// Finds a node pool, and returns its name.
-///
-/// # Errors
-/// As [`job`].
-pub async fn node_pool(session: &Session, prefix: &str) -> anyhow::Result<String> {
-    let pools = session.client.list_node_pools(Rows { prefix, ..Rows::default() }).await?;
-    pick("node pool", prefix, &pools.value.into_iter().map(|pool| pool.name).collect::<Vec<_>>())
-}
-
 /// Finds an evaluation.
 ///
 /// # Errors
@@ -159,7 +150,12 @@ pub async fn own_node(client: &Client) -> anyhow::Result<String> {
 
 /// Names the noun and the id in the error for an unknown object.
 pub fn or_missing<T>(noun: &str, id: &str, result: Result<T, ClientError>) -> anyhow::Result<T> {
-    result.map_err(|error| if error.is_not_found() { anyhow!("no {noun} with prefix or id {id:?} found") } else { error.into() })
+    result.map_err(|error| missing(noun, id, error))
+}
+
+/// The error of [`or_missing`].
+pub fn missing(noun: &str, id: &str, error: ClientError) -> anyhow::Error {
+    if error.is_not_found() { anyhow!("no {noun} with prefix or id {id:?} found") } else { error.into() }
 }
 
 /// Returns `prefix` if it is a whole id, for which no search is needed.

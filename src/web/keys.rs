@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use crate::layout::PLACES;
+use crate::pages::PLACES;
 
 /// Shortcuts besides those that open a page of the menu.
 const KEYS: [(&str, &str); 7] = [

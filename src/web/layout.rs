@@ -5,24 +5,12 @@ use std::time::Duration;
 use maud::{DOCTYPE, Markup, html};
 
 use crate::page_context::{PageContext, Refusal};
+use crate::pages::PLACES;
 use crate::{actions, assets, components, keys};
 use pannier_util::clock::Timestamp;
 
 /// Longer than an election takes.
 const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Addresses, names, and the keys that open the page after `g`. The keys are Nomad's where it has such a page.
-pub const PLACES: [(&str, &str, &str); 9] = [
-    ("/ui/", "Overview", "o"),
-    ("/ui/jobs", "Jobs", "j"),
-    ("/ui/clients", "Nodes", "c"),
-    ("/ui/topology", "Topology", "t"),
-    ("/ui/services", "Services", "p"),
-    ("/ui/events", "Events", "e"),
-    ("/ui/variables", "Variables", "v"),
-    ("/ui/servers", "Servers", "s"),
-    ("/ui/docs", "Manual", "m"),
-];
 
 /// A whole page. `place`: the address of the menu's entry that it belongs to.
 pub fn page(context: &PageContext, title: &str, place: &str, content: &Markup) -> Markup {

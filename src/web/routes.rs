@@ -1,21 +1,19 @@
-//! The table of pages, with the capability that a viewer needs to open each one. What a page or form requests from the API is
-//! authorized there.
+//! Serves the pages to viewers who have their capability.
 
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{Path, Query, Request, State};
+use axum::extract::Request;
 use axum::http::{Method, StatusCode};
 use axum::middleware::{Next, from_fn};
-use axum::response::{IntoResponse as _, Redirect, Response};
-use axum::routing::{MethodRouter, any, get, post};
+use axum::response::{IntoResponse as _, Response};
 use tower_http::CompressionLevel;
 use tower_http::compression::CompressionLayer;
 use tower_http::compression::predicate::SizeAbove;
 
-use crate::page_context::{PageContext, Site, Viewer};
-use crate::pages::{allocation, events, files, jobs, manual, node, nodes, overview, run, servers, services, topology, variables};
-use crate::{Known, Search, about_job, actions, asked, assets, found, layout, login_page, next_index, other_page, output, page, terminal};
+use crate::page_context::{Site, Viewer};
+use crate::pages::{self, Page};
+use crate::{layout, login_page, page};
 use pannier_auth::Capability;
 
 /// The addresses that the forms for login and logout are sent to.
@@ -25,102 +23,9 @@ pub const LOGOUT: &str = "/ui/logout";
 /// In bytes. Smaller responses fit into one packet.
 const MIN_COMPRESSED_SIZE: u64 = 1400;
 
-struct Page {
-    path: &'static str,
-    capability: Capability,
-    handler: MethodRouter<Arc<Site>>,
-}
-
-impl Page {
-    fn new(path: &'static str, capability: Capability, handler: MethodRouter<Arc<Site>>) -> Self {
-        Self { path, capability, handler }
-    }
-}
-
-fn pages() -> Vec<Page> {
-    use Capability::{AgentRead, NodeRead, OperatorRead, Public, ReadJob, VariablesList};
-    vec![
-        Page::new("/", ReadJob, get(|| async { Redirect::temporary("/ui/") })),
-        Page::new("/ui", ReadJob, get(|| async { Redirect::temporary("/ui/") })),
-        // For a viewer who is logged in already.
-        Page::new(LOGIN, ReadJob, get(|| async { Redirect::temporary("/ui/") })),
-        Page::new("/ui/", ReadJob, get(|context: PageContext| async move { page(overview::render(&context)) })),
-        Page::new(
-            "/ui/jobs",
-            ReadJob,
-            get(|context: PageContext, Query(search): Query<Search>| async move { page(jobs::render(&context, &search)) }),
-        ),
-        Page::new(
-            "/ui/jobs/run",
-            ReadJob,
-            get(|context: PageContext, Query(search): Query<Search>| async move { page(run::empty(&context, &search.from)) })
-                .post(run::submit),
-        ),
-        Page::new("/ui/jobs/{*job}", ReadJob, get(about_job)),
-        Page::new(
-            "/ui/allocations/{id}",
-            ReadJob,
-            get(|context: PageContext, Path(id): Path<String>| async move { found(&context, allocation::render(&context, &id).await) }),
-        ),
-        Page::new(
-            "/ui/allocations/{id}/fs",
-            ReadJob,
-            get(|context: PageContext, Path(id): Path<String>, Query(location)| async move {
-                asked(&context, files::render(&context, &id, &location).await)
-            }),
-        ),
-        Page::new(
-            "/ui/allocations/{id}/download",
-            ReadJob,
-            get(|context: PageContext, Path(id): Path<String>, Query(location)| async move {
-                files::download(&context, &id, &location).await.map_err(|refusal| actions::refused(&context, &refusal))
-            }),
-        ),
-        Page::new(
-            "/ui/topology",
-            NodeRead,
-            get(|context: PageContext, Query(search): Query<Search>| async move { page(topology::render(&context, &search.job)) }),
-        ),
-        Page::new(
-            "/ui/docs",
-            AgentRead,
-            get(|context: PageContext, Query(search): Query<Search>| async move { page(manual::contents(&context, &search.q)) }),
-        ),
-        Page::new(
-            "/ui/docs/{name}",
-            AgentRead,
-            get(|context: PageContext, Path(name): Path<String>| async move { found(&context, manual::render(&context, &name)) }),
-        ),
-        Page::new(
-            "/ui/clients",
-            NodeRead,
-            get(|context: PageContext, Query(search): Query<Search>| async move { page(nodes::render(&context, &search)) }),
-        ),
-        Page::new(
-            "/ui/clients/{id}",
-            NodeRead,
-            get(|context: PageContext, Path(id): Path<String>| async move { found(&context, node::render(&context, &id)) }),
-        ),
-        Page::new("/ui/services", ReadJob, get(|context: PageContext| async move { page(services::render(&context)) })),
-        Page::new("/ui/events", ReadJob, get(|context: PageContext| async move { page(events::render(&context)) })),
-        Page::new("/ui/variables", VariablesList, get(|context: PageContext| async move { page(variables::render(&context)) })),
-        Page::new("/ui/servers", OperatorRead, get(|context: PageContext| async move { page(servers::render(&context).await) })),
-        Page::new("/ui/do/{action}", ReadJob, post(actions::act)),
-        Page::new("/ui/output/{id}", ReadJob, get(output::serve)),
-        Page::new("/ui/terminal/{id}", ReadJob, any(terminal::connect)),
-        Page::new(
-            "/ui/changes",
-            ReadJob,
-            get(|State(site): State<Arc<Site>>, Query(known): Query<Known>| async move { next_index(&site.store, known.index).await }),
-        ),
-        Page::new("/ui/assets/{*name}", Public, get(|Path(name): Path<String>| async move { assets::serve(&name) })),
-        Page::new("/ui/{*other}", ReadJob, get(other_page)),
-    ]
-}
-
 /// The paths of all pages.
 pub fn page_paths() -> impl Iterator<Item = &'static str> {
-    pages().into_iter().map(|page| page.path)
+    pages::all().into_iter().map(|page| page.path)
 }
 
 /// Serves the paths for which [`is_page`] is true. A request carries its [`Viewer`] as an extension; without one it is anonymous.
@@ -130,7 +35,7 @@ pub fn router(site: Arc<Site>) -> Router {
     let add = |router: Router<Arc<Site>>, Page { path, capability, handler }| {
         router.route(path, handler.layer(from_fn(move |request, next| require(capability, request, next))))
     };
-    pages().into_iter().fold(Router::new(), add).layer(compression).with_state(site)
+    pages::all().into_iter().fold(Router::new(), add).layer(compression).with_state(site)
 }
 
 /// Whether a path belongs to the web interface, and not to the API.

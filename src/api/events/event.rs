@@ -5,13 +5,12 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use crate::convert::service::{registration, registrations_of};
+use crate::objects::{self, ObjectEvent};
 use crate::types::service::ServiceRegistration;
 use crate::{convert, job_json, types};
 use pannier_auth::{Capability, Principal, Resource, authorize};
-use pannier_model::node_pool::NodePool;
 use pannier_model::{AllocClientStatus, Allocation, JobKey};
 use pannier_state::changes::{AllocationChange, Change, Changes};
-use pannier_state::objects::ObjectChange;
 use pannier_state::{FoundInstance, State};
 
 /// One event, encoded once for all followers.
@@ -19,8 +18,10 @@ use pannier_state::{FoundInstance, State};
 pub struct Event {
     pub topic: &'static str,
     pub key: String,
-    /// The job that the object belongs to. `None` for nodes and their pools.
+    /// The job that the object belongs to. `None` for nodes and stored objects.
     pub job: Option<JobKey>,
+    /// What a follower needs to get the event: for the job, or else for the cluster.
+    capability: Capability,
     /// More keys that subscriptions can use, such as the job of an allocation or the deployment of an evaluation.
     pub filter_keys: Vec<String>,
     pub encoded: String,
@@ -29,10 +30,7 @@ pub struct Event {
 impl Event {
     /// Whether `principal` may read the object in the payload.
     pub fn is_visible_to(&self, principal: &Principal) -> bool {
-        match &self.job {
-            Some(job) => authorize(principal, Capability::ReadJob, Resource::Job(job)),
-            None => authorize(principal, Capability::NodeRead, Resource::Cluster),
-        }
+        authorize(principal, self.capability, self.job.as_ref().map_or(Resource::Cluster, Resource::Job))
     }
 }
 
@@ -81,9 +79,9 @@ fn of_services(state: &State, index: u64, change: &Change) -> Vec<Event> {
     gone.chain(come.into_iter().map(|service| event("ServiceRegistration", service))).collect()
 }
 
-struct Parts {
+struct Parts<'a> {
     topic: &'static str,
-    kind: &'static str,
+    kind: &'a str,
     key: String,
     job: Option<JobKey>,
     filter_keys: Vec<String>,
@@ -179,16 +177,9 @@ fn of_change(state: &State, index: u64, change: &Change) -> Option<Event> {
             }
         }
         Change::Object { .. } => {
-            let ObjectChange { before, after } = change.of_object::<NodePool>()?;
-            let pool = after.or(before)?;
-            Parts {
-                topic: "NodePool",
-                kind: if after.is_some() { "NodePoolUpserted" } else { "NodePoolDeleted" },
-                key: pool.name.to_string(),
-                job: None,
-                filter_keys: Vec::new(),
-                payload: json!({ "NodePool": types::node::NodePool::from(&**pool) }),
-            }
+            let ObjectEvent { topic, capability, kind, name, payload } = objects::KINDS.iter().find_map(|kind| (kind.event)(change))?;
+            let parts = Parts { topic, kind: &kind, key: name.to_string(), job: None, filter_keys: Vec::new(), payload };
+            return Some(Event { capability, ..finish(index, parts) });
         }
         Change::SchedulerConfig => return None,
     };
@@ -199,7 +190,7 @@ fn newly_promoted(before: &pannier_model::DeploymentGroup, after: Option<&pannie
     !before.promoted && after.is_some_and(|after| after.promoted)
 }
 
-fn finish(index: u64, parts: Parts) -> Event {
+fn finish(index: u64, parts: Parts<'_>) -> Event {
     let namespace = parts.job.as_ref().map(|job| job.namespace.to_string()).unwrap_or_default();
     let event = types::event::Event {
         topic: parts.topic.to_owned(),
@@ -212,5 +203,6 @@ fn finish(index: u64, parts: Parts) -> Event {
     };
     // The types' only maps have text keys, so encoding cannot fail; an empty event would still be valid JSON.
     let encoded = serde_json::to_string(&event).unwrap_or_else(|_| "{}".to_owned());
-    Event { topic: parts.topic, key: parts.key, job: parts.job, filter_keys: parts.filter_keys, encoded }
+    let capability = if parts.job.is_some() { Capability::ReadJob } else { Capability::NodeRead };
+    Event { topic: parts.topic, key: parts.key, job: parts.job, capability, filter_keys: parts.filter_keys, encoded }
 }

@@ -43,7 +43,7 @@ impl Topics {
             if topic.is_empty() || key.is_empty() || key.contains(':') {
                 return Err(ApiError::bad_request("Invalid key value pair for topic"));
             }
-            if !KNOWN.contains(&topic) {
+            if !KNOWN.contains(&topic) && !crate::objects::KINDS.iter().filter_map(|kind| kind.events).any(|(known, _)| known == topic) {
                 return Err(ApiError::bad_request(format!(
                     "there is no topic {topic:?}: one is Job, Allocation, Evaluation, Deployment or Node"
                 )));

@@ -6,8 +6,9 @@ use axum::response::IntoResponse as _;
 use serde_json::{Value, json};
 
 use crate::call::{Answer, Call};
+use crate::objects::namespaces;
 use crate::types::job::{JobParseRequest, JobValidateRequest, JobValidateResponse};
-use crate::{ApiError, job_json, namespaces};
+use crate::{ApiError, job_json};
 use pannier_jobspec::{Diagnostic, Severity};
 
 /// Errors are sent as text with the lines of the source, or, with `?diagnostics`, as JSON: `{"Diagnostics": [...]}`.

@@ -18,7 +18,6 @@ pub use crate::types::images::*;
 pub use crate::types::job::*;
 pub use crate::types::job_result::JobResult;
 pub use crate::types::job_state::{JobState, JobStatusesRequest};
-pub use crate::types::namespace::*;
 pub use crate::types::node::*;
 pub use crate::types::operator::*;
 pub use crate::types::program::AgentProgram;

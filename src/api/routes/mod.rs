@@ -12,12 +12,12 @@ macro_rules! routes {
         #[cfg(test)]
         use $crate::openapi::documented::*;
 
-        pub(super) static ROUTES: &[super::Route] = &[$(super::Route {
-            verb: super::Verb::$verb,
+        pub(super) static ROUTES: &[$crate::routes::Route] = &[$($crate::routes::Route {
+            verb: $crate::routes::Verb::$verb,
             template: $template,
             capability: pannier_auth::Capability::$capability,
             scope: routes!(@variant Scope $($scope)? Cluster),
-            served_by: super::ServedBy::$served_by,
+            served_by: $crate::routes::ServedBy::$served_by,
             transfer: routes!(@variant Transfer $($transfer)? Message),
             summary: $summary,
             handler: |call| Box::pin($handler(call)),
@@ -29,10 +29,12 @@ macro_rules! routes {
             },
         }),*];
     };
-    (@variant $enum:ident $variant:ident $($default:ident)?) => { super::$enum::$variant };
+    (@variant $enum:ident $variant:ident $($default:ident)?) => { $crate::routes::$enum::$variant };
     (@shape) => { None };
     (@shape $type:ty) => { Some(Shape::of::<$type>()) };
 }
+
+pub(crate) use routes;
 
 mod acl;
 mod agent;
@@ -42,8 +44,6 @@ mod documents;
 mod evaluations;
 mod events;
 mod jobs;
-mod namespaces;
-mod node_pools;
 mod node_requests;
 mod nodes;
 mod operator;
@@ -61,13 +61,11 @@ use pannier_auth::Capability;
 static NOUNS: &[&[Route]] = &[
     jobs::ROUTES,
     nodes::ROUTES,
-    node_pools::ROUTES,
     allocations::ROUTES,
     services::ROUTES,
     evaluations::ROUTES,
     deployments::ROUTES,
     variables::ROUTES,
-    namespaces::ROUTES,
     scaling::ROUTES,
     search::ROUTES,
     events::ROUTES,
@@ -78,9 +76,9 @@ static NOUNS: &[&[Route]] = &[
     documents::ROUTES,
 ];
 
-/// All routes.
+/// All routes. Those of stored objects are in the files of `objects`.
 pub fn all() -> impl Iterator<Item = &'static Route> {
-    NOUNS.iter().copied().flatten()
+    NOUNS.iter().copied().chain(crate::objects::KINDS.iter().map(|kind| kind.routes)).flatten()
 }
 
 /// The HTTP method of a route.

@@ -10,6 +10,7 @@ use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::output::print;
 use crate::specification::{self, Specification};
+use pannier_api::client::Rows;
 use pannier_api::types::namespace::{Namespace, NamespaceCapabilities};
 
 /// Create a namespace, or change it
@@ -51,7 +52,7 @@ impl ApplyArgs {
         let mut namespace = if is_file {
             specification::read::<Namespace>(&self.input, self.json)?
         } else {
-            let known = client.list_namespaces().await?.into_iter().find(|row| row.name == self.input);
+            let known = client.list_objects::<Namespace>(Rows::default()).await?.value.into_iter().find(|row| row.name == self.input);
             known.unwrap_or_else(|| Namespace { name: self.input.clone(), ..Namespace::default() })
         };
         if let Some(description) = self.description {
@@ -62,7 +63,7 @@ impl ApplyArgs {
             let (key, value) = pair.split_once('=').with_context(|| format!("-meta {pair:?}: expected KEY=VALUE"))?;
             meta.insert(key.to_owned(), value.to_owned());
         }
-        client.write_namespace(&namespace).await?;
+        client.write_object(&namespace).await?;
         print(&format!("Successfully applied namespace {:?}!", namespace.name))?;
         Ok(Exit::Ok)
     }

@@ -4,8 +4,8 @@ use clap::{Args, ValueEnum};
 
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
-use crate::node::pool::{PageArgs, note_next};
 use crate::output::{print, print_json};
+use crate::paging::{PageArgs, note_next};
 use crate::table::Table;
 use crate::time;
 use pannier_api::client::Rows;

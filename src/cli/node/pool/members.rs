@@ -2,13 +2,14 @@
 
 use clap::Args;
 
-use super::{PageArgs, note_next};
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::job::status::job_table;
 use crate::node::list::node_table;
+use crate::objects::resolve_name;
 use crate::output::show;
-use crate::resolve;
+use crate::paging::{PageArgs, note_next};
+use pannier_api::types::node::NodePool;
 
 /// List the nodes of a node pool
 #[derive(Args)]
@@ -35,7 +36,7 @@ pub struct NodesArgs {
 impl NodesArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
-        let name = resolve::node_pool(&session, &self.pool).await?;
+        let name = resolve_name::<NodePool>(&session, &self.pool).await?;
         let page = session.client.node_pool_nodes(&name, self.page.rows()).await?;
         show(self.json, &page.value, || node_table(&page.value, self.verbose).render_or("No nodes", session.style))?;
         note_next(&page);
@@ -65,7 +66,7 @@ pub struct JobsArgs {
 impl JobsArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
-        let name = resolve::node_pool(&session, &self.pool).await?;
+        let name = resolve_name::<NodePool>(&session, &self.pool).await?;
         let page = session.client.node_pool_jobs(&name, self.page.rows()).await?;
         show(self.json, &page.value, || {
             job_table(&page.value, session.client.namespace() == Some("*")).render_or("No jobs", session.style)

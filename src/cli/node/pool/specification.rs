@@ -1,43 +1,13 @@
-//! `node pool apply`: create or update a node pool.
+//! The specification of a node pool in HCL.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, bail};
-use clap::Args;
 use serde::Deserialize;
 
-use crate::connection::Connection;
-use crate::exit::{Exit, Outcome};
-use crate::output::print;
-use crate::specification::{self, Specification};
+use crate::specification::Specification;
 use pannier_api::types::node::{NodePool, NodePoolSchedulerConfiguration};
 use pannier_util::go_duration;
-
-/// Create or update a node pool
-#[derive(Args)]
-#[command(after_help = "\
-Examples:
-  pannier node pool apply gpu.nomad.hcl
-  pannier node pool info -json gpu | pannier node pool apply -json -")]
-pub struct ApplyArgs {
-    /// The specification, `-` for standard input
-    #[arg(value_name = "FILE")]
-    file: String,
-    /// Read the specification as JSON of the API instead of HCL
-    #[arg(long)]
-    json: bool,
-    #[command(flatten)]
-    connection: Connection,
-}
-
-impl ApplyArgs {
-    pub async fn run(self) -> Outcome {
-        let pool: NodePool = specification::read(&self.file, self.json)?;
-        self.connection.open()?.client.write_node_pool(&pool).await?;
-        print(&format!("Successfully applied node pool {:?}!", pool.name))?;
-        Ok(Exit::Ok)
-    }
-}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

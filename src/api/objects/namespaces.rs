@@ -1,0 +1,122 @@
+//! Namespaces: `default`, which always exists, and those that users create.
+
+use super::{ApiObject, handlers};
+use crate::ApiError;
+use crate::routes::routes;
+use crate::types::namespace::{Namespace, NamespaceCapabilities, NamespaceNodePools};
+use pannier_model::namespace::{self, DEFAULT};
+use pannier_model::{Job, Text};
+use pannier_state::State;
+
+routes! {
+    Get "/v1/namespaces" NamespaceList Server [blocking list] -> Vec<Namespace> = handlers::list::<Namespace> => "List namespaces";
+    Put "/v1/namespace" NamespaceWrite Leader (Namespace) handlers::write::<Namespace> => "Create or update a namespace";
+    Get "/v1/namespace/{name}" NamespaceRead(Namespace) Server [blocking] -> Namespace = handlers::read::<Namespace> => "Read a namespace";
+    Put "/v1/namespace/{name}" NamespaceWrite Leader (Namespace) handlers::write::<Namespace> => "Create or update a namespace";
+    Delete "/v1/namespace/{name}" NamespaceWrite Leader handlers::delete::<Namespace> => "Delete an empty namespace";
+}
+
+/// In characters.
+const MAX_NAME_LENGTH: usize = 128;
+const MAX_DESCRIPTION_LENGTH: usize = 256;
+
+impl ApiObject for Namespace {
+    type Stored = namespace::Namespace;
+
+    const LIST_PATH: &[&str] = &["namespaces"];
+    const PATH: &[&str] = &["namespace"];
+    const HAS_CHECK_AND_SET: bool = false;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn set_name(&mut self, name: String) {
+        self.name = name;
+    }
+
+    fn from_stored(row: &namespace::Namespace) -> Self {
+        Self {
+            name: row.name.to_string(),
+            description: row.description.to_string(),
+            capabilities: (row.capabilities != namespace::Capabilities::default()).then(|| (&row.capabilities).into()),
+            meta: Some(row.meta.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()),
+            create_index: row.create_index,
+            modify_index: row.modify_index,
+            ..Self::default()
+        }
+    }
+
+    fn into_stored(self) -> Result<namespace::Namespace, ApiError> {
+        let is_name = |c: char| c.is_ascii_alphanumeric() || c == '-';
+        if self.name.is_empty() || self.name.len() > MAX_NAME_LENGTH || !self.name.chars().all(is_name) {
+            let message = format!("invalid name {:?}. Must match regex ^[a-zA-Z0-9-]{{1,{MAX_NAME_LENGTH}}}$", self.name);
+            return Err(ApiError::bad_request(message));
+        }
+        if self.description.chars().count() > MAX_DESCRIPTION_LENGTH {
+            return Err(ApiError::bad_request(format!("description longer than {MAX_DESCRIPTION_LENGTH}")));
+        }
+        if !self.quota.is_empty() {
+            return Err(ApiError::bad_request("there are no quotas: leave `Quota` out"));
+        }
+        if self.node_pool_configuration.is_some_and(|pools| pools != NamespaceNodePools::default()) {
+            return Err(ApiError::bad_request("node pools are open to every namespace: leave `NodePoolConfiguration` out"));
+        }
+        Ok(namespace::Namespace {
+            name: self.name.as_str().into(),
+            description: self.description.as_str().into(),
+            capabilities: self.capabilities.unwrap_or_default().into(),
+            meta: self.meta.iter().flatten().map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect(),
+            ..namespace::Namespace::default()
+        })
+    }
+
+    fn implicit(_: &State) -> Vec<Self> {
+        let (name, description) = (DEFAULT.to_owned(), "Default shared namespace".to_owned());
+        vec![Self { name, description, create_index: 1, modify_index: 1, ..Self::default() }]
+    }
+}
+
+impl From<&namespace::Capabilities> for NamespaceCapabilities {
+    fn from(row: &namespace::Capabilities) -> Self {
+        let shown = |names: &[Text]| names.iter().map(ToString::to_string).collect();
+        Self {
+            enabled_task_drivers: shown(&row.drivers.enabled),
+            disabled_task_drivers: shown(&row.drivers.disabled),
+            enabled_network_modes: shown(&row.network_modes.enabled),
+            disabled_network_modes: shown(&row.network_modes.disabled),
+        }
+    }
+}
+
+impl From<NamespaceCapabilities> for namespace::Capabilities {
+    fn from(request: NamespaceCapabilities) -> Self {
+        let names = |enabled: Vec<String>, disabled: Vec<String>| {
+            let texts = |names: Vec<String>| names.into_iter().map(Into::into).collect();
+            namespace::AllowedNames { enabled: texts(enabled), disabled: texts(disabled) }
+        };
+        Self {
+            drivers: names(request.enabled_task_drivers, request.disabled_task_drivers),
+            network_modes: names(request.enabled_network_modes, request.disabled_network_modes),
+        }
+    }
+}
+
+/// All names. `default` is the first.
+pub fn names(state: &State) -> impl Iterator<Item = &str> {
+    let others = state.objects::<namespace::Namespace>().map(|row| &*row.name).filter(|name| *name != DEFAULT);
+    std::iter::once(DEFAULT).chain(others)
+}
+
+/// Returns an error if the namespace does not exist. `what` names the new object in the error.
+pub fn require(state: &State, name: &str, what: &str) -> Result<(), ApiError> {
+    if state.has_namespace(name) {
+        return Ok(());
+    }
+    Err(ApiError::bad_request(format!("{what} is in nonexistent namespace {name:?}; `pannier namespace apply {name}` makes it")))
+}
+
+/// See [`namespace::Namespace::problems`].
+pub fn problems(state: &State, job: &Job) -> Vec<String> {
+    state.namespace(&job.key.namespace).map(|row| row.problems(job)).unwrap_or_default()
+}

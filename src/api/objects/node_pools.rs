@@ -1,0 +1,142 @@
+//! Node pools: the two built-in ones, those that users create, and those that only nodes name in their configuration.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::{ApiObject, handlers};
+use crate::call::{Answer, Call};
+use crate::convert::node::{self, StubFields};
+use crate::convert::scheduler::{algorithm_from, algorithm_name};
+use crate::page::{NamedKey, Page};
+use crate::routes::routes;
+use crate::types::node::{NodePool, NodePoolSchedulerConfiguration};
+use crate::{ApiError, convert, job_json, jobs, nodes, page};
+use pannier_auth::Capability;
+use pannier_model::node_pool::{self, ALL, BUILT_IN, DEFAULT, PoolScheduler};
+use pannier_model::{Job, Text};
+use pannier_state::{State, Table};
+
+routes! {
+    Get "/v1/node/pools" NodePoolList Server [blocking list] -> Vec<NodePool> = handlers::list::<NodePool> => "List node pools";
+    Put "/v1/node/pools" NodePoolWrite Leader (NodePool) handlers::write::<NodePool> => "Create or update a node pool";
+    Get "/v1/node/pool/{name}" NodePoolRead Server [blocking] -> NodePool = handlers::read::<NodePool> => "Read a node pool";
+    Put "/v1/node/pool/{name}" NodePoolWrite Leader (NodePool) handlers::write::<NodePool> => "Create or update a node pool";
+    Delete "/v1/node/pool/{name}" NodePoolDelete Leader handlers::delete::<NodePool> => "Delete a node pool without nodes and jobs";
+    Get "/v1/node/pool/{name}/jobs" NodePoolRead Server [blocking namespace list meta] -> Vec<JobListStub> = jobs => "List the jobs of a pool";
+    Get "/v1/node/pool/{name}/nodes" NodePoolRead Server [blocking list os resources] -> Vec<NodeListStub> = nodes => "List the nodes of a pool";
+}
+
+/// In characters.
+const MAX_NAME_LENGTH: usize = 128;
+const MAX_DESCRIPTION_LENGTH: usize = 256;
+
+impl ApiObject for NodePool {
+    type Stored = node_pool::NodePool;
+
+    const LIST_PATH: &[&str] = &["node", "pools"];
+    const PATH: &[&str] = &["node", "pool"];
+    const WRITE_PATH: &[&str] = Self::LIST_PATH;
+    const EVENTS: Option<(&str, Capability)> = Some(("NodePool", Capability::NodePoolRead));
+    const HAS_CHECK_AND_SET: bool = false;
+    const TABLES: &[Table] = &[Table::Nodes, Table::NodePools];
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn set_name(&mut self, name: String) {
+        self.name = name;
+    }
+
+    fn from_stored(pool: &node_pool::NodePool) -> Self {
+        let PoolScheduler { algorithm, memory_oversubscription } = pool.scheduler;
+        let scheduler = NodePoolSchedulerConfiguration {
+            scheduler_algorithm: algorithm.map_or("", algorithm_name).to_owned(),
+            memory_oversubscription_enabled: memory_oversubscription,
+        };
+        Self {
+            name: pool.name.to_string(),
+            description: pool.description.to_string(),
+            meta: Some(pool.meta.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()),
+            scheduler_configuration: (pool.scheduler != PoolScheduler::default()).then_some(scheduler),
+            node_identity_ttl: convert::nanoseconds(pool.node_identity_ttl),
+            create_index: pool.create_index,
+            modify_index: pool.modify_index,
+        }
+    }
+
+    fn into_stored(self) -> Result<node_pool::NodePool, ApiError> {
+        let is_name = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+        if self.name.is_empty() || self.name.len() > MAX_NAME_LENGTH || !self.name.chars().all(is_name) {
+            let message = format!("invalid node pool name {:?}: 1 to {MAX_NAME_LENGTH} letters, digits, '-' and '_'", self.name);
+            return Err(ApiError::bad_request(message));
+        }
+        if self.description.chars().count() > MAX_DESCRIPTION_LENGTH {
+            return Err(ApiError::bad_request(format!("the description has more than {MAX_DESCRIPTION_LENGTH} characters")));
+        }
+        let scheduler = self.scheduler_configuration.unwrap_or_default();
+        let algorithm = algorithm_from(&scheduler.scheduler_algorithm)
+            .map_err(|name| ApiError::bad_request(format!("invalid scheduler algorithm {name:?}: expected \"binpack\" or \"spread\"")))?;
+        Ok(node_pool::NodePool {
+            name: self.name.into(),
+            description: self.description.into(),
+            meta: self.meta.into_iter().flatten().map(|(key, value)| (key.into(), value.into())).collect(),
+            scheduler: PoolScheduler { algorithm, memory_oversubscription: scheduler.memory_oversubscription_enabled },
+            create_index: 0,
+            modify_index: 0,
+            node_identity_ttl: Duration::from_nanos(u64::try_from(self.node_identity_ttl).unwrap_or(0)),
+        })
+    }
+
+    fn implicit(state: &State) -> Vec<Self> {
+        let pool = |name: Text| {
+            let description = match &*name {
+                ALL => "Node pool with all nodes in the cluster.",
+                DEFAULT => "Default node pool.",
+                _ => "",
+            };
+            Self { name: name.to_string(), description: description.to_owned(), create_index: 1, modify_index: 1, ..Self::default() }
+        };
+        names(state).into_iter().map(pool).collect()
+    }
+}
+
+/// The names of all pools, including those that only nodes name.
+pub fn names(state: &State) -> BTreeSet<Text> {
+    let named = state.nodes().map(|node| node.pool.clone()).filter(|name| !name.is_empty());
+    named.chain(state.objects::<node_pool::NodePool>().map(|pool| pool.name.clone())).chain(BUILT_IN.map(Text::from)).collect()
+}
+
+async fn nodes(call: Call) -> Answer {
+    let list = call.query.list()?;
+    let name = call.parameter().to_owned();
+    let fields = StubFields { resources: call.query.flag("resources", false)?, os: call.query.flag("os", false)? };
+    let view = call.view_of_tables(NodePool::TABLES).await?;
+    handlers::find::<NodePool>(&view.state, &name)?;
+    call.rendered(&view, move |state| {
+        let rows = nodes::rows(state, &list.prefix, |node| name == ALL || *node.pool == *name);
+        let page = page::paginate(rows, &list, |node| list.keeps(|_| nodes::full_json(node)))?;
+        Ok(Page { rows: page.rows.into_iter().map(|row| node::stub(state, row, fields)).collect(), next_token: page.next_token })
+    })
+    .await
+}
+
+async fn jobs(call: Call) -> Answer {
+    let list = call.query.list()?;
+    if !list.prefix.is_empty() {
+        return Err(ApiError::bad_request("prefix is not supported here"));
+    }
+    let name = call.parameter().to_owned();
+    let namespace = call.query.namespace();
+    let with_meta = call.query.flag("meta", false)?;
+    let [first, second, third] = jobs::list::TABLES;
+    let view = call.view_of_tables(&[first, second, third, Table::Nodes, Table::NodePools]).await?;
+    handlers::find::<NodePool>(&view.state, &name)?;
+    call.rendered(&view, move |state| {
+        let wanted = |job: &Job| namespace.includes(&job.key.namespace) && *job.node_pool == *name;
+        let rows = state.jobs().filter(|job| wanted(job)).map(|job| (NamedKey(job.key.clone()), job)).collect();
+        let page = page::paginate(rows, &list, |job| list.keeps(|_| job_json::to_value(job)))?;
+        Ok(Page { rows: page.rows.into_iter().map(|job| convert::job::stub(state, job, with_meta)).collect(), next_token: page.next_token })
+    })
+    .await
+}

@@ -1,0 +1,113 @@
+//! What a stored object must define to appear in the API.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::ApiError;
+use crate::routes::Route;
+use pannier_auth::Capability;
+use pannier_model::Text;
+use pannier_state::objects::{Listed, Object};
+use pannier_state::{Change, State, Table};
+
+/// The JSON form of a stored object whose name is unique in the cluster.
+pub trait ApiObject: Serialize + DeserializeOwned + Send + 'static {
+    type Stored: Listed<Key = Text>;
+
+    /// The segments after `/v1/` of the list.
+    const LIST_PATH: &[&str];
+
+    /// The segments between `/v1/` and the name of an object.
+    const PATH: &[&str];
+
+    /// The path for an object whose name is only in the body.
+    const WRITE_PATH: &[&str] = Self::PATH;
+
+    /// The topic of its events, and the capability to get them. They contain the whole object. `None`: it has no events.
+    const EVENTS: Option<(&str, Capability)> = None;
+
+    /// Whether writes and deletes have the parameter `cas`.
+    const HAS_CHECK_AND_SET: bool = true;
+
+    /// The tables that blocking queries wait for.
+    const TABLES: &[Table] = &[Self::Stored::TABLE];
+
+    fn name(&self) -> &str;
+
+    fn set_name(&mut self, name: String);
+
+    fn from_stored(stored: &Self::Stored) -> Self;
+
+    /// Validates the object of a request.
+    fn into_stored(self) -> Result<Self::Stored, ApiError>;
+
+    /// Objects that exist without being stored, such as built-in ones. A stored object replaces the one with its name.
+    fn implicit(_state: &State) -> Vec<Self> {
+        Vec::new()
+    }
+
+    /// The name of the type in messages.
+    fn noun() -> &'static str {
+        Self::Stored::NOUN
+    }
+}
+
+/// What the route table and the event stream know of a type.
+pub(crate) struct Kind {
+    pub routes: &'static [Route],
+    pub events: Option<(&'static str, Capability)>,
+    /// `None` for changes of other types.
+    pub event: fn(&Change) -> Option<ObjectEvent>,
+    /// The paths of the client: list, object, write.
+    #[cfg(test)]
+    paths: [&'static [&'static str]; 3],
+}
+
+impl Kind {
+    pub(super) const fn of<T: ApiObject>(routes: &'static [Route]) -> Self {
+        Self {
+            routes,
+            events: T::EVENTS,
+            event: ObjectEvent::of::<T>,
+            #[cfg(test)]
+            paths: [T::LIST_PATH, T::PATH, T::WRITE_PATH],
+        }
+    }
+}
+
+/// The event for a change of an object.
+pub(crate) struct ObjectEvent {
+    pub topic: &'static str,
+    pub capability: Capability,
+    /// Such as `NodePoolUpserted`.
+    pub kind: String,
+    pub name: Text,
+    pub payload: Value,
+}
+
+impl ObjectEvent {
+    fn of<T: ApiObject>(change: &Change) -> Option<Self> {
+        let (topic, capability) = T::EVENTS?;
+        let change = change.of_object::<T::Stored>()?;
+        let stored = change.after.or(change.before)?;
+        let kind = format!("{topic}{}", if change.after.is_some() { "Upserted" } else { "Deleted" });
+        Some(Self { topic, capability, kind, name: stored.key(), payload: json!({ topic: T::from_stored(stored) }) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::routes::Verb;
+
+    #[test]
+    fn every_request_of_the_client_has_a_route() {
+        for kind in crate::objects::KINDS {
+            let [list, object, write] = kind.paths.map(|segments| format!("/v1/{}", segments.join("/")));
+            let object = object + "/{name}";
+            for (verb, path) in [(Verb::Get, &list), (Verb::Get, &object), (Verb::Delete, &object), (Verb::Put, &write)] {
+                assert!(kind.routes.iter().any(|route| route.verb == verb && route.template == path), "{verb:?} {path}");
+            }
+        }
+    }
+}
