@@ -163,7 +163,7 @@ fn node_boots_without_its_link_and_runs_its_tasks_with_the_last_data() {
 
     cluster.heal("c1");
     let events = app.wait_event(&mut cluster, "the node restarted");
-    assert!(events.contains("last known artifacts") && !events.contains("Exit"), "{events}");
+    assert!(events.contains("last known artifacts") && !events.contains("exit_code"), "{events}");
     strict.wait_event(&mut cluster, "Waiting for the servers");
     let status = cluster.cli("s1", &["job", "status", "app"]);
     assert!(!status.contains("by itself"), "{status}");

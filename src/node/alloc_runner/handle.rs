@@ -19,7 +19,7 @@ use pannier_runtime::driver::{ExitRecord, LaunchEvent, TaskHandle, TaskStats};
 pub enum AllocMessage {
     /// The newest assignment from the servers.
     Assign(Assignment),
-    /// The servers have answered since the agent's start, and there are free resources. Waiting tasks may start.
+    /// The servers have confirmed the allocation, or it may run without them, and there are free resources. Waiting tasks may start.
     MayStart,
     /// The tasks may not start yet. Their events say why.
     Wait(String),

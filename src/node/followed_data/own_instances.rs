@@ -1,6 +1,7 @@
 //! The service instances that run on this node. The node knows them better than the servers' last response does.
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pannier_model::{AllocId, NodeId, Text};
@@ -34,7 +35,10 @@ impl OwnInstances {
     pub fn add_missing(&self, subject: &Subject, data: Arc<Data>) -> Arc<Data> {
         match &*data {
             Data::Instances(listed) => {
-                let mut missing = self.matching(subject).filter(|own| listed.iter().all(|entry| entry.id != own.id)).peekable();
+                let listed_here = LazyCell::new(|| {
+                    listed.iter().filter(|entry| entry.node_id == self.node_id).map(|entry| &entry.id).collect::<BTreeSet<_>>()
+                });
+                let mut missing = self.matching(subject).filter(|own| !listed_here.contains(&own.id)).peekable();
                 if missing.peek().is_none() {
                     return Arc::clone(&data);
                 }

@@ -65,15 +65,13 @@ struct State {
 impl OfflineCache {
     /// Reads the file, and drops the data of allocations that are not `live`. Erases the file if the cache is turned off.
     pub fn open(&self, dir: PathBuf, options: &OfflineCacheOptions, live: BTreeSet<AllocId>) {
-        if !options.enabled {
-            if let Err(error) = file::erase(&dir) {
-                tracing::error!(%error, "cannot erase the offline cache");
-            }
-        } else {
+        if options.enabled {
             match CacheFile::new(dir, options.key_file.as_deref()) {
                 Ok(file) => self.load(file),
                 Err(error) => tracing::error!(%error, "cannot use `offline_cache.key_file`; the offline cache is neither read nor written"),
             }
+        } else if let Err(error) = file::erase(&dir) {
+            tracing::error!(%error, "cannot erase the offline cache");
         }
         self.change(|state| {
             state.live = live;
