@@ -92,7 +92,7 @@ async fn replay(options: &Options, root: &Path) {
     let allocations = options.allocations;
     let submitted_jobs = Arc::new(AtomicU64::new(0));
     let count_submitted = Arc::clone(&submitted_jobs);
-    let submitting = tokio::spawn(async move {
+    let submitting = pannier::util::task::OwnedTask::spawn(async move {
         let submit = |number: u64| {
             let count = PER_JOB.min(allocations - number * PER_JOB);
             let request = pannier::api::client::ApiRequest::raw(hyper::Method::PUT, "/v1/jobs").json(&job(&format!("c1m-{number}"), count));

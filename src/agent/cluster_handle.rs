@@ -18,6 +18,7 @@ use pannier_server::{Server, request_id};
 use pannier_tls::seal::SealKey;
 use pannier_tls::{TlsContext, fingerprint};
 use pannier_util::clock::Timestamp;
+use pannier_util::task::detach;
 
 /// Changes the cluster through its [`Server`]. Requests are forwarded to the leader before they get here.
 pub struct LocalCluster {
@@ -210,7 +211,7 @@ impl ClusterHandle for LocalCluster {
     fn restore_state(&self, bytes: Vec<u8>) -> Answer<'_, u64> {
         // The restore continues if the client disconnects. Otherwise an incomplete one would stay in every server's memory.
         let server = Arc::clone(&self.server);
-        let restoring = tokio::spawn(request_id::carried(async move { server.restore_state(bytes).await }));
+        let restoring = detach(request_id::carried(async move { server.restore_state(bytes).await }));
         async move { restoring.await.map_err(|error| ServerError::Internal(error.to_string()))? }.boxed()
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Notify, oneshot};
-use tokio::task::{self, AbortHandle};
+use tokio::task;
 use tokio::time::Instant;
 
 use crate::cni::Cni;
@@ -19,6 +19,7 @@ use crate::request::{AllocNetwork, Mode, NetworkRequest, check_alloc};
 use crate::steps::{Node, Repaired};
 use crate::udp_flows;
 use crate::watch::Watch;
+use pannier_util::task::OwnedTask;
 
 /// Creates, repairs and removes the networks of a node's allocations. Each node has one manager.
 ///
@@ -32,7 +33,7 @@ pub struct NetworkManager {
     node: Arc<Mutex<Option<Node>>>,
     removals: Arc<Mutex<Vec<Removal>>>,
     /// DHCP servers of virtual machines, by allocation and name.
-    guests: Arc<Mutex<BTreeMap<(String, String), AbortHandle>>>,
+    guests: Arc<Mutex<BTreeMap<(String, String), OwnedTask>>>,
     /// Notified when an allocation needs the bridge.
     bridge_needed: Arc<Notify>,
 }
@@ -126,7 +127,7 @@ impl NetworkManager {
         let shared = request.clone();
         let (guest, asked) = self.with_node(move |node| node.connect_guest(&shared, is_served)).await?;
         if let Some((socket, offer)) = asked {
-            let serving = tokio::spawn(dhcp::serve(socket, offer)).abort_handle();
+            let serving = OwnedTask::spawn(dhcp::serve(socket, offer));
             lock(&self.guests).insert(key, serving);
         }
         Ok(guest)
@@ -137,7 +138,7 @@ impl NetworkManager {
     pub async fn remove(&self, alloc: &str) -> Result<(), NetworkError> {
         check_alloc(alloc)?;
         // An open socket would keep the namespace alive.
-        lock(&self.guests).extract_if(.., |(owner, _), _| owner == alloc).for_each(|(_, serving)| serving.abort());
+        lock(&self.guests).retain(|(owner, _), _| owner != alloc);
         let ports_of_plugins = self.cni.ports(alloc);
         self.cni.remove(alloc, &namespace_path(&self.config.state_dir, alloc)).await?;
         udp_flows::forget_ports(ports_of_plugins, &self.config);

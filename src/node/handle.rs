@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::sync::{oneshot, watch};
-use tokio::task::JoinHandle;
 
 use super::alloc_dir::AllocDir;
 use super::alloc_runner::{AllocMessage, AllocRunnerHandle, AllocView, CheckView};
@@ -24,6 +23,7 @@ use super::task_api::TaskApi;
 use pannier_model::{AllocId, MegaHertz, NodeId, TaskRunState, TaskState, Text};
 use pannier_runtime::driver::TaskStats;
 use pannier_runtime::exec::{ExecRequest, ExecSession};
+use pannier_util::task::OwnedTask;
 use pannier_util::{blocking, signal};
 
 /// At shutdown tasks get three times the longest kill timeout (leader, others, sidecars) and this much for everything around it.
@@ -34,13 +34,13 @@ const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Who asks for the data of an allocation that still runs is answered after this long, and asks again.
 const DATA_POLL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A running node. Dropping the handle does not end it: [`NodeHandle::shutdown`] does.
+/// A running node. [`NodeHandle::shutdown`] ends it; dropping the handle only cancels its loops.
 pub struct NodeHandle {
     shared: Arc<Shared>,
     runners: Arc<Runners>,
     /// Follows the assignments; ended first.
-    following: Mutex<Option<JoinHandle<()>>>,
-    loops: Mutex<Vec<JoinHandle<()>>>,
+    following: Mutex<Option<OwnedTask>>,
+    loops: Mutex<Vec<OwnedTask>>,
     /// See [`super::registration::Registration::registered`].
     registered: watch::Receiver<Option<u64>>,
 }
@@ -49,8 +49,8 @@ impl NodeHandle {
     pub(super) fn new(
         shared: Arc<Shared>,
         runners: Arc<Runners>,
-        following: JoinHandle<()>,
-        loops: Vec<JoinHandle<()>>,
+        following: OwnedTask,
+        loops: Vec<OwnedTask>,
         registered: watch::Receiver<Option<u64>>,
     ) -> Self {
         Self { shared, runners, following: Mutex::new(Some(following)), loops: Mutex::new(loops), registered }

@@ -31,6 +31,7 @@ use pannier_model::AllocId;
 use pannier_network::NetworkRequest;
 use pannier_rpc::NodeLink;
 use pannier_util::clock::SteadyClock;
+use pannier_util::task::OwnedTask;
 
 /// The part of an agent that runs tasks. [`Node::start`] is its only function.
 pub struct Node;
@@ -119,15 +120,15 @@ impl Node {
             forgotten: Arc::clone(&forgotten),
         };
         let (reporting, watching) = (Arc::clone(&shared), Arc::clone(&shared));
-        let following = tokio::spawn(supervisor.run());
+        let following = OwnedTask::spawn(supervisor.run());
         let loops = vec![
-            tokio::spawn(registration.run()),
-            tokio::spawn(last_contact::run(Arc::clone(&shared), Arc::clone(&runners))),
-            tokio::spawn(Arc::clone(cache).run()),
-            tokio::spawn(Arc::clone(&shared.followed).run(id, Arc::clone(&link))),
-            tokio::spawn(async move { reporting.reports.run(id, link, &forgotten).await }),
-            tokio::spawn(async move { watching.networks.watch(&watching.facts_changed).await }),
-            tokio::spawn(disk_watch::watch(Arc::clone(&shared), Arc::clone(&runners))),
+            OwnedTask::spawn(registration.run()),
+            OwnedTask::spawn(last_contact::run(Arc::clone(&shared), Arc::clone(&runners))),
+            OwnedTask::spawn(Arc::clone(cache).run()),
+            OwnedTask::spawn(Arc::clone(&shared.followed).run(id, Arc::clone(&link))),
+            OwnedTask::spawn(async move { reporting.reports.run(id, link, &forgotten).await }),
+            OwnedTask::spawn(async move { watching.networks.watch(&watching.facts_changed).await }),
+            OwnedTask::spawn(disk_watch::watch(Arc::clone(&shared), Arc::clone(&runners))),
         ];
         Ok(NodeHandle::new(shared, runners, following, loops, registered_receiver))
     }

@@ -257,7 +257,7 @@ mod tests {
 
         let begun = Instant::now();
         let (sender, mut changes) = tokio::sync::mpsc::unbounded_channel();
-        let renewing = tokio::spawn(tokens.renew(move |action| drop(sender.send(action))));
+        let renewing = pannier_util::task::detach(tokens.renew(move |action| drop(sender.send(action))));
         assert_eq!(changes.recv().await, Some(ChangeAction::Signal("SIGHUP".to_owned())));
         let after = begun.elapsed().as_secs();
         assert!((1800..=1990).contains(&after) && read("nomad_aws.jwt") != first, "after {after} s");

@@ -34,7 +34,7 @@ impl Handler for Echo {
         async move {
             if request.method() == Method::CONNECT {
                 let (response, upgrading) = tunnel_of(request);
-                tokio::spawn(async move {
+                pannier_util::task::detach(async move {
                     let channel = tunnel_channel(upgrading.await.unwrap(), "node".to_owned()).await.unwrap();
                     *self.tunnel.lock().await = Some(channel);
                 });
@@ -51,7 +51,7 @@ async fn listen(tls: TlsContext) -> (SocketAddr, Arc<Echo>, tokio::task::JoinHan
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let echo = Arc::new(Echo::default());
-    let serving = tokio::spawn(Listener::new(listener, tls, ListenerConfig::default()).serve(Arc::clone(&echo)));
+    let serving = pannier_util::task::detach(Listener::new(listener, tls, ListenerConfig::default()).serve(Arc::clone(&echo)));
     (address, echo, serving)
 }
 
@@ -115,7 +115,7 @@ async fn a_channel_dials_again_after_its_server_came_back() {
     let refused = channel.call::<_, Said>("/x", String::new(), SECOND).await.unwrap_err();
     assert!(refused.is_worth_a_retry(), "{refused}");
     let listener = TcpListener::bind(address).await.unwrap();
-    let _again = tokio::spawn(Listener::new(listener, server, ListenerConfig::default()).serve(Arc::new(Echo::default())));
+    let _again = pannier_util::task::detach(Listener::new(listener, server, ListenerConfig::default()).serve(Arc::new(Echo::default())));
     // The first attempt may still use the old connection.
     while channel.call::<_, Said>("/x", String::new(), SECOND).await.is_err() {}
 }
@@ -129,7 +129,7 @@ async fn a_server_reaches_a_node_through_the_nodes_own_connection() {
     let service = service_fn(|request: Request<Incoming>| async move {
         Ok::<_, std::convert::Infallible>(Response::new(full(format!("node says {}", request.uri().path()))))
     });
-    let node = tokio::spawn(serve_tunnel(stream, service));
+    let node = pannier_util::task::detach(serve_tunnel(stream, service));
     let to_node = loop {
         if let Some(channel) = echo.tunnel.lock().await.clone() {
             break channel;

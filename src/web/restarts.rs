@@ -9,6 +9,7 @@ use crate::page_context::PageContext;
 use pannier_api::types::allocation::AllocationRestartRequest;
 use pannier_model::{AllocClientStatus, AllocId, Allocation, JobKey, TaskRunState};
 use pannier_util::clock::Timestamp;
+use pannier_util::task::detach;
 
 /// How long an instance may take to run again.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -48,7 +49,8 @@ pub fn begin(context: &PageContext, key: JobKey) -> bool {
     restarts.retain(|_, restart| !restart.is_over());
     restarts.insert(key.clone(), Restart { of: running.len(), ..Restart::default() });
     let context = context.clone();
-    tokio::spawn(async move {
+    // The restart continues after the user has left the page.
+    detach(async move {
         for id in running {
             let outcome = restart(&context, id).await;
             let mut restarts = context.site.restarts.lock().unwrap_or_else(PoisonError::into_inner);

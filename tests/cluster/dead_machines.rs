@@ -93,7 +93,8 @@ fn wait_for_discovery(cluster: &mut Cluster, at: &[&str], on: &[&str]) {
             in_dns(cluster, name, "web").is_none_or(|found| found == expected)
                 && in_consul(cluster, name, "web") == expected
                 && in_templates(cluster, name) == expected
-                && in_catalogue(cluster, name, "web") == expected
+                // The API of a node without a server needs a token.
+                && (!MACHINES.contains(name) || in_catalogue(cluster, name, "web") == expected)
         });
     }
 }
@@ -145,7 +146,7 @@ fn a_weak_link_costs_traffic_but_no_instance() {
     run_service(&mut cluster, "single", &[&weak]);
     let before = allocations(&cluster, &leader);
 
-    cluster.lose(&weak, 100);
+    others.iter().for_each(|name| cluster.part(name, &weak));
     wait_for_discovery(&mut cluster, &[&leader], &others);
     assert_eq!(in_consul(&cluster, &leader, "single"), addresses(&cluster, &[&weak]), "its only instance stays listed");
     cluster.unblock();

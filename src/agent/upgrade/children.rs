@@ -4,6 +4,8 @@ use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::{Pid, getpid};
 use tokio::signal::unix::{SignalKind, signal};
 
+use pannier_util::task::detach;
+
 /// Must be called before this program starts children of its own.
 pub fn of_this_process() -> Vec<Pid> {
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
@@ -23,7 +25,8 @@ pub fn reap(mut inherited: Vec<Pid>) {
         return;
     }
     let Ok(mut ended) = signal(SignalKind::child()) else { return };
-    tokio::spawn(async move {
+    // The children belong to the process, and so does this task.
+    detach(async move {
         loop {
             inherited.retain(|child| waitpid(*child, Some(WaitPidFlag::WNOHANG)).is_ok_and(|status| status.pid().is_none()));
             if inherited.is_empty() {

@@ -25,6 +25,7 @@ use self::backup::Backup;
 use super::AgentError;
 use pannier_api::handles::{ProgramContent, ProgramHandle, ProgramRefused, ProgramState};
 use pannier_util::executable::Checksum;
+use pannier_util::task::detach;
 
 /// How long a new program may take until it is ready.
 const TRIAL: Duration = Duration::from_secs(120);
@@ -153,11 +154,11 @@ impl Upgrade {
         *lock(&self.rollback_reason) = None;
         let (program, backup, replaced) = (self.program.clone(), Arc::clone(&self.backup), self.replaced.clone());
         // A separate task continues if the client disconnects, so an installed program is always started.
-        let installing = tokio::spawn(async move {
+        let installing = detach(async move {
             tracing::info!(checksum, "installing a new program; the agent then restarts");
             let installed = tokio::task::spawn_blocking(move || uploaded.install(&program, &checksum)).await;
             *lock(&backup) = Some(installed.map_err(|error| ProgramRefused(error.to_string()))??);
-            tokio::spawn(async move {
+            detach(async move {
                 tokio::time::sleep(ANSWER_DELAY).await;
                 replaced.send_replace(true);
             });

@@ -28,7 +28,7 @@ pub async fn agent(answer: fn(&str) -> Answer) -> (Address, Seen) {
     let address: Address = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
     let seen = Seen::default();
     let log = Arc::clone(&seen);
-    tokio::spawn(async move {
+    pannier_util::task::detach(async move {
         while let Ok((socket, _)) = listener.accept().await {
             let log = Arc::clone(&log);
             let service = service_fn(move |request: Request<Incoming>| {
@@ -37,7 +37,7 @@ pub async fn agent(answer: fn(&str) -> Answer) -> (Address, Seen) {
                 let response = respond(answer(request.uri().path()));
                 async move { Ok::<_, Infallible>(response) }
             });
-            tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(socket), service));
+            pannier_util::task::detach(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(socket), service));
         }
     });
     (address, seen)

@@ -79,7 +79,7 @@ async fn speaks_over_a_unix_socket() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("api.sock");
     let listener = tokio::net::UnixListener::bind(&path).unwrap();
-    let server = tokio::spawn(async move {
+    let server = pannier_util::task::detach(async move {
         let (socket, _) = listener.accept().await.unwrap();
         let service = service_fn(|_| async { Ok::<_, Infallible>(respond(answer("/v1/evaluation/e1"))) });
         let _ = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(socket), service).await;

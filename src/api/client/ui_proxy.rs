@@ -23,6 +23,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use super::{ApiRequest, Client};
 use crate::{Guard, MAX_BODY, ServeConfig, Stream, serve_guarded};
 use pannier_util::random::random_u128;
+use pannier_util::task::TaskSet;
 
 const FORWARDED_HEADERS: [HeaderName; 6] = [
     header::ACCEPT_ENCODING,
@@ -65,12 +66,13 @@ impl UiProxy {
     /// Serves until the future is dropped.
     pub async fn serve(self) {
         let (client, host) = (self.client, self.host);
-        let router = axum::Router::new().fallback(move |request: Request| async move { forward(&client, &host, request).await });
+        let relays = Arc::new(TaskSet::default());
+        let router = axum::Router::new().fallback(move |request: Request| async move { forward(&client, &host, &relays, request).await });
         serve_guarded(self.listener, router, ServeConfig::default(), Some(Arc::new(OnlyUser(self.user))), std::future::pending()).await;
     }
 }
 
-async fn forward(client: &Client, host: &str, mut request: Request) -> Result<Response, (StatusCode, String)> {
+async fn forward(client: &Client, host: &str, relays: &TaskSet, mut request: Request) -> Result<Response, (StatusCode, String)> {
     let is_page = request.uri().path() == "/" || request.uri().path().starts_with("/ui/");
     if !is_page || request.headers().get(header::HOST).is_none_or(|named| named != host) {
         return Err((StatusCode::FORBIDDEN, "open the address that `pannier ui` has printed".to_owned()));
@@ -86,7 +88,7 @@ async fn forward(client: &Client, host: &str, mut request: Request) -> Result<Re
     }
     let mut response = client.send(call).await.map_err(|error| (StatusCode::BAD_GATEWAY, error.to_string()))?;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        tokio::spawn(relay(browser, hyper::upgrade::on(&mut response)));
+        relays.spawn(relay(browser, hyper::upgrade::on(&mut response)));
     }
     Ok(response.map(Body::new).into_response())
 }

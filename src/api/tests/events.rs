@@ -89,7 +89,7 @@ async fn who_asks_for_events_that_are_gone_is_told() {
     let mut world = World::new();
     world.context.events = std::sync::Arc::new(EventBroker::new(Some(3)));
     let store = crate::handles::ServerHandle::store(&*world.server);
-    tokio::spawn(events::run(std::sync::Arc::clone(&world.context.events), store, world.context.stopping.clone()));
+    pannier_util::task::detach(events::run(std::sync::Arc::clone(&world.context.events), store, world.context.stopping.clone()));
     let mut watch = Lines::open(&world, "?topic=Job").await;
     let mut indexes = Vec::new();
     for ordinal in 0..5 {

@@ -22,7 +22,7 @@ async fn start(world: &World, config: ServeConfig) -> Serving {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (shutdown, stopped) = oneshot::channel();
-    let task = tokio::spawn(serve(listener, world.router(), config, async move {
+    let task = pannier_util::task::detach(serve(listener, world.router(), config, async move {
         let _ = stopped.await;
     }));
     Serving { address, shutdown, task }

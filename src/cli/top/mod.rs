@@ -19,6 +19,7 @@ use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::output::{print, print_bytes};
 use pannier_api::client::Client;
+use pannier_util::task::OwnedTask;
 
 /// The time between two updates. It is longer if the requests take long.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -64,7 +65,7 @@ impl TopArgs {
         let mut keys = read_keys();
         let (sender, mut updates) = mpsc::channel(1);
         let (view, views) = watch::channel(View::Overview);
-        let watching = tokio::spawn(follow(client, views, sender));
+        let _watching = OwnedTask::spawn(follow(client, views, sender));
         loop {
             let size = terminal::size()
                 .map_or(Size { rows: 24, columns: 80 }, |(rows, columns)| Size { rows: rows.into(), columns: columns.into() });
@@ -84,7 +85,6 @@ impl TopArgs {
                 () = tokio::time::sleep(REFRESH_INTERVAL) => {}
             }
         }
-        watching.abort();
         Ok(Exit::Ok)
     }
 }

@@ -84,7 +84,7 @@ pub(crate) async fn serve(settings: Settings) -> SocketAddr {
     let resolver = Arc::new(Resolver::new(settings, Arc::new(Fixture)));
     let server = DnsServer::bind("127.0.0.1:0".parse().unwrap(), resolver).await.unwrap();
     let address = server.address().unwrap();
-    tokio::spawn(server.run());
+    pannier_util::task::detach(server.run());
     address
 }
 

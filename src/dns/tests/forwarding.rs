@@ -14,7 +14,7 @@ use crate::{NameServers, Relay, Resolver, Responder as _, Settings, Transport, s
 async fn other_server() -> SocketAddr {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
-    tokio::spawn(async move {
+    pannier_util::task::detach(async move {
         let mut buffer = [0; 1500];
         while let Ok((length, client)) = socket.recv_from(&mut buffer).await {
             let query = Message::from_slice(&buffer[..length]).unwrap();
@@ -69,7 +69,7 @@ async fn silent_servers_are_in_nobodys_way() {
     let (_silent, upstream) = silent_server().await;
     let server = serve(Settings { upstream: NameServers::Fixed(vec![upstream]), forwarded: 20, ..settings() }).await;
     let waiting: Vec<_> =
-        (0..50).map(|number| tokio::spawn(async move { ask(server, &format!("a{number}.example")).await.code })).collect();
+        (0..50).map(|number| pannier_util::task::detach(async move { ask(server, &format!("a{number}.example")).await.code })).collect();
     let start = Instant::now();
     for _ in 0..50 {
         assert_eq!(ask(server, "web.service.consul").await.answers.len(), 2);
@@ -96,7 +96,7 @@ const WORKING: Behaviour = Behaviour { code: Rcode::NOERROR, records: 1, recursi
 
 async fn server_with(behaviour: Behaviour) -> SocketAddr {
     let (socket, address) = silent_server().await;
-    tokio::spawn(async move {
+    pannier_util::task::detach(async move {
         let mut buffer = [0; 1500];
         for _ in 0..behaviour.lost {
             socket.recv_from(&mut buffer).await.unwrap();
@@ -172,7 +172,7 @@ async fn a_relay_needs_the_resolver_only_for_the_names_of_the_cluster() {
     assert_eq!(ask("example.com", Transport::Udp).await.answers.len(), 1);
     assert_eq!(ask("9.9.9.9.in-addr.arpa", Transport::Udp).await.answers.len(), 1);
     assert_eq!(ask("web.service.consul", Transport::Udp).await.code, Rcode::SERVFAIL);
-    tokio::spawn(serve_relays(UnixListener::bind(&socket).unwrap(), Arc::new(Resolver::new(settings(), Arc::new(Fixture)))));
+    pannier_util::task::detach(serve_relays(UnixListener::bind(&socket).unwrap(), Arc::new(Resolver::new(settings(), Arc::new(Fixture)))));
     assert_eq!(ask("web.service.consul", Transport::Udp).await.answers.len(), 2);
     assert!(ask("many.service.consul", Transport::Udp).await.size <= 512);
     assert!(ask("many.service.consul", Transport::Tcp).await.answers.len() > 4_000);

@@ -12,6 +12,7 @@ use tokio::net::{UnixListener, UnixStream};
 use super::{ONLY_IPV6, Scope, by_short_path, routes, socket_path, tcp, udp};
 use crate::lease::{Lease, Leases};
 use pannier_util::accept;
+use pannier_util::task::TaskSet;
 
 /// Runs a proxy until the agent stops it. The arguments are `<state directory> <allocation> [ipv6]`. When it listens, it prints an empty
 /// line to standard output; otherwise it prints the reason. Returns the exit code.
@@ -42,8 +43,9 @@ fn run(state_dir: &Path, alloc: &str, scope: Scope) -> io::Result<()> {
 
 /// Returns the connection on which the agent asked the proxy to end.
 async fn serve(state_dir: &Path, alloc: &str, lease: &Lease) -> io::Result<UnixStream> {
+    let listeners = TaskSet::default();
     for (listen, target) in routes(lease) {
-        if let Err(error) = start(listen, target) {
+        if let Err(error) = start(listen, target, &listeners) {
             // On a node without IPv6, listening on IPv4 is enough.
             let no_such_family =
                 matches!(error.raw_os_error(), Some(libc::EAFNOSUPPORT | libc::EADDRNOTAVAIL)) && listen.ip().is_unspecified();
@@ -67,7 +69,7 @@ async fn serve(state_dir: &Path, alloc: &str, lease: &Lease) -> io::Result<UnixS
     }
 }
 
-fn start(listen: SocketAddr, target: SocketAddr) -> io::Result<()> {
-    tcp::start(listen, target)?;
-    udp::start(listen, target)
+fn start(listen: SocketAddr, target: SocketAddr, tasks: &TaskSet) -> io::Result<()> {
+    tcp::start(listen, target, tasks)?;
+    udp::start(listen, target, tasks)
 }

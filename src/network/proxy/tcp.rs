@@ -9,12 +9,13 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 
 use pannier_util::accept;
+use pannier_util::task::TaskSet;
 
 /// Number of connections that the kernel queues until they are accepted.
 const BACKLOG: i32 = 1024;
 
 /// Listens immediately, and serves connections in the background.
-pub fn start(listen: SocketAddr, target: SocketAddr) -> io::Result<()> {
+pub fn start(listen: SocketAddr, target: SocketAddr, tasks: &TaskSet) -> io::Result<()> {
     let socket = Socket::new(Domain::for_address(listen), Type::STREAM.nonblocking(), Some(Protocol::TCP))?;
     if listen.is_ipv6() {
         socket.set_only_v6(true)?;
@@ -23,10 +24,11 @@ pub fn start(listen: SocketAddr, target: SocketAddr) -> io::Result<()> {
     socket.bind(&listen.into())?;
     socket.listen(BACKLOG)?;
     let listener = TcpListener::from_std(socket.into())?;
-    tokio::spawn(async move {
+    tasks.spawn(async move {
+        let connections = TaskSet::default();
         loop {
             let (client, _) = accept::retrying(|| listener.accept()).await;
-            tokio::spawn(pass_on(client, target));
+            connections.spawn(async move { drop(pass_on(client, target).await) });
         }
     });
     Ok(())

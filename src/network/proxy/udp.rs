@@ -14,6 +14,8 @@ use tokio::io::Interest;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
+use pannier_util::task::TaskSet;
+
 /// If a client has received no reply for this long, its socket is closed. Its next datagram opens a new one.
 const IDLE: Duration = Duration::from_secs(90);
 
@@ -28,7 +30,7 @@ struct Peer {
 }
 
 /// Listens immediately, and forwards datagrams in the background.
-pub fn start(listen: SocketAddr, target: SocketAddr) -> io::Result<()> {
+pub fn start(listen: SocketAddr, target: SocketAddr, tasks: &TaskSet) -> io::Result<()> {
     let socket = Socket::new(Domain::for_address(listen), Type::DGRAM.nonblocking(), Some(Protocol::UDP))?;
     if listen.is_ipv6() {
         socket.set_only_v6(true)?;
@@ -38,7 +40,8 @@ pub fn start(listen: SocketAddr, target: SocketAddr) -> io::Result<()> {
     }
     socket.bind(&listen.into())?;
     let socket = Arc::new(UdpSocket::from_std(socket.into())?);
-    tokio::spawn(async move {
+    tasks.spawn(async move {
+        let replies = TaskSet::default();
         let mut sessions: HashMap<Peer, Arc<UdpSocket>> = HashMap::new();
         let mut buffer = vec![0; MAX_DATAGRAM_SIZE];
         loop {
@@ -47,7 +50,7 @@ pub fn start(listen: SocketAddr, target: SocketAddr) -> io::Result<()> {
                 Some(session) => Arc::clone(session),
                 None => {
                     sessions.retain(|_, session| is_open(session));
-                    let Ok(session) = open(Arc::clone(&socket), peer, target).await else { continue };
+                    let Ok(session) = open(Arc::clone(&socket), peer, target, &replies).await else { continue };
                     sessions.insert(peer, Arc::clone(&session));
                     session
                 }
@@ -65,12 +68,12 @@ fn is_open(session: &Arc<UdpSocket>) -> bool {
 }
 
 /// Opens a separate socket for one client, so that the allocation's replies can be assigned to it.
-async fn open(socket: Arc<UdpSocket>, peer: Peer, target: SocketAddr) -> io::Result<Arc<UdpSocket>> {
+async fn open(socket: Arc<UdpSocket>, peer: Peer, target: SocketAddr, replies: &TaskSet) -> io::Result<Arc<UdpSocket>> {
     let any = if target.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
     let session = Arc::new(UdpSocket::bind(any).await?);
     session.connect(target).await?;
     let answers = Arc::clone(&session);
-    tokio::spawn(async move {
+    replies.spawn(async move {
         let mut buffer = vec![0; MAX_DATAGRAM_SIZE];
         while let Ok(received) = timeout(IDLE, answers.recv(&mut buffer)).await {
             // An error means that the allocation does not listen. It may do so later.

@@ -107,7 +107,8 @@ pub(super) fn start_simulated(
 ) -> mpsc::Sender<Job> {
     let (sender, jobs) = mpsc::channel(QUEUE_LENGTH);
     let mut writer = Writer { jobs, device, tail, failure };
-    tokio::spawn(async move {
+    // Like the thread, the task completes the queued writes and ends with its channel.
+    pannier_util::task::detach(async move {
         while let Some(first) = writer.jobs.recv().await {
             let batch = writer.drain(first);
             let durable = batch.must_be_durable();

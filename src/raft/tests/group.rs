@@ -52,7 +52,8 @@ impl Server {
             ..config
         };
         let raft = log.start(config).await.unwrap();
-        let serving = tokio::spawn(Listener::new(listener, tls, ListenerConfig::default()).serve(Arc::new(Answers(raft.clone()))));
+        let serving =
+            pannier_util::task::detach(Listener::new(listener, tls, ListenerConfig::default()).serve(Arc::new(Answers(raft.clone()))));
         Self { raft, address, serving }
     }
 
@@ -172,7 +173,7 @@ async fn a_server_that_comes_too_late_for_the_log_gets_a_snapshot() {
     // Writes continue, so the snapshot is outdated when it arrives.
     let (writer, admitted) = (first.raft.clone(), Arc::new(AtomicBool::new(false)));
     let stop = Arc::clone(&admitted);
-    let writing = tokio::spawn(async move {
+    let writing = pannier_util::task::detach(async move {
         while !stop.load(Ordering::Relaxed) {
             writer.propose(mark()).await.unwrap();
         }

@@ -73,7 +73,7 @@ async fn proposals_in_parallel_get_indexes_of_their_own_and_one_publication_per_
     let mut feed = raft.store().subscribe();
     let proposals = (0..500).map(|_| {
         let raft = raft.clone();
-        tokio::spawn(async move { raft.propose(mark()).await.unwrap().index })
+        pannier_util::task::detach(async move { raft.propose(mark()).await.unwrap().index })
     });
     let mut indexes = Vec::new();
     for proposal in proposals.collect::<Vec<_>>() {

@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, watch};
-use tokio::task::AbortHandle;
 
 use super::config;
 use super::resources::launch_plan;
@@ -16,6 +15,7 @@ use crate::launch::{LaunchKind, LaunchPlan, LogPlan, MockPlan};
 use crate::shim::log_files::LogFiles;
 use pannier_model::{ConfigValue, DriverInfo};
 use pannier_util::clock::Timestamp;
+use pannier_util::task::OwnedTask;
 
 const SIGKILL: i32 = 9;
 
@@ -74,10 +74,10 @@ pub(crate) async fn start(plan: &MockPlan, logs: &LogPlan) -> Result<Arc<dyn Tas
     let stopping = Arc::new(Notify::new());
     let run = run(plan.clone(), logs.clone(), Arc::clone(&stopping));
     let ended = Arc::clone(&exit);
-    let life = tokio::spawn(async move {
+    let life = OwnedTask::spawn(async move {
         ended.send_replace(Some(run.await));
     });
-    Ok(Arc::new(MockHandle { plan: plan.clone(), exit, stopping, life: life.abort_handle() }))
+    Ok(Arc::new(MockHandle { plan: plan.clone(), exit, stopping, life }))
 }
 
 async fn run(plan: MockPlan, logs: LogPlan, stopping: Arc<Notify>) -> ExitRecord {
@@ -119,17 +119,11 @@ struct MockHandle {
     /// Shared with the run, so that the channel stays open while somebody waits.
     exit: Arc<watch::Sender<Option<ExitRecord>>>,
     stopping: Arc<Notify>,
-    life: AbortHandle,
+    life: OwnedTask,
 }
 
 fn killed() -> ExitRecord {
     ExitRecord { exit_code: 128 + SIGKILL, signal: SIGKILL, finished_at: Timestamp::now(), ..ExitRecord::default() }
-}
-
-impl Drop for MockHandle {
-    fn drop(&mut self) {
-        self.life.abort();
-    }
 }
 
 impl TaskHandle for MockHandle {

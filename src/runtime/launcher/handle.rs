@@ -10,7 +10,6 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::sync::watch;
-use tokio::task::AbortHandle;
 
 use super::client::Connection;
 use super::exec::exec;
@@ -27,6 +26,7 @@ use crate::shim::record::{self, EXIT_FILE, STATE_FILE, ShimState};
 use pannier_util::backoff::Backoff;
 use pannier_util::clock::Timestamp;
 use pannier_util::signal;
+use pannier_util::task::OwnedTask;
 
 const NO_ANSWER: &str = "the task's shim does not answer";
 
@@ -51,7 +51,7 @@ pub(super) struct ShimHandle {
     pid: i32,
     /// Shared with the watcher, so that it never closes under a waiter.
     exit: Arc<watch::Sender<Option<ExitRecord>>>,
-    watcher: AbortHandle,
+    _watcher: OwnedTask,
     starter: Arc<ShimStarter>,
 }
 
@@ -61,13 +61,13 @@ impl ShimHandle {
         let plan = Arc::new(plan);
         let exit = Arc::new(watch::Sender::new(exit));
         let (watched, ended, adopter) = (Arc::clone(&plan), Arc::clone(&exit), Arc::clone(&starter));
-        let watcher = tokio::spawn(async move {
+        let watcher = OwnedTask::spawn(async move {
             if ended.borrow().is_none() {
                 let record = watch_for_end(&watched.launch.run_dir, &adopter).await;
                 ended.send_replace(Some(record));
             }
         });
-        Self { plan, pid, exit, watcher: watcher.abort_handle(), starter }
+        Self { plan, pid, exit, _watcher: watcher, starter }
     }
 
     fn run_dir(&self) -> &Path {
@@ -154,12 +154,6 @@ impl ShimHandle {
 
     async fn ends_within(&self, limit: Duration) -> bool {
         tokio::time::timeout(limit, self.wait()).await.is_ok()
-    }
-}
-
-impl Drop for ShimHandle {
-    fn drop(&mut self) {
-        self.watcher.abort();
     }
 }
 

@@ -26,6 +26,7 @@ use super::shim::{oci, record};
 use super::user;
 use pannier_isolation::plan::RootPlan;
 use pannier_util::open_files;
+use pannier_util::task::detach;
 
 /// Docker's limit on open files, which images rely on. The agent's hard limit applies if it is lower.
 const CONTAINER_OPEN_FILES: u64 = 1 << 20;
@@ -93,7 +94,8 @@ impl Launcher {
         match started {
             Ok(pid) => {
                 if let Some(memory) = process.machine.and_then(|machine| machine.memory) {
-                    tokio::spawn(limit_memory(plan.run_dir.clone(), memory));
+                    // One request to the hypervisor, which the start need not wait for.
+                    detach(limit_memory(plan.run_dir.clone(), memory));
                 }
                 Ok(Arc::new(ShimHandle::new(shim_plan, pid, None, Arc::clone(&self.starter))))
             }

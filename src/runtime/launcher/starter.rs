@@ -15,6 +15,7 @@ use crate::driver::StartError;
 use crate::shim::protocol::Readiness;
 use crate::shim::sealed::SealedBinary;
 use crate::shim::{ADOPT, EXEC, MODE};
+use pannier_util::task::detach;
 
 /// The time limit for a shim to start its task. It takes milliseconds on an idle machine.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -78,7 +79,8 @@ impl ShimStarter {
     pub fn exec(&self, run_dir: &Path) -> io::Result<UnixStream> {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         let helper = self.command(run_dir, Some(EXEC))?.stdin(OwnedFd::from(theirs)).spawn()?;
-        tokio::spawn(reap(helper));
+        // A child process must be reaped whatever happens to its caller.
+        detach(reap(helper));
         ours.set_nonblocking(true)?;
         UnixStream::from_std(ours)
     }
@@ -93,7 +95,7 @@ impl ShimStarter {
             let _ = shim.start_kill();
         }
         // The shim continues to run after this function.
-        tokio::spawn(settle_and_reap(shim, self.group.clone()));
+        detach(settle_and_reap(shim, self.group.clone()));
         match readiness.map_err(|_| ShimFailure::Silent)?? {
             Readiness::Started { pid } => Ok(pid),
             Readiness::Failed { message, permanent } => Err(ShimFailure::Refused { message, permanent }),

@@ -17,6 +17,7 @@ use super::console;
 use crate::driver::ExitRecord;
 use crate::exec::{ExecControl, ExecError, ExecRequest, ExecSession, Stream};
 use pannier_util::backoff::Backoff;
+use pannier_util::task::detach;
 
 /// The command that opens the serial console instead of running in the guest.
 const CONSOLE: &str = "console";
@@ -62,7 +63,8 @@ async fn run(mut agent: Agent, request: ExecRequest) -> Result<ExecSession, Exec
     let (signals, asked) = mpsc::channel(4);
     let (done, ended) = oneshot::channel();
     let is_terminal = request.terminal.is_some();
-    tokio::spawn(async move {
+    // The task outlives a dropped session, to kill the command.
+    detach(async move {
         let finished = follow(&mut agent, pid, asked).await;
         let code = match finished {
             Ok(finished) => write(outputs, finished, is_terminal).await,

@@ -79,7 +79,7 @@ async fn input_reaches_the_command_and_so_do_signals() {
     let mut session = task.exec(shell("cat; trap 'exit 9' USR1; echo ready; while :; do sleep 0.01; done")).await.unwrap();
     let sent = "x".repeat(300_000);
     let mut stdin = session.stdin;
-    let writer = tokio::spawn(async move { stdin.write_all(sent.as_bytes()).await });
+    let writer = pannier_util::task::detach(async move { stdin.write_all(sent.as_bytes()).await });
     let mut received = vec![0; 300_006];
     session.stdout.read_exact(&mut received).await.unwrap();
     writer.await.unwrap().unwrap();

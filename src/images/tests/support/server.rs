@@ -64,12 +64,12 @@ impl Server {
         let address = listener.local_addr().unwrap();
         let requests: Arc<Mutex<Vec<Request>>> = Arc::default();
         let answer = Arc::new(answer);
-        let task = tokio::spawn({
+        let task = pannier_util::task::detach({
             let requests = Arc::clone(&requests);
             async move {
                 while let Ok((stream, _)) = listener.accept().await {
                     let (answer, requests) = (Arc::clone(&answer), Arc::clone(&requests));
-                    tokio::spawn(async move {
+                    pannier_util::task::detach(async move {
                         // Errors are ignored: the client may have closed the connection.
                         let _ = serve(stream, |request| {
                             requests.lock().unwrap().push(request.clone());

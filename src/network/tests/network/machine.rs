@@ -74,7 +74,7 @@ impl Machine {
     /// Lets the manager repair the network by itself until the test ends. Returns the node's problem.
     pub fn watch(&self) -> watch::Receiver<Option<String>> {
         let (manager, (sender, problem)) = (self.manager.clone(), watch::channel(None));
-        tokio::spawn(async move { manager.watch(move |problem| drop(sender.send_replace(problem))).await });
+        pannier_util::task::detach(async move { manager.watch(move |problem| drop(sender.send_replace(problem))).await });
         problem
     }
 
@@ -157,18 +157,18 @@ pub fn serve(namespace: &File, port: u16) {
     });
     tcp.set_nonblocking(true).unwrap();
     udp.set_nonblocking(true).unwrap();
-    tokio::spawn(async move {
+    pannier_util::task::detach(async move {
         let listener = tokio::net::TcpListener::from_std(tcp).unwrap();
         loop {
             let (mut stream, peer) = listener.accept().await.unwrap();
-            tokio::spawn(async move {
+            pannier_util::task::detach(async move {
                 stream.write_all(peer.ip().to_canonical().to_string().as_bytes()).await?;
                 let (mut reader, mut writer) = stream.split();
                 tokio::io::copy(&mut reader, &mut writer).await
             });
         }
     });
-    tokio::spawn(async move {
+    pannier_util::task::detach(async move {
         let socket = tokio::net::UdpSocket::from_std(udp).unwrap();
         loop {
             let (_, peer) = socket.recv_from(&mut [0; 16]).await.unwrap();

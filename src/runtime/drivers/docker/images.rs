@@ -13,6 +13,7 @@ use tokio::sync::OnceCell;
 
 use super::options::{DockerOptions, StorePlace};
 use pannier_images::{Digest, Image, ImageError, ImageStore, Reference, Removed};
+use pannier_util::task::TaskSet;
 
 /// The file in a run directory that holds the digest of the container's image.
 const IMAGE_FILE: &str = "image";
@@ -29,6 +30,7 @@ pub struct Images {
     place: StorePlace,
     options: DockerOptions,
     store: OnceCell<Arc<ImageStore>>,
+    tasks: TaskSet,
 }
 
 impl fmt::Debug for Images {
@@ -39,7 +41,7 @@ impl fmt::Debug for Images {
 
 impl Images {
     pub fn new(place: StorePlace, options: DockerOptions) -> Arc<Self> {
-        Arc::new(Self { place, options, store: OnceCell::new() })
+        Arc::new(Self { place, options, store: OnceCell::new(), tasks: TaskSet::default() })
     }
 
     pub fn place(&self) -> &StorePlace {
@@ -51,7 +53,7 @@ impl Images {
         let open = async {
             let StorePlace { images, unpacker, .. } = self.place.clone();
             let store = Arc::new(ImageStore::open(images, unpacker, self.options.registries()).await?);
-            tokio::spawn(collect(Arc::downgrade(self)));
+            self.tasks.spawn(collect(Arc::downgrade(self)));
             Ok(store)
         };
         self.store.get_or_try_init(|| open).await
