@@ -15,7 +15,7 @@ use crate::no_server::NoServer;
 use crate::process::Parts;
 use crate::server_handle::LocalServer;
 use pannier_api::{ApiContext, Guard};
-use pannier_front::{Forwarder, Front, FrontConfig, Protection, Role, TlsGuard, Tunnels};
+use pannier_front::{Forwarder, Front, FrontConfig, LocalView, Protection, Role, TlsGuard, Tunnels};
 use pannier_rpc::RemoteLink;
 use pannier_server::Server;
 use pannier_tls::TlsContext;
@@ -38,7 +38,8 @@ pub fn start(
     agent: LocalAgent,
     listeners: Vec<TcpListener>,
 ) -> Arc<Front> {
-    let api = pannier_api::router(context(parts, config, &backend, agent));
+    let context = context(parts, config, &backend, agent);
+    let api = pannier_api::router(context.clone());
     let protection = protection(config, &backend);
     let guard = connection_guard(parts, config, &backend, protection);
     let (role, seal_key) = match backend {
@@ -53,7 +54,11 @@ pub fn start(
     let browser_guard = config.http_api_response_headers.clone();
     let front = Front::new(forwarder, FrontConfig { protection, browser_guard, data_dir: data_dir.to_owned(), seal_key });
 
-    parts.serve_local_api(data_dir, front.root_router(), front.task_router());
+    let root_router = match parts.node.clone() {
+        Some(node) => LocalView { node, context }.add_to(front.root_router()),
+        None => front.root_router(),
+    };
+    parts.serve_local_api(data_dir, root_router, front.task_router());
     let address = listeners.first().and_then(|listener| listener.local_addr().ok());
     let router = front.network_router();
     for listener in listeners {

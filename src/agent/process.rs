@@ -103,7 +103,7 @@ async fn start_standalone(config: &AgentConfig, data_dir: &Path, lines: LogLines
 /// The parts of a running agent.
 pub struct Parts {
     pub raft: Option<Raft>,
-    node: Option<Arc<NodeHandle>>,
+    pub node: Option<Arc<NodeHandle>>,
     runtime: Arc<TaskRuntime>,
     pub callers: Callers,
     /// Background tasks. They run until they are stopped.

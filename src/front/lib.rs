@@ -6,6 +6,7 @@
 //! | `protection`, `authentication` | finds the principals that the connection and the token prove |
 //! | `access` | selects the principal that [`pannier_auth::authorize()`] admits, or rejects the request |
 //! | `forwarding` | passes the request to this agent's API, the leader or a node |
+//! | `local_view` | serves what the node knows to root, when the cluster does not respond |
 //! | `web` | finds the viewer of a page; logins and logouts |
 
 mod access;
@@ -13,6 +14,7 @@ mod authentication;
 mod browser_guard;
 mod callers;
 mod forwarding;
+mod local_view;
 mod protection;
 mod response;
 mod tls_guard;
@@ -32,6 +34,7 @@ pub use self::callers::{Callers, is_of_task};
 use self::forwarding::wire;
 pub use self::forwarding::wire::API_PREFIX;
 pub use self::forwarding::{Forwarder, Role, Tunnels};
+pub use self::local_view::LocalView;
 pub use self::protection::Protection;
 pub use self::tls_guard::TlsGuard;
 use self::web::WebAccess;

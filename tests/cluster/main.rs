@@ -6,6 +6,7 @@ mod dead_machines;
 mod faults;
 mod features;
 mod linearizability;
+mod local_view;
 mod membership;
 mod migration;
 mod rolling_restarts;

@@ -96,7 +96,8 @@ fn a_machine_that_boots_with_a_full_disk_runs_its_tasks() {
     let data_dir = cluster.agent("s1").data_dir();
     let disk = SmallDisk::at(data_dir.clone());
     let reserved_files = || fs::read_dir(data_dir.join("reserve")).map_or(0, Iterator::count);
-    cluster.configure(NODE_FILE);
+    // The job requests more space than this disk has.
+    cluster.configure("client {\n  enabled = true\n  disk_total_mb = 4096\n}\n");
     cluster.bootstrap("s1");
     cluster.run_job("web", 1);
     cluster.wait("the task and the reserve", |cluster| cluster.running("web").len() == 1 && reserved_files() == 64);

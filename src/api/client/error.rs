@@ -2,8 +2,11 @@
 
 use std::io;
 
+use rustls::CertificateError::{ExpiredContext, NotValidYetContext};
+
 use super::address::Address;
 use crate::{KnownError, NO_LEADER};
+use pannier_util::clock::Timestamp;
 
 /// A failed request. The text is for users, and never contains the token.
 #[derive(Debug, thiserror::Error)]
@@ -95,6 +98,13 @@ fn connect_text(address: &Address, reason: &io::Error) -> String {
         _ => reason.to_string(),
     };
     let tls_error = reason.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    if let Some(rustls::Error::InvalidCertificate(ExpiredContext { .. } | NotValidYetContext { .. })) = tls_error {
+        return format!(
+            "cannot reach the agent at {address}: its certificate is not valid by this machine's clock, which shows {}; `pannier doctor \
+             -join ADDRESS` compares the clock with a server's",
+            Timestamp::now()
+        );
+    }
     let way_out = match address {
         Address::Https { .. } if matches!(tls_error, Some(rustls::Error::InvalidCertificate(_))) => {
             "name the cluster's authority (server/tls/ca.pem on a server) by NOMAD_CACERT or -ca-cert"

@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::wire::{self, BufferedRequest, FORWARDED};
 use super::{Forwarder, RETRY};
-use pannier_api::Target;
 use pannier_api::routes::{Scope, ServedBy};
+use pannier_api::{NO_SERVER, Target};
 use pannier_raft::LEADER_WAIT;
 use pannier_rpc::{Channel, RemoteLink};
 
@@ -49,7 +49,7 @@ impl Forwarder {
         let may_repeat = buffered.method == Method::GET || served_by != ServedBy::Node;
         match send_to_servers(link, &buffered, may_repeat).await {
             Ok(response) => response,
-            Err(NoServer(reason)) => wire::unavailable(format!("no server can be reached: {reason}")),
+            Err(NoServer(reason)) => wire::unavailable(format!("{NO_SERVER}: {reason}")),
         }
     }
 }
