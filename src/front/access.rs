@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
+use futures_util::FutureExt as _;
 
 use crate::authentication;
 use crate::browser_guard::BrowserGuard;
@@ -16,6 +17,7 @@ use crate::forwarding::Forwarder;
 use crate::forwarding::wire::{FORWARDED, OF_ROOT};
 use crate::protection::{Protection, is_local};
 use crate::response::text;
+use crate::web::{RECORD_LOGOUT, serve_logout_record};
 use pannier_api::routes::ServedBy;
 use pannier_api::{DATA_DIR_HEADER, PERMISSION_DENIED, Target};
 use pannier_auth::Principal;
@@ -82,7 +84,10 @@ impl AccessControl {
             }
             Origin::TaskSocket => self.admit_task(&Target::of(&request), request.headers()).await,
             Origin::Node(node) => self.admit_node(node, is_of_root, &request),
-            Origin::Server => Ok(Principal::Agent),
+            Origin::Server => match self.forwarder.role.server() {
+                Some(server) if request.uri().path() == RECORD_LOGOUT => return serve_logout_record(server, request).boxed().await,
+                _ => Ok(Principal::Agent),
+            },
         };
         match admitted {
             Ok(principal) => self.forwarder.serve(principal, request).await,

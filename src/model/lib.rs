@@ -47,6 +47,7 @@ pub mod units;
 pub mod variable;
 pub mod version;
 pub mod version_tag;
+pub mod web_logout;
 pub mod workload_identity;
 
 pub use allocation::{AllocClientStatus, AllocDesiredStatus, Allocation, AllocationUpdate, TaskRunState, TaskState, TaskStates};

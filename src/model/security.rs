@@ -127,7 +127,7 @@ pub struct ApiToken {
 }
 
 impl ApiToken {
-    /// The name of the token that records the logout from a web session. Nobody gets its secret.
+    /// Below level 4, a token with this name stands for a [`crate::web_logout::WebLogout`]. Nobody gets its secret.
     pub fn logout_name(session: TokenId) -> String {
         format!("Web session {session} was ended")
     }

@@ -1,5 +1,7 @@
 //! Tests expired certificates, the trust of the command line, and clusters that are formed by configuration files.
 
+mod web_sessions;
+
 use std::fs;
 
 use pannier::model::NodeId;

@@ -102,7 +102,7 @@ impl Forwarder {
         match (&self.role, target.served_by()) {
             (Role::Client { link }, _) => self.serve_on_client(link, &target, request).await,
             (Role::Server { server, tunnels }, ServedBy::Node) => self.serve_node_request(server, tunnels, request).await,
-            (Role::Server { server, .. }, ServedBy::Leader) => self.write(server, request).await,
+            (Role::Server { server, .. }, ServedBy::Leader) => on_leader(server, request, |request| self.local(request)).await,
             (Role::Server { .. }, ServedBy::Server | ServedBy::Agent) | (Role::Standalone { .. }, _) => self.local(request).await,
         }
     }
@@ -112,48 +112,6 @@ impl Forwarder {
         match self.api.clone().oneshot(request).await {
             Ok(response) => response,
             Err(never) => match never {},
-        }
-    }
-
-    /// Without a leader, this waits for at most [`LEADER_WAIT`].
-    async fn write(&self, server: &Arc<Server>, request: Request<Body>) -> Response<Body> {
-        let raft = server.raft();
-        let was_forwarded = request.headers().contains_key(FORWARDED);
-        let buffered = match BufferedRequest::read(request).await {
-            Ok(buffered) => buffered,
-            Err(rejection) => return *rejection,
-        };
-        let deadline = Instant::now() + LEADER_WAIT;
-        loop {
-            if raft.holds_lease().await {
-                let work = request_id::scope(buffered.id(), self.local(buffered.to_request()));
-                tokio::select! {
-                    response = work => if response.status() != StatusCode::SERVICE_UNAVAILABLE { return response },
-                    () = raft.quorum_is_lost(deadline) => {}
-                }
-                // This server no longer leads, or leads without a quorum. Its last proposals may or may not be committed. The request goes
-                // to the next leader with the same id, so it is applied only once.
-            }
-            if was_forwarded {
-                return no_leader();
-            }
-            if let Some((id, address)) = raft.leader()
-                && let Some(channel) = raft.channel_to(id, &address)
-            {
-                tokio::select! {
-                    sent = wire::send(&channel, buffered.to_request(), true) => match sent {
-                        Ok(response) if !response.headers().contains_key(NOT_LEADER) => return response,
-                        Ok(_) | Err(RpcError::Unreachable(_) | RpcError::Timeout(_)) => {}
-                        Err(error) => return text(StatusCode::BAD_GATEWAY, error.to_string()),
-                    },
-                    // The request goes to the next leader with the same id.
-                    () = raft.leader_is_gone(id, deadline) => {}
-                }
-            }
-            if Instant::now() >= deadline {
-                return no_leader();
-            }
-            tokio::time::sleep(RETRY).await;
         }
     }
 
@@ -224,6 +182,53 @@ impl OtherNodes for Forwarder {
             }
         }
         .boxed()
+    }
+}
+
+/// Serves a request with `serve` if this server leads, and forwards it to the leader otherwise. Without a leader, this waits for at
+/// most [`LEADER_WAIT`].
+pub async fn on_leader<F: Future<Output = Response<Body>>>(
+    server: &Server,
+    request: Request<Body>,
+    serve: impl Fn(Request<Body>) -> F,
+) -> Response<Body> {
+    let raft = server.raft();
+    let was_forwarded = request.headers().contains_key(FORWARDED);
+    let buffered = match BufferedRequest::read(request).await {
+        Ok(buffered) => buffered,
+        Err(rejection) => return *rejection,
+    };
+    let deadline = Instant::now() + LEADER_WAIT;
+    loop {
+        if raft.holds_lease().await {
+            let work = request_id::scope(buffered.id(), serve(buffered.to_request()));
+            tokio::select! {
+                response = work => if response.status() != StatusCode::SERVICE_UNAVAILABLE { return response },
+                () = raft.quorum_is_lost(deadline) => {}
+            }
+            // This server no longer leads, or leads without a quorum. Its last proposals may or may not be committed. The request goes
+            // to the next leader with the same id, so it is applied only once.
+        }
+        if was_forwarded {
+            return no_leader();
+        }
+        if let Some((id, address)) = raft.leader()
+            && let Some(channel) = raft.channel_to(id, &address)
+        {
+            tokio::select! {
+                sent = wire::send(&channel, buffered.to_request(), true) => match sent {
+                    Ok(response) if !response.headers().contains_key(NOT_LEADER) => return response,
+                    Ok(_) | Err(RpcError::Unreachable(_) | RpcError::Timeout(_)) => {}
+                    Err(error) => return text(StatusCode::BAD_GATEWAY, error.to_string()),
+                },
+                // The request goes to the next leader with the same id.
+                () = raft.leader_is_gone(id, deadline) => {}
+            }
+        }
+        if Instant::now() >= deadline {
+            return no_leader();
+        }
+        tokio::time::sleep(RETRY).await;
     }
 }
 

@@ -3,25 +3,19 @@
 //! The session is a cookie that contains the token, sealed with a key that every server has. Every server therefore accepts it, even
 //! without a leader. It has the same permissions as the token, and ends with it. There is no session on loopback, because browsers send
 //! cookies to all ports of a host.
-//!
-//! A logout is the only thing that is stored, so that copies of the cookie become invalid. The record is an API token that is named after
-//! the session and whose secret nobody gets: API tokens are already replicated, and are removed when they expire.
 
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
-use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use axum::response::{IntoResponse as _, Redirect};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-use super::WebAccess;
+use super::{WebAccess, logouts};
 use crate::response;
-use pannier_api::types::acl::AclToken;
 use pannier_api::{Remote, percent};
-use pannier_auth::Principal;
 use pannier_model::TokenId;
-use pannier_model::security::ApiToken;
 use pannier_util::clock::Timestamp;
 use pannier_web::{LOGIN, is_own_page};
 
@@ -60,18 +54,16 @@ impl WebAccess {
         let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
         let value = cookies.flat_map(|text| text.split(';')).find_map(|pair| pair.trim().strip_prefix(COOKIE)?.strip_prefix('='))?;
         let session = Session::from_bytes(&self.seal_key.unseal_for(PURPOSE, &URL_SAFE_NO_PAD.decode(value).ok()?).ok()?)?;
-        let note = ApiToken::logout_name(session.id);
-        let state = self.server.store().load();
-        let is_over = session.until <= Timestamp::now() || state.security().api_tokens.values().any(|token| *token.name == *note);
+        let is_over = session.until <= Timestamp::now() || logouts::has_ended(&self.server.store().load(), session.id);
         (!is_over).then_some(session)
     }
 
     pub(super) async fn log_out(&self, headers: &HeaderMap) -> Response<Body> {
-        let noted = match self.session(headers) {
-            Some(session) => self.note_end(&session).await,
+        let recorded = match self.session(headers) {
+            Some(session) => self.record_logout(session.id, session.until).await,
             None => Ok(()),
         };
-        let response = match noted {
+        let response = match recorded {
             Ok(()) => Redirect::to(LOGIN).into_response(),
             Err(problem) => {
                 let hours = LIFETIME.as_secs() / 3600;
@@ -83,28 +75,6 @@ impl WebAccess {
             }
         };
         with_cookie(response, "", Duration::ZERO)
-    }
-
-    async fn note_end(&self, session: &Session) -> Result<(), String> {
-        let left = (session.until.seconds() - Timestamp::now().seconds()).max(0) + 1;
-        let token = AclToken {
-            name: ApiToken::logout_name(session.id),
-            r#type: "client".to_owned(),
-            policies: vec!["read".to_owned()],
-            expiration_ttl: format!("{left}s"),
-            ..AclToken::default()
-        };
-        let body = serde_json::to_vec(&token).map_err(|error| error.to_string())?;
-        let mut request = Request::new(Body::from(body));
-        *request.method_mut() = Method::PUT;
-        *request.uri_mut() = axum::http::Uri::from_static("/v1/acl/token");
-        // Whoever has a session may end it, so the agent sends the request itself.
-        let response = self.access.forwarder.serve(Principal::Agent, request).await;
-        if response.status().is_success() {
-            return Ok(());
-        }
-        let text = axum::body::to_bytes(response.into_body(), MAX_LOGIN_SIZE).await.unwrap_or_default();
-        Err(String::from_utf8_lossy(&text).trim().to_owned())
     }
 
     pub(super) async fn log_in(&self, request: Request<Body>) -> Response<Body> {

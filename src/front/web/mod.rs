@@ -3,6 +3,7 @@
 
 mod attempts;
 mod login;
+mod logouts;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use sha2::{Digest as _, Sha256};
 use tower::ServiceExt as _;
 
 use self::attempts::Attempts;
+pub use self::logouts::{RECORD_LOGOUT, serve_logout_record};
 use crate::access::{AccessControl, Origin};
 use crate::protection::{Protection, is_from_loopback};
 use crate::{authentication, response};

@@ -8,6 +8,7 @@ mod legacy;
 mod namespace;
 mod node_pool;
 mod object;
+mod web_logout;
 mod write;
 
 pub use object::{Listed, Object, ObjectChange};
@@ -27,5 +28,6 @@ define::tables! {
     Variables,
     /// Only the namespaces that were created explicitly; `default` always exists.
     Namespaces(namespaces: pannier_model::namespace::Namespace),
+    WebLogouts(web_logouts: pannier_model::web_logout::WebLogout),
     // The order is stored: add new tables at the end.
 }
