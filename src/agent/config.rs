@@ -14,6 +14,7 @@ pub use super::config_server::{ServerSection, SharedSecret};
 use pannier_api::ServeConfig;
 use pannier_auth::JoinTokenText;
 use pannier_front::BrowserGuard;
+use pannier_node::NodeConfig;
 use pannier_raft::SnapshotThresholds;
 use pannier_runtime::drivers::docker::DockerOptions;
 use pannier_runtime::drivers::isolated::IsolationOptions;
@@ -32,9 +33,9 @@ settings! {
     /// All settings of an agent.
     pub struct AgentConfig {
         /// Name of the region that the agent belongs to.
-        pub region: String = "global".to_owned();
+        pub region: String = NodeConfig::DEFAULT_REGION.to_owned();
         /// Datacenter of the agent, which jobs can select.
-        pub datacenter: String = "dc1".to_owned();
+        pub datacenter: String = NodeConfig::DEFAULT_DATACENTER.to_owned();
         /// Name of the agent; by default the host name.
         pub name: String = String::new();
         /// Directory for the agent's data; by default `/var/lib/pannier`.

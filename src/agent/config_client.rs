@@ -25,7 +25,7 @@ settings! {
         /// Class of the node, for constraints in jobs.
         pub node_class: String = String::new();
         /// Node pool that the node belongs to.
-        pub node_pool: String = "default".to_owned();
+        pub node_pool: String = NodeConfig::DEFAULT_POOL.to_owned();
         /// Metadata of the node, for constraints in jobs.
         pub meta: BTreeMap<String, String> = BTreeMap::new();
         /// CPU capacity in MHz; by default detected.
@@ -50,25 +50,25 @@ settings! {
         /// Whether to stop allocations that exceed `ephemeral_disk`.
         pub enforce_ephemeral_disk: bool = false;
         /// Maximum `kill_timeout` of a task.
-        pub max_kill_timeout: Duration = Duration::from_secs(30);
+        pub max_kill_timeout: Duration = NodeConfig::DEFAULT_MAX_KILL_TIMEOUT;
         /// Parent cgroup of all tasks.
-        pub cgroup_parent: String = "pannier".to_owned();
+        pub cgroup_parent: String = NodeConfig::DEFAULT_CGROUP_PARENT.to_owned();
         /// Name of the bridge for groups in `bridge` mode.
-        pub bridge_network_name: String = "pannier".to_owned();
+        pub bridge_network_name: String = NetworkConfig::DEFAULT_BRIDGE.to_owned();
         /// IPv4 subnet of the bridge; by default a free one.
         pub bridge_network_subnet: Option<Ipv4Net> = None, from parse_subnet;
         /// IPv6 subnet of the bridge; by default none.
         pub bridge_network_subnet_ipv6: Option<Ipv6Net> = None, from parse_subnet;
         /// Whether allocations can use their own published ports.
-        pub bridge_network_hairpin_mode: bool = true;
+        pub bridge_network_hairpin_mode: bool = NetworkConfig::DEFAULT_HAIRPIN;
         /// MTU of the bridge; by default the uplink's, up to 1500.
         pub bridge_network_mtu: Option<u32> = None, from check_mtu;
         /// Whether the node may route between its other networks.
         pub bridge_network_allow_routing: bool = false;
         /// Directories with CNI plugins, separated by colons.
-        pub cni_path: String = "/opt/cni/bin".to_owned();
+        pub cni_path: String = NetworkConfig::DEFAULT_CNI_PATH.to_owned();
         /// Directory with the configuration of CNI networks.
-        pub cni_config_dir: PathBuf = "/opt/cni/config".into();
+        pub cni_config_dir: PathBuf = NetworkConfig::DEFAULT_CNI_CONFIG_DIR.into();
         /// Host paths that `exec` and `java` tasks see; see below.
         pub chroot_env: BTreeMap<PathBuf, PathBuf> = BTreeMap::new();
     }

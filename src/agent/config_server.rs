@@ -9,10 +9,10 @@ use serde::de::{Deserialize as _, Deserializer, Error as _};
 use super::config_address;
 use pannier_model::job::MAX_INSTANCES;
 use pannier_raft::SnapshotThresholds;
+use pannier_server::garbage::GarbageConfig;
+use pannier_server::heartbeats::HeartbeatConfig;
 use pannier_util::settings;
 use pannier_util::settings::Setting;
-
-const HOUR: Duration = Duration::from_secs(3600);
 
 settings! {
     pub struct ServerSection {
@@ -28,23 +28,23 @@ settings! {
         /// Another name for `server_join.retry_join`.
         pub start_join: Servers = Servers::default();
         /// How late a node's heartbeat can be before the node counts as down.
-        pub heartbeat_grace: Duration = Duration::from_secs(10);
+        pub heartbeat_grace: Duration = HeartbeatConfig::default().heartbeat_grace;
         /// Minimum time between two heartbeats of a node.
-        pub min_heartbeat_ttl: Duration = Duration::from_secs(10);
+        pub min_heartbeat_ttl: Duration = HeartbeatConfig::default().min_heartbeat_ttl;
         /// Time for nodes to contact a new leader; by default computed.
         pub failover_heartbeat_ttl: Option<Duration> = None;
         /// How long finished evaluations and allocations are kept.
-        pub eval_gc_threshold: Duration = HOUR;
+        pub eval_gc_threshold: Duration = GarbageConfig::default().eval_threshold;
         /// How long finished evaluations and allocations of batch jobs are kept.
-        pub batch_eval_gc_threshold: Duration = 24 * HOUR;
+        pub batch_eval_gc_threshold: Duration = GarbageConfig::default().batch_eval_threshold;
         /// How long finished jobs are kept.
-        pub job_gc_threshold: Duration = 4 * HOUR;
+        pub job_gc_threshold: Duration = GarbageConfig::default().job_threshold;
         /// How often the leader deletes expired objects.
-        pub job_gc_interval: Duration = Duration::from_secs(300);
+        pub job_gc_interval: Duration = GarbageConfig::default().interval;
         /// How long nodes that are down are kept.
-        pub node_gc_threshold: Duration = 24 * HOUR;
+        pub node_gc_threshold: Duration = GarbageConfig::default().node_threshold;
         /// How long finished deployments are kept.
-        pub deployment_gc_threshold: Duration = HOUR;
+        pub deployment_gc_threshold: Duration = GarbageConfig::default().deployment_threshold;
         /// `https://` address at which others get the keys to verify workload identities.
         pub oidc_issuer: Option<String> = None, from parse_issuer;
         /// Number of Raft log entries between two snapshots.

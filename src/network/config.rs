@@ -48,21 +48,26 @@ pub struct NetworkConfig {
 }
 
 impl NetworkConfig {
+    pub const DEFAULT_BRIDGE: &str = "pannier";
+    pub const DEFAULT_HAIRPIN: bool = true;
+    pub const DEFAULT_CNI_PATH: &str = "/opt/cni/bin";
+    pub const DEFAULT_CNI_CONFIG_DIR: &str = "/opt/cni/config";
+
     /// The default settings. The agent's own binary is the proxy.
     pub fn new(state_dir: PathBuf) -> Self {
         Self {
-            bridge: "pannier".to_owned(),
+            bridge: Self::DEFAULT_BRIDGE.to_owned(),
             subnet: subnet::DEFAULTS[0],
             subnet_v6: None,
-            hairpin: true,
+            hairpin: Self::DEFAULT_HAIRPIN,
             mtu: None,
             allow_routing: false,
             state_dir,
             nft: find_program("nft"),
             // This path works even after an upgrade has replaced the binary.
             proxy: PathBuf::from("/proc/self/exe"),
-            cni_path: vec![PathBuf::from("/opt/cni/bin")],
-            cni_config_dir: PathBuf::from("/opt/cni/config"),
+            cni_path: vec![PathBuf::from(Self::DEFAULT_CNI_PATH)],
+            cni_config_dir: PathBuf::from(Self::DEFAULT_CNI_CONFIG_DIR),
         }
     }
 

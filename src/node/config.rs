@@ -86,6 +86,12 @@ pub struct Reserved {
 }
 
 impl NodeConfig {
+    pub const DEFAULT_REGION: &str = "global";
+    pub const DEFAULT_DATACENTER: &str = "dc1";
+    pub const DEFAULT_POOL: &str = "default";
+    pub const DEFAULT_MAX_KILL_TIMEOUT: Duration = Duration::from_secs(30);
+    pub const DEFAULT_CGROUP_PARENT: &str = "pannier";
+
     /// Nomad's defaults.
     pub fn new(data_dir: PathBuf) -> Self {
         Self {
@@ -94,10 +100,10 @@ impl NodeConfig {
             data_dir,
             alloc_dir: None,
             name: None,
-            region: "global".into(),
-            datacenter: "dc1".into(),
+            region: Self::DEFAULT_REGION.into(),
+            datacenter: Self::DEFAULT_DATACENTER.into(),
             class: "".into(),
-            pool: "default".into(),
+            pool: Self::DEFAULT_POOL.into(),
             meta: BTreeMap::new(),
             http_address: "127.0.0.1:4646".into(),
             network_interface: None,
@@ -109,11 +115,11 @@ impl NodeConfig {
             cpu_total_compute: None,
             memory_total: None,
             disk_total: None,
-            max_kill_timeout: Duration::from_secs(30),
+            max_kill_timeout: Self::DEFAULT_MAX_KILL_TIMEOUT,
             artifacts: ArtifactOptions::default(),
             offline_cache: OfflineCacheOptions::default(),
             enforce_ephemeral_disk: false,
-            cgroup_parent: "pannier".into(),
+            cgroup_parent: Self::DEFAULT_CGROUP_PARENT.into(),
         }
     }
 

@@ -5,6 +5,7 @@ use maud::{Markup, html};
 use pannier_model::{AllocId, Allocation, JobKey, TaskState};
 use pannier_state::condition;
 use pannier_util::clock::Timestamp;
+use pannier_util::percent;
 use pannier_util::shell::quoted;
 
 /// The severity of a state, highest first. Each has its own colour and shape, so that it does not depend on colour vision.
@@ -130,30 +131,18 @@ pub fn command(text: &str) -> Markup {
 
 /// Encodes text for a path. A job's id may contain any character.
 pub fn encoded(text: &str) -> String {
-    escaped(text, b"-._~/")
+    percent::encode_path(text)
 }
 
 /// Encodes text for one segment of a path, or for a value in a query string.
 pub fn encoded_segment(text: &str) -> String {
-    escaped(text, b"-._~")
+    percent::encode(text)
 }
 
 /// The fields that have a value, as part of a query string. Ends with `&` unless it is empty.
 pub fn query(fields: &[(&str, &str)]) -> String {
     let fields = fields.iter().filter(|(_, value)| !value.is_empty());
     fields.map(|(name, value)| format!("{name}={}&", encoded_segment(value))).collect()
-}
-
-fn escaped(text: &str, kept: &[u8]) -> String {
-    let mut escaped = String::new();
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || kept.contains(&byte) {
-            escaped.push(char::from(byte));
-        } else {
-            escaped.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    escaped
 }
 
 /// The arguments that select a job on the command line.

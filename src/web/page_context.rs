@@ -19,6 +19,7 @@ use pannier_auth::{Capability, Principal, Resource, authorize};
 use pannier_model::JobKey;
 use pannier_state::Store;
 use pannier_util::clock::Timestamp;
+use pannier_util::query_string;
 
 /// Handles a request to the HTTP API, including the check of permissions.
 pub type ApiHandler = Arc<dyn Fn(Request<Body>) -> BoxFuture<'static, Response<Body>> + Send + Sync>;
@@ -105,7 +106,7 @@ impl FromRequestParts<Arc<Site>> for PageContext {
             site: Arc::clone(site),
             state: VisibleState::new(site.store.load(), viewer.principal.clone()),
             viewer,
-            done: query.split('&').find_map(|pair| pair.strip_prefix("done=")).unwrap_or_default().to_owned(),
+            done: query_string::raw_value(query, "done").unwrap_or_default().to_owned(),
             remote: parts.extensions.get().cloned(),
         })
     }
@@ -164,7 +165,7 @@ impl PageContext {
     pub fn form_proof(&self) -> String {
         let token = self.viewer.token.as_deref().unwrap_or_default();
         let digest = Sha256::new().chain_update(self.site.form_key).chain_update(token).finalize();
-        digest.iter().take(16).map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(&digest[..16])
     }
 
     /// Whether the viewer has this capability.

@@ -9,7 +9,7 @@ use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::BindToDevice;
 use tracing::warn;
 
-use pannier_util::default_route;
+use pannier_util::{default_route, interfaces};
 
 /// How long a server without others waits for a network address.
 const NETWORK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -58,13 +58,8 @@ fn is_useful(ip: &IpAddr) -> bool {
 
 /// The addresses with the names of their interfaces.
 fn own_addresses() -> Vec<(String, IpAddr)> {
-    let address = |interface: nix::ifaddrs::InterfaceAddress| {
-        let address = interface.address?;
-        let v4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
-        let ip = v4.or_else(|| address.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip())))?;
-        is_useful(&ip).then_some((interface.interface_name, ip))
-    };
-    nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(address).collect()
+    let all = interfaces::list().unwrap_or_default().into_iter();
+    all.map(|found| (found.name, found.network.addr())).filter(|(_, ip)| is_useful(ip)).collect()
 }
 
 /// How long to wait for a route to other networks. A machine that already has an address may never get one. Addresses of bridges do not

@@ -14,6 +14,7 @@ use pannier_model::NodeId;
 use pannier_model::security::Identity;
 use pannier_rpc::Channel;
 use pannier_server::Server;
+use pannier_util::query_string;
 
 /// Long enough for a slow link.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30 * 60);
@@ -74,7 +75,7 @@ struct NoChannel;
 fn targets_another_agent(forwarder: &Forwarder, request: &Request<Body>) -> bool {
     let query = request.uri().query().unwrap_or_default();
     let own = forwarder.local_node.map(|node| node.to_string());
-    let named = |name: &str| query.split('&').find_map(|pair| pair.strip_prefix(name)).filter(|value| !value.is_empty());
-    let is_another = named("server_id=").is_some() || named("node_id=").is_some_and(|id| Some(id) != own.as_deref());
+    let named = |name: &str| query_string::raw_value(query, name).filter(|value| !value.is_empty());
+    let is_another = named("server_id").is_some() || named("node_id").is_some_and(|id| Some(id) != own.as_deref());
     is_another && !request.headers().contains_key(FORWARDED)
 }

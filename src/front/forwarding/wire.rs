@@ -12,6 +12,7 @@ use pannier_api::{NO_LEADER, Target};
 use pannier_auth::Principal;
 use pannier_rpc::{Channel, RpcError};
 use pannier_util::go_duration;
+use pannier_util::query_string;
 use pannier_util::random::random_u128;
 
 /// Prefix for the path of a forwarded API request.
@@ -137,7 +138,7 @@ pub const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time-out for a request. A blocking query (`index`) adds its `wait` (by default 5 minutes) and a sixteenth of that.
 pub fn timeout(uri: &Uri) -> Duration {
-    let parameter = |name: &str| uri.query()?.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
+    let parameter = |name: &str| query_string::raw_value(uri.query()?, name);
     if parameter("index").is_none() {
         return HEAD_TIMEOUT;
     }

@@ -4,47 +4,37 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use ipnet::IpNet;
-use nix::ifaddrs::{InterfaceAddress, getifaddrs};
-use nix::net::if_::InterfaceFlags;
-use nix::sys::socket::SockaddrStorage;
-
 use super::Facts;
 use crate::config::{HostNetwork, NodeConfig};
 use pannier_model::resources::NodeNetwork;
 use pannier_util::default_route;
+use pannier_util::interfaces::{self, Interface};
 
 pub fn add(facts: &mut Facts, config: &NodeConfig) {
     facts.set("unique.advertise.address", &config.http_address);
     facts.set("nomad.bridge.hairpin_mode", &config.bridge.hairpin);
-    let interfaces: Vec<InterfaceAddress> = match getifaddrs() {
-        Ok(interfaces) => interfaces.collect(),
+    let up: Vec<Interface> = match interfaces::list() {
+        Ok(all) => all.into_iter().filter(|interface| interface.is_up).collect(),
         Err(error) => {
             tracing::warn!(%error, "cannot list the network's interfaces");
             return;
         }
     };
-    let is_up =
-        |interface: &&InterfaceAddress| interface.flags.contains(InterfaceFlags::IFF_UP) && address(interface.address.as_ref()).is_some();
     let advertised = config.http_address.parse().ok().map(|address: SocketAddr| address.ip());
-    let addresses = interfaces.iter().filter(is_up).filter_map(|found| Some((&*found.interface_name, address(found.address.as_ref())?)));
+    let addresses = up.iter().map(|found| (found.name.as_str(), found.ip()));
     let by_route = || default_route::interface().or_else(|| without_route(addresses.collect(), advertised).map(str::to_owned));
     let wanted = config.network_interface.as_deref().map(str::to_owned).or_else(by_route);
-    let of_wanted = || interfaces.iter().filter(is_up).filter(|interface| Some(&interface.interface_name) == wanted.as_ref());
+    let best = |fits: &dyn Fn(&Interface) -> bool| up.iter().filter(|found| fits(found)).min_by_key(|found| rank(found.ip()));
     // A machine without a network still runs tasks. They use the loopback interface.
-    let loopback = || interfaces.iter().filter(is_up).filter(|interface| interface.flags.contains(InterfaceFlags::IFF_LOOPBACK));
-    let rank = |interface: &&InterfaceAddress| rank(address(interface.address.as_ref()));
-    let Some(chosen) = of_wanted().min_by_key(rank).or_else(|| loopback().min_by_key(rank)) else {
+    let Some(chosen) = best(&|found| Some(&found.name) == wanted.as_ref()).or_else(|| best(&|found| found.is_loopback)) else {
         tracing::warn!(interface = wanted, "found no network address for tasks");
         return;
     };
-    let Some(network) = network(chosen, &chosen.interface_name) else { return };
-    facts.set("unique.network.ip-address", &network.ip);
-    facts.resources.networks.push(network);
+    facts.set("unique.network.ip-address", &chosen.ip());
+    facts.resources.networks.push(network(chosen, &chosen.name));
     for named in &config.host_networks {
-        let belongs = |interface: &&InterfaceAddress| belongs(interface, named);
-        match interfaces.iter().filter(is_up).filter(belongs).min_by_key(rank).and_then(|found| self::network(found, &named.name)) {
-            Some(network) => facts.resources.networks.push(network),
+        match best(&|found| belongs(found, named)) {
+            Some(found) => facts.resources.networks.push(network(found, &named.name)),
             None => tracing::warn!(host_network = %named.name, "no address of this machine belongs to it"),
         }
     }
@@ -62,37 +52,21 @@ fn without_route(mut addresses: Vec<(&str, IpAddr)>, advertised: Option<IpAddr>)
     if names.len() == 1 { names.into_iter().next() } else { None }
 }
 
-fn belongs(interface: &InterfaceAddress, network: &HostNetwork) -> bool {
-    let is_inside = |cidr: &IpNet| address(interface.address.as_ref()).is_some_and(|ip| cidr.contains(&ip));
-    network.cidr.as_ref().is_none_or(is_inside) && network.interface.as_deref().is_none_or(|name| name == interface.interface_name)
+fn belongs(interface: &Interface, network: &HostNetwork) -> bool {
+    network.cidr.is_none_or(|cidr| cidr.contains(&interface.ip())) && network.interface.as_deref().is_none_or(|name| name == interface.name)
 }
 
 /// An interface's address, under the name by which ports request it.
-fn network(interface: &InterfaceAddress, name: &str) -> Option<NodeNetwork> {
-    let ip = address(interface.address.as_ref())?;
-    let bits = address(interface.netmask.as_ref()).map_or(if ip.is_ipv4() { 32 } else { 128 }, prefix_length);
-    Some(NodeNetwork { device: name.into(), ip: ip.to_string().into(), cidr: format!("{ip}/{bits}").into() })
+fn network(interface: &Interface, name: &str) -> NodeNetwork {
+    NodeNetwork { device: name.into(), ip: interface.ip().to_string().into(), cidr: interface.network.to_string().into() }
 }
 
 /// IPv4 first, link-local IPv6 last.
-fn rank(ip: Option<IpAddr>) -> u8 {
+fn rank(ip: IpAddr) -> u8 {
     match ip {
-        Some(IpAddr::V4(_)) => 0,
-        Some(IpAddr::V6(v6)) if !v6.is_unicast_link_local() => 1,
-        _ => 2,
-    }
-}
-
-fn address(storage: Option<&SockaddrStorage>) -> Option<IpAddr> {
-    let storage = storage?;
-    let v4 = storage.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
-    v4.or_else(|| storage.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip())))
-}
-
-fn prefix_length(mask: IpAddr) -> u32 {
-    match mask {
-        IpAddr::V4(mask) => mask.to_bits().count_ones(),
-        IpAddr::V6(mask) => mask.to_bits().count_ones(),
+        IpAddr::V4(_) => 0,
+        IpAddr::V6(v6) if !v6.is_unicast_link_local() => 1,
+        IpAddr::V6(_) => 2,
     }
 }
 
@@ -109,8 +83,8 @@ mod tests {
         config.host_networks = vec![loopback("inner", "127.0.0.0/8"), loopback("nowhere", "198.51.100.0/24")];
         let mut facts = Facts::default();
         add(&mut facts, &config);
-        let found: Vec<(&str, &str)> = facts.resources.networks.iter().map(|network| (&*network.device, &*network.ip)).collect();
-        assert_eq!(found, [("lo", "127.0.0.1"), ("inner", "127.0.0.1")]);
+        let found: Vec<(&str, &str)> = facts.resources.networks.iter().map(|network| (&*network.device, &*network.cidr)).collect();
+        assert_eq!(found, [("lo", "127.0.0.1/8"), ("inner", "127.0.0.1/8")]);
     }
 
     #[test]
@@ -121,10 +95,5 @@ mod tests {
         let two = vec![("lan", ip("192.0.2.1")), ("storage", ip("198.51.100.1"))];
         assert_eq!(without_route(two.clone(), Some(ip("198.51.100.1"))), Some("storage"));
         assert_eq!(without_route(two, None), None);
-    }
-
-    #[test]
-    fn counts_mask_bits() {
-        assert_eq!(prefix_length("255.255.240.0".parse().unwrap()), 20);
     }
 }
