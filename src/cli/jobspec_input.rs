@@ -12,6 +12,7 @@ use super::local_files::LocalFiles;
 use super::output::note;
 use pannier_api::client::Client;
 use pannier_api::types::job::JobSubmission;
+use pannier_jobspec::json::types::ApiJob;
 use pannier_jobspec::{Diagnostic, KeptVariables, Severity, VariableFile, VariableSources};
 use pannier_model::Job;
 use pannier_util::shell::quoted;
@@ -58,6 +59,8 @@ pub struct JobspecInput {
     pub job: Value,
     /// The same job as the servers see it.
     pub model: Job,
+    /// Only what an HCL file says, including the settings that `model` drops. Empty for JSON.
+    pub as_written: Box<ApiJob>,
     pub submission: Option<JobSubmission>,
     /// Messages of the warnings that were printed already.
     printed: Vec<String>,
@@ -103,7 +106,8 @@ pub fn read(args: &JobspecArgs, namespace: Option<&str>) -> anyhow::Result<Jobsp
         }
         None => report("the job file", &problems),
     })?;
-    let names_namespace = parsed.as_written["Namespace"].is_string() || &*parsed.job.key.namespace != "default";
+    let as_written: Box<ApiJob> = serde_json::from_value(parsed.as_written.clone()).unwrap_or_default();
+    let names_namespace = as_written.namespace.is_some() || &*parsed.job.key.namespace != "default";
     if let Some(namespace) = namespace.filter(|name| !names_namespace && *name != "*") {
         parsed.job.key.namespace = namespace.into();
     }
@@ -123,7 +127,7 @@ pub fn read(args: &JobspecArgs, namespace: Option<&str>) -> anyhow::Result<Jobsp
     let format = if is_json { "json" } else { "hcl2" }.to_owned();
     let KeptVariables { flags: variable_flags, text: variables } = parsed.variables;
     let submission = (source.len() <= MAX_SOURCE_BYTES).then_some(JobSubmission { source, format, variable_flags, variables });
-    Ok(JobspecInput { job: pannier_jobspec::json::job_to_value(&parsed.job), model: parsed.job, submission, printed })
+    Ok(JobspecInput { job: pannier_jobspec::json::job_to_value(&parsed.job), model: parsed.job, as_written, submission, printed })
 }
 
 /// Detects the YAML of Kubernetes or Docker Compose in a text that is no valid job. Returns the tool's name and the manual page about it.

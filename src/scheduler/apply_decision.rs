@@ -229,7 +229,9 @@ impl DecisionWriter<'_> {
     fn still_blocked(&self, kept: &Evaluation, decision: &Decision) -> Option<Evaluation> {
         let (priority, job_modify_index) = self.current_priority(kept);
         let is_as_urgent = (kept.priority, kept.job_modify_index) == (priority, job_modify_index);
-        if kept.queued == decision.queued && kept.failed_groups == decision.reported_failures() && is_as_urgent {
+        // The short wait for an old instance is not worth a write.
+        let has_same_failures = decision.waits_for_own_instances || kept.failed_groups == decision.failed;
+        if kept.queued == decision.queued && has_same_failures && is_as_urgent {
             return None;
         }
         Some(Evaluation {

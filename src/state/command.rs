@@ -238,7 +238,8 @@ pub enum Command {
         suspect: Vec<NodeId>,
         recovered: Vec<NodeId>,
     },
-    /// Registers the job's specification as a new version, although it is unchanged. The version gets a deployment of its own.
+    /// Registers the job's specification as a new version, although it is unchanged. The version gets a deployment of its own, and
+    /// failed instances are rescheduled.
     RedeployJob {
         key: JobKey,
         enforce_index: u64,

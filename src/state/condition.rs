@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::State;
 use pannier_model::allocation::{TaskRunState, TaskState};
-use pannier_model::endpoint::ServiceStatus;
+use pannier_model::endpoint::{ServiceInstance, ServiceStatus};
 use pannier_model::{
     AllocClientStatus, AllocId, Allocation, DeploymentStatus, EvalStatus, Evaluation, Job, JobType, NodeStatus, TaskEvent, Text,
     event_kind, node_pool,
@@ -248,7 +248,7 @@ impl State {
                         None => Instance::Starts,
                     };
                 }
-                let failing = row.endpoints.services.iter().find(|service| service.status == ServiceStatus::Critical);
+                let failing = row.endpoints.services.iter().find(|service| is_failing(service));
                 if let Some(service) = failing {
                     return troubled(
                         ProblemKind::Unhealthy,
@@ -334,14 +334,18 @@ fn restarting_task(row: &Allocation, now: Timestamp) -> Option<(&Text, &TaskStat
 
 /// The condition of an instance in one word: `stopping`, `restarting`, `unhealthy`, or else its client status.
 pub fn of_instance(row: &Allocation, now: Timestamp) -> &'static str {
-    let is_failing = || row.endpoints.services.iter().any(|service| service.status == ServiceStatus::Critical);
     match row.client_status {
         status if status.is_terminal() => status.name(),
         _ if row.is_server_terminal() => "stopping",
         AllocClientStatus::Pending | AllocClientStatus::Running if restarting_task(row, now).is_some() => "restarting",
-        AllocClientStatus::Running if is_failing() => "unhealthy",
+        AllocClientStatus::Running if row.endpoints.services.iter().any(is_failing) => "unhealthy",
         status => status.name(),
     }
+}
+
+/// A warning counts if it would keep a deployment from going on.
+fn is_failing(service: &ServiceInstance) -> bool {
+    service.status == ServiceStatus::Critical || (service.status == ServiceStatus::Warning && !service.is_tolerated)
 }
 
 /// When a task that waits for its restart is started.

@@ -187,14 +187,15 @@ fn the_advice_after_a_failed_rollback_works() {
     create(&agent, "database");
     agent.cli_ok(&["job", "run", &service("[ -e database ] && exec sleep 1000")]);
     fs::remove_file(agent.dir.path().join("database")).expect("the file is removed");
-    assert!(!agent.cli(&["job", "run", &service("exit 1")]).status.success());
+    agent.cli_ok(&["job", "run", "-detach", &service("exit 1")]);
     let problem = || condition(&agent)["Problems"][0].clone();
     agent.wait("the rollback to fail", || problem()["Message"].as_str().is_some_and(|text| text.contains("version 2 failed")));
     assert_eq!(problem()["Commands"], json!(["pannier job revert j 0"]));
 
     create(&agent, "database");
-    let output = agent.cli_ok(&["job", "revert", "j", "0"]);
-    assert_eq!((&condition(&agent)["Status"], &agent.get("/v1/job/j")["Version"]), (&json!("running"), &json!(3)), "{output}");
+    let mut child = start(&agent, &["job", "revert", "j", "0"]);
+    assert_eq!(exit_code(&agent, &mut child), Some(0), "{}", said(&agent));
+    assert_eq!((&condition(&agent)["Status"], &agent.get("/v1/job/j")["Version"]), (&json!("running"), &json!(3)));
 }
 
 #[test]
@@ -222,7 +223,7 @@ fn an_update_does_not_warn_of_the_static_port_of_its_old_instance() {
 #[test]
 fn a_service_is_awaited_until_it_is_healthy_and_until_it_has_ended() {
     let agent = TestAgent::start();
-    let slow_to_stop = format!("trap '{UNTIL_GO}; exit' TERM; touch trapped; while sleep 0.05 || true; do :; done");
+    let slow_to_stop = format!("trap '{UNTIL_GO}; exit' INT; touch trapped; while sleep 0.05 || true; do :; done");
     let mut child = start(&agent, &["job", "run", "-wait", &job(&agent, "", UPDATE, &slow_to_stop)]);
     assert!(exit_code(&agent, &mut child) == Some(0) && said(&agent).ends_with("Job \"j\" is running: 1 instance\n"), "{}", said(&agent));
     agent.wait("the trap", || agent.dir.path().join("trapped").exists());

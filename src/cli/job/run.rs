@@ -102,7 +102,7 @@ impl RunArgs {
         }
         if self.wait.is_set() {
             if !input.model.job_type.is_batch() {
-                return Box::pin(self.wait.until_healthy(&session, &input.model, &answer, self.verbose)).await;
+                return Box::pin(self.wait.until_healthy(&session, &input, &answer, self.verbose)).await;
             }
             if answer.is_unchanged() {
                 note(&format!(

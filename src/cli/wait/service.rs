@@ -10,13 +10,14 @@ use crate::condition;
 use crate::connection::Session;
 use crate::exit::{Exit, Outcome};
 use crate::follow;
+use crate::jobspec_input::JobspecInput;
 use crate::output::{is_closed_pipe, print, print_json};
 use crate::progress::deployment_ended_or_waits;
 use pannier_api::client::{Client, ClientError};
 use pannier_api::types::deployment::Deployment;
 use pannier_api::types::job::{JobCondition, JobRegisterResponse};
 use pannier_api::types::status::{ConditionStatus, DeploymentStatus};
-use pannier_model::Job;
+use pannier_model::policy::UpdateStrategy;
 
 /// How far the awaited version is deployed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,11 +44,17 @@ impl WaitFlags {
     ///
     /// # Errors
     /// When the agent cannot be asked, or the timeout expires.
-    pub async fn until_healthy(&self, session: &Session, job: &Job, registered: &JobRegisterResponse, full_ids: bool) -> Outcome {
-        let id: &str = &job.key.id;
+    pub async fn until_healthy(
+        &self,
+        session: &Session,
+        input: &JobspecInput,
+        registered: &JobRegisterResponse,
+        full_ids: bool,
+    ) -> Outcome {
+        let id = input.id();
         let awaited = AwaitedJob { id, index: registered.job_modify_index };
         let mut watch = Watch::new(session, awaited);
-        let mut timer = HealthTimer::new(job, registered.is_unchanged());
+        let mut timer = HealthTimer::new(input, registered.is_unchanged());
         let waiting = async {
             if !self.result_json {
                 show_progress(session, &registered.eval_id, full_ids).await?;
@@ -124,13 +131,21 @@ impl Rollout {
 
 impl HealthTimer {
     /// The instances of an unchanged job need not prove their health again.
-    fn new(job: &Job, is_unchanged: bool) -> Self {
-        let strategies = job.groups.iter().filter_map(|group| group.update.as_ref()).filter(|update| update.max_parallel == 0);
-        Self {
-            min_healthy_time: strategies.clone().map(|update| update.min_healthy_time).max().filter(|_| !is_unchanged).unwrap_or_default(),
-            healthy_deadline: strategies.map(|update| update.healthy_deadline).max().filter(|deadline| !deadline.is_zero()),
-            ..Self::default()
+    fn new(input: &JobspecInput, is_unchanged: bool) -> Self {
+        let (job, defaults) = (&input.as_written, UpdateStrategy::default());
+        let mut timer = Self::default();
+        // The model keeps no `update` block with `max_parallel = 0`.
+        for group in input.model.groups.iter().filter(|group| group.update.as_ref().is_none_or(|update| update.max_parallel == 0)) {
+            let written = job.task_groups.iter().flatten().find(|written| written.name.as_deref() == Some(&*group.name));
+            let blocks = || written.and_then(|group| group.update.as_ref()).into_iter().chain(&job.update);
+            let min_healthy_time = blocks().find_map(|update| update.min_healthy_time).map_or(defaults.min_healthy_time, |time| time.0);
+            let deadline = blocks().find_map(|update| update.healthy_deadline).map_or(defaults.healthy_deadline, |time| time.0);
+            if !is_unchanged {
+                timer.min_healthy_time = timer.min_healthy_time.max(min_healthy_time);
+            }
+            timer.healthy_deadline = timer.healthy_deadline.max((!deadline.is_zero()).then_some(deadline));
         }
+        timer
     }
 
     /// `None` while the result is open.

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use super::super::command::{IndexFound, Rejection};
 use super::super::tables::Submission;
 use super::{Change, Transaction};
+use pannier_model::allocation::DesiredTransition;
 use pannier_model::scaling::{self, ScalingEvent, ScalingEvents};
-use pannier_model::{Job, JobKey, JobStatus, Text};
+use pannier_model::{AllocClientStatus, Allocation, Job, JobKey, JobStatus, Text};
 use pannier_util::clock::Timestamp;
 
 /// Versions that are kept per job, in addition to those that allocations still run (Nomad's `job_tracked_versions`).
@@ -38,6 +39,13 @@ impl Transaction<'_> {
     pub(super) fn redeploy_job(&mut self, key: &JobKey, enforce_index: u64, at: Timestamp) -> Result<(), Rejection> {
         let current = self.state.jobs.get(key).cloned().ok_or(Rejection::JobNotFound)?;
         check_index(enforce_index, Some(&current))?;
+        // Failed instances may have used up their attempts. The new deployment would then wait for them in vain.
+        let is_left = |row: &&Arc<Allocation>| {
+            row.client_status == AllocClientStatus::Failed && row.history.next.is_none() && !row.is_server_terminal()
+        };
+        let transition = DesiredTransition { force_reschedule: true, ..DesiredTransition::default() };
+        let transitions: Vec<_> = self.state.allocations_of_job(key).filter(is_left).map(|row| (row.id, transition)).collect();
+        self.set_desired_transitions(&transitions, at)?;
         let submission = self.state.submission(&current.reference()).cloned();
         self.add_version(&current, Some(&current), submission.as_ref(), at);
         Ok(())

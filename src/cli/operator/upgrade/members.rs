@@ -56,19 +56,24 @@ impl Member {
         client.autopilot_health().await.is_ok_and(leads)
     }
 
-    /// Whether the member runs the program and is healthy. The error is the reason for a rollback.
-    pub async fn is_upgraded(&self, client: &Client, checksum: &str) -> Result<bool, String> {
+    /// Whether the member runs the program and is healthy.
+    pub async fn is_upgraded(&self, client: &Client, checksum: &str) -> Result<bool, RolledBack> {
         let (by, id) = self.address();
         // The member does not answer while it restarts.
         let Ok(program) = client.agent_program(by, id).await else { return Ok(false) };
         if !program.taken_back.is_empty() && program.sha256 != checksum {
-            return Err(program.taken_back);
+            return Err(RolledBack { reason: program.taken_back });
         }
         if program.sha256 != checksum || !program.ready {
             return Ok(false);
         }
         Ok(self.kind == Kind::Node || client.autopilot_health().await.is_ok_and(|health| health.healthy))
     }
+}
+
+/// A member has returned to its earlier program.
+pub struct RolledBack {
+    pub reason: String,
 }
 
 /// Returns the followers, then the leader, then the nodes. An agent that is server and node counts as a server.

@@ -149,7 +149,9 @@ impl Upgrade {
             match member.is_upgraded(&self.client, &self.program.checksum).await {
                 Ok(true) => return Ok(self.report.step(member, "ready", Some(begin.elapsed()))?),
                 Ok(false) => {}
-                Err(problem) => bail!("{member} runs its earlier program again, because the new one failed: {problem}. {RESUME_HINT}"),
+                Err(members::RolledBack { reason }) => {
+                    bail!("{member} runs its earlier program again, because the new one failed: {reason}. {RESUME_HINT}")
+                }
             }
             if begin.elapsed() > self.timeout {
                 bail!("{member} is not ready after {} seconds{unanswered}: look at its log. {RESUME_HINT}", self.timeout.as_secs());
