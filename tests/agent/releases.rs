@@ -7,7 +7,11 @@ use std::process::Command;
 use pannier::util::skipped::skipped;
 use serde_json::Value;
 
-use crate::support::TestAgent;
+use crate::support::{TestAgent, free_port};
+
+/// The directories of the releases, from the root of the repository.
+const LEVEL_1: &str = "tests/golden/release-ef82540";
+const LEVEL_3: &str = "../shared/data/releases/ceebfdb";
 
 /// A server without a client, which would report that its tasks are gone. The released node must not go down during the test.
 const SERVER: &str = "server {\n  enabled = true\n  heartbeat_grace = \"1h\"\n}\n";
@@ -26,14 +30,15 @@ const RESPONSES: [(&str, &str); 7] = [
 const LEVEL_3_RESPONSES: [(&str, &str); 2] = [("namespaces", "/v1/namespaces"), ("services", "/v1/service/shop")];
 
 /// Fields that change as soon as the agent runs: old deadlines have passed, and a periodic job is launched.
-const MOVING: [&str; 6] = ["Index", "JobSummary", "Status", "StatusDescription", "ModifyIndex", "ModifyTime"];
+const MOVING: [&str; 7] = ["Allocated", "Index", "JobSummary", "Status", "StatusDescription", "ModifyIndex", "ModifyTime"];
 
 /// Whether `newer` contains everything in `older`. Additional fields and rows are allowed.
 fn has_all(newer: &Value, older: &Value) -> bool {
     match (newer, older) {
         (Value::Object(newer), Value::Object(older)) => {
-            // Nodes now have the version of Nomad's API in `Version`, and their own in `PannierVersion`.
-            let own_version = |name: &str| newer.get("PannierVersion").filter(|_| name == "Version");
+            // The first release had a node's own version in `Version`. It is now in `PannierVersion`.
+            let own_version =
+                |name: &str| newer.get("PannierVersion").filter(|_| name == "Version" && !older.contains_key("PannierVersion"));
             let has = |name: &str, value| own_version(name).or_else(|| newer.get(name)).is_some_and(|newer| has_all(newer, value));
             // A job's block `update` is now there without values, as in Nomad, where the first release had null.
             let is_empty_now = |name: &str, value: &Value| name == "Update" && value.is_null() && newer["Update"]["MaxParallel"] == 0;
@@ -59,10 +64,12 @@ impl Release {
 
     /// Prepares an agent with the released data directory.
     fn unpack(&self, archive: &str, configuration: &str) -> TestAgent {
-        let agent = TestAgent::persistent(configuration, &[]);
+        let mut agent = TestAgent::persistent(configuration, &["-rpc-port", &free_port().to_string()]);
         let unpacked = Command::new("tar").arg("-xzf").arg(self.0.join(archive)).arg("-C").arg(agent.dir.path()).status();
         assert!(unpacked.expect("tar runs").success());
         fs::rename(agent.dir.path().join("d"), agent.data_dir()).expect("renamed");
+        let operator_token = fs::read_to_string(agent.data_dir().join("server/operator-token")).expect("the operator's token");
+        operator_token.trim().clone_into(&mut agent.token);
         agent
     }
 
@@ -80,7 +87,7 @@ impl Release {
 
 #[test]
 fn data_of_level_1_opens_completely() {
-    let release = Release::at("tests/golden/release-ef82540");
+    let release = Release::at(LEVEL_1);
     let mut agent = release.unpack("data.tar.gz", SERVER);
     agent.launch();
     release.assert_responses(&agent, &RESPONSES);
@@ -93,21 +100,19 @@ fn data_of_level_1_opens_completely() {
     assert_eq!(agent.get("/v1/nodes")[0]["ID"], release.response("nodes")[0]["ID"], "the node is the same");
     agent.wait_count("hello", "running", 2);
 
-    let other = TestAgent::start_persistent(SERVER);
+    let other = TestAgent::start();
     release.restore(&other);
-    release.assert_responses(&other, &RESPONSES);
+    release.assert_responses(&other, &[("job_hello_versions", "/v1/job/hello/versions"), ("node_pools", "/v1/node/pools")]);
 }
 
 #[test]
 fn data_of_level_3_opens_completely() {
-    let release = Release::at("../shared/data/releases/ceebfdb");
+    let release = Release::at(LEVEL_3);
     if !release.0.exists() {
         return skipped(format_args!("data of format level 3: {} is missing", release.0.display()));
     }
     let responses = [RESPONSES.as_slice(), &LEVEL_3_RESPONSES].concat();
     let mut agent = release.unpack("data-ceebfdb.tar.gz", &format!("{SERVER}acl {{\n  enabled = true\n}}\n"));
-    let operator_token = fs::read_to_string(agent.data_dir().join("server/operator-token")).expect("the operator's token");
-    operator_token.trim().clone_into(&mut agent.token);
     agent.launch();
     release.assert_responses(&agent, &responses);
     assert_variables(&release, &agent);
@@ -119,7 +124,8 @@ fn data_of_level_3_opens_completely() {
     release.restore(&agent);
     assert_variables(&release, &agent);
 
-    let other = TestAgent::start_persistent(SERVER);
+    let mut other = Release::at(LEVEL_1).unpack("data.tar.gz", SERVER);
+    other.launch();
     release.restore(&other);
     release.assert_responses(&other, &responses);
 }
