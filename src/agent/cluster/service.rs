@@ -79,7 +79,8 @@ impl ClusterService {
 
     fn attach(self: Arc<Self>, node: NodeId, request: Request<Incoming>) -> Response<Body> {
         let (response, upgrading) = pannier_rpc::tunnel_of(request);
-        tokio::spawn(async move {
+        // The upgrade completes or fails as soon as the response is sent.
+        pannier_util::task::detach(async move {
             let attached = match upgrading.await {
                 Ok(stream) => pannier_rpc::tunnel_channel(stream, format!("node {node}")).await.map_err(|error| error.to_string()),
                 Err(error) => Err(error.to_string()),

@@ -41,7 +41,7 @@ impl World {
         let server = Arc::new(FakeServer { store: Store::new(State::default()), leader: Mutex::new(true) });
         let (stop, stopping) = watch::channel(false);
         let broker = Arc::new(EventBroker::default());
-        tokio::spawn(events::run(Arc::clone(&broker), server.store(), stopping.clone()));
+        pannier_util::task::detach(events::run(Arc::clone(&broker), server.store(), stopping.clone()));
         let context = ApiContext {
             server: Arc::clone(&server) as Arc<dyn ServerHandle>,
             cluster: Arc::clone(&server) as Arc<dyn ClusterHandle>,
