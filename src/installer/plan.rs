@@ -26,7 +26,7 @@ pub const FIRST_START_DIGEST: &str = "/etc/pannier.d/first-start.sha256";
 pub const DEFAULT_BIN_DIR: &str = "/usr/local/bin";
 const COMPLETIONS: &str = "/usr/local/share";
 /// The agent's entries in its data directory. The directory may contain other files, too.
-const DATA: [&str; 5] = ["server", "client", "alloc", "api.sock", "version"];
+const DATA: [&str; 6] = ["server", "client", "alloc", "reserve", "api.sock", "version"];
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {

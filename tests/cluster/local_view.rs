@@ -42,7 +42,8 @@ fn by_socket(socket: &Path, headers: &str, method: &str, path: &str) -> u16 {
 
 #[test]
 fn root_on_a_node_without_servers_reaches_its_tasks_and_scripts_get_errors() {
-    let Some(mut cluster) = Cluster::of_servers("local", &["s1", "c1", "c2"]) else { return };
+    let Some(mut cluster) = Cluster::new("local", &["s1", "c1", "c2"]) else { return };
+    cluster.bootstrap("s1");
     cluster.join_clients(&["c1", "c2"]);
     let [own, other] = run_web(&mut cluster, "c1");
     assert!(cluster.cli("c1", &["job", "status", "web"]).contains(&other), "a connected node shows the cluster");
