@@ -14,6 +14,7 @@ fn main() -> ExitCode {
     if let Some(code) = small_mode() {
         return ExitCode::from(code);
     }
+    pannier::util::version::set_build(env!("PANNIER_BUILD"));
     // These modes have an async runtime, so they cannot be started from `early`.
     let arguments: Vec<String> = texts().skip(1).collect();
     match arguments.as_slice() {

@@ -12,7 +12,7 @@ use super::logging::LogLines;
 use super::upgrade::Upgrade;
 use pannier_api::handles::{AgentDescription, AgentHandle, LogLevel, LogLine, ProgramHandle};
 use pannier_util::clock::Timestamp;
-use pannier_util::version::{NOMAD_VERSION, VERSION};
+use pannier_util::version::{self, NOMAD_VERSION};
 
 /// Number of log lines that are queued for one client.
 const WATCHER_CAPACITY: usize = 256;
@@ -29,7 +29,7 @@ impl LocalAgent {
             name: config.node_name(),
             region: config.region.clone(),
             datacenter: config.datacenter.clone(),
-            version: VERSION.to_owned(),
+            version: version::build().to_owned(),
             started_at: Timestamp::now(),
             http_address: address.to_string(),
             rpc_address: rpc.to_string(),
@@ -93,7 +93,7 @@ fn shown(config: &AgentConfig) -> Map<String, Value> {
         "Ports": {"HTTP": config.ports.http},
         "LogLevel": config.log_level,
         "DevMode": config.dev,
-        "Version": {"Version": NOMAD_VERSION, "Pannier": VERSION},
+        "Version": {"Version": NOMAD_VERSION, "Pannier": version::build()},
         "Server": {"Enabled": config.server.enabled, "BootstrapExpect": config.server.bootstrap_expect, "OIDCIssuer": config.server.oidc_issuer},
         "Client": {
             "Enabled": config.client.enabled,

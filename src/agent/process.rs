@@ -44,7 +44,6 @@ use pannier_server::{Server, ServerConfig, garbage::GarbageConfig, heartbeats::H
 use pannier_state::Store;
 use pannier_tls::seal::SealKey;
 use pannier_util::metrics::Registry;
-use pannier_util::version::VERSION;
 
 /// Must be longer than the time that the API gives to running requests.
 const DRAIN: Duration = Duration::from_secs(8);
@@ -77,7 +76,7 @@ pub async fn run(config: AgentConfig, data_dir: &Path, lines: LogLines, reload: 
 async fn start_standalone(config: &AgentConfig, data_dir: &Path, lines: LogLines, upgrade: &Arc<Upgrade>) -> Result<Parts, AgentError> {
     let (listeners, addresses) = listen_http(config).await?;
     let address = addresses[0];
-    info!(version = VERSION, data_dir = %data_dir.display(), dev = config.dev, "starting");
+    info!(version = pannier_util::version::build(), data_dir = %data_dir.display(), dev = config.dev, "starting");
 
     let raft_config = RaftConfig {
         address: address.to_string(),

@@ -12,7 +12,6 @@ use super::ApiError;
 use super::archive::{self, ArchiveMeta};
 use super::call::{Answer, Call};
 use pannier_util::clock::Timestamp;
-use pannier_util::version::VERSION;
 
 /// With `stale=true`, saves the state of this server, even if there is no leader.
 pub async fn save(call: Call) -> Answer {
@@ -23,7 +22,7 @@ pub async fn save(call: Call) -> Answer {
         index: saved.index,
         term: saved.term,
         created: now.rfc3339(),
-        build: VERSION.to_owned(),
+        build: pannier_util::version::build().to_owned(),
         ..ArchiveMeta::default()
     };
     let packed = tokio::task::spawn_blocking(move || {

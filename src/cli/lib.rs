@@ -75,7 +75,7 @@ use job::validate::CheckDrivers;
 #[derive(Parser)]
 #[command(
     name = "pannier",
-    version,
+    version = pannier_util::version::build(),
     disable_help_subcommand = true,
     args_override_self = true,
     after_help = "\

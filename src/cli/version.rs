@@ -4,7 +4,6 @@ use clap::Args;
 
 use super::exit::{Exit, Outcome};
 use super::output::print;
-use pannier_util::version::VERSION;
 
 /// Print the version
 #[derive(Args)]
@@ -15,7 +14,7 @@ pub struct VersionArgs {}
 
 impl VersionArgs {
     pub fn run(self) -> Outcome {
-        print(&format!("pannier v{VERSION}"))?;
+        print(&format!("pannier v{}", pannier_util::version::build()))?;
         Ok(Exit::Ok)
     }
 }

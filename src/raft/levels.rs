@@ -13,7 +13,6 @@ use super::{ProposeError, Raft, ServerMember, service};
 use pannier_codec::FIRST_LEVEL;
 use pannier_rpc::RpcError;
 use pannier_state::command::Request;
-use pannier_util::version::VERSION;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -119,7 +118,7 @@ impl Raft {
     pub async fn builds(&self) -> BTreeMap<u64, String> {
         let ask = |member: ServerMember| async move {
             let build = match self.channel_to(member.id, &member.address) {
-                None => VERSION.to_owned(),
+                None => pannier_util::version::build().to_owned(),
                 Some(channel) => match channel.call(service::path::BUILD, (), SHORT_TIMEOUT).await {
                     Err(RpcError::Forbidden(_)) => String::new(),
                     answer => answer.ok()?,

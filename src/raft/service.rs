@@ -16,7 +16,6 @@ use super::types::{TypeConfig, Vote};
 use pannier_rpc::{Body, Inbound, MAX_MESSAGE, Message, RpcError};
 use pannier_util::blocking;
 use pannier_util::random::random_u128;
-use pannier_util::version::VERSION;
 
 /// Request paths of the messages.
 pub(super) mod path {
@@ -63,7 +62,7 @@ impl Raft {
             }
             path::READ_INDEX => pannier_rpc::answer(request, SMALL, |lease: bool| self.read_index(lease)).await,
             path::LEVEL => pannier_rpc::answer(request, SMALL, |(): ()| async move { Ok(self.own_level()) }).await,
-            path::BUILD => pannier_rpc::answer(request, SMALL, |(): ()| async move { Ok(VERSION.to_owned()) }).await,
+            path::BUILD => pannier_rpc::answer(request, SMALL, |(): ()| async move { Ok(pannier_util::version::build().to_owned()) }).await,
             path::SNAPSHOT => match self.receive_snapshot(request.into_body()).await {
                 Ok(response) => pannier_rpc::message_response(&response),
                 Err(error) => pannier_rpc::refusal(&error),

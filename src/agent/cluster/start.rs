@@ -34,10 +34,9 @@ use pannier_server::{Server, ServerError};
 use pannier_tls::{Credentials, TlsContext, write_private};
 use pannier_util::backoff::Backoff;
 use pannier_util::clock::Timestamp;
-use pannier_util::version::VERSION;
 
 pub async fn start(config: &AgentConfig, data_dir: &Path, lines: LogLines, upgrade: &Arc<Upgrade>) -> Result<Parts, AgentError> {
-    info!(version = VERSION, data_dir = %data_dir.display(), "starting");
+    info!(version = pannier_util::version::build(), data_dir = %data_dir.display(), "starting");
     if !config.tls.http {
         warn!("tls.http = false: the HTTP API is NOT encrypted; tokens and secrets can be read on the network");
     }

@@ -20,7 +20,6 @@ use pannier_model::node::DISK_PROBLEM;
 use pannier_model::{DriverInfo, Eligibility, Node, NodeId, NodeResources, NodeStatus, Text};
 use pannier_runtime::driver::TaskDriver;
 use pannier_util::clock::Timestamp;
-use pannier_util::version::VERSION;
 
 /// What the subjects add to.
 #[derive(Debug, Default)]
@@ -65,7 +64,7 @@ pub fn fingerprint(config: &NodeConfig, id: NodeId, drivers: &[Arc<dyn TaskDrive
         class: config.class.clone(),
         pool: config.pool.clone(),
         http_address: config.http_address.clone(),
-        version: VERSION.into(),
+        version: pannier_util::version::build().into(),
         attributes: facts.attributes,
         meta: node_meta::effective(config),
         resources: facts.resources,
