@@ -122,3 +122,40 @@ fn the_contents_name_every_page() {
     let contents = contents();
     assert!(PAGES.iter().all(|page| contents.contains(page.title())), "{contents}");
 }
+
+/// The help of `command` and of all commands below it. Flags of the connection are the same everywhere, and are left out.
+fn write_reference(page: &mut String, path: &str, command: &clap::Command) {
+    let commands = command.get_subcommands().filter(|command| !command.is_hide_set());
+    for command in commands {
+        let path = format!("{path} {}", command.get_name());
+        if command.has_subcommands() {
+            write_reference(page, &path, command);
+            continue;
+        }
+        let hide = |flag: clap::Arg| if flag.get_help_heading() == Some("Connection") { flag.hide(true) } else { flag };
+        let mut shown = command.clone().mut_args(hide).disable_help_flag(true).bin_name(&path).term_width(120);
+        page.push_str(&format!("\n## {path}\n\n{}", code_block(&mut shown)));
+    }
+}
+
+fn code_block(command: &mut clap::Command) -> String {
+    let help = command.render_help().to_string();
+    format!("```text\n{}\n```\n", help.trim().lines().map(str::trim_end).collect::<Vec<_>>().join("\n"))
+}
+
+#[test]
+fn the_command_reference_is_up_to_date() {
+    let connection = clap::Command::new("pannier").disable_help_flag(true).help_template("{all-args}").term_width(120);
+    let mut page = format!(
+        "# Commands and their flags\n\n\
+         This page is generated from the help of each command. Long flags take one dash or two. Commands that talk to an agent\n\
+         also have these flags:\n\n{}",
+        code_block(&mut <crate::connection::Connection as clap::Args>::augment_args(connection))
+    );
+    write_reference(&mut page, "pannier", &Cli::command());
+    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../manual/commands.md");
+    if std::env::var_os("PANNIER_BLESS").is_some() {
+        std::fs::write(&path, &page).unwrap();
+    }
+    assert!(std::fs::read_to_string(path).unwrap() == page, "src/manual/commands.md is out of date (PANNIER_BLESS=1 writes it)");
+}

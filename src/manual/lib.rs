@@ -28,7 +28,7 @@ macro_rules! pages {
 pub const PAGES: &[Page] = pages! {
     Users: "getting-started" "jobs" "placement" "containers" "downloads" "virtual-machines" "networking" "variables";
     Users: "installation" "cluster" "web" "configuration" "security" "backup" "upgrades" "troubleshooting" "http-api";
-    Users: "from-nomad" "from-docker" "from-kubernetes";
+    Users: "commands" "from-nomad" "from-docker" "from-kubernetes";
     Contributors: "architecture" "glossary" "contributing" "measurements";
 };
 
