@@ -207,3 +207,8 @@ fn nested_values_are_bounded() {
     });
     on_a_small_stack.unwrap().join().unwrap();
 }
+
+#[test]
+fn the_version_of_the_program_names_the_format_level() {
+    assert_eq!(env!("CARGO_PKG_VERSION_MINOR"), crate::schema::LEVEL.to_string(), "raise the version in Cargo.toml with the level");
+}
