@@ -51,7 +51,8 @@ impl AgentHandle for LocalAgent {
         let watch = self.lines.watch(level);
         let (recent, mut lines) = self.lines.subscribe();
         let (sender, receiver) = mpsc::channel(WATCHER_CAPACITY);
-        tokio::spawn(async move {
+        // The task ends when the client drops the receiver.
+        pannier_util::task::detach(async move {
             let _watch = watch;
             for line in recent.into_iter().filter(|line| line.level >= level) {
                 if sender.send(line).await.is_err() {
