@@ -1,6 +1,8 @@
 //! Fetches a task's artifacts before its templates are written, unless they are there from an earlier start.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -17,9 +19,9 @@ use crate::interpolate::Interpolation;
 use crate::offline_cache::fallback_notice;
 use crate::secrets_dir;
 use pannier_artifacts::{ArtifactError, Destination, Request};
-use pannier_model::Text;
 use pannier_model::event_kind::DOWNLOADING_ARTIFACTS;
 use pannier_model::task::Artifact;
+use pannier_model::{JobType, Text};
 use pannier_runtime::shim::plan::Credentials;
 use pannier_util::clock::Timestamp;
 
@@ -58,7 +60,7 @@ pub async fn fetch(request: &LaunchRequest, env: &BTreeMap<String, String>, owne
     }
     let (root, cache) = (request.dirs.root(), request.cache());
     let failed =
-        |error: std::io::Error| LaunchFailure::transient(FailureKind::Artifact, format!("cannot write to {}: {error}", secrets.display()));
+        |error: io::Error| LaunchFailure::transient(FailureKind::Artifact, format!("cannot write to {}: {error}", secrets.display()));
     let cached = cache.get().and_then(|cached| cached.artifacts).filter(|_| request.ran_before);
     if let Some(files) = cached.as_ref().filter(|_| request.shared.followed.is_offline()) {
         request.events.send(fallback_notice("artifacts in `secrets`"));
@@ -100,7 +102,26 @@ async fn download(request: &LaunchRequest, wanted: &[Request]) -> Result<(), Lau
     for downloaded in downloads {
         request.shared.artifacts.place(downloaded).await?;
     }
+    if outlives_power_failure(request) {
+        sync(request.dirs.root()).await;
+    }
     Ok(())
+}
+
+/// Whether the allocation starts again after a power failure. Other allocations are usually replaced, and need not wait for the disk.
+fn outlives_power_failure(request: &LaunchRequest) -> bool {
+    let (job, allocation) = (&request.assignment.job, &request.assignment.allocation);
+    matches!(job.job_type, JobType::System | JobType::SysBatch)
+        || job.group(&allocation.group).is_some_and(|group| group.disconnect.lost_after.is_some() || !group.disconnect.replace)
+}
+
+/// Writes the file system of `dir` to disk. A power failure can leave new files empty, and artifacts are not downloaded a second time.
+async fn sync(dir: &Path) {
+    let dir = dir.to_owned();
+    let synced = tokio::task::spawn_blocking(move || -> io::Result<()> { Ok(nix::unistd::syncfs(File::open(dir)?)?) }).await;
+    if let Err(error) = synced.map_err(io::Error::other).flatten() {
+        tracing::warn!(%error, "cannot write artifacts to disk; a power failure may damage them");
+    }
 }
 
 fn resolve(request: &LaunchRequest, env: &BTreeMap<String, String>, owner: Option<&Credentials>) -> Result<Vec<Request>, LaunchFailure> {
