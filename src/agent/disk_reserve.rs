@@ -21,6 +21,9 @@ const DIRECTORY: &str = "reserve";
 
 const FILE_SIZE: u64 = 256 << 10;
 
+/// The unit of a file's `st_blocks`.
+const BLOCK_SIZE: u64 = 512;
+
 /// 64 MiB. The Raft log and the journal preallocate about half of this when they open.
 const MAX_FILES: u64 = 256;
 
@@ -132,7 +135,15 @@ fn restore(data_dir: &Path, first_delay: Duration, stopped: &mpsc::Receiver<()>)
 /// Allocates blocks without writing them, which spares flash memory.
 fn add_file(directory: &Path, number: u64) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    Ok(fallocate(File::create(directory.join(number.to_string()))?, FallocateFlags::empty(), 0, FILE_SIZE.cast_signed())?)
+    let path = directory.join(number.to_string());
+    let file = File::create(&path)?;
+    fallocate(&file, FallocateFlags::empty(), 0, FILE_SIZE.cast_signed())?;
+    // ZFS reports success, but creates a sparse file.
+    if file.metadata()?.blocks() * BLOCK_SIZE < FILE_SIZE {
+        fs::remove_file(path)?;
+        return Err(io::Error::new(io::ErrorKind::Unsupported, "this file system does not preallocate space"));
+    }
+    Ok(())
 }
 
 /// The number of complete files, which are numbered from 0.
@@ -166,7 +177,6 @@ fn advice(data_dir: &Path, disk: Disk) -> String {
 
 /// The bytes that the files below `root` take on its file system.
 fn disk_usage(root: PathBuf) -> u64 {
-    const BLOCK_SIZE: u64 = 512;
     let Ok(device) = fs::metadata(&root).map(|metadata| metadata.dev()) else { return 0 };
     let (mut bytes, mut directories) = (0, vec![root]);
     while let Some(directory) = directories.pop() {
