@@ -165,7 +165,12 @@ impl BundleArgs {
             ensure!(names.insert(name.clone()), "two of the jobs are called {id}: put them into two bundles");
             append(&mut archive, &name, &serde_json::to_vec_pretty(job)?)?;
         }
-        let entry = |image: &str| format!("{IMAGES}/{}.tar", file_name(image.trim_end_matches(".tar")));
+        // The number keeps similar names apart, such as the archive `web.tar` and the image `web`.
+        let mut number = 0;
+        let mut entry = |image: &str| {
+            number += 1;
+            format!("{IMAGES}/{number}-{}.tar", file_name(image.trim_end_matches(".tar")))
+        };
         for path in &sources.archives {
             archive.append_path_with_name(path, entry(path))?;
         }
@@ -280,5 +285,8 @@ mod tests {
         drop(bundle);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 3, "nothing is left of what was unpacked");
         assert!(unpacked::Bundle::unpack(&own_image, dir.path()).is_err());
+
+        BundleArgs { image: vec!["a/b:1".to_owned(), "a-b:1".to_owned()], ..args("") }.write(save).unwrap();
+        assert_eq!(unpacked::Bundle::unpack(&output, dir.path()).unwrap().images.len(), 2, "similar names do not collide");
     }
 }
