@@ -29,7 +29,7 @@ settings! {
         pub start_join: Servers = Servers::default();
         /// How late a node's heartbeat can be before the node counts as down.
         pub heartbeat_grace: Duration = HeartbeatConfig::default().heartbeat_grace;
-        /// Minimum time between two heartbeats of a node.
+        /// Silence before `heartbeat_grace` begins; the heartbeat interval is a tenth.
         pub min_heartbeat_ttl: Duration = HeartbeatConfig::default().min_heartbeat_ttl;
         /// Time for nodes to contact a new leader; by default computed.
         pub failover_heartbeat_ttl: Option<Duration> = None;
