@@ -11,7 +11,7 @@ use tracing::warn;
 
 use pannier_util::{default_route, interfaces};
 
-/// How long a server without others waits for a network address.
+/// How long a server that can work alone waits for a network address.
 const NETWORK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The address that this machine would use to connect to `target`. Nothing is sent. `None` if there is no route, or only one over loopback.
@@ -71,8 +71,8 @@ fn timeout() -> Duration {
 }
 
 /// The address at which others reach `bound`. For a wildcard address, this is the address with a route to the other servers or to the
-/// internet. If other servers are configured, waits until there is a network.
-pub async fn reachable(bound: SocketAddr, servers: &[String], known_by: &[IpAddr]) -> SocketAddr {
+/// internet. Waits until there is a network, or only for some seconds if the server `works_alone`.
+pub async fn reachable(bound: SocketAddr, servers: &[String], known_by: &[IpAddr], works_alone: bool) -> SocketAddr {
     if !bound.ip().is_unspecified() {
         return bound;
     }
@@ -80,10 +80,29 @@ pub async fn reachable(bound: SocketAddr, servers: &[String], known_by: &[IpAddr
     loop {
         match servers.iter().find_map(|server| own_ip_towards(server)).or_else(own_ip_towards_anywhere) {
             Some(ip) => return SocketAddr::new(ip, bound.port()),
-            // A machine that has just started may get its address in a moment. One without any network can work alone.
-            None if servers.is_empty() && since.elapsed() > timeout() => return SocketAddr::new(any_ip(known_by), bound.port()),
+            // A machine that has just started may get its address in a moment.
+            None if works_alone && since.elapsed() > timeout() => return SocketAddr::new(any_ip(known_by), bound.port()),
             None => warn!(?servers, "this machine has no network address yet: waiting"),
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use nix::sched::{CloneFlags, unshare};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn without_a_network_only_a_server_that_works_alone_gets_its_previous_address() {
+        // Only this thread enters the namespace.
+        if unshare(CloneFlags::CLONE_NEWNET).is_err() {
+            return pannier_util::skipped::skipped("a network namespace needs root");
+        }
+        let (bound, servers, previous) = ("0.0.0.0:4647".parse().unwrap(), ["192.0.2.1:4647".to_owned()], ["192.0.2.2".parse().unwrap()]);
+        let within_a_minute = |works_alone| tokio::time::timeout(Duration::from_secs(60), reachable(bound, &servers, &previous, works_alone));
+        assert_eq!(within_a_minute(true).await.unwrap().to_string(), "192.0.2.2:4647");
+        assert!(within_a_minute(false).await.is_err());
     }
 }

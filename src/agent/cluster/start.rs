@@ -58,7 +58,11 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     let mut servers = with_ports(&config.cluster.join);
     let advertised = match config.advertise.rpc {
         Some(address) => address,
-        None => reachable(rpc_address, &servers, &config.cluster.known_by).await,
+        None => {
+            // The node of a member starts its tasks without the other servers.
+            let works_alone = servers.is_empty() || (config.client.enabled && !config.cluster.known_by.is_empty());
+            reachable(rpc_address, &servers, &config.cluster.known_by, works_alone).await
+        }
     };
     let addresses = vec![advertised.ip(), IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
     // A single server may be configured with `client { servers = ["127.0.0.1"] }`, as in Nomad. There is no other server to join then.
