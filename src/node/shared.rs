@@ -82,6 +82,14 @@ impl Shared {
         }
     }
 
+    /// Directly after the node's start, waits until it is known whether the servers respond.
+    pub async fn first_contact(&self) {
+        if self.ttl().is_zero() {
+            tokio::time::sleep(CONTACT_TIMEOUT.saturating_sub(self.now().since(self.started_at))).await;
+            self.check_contact();
+        }
+    }
+
     pub fn is_rejected(&self) -> bool {
         self.rejected.load(Ordering::Relaxed)
     }

@@ -223,6 +223,10 @@ async fn set_up_blocking(request: &Arc<LaunchRequest>, network: Option<AttachedN
 
 async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPlan, TaskFacts), LaunchFailure> {
     let task = request.task()?;
+    // Without the servers, a task that has run before uses the image and the artifacts that it has.
+    if request.ran_before && (task.config.get("image").is_some() || !task.artifacts.is_empty()) {
+        request.shared.first_contact().await;
+    }
     if secrets::read(request, &set_up.env).await? {
         set_up.env = request.describe(set_up.network.clone())?.env;
     }
