@@ -10,6 +10,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::*;
+use crate::reconcile::{is_away, waits_for_nodes};
 use crate::{StateView, failure, promotable, promotion, resumption};
 use pannier_model::policy::{Reconcile, UpdateStrategy};
 use pannier_model::{AllocClientStatus, AllocId, Allocation, Deployment, DeploymentStatus, JobKey, JobRef, NodeStatus};
@@ -240,7 +241,9 @@ fn check_plan(before: &World, plan: &Plan) {
     let unproved = |row: &&Arc<Allocation>| {
         row.job == job.reference() && row.health() != Some(true) && !row.is_canary() && !is_unknown(row) && !is_lost(row.id)
     };
-    let unproved = before.live().iter().filter(unproved).count();
+    // Nor does one that keeps its place while its node is away.
+    let is_absent = |row: &Allocation| waits_for_nodes(group) && is_away(&before.state, row);
+    let unproved = before.live().iter().filter(unproved).filter(|row| !is_absent(row)).count();
     assert!(replaced <= max_parallel.saturating_sub(unproved), "max_parallel: {replaced} replaced while {unproved} are unproved");
     let held_up = current.as_ref().is_some_and(|deployment| {
         deployment.status == DeploymentStatus::Paused || (deployment.groups["web"].awaits_promotion() && !promotes)
