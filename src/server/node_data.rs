@@ -102,10 +102,10 @@ impl Server {
             Subject::ServiceNames { namespace } => Data::Names(names(state, namespace.as_deref())),
             Subject::Node { .. } | Subject::NodeAt { .. } => Data::Nodes(self.node_entries(state, subject)),
             Subject::Variable { path, .. } if !may_have(state, node, subject) => Data::Refused(
-                format!("{path:?} is not for this task: it reads nomad/jobs and the paths of its own job, group and tasks").into(),
+                format!("{path:?} may not be read by this task: it reads nomad/jobs and the paths of its own job, group and tasks").into(),
             ),
             Subject::Secret { path, .. } if !may_have(state, node, subject) => {
-                Data::Refused(format!("{path:?} is not for this task: a `vault` block reads the variables outside of nomad/").into())
+                Data::Refused(format!("{path:?} may not be read by this task: a `vault` block reads the variables outside of nomad/").into())
             }
             _ if !may_have(state, node, subject) => Data::Refused("the task may not read this".into()),
             _ => {

@@ -132,6 +132,6 @@ fn a_variable_of_another_job_is_named_before_the_start() {
     for (agent, command) in [(None, "validate"), (Some(&agent), "validate"), (Some(&agent), "plan"), (Some(&agent), "run -detach")] {
         let output = cli(dir, agent, &format!("job {command} web.hcl").split(' ').collect::<Vec<_>>());
         let said = String::from_utf8_lossy(&output.stderr) + String::from_utf8_lossy(&output.stdout);
-        assert_eq!(said.matches("\"nomad/jobs/db\" is not for this task").count(), 1, "{command}: {said}");
+        assert_eq!(said.matches("\"nomad/jobs/db\" may not be read by this task").count(), 1, "{command}: {said}");
     }
 }

@@ -65,7 +65,7 @@ fn problem(job: &Job, problem: &condition::JobProblem) -> JobProblem {
         }
         ProblemKind::Unhealthy => {
             commands.extend(example.map(|example| format!("pannier alloc checks{namespace} {}", example.allocation.short())));
-            format!("runs, but {cause}")
+            format!("{}, but {cause}", if problem.count > 1 { "run" } else { "runs" })
         }
         ProblemKind::Disconnected => format!("unknown: {cause}"),
         ProblemKind::Starting => format!("waiting to start: {cause}"),

@@ -33,7 +33,7 @@ fn refusal(query: &Query, job: &Job, group: &TaskGroup, task: &Task) -> Option<(
                 "`nomadVar` reads {JOBS}, {of_job}, {of_group} and {of_task}; jobs share other variables with `key` or `secret`, see `pannier docs variables`"
             );
             let is_own = [JOBS, &of_job, &of_group, &of_task].contains(&path.as_str());
-            (!is_own).then(|| (format!("the variable {path:?} is not for this task"), help))
+            (!is_own).then(|| (format!("the variable {path:?} may not be read by this task"), help))
         }
         Query::Secret { path, parameters } if parameters.0.is_empty() => {
             let variable = paths::variable_of_secret(path);
@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn what_the_task_may_not_read_is_named() {
         for (data, more, part) in [
-            (r#"{{ with nomadVar "nomad/jobs/db" }}{{ .a }}{{ end }}"#, "", "\"nomad/jobs/db\" is not for this task"),
+            (r#"{{ with nomadVar "nomad/jobs/db" }}{{ .a }}{{ end }}"#, "", "\"nomad/jobs/db\" may not be read by this task"),
             (r#"{{ if env "A" }}{{ (nomadVar "nomad/jobs/web/h").a }}{{ end }}"#, "", "\"nomad/jobs/web/h\" is not for"),
             (r#"{{ define "a" }}{{ "shared/db" | nomadVarExists }}{{ end }}"#, "", "\"shared/db\" is not for"),
             (r#"{{ nomadVar "nomad/jobs/web@prod" }}"#, "", "in the namespace \"prod\""),

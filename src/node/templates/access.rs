@@ -27,9 +27,9 @@ impl Access {
     pub fn refusal(&self, subject: &Subject) -> Option<String> {
         match subject {
             Subject::Variable { namespace, path } if !self.owns(namespace, path) => {
-                Some(format!("{path:?} is not for this task: it reads {} in the namespace {:?}", self.own.join(", "), self.namespace))
+                Some(format!("{path:?} may not be read by this task: it reads {} in the namespace {:?}", self.own.join(", "), self.namespace))
             }
-            Subject::Secret { path, .. } if !self.has_vault_block => Some(format!("{path:?} is for tasks with a `vault` block")),
+            Subject::Secret { path, .. } if !self.has_vault_block => Some(format!("{path:?} may only be read by tasks with a `vault` block")),
             _ => None,
         }
     }
