@@ -31,7 +31,7 @@
 //! - [`raft`], [`rpc`], [`tls`], [`auth`]: consensus, transport and authentication between the members of a cluster.
 //! - [`agent`]: how all of it is put together in one process.
 //!
-//! `tests/layering.rs` lists the allowed dependencies between modules.
+//! `tests/layering.rs` lists the allowed dependencies between the crates. This crate exports them for the program, tests and benchmarks.
 
 pub use pannier_agent as agent;
 pub use pannier_api as api;
