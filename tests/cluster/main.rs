@@ -9,6 +9,7 @@ mod linearizability;
 mod local_view;
 mod membership;
 mod migration;
+mod offline;
 mod rolling_restarts;
 mod sites;
 mod strain;

@@ -107,6 +107,3 @@ fn servers_far_apart_are_slower_and_nothing_else() {
     acknowledged.push("without".to_owned());
     cluster.verify(&acknowledged, &[("web", 3)]);
 }
-
-#[path = "offline.rs"]
-mod offline;
