@@ -27,7 +27,7 @@ macro_rules! pages {
 /// All pages, in the order in which a newcomer would read them.
 pub const PAGES: &[Page] = pages! {
     Users: "getting-started" "jobs" "placement" "containers" "downloads" "virtual-machines" "networking" "variables";
-    Users: "installation" "cluster" "web" "configuration" "security" "backup" "upgrades" "troubleshooting" "http-api";
+    Users: "installation" "cluster" "edge" "web" "configuration" "security" "backup" "upgrades" "troubleshooting" "http-api";
     Users: "commands" "from-nomad" "from-docker" "from-kubernetes";
     Contributors: "architecture" "glossary" "contributing" "measurements";
 };
