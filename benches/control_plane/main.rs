@@ -195,7 +195,7 @@ async fn node_death(options: &Options, root: &Path) {
     let nodes = options.nodes.min(50);
     let fleet = fleet(&servers, nodes, root).await;
     let count = nodes as u64 * 20;
-    // No node can run more than 30 of them. So each node has many allocations, and the other nodes have enough room for them.
+    // No node can run more than 30 of them. So each node has many allocations, and the other nodes have enough capacity for them.
     let large = job_of("death", count, 40_000 / 30);
     assert!(servers[0].write(&large).await, "the job is registered");
     progress("allocations running", count, || fleet.running.load(Ordering::Relaxed)).await;

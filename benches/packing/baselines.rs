@@ -69,7 +69,7 @@ impl<'a> Scorer<'a> {
         best.map(|(_, at)| at)
     }
 
-    /// The GPUs that a pod gets on a machine with enough room.
+    /// The GPUs that a pod gets on a machine with enough capacity.
     pub fn choose(&self, machine: &Machine, pod: &Pod) -> Vec<usize> {
         match self.baseline {
             Baseline::FragmentationGradientDescent => descend(machine, pod, machine.fragmentation(self.typical), self.typical).1,

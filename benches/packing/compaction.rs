@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use pannier::scheduler::packing::{DeviceDemand, Fleet, Grant};
 
-use crate::default_policy::{ask, node};
+use crate::default_policy::{node, requested};
 use crate::machine::Machine;
 use crate::rng::Rng;
 use crate::table;
@@ -115,9 +115,9 @@ fn holds_by_pannier(machines: &[Machine], pods: &[Pod]) -> bool {
     }
     let nothing = DeviceDemand::default();
     pods.iter().all(|pod| {
-        let ask = ask(pod.cpu, pod.memory);
-        let best = fleet.best_for(ask, &nothing, 1, &|_| true);
-        best.first().is_some_and(|(_, ord)| fleet.take(*ord, Grant { ask, ..Grant::default() }, 1).is_ok())
+        let requested = requested(pod.cpu, pod.memory);
+        let best = fleet.best_for(requested, &nothing, 1, &|_| true);
+        best.first().is_some_and(|(_, ord)| fleet.take(*ord, Grant { requested, ..Grant::default() }, 1).is_ok())
     })
 }
 

@@ -41,11 +41,11 @@ impl<'a> Pannier<'a> {
 
     /// Places a pod. Returns the machine and the GPUs.
     pub fn place(&mut self, pod: &Pod) -> Option<(usize, Vec<usize>)> {
-        let ask = ask(pod.cpu, pod.memory);
+        let requested = requested(pod.cpu, pod.memory);
         let key = (pod.gpus, pod.share, pod.models);
         let fleet = &mut self.fleet;
         let devices = &*self.demands.entry(key).or_insert_with(|| demand(fleet, self.models, pod));
-        let best = fleet.best_for(ask, devices, 1, &|_| true);
+        let best = fleet.best_for(requested, devices, 1, &|_| true);
         let (_, ord) = *best.first()?;
         let choice = fleet.choose_devices(ord, devices)?;
         let gpus: Vec<usize> = choice.devices.iter().map(|(_, position)| usize::from(position.0)).collect();
@@ -61,7 +61,7 @@ impl<'a> Pannier<'a> {
         let devices = gpus.iter().filter_map(assigned).collect();
         let template = self.rows.entry((pod.cpu, pod.memory)).or_insert_with(|| {
             let mut row = fixtures::allocation(&fixtures::job("pod", JobType::Batch, 1), 0, NodeId(0));
-            row.ask = ask;
+            row.requested = requested;
             row
         });
         let row = Allocation { id: AllocId(self.placed), node_id: self.nodes[at].id, devices, ..template.clone() };
@@ -73,9 +73,9 @@ impl<'a> Pannier<'a> {
     }
 }
 
-pub fn ask(cpu: i64, memory: i64) -> Ask {
+pub fn requested(cpu: i64, memory: i64) -> ResourceRequest {
     let amount = |value: i64| u64::try_from(value).unwrap_or(0);
-    Ask { cpu: MegaHertz(amount(cpu)), cores: 0, memory: MebiBytes(amount(memory)), disk: MebiBytes(0) }
+    ResourceRequest { cpu: MegaHertz(amount(cpu)), cores: 0, memory: MebiBytes(amount(memory)), disk: MebiBytes(0) }
 }
 
 fn demand(fleet: &Fleet, models: &[String], pod: &Pod) -> DeviceDemand {
@@ -97,7 +97,7 @@ fn demand(fleet: &Fleet, models: &[String], pod: &Pod) -> DeviceDemand {
 pub fn node(number: u32, cpu: i64, memory: i64, gpus: usize, model: &str) -> Node {
     let mut node = fixtures::node(u128::from(number) + 1);
     node.attributes = [("gpu.model".into(), model.into())].into();
-    let Ask { cpu, memory, .. } = ask(cpu, memory);
+    let ResourceRequest { cpu, memory, .. } = requested(cpu, memory);
     let instance = |at: usize| DeviceInstance {
         id: at.to_string().into(),
         healthy: true,

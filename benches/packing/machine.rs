@@ -34,7 +34,7 @@ impl Machine {
         self.cpu >= pod.cpu && self.memory >= pod.memory && (pod.gpus == 0 || self.offers_gpus(pod))
     }
 
-    /// The GPUs that a pod gets. A share goes to the fullest GPU with enough room, and whole GPUs are taken in order.
+    /// The GPUs that a pod gets. A share goes to the fullest GPU with enough capacity, and whole GPUs are taken in order.
     pub fn choose(&self, pod: &Pod) -> Vec<usize> {
         let mut free: Vec<usize> = (0..self.gpus.len()).filter(|at| self.gpus[*at] >= pod.share).collect();
         free.sort_by_key(|at| self.gpus[*at]);

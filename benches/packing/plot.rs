@@ -81,13 +81,13 @@ impl Picture<'_> {
         self.draw_header(&header)?;
         let all = || self.series.iter().flat_map(|(_, places)| places.iter().flatten()).chain(self.published.iter().flatten());
         let (least, most) = all().fold((f64::INFINITY, 0f64), |(least, most), value| (least.min(*value), most.max(*value)));
-        let room = (most - least).max(1.0) * 0.05;
+        let capacity = (most - least).max(1.0) * 0.05;
         let mut chart = ChartBuilder::on(&body)
             .margin_right(16)
             .margin_left(12)
             .x_label_area_size(32)
             .y_label_area_size(64)
-            .build_cartesian_2d(-0.5..self.places.len() as f64 - 0.5, (least - room).max(0.0)..most + room)?;
+            .build_cartesian_2d(-0.5..self.places.len() as f64 - 0.5, (least - capacity).max(0.0)..most + capacity)?;
         let place = |x: &f64| {
             let near = x.round();
             let name = ((x - near).abs() < 1e-6 && near >= 0.0).then(|| self.places.get(near as usize).cloned()).flatten();

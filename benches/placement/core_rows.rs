@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pannier::scheduler::packing::{Demand, DeviceDemand, Fleet, Grant, Packer, SpreadAxis, SpreadGoal};
 
-use crate::fleets::{ask, demand, fleet};
+use crate::fleets::{demand, fleet, requested};
 use crate::measure::{Report, Row, timed};
 use crate::reference::Reference;
 
@@ -36,7 +36,7 @@ fn equal_tasks(report: &mut Report, name: &str, target: f64, change: impl Fn(&mu
         return;
     }
     let mut fleet = fleet(NODES);
-    let mut demand = demand(&fleet, ask(250, 256), NODES);
+    let mut demand = demand(&fleet, requested(250, 256), NODES);
     change(&mut demand);
     let times = (0..report.rounds()).map(|_| place(&mut fleet, &demand, NODES)).collect();
     let sample = 30;
@@ -72,19 +72,19 @@ fn different_tasks(report: &mut Report, name: &str, nodes: u32, target: Option<f
         fill_at_random(&mut fleet);
     }
     let nothing = DeviceDemand::default();
-    let ask_of = |number: u64| ask(100 + number.wrapping_mul(7919) % 401, 100 + number.wrapping_mul(104_729) % 509);
+    let ask_of = |number: u64| requested(100 + number.wrapping_mul(7919) % 401, 100 + number.wrapping_mul(104_729) % 509);
     let start = fleet.checkpoint();
     let round = |fleet: &mut Fleet| {
         timed(
             || (),
             |()| {
                 for number in 0..tasks {
-                    let ask = ask_of(number);
-                    let best = fleet.best_for(ask, &nothing, 1, &|_| true);
+                    let requested = ask_of(number);
+                    let best = fleet.best_for(requested, &nothing, 1, &|_| true);
                     let Some((_, ord)) = best.first() else {
                         continue;
                     };
-                    let taken = fleet.take(*ord, Grant { ask, ..Grant::default() }, 1);
+                    let taken = fleet.take(*ord, Grant { requested, ..Grant::default() }, 1);
                     assert!(taken.is_ok(), "it has room");
                 }
                 fleet.roll_back(start);
@@ -105,8 +105,8 @@ fn fill_at_random(fleet: &mut Fleet) {
         let available = fleet.available(ord);
         // Uses 60 % to 100 % of CPU and of memory, independently of each other.
         let part = |whole: u64, random: u64| whole * (600 + random % 400) / 1000;
-        let used = ask(part(available.cpu.0, random), part(available.memory.0, random >> 32));
-        assert!(fleet.take(ord, Grant { ask: used, ..Grant::default() }, 1).is_ok(), "an empty node has room");
+        let used = requested(part(available.cpu.0, random), part(available.memory.0, random >> 32));
+        assert!(fleet.take(ord, Grant { requested: used, ..Grant::default() }, 1).is_ok(), "an empty node has room");
     }
 }
 
@@ -118,7 +118,7 @@ fn growth(report: &mut Report) {
         let name = format!("core: growth: {nodes} nodes, as many equal tasks, job anti-affinity");
         if report.wants(&name) {
             let mut fleet = fleet(nodes);
-            let demand = Demand { anti_affinity: true, ..demand(&fleet, ask(250, 256), nodes) };
+            let demand = Demand { anti_affinity: true, ..demand(&fleet, requested(250, 256), nodes) };
             let times = (0..report.rounds()).map(|_| place(&mut fleet, &demand, nodes)).collect();
             equal.push(report.add(&Row { name: &name, placements: u64::from(nodes), target: None, reference: None }, times));
         }

@@ -37,14 +37,14 @@ fn node(number: u32, racks: u32) -> Node {
     node
 }
 
-pub fn ask(cpu: u64, memory: u64) -> Ask {
-    Ask { cpu: MegaHertz(cpu), cores: 0, memory: MebiBytes(memory), disk: MebiBytes(10) }
+pub fn requested(cpu: u64, memory: u64) -> ResourceRequest {
+    ResourceRequest { cpu: MegaHertz(cpu), cores: 0, memory: MebiBytes(memory), disk: MebiBytes(10) }
 }
 
 /// A demand for `count` equal instances that can run on any node.
-pub fn demand(fleet: &Fleet, ask: Ask, count: u32) -> Demand {
+pub fn demand(fleet: &Fleet, requested: ResourceRequest, count: u32) -> Demand {
     Demand {
-        ask,
+        requested,
         ports: PortDemand::default(),
         devices: DeviceDemand::default(),
         cores: CoreDemand::default(),

@@ -31,7 +31,7 @@ fn preemption(report: &mut Report, name: &str, each: u32, target: f64) {
         for part in 1..=each {
             let index = number as u32 * each + part;
             let mut row = Allocation { id: AllocId(u128::from(index)), ..allocation(&low, index, node.id.0) };
-            row.ask.cpu = MegaHertz(node.resources.cpu.0 * u64::from(part) / parts);
+            row.requested.cpu = MegaHertz(node.resources.cpu.0 * u64::from(part) / parts);
             full.allocations.insert(row.id, Arc::new(row));
         }
     }

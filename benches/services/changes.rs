@@ -82,13 +82,13 @@ fn ports_in(file: &Path) -> Vec<u16> {
 
 fn ports_in_dns(socket: &UdpSocket) -> Vec<u16> {
     let query = dns::query("web.service.consul", 33, 7);
-    let mut answer = [0; 1500];
-    let Ok(length) = socket.send_to(&query, ("127.0.0.1", dns::AGENT)).and_then(|_| socket.recv(&mut answer)) else { return Vec::new() };
+    let mut response = [0; 1500];
+    let Ok(length) = socket.send_to(&query, ("127.0.0.1", dns::AGENT)).and_then(|_| socket.recv(&mut response)) else { return Vec::new() };
     // Each record begins with a name pointer, type, class, TTL and length. Priority, weight and port follow.
     let (mut ports, mut at) = (Vec::new(), query.len());
-    while ports.len() < usize::from(answer[7]) && at + 18 <= length {
-        ports.push(u16::from_be_bytes([answer[at + 16], answer[at + 17]]));
-        at += 12 + usize::from(u16::from_be_bytes([answer[at + 10], answer[at + 11]]));
+    while ports.len() < usize::from(response[7]) && at + 18 <= length {
+        ports.push(u16::from_be_bytes([response[at + 16], response[at + 17]]));
+        at += 12 + usize::from(u16::from_be_bytes([response[at + 10], response[at + 11]]));
     }
     ports
 }

@@ -90,10 +90,10 @@ fn ask(server: &str, port: u16) {
     let mut times = Vec::new();
     let begin = Instant::now();
     (0..WINDOW).for_each(|_| send(&mut sent));
-    let mut answer = [0; 1500];
+    let mut response = [0; 1500];
     while begin.elapsed() < TIME {
-        match socket.recv(&mut answer) {
-            Ok(_) => times.push(sent[usize::from(u16::from_be_bytes([answer[0], answer[1]]))].elapsed()),
+        match socket.recv(&mut response) {
+            Ok(_) => times.push(sent[usize::from(u16::from_be_bytes([response[0], response[1]]))].elapsed()),
             // The answers are lost, so a full set of queries is sent again.
             Err(_) => (1..WINDOW).for_each(|_| send(&mut sent)),
         }

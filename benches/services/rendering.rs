@@ -3,14 +3,14 @@
 use std::time::{Duration, Instant};
 
 use pannier::util::clock::Timestamp;
-use pannier_template::{Answer, Answers, Options, Outcome, Query, ServiceInstance, Template};
+use pannier_template::{Options, Outcome, Query, QueryResponse, Responses, ServiceInstance, Template};
 
 use super::{percentile, report};
 
-struct Fifty(Answer);
+struct Fifty(QueryResponse);
 
-impl Answers for Fifty {
-    fn answer(&self, _query: &Query) -> Option<Answer> {
+impl Responses for Fifty {
+    fn response(&self, _query: &Query) -> Option<QueryResponse> {
         Some(self.0.clone())
     }
 
@@ -32,7 +32,7 @@ pub fn measure() {
         status: "passing".to_owned(),
         ..ServiceInstance::default()
     };
-    let answers = Fifty(Answer::Instances((0..50).map(instance).collect()));
+    let responses = Fifty(QueryResponse::Instances((0..50).map(instance).collect()));
     let plain: String = (0..191).map(|line| format!("setting_{line} = {{{{ env \"NAME_{line}\" }}}};\n")).collect();
     let source = format!(
         "upstream web {{\n{{{{ range service \"web\" }}}}\n  server {{{{ .Address }}}}:{{{{ .Port }}}};\n{{{{ else }}}}\n  server 127.0.0.1:65535;\n\
@@ -42,7 +42,7 @@ pub fn measure() {
     let template = Template::parse(&source, &Options::default()).expect("it is one");
     let render = || {
         let begin = Instant::now();
-        let outcome = template.render(&answers).outcome;
+        let outcome = template.render(&responses).outcome;
         assert!(matches!(outcome, Outcome::Text(text) if text.len() > 5_000), "it is rendered");
         begin.elapsed()
     };

@@ -8,7 +8,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
 use super::cluster::rotation;
-use pannier_api::handles::{Answer, ClusterHandle, ClusterHealth, NewApiToken, NewJoinToken, SavedState, ServerError, ServerHealth};
+use pannier_api::handles::{ClusterHandle, ClusterHealth, NewApiToken, NewJoinToken, PendingResult, SavedState, ServerError, ServerHealth};
 use pannier_auth::{Secret, new_join_token};
 use pannier_model::autopilot::AutopilotConfig;
 use pannier_model::security::{Access, ApiToken, Identity, Role, SecurityChange};
@@ -46,7 +46,7 @@ impl LocalCluster {
 }
 
 impl ClusterHandle for LocalCluster {
-    fn create_join_token(&self, role: Role, ttl: Duration, uses: u32) -> Answer<'_, NewJoinToken> {
+    fn create_join_token(&self, role: Role, ttl: Duration, uses: u32) -> PendingResult<'_, NewJoinToken> {
         async move {
             let state = self.server.store().load();
             let Some(authority) = state.security().authorities.first() else {
@@ -55,7 +55,7 @@ impl ClusterHandle for LocalCluster {
             };
             let (token, text) = new_join_token(role, ttl, uses, fingerprint(&authority.certificate), Timestamp::now());
             self.server.change_security(SecurityChange::AddJoinToken(token.clone())).await?;
-            // This request may be a retry whose first attempt created the token. Its answer was lost, and the secret with it.
+            // This request may be a retry whose first attempt created the token. Its response was lost, and the secret with it.
             if !self.server.store().load().security().join_tokens.contains_key(&token.id) {
                 return Err(ServerError::Internal("the answer with the token was lost: ask for another one".to_owned()));
             }
@@ -64,11 +64,11 @@ impl ClusterHandle for LocalCluster {
         .boxed()
     }
 
-    fn revoke_join_token(&self, id: u128) -> Answer<'_, ()> {
+    fn revoke_join_token(&self, id: u128) -> PendingResult<'_, ()> {
         async move { self.server.change_security(SecurityChange::RevokeJoinToken(id)).await.map(drop) }.boxed()
     }
 
-    fn force_leave(&self, member: String) -> Answer<'_, ()> {
+    fn force_leave(&self, member: String) -> PendingResult<'_, ()> {
         async move {
             if let Ok(node) = member.parse::<NodeId>() {
                 return self.server.change_security(SecurityChange::Revoke(Identity::client(node))).await.map(drop);
@@ -98,7 +98,7 @@ impl ClusterHandle for LocalCluster {
         .boxed()
     }
 
-    fn remove_peer(&self, server: String) -> Answer<'_, ()> {
+    fn remove_peer(&self, server: String) -> PendingResult<'_, ()> {
         async move {
             let server = self.member(&server)?;
             self.server.raft().remove_server(server.id).await.map_err(membership_error)
@@ -106,7 +106,7 @@ impl ClusterHandle for LocalCluster {
         .boxed()
     }
 
-    fn transfer_leadership(&self, server: Option<String>) -> Answer<'_, ()> {
+    fn transfer_leadership(&self, server: Option<String>) -> PendingResult<'_, ()> {
         async move {
             let raft = self.server.raft();
             let to = match server {
@@ -122,7 +122,7 @@ impl ClusterHandle for LocalCluster {
         .boxed()
     }
 
-    fn rotate_authority(&self, force: bool) -> Answer<'_, &'static str> {
+    fn rotate_authority(&self, force: bool) -> PendingResult<'_, &'static str> {
         async move {
             let alone = || ServerError::Invalid(vec!["this agent runs alone and has no authority".to_owned()]);
             let (seal_key, tls) = self.trust.as_ref().ok_or_else(alone)?;
@@ -136,7 +136,7 @@ impl ClusterHandle for LocalCluster {
         .boxed()
     }
 
-    fn rotate_operator_token(&self) -> Answer<'_, String> {
+    fn rotate_operator_token(&self) -> PendingResult<'_, String> {
         async move {
             if self.trust.is_none() {
                 return Err(ServerError::Invalid(vec!["this agent runs alone and has no token".to_owned()]));
@@ -149,7 +149,7 @@ impl ClusterHandle for LocalCluster {
         .boxed()
     }
 
-    fn create_api_token(&self, name: Text, access: Access, ttl: Option<Duration>) -> Answer<'_, NewApiToken> {
+    fn create_api_token(&self, name: Text, access: Access, ttl: Option<Duration>) -> PendingResult<'_, NewApiToken> {
         async move {
             if self.trust.is_none() {
                 return Err(ServerError::Invalid(vec![
@@ -160,7 +160,7 @@ impl ClusterHandle for LocalCluster {
             let token =
                 ApiToken { id: TokenId::random(), name, access, created_at: now, expires_at: ttl.map(|ttl| now + ttl), create_index: 0 };
             self.server.change_security(SecurityChange::AddApiToken(secret.digest(), token)).await?;
-            // As with join tokens, the secret may have been lost with the first answer.
+            // As with join tokens, the secret may have been lost with the first response.
             let kept = self.server.store().load().security().api_tokens.get(&secret.digest()).cloned();
             let token = kept.ok_or_else(|| ServerError::Internal("the answer with the token was lost: ask for another one".to_owned()))?;
             Ok(NewApiToken { token, secret: secret.reveal() })
@@ -168,7 +168,7 @@ impl ClusterHandle for LocalCluster {
         .boxed()
     }
 
-    fn revoke_api_token(&self, id: TokenId) -> Answer<'_, ()> {
+    fn revoke_api_token(&self, id: TokenId) -> PendingResult<'_, ()> {
         async move { self.server.change_security(SecurityChange::RevokeApiToken(id)).await.map(drop) }.boxed()
     }
 
@@ -196,11 +196,11 @@ impl ClusterHandle for LocalCluster {
         Ok(ClusterHealth { failure_tolerance: report.failure_tolerance, servers: servers.collect() })
     }
 
-    fn set_autopilot_config(&self, config: AutopilotConfig, check_index: Option<u64>) -> Answer<'_, u64> {
+    fn set_autopilot_config(&self, config: AutopilotConfig, check_index: Option<u64>) -> PendingResult<'_, u64> {
         async move { self.server.set_autopilot_config(config, check_index).await }.boxed()
     }
 
-    fn save_state(&self, stale: bool) -> Answer<'_, SavedState> {
+    fn save_state(&self, stale: bool) -> PendingResult<'_, SavedState> {
         async move {
             let saved = self.server.save_state(stale).await?;
             Ok(SavedState { bytes: saved.bytes, index: saved.index, term: saved.term })
@@ -208,7 +208,7 @@ impl ClusterHandle for LocalCluster {
         .boxed()
     }
 
-    fn restore_state(&self, bytes: Vec<u8>) -> Answer<'_, u64> {
+    fn restore_state(&self, bytes: Vec<u8>) -> PendingResult<'_, u64> {
         // The restore continues if the client disconnects. Otherwise an incomplete one would stay in every server's memory.
         let server = Arc::clone(&self.server);
         let restoring = detach(request_id::carried(async move { server.restore_state(bytes).await }));

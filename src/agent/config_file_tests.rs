@@ -195,7 +195,7 @@ fn everything_wrong_is_told_at_once_with_its_line() {
 }
 
 #[test]
-fn refusals_say_why() {
+fn rejections_say_why() {
     for (text, wanted) in [
         (r#"{"client": {"device": {"fpga": {"ids": ["0"]}}}}"#, "client.device.fpga: the label must be \"vendor/type/model\""),
         (r#"{"client": {"device": {"acme/fpga/": {"ids": ["0"]}}}}"#, "must not be empty"),

@@ -20,7 +20,7 @@ use pannier_model::NodeId;
 use pannier_node::FollowedData;
 use pannier_rpc::node_data::{CatalogueEntry, Data, Subject};
 
-/// How long a request may wait for the first answer of a server.
+/// How long a request may wait for the first response of a server.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Binds the port if it is configured. The agent starts even if the port is in use: Consul itself may run here.

@@ -81,10 +81,10 @@ struct Names {
     /// The address of the service `consul`. Its instances are the servers, but their API is closed to other machines.
     consul: Option<IpAddr>,
     /// Cached addresses for each service, tag and datacenter, with the data that they were computed from.
-    cache: Mutex<BTreeMap<AskedFor, (Arc<Data>, Addresses)>>,
+    cache: Mutex<BTreeMap<LookupKey, (Arc<Data>, Addresses)>>,
 }
 
-type AskedFor = (Subject, String, String);
+type LookupKey = (Subject, String, String);
 
 type Addresses = Arc<[ServiceAddress]>;
 
@@ -100,7 +100,7 @@ impl Catalogue for Names {
     }
 
     fn version(&self) -> u64 {
-        self.followed.answers()
+        self.followed.responses()
     }
 
     fn service_at_hand(&self, query: ServiceQuery<'_>) -> Option<Addresses> {

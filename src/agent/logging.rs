@@ -38,17 +38,17 @@ type FilterHandle = reload::Handle<EnvFilter, Registry>;
 /// The filter for subscribers. It has the agent's own level, or a more detailed one if a subscriber asked for it.
 struct MonitorFilter {
     handle: FilterHandle,
-    wanted: Mutex<Wanted>,
+    wanted: Mutex<RequestedLevels>,
 }
 
-struct Wanted {
+struct RequestedLevels {
     /// The agent's own level.
     own: String,
     watchers: Vec<LogLevel>,
 }
 
 impl MonitorFilter {
-    fn change(&self, change: impl FnOnce(&mut Wanted)) {
+    fn change(&self, change: impl FnOnce(&mut RequestedLevels)) {
         let mut wanted = self.wanted.lock().unwrap_or_else(PoisonError::into_inner);
         change(&mut wanted);
         let level = monitor_level(&wanted.own, wanted.watchers.iter().min().copied());
@@ -89,7 +89,7 @@ impl Drop for Watch {
 
 impl LogLines {
     fn new(handle: FilterHandle, own: &str) -> Self {
-        let filter = MonitorFilter { handle, wanted: Mutex::new(Wanted { own: own.to_owned(), watchers: Vec::new() }) };
+        let filter = MonitorFilter { handle, wanted: Mutex::new(RequestedLevels { own: own.to_owned(), watchers: Vec::new() }) };
         Self { live: broadcast::channel(MONITOR_CAPACITY).0, recent: Arc::default(), filter: Arc::new(filter) }
     }
 

@@ -52,7 +52,7 @@ impl NodeDirectory for LocalNodes {
 /// Answers the API's requests with a [`NodeHandle`].
 pub struct LocalNode(pub Arc<NodeHandle>, pub Option<Arc<LocalImages>>, pub Arc<Usage>);
 
-type Answer<'a, T> = BoxFuture<'a, Result<T, handles::NodeError>>;
+type PendingResult<'a, T> = BoxFuture<'a, Result<T, handles::NodeError>>;
 
 impl NodeApi for LocalNode {
     fn node_id(&self) -> NodeId {
@@ -73,19 +73,19 @@ impl NodeApi for LocalNode {
         self.1.clone().map(|images| images as Arc<dyn NodeImages>)
     }
 
-    fn restart_task(&self, alloc: AllocId, task: Option<String>, all_tasks: bool) -> Answer<'_, ()> {
+    fn restart_task(&self, alloc: AllocId, task: Option<String>, all_tasks: bool) -> PendingResult<'_, ()> {
         async move { self.0.restart_task(alloc, task, all_tasks).await.map_err(error_of) }.boxed()
     }
 
-    fn signal_task(&self, alloc: AllocId, task: Option<String>, signal: String) -> Answer<'_, ()> {
+    fn signal_task(&self, alloc: AllocId, task: Option<String>, signal: String) -> PendingResult<'_, ()> {
         async move { self.0.signal_task(alloc, task, &signal).await.map_err(error_of) }.boxed()
     }
 
-    fn exec(&self, request: ExecRequest, inputs: ExecInputs) -> Answer<'_, ExecOutputs> {
+    fn exec(&self, request: ExecRequest, inputs: ExecInputs) -> PendingResult<'_, ExecOutputs> {
         node_exec::run(&self.0, request, inputs).boxed()
     }
 
-    fn alloc_stats(&self, alloc: AllocId, task: Option<String>) -> Answer<'_, AllocResourceUsage> {
+    fn alloc_stats(&self, alloc: AllocId, task: Option<String>) -> PendingResult<'_, AllocResourceUsage> {
         async move {
             let Window { before, now: mut stats } = self.2.allocation(alloc).await.map_err(error_of)?;
             if let Some(task) = task {
@@ -104,11 +104,11 @@ impl NodeApi for LocalNode {
         .boxed()
     }
 
-    fn collect(&self, alloc: Option<AllocId>) -> Answer<'_, ()> {
+    fn collect(&self, alloc: Option<AllocId>) -> PendingResult<'_, ()> {
         async move { self.0.collect(alloc).await.map_err(error_of) }.boxed()
     }
 
-    fn alloc_checks(&self, alloc: AllocId) -> Answer<'_, BTreeMap<String, CheckResult>> {
+    fn alloc_checks(&self, alloc: AllocId) -> PendingResult<'_, BTreeMap<String, CheckResult>> {
         async move {
             let checks = self.0.alloc_checks(alloc).await.map_err(error_of)?;
             let name = self.0.allocation(alloc).map(|view| view.assignment.allocation.name()).unwrap_or_default();
@@ -117,7 +117,7 @@ impl NodeApi for LocalNode {
         .boxed()
     }
 
-    fn host_stats(&self) -> Answer<'_, HostStats> {
+    fn host_stats(&self) -> PendingResult<'_, HostStats> {
         async move {
             let Window { before, now: stats } = self.2.host().await.map_err(error_of)?;
             let mut found = host_stats_of(&before, &stats, self.0.total_rate());
@@ -165,7 +165,7 @@ impl NodeApi for LocalNode {
         .boxed()
     }
 
-    fn list_files(&self, alloc: AllocId, path: String) -> Answer<'_, Vec<FileInfo>> {
+    fn list_files(&self, alloc: AllocId, path: String) -> PendingResult<'_, Vec<FileInfo>> {
         async move {
             let entries = blocking(self.files(alloc)?, move |files| files.list(Path::new(&path))).await?;
             Ok(entries.into_iter().map(file_info).collect())
@@ -173,11 +173,11 @@ impl NodeApi for LocalNode {
         .boxed()
     }
 
-    fn stat_file(&self, alloc: AllocId, path: String) -> Answer<'_, FileInfo> {
+    fn stat_file(&self, alloc: AllocId, path: String) -> PendingResult<'_, FileInfo> {
         async move { blocking(self.files(alloc)?, move |files| files.stat(Path::new(&path))).await.map(file_info) }.boxed()
     }
 
-    fn read_file(&self, alloc: AllocId, path: String, offset: u64, limit: Option<u64>) -> Answer<'_, ByteStream> {
+    fn read_file(&self, alloc: AllocId, path: String, offset: u64, limit: Option<u64>) -> PendingResult<'_, ByteStream> {
         async move {
             let file = blocking(self.files(alloc)?, move |files| files.open_at(Path::new(&path), offset)).await?;
             Ok(pieces(file, limit.unwrap_or(u64::MAX)))
@@ -185,11 +185,11 @@ impl NodeApi for LocalNode {
         .boxed()
     }
 
-    fn data(&self, alloc: AllocId) -> Answer<'_, ByteStream> {
+    fn data(&self, alloc: AllocId) -> PendingResult<'_, ByteStream> {
         async move { Ok(pieces(self.0.data(alloc).await.map_err(error_of)?, u64::MAX)) }.boxed()
     }
 
-    fn follow_file(&self, alloc: AllocId, path: String, origin: Origin, offset: u64, follow: bool) -> Answer<'_, FrameStream> {
+    fn follow_file(&self, alloc: AllocId, path: String, origin: Origin, offset: u64, follow: bool) -> PendingResult<'_, FrameStream> {
         async move {
             let files = self.files(alloc)?;
             let stat_path = path.clone();
@@ -210,7 +210,7 @@ impl NodeApi for LocalNode {
         .boxed()
     }
 
-    fn logs(&self, request: LogRequest) -> Answer<'_, FrameStream> {
+    fn logs(&self, request: LogRequest) -> PendingResult<'_, FrameStream> {
         async move {
             let wanted = log_reader::LogRequest {
                 task: request.task,

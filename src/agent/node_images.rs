@@ -13,7 +13,7 @@ use pannier_runtime::drivers::docker::Images;
 
 pub struct LocalImages(pub Arc<Images>);
 
-type Answer<'a, T> = BoxFuture<'a, Result<T, NodeError>>;
+type PendingResult<'a, T> = BoxFuture<'a, Result<T, NodeError>>;
 
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
 fn node_error(error: ImageError) -> NodeError {
@@ -41,11 +41,11 @@ impl LocalImages {
 }
 
 impl NodeImages for LocalImages {
-    fn list(&self) -> Answer<'_, Vec<NodeImage>> {
+    fn list(&self) -> PendingResult<'_, Vec<NodeImage>> {
         async move { Ok(self.described(&self.0.store().await.map_err(node_error)?.list().await)) }.boxed()
     }
 
-    fn pull(&self, name: String) -> Answer<'_, NodeImage> {
+    fn pull(&self, name: String) -> PendingResult<'_, NodeImage> {
         async move {
             let request = PullRequest { policy: PullPolicy::Always, ..PullRequest::new(parse(&name)?) };
             let image = self.0.store().await.map_err(node_error)?.ensure(&request).await.map_err(node_error)?;
@@ -54,7 +54,7 @@ impl NodeImages for LocalImages {
         .boxed()
     }
 
-    fn import(&self, archive: PathBuf, name: Option<String>) -> Answer<'_, Vec<NodeImage>> {
+    fn import(&self, archive: PathBuf, name: Option<String>) -> PendingResult<'_, Vec<NodeImage>> {
         async move {
             let name = name.as_deref().map(parse).transpose()?;
             Ok(self.described(&self.0.import(&archive, name.as_ref()).await.map_err(node_error)?))
@@ -62,7 +62,7 @@ impl NodeImages for LocalImages {
         .boxed()
     }
 
-    fn prune(&self) -> Answer<'_, ImagePruneResponse> {
+    fn prune(&self) -> PendingResult<'_, ImagePruneResponse> {
         async move {
             let removed = self.0.prune().await.map_err(node_error)?;
             Ok(ImagePruneResponse { images: removed.images.len(), layers: removed.layers })

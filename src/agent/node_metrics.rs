@@ -1,7 +1,7 @@
 //! The metrics of a node, with the names that dashboards for Nomad use.
 
 use pannier_api::types::stats::{AllocResourceUsage, HostStats};
-use pannier_model::{AllocClientStatus, Allocation, Ask, Job, MebiBytes, Node};
+use pannier_model::{AllocClientStatus, Allocation, Job, MebiBytes, Node, ResourceRequest};
 use pannier_node::alloc_runner::AllocView;
 use pannier_util::metrics::MetricKey;
 
@@ -42,8 +42,8 @@ pub fn of_node(node: &Node, host: &HostStats, allocations: &[AllocView]) -> Gaug
         add("host.disk.used_percent", &more, disk.used_percent);
         add("host.disk.inodes_percent", &more, disk.inodes_used_percent);
     }
-    let holding = allocations.iter().filter(|view| !view.client_status.is_terminal()).map(|view| view.assignment.allocation.ask);
-    let taken = holding.fold(Ask::default(), pannier_model::fit::add);
+    let holding = allocations.iter().filter(|view| !view.client_status.is_terminal()).map(|view| view.assignment.allocation.requested);
+    let taken = holding.fold(ResourceRequest::default(), pannier_model::fit::add);
     let free = pannier_model::fit::subtract(node.resources.available(), taken);
     for (name, ask) in [("allocated", taken), ("unallocated", free)] {
         add(&format!("{name}.cpu"), &[], ask.cpu.0 as f64);

@@ -82,7 +82,7 @@ async fn start_standalone(config: &AgentConfig, data_dir: &Path, lines: LogLines
         address: address.to_string(),
         name: config.node_name(),
         snapshot: config.snapshot_thresholds(),
-        is_on_trial: upgrade.is_on_trial(),
+        is_unconfirmed: upgrade.is_unconfirmed(),
         ..RaftConfig::new(data_dir.join("server"))
     };
     let raft = Raft::open(raft_config).await?;
@@ -151,7 +151,7 @@ impl Parts {
             name_server = Some(handle);
         }
         let (consul_router, router) = watch::channel(None);
-        let answers = Arc::clone(&followed);
+        let responses = Arc::clone(&followed);
         if config.client.enabled {
             let consul = config.ports.consul.0.filter(|_| consul.is_some()).map(|port| ConsulApi { port, router });
             node_config.network_services = Some(Arc::new(BridgeServices::start(&node_config.bridge, name_server, consul).await));
@@ -162,7 +162,7 @@ impl Parts {
             self.tasks.spawn(followed.run(NodeId(0), link));
         }
         if let Some(listener) = consul {
-            let router = consul_api::service(config, self.node_id(), &answers);
+            let router = consul_api::service(config, self.node_id(), &responses);
             consul_router.send_replace(Some(router.clone()));
             let guard = Arc::new(self.callers.clone());
             self.serving.spawn(pannier_api::serve_guarded(
@@ -245,7 +245,7 @@ impl Parts {
         let ready = async {
             is_ready(node, raft.clone()).await;
             if let Some(raft) = &raft {
-                raft.end_trial();
+                raft.confirm_upgrade();
             }
         };
         let trial = upgrade.trial(ready);
@@ -262,7 +262,7 @@ impl Parts {
             () = upgrade.replaced() => Ok(End::Replaced),
             problem = trial => Err(problem),
         };
-        let goes_on = matches!(outcome, Ok(End::Replaced)) || (outcome.is_err() && upgrade.is_on_trial());
+        let goes_on = matches!(outcome, Ok(End::Replaced)) || (outcome.is_err() && upgrade.is_unconfirmed());
         // After `STOPPING=1` the service manager expects the process to exit.
         service_manager::notify(if goes_on { "STATUS=starting another program" } else { "STOPPING=1" });
         // The tasks of a temporary data directory could not be found again after it is deleted.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 
 use super::driver_check;
-use pannier_api::handles::{Answer, Peer, ServerHandle, ServerStatus};
+use pannier_api::handles::{Peer, PendingResult, ServerHandle, ServerStatus};
 use pannier_model::variable::{Items, Variable};
 use pannier_model::{Job, JobKey};
 use pannier_raft::{Consistency, LEADER_WAIT};
@@ -65,7 +65,7 @@ impl ServerHandle for LocalServer {
         }
     }
 
-    fn read_barrier(&self, consistent: bool) -> Answer<'_, ()> {
+    fn read_barrier(&self, consistent: bool) -> PendingResult<'_, ()> {
         let consistency = if consistent { Consistency::Quorum } else { Consistency::Lease };
         async move { self.server.raft().read_barrier(consistency).await.map_err(ServerError::from) }.boxed()
     }
@@ -74,7 +74,7 @@ impl ServerHandle for LocalServer {
         driver_check::problems(&self.drivers, job).into_iter().chain(self.server.too_many(job)).collect()
     }
 
-    fn execute<'a>(&'a self, operation: Operation<'a>) -> Answer<'a, ()> {
+    fn execute<'a>(&'a self, operation: Operation<'a>) -> PendingResult<'a, ()> {
         if let Operation::RegisterJob(request, _) = &operation {
             let problems = self.problems(&request.job);
             if !problems.is_empty() {
@@ -84,7 +84,7 @@ impl ServerHandle for LocalServer {
         self.server.execute(operation).boxed()
     }
 
-    fn plan_job(&self, job: Job) -> Answer<'_, DryRun> {
+    fn plan_job(&self, job: Job) -> PendingResult<'_, DryRun> {
         async move {
             let problems = self.problems(&job);
             if problems.is_empty() { Ok(self.server.plan_job(&job)) } else { Err(ServerError::Invalid(problems)) }
@@ -92,7 +92,7 @@ impl ServerHandle for LocalServer {
         .boxed()
     }
 
-    fn explain_job(&self, key: JobKey) -> Answer<'_, Explanation> {
+    fn explain_job(&self, key: JobKey) -> PendingResult<'_, Explanation> {
         async move { self.server.explain_job(&key) }.boxed()
     }
 

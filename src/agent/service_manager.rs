@@ -12,7 +12,7 @@ use tokio::process::Command;
 /// After this time the agent counts as started, so that services that depend on it can start. Without servers it still runs its tasks.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reports when the agent is ready. Never returns, like the agent's other tasks.
 pub async fn announce(ready: impl Future<Output = ()>) {
@@ -46,9 +46,9 @@ pub async fn is_system_stopping() -> bool {
     ];
     for (runs, program, arguments, expected) in asked {
         if Path::new(runs).exists()
-            && let Ok(Ok(answer)) = tokio::time::timeout(ANSWER_TIMEOUT, Command::new(program).args(arguments).output()).await
+            && let Ok(Ok(response)) = tokio::time::timeout(RESPONSE_TIMEOUT, Command::new(program).args(arguments).output()).await
         {
-            return expected.contains(&String::from_utf8_lossy(&answer.stdout).trim());
+            return expected.contains(&String::from_utf8_lossy(&response.stdout).trim());
         }
     }
     false

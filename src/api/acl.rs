@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::ApiError;
-use super::call::{Answer, Call, done};
+use super::call::{Call, HandlerResult, done};
 use super::types::acl::{AclPolicy, AclToken};
 use pannier_model::TokenId;
 use pannier_model::security::{Access, ApiToken};
@@ -31,25 +31,25 @@ fn described(name: &str, access: Access) -> AclPolicy {
     AclPolicy { name: name.to_owned(), description: description.to_owned(), rules: rules.to_owned(), create_index: 1, modify_index: 1 }
 }
 
-pub async fn policies(call: Call) -> Answer {
+pub async fn policies(call: Call) -> HandlerResult {
     let policies = POLICIES.map(|(name, access)| AclPolicy { rules: String::new(), ..described(name, access) });
     let view = call.view_of_tables(&[]).await?;
     call.found(&view, &policies)
 }
 
-pub async fn policy(call: Call) -> Answer {
+pub async fn policy(call: Call) -> HandlerResult {
     let found = POLICIES.iter().find(|(name, _)| *name == call.parameter());
     let (name, access) = found.ok_or_else(|| ApiError::not_found("ACL policy not found"))?;
     let view = call.view_of_tables(&[]).await?;
     call.found(&view, &described(name, *access))
 }
 
-pub async fn change_policy(_: Call) -> Answer {
+pub async fn change_policy(_: Call) -> HandlerResult {
     Err(ApiError::bad_request("policies are built in and cannot be changed: \"read\" and \"submit\""))
 }
 
 /// Scripts search for the beginning of this text, which is the same in Nomad.
-pub async fn bootstrap(call: Call) -> Answer {
+pub async fn bootstrap(call: Call) -> HandlerResult {
     if call.api.server.store().load().security().authorities.is_empty() {
         return Err(ApiError::bad_request(
             "ACL support disabled: this agent runs alone; `acl { enabled = true }` in its configuration enables tokens",
@@ -61,13 +61,13 @@ pub async fn bootstrap(call: Call) -> Answer {
     ))
 }
 
-pub async fn change_token(_: Call) -> Answer {
+pub async fn change_token(_: Call) -> HandlerResult {
     Err(ApiError::bad_request(TOKEN_IS_FIXED))
 }
 
 const TOKEN_IS_FIXED: &str = "a token cannot be changed: revoke it and create another one";
 
-pub async fn create_token(call: Call) -> Answer {
+pub async fn create_token(call: Call) -> HandlerResult {
     let request: AclToken = call.json()?;
     if !request.accessor_id.is_empty() {
         return Err(ApiError::bad_request(TOKEN_IS_FIXED));
@@ -87,7 +87,7 @@ pub async fn create_token(call: Call) -> Answer {
     call.written(made.token.create_index, &AclToken { secret_id: made.secret, ..shown(&made.token) })
 }
 
-pub async fn tokens(call: Call) -> Answer {
+pub async fn tokens(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[]).await?;
     let now = Timestamp::now();
     let mut tokens: Vec<&ApiToken> =
@@ -96,7 +96,7 @@ pub async fn tokens(call: Call) -> Answer {
     call.plain(&tokens.into_iter().map(shown).collect::<Vec<_>>())
 }
 
-pub async fn token(call: Call) -> Answer {
+pub async fn token(call: Call) -> HandlerResult {
     let id: TokenId = call.id("ACL token not found")?;
     let view = call.view_of_tables(&[]).await?;
     let now = Timestamp::now();
@@ -105,7 +105,7 @@ pub async fn token(call: Call) -> Answer {
 }
 
 /// The token of the request itself.
-pub async fn own_token(call: Call) -> Answer {
+pub async fn own_token(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[]).await?;
     let (security, now) = (view.state.security(), Timestamp::now());
     let unknown = || ApiError::new(axum::http::StatusCode::FORBIDDEN, "ACL token not found");
@@ -122,7 +122,7 @@ pub async fn own_token(call: Call) -> Answer {
     }
 }
 
-pub async fn revoke_token(call: Call) -> Answer {
+pub async fn revoke_token(call: Call) -> HandlerResult {
     let id: TokenId = call.id("ACL token not found")?;
     call.api.cluster.revoke_api_token(id).await?;
     Ok(done())

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::ApiError;
-use super::call::{Answer, Call};
+use super::call::{Call, HandlerResult};
 use super::convert::allocation::{self, StubFields};
 use super::convert::optional_id;
 use super::handles::StopAllocation;
@@ -16,7 +16,7 @@ use pannier_state::{State, Table};
 const NOT_FOUND: &str = "alloc not found";
 
 /// `resources` (default false) and `task_states` (default true) add these parts to each row.
-pub async fn list(call: Call) -> Answer {
+pub async fn list(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     let namespace = call.query.namespace();
     let fields = StubFields { resources: call.query.flag("resources", false)?, task_states: call.query.flag("task_states", true)? };
@@ -45,7 +45,7 @@ fn paginate<'a, Key: PageKey>(
     })
 }
 
-pub async fn read(call: Call) -> Answer {
+pub async fn read(call: Call) -> HandlerResult {
     let id: AllocId = call.id(NOT_FOUND)?;
     let index_of = |state: &State| state.allocation(id).map_or_else(|| state.table_index(Table::Allocations), |row| row.modify_index);
     let view = call.view(&[Table::Allocations], index_of).await?;
@@ -53,7 +53,7 @@ pub async fn read(call: Call) -> Answer {
     call.found(&view, &allocation::full_in(&view.state, row, true))
 }
 
-pub async fn stop(call: Call) -> Answer {
+pub async fn stop(call: Call) -> HandlerResult {
     let no_shutdown_delay = call.query.flag("no_shutdown_delay", false)?;
     let reschedule = call.query.flag("reschedule", false)?;
     let stopped = call.api.server.submit(StopAllocation { id: call.id(NOT_FOUND)?, no_shutdown_delay, reschedule }).await?;

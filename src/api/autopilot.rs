@@ -3,19 +3,19 @@
 use axum::http::StatusCode;
 
 use super::ApiError;
-use super::call::{Answer, Call};
+use super::call::{Call, HandlerResult};
 use super::convert::autopilot;
 use super::handles::ServerError;
 use super::types::operator::AutopilotConfiguration;
 use pannier_state::Rejection;
 
-pub async fn read(call: Call) -> Answer {
+pub async fn read(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[]).await?;
     call.plain(&AutopilotConfiguration::from(view.state.autopilot()))
 }
 
 /// With `cas=N`, only if N is the settings' modify index. The response says whether they were changed.
-pub async fn set(call: Call) -> Answer {
+pub async fn set(call: Call) -> HandlerResult {
     let request: AutopilotConfiguration = call.json()?;
     let config = autopilot::from_request(&request).map_err(ApiError::bad_request)?;
     let check_index = call.query.number("cas")?;
@@ -27,7 +27,7 @@ pub async fn set(call: Call) -> Answer {
 }
 
 /// The status is 429 if a server is unhealthy, as in Nomad, because some monitoring checks only the status.
-pub async fn health(call: Call) -> Answer {
+pub async fn health(call: Call) -> HandlerResult {
     let health = call.api.cluster.health()?;
     let health = autopilot::health(health, &call.api.cluster.builds().await);
     let mut response = call.plain(&health)?;

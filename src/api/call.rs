@@ -25,7 +25,7 @@ use pannier_state::State;
 use pannier_util::text_file;
 
 /// The result of a handler.
-pub type Answer = Result<Response, ApiError>;
+pub type HandlerResult = Result<Response, ApiError>;
 
 /// A request whose body has been read.
 pub struct Call {
@@ -121,7 +121,7 @@ impl Call {
     }
 
     /// The response to a read of one object.
-    pub fn found(&self, view: &View, value: &impl Serialize) -> Answer {
+    pub fn found(&self, view: &View, value: &impl Serialize) -> HandlerResult {
         let mut response = encode(value, self.query.pretty())?;
         self.set_read_headers(view, &mut response);
         Ok(response)
@@ -129,7 +129,7 @@ impl Call {
 
     /// The response to a read that `render` creates from the state. Lists can be long, so this runs on other threads than heartbeats and
     /// other requests.
-    pub async fn rendered<T, F>(&self, view: &View, render: F) -> Answer
+    pub async fn rendered<T, F>(&self, view: &View, render: F) -> HandlerResult
     where
         T: Serialize,
         F: FnOnce(&VisibleState) -> Result<Page<T>, ApiError> + Send + 'static,
@@ -155,14 +155,14 @@ impl Call {
     }
 
     /// The response to a write that was applied at `index`.
-    pub fn written(&self, index: u64, value: &impl Serialize) -> Answer {
+    pub fn written(&self, index: u64, value: &impl Serialize) -> HandlerResult {
         let mut response = self.plain(value)?;
         set_header(&mut response, "x-nomad-index", index);
         Ok(response)
     }
 
     /// A response without an index.
-    pub fn plain(&self, value: &impl Serialize) -> Answer {
+    pub fn plain(&self, value: &impl Serialize) -> HandlerResult {
         let warnings = self.warnings.all();
         if warnings.is_empty() {
             return encode(value, self.query.pretty());
@@ -198,7 +198,7 @@ fn other_format(body: &[u8]) -> &'static str {
 }
 
 /// A response with a JSON body.
-pub fn encode(value: &impl Serialize, pretty: bool) -> Answer {
+pub fn encode(value: &impl Serialize, pretty: bool) -> HandlerResult {
     let encoded = if pretty { serde_json::to_vec_pretty(value) } else { serde_json::to_vec(value) };
     let bytes = encoded.map_err(|error| ApiError::internal(format!("the answer could not be encoded: {error}")))?;
     Ok((StatusCode::OK, [(CONTENT_TYPE, "application/json")], Body::from(bytes)).into_response())

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::ApiError;
-use super::call::{Answer, Call};
+use super::call::{Call, HandlerResult};
 use super::convert::allocation::{self, StubFields};
 use super::handles::{DeploymentChange, FailDeployment, PauseDeployment, PromoteDeployment, SetAllocationHealth};
 use super::page::{self, CreatedKey, IdKey, Page, PageKey};
@@ -16,7 +16,7 @@ use pannier_state::{State, Table};
 
 const NOT_FOUND: &str = "deployment not found";
 
-pub async fn list(call: Call) -> Answer {
+pub async fn list(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     let namespace = call.query.namespace();
     let view = call.view_of_tables(&[Table::Deployments]).await?;
@@ -40,7 +40,7 @@ fn paginate<'a, Key: PageKey>(
     page::paginate(rows, list, |row| list.keeps(|_| serde_json::to_value(Deployment::from(&***row)).unwrap_or_default()))
 }
 
-pub async fn read(call: Call) -> Answer {
+pub async fn read(call: Call) -> HandlerResult {
     let id: DeploymentId = call.id(NOT_FOUND)?;
     let index_of = |state: &State| state.deployment(id).map_or_else(|| state.table_index(Table::Deployments), |row| row.modify_index);
     let view = call.view(&[Table::Deployments], index_of).await?;
@@ -48,7 +48,7 @@ pub async fn read(call: Call) -> Answer {
     call.found(&view, &Deployment::from(&**row))
 }
 
-pub async fn allocations(call: Call) -> Answer {
+pub async fn allocations(call: Call) -> HandlerResult {
     let id: DeploymentId = call.id(NOT_FOUND)?;
     let view = call.view_of_tables(&[Table::Allocations]).await?;
     let job = view.state.deployment(id).ok_or_else(|| ApiError::not_found(NOT_FOUND))?.job.key.clone();
@@ -60,19 +60,19 @@ pub async fn allocations(call: Call) -> Answer {
     .await
 }
 
-pub async fn fail(call: Call) -> Answer {
+pub async fn fail(call: Call) -> HandlerResult {
     let change = call.api.server.submit(FailDeployment { id: call.id(NOT_FOUND)? }).await?;
     changed(&call, &change)
 }
 
-pub async fn pause(call: Call) -> Answer {
+pub async fn pause(call: Call) -> HandlerResult {
     let request: DeploymentPauseRequest = call.json()?;
     check_body_id(&call, &request.deployment_id)?;
     let change = call.api.server.submit(PauseDeployment { id: call.id(NOT_FOUND)?, pause: request.pause }).await?;
     changed(&call, &change)
 }
 
-pub async fn promote(call: Call) -> Answer {
+pub async fn promote(call: Call) -> HandlerResult {
     let request: DeploymentPromoteRequest = call.json()?;
     check_body_id(&call, &request.deployment_id)?;
     if request.all != request.groups.is_empty() {
@@ -83,7 +83,7 @@ pub async fn promote(call: Call) -> Answer {
     changed(&call, &change)
 }
 
-pub async fn set_health(call: Call) -> Answer {
+pub async fn set_health(call: Call) -> HandlerResult {
     let request: DeploymentAllocHealthRequest = call.json()?;
     check_body_id(&call, &request.deployment_id)?;
     let healthy = allocation_ids(&request.healthy_allocation_ids)?;
@@ -98,13 +98,13 @@ pub async fn set_health(call: Call) -> Answer {
     changed(&call, &change)
 }
 
-pub async fn unblock(call: Call) -> Answer {
+pub async fn unblock(call: Call) -> HandlerResult {
     let id: DeploymentId = call.id(NOT_FOUND)?;
     call.api.server.store().load().deployment(id).ok_or_else(|| ApiError::not_found(NOT_FOUND))?;
     Err(ApiError::bad_request("can't unblock a deployment that is not blocked: only deployments of several regions are"))
 }
 
-fn changed(call: &Call, change: &DeploymentChange) -> Answer {
+fn changed(call: &Call, change: &DeploymentChange) -> HandlerResult {
     call.written(change.index, &DeploymentUpdateResponse::from(change))
 }
 

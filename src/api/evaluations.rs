@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::ApiError;
-use super::call::{Answer, Call};
+use super::call::{Call, HandlerResult};
 use super::convert::allocation::{self, StubFields};
 use super::filter::Filter;
 use super::handles::DeleteEvaluations;
@@ -18,13 +18,13 @@ use pannier_state::{State, Table};
 const NOT_FOUND: &str = "eval not found";
 
 /// The requested evaluations.
-struct Wanted {
+struct EvaluationQuery {
     namespace: Namespace,
     status: String,
     job: String,
 }
 
-impl Wanted {
+impl EvaluationQuery {
     fn of(call: &Call, list: &ListQuery) -> Result<Self, ApiError> {
         let text = |name| call.query.get(name).unwrap_or_default().to_owned();
         let wanted = Self { namespace: call.query.namespace(), status: text("status"), job: text("job") };
@@ -41,9 +41,9 @@ impl Wanted {
     }
 }
 
-pub async fn list(call: Call) -> Answer {
+pub async fn list(call: Call) -> HandlerResult {
     let list = call.query.list()?;
-    let wanted = Wanted::of(&call, &list)?;
+    let wanted = EvaluationQuery::of(&call, &list)?;
     let view = call.view_of_tables(&[Table::Evaluations]).await?;
     call.rendered(&view, move |state| {
         let page = select(state, &wanted, &list)?;
@@ -52,17 +52,17 @@ pub async fn list(call: Call) -> Answer {
     .await
 }
 
-pub async fn count(call: Call) -> Answer {
+pub async fn count(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     let list = ListQuery { per_page: 0, next_token: None, ..list };
-    let wanted = Wanted::of(&call, &list)?;
+    let wanted = EvaluationQuery::of(&call, &list)?;
     let view = call.view_of_tables(&[Table::Evaluations]).await?;
     let count = select(&view.state, &wanted, &list)?.rows.len();
     call.found(&view, &EvalCount { count: count as u64 })
 }
 
 /// The evaluations to delete: those in the body, or those in all namespaces that match its filter.
-pub async fn delete(call: Call) -> Answer {
+pub async fn delete(call: Call) -> HandlerResult {
     let request: EvalDeleteRequest = call.json()?;
     let ids = match (request.eval_ids.is_empty(), request.filter.as_str()) {
         (true, "") => return Err(ApiError::bad_request("evals must be deleted by either ID or filter")),
@@ -74,7 +74,7 @@ pub async fn delete(call: Call) -> Answer {
             let filter =
                 Filter::parse(filter).map_err(|error| ApiError::bad_request(format!("failed to read filter expression: {error}")))?;
             let list = ListQuery { filter: Some(filter), ..ListQuery::default() };
-            let wanted = Wanted { namespace: Namespace::All, status: String::new(), job: String::new() };
+            let wanted = EvaluationQuery { namespace: Namespace::All, status: String::new(), job: String::new() };
             let state = call.visible(call.api.server.store().load());
             select(&state, &wanted, &list)?.rows.into_iter().map(|row| row.id).collect()
         }
@@ -85,7 +85,11 @@ pub async fn delete(call: Call) -> Answer {
     call.written(index, &EvalCount { count })
 }
 
-fn select<'a>(state: &'a VisibleState, wanted: &Wanted, list: &ListQuery) -> Result<Page<&'a Arc<pannier_model::Evaluation>>, ApiError> {
+fn select<'a>(
+    state: &'a VisibleState,
+    wanted: &EvaluationQuery,
+    list: &ListQuery,
+) -> Result<Page<&'a Arc<pannier_model::Evaluation>>, ApiError> {
     let rows = state.evaluations().filter(|row| wanted.includes(row));
     if list.prefix.is_empty() {
         return paginate(rows.map(|row| (CreatedKey(row.create_index, row.id), row)).collect(), list);
@@ -102,7 +106,7 @@ fn paginate<'a, Key: PageKey>(
 }
 
 /// `related=true` adds the evaluations before and after this one.
-pub async fn read(call: Call) -> Answer {
+pub async fn read(call: Call) -> HandlerResult {
     let id: EvalId = call.id(NOT_FOUND)?;
     let with_related = call.query.flag("related", false)?;
     let index_of = |state: &State| state.evaluation(id).map_or_else(|| state.table_index(Table::Evaluations), |row| row.modify_index);
@@ -133,7 +137,7 @@ fn related(state: &State, row: &pannier_model::Evaluation) -> Vec<EvaluationStub
     stubs
 }
 
-pub async fn allocations(call: Call) -> Answer {
+pub async fn allocations(call: Call) -> HandlerResult {
     let id: EvalId = call.id(NOT_FOUND)?;
     let view = call.view_of_tables(&[Table::Allocations]).await?;
     call.rendered(&view, move |state| {

@@ -50,7 +50,7 @@ pub async fn bridge<F: Future<Output = Response>>(request: Request<Body>, next: 
     }
     let upgrade = match WebSocketUpgrade::from_request_parts(&mut head, &()).await {
         Ok(upgrade) => upgrade.max_message_size(MAX_MESSAGE),
-        Err(refusal) => return refusal.into_response(),
+        Err(rejection) => return rejection.into_response(),
     };
     let (sender, body) = open_body();
     let mut streamed = Request::new(body);

@@ -1,25 +1,25 @@
 //! The keys that variables are encrypted with.
 
 use super::ApiError;
-use super::call::{Answer, Call, done};
+use super::call::{Call, HandlerResult, done};
 use super::convert::variable;
 use super::handles::{RemoveRootKey, RotateRootKey};
 use super::types::variable::{RootKey, RootKeyRotation};
 use pannier_state::Table;
 
-pub async fn list(call: Call) -> Answer {
+pub async fn list(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[Table::Variables]).await?;
     call.found(&view, &variable::root_keys(&view.state))
 }
 
-pub async fn rotate(call: Call) -> Answer {
+pub async fn rotate(call: Call) -> HandlerResult {
     let id = call.api.server.submit(RotateRootKey { full: call.query.flag("full", false)? }).await?.to_string();
     let state = call.api.server.store().load();
     let key = variable::root_keys(&state).into_iter().find(|key: &RootKey| key.key_id == id).unwrap_or_default();
     call.plain(&RootKeyRotation { key })
 }
 
-pub async fn remove(call: Call) -> Answer {
+pub async fn remove(call: Call) -> HandlerResult {
     let known = call.api.server.store().load().root_keys().map(|key| key.id).find(|id| id.to_string() == call.parameter());
     let id = known.ok_or_else(|| ApiError::not_found("root key not found"))?;
     call.api.server.submit(RemoveRootKey { id }).await?;

@@ -35,13 +35,13 @@ static TEMPLATES: LazyLock<Vec<Template>> = LazyLock::new(|| {
 });
 
 /// The routes of a path.
-pub struct Found<'a> {
+pub struct MatchedRoutes<'a> {
     pub routes: &'static [&'static Route],
     /// The values of the template's variables, not yet decoded.
     pub variables: Vec<&'a str>,
 }
 
-impl Found<'_> {
+impl MatchedRoutes<'_> {
     pub fn route(&self, verb: Verb) -> Option<&'static Route> {
         self.routes.iter().copied().find(|route| route.verb == verb)
     }
@@ -54,14 +54,14 @@ impl Found<'_> {
 }
 
 /// `None` if there is no route with this path, for any method. A slash at the end is ignored.
-pub fn find(path: &str) -> Option<Found<'_>> {
+pub fn find(path: &str) -> Option<MatchedRoutes<'_>> {
     let path = path.strip_suffix('/').unwrap_or(path);
     TEMPLATES.iter().find_map(|template| {
         let variables = match template.text.strip_prefix(JOB_TEMPLATE) {
             Some(suffix) => of_job(suffix, path.strip_prefix("/v1/job/")?)?,
             None => variables(template.text, path)?,
         };
-        Some(Found { routes: &template.routes, variables })
+        Some(MatchedRoutes { routes: &template.routes, variables })
     })
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::ApiError;
-use super::call::{Answer, Call, done};
+use super::call::{Call, HandlerResult, done};
 use super::types::operator::{JoinTokenInfo, JoinTokenRequest};
 use pannier_model::security::{JoinToken, Role};
 use pannier_util::go_duration;
@@ -15,7 +15,7 @@ const DEFAULT_USES: u32 = 1;
 /// Tokens expire, because some are forgotten.
 const MAX_TTL: Duration = Duration::from_secs(90 * 24 * 3600);
 
-pub async fn create_join_token(call: Call) -> Answer {
+pub async fn create_join_token(call: Call) -> HandlerResult {
     let request: JoinTokenRequest = call.json()?;
     let role: Role = request.role.parse().map_err(ApiError::bad_request)?;
     let ttl = match request.ttl.as_str() {
@@ -34,27 +34,27 @@ pub async fn create_join_token(call: Call) -> Answer {
 }
 
 /// Lists the tokens without their secrets, which are not stored.
-pub async fn join_tokens(call: Call) -> Answer {
+pub async fn join_tokens(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[]).await?;
     let tokens: Vec<JoinTokenInfo> = view.state.security().join_tokens.values().map(info).collect();
     call.plain(&tokens)
 }
 
-pub async fn revoke_join_token(call: Call) -> Answer {
+pub async fn revoke_join_token(call: Call) -> HandlerResult {
     let id = u128::from_str_radix(call.parameter(), 16).map_err(|_| ApiError::not_found("join token not found"))?;
     call.api.cluster.revoke_join_token(id).await?;
     Ok(done())
 }
 
 /// `node`: a server's name, id or address, or a node's id.
-pub async fn force_leave(call: Call) -> Answer {
+pub async fn force_leave(call: Call) -> HandlerResult {
     let member = named(&call, &["node"]).ok_or_else(|| ApiError::bad_request("missing node to force leave"))?;
     call.api.cluster.force_leave(member).await?;
     Ok(done())
 }
 
 /// `id` or `address`.
-pub async fn remove_peer(call: Call) -> Answer {
+pub async fn remove_peer(call: Call) -> HandlerResult {
     let server = named(&call, &["id", "address"])
         .ok_or_else(|| ApiError::bad_request("Must specify either ?id with the server's ID or ?address"))?;
     call.api.cluster.remove_peer(server).await?;
@@ -62,7 +62,7 @@ pub async fn remove_peer(call: Call) -> Answer {
 }
 
 /// `id` or `address` of the new leader. Without them, any other voter.
-pub async fn transfer_leadership(call: Call) -> Answer {
+pub async fn transfer_leadership(call: Call) -> HandlerResult {
     call.api.cluster.transfer_leadership(named(&call, &["id", "address"])).await?;
     Ok(done())
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::ApiError;
-use super::call::{Answer, Call, View};
+use super::call::{Call, HandlerResult, View};
 use super::convert::allocation;
 use super::convert::node::{self, StubFields};
 use super::handles::{Drain, DrainNode, EvaluateNode, NodeChange, PurgeNode, SetNodeEligibility};
@@ -20,7 +20,7 @@ const NOT_FOUND: &str = "node not found";
 const IMMEDIATE_DEADLINE: i64 = -1;
 
 /// `resources=true` and `os=true` add to each row.
-pub async fn list(call: Call) -> Answer {
+pub async fn list(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     let fields = StubFields { resources: call.query.flag("resources", false)?, os: call.query.flag("os", false)? };
     let view = call.view_of_tables(&[Table::Nodes]).await?;
@@ -46,7 +46,7 @@ pub fn full_json(node: &pannier_model::Node) -> serde_json::Value {
     serde_json::to_value(Node::from(node)).unwrap_or_default()
 }
 
-pub async fn read(call: Call) -> Answer {
+pub async fn read(call: Call) -> HandlerResult {
     let id: NodeId = call.id(NOT_FOUND)?;
     let view = view_of_node(&call, id).await?;
     let node = view.state.node(id).ok_or_else(|| ApiError::not_found(NOT_FOUND))?;
@@ -59,7 +59,7 @@ async fn view_of_node(call: &Call, id: NodeId) -> Result<View, ApiError> {
 
 /// Returns allocations with all fields, because the autoscaler and the web interface need them. `jobs=false` leaves out the jobs, which are
 /// the largest part.
-pub async fn allocations(call: Call) -> Answer {
+pub async fn allocations(call: Call) -> HandlerResult {
     let with_jobs = call.query.flag("jobs", true)?;
     // An unknown node has no allocations.
     let id: Option<NodeId> = call.parameter().parse().ok();
@@ -73,12 +73,12 @@ pub async fn allocations(call: Call) -> Answer {
     .await
 }
 
-pub async fn evaluate(call: Call) -> Answer {
+pub async fn evaluate(call: Call) -> HandlerResult {
     let change = call.api.server.submit(EvaluateNode { id: call.id(NOT_FOUND)? }).await?;
     changed(&call, &change)
 }
 
-pub async fn set_eligibility(call: Call) -> Answer {
+pub async fn set_eligibility(call: Call) -> HandlerResult {
     let request: NodeEligibilityRequest = call.json()?;
     let eligibility = [Eligibility::Eligible, Eligibility::Ineligible]
         .into_iter()
@@ -88,7 +88,7 @@ pub async fn set_eligibility(call: Call) -> Answer {
     changed(&call, &change)
 }
 
-pub async fn drain(call: Call) -> Answer {
+pub async fn drain(call: Call) -> HandlerResult {
     // Older clients of Nomad send this parameter instead of a body.
     let request: NodeDrainRequest = match call.query.get("enable") {
         Some(_) if call.query.flag("enable", false)? => NodeDrainRequest {
@@ -110,12 +110,12 @@ pub async fn drain(call: Call) -> Answer {
     changed(&call, &change)
 }
 
-pub async fn purge(call: Call) -> Answer {
+pub async fn purge(call: Call) -> HandlerResult {
     let change = call.api.server.submit(PurgeNode { id: call.id(NOT_FOUND)? }).await?;
     changed(&call, &change)
 }
 
-fn changed(call: &Call, change: &NodeChange) -> Answer {
+fn changed(call: &Call, change: &NodeChange) -> HandlerResult {
     let response = NodeUpdateResponse {
         eval_ids: change.eval_ids.iter().map(ToString::to_string).collect(),
         eval_create_index: if change.eval_ids.is_empty() { 0 } else { change.index },

@@ -1,7 +1,7 @@
 //! The Raft group, and the settings of the scheduler.
 
 use super::ApiError;
-use super::call::{Answer, Call};
+use super::call::{Call, HandlerResult};
 use super::convert::scheduler;
 use super::handles::ServerError;
 use super::types::operator::{
@@ -9,7 +9,7 @@ use super::types::operator::{
 };
 use pannier_state::{Command, Rejection, Table};
 
-pub async fn raft_configuration(call: Call) -> Answer {
+pub async fn raft_configuration(call: Call) -> HandlerResult {
     let status = call.api.server.status();
     let servers = status.peers.iter().map(|peer| RaftServer {
         id: peer.id.clone(),
@@ -22,7 +22,7 @@ pub async fn raft_configuration(call: Call) -> Answer {
     call.plain(&RaftConfiguration { servers: servers.collect(), index: status.commit_index })
 }
 
-pub async fn read_scheduler(call: Call) -> Answer {
+pub async fn read_scheduler(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[Table::SchedulerConfig]).await?;
     let status = call.api.server.status();
     let response = SchedulerConfigurationResponse {
@@ -35,7 +35,7 @@ pub async fn read_scheduler(call: Call) -> Answer {
 }
 
 /// With `cas=N`, only if N is the settings' modify index.
-pub async fn set_scheduler(call: Call) -> Answer {
+pub async fn set_scheduler(call: Call) -> HandlerResult {
     let request: SchedulerConfiguration = call.json()?;
     let config = scheduler::from_request(&request)
         .map_err(|name| ApiError::bad_request(format!("invalid scheduler algorithm {name:?}: expected \"binpack\" or \"spread\"")))?;

@@ -14,7 +14,7 @@ use tower_http::CompressionLevel;
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::{CompressionLayer, Predicate};
 
-use super::call::{Answer, Call, Warnings};
+use super::call::{Call, HandlerResult, Warnings};
 use super::query::Query;
 use super::routes::Transfer;
 use super::{ApiContext, ApiError, PERMISSION_DENIED, Target, exec_socket, matching, parameter_names, percent, unsupported};
@@ -23,7 +23,7 @@ use pannier_auth::{Principal, Secret};
 /// Every endpoint of the API. A request carries its [`Principal`] as an extension; without one it is anonymous.
 pub fn router(context: ApiContext) -> axum::Router {
     axum::Router::new()
-        .fallback(|Shared(context): Shared<ApiContext>, request: Request| answer(context, request))
+        .fallback(|Shared(context): Shared<ApiContext>, request: Request| respond(context, request))
         .layer(axum::middleware::from_fn(|request: Request, next: Next| async move {
             if exec_socket::is_socket(&request) {
                 exec_socket::bridge(request, |request| next.run(request)).await
@@ -69,7 +69,7 @@ async fn log_request(request: Request, next: Next) -> Response {
     response
 }
 
-async fn answer(context: ApiContext, request: Request) -> Response {
+async fn respond(context: ApiContext, request: Request) -> Response {
     let head = request.method() == Method::HEAD;
     match run(context, request).await {
         Ok(mut response) if head => {
@@ -83,9 +83,9 @@ async fn answer(context: ApiContext, request: Request) -> Response {
     }
 }
 
-async fn run(context: ApiContext, request: Request) -> Answer {
+async fn run(context: ApiContext, request: Request) -> HandlerResult {
     let path = request.uri().path();
-    let Some(found) = matching::find(path) else { return unsupported::answer(request.method(), path) };
+    let Some(found) = matching::find(path) else { return unsupported::respond(request.method(), path) };
     let target = Target::of(&request);
     let Some(route) = target.route else {
         let mut response = ApiError::invalid_method().into_response();

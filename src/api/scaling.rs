@@ -3,7 +3,7 @@
 use sha2::{Digest as _, Sha256};
 
 use super::ApiError;
-use super::call::{Answer, Call};
+use super::call::{Call, HandlerResult};
 use super::types::scale::{ScalingPolicy, ScalingPolicyListStub};
 use crate::VisibleState;
 use pannier_jobspec::json::passthrough;
@@ -14,7 +14,7 @@ use pannier_state::Table;
 const HORIZONTAL: &str = "horizontal";
 
 /// `job` and `type` select policies.
-pub async fn list(call: Call) -> Answer {
+pub async fn list(call: Call) -> HandlerResult {
     let namespace = call.query.namespace();
     let (job, kind) = (call.query.get("job"), call.query.get("type"));
     let view = call.view_of_tables(&[Table::Jobs]).await?;
@@ -27,7 +27,7 @@ pub async fn list(call: Call) -> Answer {
     call.found(&view, &rows)
 }
 
-pub async fn read(call: Call) -> Answer {
+pub async fn read(call: Call) -> HandlerResult {
     const NOT_FOUND: &str = "policy not found";
     let id: PolicyId = call.id(NOT_FOUND)?;
     let view = call.view_of_tables(&[Table::Jobs]).await?;

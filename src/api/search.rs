@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use super::ApiError;
-use super::call::{Answer, Call};
+use super::call::{Call, HandlerResult};
 use super::query::Namespace;
 use super::types::search::{SearchRequest, SearchResponse};
 use crate::VisibleState;
@@ -16,7 +16,7 @@ const CONTEXTS: [&str; 9] = ["jobs", "evals", "allocs", "nodes", "deployment", "
 const TABLES: [Table; 7] =
     [Table::Jobs, Table::Evaluations, Table::Allocations, Table::Nodes, Table::Deployments, Table::NodePools, Table::Namespaces];
 
-pub async fn search(call: Call) -> Answer {
+pub async fn search(call: Call) -> HandlerResult {
     let request: SearchRequest = call.json()?;
     let asked: Vec<&str> = match request.context.as_str() {
         "" | "all" => CONTEXTS.to_vec(),

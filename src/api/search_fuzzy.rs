@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::ApiError;
-use super::call::{Answer, Call};
+use super::call::{Call, HandlerResult};
 use super::query::Namespace;
 use super::types::search_fuzzy::{FuzzyMatch, FuzzySearchRequest, FuzzySearchResponse};
 use crate::VisibleState;
@@ -18,7 +18,7 @@ const CONTEXTS: [&str; 10] = ["jobs", "groups", "tasks", "services", "images", "
 /// Keys of a task's `config`, and the contexts to which their values belong.
 const OF_CONFIG: [(&str, &str); 3] = [("image", "images"), ("command", "commands"), ("class", "classes")];
 
-pub async fn search(call: Call) -> Answer {
+pub async fn search(call: Call) -> HandlerResult {
     let request: FuzzySearchRequest = call.json()?;
     let wanted = match request.context.as_str() {
         "" | "all" => None,
@@ -31,13 +31,13 @@ pub async fn search(call: Call) -> Answer {
     }
     let namespace = call.query.namespace();
     let view = call.view_of_tables(&[Table::Jobs, Table::Allocations, Table::Nodes, Table::Namespaces]).await?;
-    let mut found = Found { text: request.text.to_lowercase(), wanted, matches: BTreeMap::new() };
+    let mut found = FuzzyMatches { text: request.text.to_lowercase(), wanted, matches: BTreeMap::new() };
     found.search_state(&view.state, &namespace);
-    call.found(&view, &found.answer(view.index))
+    call.found(&view, &found.respond(view.index))
 }
 
 /// The matches so far, by context.
-struct Found {
+struct FuzzyMatches {
     text: String,
     /// `None` means all contexts.
     wanted: Option<String>,
@@ -45,7 +45,7 @@ struct Found {
     matches: BTreeMap<&'static str, Vec<(usize, usize, FuzzyMatch)>>,
 }
 
-impl Found {
+impl FuzzyMatches {
     fn search_state(&mut self, state: &VisibleState, namespace: &Namespace) {
         for job in state.jobs().filter(|job| namespace.includes(&job.key.namespace)) {
             self.search_job(job);
@@ -104,7 +104,7 @@ impl Found {
         }
     }
 
-    fn answer(self, index: u64) -> FuzzySearchResponse {
+    fn respond(self, index: u64) -> FuzzySearchResponse {
         let mut response = FuzzySearchResponse { index, ..FuzzySearchResponse::default() };
         for (context, mut matches) in self.matches {
             matches.sort_unstable();

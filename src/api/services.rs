@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use sha2::{Digest as _, Sha256};
 
 use super::ApiError;
-use super::call::{Answer, Call};
+use super::call::{Call, HandlerResult};
 use super::convert::service::{registration, registrations_of};
 use super::page::{self, IdKey, Page};
 use super::query::Namespace;
@@ -15,7 +15,7 @@ use pannier_model::AllocId;
 use pannier_model::endpoint::ServiceStatus;
 use pannier_state::{FoundInstance, Table};
 
-pub async fn list(call: Call) -> Answer {
+pub async fn list(call: Call) -> HandlerResult {
     let namespace = call.query.namespace();
     let view = call.view_of_tables(&[Table::Services]).await?;
     call.rendered(&view, move |state| Ok(Page { rows: names(state, &namespace), next_token: None })).await
@@ -34,7 +34,7 @@ fn names(state: &VisibleState, namespace: &Namespace) -> Vec<ServiceListStub> {
 }
 
 /// Lists the instances whose checks pass. `health` can select others.
-pub async fn read(call: Call) -> Answer {
+pub async fn read(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     let name = call.parameter().to_owned();
     let namespace = call.query.namespace();
@@ -59,7 +59,7 @@ pub async fn read(call: Call) -> Answer {
 }
 
 /// Does nothing. An instance is listed only while it runs, so there are no old registrations to delete.
-pub async fn delete(call: Call) -> Answer {
+pub async fn delete(call: Call) -> HandlerResult {
     let id = call.parameters.get(1).map(String::as_str).unwrap_or_default();
     let view = call.view_of_tables(&[Table::Services]).await?;
     let names: Vec<String> = view.state.service_names().map(|(name, _)| name.to_string()).collect();
@@ -73,7 +73,7 @@ pub async fn delete(call: Call) -> Answer {
     }
 }
 
-pub async fn of_job(call: Call) -> Answer {
+pub async fn of_job(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let view = call.view_of_tables(&[Table::Jobs, Table::Services]).await?;
     if view.state.job(&key).is_none() {
@@ -86,7 +86,7 @@ pub async fn of_job(call: Call) -> Answer {
     .await
 }
 
-pub async fn of_allocation(call: Call) -> Answer {
+pub async fn of_allocation(call: Call) -> HandlerResult {
     let id: AllocId = call.id("alloc not found")?;
     let view = call.view_of_tables(&[Table::Services]).await?;
     let row = view.state.allocation(id).ok_or_else(|| ApiError::not_found("alloc not found"))?;

@@ -10,11 +10,11 @@ use sha2::{Digest as _, Sha256};
 
 use super::ApiError;
 use super::archive::{self, ArchiveMeta};
-use super::call::{Answer, Call};
+use super::call::{Call, HandlerResult};
 use pannier_util::clock::Timestamp;
 
 /// With `stale=true`, saves the state of this server, even if there is no leader.
-pub async fn save(call: Call) -> Answer {
+pub async fn save(call: Call) -> HandlerResult {
     let saved = call.api.cluster.save_state(call.query.stale()?).await?;
     let now = Timestamp::now();
     let meta = ArchiveMeta {
@@ -38,7 +38,7 @@ pub async fn save(call: Call) -> Answer {
 }
 
 /// The body is an archive. An invalid archive changes nothing.
-pub async fn restore(call: Call) -> Answer {
+pub async fn restore(call: Call) -> HandlerResult {
     if call.body.is_empty() {
         return Err(ApiError::bad_request("Request body is empty"));
     }

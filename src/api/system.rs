@@ -5,17 +5,17 @@ use axum::http::header;
 use serde_json::json;
 
 use super::ApiError;
-use super::call::{Answer, Call, done};
+use super::call::{Call, HandlerResult, done};
 use super::handles::CollectGarbage;
 use pannier_auth::key::{self, ED_DSA, PublicKey, RS256};
 
-pub async fn collect_garbage(call: Call) -> Answer {
+pub async fn collect_garbage(call: Call) -> HandlerResult {
     call.api.server.submit(CollectGarbage).await?;
     Ok(done())
 }
 
 /// Nomad stores summaries and repairs them with this request. Here they are always computed from the allocations.
-pub async fn reconcile_summaries(_: Call) -> Answer {
+pub async fn reconcile_summaries(_: Call) -> HandlerResult {
     Ok(done())
 }
 
@@ -23,7 +23,7 @@ pub async fn reconcile_summaries(_: Call) -> Answer {
 const KEYS_MAX_AGE: &str = "public, max-age=900";
 
 /// Public keys of workload identities, oldest first. Not a blocking query: clients poll it to learn whether the cluster is up.
-pub async fn key_set(call: Call) -> Answer {
+pub async fn key_set(call: Call) -> HandlerResult {
     let keys: Vec<PublicKey> = call.api.server.store().load().signing_keys().flat_map(|key| key::public_keys(key)).collect();
     let mut response = call.plain(&json!({ "keys": keys }))?;
     if !keys.is_empty() {
@@ -33,7 +33,7 @@ pub async fn key_set(call: Call) -> Answer {
 }
 
 /// OpenID Connect discovery, for services that verify identities by the address of their issuer.
-pub async fn openid_configuration(call: Call) -> Answer {
+pub async fn openid_configuration(call: Call) -> HandlerResult {
     let Some(issuer) = call.api.agent.description().oidc_issuer else {
         return Err(ApiError::not_found("OIDC Discovery endpoint disabled: server.oidc_issuer is not set"));
     };

@@ -4,7 +4,7 @@ use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::IntoResponse as _;
 
 use super::ApiError;
-use super::call::{Answer, encode};
+use super::call::{HandlerResult, encode};
 use super::routes::Verb;
 
 /// Only Nomad Enterprise serves these paths. The error text is that of Nomad's open-source edition.
@@ -42,8 +42,8 @@ const UNSUPPORTED: [&str; 15] = [
     "/v1/system/reconcile/",
 ];
 
-/// The answer to a path that no route serves.
-pub fn answer(method: &Method, path: &str) -> Answer {
+/// The response to a path that no route serves.
+pub fn respond(method: &Method, path: &str) -> HandlerResult {
     if Verb::of(method) == Some(Verb::Get) {
         if EMPTY_LISTS.contains(&path.strip_suffix('/').unwrap_or(path)) {
             let mut response = encode(&[(); 0], false)?;

@@ -7,7 +7,7 @@ use axum::response::IntoResponse as _;
 use serde_json::json;
 
 use super::ApiError;
-use super::call::{Answer, Call};
+use super::call::{Call, HandlerResult};
 use super::convert::variable;
 use super::handles::{ChangeVariable, ServerError};
 use super::page::{self, NamedKey, Page};
@@ -23,7 +23,7 @@ const DEFAULT_TTL: Duration = Duration::from_secs(15);
 const MIN_TTL: Duration = Duration::from_secs(10);
 const MAX_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
-pub async fn list(call: Call) -> Answer {
+pub async fn list(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     let namespace = call.query.namespace();
     let view = call.view_of_tables(&[Table::Variables]).await?;
@@ -36,7 +36,7 @@ pub async fn list(call: Call) -> Answer {
     .await
 }
 
-pub async fn read(call: Call) -> Answer {
+pub async fn read(call: Call) -> HandlerResult {
     let key = VariableKey { namespace: call.one_namespace()?, path: call.parameter().into() };
     let index_of = |state: &State| {
         let row = state.variable(&key.namespace, &key.path);
@@ -48,7 +48,7 @@ pub async fn read(call: Call) -> Answer {
 }
 
 /// Writes the variable in the body, or changes its lock according to the query.
-pub async fn write(call: Call) -> Answer {
+pub async fn write(call: Call) -> HandlerResult {
     let body: Variable = call.json()?;
     let key = key_of(&call, &body)?;
     namespaces::require(&call.api.server.store().load(), &key.namespace, &format!("variable {:?}", &*key.path))?;
@@ -71,13 +71,13 @@ pub async fn write(call: Call) -> Answer {
     };
     let index = match call.api.server.submit(ChangeVariable { key: key.clone(), change: request }).await {
         Ok(index) => index,
-        Err(error) => return refusal(&call, &key, error),
+        Err(error) => return rejection(&call, &key, error),
     };
     let state = call.api.server.store().load();
     call.written(index, &present(&call, &state, &key)?.unwrap_or_else(|| variable::missing(&key)))
 }
 
-pub async fn delete(call: Call) -> Answer {
+pub async fn delete(call: Call) -> HandlerResult {
     let key = VariableKey { namespace: call.one_namespace()?, path: call.parameter().into() };
     let check_index = call.query.number("cas")?;
     match call.api.server.submit(ChangeVariable { key: key.clone(), change: VariableRequest::Delete { check_index } }).await {
@@ -88,7 +88,7 @@ pub async fn delete(call: Call) -> Answer {
             response.headers_mut().remove(axum::http::header::CONTENT_TYPE);
             Ok(response)
         }
-        Err(error) => refusal(&call, &key, error),
+        Err(error) => rejection(&call, &key, error),
     }
 }
 
@@ -98,7 +98,7 @@ fn present(call: &Call, state: &State, key: &VariableKey) -> Result<Option<Varia
 }
 
 /// The response to a conflict has the existing variable.
-fn refusal(call: &Call, key: &VariableKey, error: ServerError) -> Answer {
+fn rejection(call: &Call, key: &VariableKey, error: ServerError) -> HandlerResult {
     if error != ServerError::Rejected(Rejection::VariableConflict) {
         return Err(error.into());
     }

@@ -75,7 +75,7 @@ pub struct AgentArgs {
     /// Secret that these servers share, such as `openssl rand -base64 32` prints; a file hides it from `ps`
     #[arg(long, value_name = "KEY", help_heading = "Server")]
     pub encrypt: Option<HiddenText>,
-    /// Address of a server to join, tried until it answers; may be given several times
+    /// Address of a server to join, tried until it responds; may be given several times
     #[arg(long, visible_alias = "join", value_name = "ADDR")]
     pub retry_join: Vec<String>,
     /// Servers to register the node with, separated by commas

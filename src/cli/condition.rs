@@ -13,7 +13,7 @@ use pannier_api::types::status::{ConditionStatus, ProblemKind};
 const LINES: usize = 3;
 
 /// Time limit for fetching a log, so that an unresponsive node does not block the other output.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Standard error is fetched only for this many problems of a job.
 const MAX_FETCHED: usize = 3;
@@ -94,7 +94,7 @@ async fn last_errors(client: &Client, problem: &JobProblem) -> String {
         let mut frames = client.logs(&problem.alloc_id, &request).await.ok()?;
         tail::last_text(&mut frames, LINES).await.ok()
     };
-    tokio::time::timeout(ANSWER_TIMEOUT, read).await.ok().flatten().unwrap_or_default()
+    tokio::time::timeout(RESPONSE_TIMEOUT, read).await.ok().flatten().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use pannier_util::clock::Timestamp;
 /// Time between two looks at the checks. A check is reported if it fails at two of them in a row: most checks fail while a program starts.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Time limit for a look, so that an unresponsive node does not block the other output.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Only this many allocations of a group are asked. They mostly fail for the same reason.
 const MAX_ASKED: usize = 3;
 const MAX_OUTPUT_CHARS: usize = 200;
@@ -39,7 +39,7 @@ impl FailingChecks {
         }
         self.looked = Some(Instant::now());
         let mut lines = Vec::new();
-        let _ = timeout(ANSWER_TIMEOUT, self.look(client, deployment, &mut lines)).await;
+        let _ = timeout(RESPONSE_TIMEOUT, self.look(client, deployment, &mut lines)).await;
         lines
     }
 

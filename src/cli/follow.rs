@@ -101,12 +101,12 @@ pub async fn until_running(client: &Client, evaluation: &str) -> anyhow::Result<
     }
     let mut index = 0;
     loop {
-        let answer = client.await_evaluation_allocations(&evaluation.id, index, WAIT).await?;
-        if settled(&answer.value) {
-            let mut wanted = answer.value.into_iter().filter(|row| row.desired_status == DesiredStatus::Run);
+        let response = client.await_evaluation_allocations(&evaluation.id, index, WAIT).await?;
+        if settled(&response.value) {
+            let mut wanted = response.value.into_iter().filter(|row| row.desired_status == DesiredStatus::Run);
             return Ok(wanted.find(|row| !matches!(row.client_status, ClientStatus::Running | ClientStatus::Complete)).map(|row| row.id));
         }
-        index = next_index(index, &answer).await;
+        index = next_index(index, &response).await;
     }
 }
 
@@ -154,33 +154,33 @@ impl<'a> Follower<'a> {
     async fn until_evaluated(&mut self, id: &str) -> anyhow::Result<Evaluation> {
         let mut index = 0;
         loop {
-            let answer = self.client.await_evaluation(id, index, WAIT).await?;
-            let lines = self.progress.evaluation(&answer.value);
+            let response = self.client.await_evaluation(id, index, WAIT).await?;
+            let lines = self.progress.evaluation(&response.value);
             self.print(lines)?;
             let allocations = self.client.evaluation_allocations(id).await?;
-            let lines = self.progress.allocations(&allocations, answer.value.create_index);
+            let lines = self.progress.allocations(&allocations, response.value.create_index);
             self.print(lines)?;
-            if evaluation_ended(&answer.value) {
-                return Ok(answer.value);
+            if evaluation_ended(&response.value) {
+                return Ok(response.value);
             }
-            index = next_index(index, &answer).await;
+            index = next_index(index, &response).await;
         }
     }
 
     async fn until_settled(&mut self, evaluation: &Evaluation) -> anyhow::Result<()> {
         let mut index = 0;
         loop {
-            let answer = self.client.await_evaluation_allocations(&evaluation.id, index, POLL_INTERVAL).await?;
-            let lines = self.progress.allocations(&answer.value, evaluation.create_index);
+            let response = self.client.await_evaluation_allocations(&evaluation.id, index, POLL_INTERVAL).await?;
+            let lines = self.progress.allocations(&response.value, evaluation.create_index);
             self.print(lines)?;
-            if settled(&answer.value) {
+            if settled(&response.value) {
                 return Ok(());
             }
             // Nothing changed during the query. The allocations may be stuck, for instance on missing template data.
-            if answer.index == index {
+            if response.index == index {
                 self.print_problems(&evaluation.job_id).await?;
             }
-            index = next_index(index, &answer).await;
+            index = next_index(index, &response).await;
         }
     }
 
@@ -220,28 +220,28 @@ impl<'a> Follower<'a> {
         let mut checks = FailingChecks::default();
         let mut unplaced_since: Option<Instant> = None;
         loop {
-            let answer = self.client.await_deployment(id, index, POLL_INTERVAL).await?;
-            let problems = self.print_problems(&answer.value.job_id).await?;
-            let lines = self.progress.deployment(&answer.value);
+            let response = self.client.await_deployment(id, index, POLL_INTERVAL).await?;
+            let problems = self.print_problems(&response.value.job_id).await?;
+            let lines = self.progress.deployment(&response.value);
             let has_changed = !lines.is_empty();
             self.print(lines)?;
-            if has_changed && answer.value.task_groups.values().any(|group| group.unhealthy_allocs > 0) {
+            if has_changed && response.value.task_groups.values().any(|group| group.unhealthy_allocs > 0) {
                 let allocations = self.client.deployment_allocations(id).await?;
                 let lines = self.progress.unhealthy(&allocations);
                 self.print(lines)?;
             }
-            if deployment_ended_or_waits(&answer.value) {
-                return Ok(answer.value);
+            if deployment_ended_or_waits(&response.value) {
+                return Ok(response.value);
             }
-            self.print(checks.news(self.client, &answer.value).await)?;
+            self.print(checks.news(self.client, &response.value).await)?;
             // Missing capacity can be temporary: a node may be about to join, or another job may end.
             unplaced_since = problems.iter().any(is_unplaced).then(|| unplaced_since.unwrap_or_else(Instant::now));
             let waited = unplaced_since.map(|since| since.elapsed());
             let has_waited = self.capacity_timeout.zip(waited).is_some_and(|(timeout, waited)| waited >= timeout);
-            if has_waited && !has_changed && lacks_only_capacity(&answer.value, &problems) {
-                return Ok(answer.value);
+            if has_waited && !has_changed && lacks_only_capacity(&response.value, &problems) {
+                return Ok(response.value);
             }
-            index = next_index(index, &answer).await;
+            index = next_index(index, &response).await;
         }
     }
 
@@ -315,27 +315,27 @@ impl<'a> Follower<'a> {
 }
 
 /// The index for the next blocking query. It is reset to 0 if the agent's index went backwards.
-async fn next_index<T>(asked: u64, answer: &Indexed<T>) -> u64 {
-    if answer.index <= asked {
+async fn next_index<T>(asked: u64, response: &Indexed<T>) -> u64 {
+    if response.index <= asked {
         tokio::time::sleep(PAUSE).await;
     }
-    if answer.index < asked { 0 } else { answer.index.max(1) }
+    if response.index < asked { 0 } else { response.index.max(1) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use pannier_api::client::ClientOptions;
-    use pannier_api::client::loopback::{Answer, agent};
+    use pannier_api::client::loopback::{FakeResponse, agent};
 
-    async fn follow(answer: fn(&str) -> Answer) -> Outcome {
-        let (address, _) = agent(answer).await;
+    async fn follow(response: fn(&str) -> FakeResponse) -> Outcome {
+        let (address, _) = agent(response).await;
         let options = ClientOptions { address, token: None, namespace: None, region: None, tls: None };
         let session = Session { client: Client::new(options), style: Style::PLAIN };
         evaluation(&session, "e1", false).await
     }
 
-    fn running(path: &str) -> Answer {
+    fn running(path: &str) -> FakeResponse {
         match path {
             "/v1/evaluation/e1" => (200, vec![r#"{"ID":"e1","Type":"service","Status":"complete","DeploymentID":"d1"}"#]),
             "/v1/evaluation/e1/allocations" => (200, vec![r#"[{"ID":"a1","DesiredStatus":"run","ClientStatus":"running"}]"#]),

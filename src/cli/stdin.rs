@@ -14,7 +14,7 @@ pub async fn read_to_end() -> io::Result<Vec<u8>> {
     reading.await.map_err(io::Error::other)?
 }
 
-/// Asks the user a question. `None` if there is no terminal. An empty answer means no.
+/// Asks the user a question. `None` if there is no terminal. An empty response means no.
 ///
 /// # Errors
 /// When the terminal cannot be read.
@@ -24,9 +24,9 @@ pub async fn ask(question: &str) -> io::Result<Option<bool>> {
     }
     write!(io::stderr(), "{question} [y/N] ")?;
     let reading = tokio::task::spawn_blocking(|| {
-        let mut answer = String::new();
-        io::stdin().read_line(&mut answer).map(|_| answer)
+        let mut response = String::new();
+        io::stdin().read_line(&mut response).map(|_| response)
     });
-    let answer = reading.await.map_err(io::Error::other)??;
-    Ok(Some(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")))
+    let response = reading.await.map_err(io::Error::other)??;
+    Ok(Some(matches!(response.trim().to_lowercase().as_str(), "y" | "yes")))
 }

@@ -28,7 +28,7 @@ use pannier_api::types::task::TaskState;
 use pannier_util::go_duration;
 
 /// How long to ask for the state of a job after the timeout.
-const LAST_ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 pub struct WaitFlags {
@@ -133,7 +133,7 @@ impl WaitFlags {
         if let Ok(result) = tokio::time::timeout(limit, waiting).await {
             return result;
         }
-        let summary = tokio::time::timeout(LAST_ANSWER_TIMEOUT, session.client.job_summary(job)).await;
+        let summary = tokio::time::timeout(LAST_RESPONSE_TIMEOUT, session.client.job_summary(job)).await;
         let condition = summary.ok().and_then(|summary| summary.ok()?.condition);
         let state = condition.as_ref().map_or_else(|| "the agent does not answer".to_owned(), condition::sentence);
         bail!("job {job:?} {failure} in time: {state}")

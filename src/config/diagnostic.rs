@@ -108,8 +108,8 @@ impl Report {
     }
 
     pub fn append(&mut self, other: Self) {
-        let room = Self::MAX_PROBLEMS.saturating_sub(self.list.len());
-        self.list.extend(other.list.into_iter().take(room));
+        let capacity = Self::MAX_PROBLEMS.saturating_sub(self.list.len());
+        self.list.extend(other.list.into_iter().take(capacity));
     }
 
     /// The problems in the order of the source.

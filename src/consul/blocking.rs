@@ -42,7 +42,7 @@ impl Query {
 }
 
 /// Answers a query as soon as the response differs from the one that the client has.
-pub async fn answer(catalogue: &dyn Catalogue, question: Question) -> Response<Body> {
+pub async fn respond_when_changed(catalogue: &dyn Catalogue, question: Question) -> Response<Body> {
     let query = &question.query;
     let (known, wait) = match (query.index(), query.wait()) {
         (Ok(known), Ok(wait)) => (known, wait.min(MAX_WAIT)),

@@ -11,10 +11,10 @@
 //! | `/v1/health/service/:name`, `/checks/:name`, `/state/:state` | the same with the status of their checks |
 //! | `/v1/kv/…` | always "no such key" |
 
-mod answers;
 mod blocking;
 mod local;
 mod question;
+mod responses;
 mod routes;
 #[cfg(test)]
 mod tests;

@@ -20,7 +20,7 @@ pub enum Registrant {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum RegistrationError {
     Invalid(String),
     Unknown,
     /// The service was registered by a program that is no task.
@@ -43,18 +43,18 @@ struct Registration {
 }
 
 impl Registered {
-    pub fn add(&self, by: Registrant, body: &[u8]) -> Result<(), Refusal> {
+    pub fn add(&self, by: Registrant, body: &[u8]) -> Result<(), RegistrationError> {
         let Registration { id, name, tags, address, port, meta } =
-            serde_json::from_slice(body).map_err(|error| Refusal::Invalid(format!("Request decode failed: {error}")))?;
+            serde_json::from_slice(body).map_err(|error| RegistrationError::Invalid(format!("Request decode failed: {error}")))?;
         if name.is_empty() {
-            return Err(Refusal::Invalid("Missing service name".to_owned()));
+            return Err(RegistrationError::Invalid("Missing service name".to_owned()));
         }
         let id = if id.is_empty() { name.clone() } else { id };
         let mut services = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match services.get(&id) {
-            Some((owner, _)) if *owner > by => return Err(Refusal::NotOfTask),
+            Some((owner, _)) if *owner > by => return Err(RegistrationError::NotOfTask),
             None if services.values().filter(|(owner, _)| *owner == by).count() >= MAX_SERVICES => {
-                return Err(Refusal::Invalid(format!("{MAX_SERVICES} services are registered already")));
+                return Err(RegistrationError::Invalid(format!("{MAX_SERVICES} services are registered already")));
             }
             _ => {}
         }
@@ -66,10 +66,10 @@ impl Registered {
         Ok(())
     }
 
-    pub fn remove(&self, by: Registrant, id: &str) -> Result<(), Refusal> {
+    pub fn remove(&self, by: Registrant, id: &str) -> Result<(), RegistrationError> {
         let mut services = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if services.get(id).ok_or(Refusal::Unknown)?.0 > by {
-            return Err(Refusal::NotOfTask);
+        if services.get(id).ok_or(RegistrationError::Unknown)?.0 > by {
+            return Err(RegistrationError::NotOfTask);
         }
         services.remove(id);
         Ok(())

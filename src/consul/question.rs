@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::blocking::Query;
-use crate::{Catalogue, Instance, answers};
+use crate::{Catalogue, Instance, responses};
 
 pub struct Question {
     pub subject: Subject,
@@ -30,7 +30,7 @@ impl Question {
                 let mut checks = Vec::new();
                 for service in catalogue.services().await?.into_keys() {
                     let instances = self.instances(catalogue, &service).await?;
-                    checks.extend(instances.iter().filter(|instance| state == "any" || instance.status == *state).map(answers::check));
+                    checks.extend(instances.iter().filter(|instance| state == "any" || instance.status == *state).map(responses::check));
                 }
                 Some(Value::Array(checks))
             }

@@ -9,10 +9,10 @@ use axum::http::{Extensions, Method, Response, StatusCode, Uri};
 use axum::routing::{get, put};
 use serde_json::json;
 
-use crate::blocking::{Query, answer, json as respond, text};
-use crate::local::{Refusal, Registered};
+use crate::blocking::{Query, json as respond, respond_when_changed, text};
+use crate::local::{Registered, RegistrationError};
 use crate::question::{Question, Subject};
-use crate::{Agent, Catalogue, answers};
+use crate::{Agent, Catalogue, responses};
 
 /// In bytes. Registrations stay in memory, and every task may send them.
 const MAX_REGISTRATION_SIZE: usize = 64 << 10;
@@ -50,7 +50,7 @@ async fn unserved(method: Method, uri: Uri) -> Response<Body> {
 }
 
 async fn own(State(context): Shared) -> Response<Body> {
-    respond(answers::agent(&context.agent).to_string())
+    respond(responses::agent(&context.agent).to_string())
 }
 
 async fn registered(State(context): Shared) -> Response<Body> {
@@ -65,12 +65,14 @@ async fn deregister(State(context): Shared, extensions: Extensions, Path(id): Pa
     changed(context.registered.remove(extensions.get().copied().unwrap_or_default(), &id), &id)
 }
 
-fn changed(result: Result<(), Refusal>, id: &str) -> Response<Body> {
+fn changed(result: Result<(), RegistrationError>, id: &str) -> Response<Body> {
     match result {
         Ok(()) => text(StatusCode::OK, ""),
-        Err(Refusal::Invalid(problem)) => text(StatusCode::BAD_REQUEST, problem),
-        Err(Refusal::Unknown) => text(StatusCode::NOT_FOUND, format!("Unknown service ID {id:?}")),
-        Err(Refusal::NotOfTask) => text(StatusCode::FORBIDDEN, "Permission denied: a task may only change services that tasks registered"),
+        Err(RegistrationError::Invalid(problem)) => text(StatusCode::BAD_REQUEST, problem),
+        Err(RegistrationError::Unknown) => text(StatusCode::NOT_FOUND, format!("Unknown service ID {id:?}")),
+        Err(RegistrationError::NotOfTask) => {
+            text(StatusCode::FORBIDDEN, "Permission denied: a task may only change services that tasks registered")
+        }
     }
 }
 
@@ -83,15 +85,15 @@ async fn services(State(context): Shared, extract::Query(query): Parameters) -> 
 }
 
 async fn catalogue_service(State(context): Shared, Path(name): Path<String>, extract::Query(query): Parameters) -> Response<Body> {
-    ask(&context, Subject::Instances(name, answers::catalogue), query).await
+    ask(&context, Subject::Instances(name, responses::catalogue), query).await
 }
 
 async fn health_service(State(context): Shared, Path(name): Path<String>, extract::Query(query): Parameters) -> Response<Body> {
-    ask(&context, Subject::Instances(name, answers::health), query).await
+    ask(&context, Subject::Instances(name, responses::health), query).await
 }
 
 async fn health_checks(State(context): Shared, Path(name): Path<String>, extract::Query(query): Parameters) -> Response<Body> {
-    ask(&context, Subject::Instances(name, answers::check), query).await
+    ask(&context, Subject::Instances(name, responses::check), query).await
 }
 
 async fn health_state(State(context): Shared, Path(state): Path<String>, extract::Query(query): Parameters) -> Response<Body> {
@@ -108,5 +110,5 @@ async fn ask(context: &Context, subject: Subject, query: Vec<(String, String)>) 
     if query.get("filter").is_some_and(|filter| !filter.is_empty()) {
         return text(StatusCode::BAD_REQUEST, "pannier does not support `filter` here: use `tag`, `dc` and `passing`");
     }
-    answer(&*context.catalogue, Question { subject, query }).await
+    respond_when_changed(&*context.catalogue, Question { subject, query }).await
 }

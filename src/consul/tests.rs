@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tower::ServiceExt as _;
 
-use crate::local::{Refusal, Registered};
+use crate::local::{Registered, RegistrationError};
 use crate::{Agent, Catalogue, Instance, Registrant, router};
 
 struct Fixture {
@@ -96,7 +96,7 @@ async fn services_are_found_as_load_balancers_ask_for_them() {
 }
 
 #[tokio::test]
-async fn a_query_waits_for_another_answer() {
+async fn a_query_waits_for_another_response() {
     let world = World::new();
     let (_, index, _) = world.send("GET", "/v1/health/service/web", Value::Null).await;
     assert!(index > 0 && index < 1 << 53);
@@ -144,8 +144,8 @@ fn a_task_changes_only_what_tasks_registered() {
     let (own, other) = (br#"{"Name": "own"}"#, br#"{"Name": "other"}"#);
     registered.add(Registrant::Task, own).unwrap();
     registered.add(Registrant::Operator, other).unwrap();
-    assert_eq!(registered.add(Registrant::Task, other), Err(Refusal::NotOfTask));
-    assert_eq!(registered.remove(Registrant::Task, "other"), Err(Refusal::NotOfTask));
+    assert_eq!(registered.add(Registrant::Task, other), Err(RegistrationError::NotOfTask));
+    assert_eq!(registered.remove(Registrant::Task, "other"), Err(RegistrationError::NotOfTask));
     assert_eq!(registered.add(Registrant::Task, own), Ok(()));
     assert_eq!(registered.remove(Registrant::Operator, "own"), Ok(()));
 }

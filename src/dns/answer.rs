@@ -25,7 +25,7 @@ type Target = HashCompressor<Vec<u8>>;
 
 /// The result of looking up a name.
 #[derive(Clone, Debug)]
-pub(crate) enum Found {
+pub(crate) enum Records {
     Apex,
     Empty,
     Service(Arc<[ServiceAddress]>),
@@ -40,27 +40,27 @@ pub(crate) enum Found {
 
 /// Writes the answer to a query for a name in `zone`. `domain` is the zone with the names of nodes and addresses. `seed` determines the
 /// order of the records.
-pub(crate) fn answer(query: &Query<'_>, zone: &[String], domain: &str, found: &Found, ours: Flags, seed: u64) -> Vec<u8> {
+pub(crate) fn answer(query: &Query<'_>, zone: &[String], domain: &str, found: &Records, ours: Flags, seed: u64) -> Vec<u8> {
     let rcode = if is_nothing(found) { Rcode::NXDOMAIN } else { Rcode::NOERROR };
     let Some(mut writer) = Writer::new(query, rcode, ours) else { return error(query.message, OptRcode::SERVFAIL) };
     match found {
-        Found::Apex => writer.apex(zone),
-        Found::Empty | Found::Nothing => {}
-        Found::Service(instances) => writer.service(instances, domain, seed),
-        Found::Alias(name, addresses) => writer.alias(name, addresses),
-        Found::Node(node) => writer.node(node, seed),
-        Found::Address(address) => {
+        Records::Apex => writer.apex(zone),
+        Records::Empty | Records::Nothing => {}
+        Records::Service(instances) => writer.service(instances, domain, seed),
+        Records::Alias(name, addresses) => writer.alias(name, addresses),
+        Records::Node(node) => writer.node(node, seed),
+        Records::Address(address) => {
             writer.address(*address);
         }
-        Found::Reverse(node) => writer.pointer(node, domain),
+        Records::Reverse(node) => writer.pointer(node, domain),
     }
     writer.finish(zone)
 }
 
-fn is_nothing(found: &Found) -> bool {
+fn is_nothing(found: &Records) -> bool {
     match found {
-        Found::Nothing => true,
-        Found::Service(instances) => instances.is_empty(),
+        Records::Nothing => true,
+        Records::Service(instances) => instances.is_empty(),
         _ => false,
     }
 }

@@ -9,7 +9,7 @@ const NAMESPACED: [&str; 2] = ["service", "nomad"];
 
 /// The meaning of a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Asked {
+pub(crate) enum ParsedName {
     /// The zone itself.
     Apex,
     /// A name without records that has other names below it. The answer must not be NXDOMAIN, because some resolvers then do not query the
@@ -48,7 +48,7 @@ impl Service {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Owner {
     /// This server: the name is in this zone.
-    Zone(Vec<String>, Asked),
+    Zone(Vec<String>, ParsedName),
     /// The reverse name of an address. This server answers if a node has the address.
     Reverse(IpAddr),
     Other,
@@ -69,42 +69,44 @@ pub(crate) fn read(labels: &[String], domains: &[String]) -> Owner {
     }
 }
 
-fn namespaced(below: &[&str]) -> Asked {
+fn namespaced(below: &[&str]) -> ParsedName {
     match *below {
-        [] => Asked::Apex,
-        [_] => Asked::Empty,
-        [name, namespace] => Asked::Service(Service { name: name.to_owned(), namespace: Some(namespace.to_owned()), ..Service::default() }),
-        _ => Asked::Nothing,
+        [] => ParsedName::Apex,
+        [_] => ParsedName::Empty,
+        [name, namespace] => {
+            ParsedName::Service(Service { name: name.to_owned(), namespace: Some(namespace.to_owned()), ..Service::default() })
+        }
+        _ => ParsedName::Nothing,
     }
 }
 
 /// The last label that is a kind (`service`, `node`, `addr`) divides the name: the labels before it are the subject, those after it the
 /// datacenter.
-fn consul(labels: &[&str]) -> Asked {
+fn consul(labels: &[&str]) -> ParsedName {
     if labels.is_empty() {
-        return Asked::Apex;
+        return ParsedName::Apex;
     }
     if labels == ["ns"] {
-        return Asked::Empty;
+        return ParsedName::Empty;
     }
     for (position, label) in labels.iter().enumerate().rev() {
-        let kind: fn(&[&str], Option<String>) -> Asked = match *label {
+        let kind: fn(&[&str], Option<String>) -> ParsedName = match *label {
             "service" => service,
             "node" => node,
             "addr" => address,
             _ => continue,
         };
-        let Some(datacenter) = datacenter(&labels[position + 1..]) else { return Asked::Nothing };
+        let Some(datacenter) = datacenter(&labels[position + 1..]) else { return ParsedName::Nothing };
         let wanted = &labels[..position];
-        return if wanted.is_empty() { Asked::Empty } else { kind(wanted, datacenter) };
+        return if wanted.is_empty() { ParsedName::Empty } else { kind(wanted, datacenter) };
     }
     // Names in the form of RFC 2782 do not need a kind: `_web._tcp.consul`.
     match *labels {
         [name, protocol, ref rest @ ..] if name.starts_with('_') && protocol.starts_with('_') => {
-            datacenter(rest).map_or(Asked::Nothing, |datacenter| service(&labels[..2], datacenter))
+            datacenter(rest).map_or(ParsedName::Nothing, |datacenter| service(&labels[..2], datacenter))
         }
-        [protocol] if protocol.starts_with('_') => Asked::Empty,
-        _ => Asked::Nothing,
+        [protocol] if protocol.starts_with('_') => ParsedName::Empty,
+        _ => ParsedName::Nothing,
     }
 }
 
@@ -117,34 +119,34 @@ fn datacenter(labels: &[&str]) -> Option<Option<String>> {
     }
 }
 
-fn service(wanted: &[&str], datacenter: Option<String>) -> Asked {
+fn service(wanted: &[&str], datacenter: Option<String>) -> ParsedName {
     let (name, tag) = match *wanted {
         [name, protocol] if name.starts_with('_') && protocol.starts_with('_') => {
             (&name[1..], Some(protocol[1..].to_owned()).filter(|tag| tag != "tcp"))
         }
-        [protocol] if protocol.starts_with('_') => return Asked::Empty,
+        [protocol] if protocol.starts_with('_') => return ParsedName::Empty,
         // All labels before the service's name form a single tag.
         [ref tag @ .., name] => (name, Some(tag.join(".")).filter(|tag| !tag.is_empty())),
-        [] => return Asked::Empty,
+        [] => return ParsedName::Empty,
     };
-    Asked::Service(Service { name: name.to_owned(), tag, datacenter, namespace: None })
+    ParsedName::Service(Service { name: name.to_owned(), tag, datacenter, namespace: None })
 }
 
-fn node(wanted: &[&str], datacenter: Option<String>) -> Asked {
-    Asked::Node { name: wanted.join("."), datacenter }
+fn node(wanted: &[&str], datacenter: Option<String>) -> ParsedName {
+    ParsedName::Node { name: wanted.join("."), datacenter }
 }
 
-fn address(wanted: &[&str], _: Option<String>) -> Asked {
-    let [hex] = *wanted else { return Asked::Nothing };
+fn address(wanted: &[&str], _: Option<String>) -> ParsedName {
+    let [hex] = *wanted else { return ParsedName::Nothing };
     if !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Asked::Nothing;
+        return ParsedName::Nothing;
     }
     let address = match hex.len() {
         8 => u32::from_str_radix(hex, 16).ok().map(|bits| IpAddr::V4(bits.into())),
         32 => u128::from_str_radix(hex, 16).ok().map(|bits| IpAddr::V6(bits.into())),
         _ => None,
     };
-    address.map_or(Asked::Nothing, Asked::Address)
+    address.map_or(ParsedName::Nothing, ParsedName::Address)
 }
 
 /// The first label in the DNS name of an address.

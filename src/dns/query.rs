@@ -33,20 +33,20 @@ pub(crate) struct Query<'a> {
 }
 
 /// Why a message gets no answer with records.
-pub(crate) enum Refusal {
+pub(crate) enum QueryError {
     /// It is not a query. Answering it could cause an endless exchange of messages.
     Silence,
     Reply(Vec<u8>),
 }
 
 impl<'a> Query<'a> {
-    pub(crate) fn read(bytes: &'a [u8], transport: Transport) -> Result<Self, Refusal> {
-        let message = Message::from_slice(bytes).map_err(|_| Refusal::Silence)?;
+    pub(crate) fn read(bytes: &'a [u8], transport: Transport) -> Result<Self, QueryError> {
+        let message = Message::from_slice(bytes).map_err(|_| QueryError::Silence)?;
         let header = message.header();
         if header.qr() {
-            return Err(Refusal::Silence);
+            return Err(QueryError::Silence);
         }
-        let refuse = |rcode| Err(Refusal::Reply(answer::error(message, OptRcode::from_rcode(rcode))));
+        let refuse = |rcode| Err(QueryError::Reply(answer::error(message, OptRcode::from_rcode(rcode))));
         if header.opcode() != Opcode::QUERY {
             return refuse(Rcode::NOTIMP);
         }
@@ -56,7 +56,7 @@ impl<'a> Query<'a> {
         }
         let opt = message.opt();
         if opt.as_ref().is_some_and(|opt| opt.version() != 0) {
-            return Err(Refusal::Reply(answer::error(message, OptRcode::BADVERS)));
+            return Err(QueryError::Reply(answer::error(message, OptRcode::BADVERS)));
         }
         let accepted = match (transport, &opt) {
             (Transport::Tcp, _) => u16::MAX,

@@ -22,7 +22,7 @@ use super::server::Responder;
 use crate::answer;
 use crate::name_servers::NameServers;
 use crate::names::{self, Owner};
-use crate::query::{Query, Refusal, Transport};
+use crate::query::{Query, QueryError, Transport};
 use crate::resolver::{Resolver, Settings};
 use crate::upstream::Upstream;
 use pannier_util::accept;
@@ -88,8 +88,8 @@ impl Responder for Relay {
         let _unanswered = self.unanswered.subscribe();
         let query = match Query::read(bytes, transport) {
             Ok(query) => query,
-            Err(Refusal::Silence) => return None,
-            Err(Refusal::Reply(reply)) => return Some(reply),
+            Err(QueryError::Silence) => return None,
+            Err(QueryError::Reply(reply)) => return Some(reply),
         };
         let owner = names::read(&query.labels, &self.domains);
         if !matches!(owner, Owner::Other)

@@ -10,12 +10,12 @@ use domain::base::iana::OptRcode;
 use tokio::time::timeout;
 
 use super::server::Responder;
-use crate::answer::{self, Flags, Found};
+use crate::answer::{self, Flags, Records};
 use crate::cache::AnswerCache;
 use crate::catalogue::{Catalogue, Host, Lookup, ServiceAddress};
 use crate::name_servers::NameServers;
-use crate::names::{self, Asked, Owner};
-use crate::query::{Query, Refusal, Transport};
+use crate::names::{self, Owner, ParsedName};
+use crate::query::{Query, QueryError, Transport};
 use crate::upstream::Upstream;
 use pannier_util::random::{random_u128, split_mix};
 
@@ -67,23 +67,23 @@ impl Resolver {
     pub async fn answer(&self, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
         let query = match Query::read(bytes, transport) {
             Ok(query) => query,
-            Err(Refusal::Silence) => return None,
-            Err(Refusal::Reply(reply)) => return Some(reply),
+            Err(QueryError::Silence) => return None,
+            Err(QueryError::Reply(reply)) => return Some(reply),
         };
         let owner = names::read(&query.labels, &self.settings.domains);
         let found = match &owner {
             Owner::Zone(_, asked) => timeout(self.settings.lookup_timeout, self.look_up(asked)).await.unwrap_or(Lookup::Unavailable),
             Owner::Reverse(address) => match timeout(self.settings.lookup_timeout, self.catalogue.node_of(*address)).await {
-                Ok(Lookup::Found(node)) => Lookup::Found(Found::Reverse(node)),
+                Ok(Lookup::Found(node)) => Lookup::Found(Records::Reverse(node)),
                 // No node has this address, or no server can be reached.
                 _ => return Some(self.upstream.forward(&query, transport).await),
             },
             Owner::Other => return Some(self.upstream.forward(&query, transport).await),
         };
         let found = match found {
-            Lookup::Found(Found::Service(instances)) => self.follow_alias(instances, query.record_type).await,
+            Lookup::Found(Records::Service(instances)) => self.follow_alias(instances, query.record_type).await,
             Lookup::Found(found) => found,
-            Lookup::Missing => Found::Nothing,
+            Lookup::Missing => Records::Nothing,
             Lookup::Unavailable => return Some(answer::error(query.message, OptRcode::SERVFAIL)),
         };
         let zone = match &owner {
@@ -100,12 +100,12 @@ impl Resolver {
             return Some(cached);
         }
         let query = Query::read(bytes, transport).ok()?;
-        let Owner::Zone(zone, Asked::Service(service)) = names::read(&query.labels, &self.settings.domains) else { return None };
+        let Owner::Zone(zone, ParsedName::Service(service)) = names::read(&query.labels, &self.settings.domains) else { return None };
         let instances = self.catalogue.service_at_hand(service.query())?;
         if instances.iter().all(|instance| instance.host.address().is_none()) {
             return None;
         }
-        let answer = self.write(&query, &zone, &Found::Service(instances));
+        let answer = self.write(&query, &zone, &Records::Service(instances));
         self.cache.keep(bytes, &answer, version);
         Some(answer)
     }
@@ -115,25 +115,25 @@ impl Resolver {
         split_mix(self.seed.wrapping_add(self.answers.fetch_add(1, Ordering::Relaxed)))
     }
 
-    fn write(&self, query: &Query<'_>, zone: &[String], found: &Found) -> Vec<u8> {
+    fn write(&self, query: &Query<'_>, zone: &[String], found: &Records) -> Vec<u8> {
         let domain = self.settings.domains.iter().find(|domain| zone == [domain.as_str()]).or(self.settings.domains.first());
         let flags = Flags { recursion: self.upstream.is_configured() };
         answer::answer(query, zone, domain.map_or("consul", String::as_str), found, flags, self.order())
     }
 
-    async fn look_up(&self, asked: &Asked) -> Lookup<Found> {
+    async fn look_up(&self, asked: &ParsedName) -> Lookup<Records> {
         match asked {
-            Asked::Apex => Lookup::Found(Found::Apex),
-            Asked::Empty => Lookup::Found(Found::Empty),
-            Asked::Address(address) => Lookup::Found(Found::Address(*address)),
-            Asked::Nothing => Lookup::Missing,
-            Asked::Service(service) => self.catalogue.service(service.query()).await.map(Found::Service),
-            Asked::Node { name, datacenter } => self.catalogue.node(name, datacenter.as_deref()).await.map(Found::Node),
+            ParsedName::Apex => Lookup::Found(Records::Apex),
+            ParsedName::Empty => Lookup::Found(Records::Empty),
+            ParsedName::Address(address) => Lookup::Found(Records::Address(*address)),
+            ParsedName::Nothing => Lookup::Missing,
+            ParsedName::Service(service) => self.catalogue.service(service.query()).await.map(Records::Service),
+            ParsedName::Node { name, datacenter } => self.catalogue.node(name, datacenter.as_deref()).await.map(Records::Node),
         }
     }
 
     /// If all instances of a service have host names instead of addresses, the answer is an alias with the addresses of that host.
-    async fn follow_alias(&self, instances: Arc<[ServiceAddress]>, record_type: Rtype) -> Found {
+    async fn follow_alias(&self, instances: Arc<[ServiceAddress]>, record_type: Rtype) -> Records {
         let names: Option<Vec<&String>> = instances
             .iter()
             .map(|instance| match &instance.host {
@@ -148,9 +148,9 @@ impl Resolver {
                     Rtype::A | Rtype::AAAA => self.addresses(&name, record_type).await,
                     _ => Vec::new(),
                 };
-                Found::Alias(name, addresses)
+                Records::Alias(name, addresses)
             }
-            None => Found::Service(instances),
+            None => Records::Service(instances),
         }
     }
 
@@ -159,9 +159,11 @@ impl Resolver {
         let labels: Vec<String> = name.trim_end_matches('.').split('.').map(str::to_lowercase).collect();
         let mut addresses = match names::read(&labels, &self.settings.domains) {
             Owner::Zone(_, asked) => match timeout(self.settings.lookup_timeout, self.look_up(&asked)).await {
-                Ok(Lookup::Found(Found::Service(instances))) => instances.iter().filter_map(|instance| instance.host.address()).collect(),
-                Ok(Lookup::Found(Found::Node(node))) => node.addresses,
-                Ok(Lookup::Found(Found::Address(address))) => vec![address],
+                Ok(Lookup::Found(Records::Service(instances))) => {
+                    instances.iter().filter_map(|instance| instance.host.address()).collect()
+                }
+                Ok(Lookup::Found(Records::Node(node))) => node.addresses,
+                Ok(Lookup::Found(Records::Address(address))) => vec![address],
                 _ => Vec::new(),
             },
             _ => timeout(self.settings.lookup_timeout, self.upstream.addresses(name, record_type)).await.unwrap_or_default(),

@@ -110,7 +110,7 @@ impl Front {
     /// On a server: serves a request that another member has forwarded over mTLS.
     pub async fn serve_member(&self, member: Identity, request: Request<Incoming>) -> Response<pannier_rpc::Body> {
         let Some(request) = wire::from_wire(request) else {
-            return pannier_rpc::refusal(&RpcError::Protocol("bad path".to_owned()));
+            return pannier_rpc::rejection(&RpcError::Protocol("bad path".to_owned()));
         };
         wire::to_wire(self.access.serve(member.node().map_or(Origin::Server, Origin::Node), request).await)
     }
@@ -120,7 +120,7 @@ impl Front {
         // The API responds to unknown routes with an error.
         let is_for_nodes = |request: &Request<Body>| Target::of(request).route.is_none_or(|route| route.served_by == ServedBy::Node);
         let Some(mut request) = wire::from_wire(request).filter(is_for_nodes) else {
-            return pannier_rpc::refusal(&RpcError::Forbidden("a node answers for its allocations only".to_owned()));
+            return pannier_rpc::rejection(&RpcError::Forbidden("a node answers for its allocations only".to_owned()));
         };
         request.extensions_mut().insert(pannier_auth::Principal::Agent);
         wire::to_wire(self.access.forwarder.local(request).await)

@@ -111,7 +111,7 @@ pub fn select<'a>(manifests: &'a [Descriptor], machine: &Machine) -> Result<&'a 
     let images = || manifests.iter().filter(|descriptor| !descriptor.is_attachment());
     let ranked = images().filter_map(|descriptor| Some((machine.rank(descriptor.platform.as_ref())?, descriptor)));
     let best = ranked.min_by_key(|(rank, _)| *rank).map(|(_, descriptor)| descriptor);
-    best.ok_or_else(|| machine.refusal(images().filter_map(|descriptor| descriptor.platform.as_ref())))
+    best.ok_or_else(|| machine.rejection(images().filter_map(|descriptor| descriptor.platform.as_ref())))
 }
 
 #[cfg(test)]

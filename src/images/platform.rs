@@ -126,11 +126,11 @@ impl Machine {
         } else {
             self.rank(Some(platform)).is_some() || platform.is_emulated()
         };
-        if runs { Ok(()) } else { Err(self.refusal([platform])) }
+        if runs { Ok(()) } else { Err(self.rejection([platform])) }
     }
 
     /// The error for an image that exists only for `offered`.
-    pub fn refusal<'a>(&self, offered: impl IntoIterator<Item = &'a Platform>) -> Cause {
+    pub fn rejection<'a>(&self, offered: impl IntoIterator<Item = &'a Platform>) -> Cause {
         let mut offered: Vec<String> = offered.into_iter().map(ToString::to_string).collect();
         offered.dedup();
         if offered.is_empty() {

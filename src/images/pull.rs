@@ -31,9 +31,9 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 pub enum PullPolicy {
     #[default]
     IfMissing,
-    /// Always, but the image that is here will do if the registry does not answer. For tags that move, such as `latest`.
+    /// Always, but the image that is here will do if the registry does not respond. For tags that move, such as `latest`.
     IfChanged,
-    /// Always, and it must answer.
+    /// Always, and it must respond.
     Always,
 }
 
@@ -122,7 +122,7 @@ impl Pull<'_> {
         // Credentials of the request are those of its registry.
         let given = self.request.credentials.clone().filter(|_| !self.endpoint.is_mirror).map(Login::Given);
         let mut tried: Vec<Option<Credentials>> = Vec::new();
-        let mut refusal = None;
+        let mut rejection = None;
         for login in given.into_iter().chain([Login::Node, Login::Anonymous]) {
             let found = login.find(&self.store.config, &self.endpoint.host).await;
             let pulled = match found {
@@ -136,12 +136,12 @@ impl Pull<'_> {
             match pulled {
                 Err(cause) if cause.is_about_credentials() && self.request.auth_soft_fail => {
                     tracing::warn!(cause = cause.for_log(), "a pull failed; `auth_soft_fail` tries the next credentials, if there are any");
-                    refusal = refusal.or(Some(cause));
+                    rejection = rejection.or(Some(cause));
                 }
                 pulled => return pulled,
             }
         }
-        Err(refusal.unwrap_or(Cause::NotFound))
+        Err(rejection.unwrap_or(Cause::NotFound))
     }
 
     async fn run_with(&self, credentials: Option<Credentials>) -> Result<Image, Cause> {

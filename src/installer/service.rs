@@ -126,8 +126,8 @@ impl Status {
             });
         }
         // The exit code does not tell a starting service from a stopped one.
-        let answer = output("systemctl", &["is-active", SERVICE])?;
-        Ok(match String::from_utf8_lossy(&answer.stdout).trim() {
+        let response = output("systemctl", &["is-active", SERVICE])?;
+        Ok(match String::from_utf8_lossy(&response.stdout).trim() {
             "active" | "reloading" => Self::Active,
             "activating" | "deactivating" => Self::Changing,
             _ => Self::Inactive,

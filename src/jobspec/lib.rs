@@ -53,19 +53,19 @@ pub struct Parsed {
     pub variables: KeptVariables,
     /// The API's form of what the text says, without defaults; null for a job that was JSON already.
     pub as_written: serde_json::Value,
-    place: Place,
+    place: SourceText,
 }
 
 /// The text that a job was read from.
 #[derive(Clone, Debug)]
-struct Place {
+struct SourceText {
     file: String,
     source: String,
     origin: Option<Origin>,
     spans: Spans,
 }
 
-impl Place {
+impl SourceText {
     fn nowhere(file: &str) -> Self {
         Self { file: file.to_owned(), source: String::new(), origin: None, spans: Spans::new() }
     }
@@ -78,7 +78,7 @@ impl Parsed {
     }
 }
 
-impl Place {
+impl SourceText {
     fn locate(&self, problems: &[Problem]) -> Vec<Diagnostic> {
         let located = problems.iter().take(Report::MAX_PROBLEMS).map(|problem| {
             let message = format!("{}: {}", problem.path, problem.message);
@@ -209,7 +209,7 @@ fn read(input: &Input<'_>, text: &str, origin: Option<&Origin>) -> Result<Parsed
         return Err(decoder.report.into_list());
     }
     let (spans, odd) = (decoder.spans, decoder.odd);
-    let place = Place { file: file.to_owned(), source: text.to_owned(), origin: origin.cloned(), spans };
+    let place = SourceText { file: file.to_owned(), source: text.to_owned(), origin: origin.cloned(), spans };
     let api = serde_json::Value::Object(api);
     let built = json::job_from_api_value(api.clone()).map_err(|problems| place.locate(&problems))?;
     let mut warnings = place.locate(&odd);

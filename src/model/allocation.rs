@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::compact::{BoxedDefault, StaticDefault, ThinVec};
 use super::endpoint::Endpoints;
 use super::plan::PlacementMetrics;
-use super::{AllocId, Ask, AssignedDevice, AssignedPort, DeploymentId, EvalId, JobRef, NodeId, TaskEvent, Text};
+use super::{AllocId, AssignedDevice, AssignedPort, DeploymentId, EvalId, JobRef, NodeId, ResourceRequest, TaskEvent, Text};
 use pannier_util::clock::Timestamp;
 
 /// There may be a million allocations, so rows are small. A field that most rows do not need takes only a pointer,
@@ -57,7 +57,7 @@ pub struct Common {
     pub job: JobRef,
     pub group: Text,
     /// The resources that each allocation takes from its node. They do not change after placement.
-    pub ask: Ask,
+    pub requested: ResourceRequest,
     pub deployment: Option<DeploymentId>,
     /// Why the allocations were placed on their nodes.
     pub metrics: Arc<PlacementMetrics>,
@@ -88,7 +88,7 @@ pub struct History {
     pub reschedules: Vec<RescheduleEvent>,
     pub follow_up_eval: Option<EvalId>,
     pub preempted_by: Option<AllocId>,
-    /// Allocations that were evicted to make room for this one.
+    /// Allocations that were evicted to free capacity for this one.
     pub preempted: Vec<AllocId>,
 }
 
@@ -148,7 +148,7 @@ impl Allocation {
 
     /// Whether its resources count as taken. The resources of an evicted allocation belong to the allocation that preempted it. The node
     /// starts nothing there before the evicted one has ended.
-    pub fn holds_room(&self) -> bool {
+    pub fn holds_capacity(&self) -> bool {
         self.occupies() && self.desired_status != AllocDesiredStatus::Evict
     }
 

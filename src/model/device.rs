@@ -39,7 +39,7 @@ impl fmt::Display for DeviceShare {
 
 /// `device "vendor/type/name"` of a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct DeviceAsk {
+pub struct DeviceRequest {
     /// `type`, `vendor/type` or `vendor/type/name`.
     pub name: Text,
     pub count: u64,

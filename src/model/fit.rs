@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::device::{self, DeviceUsage};
-use super::{Allocation, Ask, MebiBytes, MegaHertz, Node};
+use super::{Allocation, MebiBytes, MegaHertz, Node, ResourceRequest};
 
 /// Which dimension of a node ran out; displayed with Nomad's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -36,17 +36,17 @@ impl fmt::Display for Dimension {
 }
 
 /// The first dimension in which `used + ask` exceeds `available`, if any.
-pub fn first_exhausted(available: Ask, used: Ask, ask: Ask) -> Option<Dimension> {
-    if used.cpu + ask.cpu > available.cpu {
+pub fn first_exhausted(available: ResourceRequest, used: ResourceRequest, requested: ResourceRequest) -> Option<Dimension> {
+    if used.cpu + requested.cpu > available.cpu {
         return Some(Dimension::Cpu);
     }
-    if u32::from(used.cores) + u32::from(ask.cores) > u32::from(available.cores) {
+    if u32::from(used.cores) + u32::from(requested.cores) > u32::from(available.cores) {
         return Some(Dimension::Cores);
     }
-    if used.memory + ask.memory > available.memory {
+    if used.memory + requested.memory > available.memory {
         return Some(Dimension::Memory);
     }
-    if used.disk + ask.disk > available.disk {
+    if used.disk + requested.disk > available.disk {
         return Some(Dimension::Disk);
     }
     None
@@ -55,7 +55,7 @@ pub fn first_exhausted(available: Ask, used: Ask, ask: Ask) -> Option<Dimension>
 /// What a set of allocations holds on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    pub ask: Ask,
+    pub requested: ResourceRequest,
     pub ports: BTreeSet<u16>,
     /// Shared ports, each with the number of allocations that hold it.
     pub shared_ports: BTreeMap<u16, u32>,
@@ -67,14 +67,14 @@ impl Usage {
     /// The usage of those allocations that still occupy the node.
     pub fn of(node: &Node, allocations: &[Arc<Allocation>]) -> Self {
         let mut usage = Self::default();
-        allocations.iter().filter(|allocation| allocation.holds_room()).for_each(|allocation| usage.add(node, allocation));
+        allocations.iter().filter(|allocation| allocation.holds_capacity()).for_each(|allocation| usage.add(node, allocation));
         usage
     }
 
     /// Whether `allocation` fits beside what is counted already; adds it when it does.
     pub fn try_add(&mut self, node: &Node, allocation: &Allocation) -> Result<(), Dimension> {
         let available = node.resources.available();
-        if let Some(dimension) = first_exhausted(available, self.ask, allocation.ask) {
+        if let Some(dimension) = first_exhausted(available, self.requested, allocation.requested) {
             return Err(dimension);
         }
         for port in &allocation.ports {
@@ -111,7 +111,7 @@ impl Usage {
 
     /// Adds `allocation` without checking whether it fits, because it already runs.
     pub fn add(&mut self, node: &Node, allocation: &Allocation) {
-        self.ask = add(self.ask, allocation.ask);
+        self.requested = add(self.requested, allocation.requested);
         for port in &allocation.ports {
             self.hold_port(port.value, port.shared);
         }
@@ -126,7 +126,7 @@ impl Usage {
 
     /// Removes `allocation` from the usage.
     pub fn remove(&mut self, node: &Node, allocation: &Allocation) {
-        self.ask = subtract(self.ask, allocation.ask);
+        self.requested = subtract(self.requested, allocation.requested);
         for port in &allocation.ports {
             self.release_port(port.value, port.shared);
         }
@@ -168,24 +168,24 @@ impl Usage {
 }
 
 /// Sum of two asks, dimension by dimension.
-pub fn add(a: Ask, b: Ask) -> Ask {
-    Ask { cpu: a.cpu + b.cpu, cores: a.cores.saturating_add(b.cores), memory: a.memory + b.memory, disk: a.disk + b.disk }
+pub fn add(a: ResourceRequest, b: ResourceRequest) -> ResourceRequest {
+    ResourceRequest { cpu: a.cpu + b.cpu, cores: a.cores.saturating_add(b.cores), memory: a.memory + b.memory, disk: a.disk + b.disk }
 }
 
-/// Multiplies an ask by `count`.
-pub fn times(ask: Ask, count: u32) -> Ask {
+/// Multiplies a resource request by `count`.
+pub fn times(requested: ResourceRequest, count: u32) -> ResourceRequest {
     let count = u64::from(count);
-    Ask {
-        cpu: MegaHertz(ask.cpu.0.saturating_mul(count)),
-        cores: u16::try_from(u64::from(ask.cores).saturating_mul(count)).unwrap_or(u16::MAX),
-        memory: MebiBytes(ask.memory.0.saturating_mul(count)),
-        disk: MebiBytes(ask.disk.0.saturating_mul(count)),
+    ResourceRequest {
+        cpu: MegaHertz(requested.cpu.0.saturating_mul(count)),
+        cores: u16::try_from(u64::from(requested.cores).saturating_mul(count)).unwrap_or(u16::MAX),
+        memory: MebiBytes(requested.memory.0.saturating_mul(count)),
+        disk: MebiBytes(requested.disk.0.saturating_mul(count)),
     }
 }
 
 /// Difference of two asks, zero where it would be negative.
-pub fn subtract(a: Ask, b: Ask) -> Ask {
-    Ask { cpu: a.cpu - b.cpu, cores: a.cores.saturating_sub(b.cores), memory: a.memory - b.memory, disk: a.disk - b.disk }
+pub fn subtract(a: ResourceRequest, b: ResourceRequest) -> ResourceRequest {
+    ResourceRequest { cpu: a.cpu - b.cpu, cores: a.cores.saturating_sub(b.cores), memory: a.memory - b.memory, disk: a.disk - b.disk }
 }
 
 /// The compute of `cores` whole cores of this node.
@@ -200,11 +200,12 @@ mod tests {
 
     #[test]
     fn names_the_dimension_that_ran_out() {
-        let ask = |cpu, memory, disk| Ask { cpu: MegaHertz(cpu), cores: 0, memory: MebiBytes(memory), disk: MebiBytes(disk) };
-        let available = ask(1000, 1000, 1000);
-        assert_eq!(first_exhausted(available, ask(500, 0, 0), ask(500, 1000, 1000)), None);
-        assert_eq!(first_exhausted(available, ask(501, 0, 0), ask(500, 0, 0)), Some(Dimension::Cpu));
-        assert_eq!(first_exhausted(available, ask(0, 1000, 0), ask(0, 1, 0)), Some(Dimension::Memory));
-        assert_eq!(first_exhausted(available, ask(0, 0, 0), ask(0, 0, 1001)), Some(Dimension::Disk));
+        let requested =
+            |cpu, memory, disk| ResourceRequest { cpu: MegaHertz(cpu), cores: 0, memory: MebiBytes(memory), disk: MebiBytes(disk) };
+        let available = requested(1000, 1000, 1000);
+        assert_eq!(first_exhausted(available, requested(500, 0, 0), requested(500, 1000, 1000)), None);
+        assert_eq!(first_exhausted(available, requested(501, 0, 0), requested(500, 0, 0)), Some(Dimension::Cpu));
+        assert_eq!(first_exhausted(available, requested(0, 1000, 0), requested(0, 1, 0)), Some(Dimension::Memory));
+        assert_eq!(first_exhausted(available, requested(0, 0, 0), requested(0, 0, 1001)), Some(Dimension::Disk));
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::policy::{DisconnectStrategy, MigrateStrategy, ReschedulePolicy, RestartPolicy, UpdateStrategy};
 use super::service::Service;
-use super::{Affinity, Ask, ConfigValue, Constraint, LifecycleHook, MebiBytes, Network, Spread, Task, Text};
+use super::{Affinity, ConfigValue, Constraint, LifecycleHook, MebiBytes, Network, ResourceRequest, Spread, Task, Text};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TaskGroup {
@@ -40,22 +40,27 @@ impl TaskGroup {
     /// The resources that one instance takes from a node. Tasks that never run together share resources: the phases before (prestart
     /// without sidecar), during (main, poststart and sidecars) and after (poststop) are each summed up, and the largest sum counts. `cpu`
     /// does not include the compute of whole cores; callers add it with [`super::fit::compute_of_cores`].
-    pub fn ask(&self) -> Ask {
-        let mut before = Ask::default();
-        let mut during = Ask::default();
-        let mut after = Ask::default();
-        let mut sidecars = Ask::default();
+    pub fn requested(&self) -> ResourceRequest {
+        let mut before = ResourceRequest::default();
+        let mut during = ResourceRequest::default();
+        let mut after = ResourceRequest::default();
+        let mut sidecars = ResourceRequest::default();
         for task in &self.tasks {
-            let ask = Ask { cpu: task.resources.cpu, cores: task.resources.cores, memory: task.resources.memory, disk: MebiBytes::ZERO };
+            let requested = ResourceRequest {
+                cpu: task.resources.cpu,
+                cores: task.resources.cores,
+                memory: task.resources.memory,
+                disk: MebiBytes::ZERO,
+            };
             let phase = match task.lifecycle.as_ref().map(|lifecycle| (lifecycle.hook, lifecycle.sidecar)) {
                 Some((_, true)) => &mut sidecars,
                 Some((LifecycleHook::Prestart, false)) => &mut before,
                 Some((LifecycleHook::Poststop, false)) => &mut after,
                 None | Some((LifecycleHook::Poststart, false)) => &mut during,
             };
-            *phase = super::fit::add(*phase, ask);
+            *phase = super::fit::add(*phase, requested);
         }
-        let mut total = Ask::default();
+        let mut total = ResourceRequest::default();
         for phase in [super::fit::add(before, sidecars), super::fit::add(during, sidecars), after] {
             total.cpu = total.cpu.max(phase.cpu);
             total.cores = total.cores.max(phase.cores);

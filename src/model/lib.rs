@@ -54,7 +54,7 @@ pub use allocation::{AllocClientStatus, AllocDesiredStatus, Allocation, Allocati
 pub use config_value::ConfigValue;
 pub use constraint::{Affinity, Constraint, Operand, Spread, SpreadTarget};
 pub use deployment::{Deployment, DeploymentGroup, DeploymentStatus};
-pub use device::{AssignedDevice, DeviceAsk, DeviceGroup, DeviceInstance, DeviceShare};
+pub use device::{AssignedDevice, DeviceGroup, DeviceInstance, DeviceRequest, DeviceShare};
 pub use evaluation::{EvalStatus, EvalTrigger, Evaluation};
 pub use group::{EphemeralDisk, Scaling, TaskGroup};
 pub use id::{AllocId, DeploymentId, EvalId, JobKey, JobRef, NodeId, PolicyId, Text, TokenId};
@@ -62,7 +62,7 @@ pub use job::{Job, JobStatus, JobType};
 pub use network::{AssignedPort, Network, NetworkMode, Port};
 pub use node::{DriverInfo, Eligibility, HostVolume, Node, NodeStatus};
 pub use plan::Plan;
-pub use resources::{Ask, NodeResources, NumaAffinity, NumaAsk, NumaNode, TaskResources};
+pub use resources::{NodeResources, NumaAffinity, NumaNode, NumaRequest, ResourceRequest, TaskResources};
 pub use task::{Lifecycle, LifecycleHook, Task};
 pub use task_event::TaskEvent;
 pub use units::{MebiBytes, MegaHertz};

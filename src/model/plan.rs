@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::allocation::RescheduleEvent;
 use super::{
-    AllocClientStatus, AllocDesiredStatus, AllocId, Ask, AssignedDevice, AssignedPort, Deployment, DeploymentId, DeploymentStatus, EvalId,
-    Evaluation, JobRef, NodeId, Text,
+    AllocClientStatus, AllocDesiredStatus, AllocId, AssignedDevice, AssignedPort, Deployment, DeploymentId, DeploymentStatus, EvalId,
+    Evaluation, JobRef, NodeId, ResourceRequest, Text,
 };
 use pannier_util::clock::Timestamp;
 
@@ -69,8 +69,8 @@ pub struct Placement {
     /// canaries.
     pub newest: u64,
     pub group: Text,
-    /// The ask of one instance.
-    pub ask: Ask,
+    /// The request of one instance.
+    pub requested: ResourceRequest,
     pub deployment: Option<DeploymentId>,
     pub canary: bool,
     pub metrics: Arc<PlacementMetrics>,

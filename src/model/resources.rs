@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{DeviceAsk, DeviceGroup, MebiBytes, MegaHertz, Text};
+use super::{DeviceGroup, DeviceRequest, MebiBytes, MegaHertz, Text};
 
 /// `resources` of a task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,13 +14,13 @@ pub struct TaskResources {
     pub memory: MebiBytes,
     /// The hard limit if it is above `memory`. Zero: `memory` is the limit. [`MebiBytes::UNLIMITED`]: there is no limit.
     pub memory_max: MebiBytes,
-    pub devices: Vec<DeviceAsk>,
-    pub numa: NumaAsk,
+    pub devices: Vec<DeviceRequest>,
+    pub numa: NumaRequest,
 }
 
 /// Where the cores of a task must be. Only has an effect together with `cores`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NumaAsk {
+pub struct NumaRequest {
     pub affinity: NumaAffinity,
     /// Names of devices that the task asks for and that must be on the NUMA node of its cores.
     pub devices: Vec<Text>,
@@ -31,7 +31,7 @@ pub struct NumaAsk {
 pub enum NumaAffinity {
     #[default]
     None,
-    /// All cores on one NUMA node if one has room, else anywhere.
+    /// All cores on one NUMA node if one has capacity, else anywhere.
     Prefer,
     /// All cores on one NUMA node, or the task does not run on this machine.
     Require,
@@ -45,15 +45,15 @@ impl Default for TaskResources {
             memory: MebiBytes(300),
             memory_max: MebiBytes(0),
             devices: Vec::new(),
-            numa: NumaAsk::default(),
+            numa: NumaRequest::default(),
         }
     }
 }
 
-/// The resources that one instance of a group takes from a node, summed over its tasks (see [`super::TaskGroup::ask`]).
+/// The resources that one instance of a group takes from a node, summed over its tasks (see [`super::TaskGroup::requested`]).
 /// [`super::fit`] compares only values of this type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Ask {
+pub struct ResourceRequest {
     pub cpu: MegaHertz,
     pub cores: u16,
     pub memory: MebiBytes,
@@ -88,8 +88,8 @@ pub struct NumaNode {
 
 impl NodeResources {
     /// What may be given to allocations.
-    pub fn available(&self) -> Ask {
-        Ask {
+    pub fn available(&self) -> ResourceRequest {
+        ResourceRequest {
             cpu: self.cpu - self.reserved_cpu,
             cores: u16::try_from(self.reservable_cores.len()).unwrap_or(u16::MAX),
             memory: self.memory - self.reserved_memory,

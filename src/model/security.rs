@@ -163,7 +163,7 @@ pub struct JoinToken {
 /// When a member joined, and with which key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Joined {
-    /// Digest of the certificate's public key. With this key the member may ask again if the answer was lost.
+    /// Digest of the certificate's public key. With this key the member may ask again if the response was lost.
     pub key: Digest,
     pub at: Timestamp,
 }
@@ -208,7 +208,7 @@ impl ApiToken {
 
 /// Why a member is not admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum JoinRefusal {
+pub enum JoinRejection {
     #[error("the join token is not known or was revoked: create another one on a server with `pannier token join create`")]
     UnknownToken,
     #[error("the join token has expired: create another one on a server with `pannier token join create`")]
@@ -242,23 +242,23 @@ impl ClusterSecurity {
     }
 
     /// Admits a member. On an error nothing changes. A member that asks again with the same key does not use up the token.
-    pub fn join(&mut self, token: u128, secret: &Digest, identity: Identity, key: Digest, at: Timestamp) -> Result<(), JoinRefusal> {
-        let found = self.join_tokens.get_mut(&token).filter(|row| row.secret == *secret).ok_or(JoinRefusal::UnknownToken)?;
+    pub fn join(&mut self, token: u128, secret: &Digest, identity: Identity, key: Digest, at: Timestamp) -> Result<(), JoinRejection> {
+        let found = self.join_tokens.get_mut(&token).filter(|row| row.secret == *secret).ok_or(JoinRejection::UnknownToken)?;
         if found.role != identity.role {
-            return Err(JoinRefusal::WrongRole);
+            return Err(JoinRejection::WrongRole);
         }
         if self.revoked.contains(&identity) {
-            return Err(JoinRefusal::Revoked);
+            return Err(JoinRejection::Revoked);
         }
         if at >= found.expires_at {
-            return Err(JoinRefusal::Expired);
+            return Err(JoinRejection::Expired);
         }
         match self.members.get(&identity) {
             Some(member) if member.key == key => return Ok(()),
-            Some(_) => return Err(JoinRefusal::IdTaken),
+            Some(_) => return Err(JoinRejection::IdTaken),
             None => {}
         }
-        found.uses_left = found.uses_left.checked_sub(1).ok_or(JoinRefusal::UsedUp)?;
+        found.uses_left = found.uses_left.checked_sub(1).ok_or(JoinRejection::UsedUp)?;
         self.members.insert(identity, Joined { key, at });
         Ok(())
     }
@@ -300,15 +300,15 @@ mod tests {
     fn a_token_admits_as_many_members_as_it_says_and_no_others() {
         let node = |id| Identity::client(NodeId(id));
         let mut security = security(1);
-        assert_eq!(security.join(1, &[2; 32], node(7), [7; 32], Timestamp(1)), Err(JoinRefusal::UnknownToken));
-        assert_eq!(security.join(1, &[1; 32], Identity::server(7), [7; 32], Timestamp(1)), Err(JoinRefusal::WrongRole));
-        assert_eq!(security.join(1, &[1; 32], node(7), [7; 32], Timestamp(100)), Err(JoinRefusal::Expired));
+        assert_eq!(security.join(1, &[2; 32], node(7), [7; 32], Timestamp(1)), Err(JoinRejection::UnknownToken));
+        assert_eq!(security.join(1, &[1; 32], Identity::server(7), [7; 32], Timestamp(1)), Err(JoinRejection::WrongRole));
+        assert_eq!(security.join(1, &[1; 32], node(7), [7; 32], Timestamp(100)), Err(JoinRejection::Expired));
         assert_eq!(security.join(1, &[1; 32], node(7), [7; 32], Timestamp(1)), Ok(()));
         assert_eq!(security.join(1, &[1; 32], node(7), [7; 32], Timestamp(2)), Ok(()), "its answer was lost");
-        assert_eq!(security.join(1, &[1; 32], node(7), [8; 32], Timestamp(2)), Err(JoinRefusal::IdTaken));
-        assert_eq!(security.join(1, &[1; 32], node(8), [8; 32], Timestamp(2)), Err(JoinRefusal::UsedUp));
+        assert_eq!(security.join(1, &[1; 32], node(7), [8; 32], Timestamp(2)), Err(JoinRejection::IdTaken));
+        assert_eq!(security.join(1, &[1; 32], node(8), [8; 32], Timestamp(2)), Err(JoinRejection::UsedUp));
         security.revoked.insert(node(7));
-        assert_eq!(security.join(1, &[1; 32], node(7), [7; 32], Timestamp(2)), Err(JoinRefusal::Revoked));
+        assert_eq!(security.join(1, &[1; 32], node(7), [7; 32], Timestamp(2)), Err(JoinRejection::Revoked));
     }
 
     #[test]

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_usual_takes_little_room_and_comes_back_whole() {
+    fn what_is_usual_takes_little_capacity_and_comes_back_whole() {
         for what in [Usual::Received, Usual::TaskSetup, Usual::Started] {
             let event = TaskEvent::usual(what, Timestamp(7));
             let flat = FlatEvent::from(event.clone());

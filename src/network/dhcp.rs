@@ -18,7 +18,7 @@ const OPTIONS: usize = 240;
 
 const MAGIC: [u8; 4] = [99, 130, 83, 99];
 
-/// The minimum length of an answer. Some clients drop shorter messages.
+/// The minimum length of a response. Some clients drop shorter messages.
 const MIN_LENGTH: usize = 300;
 
 const REQUEST: u8 = 1;
@@ -66,15 +66,15 @@ pub async fn serve(socket: UdpSocket, offer: Offer) {
     };
     let mut message = [0; 1500];
     while let Ok((length, _)) = socket.recv_from(&mut message).await {
-        if let Some(answer) = answer(&message[..length], &offer) {
-            // The answer is broadcast, since the client has no address yet. Clients repeat requests that get no answer.
-            let _ = socket.send_to(&answer, SocketAddrV4::new(Ipv4Addr::BROADCAST, CLIENT_PORT)).await;
+        if let Some(response) = respond(&message[..length], &offer) {
+            // The response is broadcast, since the client has no address yet. Clients repeat requests that get no response.
+            let _ = socket.send_to(&response, SocketAddrV4::new(Ipv4Addr::BROADCAST, CLIENT_PORT)).await;
         }
     }
 }
 
-/// Returns the answer to a message. `None`: the message is invalid or from another client.
-fn answer(message: &[u8], offer: &Offer) -> Option<Vec<u8>> {
+/// Returns the response to a message. `None`: the message is invalid or from another client.
+fn respond(message: &[u8], offer: &Offer) -> Option<Vec<u8>> {
     let is_clients = message.first() == Some(&REQUEST) && message.get(HARDWARE_ADDRESS..HARDWARE_ADDRESS + 6) == Some(&offer.mac.0[..]);
     if !is_clients || message.get(COOKIE..OPTIONS) != Some(&MAGIC[..]) {
         return None;
@@ -90,18 +90,18 @@ fn answer(message: &[u8], offer: &Offer) -> Option<Vec<u8>> {
         _ => return None,
     };
     // The transaction id, the flags and the hardware address are copied from the request.
-    let mut answer = message[..OPTIONS].to_vec();
-    answer[0] = REPLY;
-    answer[YOUR_ADDRESS..YOUR_ADDRESS + 4].copy_from_slice(&if kind == REFUSE { [0; 4] } else { octets });
+    let mut response = message[..OPTIONS].to_vec();
+    response[0] = REPLY;
+    response[YOUR_ADDRESS..YOUR_ADDRESS + 4].copy_from_slice(&if kind == REFUSE { [0; 4] } else { octets });
     // There is no boot server and no boot file.
-    answer[YOUR_ADDRESS + 4..YOUR_ADDRESS + 8].fill(0);
-    answer[HARDWARE_ADDRESS + 16..COOKIE].fill(0);
+    response[YOUR_ADDRESS + 4..YOUR_ADDRESS + 8].fill(0);
+    response[HARDWARE_ADDRESS + 16..COOKIE].fill(0);
     let mut put = |option: u8, value: &[u8]| {
         if let Ok(length) = u8::try_from(value.len())
             && length > 0
         {
-            answer.extend([option, length]);
-            answer.extend(value);
+            response.extend([option, length]);
+            response.extend(value);
         }
     };
     put(KIND, &[kind]);
@@ -114,9 +114,9 @@ fn answer(message: &[u8], offer: &Offer) -> Option<Vec<u8>> {
         put(DOMAIN, offer.domain.as_deref().unwrap_or_default().as_bytes());
         put(HOST_NAME, offer.hostname.as_bytes());
     }
-    answer.push(END);
-    answer.resize(answer.len().max(MIN_LENGTH), 0);
-    Some(answer)
+    response.push(END);
+    response.resize(response.len().max(MIN_LENGTH), 0);
+    Some(response)
 }
 
 fn option(message: &[u8], wanted: u8) -> Option<&[u8]> {
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn the_client_gets_its_address() {
-        let found = answer(&message(&[KIND, 1, DISCOVER, END]), &offer()).unwrap();
+        let found = respond(&message(&[KIND, 1, DISCOVER, END]), &offer()).unwrap();
         assert_eq!((found[0], &found[YOUR_ADDRESS..YOUR_ADDRESS + 4], found.len()), (REPLY, &[10, 0, 0, 7][..], MIN_LENGTH));
         assert_eq!(option(&found, KIND), Some(&[OFFER][..]));
         assert_eq!(option(&found, MASK), Some(&[255, 255, 240, 0][..]));
@@ -176,21 +176,21 @@ mod tests {
     #[test]
     fn another_address_is_refused() {
         let kind = |address: u8| {
-            let found = answer(&message(&[0, KIND, 1, ASK, WANTED_ADDRESS, 4, 10, 0, 0, address, END]), &offer()).unwrap();
+            let found = respond(&message(&[0, KIND, 1, ASK, WANTED_ADDRESS, 4, 10, 0, 0, address, END]), &offer()).unwrap();
             option(&found, KIND).unwrap()[0]
         };
         assert_eq!((kind(7), kind(8)), (ACKNOWLEDGE, REFUSE));
     }
 
     #[test]
-    fn whatever_is_no_question_has_no_answer() {
+    fn whatever_is_no_question_has_no_response() {
         let whole = message(&[KIND, 1, DISCOVER, END]);
         for length in 0..whole.len() - 1 {
-            assert_eq!(answer(&whole[..length], &offer()), None, "{length} bytes");
+            assert_eq!(respond(&whole[..length], &offer()), None, "{length} bytes");
         }
         let mut strange = whole.clone();
         strange[HARDWARE_ADDRESS] = 4;
-        assert_eq!(answer(&strange, &offer()), None);
-        assert_eq!(answer(&message(&[KIND, 200, DISCOVER]), &offer()), None);
+        assert_eq!(respond(&strange, &offer()), None);
+        assert_eq!(respond(&message(&[KIND, 200, DISCOVER]), &offer()), None);
     }
 }

@@ -1,8 +1,8 @@
 //! Virtual machines in an allocation's network.
 //!
-//! A guest has its own address on the node's bridge. It is connected by a tap in the allocation's namespace, which routes its packets and answers
-//! ARP requests for it (proxy ARP). Processes of the allocation keep their address. Connections to the guest's ports at that address are redirected
-//! to the guest.
+//! A guest has its own address on the node's bridge. It is connected by a tap in the allocation's namespace, which routes its packets and
+//! responds ARP requests for it (proxy ARP). Processes of the allocation keep their address. Connections to the guest's ports at that
+//! address are redirected to the guest.
 //!
 //! ```text
 //!   bridge "pannier"
@@ -97,7 +97,7 @@ pub fn connect(
         sysctl::set("ipv4/ip_forward", "1")?;
         for interface in [INTERFACE, tap] {
             sysctl::set(&format!("ipv4/conf/{interface}/proxy_arp"), "1")?;
-            // By default, the kernel delays its answer by up to 0.8 s.
+            // By default, the kernel delays its response by up to 0.8 s.
             sysctl::set(&format!("ipv4/neigh/{interface}/proxy_delay"), "0")?;
         }
         // Drops packets with a source address other than the guest's.

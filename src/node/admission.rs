@@ -63,13 +63,13 @@ impl Occupants {
 mod tests {
     use super::*;
     use crate::testing;
-    use pannier_model::{AllocDesiredStatus, Ask, MebiBytes};
+    use pannier_model::{AllocDesiredStatus, MebiBytes, ResourceRequest};
     use pannier_rpc::Assignment;
 
     fn holding(name: &str, memory: u64, desired: AllocDesiredStatus) -> Assignment {
         let mut assignment = testing::assignment(name);
         let allocation = Arc::make_mut(&mut assignment.allocation);
-        allocation.ask = Ask { memory: MebiBytes(memory), ..Ask::default() };
+        allocation.requested = ResourceRequest { memory: MebiBytes(memory), ..ResourceRequest::default() };
         allocation.desired_status = desired;
         assignment
     }

@@ -143,24 +143,24 @@ impl NodeHandle {
 
     /// Restarts one running task, or all of them; with `all` those that have ended, too. Returns when that has begun.
     pub async fn restart_task(&self, alloc: AllocId, task: Option<String>, all: bool) -> Result<(), NodeError> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.runner(alloc)?.send(AllocMessage::Restart { task, all, reply });
-        answer.await.unwrap_or(Err(NodeError::UnknownAllocation(alloc)))
+        response.await.unwrap_or(Err(NodeError::UnknownAllocation(alloc)))
     }
 
     /// Sends a signal (`SIGHUP`) to one running task, or to all of them.
     pub async fn signal_task(&self, alloc: AllocId, task: Option<String>, signal: &str) -> Result<(), NodeError> {
         let parsed = signal::parse(signal).ok_or_else(|| NodeError::BadSignal(signal.to_owned()))?;
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.runner(alloc)?.send(AllocMessage::Signal { task, signal: parsed.as_str().to_owned(), reply });
-        answer.await.unwrap_or(Err(NodeError::UnknownAllocation(alloc)))
+        response.await.unwrap_or(Err(NodeError::UnknownAllocation(alloc)))
     }
 
     /// Runs a command inside a running task, which needs no name when it is the only one.
     pub async fn exec(&self, alloc: AllocId, task: Option<String>, request: ExecRequest) -> Result<ExecSession, NodeError> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.runner(alloc)?.send(AllocMessage::Handle { task, reply });
-        let task = answer.await.map_err(|_| NodeError::UnknownAllocation(alloc))??;
+        let task = response.await.map_err(|_| NodeError::UnknownAllocation(alloc))??;
         Ok(task.exec(request).await?)
     }
 
@@ -188,16 +188,16 @@ impl NodeHandle {
 
     /// Usage of each running task.
     pub async fn alloc_stats(&self, alloc: AllocId) -> Result<BTreeMap<Text, TaskStats>, NodeError> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.runner(alloc)?.send(AllocMessage::Stats { reply });
-        answer.await.map_err(|_| NodeError::UnknownAllocation(alloc))
+        response.await.map_err(|_| NodeError::UnknownAllocation(alloc))
     }
 
     /// What the checks of its services found, and that of a task's image.
     pub async fn alloc_checks(&self, alloc: AllocId) -> Result<Vec<CheckView>, NodeError> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.runner(alloc)?.send(AllocMessage::Checks { reply });
-        answer.await.map_err(|_| NodeError::UnknownAllocation(alloc))
+        response.await.map_err(|_| NodeError::UnknownAllocation(alloc))
     }
 
     /// The clock rate of all cores together, as registered.
@@ -244,8 +244,8 @@ impl NodeHandle {
         }
     }
 
-    /// For a machine that goes down: ends the node and stops its tasks in order, as if the power had failed otherwise. So they run again when the
-    /// machine does, unless the servers have replaced them by then.
+    /// For a machine that goes down: ends the node and stops its tasks in order, as if the power had failed otherwise. So they run again
+    /// when the machine does, unless the servers have replaced them by then.
     pub async fn halt(&self) {
         self.shared.journal.freeze();
         self.shared.reports.freeze();

@@ -122,7 +122,7 @@ impl LogReader {
     /// The next chunk; `None` at the end. While it follows a task that still writes, there is no end. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<LogChunk>, FilesError> {
         loop {
-            // Asked before reading, so that the read below sees everything that was written until the answer was "no".
+            // Asked before reading, so that the read below sees everything that was written until the response was "no".
             let more_may_come = self.request.follow && (self.still_writes)();
             if let Some(chunk) = self.read()? {
                 return Ok(Some(chunk));

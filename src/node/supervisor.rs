@@ -57,8 +57,8 @@ impl Runners {
         self.handles().iter().map(|(id, handle)| (*id, handle.clone())).collect()
     }
 
-    /// Lets an allocation start: at once, or when ending allocations have made room for it and the predecessor whose data it takes over has
-    /// ended.
+    /// Lets an allocation start: at once, or when ending allocations have freed capacity for it and the predecessor whose data it takes
+    /// over has ended.
     pub fn admit(self: &Arc<Self>, node: Arc<Node>, occupants: &Occupants, allocation: &Arc<Allocation>, handle: AllocRunnerHandle) {
         let in_the_way = occupants.in_the_way_of(&node, allocation);
         let view = handle.view();

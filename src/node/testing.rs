@@ -13,7 +13,7 @@ use crate::fingerprint;
 use pannier_model::allocation::Common;
 use pannier_model::policy::{RestartMode, RestartPolicy};
 use pannier_model::service::{Service, ServiceCheck, ServiceProvider};
-use pannier_model::{AllocClientStatus, AllocId, Allocation, Ask, Job, JobType, Node, NodeId, Task, TaskGroup, fixtures};
+use pannier_model::{AllocClientStatus, AllocId, Allocation, Job, JobType, Node, NodeId, ResourceRequest, Task, TaskGroup, fixtures};
 use pannier_rpc::Assignment;
 
 pub use runtime::{FakeRuntime, NetworkDriver};
@@ -89,7 +89,7 @@ pub fn allocation(job: &Job, group: &str) -> Allocation {
     let running = fixtures::allocation(job, 0, NodeId(1));
     Allocation {
         id: AllocId::random(),
-        common: Arc::new(Common { group: group.into(), ask: Ask::default(), ..Common::clone(&running.common) }),
+        common: Arc::new(Common { group: group.into(), requested: ResourceRequest::default(), ..Common::clone(&running.common) }),
         node_name: "node".into(),
         client_status: AllocClientStatus::Pending,
         ..running

@@ -30,9 +30,9 @@ pub struct RaftConfig {
     pub snapshot: SnapshotThresholds,
     /// The schema level that this build understands: [`LEVEL`].
     pub level: u32,
-    /// Whether an earlier program comes back if this one does not work. Until [`Raft::end_trial`](super::Raft::end_trial), the log then gets
-    /// nothing that the earlier program cannot read.
-    pub is_on_trial: bool,
+    /// Whether an earlier program comes back if this one does not work. Until [`Raft::confirm_upgrade`](super::Raft::confirm_upgrade), the
+    /// log then gets nothing that the earlier program cannot read.
+    pub is_unconfirmed: bool,
 }
 
 /// What a server with a new directory does.
@@ -71,7 +71,7 @@ impl RaftConfig {
             election_timeout_max: Duration::from_millis(1000),
             snapshot: SnapshotThresholds::default(),
             level: LEVEL,
-            is_on_trial: false,
+            is_unconfirmed: false,
         }
     }
 

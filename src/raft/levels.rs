@@ -16,7 +16,7 @@ use pannier_state::command::Request;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// For answers that are only displayed. Health probes with little time also wait for them.
+/// For responses that are only displayed. Health probes with little time also wait for them.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long [`Raft::common_level`] reuses the servers' last answers. Without this, one unreachable server would delay every plan.
@@ -25,8 +25,8 @@ const RECHECK: Duration = Duration::from_secs(5);
 /// Schema levels that the servers of this group understand.
 #[derive(Debug)]
 pub(super) struct Levels {
-    /// See [`RaftConfig::is_on_trial`](super::RaftConfig::is_on_trial).
-    is_on_trial: AtomicBool,
+    /// See [`RaftConfig::is_unconfirmed`](super::RaftConfig::is_unconfirmed).
+    is_unconfirmed: AtomicBool,
     /// The newest level in the state and the log. All servers understood it when it was written.
     in_use: AtomicU32,
     /// The newest level that all servers understood when they were last asked, and the time of that.
@@ -34,8 +34,8 @@ pub(super) struct Levels {
 }
 
 impl Levels {
-    pub(super) fn new(is_on_trial: bool) -> Self {
-        Self { is_on_trial: is_on_trial.into(), in_use: AtomicU32::default(), common: Mutex::default() }
+    pub(super) fn new(is_unconfirmed: bool) -> Self {
+        Self { is_unconfirmed: is_unconfirmed.into(), in_use: AtomicU32::default(), common: Mutex::default() }
     }
 
     /// Records that the state or the log contains data of this level.
@@ -50,13 +50,13 @@ impl Levels {
 
 impl Raft {
     /// Allows data that an earlier program cannot read: it does not come back any more.
-    pub fn end_trial(&self) {
-        self.inner.levels.is_on_trial.store(false, Ordering::Relaxed);
+    pub fn confirm_upgrade(&self) {
+        self.inner.levels.is_unconfirmed.store(false, Ordering::Relaxed);
     }
 
     /// The newest level that this server lets the group use.
     pub(super) fn own_level(&self) -> u32 {
-        if self.inner.levels.is_on_trial.load(Ordering::Relaxed) { self.inner.levels.in_use() } else { self.inner.level }
+        if self.inner.levels.is_unconfirmed.load(Ordering::Relaxed) { self.inner.levels.in_use() } else { self.inner.level }
     }
 
     /// Encodes the request so that every server of the group can read it. A user's request is refused if one server cannot read it. A
@@ -78,8 +78,8 @@ impl Raft {
         if level <= self.inner.levels.in_use() {
             return Ok(());
         }
-        for (member, answer) in self.ask_levels().await {
-            let reason = match answer {
+        for (member, response) in self.ask_levels().await {
+            let reason = match response {
                 Ok(understood) if understood >= level => continue,
                 Ok(_) => "it runs an older pannier; upgrade it first".to_owned(),
                 Err(error) => error.to_string(),
@@ -96,19 +96,19 @@ impl Raft {
         {
             return level;
         }
-        let answers = self.ask_levels().await;
-        let level = answers.into_iter().map(|(_, answer)| answer.unwrap_or(FIRST_LEVEL)).min().unwrap_or(FIRST_LEVEL);
+        let responses = self.ask_levels().await;
+        let level = responses.into_iter().map(|(_, response)| response.unwrap_or(FIRST_LEVEL)).min().unwrap_or(FIRST_LEVEL);
         *common() = Some((Instant::now(), level));
         level
     }
 
     async fn ask_levels(&self) -> Vec<(ServerMember, Result<u32, RpcError>)> {
         let ask = |member: ServerMember| async move {
-            let answer = match self.channel_to(member.id, &member.address) {
+            let response = match self.channel_to(member.id, &member.address) {
                 None => Ok(self.own_level()),
                 Some(channel) => channel.call(service::path::LEVEL, (), TIMEOUT).await,
             };
-            (member, answer)
+            (member, response)
         };
         join_all(self.members().into_iter().map(ask)).await
     }
@@ -121,7 +121,7 @@ impl Raft {
                 None => pannier_util::version::build().to_owned(),
                 Some(channel) => match channel.call(service::path::BUILD, (), SHORT_TIMEOUT).await {
                     Err(RpcError::Forbidden(_)) => String::new(),
-                    answer => answer.ok()?,
+                    response => response.ok()?,
                 },
             };
             Some((member.id, build))

@@ -74,7 +74,7 @@ const RETRY: Duration = Duration::from_millis(50);
 /// Time-out for asking the leader up to which index a read must wait.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Callers get an answer within 5 s.
+/// Callers get a response within 5 s.
 const _: () = assert!(LEADER_WAIT.as_millis() + READ_TIMEOUT.as_millis() < 5_000);
 
 /// Size limit of an encoded request.
@@ -145,11 +145,11 @@ impl Raft {
             pressure.wrote(newest.length().unwrap_or_default());
         }
         let store = Store::new(state.clone());
-        let levels = Arc::new(Levels::new(config.is_on_trial));
+        let levels = Arc::new(Levels::new(config.is_unconfirmed));
         levels.note(level);
         let machine =
             StateMachine::new(meta, state, Arc::clone(&store), Arc::clone(&snapshots), Arc::clone(&pressure), Arc::clone(&levels));
-        let network = Network { dial: config.dialer.clone(), is_refusal_logged: Arc::default() };
+        let network = Network { dial: config.dialer.clone(), is_rejection_logged: Arc::default() };
         if let Some(wait) = lease_left {
             wait.await;
         }

@@ -44,7 +44,7 @@ pub struct ServerProgress {
     pub address: String,
     pub voter: bool,
     pub leader: bool,
-    /// Time since its last answer; `None`: this leader has not heard from it yet.
+    /// Time since its last response; `None`: this leader has not heard from it yet.
     pub silence: Option<Duration>,
     /// The last entry that it is known to have in its log.
     pub last_index: u64,

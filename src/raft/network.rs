@@ -52,8 +52,8 @@ const REMOVED: &str =
 /// Creates one client for each peer. Each client has its own connection, so that a snapshot transfer never delays a heartbeat.
 pub(super) struct Network {
     pub dial: Option<Dialer>,
-    /// Whether the refusal by other servers was already logged.
-    pub is_refusal_logged: Arc<AtomicBool>,
+    /// Whether the rejection by other servers was already logged.
+    pub is_rejection_logged: Arc<AtomicBool>,
 }
 
 /// Client of one peer. It follows the peer to a new address.
@@ -63,7 +63,7 @@ pub(super) struct Peer {
     address: String,
     dial: Option<Dialer>,
     channel: Option<Channel>,
-    is_refusal_logged: Arc<AtomicBool>,
+    is_rejection_logged: Arc<AtomicBool>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -75,7 +75,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             address: node.address.clone(),
             dial: self.dial.clone(),
             channel: None,
-            is_refusal_logged: Arc::clone(&self.is_refusal_logged),
+            is_rejection_logged: Arc::clone(&self.is_rejection_logged),
         };
         peer.refresh_channel();
         peer
@@ -103,7 +103,7 @@ impl Peer {
         let answered = self.channel()?.call(path, request, timeout).await;
         answered.map_err(|error| {
             self.refresh_channel();
-            if matches!(error, RpcError::Forbidden(_)) && !self.is_refusal_logged.swap(true, Ordering::Relaxed) {
+            if matches!(error, RpcError::Forbidden(_)) && !self.is_rejection_logged.swap(true, Ordering::Relaxed) {
                 tracing::error!("the other servers refuse this one, {REMOVED}");
             }
             Unreachable::from_string(format!("server {}: {error}", self.id))

@@ -40,14 +40,14 @@ impl Raft {
             path::APPEND => {
                 self.inner.leader_heard.send_replace(Some(tokio::time::Instant::now()));
                 let append = |message: AppendEntriesRequest<TypeConfig>| async move { core.append_entries(message).await.map_err(failed) };
-                pannier_rpc::answer(request, MAX_MESSAGE, append).await
+                pannier_rpc::respond(request, MAX_MESSAGE, append).await
             }
             path::VOTE => {
-                pannier_rpc::answer(request, SMALL, |vote: VoteRequest<TypeConfig>| async move { core.vote(vote).await.map_err(failed) })
+                pannier_rpc::respond(request, SMALL, |vote: VoteRequest<TypeConfig>| async move { core.vote(vote).await.map_err(failed) })
                     .await
             }
             path::PRE_VOTE => {
-                pannier_rpc::answer(
+                pannier_rpc::respond(
                     request,
                     SMALL,
                     |vote: VoteRequest<TypeConfig>| async move { core.pre_vote(vote).await.map_err(failed) },
@@ -58,16 +58,18 @@ impl Raft {
                 let transfer = |transfer: TransferLeaderRequest<TypeConfig>| async move {
                     core.handle_transfer_leader(transfer).await.map_err(failed)
                 };
-                pannier_rpc::answer(request, SMALL, transfer).await
+                pannier_rpc::respond(request, SMALL, transfer).await
             }
-            path::READ_INDEX => pannier_rpc::answer(request, SMALL, |lease: bool| self.read_index(lease)).await,
-            path::LEVEL => pannier_rpc::answer(request, SMALL, |(): ()| async move { Ok(self.own_level()) }).await,
-            path::BUILD => pannier_rpc::answer(request, SMALL, |(): ()| async move { Ok(pannier_util::version::build().to_owned()) }).await,
+            path::READ_INDEX => pannier_rpc::respond(request, SMALL, |lease: bool| self.read_index(lease)).await,
+            path::LEVEL => pannier_rpc::respond(request, SMALL, |(): ()| async move { Ok(self.own_level()) }).await,
+            path::BUILD => {
+                pannier_rpc::respond(request, SMALL, |(): ()| async move { Ok(pannier_util::version::build().to_owned()) }).await
+            }
             path::SNAPSHOT => match self.receive_snapshot(request.into_body()).await {
                 Ok(response) => pannier_rpc::message_response(&response),
-                Err(error) => pannier_rpc::refusal(&error),
+                Err(error) => pannier_rpc::rejection(&error),
             },
-            other => pannier_rpc::refusal(&RpcError::Unknown(other.to_owned())),
+            other => pannier_rpc::rejection(&RpcError::Unknown(other.to_owned())),
         }
     }
 

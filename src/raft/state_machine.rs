@@ -1,8 +1,8 @@
 //! Applies committed entries to the state.
 //!
 //! The state machine applies a batch to its own copy of the state, publishes the result once, and only then answers the proposers. A
-//! proposer that has its answer therefore finds the effect in [`Store::load`]. The state lives in memory. Snapshots make it durable; at the
-//! start, later entries are applied again from the log.
+//! proposer that has its response therefore finds the effect in [`Store::load`]. The state lives in memory. Snapshots make it durable; at
+//! the start, later entries are applied again from the log.
 
 use std::io;
 use std::panic::{self, AssertUnwindSafe};
@@ -18,7 +18,7 @@ use super::levels::Levels;
 use super::log_store::entry_bytes;
 use super::snapshot_file::{SnapshotFile, SnapshotFileError};
 use super::snapshots::SnapshotDirectory;
-use super::types::{Answer, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
+use super::types::{ApplyResult, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use pannier_state::command::Request;
 use pannier_state::{Changes, Command, Reply, State, Store, snapshot};
 use pannier_util::blocking;
@@ -50,20 +50,20 @@ impl StateMachine {
 
     /// A panic in `apply` would repeat on every server and at every start, so it must stop the server with its reason. If it only unwound
     /// the task, proposers would wait forever. The state is not used after a panic.
-    fn apply_or_stop(&mut self, entry: &Entry) -> io::Result<(Answer, Option<Changes>)> {
+    fn apply_or_stop(&mut self, entry: &Entry) -> io::Result<(ApplyResult, Option<Changes>)> {
         panic::catch_unwind(AssertUnwindSafe(|| self.apply_entry(entry))).map_err(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
             io::Error::other(format!("applying entry {} panicked: {}", entry.log_id, text.unwrap_or("no message")))
         })
     }
 
-    fn apply_entry(&mut self, entry: &Entry) -> (Answer, Option<Changes>) {
+    fn apply_entry(&mut self, entry: &Entry) -> (ApplyResult, Option<Changes>) {
         let index = entry.log_id.index;
-        let answer = match &entry.payload {
+        let response = match &entry.payload {
             EntryPayload::Normal(proposal) => {
                 self.levels.note(proposal.level());
-                let (answer, changes) = self.state.apply(self.state.index_of_entry(index), proposal.request());
-                (answer, Some(changes))
+                let (response, changes) = self.state.apply(self.state.index_of_entry(index), proposal.request());
+                (response, Some(changes))
             }
             EntryPayload::Membership(membership) => {
                 self.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
@@ -73,11 +73,11 @@ impl StateMachine {
         };
         self.applied = Some(entry.log_id);
         self.pressure.record(entry_bytes(entry));
-        answer
+        response
     }
 
     /// Blank and membership entries only advance the state's index. The very first entry has index 0, which the empty state has already.
-    fn pass(&mut self, index: u64) -> (Answer, Option<Changes>) {
+    fn pass(&mut self, index: u64) -> (ApplyResult, Option<Changes>) {
         let index = self.state.index_of_entry(index);
         if index > self.state.index() {
             let _ = self.state.apply(index, &Request { id: 0, command: Command::Noop });
@@ -103,17 +103,17 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
         let mut changes = Vec::new();
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         let mut replaced = false;
         while let Some((entry, responder)) = entries.try_next().await? {
-            let (answer, touched) = self.apply_or_stop(&entry)?;
-            replaced |= answer.is_ok() && is_restore(&entry);
+            let (response, touched) = self.apply_or_stop(&entry)?;
+            replaced |= response.is_ok() && is_restore(&entry);
             changes.extend(touched.filter(|touched| !touched.changes.is_empty()));
-            answers.extend(responder.map(|responder| (responder, answer)));
+            responses.extend(responder.map(|responder| (responder, response)));
         }
         self.publish(changes, replaced);
-        for (responder, answer) in answers {
-            responder.send(answer);
+        for (responder, response) in responses {
+            responder.send(response);
         }
         self.pressure.announce();
         Ok(())

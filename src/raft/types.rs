@@ -15,12 +15,12 @@ openraft::declare_raft_types!(
     /// A log id contains the whole leader id (term and server), so each entry records which server proposed it.
     pub(super) TypeConfig:
         D = Proposal,
-        R = Answer,
+        R = ApplyResult,
         NodeId = u64,
         Node = Member,
 );
 
-pub(super) type Answer = Result<Reply, Rejection>;
+pub(super) type ApplyResult = Result<Reply, Rejection>;
 pub(super) type Entry = openraft::alias::EntryOf<TypeConfig>;
 pub(super) type LogId = openraft::alias::LogIdOf<TypeConfig>;
 pub(super) type Vote = openraft::alias::VoteOf<TypeConfig>;

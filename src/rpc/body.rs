@@ -46,8 +46,8 @@ pub async fn gathered(body: Body) -> Result<Bytes, RpcError> {
     Ok(body.collect().await.map_err(|error| RpcError::Failed(error.to_string()))?.to_bytes())
 }
 
-/// Decodes a request of at most `limit` bytes, passes it to `work`, and encodes the answer.
-pub async fn answer<Q, A, F>(request: Request<impl Inbound>, limit: usize, work: impl FnOnce(Q) -> F) -> Response<Body>
+/// Decodes a request of at most `limit` bytes, passes it to `work`, and encodes the response.
+pub async fn respond<Q, A, F>(request: Request<impl Inbound>, limit: usize, work: impl FnOnce(Q) -> F) -> Response<Body>
 where
     Q: Serialize + DeserializeOwned,
     A: Serialize + DeserializeOwned,
@@ -61,11 +61,11 @@ where
     };
     match answered.await {
         Ok(bytes) => Response::new(full(bytes)),
-        Err(error) => refusal(&error),
+        Err(error) => rejection(&error),
     }
 }
 
-/// The caller's schema level. The answer must not contain anything newer.
+/// The caller's schema level. The response must not contain anything newer.
 #[derive(Clone, Copy)]
 pub(super) struct CallerLevel(pub u32);
 
@@ -78,20 +78,20 @@ pub fn level_of_caller<B>(request: &Request<B>) -> u32 {
 pub fn message_response<A: Serialize + DeserializeOwned + Clone>(value: &A) -> Response<Body> {
     match encode(&Message(value.clone()), FIRST_LEVEL) {
         Ok(bytes) => Response::new(full(bytes)),
-        Err(error) => refusal(&error),
+        Err(error) => rejection(&error),
     }
 }
 
 /// Encodes an error as a response.
-pub fn refusal(error: &RpcError) -> Response<Body> {
+pub fn rejection(error: &RpcError) -> Response<Body> {
     let body = encode(&Message(error.clone()), FIRST_LEVEL).map_or_else(|_| empty(), full);
     let mut response = Response::new(body);
-    *response.status_mut() = refusal_status(error);
+    *response.status_mut() = rejection_status(error);
     response
 }
 
 /// The HTTP status for an error. It is for the logs of proxies; programs read the body.
-pub fn refusal_status(error: &RpcError) -> StatusCode {
+pub fn rejection_status(error: &RpcError) -> StatusCode {
     match error {
         RpcError::Forbidden(_) => StatusCode::FORBIDDEN,
         RpcError::Protocol(_) => StatusCode::BAD_REQUEST,

@@ -106,7 +106,7 @@ impl Channel {
         &self.inner.address
     }
 
-    /// Sends a message and returns the answer. `timeout` includes the time to connect. Fields that the peer is too old to know are left
+    /// Sends a message and returns the response. `timeout` includes the time to connect. Fields that the peer is too old to know are left
     /// out.
     ///
     /// # Errors

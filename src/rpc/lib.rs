@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  Channel ──TCP, TLS, h2──> Listener ──identity of the certificate──> Handler (who may call what is decided there)
-//!     │ call: one message, one answer                                   │
+//!     │ call: one message, one response                                   │
 //!     │ send: a whole HTTP exchange, streamed (forwarded API requests)  │
 //!     └ tunnel: bytes both ways; the server sends requests to the node through it
 //! ```
@@ -27,7 +27,7 @@ pub mod testing;
 mod tests;
 mod tunnel;
 
-pub use body::{Body, Inbound, MAX_MESSAGE, answer, empty, full, level_of_caller, message_response, refusal, refusal_status, whole};
+pub use body::{Body, Inbound, MAX_MESSAGE, empty, full, level_of_caller, message_response, rejection, rejection_status, respond, whole};
 pub use channel::Channel;
 pub use error::RpcError;
 pub use listener::{Caller, Handler, Listener, ListenerConfig};

@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
-use super::body::{Body, CallerLevel, refusal};
+use super::body::{Body, CallerLevel, rejection};
 use super::{PROTOCOL, PROTOCOL_HEADER, RpcError, keep_alive};
 use pannier_model::security::Identity;
 use pannier_tls::{PeerCertificate, TlsContext, level_of};
@@ -77,7 +77,7 @@ impl Listener {
                 accepted = accept::retrying(|| self.listener.accept()) => accepted,
             Some(_) = tasks.join_next() => continue,
             };
-            // Connections over the limit are closed without an answer.
+            // Connections over the limit are closed without a response.
             let Ok(place) = Arc::clone(&connections).try_acquire_owned() else { continue };
             let connection = Connection {
                 acceptor: TlsAcceptor::from(self.tls.node_server()),
@@ -139,7 +139,7 @@ async fn handle(handler: Arc<impl Handler>, caller: Caller, request: Request<Inc
     let version = request.headers().get(PROTOCOL_HEADER).and_then(|value| value.to_str().ok());
     if version != Some(PROTOCOL) {
         let theirs = version.unwrap_or("none").to_owned();
-        return refusal(&RpcError::Protocol(format!("this server speaks version {PROTOCOL} of the protocol, the caller {theirs}")));
+        return rejection(&RpcError::Protocol(format!("this server speaks version {PROTOCOL} of the protocol, the caller {theirs}")));
     }
     handler.handle(caller, request).await
 }

@@ -20,7 +20,7 @@ use pannier_codec::Persisted;
 use pannier_model::workload_identity::TokenName;
 use pannier_model::{AllocId, Allocation, AllocationUpdate, Job, Node, NodeId, Text};
 
-/// Request paths. Each answer is the method's `Result` as a message.
+/// Request paths. Each response is the method's `Result` as a message.
 pub mod path {
     pub const PREFIX: &str = "/v1/node/";
     pub const REGISTER: &str = "/v1/node/register";
@@ -102,7 +102,7 @@ pub fn pack_job(job: &Arc<Job>, level: u32) -> Result<Bytes, RpcError> {
     Ok(body::encode(&Message(Arc::clone(job)), level)?.into())
 }
 
-/// The answer to a registration or heartbeat.
+/// The response to a registration or heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatReply {
     /// The node must send its next heartbeat within this time.

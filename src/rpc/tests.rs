@@ -41,7 +41,7 @@ impl Handler for Echo {
                 return response;
             }
             let who = caller.identity.map(|identity| identity.to_string());
-            answer(request, 1000, |text: String| async move { Ok((who, text)) }).await
+            respond(request, 1000, |text: String| async move { Ok((who, text)) }).await
         }
         .boxed()
     }
@@ -97,10 +97,10 @@ async fn bytes_that_are_no_tls_are_not_answered() {
     let (address, _, _serving) = listen(authority.member(Identity::server(1))).await;
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // The server sends a TLS alert and closes the connection.
-    let _ = stream.read_to_end(&mut answer).await;
-    assert!(!answer.windows(4).any(|window| window == b"HTTP"));
+    let _ = stream.read_to_end(&mut response).await;
+    assert!(!response.windows(4).any(|window| window == b"HTTP"));
 }
 
 #[tokio::test]
@@ -149,7 +149,7 @@ async fn a_server_reaches_a_node_through_the_nodes_own_connection() {
     }
 }
 
-/// Accepts every request and never answers.
+/// Accepts every request and never responds.
 struct Hung;
 
 impl Wire for Hung {
@@ -165,8 +165,8 @@ async fn what_waits_at_a_server_that_hangs_is_given_up_when_the_node_moves_on() 
     let mut polling = link.assignments(NodeId(1), 7);
     assert!(futures_util::poll!(&mut polling).is_pending());
     link.move_on(&link.channel());
-    let answer = tokio::time::timeout(Duration::from_secs(2), polling).await.expect("it is given up");
-    assert!(matches!(answer, Err(LinkError::Unreachable(_))), "{answer:?}");
+    let response = tokio::time::timeout(Duration::from_secs(2), polling).await.expect("it is given up");
+    assert!(matches!(response, Err(LinkError::Unreachable(_))), "{response:?}");
 }
 
 /// Refuses every request as unknown, as a server with an older release does.
@@ -184,8 +184,8 @@ async fn a_server_that_is_too_old_for_one_request_stays_in_use() {
     let dial = |address: &str| Channel::simulated(address, Arc::new(Older));
     let link = RemoteLink::through(dial, vec!["a:1".to_owned(), "b:1".to_owned()]).unwrap();
     let before = link.channel().address().to_owned();
-    let answer = link.follow(NodeId(1), Vec::new()).await;
-    assert!(matches!(answer, Err(LinkError::Refused(_))), "{answer:?}");
+    let response = link.follow(NodeId(1), Vec::new()).await;
+    assert!(matches!(response, Err(LinkError::Refused(_))), "{response:?}");
     assert_eq!(link.channel().address(), before);
 }
 

@@ -10,7 +10,7 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 
 use super::body::{self, Body};
 use super::channel::{Channel, handshake};
-use super::{PROTOCOL, PROTOCOL_HEADER, RpcError, refusal};
+use super::{PROTOCOL, PROTOCOL_HEADER, RpcError, rejection};
 
 impl Channel {
     /// The node's side: opens a tunnel to the server.
@@ -40,7 +40,7 @@ where
 /// The server's side: accepts the tunnel that `request` asks for. The future returns the stream when the tunnel is open.
 pub fn tunnel_of(request: Request<Incoming>) -> (Response<Body>, impl Future<Output = Result<Upgraded, hyper::Error>> + Send) {
     if request.method() != Method::CONNECT {
-        let response = refusal(&RpcError::Protocol("a tunnel is asked for with CONNECT".to_owned()));
+        let response = rejection(&RpcError::Protocol("a tunnel is asked for with CONNECT".to_owned()));
         return (response, hyper::upgrade::on(request));
     }
     (Response::new(body::empty()), hyper::upgrade::on(request))

@@ -102,8 +102,8 @@ impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         loop {
             let mut guard = ready!(self.0.poll_read_ready(context))?;
-            let room = buffer.initialize_unfilled();
-            match guard.try_io(|file| file.get_ref().read(room)) {
+            let capacity = buffer.initialize_unfilled();
+            match guard.try_io(|file| file.get_ref().read(capacity)) {
                 Ok(Ok(count)) => {
                     buffer.advance(count);
                     return Poll::Ready(Ok(()));

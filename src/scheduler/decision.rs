@@ -137,7 +137,7 @@ impl Scheduler {
         let mut lacks_capacity = false;
         for (position, Reconciled { group, profile, changes }) in reconciled.into_iter().enumerate() {
             let deployment = decision.deployment.filter(|_| members.contains(&group.name));
-            let GroupChanges { stops, in_place, waiting_allocations, places, put_off, room, next_set, mut counts, keep, .. } = changes;
+            let GroupChanges { stops, in_place, waiting_allocations, places, put_off, capacity, next_set, mut counts, keep, .. } = changes;
             let wanted = Instance::number(&places);
             let mut queued = 0;
             for (number, Batch { spec, canary, places }) in batches(places).into_iter().enumerate() {
@@ -167,7 +167,7 @@ impl Scheduler {
                     stopping,
                 };
                 let preemptor = if preempts { Preemptor::new(view, &self.in_flight, &mut self.residents, job) } else { None };
-                let outcome = group_placement::place_group(&mut self.fleet, &request, places, room, &mut live, preemptor);
+                let outcome = group_placement::place_group(&mut self.fleet, &request, places, capacity, &mut live, preemptor);
                 counts.destructive -= outcome.put_off;
                 counts.ignore += outcome.put_off;
                 decision.put_off += outcome.put_off;
@@ -259,7 +259,7 @@ fn stopping<'a>(allocations: &'a [Arc<Allocation>], stops: &[StopOrder], reconci
     let orders = stops.iter().chain(reconciled.iter().flat_map(|group| &group.changes.stops));
     let stopped: BTreeSet<AllocId> = orders.map(|order| order.alloc).collect();
     let rows = allocations.iter().map(|row| &**row);
-    rows.filter(|row| row.holds_room() && (row.is_server_terminal() || stopped.contains(&row.id))).collect()
+    rows.filter(|row| row.holds_capacity() && (row.is_server_terminal() || stopped.contains(&row.id))).collect()
 }
 
 /// Pending evaluations of the job that are not due yet.
@@ -296,7 +296,7 @@ fn batches(places: Vec<Instance>) -> Vec<Batch> {
 fn live_instances(fleet: &Fleet, reconciled: &[Reconciled<'_>]) -> Vec<Live> {
     let mut live = Vec::new();
     for (position, Reconciled { changes, .. }) in reconciled.iter().enumerate() {
-        let replaced = |instance: &&reconcile::Instance| instance.predecessor_action == PredecessorAction::StopToMakeRoom;
+        let replaced = |instance: &&reconcile::Instance| instance.predecessor_action == PredecessorAction::StopToFreeCapacity;
         let leaving: BTreeSet<_> =
             changes.places.iter().filter(replaced).filter_map(|instance| Some(instance.previous.as_ref()?.id)).collect();
         for allocation in &changes.keep {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pannier_model::allocation::{Common, History};
 use pannier_model::fit::{self, Usage};
 use pannier_model::plan::{Placement, Run};
-use pannier_model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, Ask, Node, NodeId, Plan, Text};
+use pannier_model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, Node, NodeId, Plan, ResourceRequest, Text};
 
 /// Plans in flight, indexed by ticket and by node.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ type Nodes = BTreeSet<NodeId>;
 struct Held {
     allocations: Vec<(u128, Arc<Allocation>)>,
     /// Sum over the allocations that hold neither ports nor cores nor devices.
-    amounts: Ask,
+    amounts: ResourceRequest,
     /// Number of allocations that hold ports, cores or devices.
     others: usize,
 }
@@ -72,7 +72,7 @@ impl InFlight {
     /// Adds what is held on a node to its usage.
     pub fn count(&self, node: &Node, usage: &mut Usage) {
         let Some(held) = self.held.get(&node.id) else { return };
-        usage.ask = fit::add(usage.ask, held.amounts);
+        usage.requested = fit::add(usage.requested, held.amounts);
         if held.others > 0 {
             let others = held.allocations.iter().filter(|(_, allocation)| !holds_amounts_only(allocation));
             others.for_each(|(_, allocation)| usage.add(node, allocation));
@@ -91,7 +91,7 @@ impl InFlight {
 impl Held {
     fn push(&mut self, ticket: u128, allocation: Allocation) {
         if holds_amounts_only(&allocation) {
-            self.amounts = fit::add(self.amounts, allocation.ask);
+            self.amounts = fit::add(self.amounts, allocation.requested);
         } else {
             self.others += 1;
         }
@@ -104,7 +104,7 @@ impl Held {
         let number = self.allocations[first..].iter().take_while(|(owner, _)| *owner == ticket).count();
         for (_, allocation) in self.allocations.drain(first..first + number) {
             if holds_amounts_only(&allocation) {
-                self.amounts = fit::subtract(self.amounts, allocation.ask);
+                self.amounts = fit::subtract(self.amounts, allocation.requested);
             } else {
                 self.others -= 1;
             }
@@ -121,7 +121,7 @@ fn common_of(placement: &Placement, count: u32) -> Common {
         eval_id: placement.eval_id,
         job: placement.job.clone(),
         group: placement.group.clone(),
-        ask: fit::times(placement.ask, count),
+        requested: fit::times(placement.requested, count),
         deployment: placement.deployment,
         metrics: Arc::clone(&placement.metrics),
         create_index: 0,

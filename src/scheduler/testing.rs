@@ -11,7 +11,7 @@ use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
 use pannier_model::*;
 use pannier_util::clock::Timestamp;
 
-/// With the `raw_exec` driver and room for 4,000 MHz and 8,192 MiB.
+/// With the `raw_exec` driver and capacity for 4,000 MHz and 8,192 MiB.
 pub fn node(id: u128) -> Node {
     let mut node = fixtures::node(id);
     node.attributes.clear();
@@ -253,7 +253,7 @@ impl FakeState {
                     row.eval_id = placement.eval_id;
                     row.metrics = Arc::clone(&placement.metrics);
                     row.group = placement.group.clone();
-                    row.ask = placement.ask;
+                    row.requested = placement.requested;
                     row.ports = run.ports[at * ports..(at + 1) * ports].to_vec().into();
                     row.cores = run.cores[at * cores..(at + 1) * cores].to_vec().into();
                     row.devices = run.devices[at * devices..(at + 1) * devices].to_vec().into();

@@ -6,7 +6,7 @@ use pannier_model::fit::Usage;
 use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
 use pannier_model::{AllocId, Allocation, Deployment, Evaluation, Job, JobKey, JobRef, Node, NodeId};
 
-/// A consistent snapshot of the state: all answers of one view belong to the same Raft index.
+/// A consistent snapshot of the state: all responses of one view belong to the same Raft index.
 pub trait StateView {
     /// The Raft index of this snapshot.
     fn index(&self) -> u64;
@@ -28,7 +28,7 @@ pub trait StateView {
     /// The resources that allocations hold on a node.
     fn usage_on_node(&self, node: &Node) -> Usage {
         let mut usage = Usage::default();
-        self.allocations_on_node(node.id).iter().filter(|row| row.holds_room()).for_each(|row| usage.add(node, row));
+        self.allocations_on_node(node.id).iter().filter(|row| row.holds_capacity()).for_each(|row| usage.add(node, row));
         usage
     }
     fn latest_deployment(&self, key: &JobKey) -> Option<Arc<Deployment>>;

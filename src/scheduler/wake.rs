@@ -1,8 +1,8 @@
 //! Decides which blocked evaluations a change may help: only those with a group that could use a changed node now.
 //!
 //! When an evaluation blocked, no node could take another instance of its failing groups. A node that has not changed since still cannot.
-//! A changed node can only if the group may run on its class and it has room in every dimension. This is checked for each changed node: a
-//! job that waits for memory is not tried again because a node of an unsuitable class changed, or because a port was released.
+//! A changed node can only if the group may run on its class and it has capacity in every dimension. This is checked for each changed node:
+//! a job that waits for memory is not tried again because a node of an unsuitable class changed, or because a port was released.
 //!
 //! Two changes can also help on nodes that did not change. The caller has to notice them and always try again: the job's own instances
 //! moved (conditions on all of them together, such as `distinct_property`), and the settings of the scheduler changed.
@@ -37,11 +37,11 @@ impl Scheduler {
             let Some(group) = job.group(name) else { return true };
             let profile = self.profile(&job, group);
             let fleet = &self.fleet;
-            // With preemption the node needs no free room: the allocation that left may have been one that could not be preempted.
+            // With preemption the node needs no free capacity: the allocation that left may have been one that could not be preempted.
             let helps = |ord| {
                 fleet.node(ord).is_placeable()
                     && profile.allows(fleet, ord, None)
-                    && (may_preempt || fleet.has_room(ord, fleet.effective_ask(ord, group.ask())))
+                    && (may_preempt || fleet.has_capacity(ord, fleet.effective_request(ord, group.requested())))
             };
             if changed.iter().filter_map(|node| fleet.ord(*node)).any(helps) {
                 return true;

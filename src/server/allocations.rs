@@ -46,7 +46,7 @@ impl Server {
 }
 
 /// The evaluations that result from the reports, at most one for each job. A job is evaluated if an instance that it needs has ended or a
-/// lost one has reconnected. It is also evaluated if its deployment has a new health report, or if a stopped instance makes room for
+/// lost one has reconnected. It is also evaluated if its deployment has a new health report, or if a stopped instance frees capacity for
 /// another one.
 fn evaluations_after(state: &State, updates: &[AllocationUpdate], now: Timestamp) -> Vec<Evaluation> {
     let mut evaluations: BTreeMap<JobKey, Evaluation> = BTreeMap::new();
@@ -95,7 +95,7 @@ fn trigger(state: &State, allocation: &Arc<Allocation>, update: &AllocationUpdat
         && update.client_status.is_terminal()
         && state.latest_deployment(&allocation.job.key).is_some_and(|row| row.status.is_active())
     {
-        // The deployment waits until a stopped instance has ended and makes room.
+        // The deployment waits until a stopped instance has ended and frees capacity.
         return Some(EvalTrigger::AllocStop);
     }
     if allocation.is_terminal() {

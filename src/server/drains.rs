@@ -75,7 +75,7 @@ fn step(state: &State, now: Timestamp) -> Step {
 /// How many instances of a task group may be migrated.
 struct MigrationLimit {
     /// Number of instances that may be migrated now.
-    room: usize,
+    capacity: usize,
     /// When the next instance may count as healthy.
     next: Option<Timestamp>,
 }
@@ -84,7 +84,7 @@ impl MigrationLimit {
     /// The group must keep at least `count` minus `max_parallel` healthy instances.
     fn of(state: &State, draining: &BTreeSet<NodeId>, row: &Allocation, now: Timestamp) -> Self {
         let Some(group) = state.job(&row.job.key).and_then(|job| job.group(&row.group)) else {
-            return Self { room: usize::MAX, next: None };
+            return Self { capacity: usize::MAX, next: None };
         };
         let migrate = group.migrate.clone().unwrap_or_default();
         let rows = || state.allocations_of_job(&row.job.key).filter(|other| other.group == row.group);
@@ -92,19 +92,19 @@ impl MigrationLimit {
         let (healthy, later): (Vec<Timestamp>, Vec<Timestamp>) =
             staying.filter_map(|other| healthy_from(state, other, &migrate)).partition(|at| *at <= now);
         let must_stay = group.count.saturating_sub(migrate.max_parallel.max(1)) as usize;
-        let mut room = healthy.len().saturating_sub(must_stay);
+        let mut capacity = healthy.len().saturating_sub(must_stay);
         let is_on_its_way = |other: &Allocation| other.occupies() && other.desired_transition.migrate;
         let is_elsewhere = |other: &Allocation| !other.is_terminal() && !draining.contains(&other.node_id);
         if healthy.is_empty() && !rows().any(|other| is_on_its_way(other) || is_elsewhere(other)) {
             // If no instance is healthy, they are migrated one at a time.
-            room = 1;
+            capacity = 1;
         }
-        Self { room, next: later.into_iter().min() }
+        Self { capacity, next: later.into_iter().min() }
     }
 
     fn take(&mut self) -> bool {
-        let is_free = self.room > 0;
-        self.room = self.room.saturating_sub(1);
+        let is_free = self.capacity > 0;
+        self.capacity = self.capacity.saturating_sub(1);
         is_free
     }
 }

@@ -21,7 +21,7 @@ const POLL: Duration = Duration::from_secs(60);
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Server {
-    /// Returns when one of the subjects has another version than the node knows, or with an empty answer after a minute.
+    /// Returns when one of the subjects has another version than the node knows, or with an empty response after a minute.
     pub async fn follow(self: &Arc<Self>, node: NodeId, followed: Followed) -> Result<DataBatch, LinkError> {
         let store = self.store();
         let mut services = store.watch_table(Table::Services);
@@ -61,7 +61,7 @@ impl Server {
     }
 
     /// A variable, or the allocation that allows the access, may be newer than this server's state. Without a leader, variables are sent
-    /// as this server has them, so that tasks can start. A refusal is never sent unconfirmed, because it fails a task.
+    /// as this server has them, so that tasks can start. A rejection is never sent unconfirmed, because it fails a task.
     async fn catch_up_on_variables(&self, node: NodeId, followed: &Followed) -> Result<(), LinkError> {
         let state = self.store().load();
         let is_news = |subject: &Subject, known| subject.is_of_variables() && known != Some(self.version(&state, node, subject));
@@ -104,9 +104,9 @@ impl Server {
             Subject::Variable { path, .. } if !may_have(state, node, subject) => Data::Refused(
                 format!("{path:?} may not be read by this task: it reads nomad/jobs and the paths of its own job, group and tasks").into(),
             ),
-            Subject::Secret { path, .. } if !may_have(state, node, subject) => {
-                Data::Refused(format!("{path:?} may not be read by this task: a `vault` block reads the variables outside of nomad/").into())
-            }
+            Subject::Secret { path, .. } if !may_have(state, node, subject) => Data::Refused(
+                format!("{path:?} may not be read by this task: a `vault` block reads the variables outside of nomad/").into(),
+            ),
             _ if !may_have(state, node, subject) => Data::Refused("the task may not read this".into()),
             _ => {
                 let entries = variables(state, node, subject).into_iter().map(|row| self.variable_entry(state, row));

@@ -153,7 +153,7 @@ impl LocalLink {
                         Err(error) => Err(error),
                     })
                 };
-                pannier_rpc::answer(request, MAX_MESSAGE_SIZE, register).await
+                pannier_rpc::respond(request, MAX_MESSAGE_SIZE, register).await
             }
             path::HEARTBEAT => {
                 let heartbeat = |node: NodeId| async move {
@@ -164,7 +164,7 @@ impl LocalLink {
                         Err(error) => Err(error),
                     })
                 };
-                pannier_rpc::answer(request, 1024, heartbeat).await
+                pannier_rpc::respond(request, 1024, heartbeat).await
             }
             path::ASSIGNMENTS => {
                 let level = pannier_rpc::level_of_caller(&request);
@@ -176,14 +176,14 @@ impl LocalLink {
                     };
                     Ok(Ok(PackedBatch::new(batch, |job| self.0.packed_job(job, level))?))
                 };
-                pannier_rpc::answer(request, 1024, assignments).await
+                pannier_rpc::respond(request, 1024, assignments).await
             }
             path::DATA => {
                 let follow = |(node, followed): (NodeId, Followed)| async move {
                     may_speak_for(node)?;
                     Ok(self.follow(node, followed).await)
                 };
-                pannier_rpc::answer(request, MAX_MESSAGE_SIZE, follow).await
+                pannier_rpc::respond(request, MAX_MESSAGE_SIZE, follow).await
             }
             path::TOKEN => {
                 let token = |(node, request): (NodeId, TokenRequest)| async move {
@@ -193,7 +193,7 @@ impl LocalLink {
                         Err(error) => Err(error),
                     })
                 };
-                pannier_rpc::answer(request, 4096, token).await
+                pannier_rpc::respond(request, 4096, token).await
             }
             path::RESTART_TURN => {
                 let turn = |(node, request): (NodeId, TurnRequest)| async move {
@@ -203,7 +203,7 @@ impl LocalLink {
                         Err(error) => Err(error),
                     })
                 };
-                pannier_rpc::answer(request, 1024, turn).await
+                pannier_rpc::respond(request, 1024, turn).await
             }
             path::UPDATE => {
                 let update = |(node, updates): (NodeId, Vec<AllocationUpdate>)| async move {
@@ -213,9 +213,9 @@ impl LocalLink {
                         Err(error) => Err(error),
                     })
                 };
-                pannier_rpc::answer(request, MAX_MESSAGE, update).await
+                pannier_rpc::respond(request, MAX_MESSAGE, update).await
             }
-            other => pannier_rpc::refusal(&RpcError::Unknown(other.to_owned())),
+            other => pannier_rpc::rejection(&RpcError::Unknown(other.to_owned())),
         }
     }
 

@@ -39,11 +39,11 @@ struct Step {
 /// Caches the next launch of every periodic job, so that its schedule is not parsed at every step.
 #[derive(Debug, Default)]
 struct Launcher {
-    known: BTreeMap<JobKey, Known>,
+    known: BTreeMap<JobKey, TrackedSchedule>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Known {
+struct TrackedSchedule {
     job_modify_index: u64,
     settled: Timestamp,
     next: Option<Timestamp>,
@@ -56,7 +56,7 @@ impl Launcher {
         for (job, settled) in state.periodic_jobs() {
             let before =
                 self.known.get(&job.key).filter(|known| (known.job_modify_index, known.settled) == (job.job_modify_index, settled));
-            let current = before.copied().unwrap_or_else(|| Known {
+            let current = before.copied().unwrap_or_else(|| TrackedSchedule {
                 job_modify_index: job.job_modify_index,
                 settled,
                 next: job.periodic.as_ref().and_then(|periodic| periodic.next_launch(settled)),

@@ -1,5 +1,5 @@
-//! Handles repeated requests: a client without an answer sends its request again, perhaps to a new leader. The request must be carried out
-//! only once, and the repetition gets the answer of the first attempt.
+//! Handles repeated requests: a client without a response sends its request again, perhaps to a new leader. The request must be carried out
+//! only once, and the repetition gets the response of the first attempt.
 //!
 //! A request is recognised by its id ([`super::request_id`]); a dispatch also by the token that its client chose.
 
@@ -14,19 +14,19 @@ fn earlier(state: &State, job: &JobKey) -> Option<(u64, Option<EvalId>)> {
 }
 
 impl Server {
-    /// The answer of the first attempt to change a job.
+    /// The response of the first attempt to change a job.
     pub(super) fn registered_before(&self, key: &JobKey) -> Option<Registered> {
         let (index, eval_id) = earlier(&self.store().load(), key)?;
         Some(Registered { eval_id, index, job_modify_index: index })
     }
 
-    /// The answer of the first attempt to purge a node.
+    /// The response of the first attempt to purge a node.
     pub(super) fn purged_before(&self) -> Option<NodeChange> {
         let index = self.store().load().applied_at(request_id::first_proposal()?)?;
         Some(NodeChange { eval_ids: Vec::new(), index })
     }
 
-    /// The answer of an earlier dispatch with the same token.
+    /// The response of an earlier dispatch with the same token.
     pub(super) fn dispatched_before(&self, parent: &JobKey, request: &DispatchInput) -> Option<Dispatched> {
         let state = self.store().load();
         let child = state.dispatched_with(parent, request.idempotency_token.as_deref()?)?;
@@ -43,7 +43,7 @@ impl Server {
     }
 }
 
-/// The answer of the first attempt to change a deployment.
+/// The response of the first attempt to change a deployment.
 pub(super) fn deployment_changed_before(state: &State, id: DeploymentId) -> Option<DeploymentChange> {
     let (index, eval_id) = earlier(state, &state.deployment(id)?.job.key)?;
     Some(DeploymentChange { eval_id, index, reverted_to: None })

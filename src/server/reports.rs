@@ -30,10 +30,10 @@ pub(super) fn queue() -> (Queue, mpsc::Receiver<Report>) {
 impl Server {
     /// Returns when the report is durable.
     pub(super) async fn report(&self, updates: Vec<AllocationUpdate>) -> Result<(), ServerError> {
-        let (done, answer) = oneshot::channel();
+        let (done, response) = oneshot::channel();
         let stopped = || ServerError::Internal("the server is shutting down".to_owned());
         self.reports.send(Report { updates, done }).await.map_err(|_| stopped())?;
-        answer.await.map_err(|_| stopped())?
+        response.await.map_err(|_| stopped())?
     }
 }
 

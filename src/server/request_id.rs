@@ -1,5 +1,5 @@
 //! The id of the current API request. The ids of its proposals and evaluations are derived from it. If the client sends the same request
-//! again to a new leader, it is carried out once and gets the same ids as an answer.
+//! again to a new leader, it is carried out once and gets the same ids as a response.
 
 use std::cell::Cell;
 use std::future::Future;

@@ -1,4 +1,4 @@
-//! Tests of requests that are repeated because their answer was lost. The server has a real log.
+//! Tests of requests that are repeated because their response was lost. The server has a real log.
 
 use std::time::Duration;
 

@@ -120,7 +120,7 @@ impl Cluster {
             let user = User {
                 number: number as usize,
                 jobs: jobs as usize,
-                // There is room for all instances, even while old ones are being replaced.
+                // There is capacity for all instances, even while old ones are being replaced.
                 most_instances: (nodes as u64 * 8 / (users * jobs)).clamp(1, 60),
                 nodes,
                 history: history.clone(),

@@ -113,8 +113,9 @@ fn lock(tasks: &Mutex<Tasks>) -> MutexGuard<'_, Tasks> {
 async fn send_heartbeats(link: &RemoteLink, number: usize, registered: &Notify) {
     let mut is_known = false;
     loop {
-        let answer = if is_known { link.heartbeat(node_id(number)).await } else { link.register(fixtures::node(node_id(number).0)).await };
-        let pause = match answer {
+        let response =
+            if is_known { link.heartbeat(node_id(number)).await } else { link.register(fixtures::node(node_id(number).0)).await };
+        let pause = match response {
             Ok(reply) => {
                 if !std::mem::replace(&mut is_known, true) {
                     registered.notify_one();

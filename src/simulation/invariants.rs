@@ -131,7 +131,7 @@ fn audit(publication: &Publication) -> Result<(), String> {
     let changed = nodes.into_iter().filter_map(|id| state.node(id));
     for node in changed {
         let mut usage = Usage::default();
-        for row in state.allocations_on_node(node.id).filter(|row| row.holds_room()) {
+        for row in state.allocations_on_node(node.id).filter(|row| row.holds_capacity()) {
             if let Err(dimension) = usage.try_add(node, row) {
                 return Err(format!("at index {} {} has more than it can hold: {dimension}", state.index(), node.name));
             }

@@ -15,7 +15,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::fleet::node_id;
-use super::network::{Address, Answer, Arrival, Call, Network};
+use super::network::{Address, Arrival, Call, CallResult, Network};
 use super::users;
 use pannier_agent::membership::{self, Membership};
 use pannier_agent::messages::{ANNOUNCE, Announcement};
@@ -104,7 +104,7 @@ impl Machine {
         let here = self.address();
         let Some(running) = self.running.take() else { return };
         for (number, (_, from)) in running.answering {
-            self.network.answer(number, here, from, Err(RpcError::Unreachable(format!("{here}: connection reset"))));
+            self.network.respond(number, here, from, Err(RpcError::Unreachable(format!("{here}: connection reset"))));
         }
         self.network.note(format_args!("{here} is killed"));
     }
@@ -130,18 +130,18 @@ impl Machine {
     pub fn receive(&mut self, Arrival { number, from, call, .. }: Arrival) {
         let Some(Call { path, body }) = call else { return self.withdraw(number) };
         let (network, here) = (self.network.clone(), self.address());
-        let refuse = |reason: &str| network.answer(number, here, from, Err(RpcError::Unreachable(format!("{here}: {reason}"))));
+        let refuse = |reason: &str| network.respond(number, here, from, Err(RpcError::Unreachable(format!("{here}: {reason}"))));
         let Some(running) = &mut self.running else { return refuse("no route to host") };
         let Some(server) = running.server.get().cloned() else { return refuse("connection refused") };
         let network = network.clone();
         let task = running.runtime.spawn(async move {
-            let answer = answer(server, from, &path, body).await;
-            network.answer(number, here, from, answer);
+            let response = respond(server, from, &path, body).await;
+            network.respond(number, here, from, response);
         });
         running.answering.insert(number, (task.abort_handle(), from));
     }
 
-    /// The sender no longer waits for the answer. HTTP/2 then ends the work on the request.
+    /// The sender no longer waits for the response. HTTP/2 then ends the work on the request.
     fn withdraw(&mut self, number: u64) {
         if let Some((task, _)) = self.running.as_mut().and_then(|running| running.answering.remove(&number)) {
             task.abort();
@@ -196,7 +196,7 @@ impl Machine {
 }
 
 /// Like the agent's cluster service.
-async fn answer(server: Arc<Server>, from: Address, path: &str, body: Bytes) -> Answer {
+async fn respond(server: Arc<Server>, from: Address, path: &str, body: Bytes) -> CallResult {
     let request = Request::post(path).body(Full::new(body)).map_err(|error| RpcError::Failed(error.to_string()))?;
     let identity = match from {
         Address::Node(number) => Identity::client(node_id(number)),
@@ -204,12 +204,12 @@ async fn answer(server: Arc<Server>, from: Address, path: &str, body: Bytes) -> 
         Address::Users => Identity::server(0),
     };
     let response = match path {
-        users::PATH => pannier_rpc::answer(request, MAX_MESSAGE, |order| users::execute(server, order)).await,
+        users::PATH => pannier_rpc::respond(request, MAX_MESSAGE, |order| users::execute(server, order)).await,
         ANNOUNCE => {
             let seal_key = Arc::new(SealKey::generate().map_err(|error| RpcError::Failed(error.to_string()))?);
             let caller = Caller { identity: Some(identity), address: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)) };
             let membership = Membership { server, seal_key, new_authority: None, addresses: Default::default(), found: Default::default() };
-            pannier_rpc::answer(request, MAX_MESSAGE, |announcement| async move { membership.announce(caller, announcement).await }).await
+            pannier_rpc::respond(request, MAX_MESSAGE, |announcement| async move { membership.announce(caller, announcement).await }).await
         }
         _ if path.starts_with(pannier_rpc::node_link::path::PREFIX) => LocalLink(server).handle(identity, request).await,
         _ => server.raft().handle(request).await,

@@ -4,7 +4,7 @@
 //! ```text
 //!  cluster    one cluster from its start to its end               fault_injector  crashes, cut connections, slow disks, wrong clocks
 //!  machine    a server with its runtime and its disk              invariants      what must hold after every step, and at the end
-//!  fleet      nodes that speak as real ones do                    users           users, and the answers that they got
+//!  fleet      nodes that speak as real ones do                    users           users, and the responses that they got
 //!  network    messages with latency and loss                      os              replaces the kernel's random numbers and clocks
 //! ```
 //!

@@ -50,7 +50,7 @@ impl Conditions {
     pub const NORMAL: Self = Self { latency: 1..4, lost: 0, late: 0 };
 }
 
-pub type Answer = Result<(StatusCode, Bytes), RpcError>;
+pub type CallResult = Result<(StatusCode, Bytes), RpcError>;
 
 /// A message that arrives at a server.
 pub struct Arrival {
@@ -58,7 +58,7 @@ pub struct Arrival {
     pub from: Address,
     /// Number of the server.
     pub to: usize,
-    /// `None`: the sender no longer waits for the answer.
+    /// `None`: the sender no longer waits for the response.
     pub call: Option<Call>,
 }
 
@@ -79,7 +79,7 @@ struct Links {
     cut: BTreeSet<(Address, Address)>,
     sent: u64,
     under_way: BTreeMap<(Duration, u64), Message>,
-    waiting_callers: BTreeMap<u64, oneshot::Sender<Answer>>,
+    waiting_callers: BTreeMap<u64, oneshot::Sender<CallResult>>,
     trace: Trace,
 }
 
@@ -93,7 +93,7 @@ struct Message {
 
 enum Content {
     Call(Call),
-    Answer(Answer),
+    CallResult(CallResult),
     Withdrawal,
 }
 
@@ -117,16 +117,16 @@ impl Network {
         Channel::simulated(address, Arc::new(Link { network: self.clone(), from, to: Address::Server(number) }))
     }
 
-    pub fn answer(&self, number: u64, from: Address, to: Address, answer: Answer) {
-        self.links().send(Message { from, to, number, content: Content::Answer(answer) });
+    pub fn respond(&self, number: u64, from: Address, to: Address, response: CallResult) {
+        self.links().send(Message { from, to, number, content: Content::CallResult(response) });
     }
 
-    /// `asker` gets no answer, and only notices later that the connection broke.
+    /// `asker` gets no response, and only notices later that the connection broke.
     pub fn leave_unanswered(&self, number: u64, asker: Address) {
         self.links().leave_unanswered(number, asker);
     }
 
-    /// Delivers the answers that have arrived by `now`, and returns all other messages.
+    /// Delivers the responses that have arrived by `now`, and returns all other messages.
     pub fn arrivals(&self, now: Duration) -> Vec<Arrival> {
         let mut links = self.links();
         links.now = now;
@@ -140,13 +140,13 @@ impl Network {
             }
             let Message { from, to, number, content } = message;
             match content {
-                Content::Answer(answer) => {
+                Content::CallResult(response) => {
                     let Some(asker) = links.waiting_callers.remove(&number) else { continue };
-                    match &answer {
+                    match &response {
                         Ok((status, body)) => links.note(format_args!("{from} > {to} {number} {status} {:016x}", digest(0, body))),
                         Err(error) => links.note(format_args!("{from} > {to} {number} {error}")),
                     }
-                    let _ = asker.send(answer);
+                    let _ = asker.send(response);
                 }
                 content => {
                     let Address::Server(to) = to else { continue };
@@ -202,7 +202,7 @@ impl Links {
     fn lose(&mut self, message: Message) {
         match message.content {
             Content::Call(_) => self.leave_unanswered(message.number, message.from),
-            Content::Answer(_) => self.leave_unanswered(message.number, message.to),
+            Content::CallResult(_) => self.leave_unanswered(message.number, message.to),
             Content::Withdrawal => {}
         }
     }
@@ -210,7 +210,7 @@ impl Links {
     /// HTTP/2 regularly checks whether the other side is still there. This is how `asker` notices.
     fn leave_unanswered(&mut self, number: u64, asker: Address) {
         let takes = self.rng.milliseconds(5_000..10_000);
-        let content = Content::Answer(Err(RpcError::Unreachable("the connection broke".to_owned())));
+        let content = Content::CallResult(Err(RpcError::Unreachable("the connection broke".to_owned())));
         self.put_under_way(takes, Message { from: asker, to: asker, number, content });
     }
 
@@ -231,7 +231,7 @@ struct Link {
 }
 
 impl Wire for Link {
-    fn round_trip(&self, path: &str, body: Bytes) -> BoxFuture<'static, Answer> {
+    fn round_trip(&self, path: &str, body: Bytes) -> BoxFuture<'static, CallResult> {
         let (sender, answered) = oneshot::channel();
         let number = {
             let mut links = self.network.links();
@@ -246,7 +246,7 @@ impl Wire for Link {
         async move {
             let _waiting = waiting;
             match answered.await {
-                Ok(answer) => answer,
+                Ok(response) => response,
                 Err(_) => future::pending().await,
             }
         }
@@ -254,7 +254,7 @@ impl Wire for Link {
     }
 }
 
-/// Exists while somebody waits for an answer. If it is dropped before the answer arrives, the receiver is told.
+/// Exists while somebody waits for a response. If it is dropped before the response arrives, the receiver is told.
 struct Waiting {
     network: Network,
     number: u64,

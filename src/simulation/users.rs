@@ -1,6 +1,6 @@
-//! Simulated users of the cluster, and the answers that they got.
+//! Simulated users of the cluster, and the responses that they got.
 //!
-//! Each job has one owner. The owner sends one request after the other, and repeats each of them until there is an answer. So it is known
+//! Each job has one owner. The owner sends one request after the other, and repeats each of them until there is a response. So it is known
 //! at any time what the job must look like.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ use pannier_state::State;
 /// The path at which a server takes orders. A real server has the HTTP API instead.
 pub const PATH: &str = "/simulation/order";
 
-/// How long a user waits for an answer before asking the next server.
+/// How long a user waits for a response before asking the next server.
 const TIMEOUT: Duration = Duration::from_secs(6);
 
 /// One request. A repeated one has the same id.
@@ -93,10 +93,10 @@ pub struct History(Arc<Mutex<Records>>);
 struct Records {
     jobs: BTreeMap<JobKey, ExpectedJob>,
     requests: u64,
-    /// The newest index in any answer.
+    /// The newest index in any response.
     latest: u64,
     is_closed: bool,
-    /// Number of orders without an answer.
+    /// Number of orders without a response.
     open: usize,
     drained: BTreeSet<NodeId>,
     violations: Vec<String>,
@@ -248,7 +248,7 @@ impl User {
         }
     }
 
-    /// Asks one server after the other until there is an answer.
+    /// Asks one server after the other until there is a response.
     async fn send_until_answered(&mut self, operation: Operation) -> Outcome {
         let request = Request { id: u128::from(self.rng.next()) << 64 | u128::from(self.rng.next()), operation };
         let mut server = self.rng.index(self.servers.len());

@@ -20,7 +20,7 @@ use pannier_model::node_pool::NodePool;
 use pannier_model::plan::DeploymentUpdate;
 use pannier_model::scaling::ScalingEvent;
 use pannier_model::scheduler_config::SchedulerConfig;
-use pannier_model::security::{Digest, JoinRefusal, SecurityChange};
+use pannier_model::security::{Digest, JoinRejection, SecurityChange};
 use pannier_model::signing_key::{KeyId, SigningKey};
 use pannier_model::variable::{RootKeyChange, VariableChange, VariableKey};
 use pannier_model::version_tag::VersionTag;
@@ -323,7 +323,7 @@ fn front<T>(rows: &mut Vec<T>, most: usize) -> Vec<T> {
     std::mem::replace(rows, rest)
 }
 
-/// The answer to a command.
+/// The response to a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reply {
     /// The log index at which it was applied (the first time, for a retried request).
@@ -359,7 +359,7 @@ pub enum Rejection {
     #[error("job {0:?} exists already")]
     ChildExists(Text),
     #[error(transparent)]
-    JoinRefused(#[from] JoinRefusal),
+    JoinRefused(#[from] JoinRejection),
     #[error("join token not found")]
     JoinTokenNotFound,
     #[error("the cluster has its authority already")]

@@ -31,7 +31,7 @@ pub enum JobHealth {
     Restarting,
     /// Instances cannot be placed.
     Unplaced,
-    /// Instances run, but their checks fail or their nodes do not answer.
+    /// Instances run, but their checks fail or their nodes do not respond.
     Unhealthy,
     Starting,
     Running,
@@ -85,7 +85,7 @@ pub enum ProblemKind {
     Restarting,
     Unplaced,
     Unhealthy,
-    /// The node of the instance does not answer.
+    /// The node of the instance does not respond.
     Disconnected,
     /// The instance waits for something, such as a template's data or an image.
     Starting,

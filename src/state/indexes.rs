@@ -89,8 +89,8 @@ impl State {
     }
 
     fn count_usage(&mut self, before: Option<&Allocation>, after: Option<&Allocation>) {
-        let before = before.filter(|row| row.holds_room());
-        let after = after.filter(|row| row.holds_room());
+        let before = before.filter(|row| row.holds_capacity());
+        let after = after.filter(|row| row.holds_capacity());
         let (row, comes) = match (before, after) {
             (None, Some(row)) => (row, true),
             (Some(row), None) => (row, false),
@@ -108,7 +108,7 @@ impl State {
             return;
         };
         let mut usage = Usage::default();
-        self.allocations_on_node(id).filter(|row| row.holds_room()).for_each(|row| usage.add(node, row));
+        self.allocations_on_node(id).filter(|row| row.holds_capacity()).for_each(|row| usage.add(node, row));
         self.usage.insert(id, Arc::new(usage));
     }
 }

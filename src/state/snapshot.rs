@@ -20,7 +20,7 @@ use pannier_model::security::ClusterSecurity;
 use pannier_model::signing_key::SigningKey;
 use pannier_model::variable::{RootKey, Variable};
 use pannier_model::version_tag::VersionTag;
-use pannier_model::{Allocation, Ask, Deployment, EvalId, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text};
+use pannier_model::{Allocation, Deployment, EvalId, Evaluation, Job, JobKey, JobRef, Node, NodeId, ResourceRequest, Text};
 use pannier_util::clock::Timestamp;
 
 /// Number of tables in the first release. The header has the indexes of these tables.
@@ -196,7 +196,7 @@ impl CommonRows {
             eval_id: EvalId(0),
             job: JobRef { key: JobKey::new("", ""), modify_index: 0, version: 0 },
             group: "".into(),
-            ask: Ask::default(),
+            requested: ResourceRequest::default(),
             deployment: None,
             metrics: Arc::default(),
             create_index: 0,

@@ -1,8 +1,8 @@
 //! Go's template language with the functions that jobspecs use, as a pure function.
 //!
-//! A [`Template`] is parsed once. This finds mistakes, with their line and column. [`Template::render`] takes the known [`Answers`]. It
-//! returns the text, or the queries that have no answer yet. The queries of a template can depend on the answers to others, so the caller
-//! fetches the missing answers and renders again until it gets a text. Later it renders again whenever an answer changes.
+//! A [`Template`] is parsed once. This finds mistakes, with their line and column. [`Template::render`] takes the known [`Responses`]. It
+//! returns the text, or the queries that have no response yet. The queries of a template can depend on the responses to others, so the
+//! caller fetches the missing answers and renders again until it gets a text. Later it renders again whenever a response changes.
 //!
 //! The module does no I/O. Each run has limits for time, memory and stack: see `limits.rs`.
 //!
@@ -10,10 +10,9 @@
 //! - `run.rs`: evaluates the tree.
 //! - `functions/`: one table of functions in each file. To add a function, add it to a table.
 //! - `format/`: prints values like Go; `printf`, JSON, YAML and TOML.
-//! - `answers.rs`: the interface to the caller.
+//! - `responses.rs`: the interface to the caller.
 //! - `environment.rs`: reads environment variables from a rendered text.
 
-mod answers;
 mod environment;
 mod error;
 mod format;
@@ -21,15 +20,16 @@ mod functions;
 mod limits;
 mod literal_queries;
 pub mod paths;
+mod responses;
 mod run;
 mod syntax;
 mod value;
 
 use std::fmt;
 
-pub use answers::{Answer, Answers, Key, Node, Parameters, Place, Query, Secret, ServiceInstance, ServiceName, Variable};
 pub use environment::{EnvironmentError, environment};
 pub use error::TemplateError;
+pub use responses::{Key, Node, Parameters, Query, QueryResponse, Responses, Scope, Secret, ServiceInstance, ServiceName, Variable};
 
 use error::Fault;
 use pannier_util::clock::Timestamp;
@@ -67,7 +67,7 @@ pub struct Template {
 /// The result of a run.
 #[derive(Debug)]
 pub struct Rendered {
-    /// All queries of this run in sorted order, including those with an answer.
+    /// All queries of this run in sorted order, including those with a response.
     pub queries: Vec<Query>,
     pub outcome: Outcome,
 }
@@ -76,9 +76,9 @@ pub struct Rendered {
 pub enum Outcome {
     /// Bytes instead of a string, because a secret may be a binary key store.
     Text(Vec<u8>),
-    /// Either these queries have no answer yet, or they ask for something that does not exist and that the template needs.
+    /// Either these queries have no response yet, or they ask for something that does not exist and that the template needs.
     Missing(Vec<Query>),
-    /// All answers are known, but the template cannot use them.
+    /// All responses are known, but the template cannot use them.
     Failed(TemplateError),
 }
 
@@ -99,29 +99,29 @@ impl Template {
         literal_queries::of(&self.tree).into_iter().collect()
     }
 
-    pub fn render(&self, answers: &dyn Answers) -> Rendered {
-        self.render_within(limits::STEPS, answers)
+    pub fn render(&self, responses: &dyn Responses) -> Rendered {
+        self.render_within(limits::STEPS, responses)
     }
 
-    /// Renders a template about a single value, such as `{{.Name}}`. Queries have no answers.
+    /// Renders a template about a single value, such as `{{.Name}}`. Queries have no responses.
     ///
     /// # Errors
     /// The template does not fit the value.
     pub fn render_value(&self, value: &serde_json::Value) -> Result<Vec<u8>, TemplateError> {
         let fault = |message: String| TemplateError { line: 1, column: 1, message };
-        match self.run(limits::STEPS, &NoAnswers, format::json::exact(value).map_err(fault)?).outcome {
+        match self.run(limits::STEPS, &NoResponses, format::json::exact(value).map_err(fault)?).outcome {
             Outcome::Text(text) => Ok(text),
             Outcome::Failed(error) => Err(error),
             Outcome::Missing(queries) => Err(fault(format!("there is no answer to {:?} here", queries.first()))),
         }
     }
 
-    fn render_within(&self, steps: usize, answers: &dyn Answers) -> Rendered {
-        self.run(steps, answers, Value::Nil)
+    fn render_within(&self, steps: usize, responses: &dyn Responses) -> Rendered {
+        self.run(steps, responses, Value::Nil)
     }
 
-    fn run(&self, steps: usize, answers: &dyn Answers, argument: Value) -> Rendered {
-        let mut run = Run::new(&self.tree, answers, self.error_on_missing_key, steps);
+    fn run(&self, steps: usize, responses: &dyn Responses, argument: Value) -> Rendered {
+        let mut run = Run::new(&self.tree, responses, self.error_on_missing_key, steps);
         let result = run.main(argument);
         let outcome = match result {
             // If answers are missing, an error may only result from the empty values in their place.
@@ -133,10 +133,10 @@ impl Template {
     }
 }
 
-struct NoAnswers;
+struct NoResponses;
 
-impl Answers for NoAnswers {
-    fn answer(&self, _query: &Query) -> Option<Answer> {
+impl Responses for NoResponses {
+    fn response(&self, _query: &Query) -> Option<QueryResponse> {
         None
     }
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::NoAnswers;
-use crate::answers::Query;
+use crate::NoResponses;
 use crate::functions::Code;
+use crate::responses::Query;
 use crate::run::Run;
 use crate::syntax::tree::{Base, Body, Command, Node, Operand, Operation, Pipeline, Tree};
 use crate::value::Value;
@@ -13,7 +13,7 @@ use crate::value::Value;
 const READERS: [&str; 3] = ["nomadVar", "nomadVarExists", "secret"];
 
 pub(crate) fn of(tree: &Tree) -> BTreeSet<Query> {
-    let mut search = Search(Run::new(tree, &NoAnswers, false, crate::limits::STEPS));
+    let mut search = Search(Run::new(tree, &NoResponses, false, crate::limits::STEPS));
     for definition in tree.definitions.values().chain([&tree.main]) {
         search.body(&definition.body);
     }

@@ -8,18 +8,18 @@ use std::collections::HashMap;
 
 use ::regex::Regex;
 
-use crate::answers::Answers;
 use crate::error::Fault;
 use crate::format;
 use crate::functions::{Code, Function, Outcome};
 use crate::limits;
+use crate::responses::Responses;
 use crate::syntax::tree::{Base, Body, Command, Conditional, Definition, Node, Operand, Operation, Pipeline, Tree};
 use crate::value::{Entries, Value, too_large};
 pub(crate) use queries::Queries;
 
 pub(crate) struct Run<'t> {
     tree: &'t Tree,
-    pub answers: &'t dyn Answers,
+    pub responses: &'t dyn Responses,
     /// Whether a missing key in a map is an error.
     error_on_missing_key: bool,
     pub queries: Queries,
@@ -42,10 +42,10 @@ enum Flow {
 type Frame = Vec<Value>;
 
 impl<'t> Run<'t> {
-    pub fn new(tree: &'t Tree, answers: &'t dyn Answers, error_on_missing_key: bool, steps: usize) -> Self {
+    pub fn new(tree: &'t Tree, responses: &'t dyn Responses, error_on_missing_key: bool, steps: usize) -> Self {
         Self {
             tree,
-            answers,
+            responses,
             error_on_missing_key,
             queries: Queries::default(),
             scratch: Entries::new(),

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::answers::Variable;
 use crate::limits;
+use crate::responses::Variable;
 
 /// A value. It is cheap to clone. All of Go's integer types are one type here; only `printf "%T"` shows the difference.
 #[derive(Clone, Debug)]

@@ -43,7 +43,7 @@ impl SealKey {
         bytes.try_into().map(Self).map_err(|_| TlsError::Seal("a sealing key has 32 bytes"))
     }
 
-    /// For the answer to a joining server, which is sent over a connection with a pinned authority.
+    /// For the response to a joining server, which is sent over a connection with a pinned authority.
     pub fn to_bytes(&self) -> Vec<u8> {
         self.0.to_vec()
     }

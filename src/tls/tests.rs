@@ -37,8 +37,8 @@ async fn connect(server: Arc<ServerConfig>, client: Arc<ClientConfig>) -> Result
     let dialling = async {
         let name = ServerName::try_from(SERVER_NAME).unwrap();
         let mut stream = TlsConnector::from(client).connect(name, near).await.map_err(|error| error.to_string())?;
-        let mut answer = [0; 2];
-        tokio::io::AsyncReadExt::read_exact(&mut stream, &mut answer).await.map_err(|error| error.to_string())?;
+        let mut response = [0; 2];
+        tokio::io::AsyncReadExt::read_exact(&mut stream, &mut response).await.map_err(|error| error.to_string())?;
         Ok::<_, String>(())
     };
     let (seen, dialled) = tokio::join!(accepting, dialling);

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::page_context::Refusal;
+use crate::page_context::RequestError;
 use pannier_util::query_string;
 
 /// Fields by name.
 pub struct Form(BTreeMap<String, String>);
 
 impl Form {
-    pub fn parse(body: &str) -> Result<Self, Refusal> {
-        let pairs = query_string::parse(body).map_err(|_| Refusal::bad("the form is not encoded as browsers do"))?;
+    pub fn parse(body: &str) -> Result<Self, RequestError> {
+        let pairs = query_string::parse(body).map_err(|_| RequestError::bad("the form is not encoded as browsers do"))?;
         Ok(Self(pairs.into_iter().collect()))
     }
 
@@ -19,12 +19,12 @@ impl Form {
         self.0.get(name).map_or("", String::as_str)
     }
 
-    pub fn needed(&self, name: &str) -> Result<&str, Refusal> {
-        Some(self.get(name)).filter(|value| !value.is_empty()).ok_or_else(|| Refusal::bad(format!("the field {name} is empty")))
+    pub fn needed(&self, name: &str) -> Result<&str, RequestError> {
+        Some(self.get(name)).filter(|value| !value.is_empty()).ok_or_else(|| RequestError::bad(format!("the field {name} is empty")))
     }
 
-    pub fn number(&self, name: &str) -> Result<u64, Refusal> {
-        self.needed(name)?.trim().parse().map_err(|_| Refusal::bad(format!("{name} has to be a number, not {:?}", self.get(name))))
+    pub fn number(&self, name: &str) -> Result<u64, RequestError> {
+        self.needed(name)?.trim().parse().map_err(|_| RequestError::bad(format!("{name} has to be a number, not {:?}", self.get(name))))
     }
 }
 

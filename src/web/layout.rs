@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use maud::{DOCTYPE, Markup, html};
 
-use crate::page_context::{PageContext, Refusal};
+use crate::page_context::{PageContext, RequestError};
 use crate::pages::PLACES;
 use crate::{actions, assets, components, keys};
 use pannier_util::clock::Timestamp;
@@ -86,10 +86,10 @@ pub fn missing(context: &PageContext) -> Markup {
 }
 
 /// The response to a form that the API refused, with its error.
-pub fn refused(context: &PageContext, refusal: &Refusal) -> Markup {
+pub fn refused(context: &PageContext, rejection: &RequestError) -> Markup {
     let content = html! {
         h1 { "Request refused" }
-        pre class="output" tabindex="0" { (refusal.message) }
+        pre class="output" tabindex="0" { (rejection.message) }
         p { "Nothing was changed. Go back to correct the request, or open the " a href="/ui/" { "overview" } "." }
     };
     still(context, "Refused", "", &content)

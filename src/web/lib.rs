@@ -34,7 +34,7 @@ use serde::Deserialize;
 pub use page_context::{ApiHandler, Site, Viewer};
 pub use routes::{LOGIN, LOGOUT, is_own_page, is_page, page_paths, router};
 
-use crate::page_context::{PageContext, Refusal};
+use crate::page_context::{PageContext, RequestError};
 use pannier_state::Store;
 
 /// How long a request for changes waits. Then the page is updated anyway, because a warning about a missing leader depends on the time.
@@ -77,7 +77,7 @@ struct Search {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Known {
+struct ShownIndex {
     /// The index of the state that the page shows.
     index: u64,
 }
@@ -130,11 +130,11 @@ fn found(context: &PageContext, rendered: Option<Markup>) -> Response {
 }
 
 /// For pages that request data from the API.
-fn asked(context: &PageContext, rendered: Result<Markup, Refusal>) -> Response {
+fn asked(context: &PageContext, rendered: Result<Markup, RequestError>) -> Response {
     match rendered {
         Ok(markup) => page(markup),
-        Err(refusal) if refusal.status == StatusCode::NOT_FOUND => found(context, None),
-        Err(refusal) => actions::refused(context, &refusal),
+        Err(rejection) if rejection.status == StatusCode::NOT_FOUND => found(context, None),
+        Err(rejection) => actions::refused(context, &rejection),
     }
 }
 

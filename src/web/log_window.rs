@@ -5,7 +5,7 @@ use futures_util::stream::{self, StreamExt as _};
 
 use crate::components::encoded_segment;
 use crate::output;
-use crate::page_context::{PageContext, Refusal};
+use crate::page_context::{PageContext, RequestError};
 use pannier_api::log_lines::{LogLine, LogLines};
 use pannier_api::types::files::{LogSearchResponse, StreamFrame};
 use pannier_model::AllocId;
@@ -92,13 +92,13 @@ impl Query {
 
 pub async fn read(context: &PageContext, sources: &[Source], query: &Query) -> Window {
     let asked: Vec<_> = sources.iter().enumerate().map(|(number, source)| read_stream(context, number, source, query)).collect();
-    let parts: Vec<Result<StreamPart, Refusal>> = stream::iter(asked).buffered(CONCURRENCY).collect().await;
+    let parts: Vec<Result<StreamPart, RequestError>> = stream::iter(asked).buffered(CONCURRENCY).collect().await;
     let unreadable = parts.iter().filter(|part| part.is_err()).count();
     Window { unreadable, ..join(parts.into_iter().flatten().collect(), query) }
 }
 
 /// The node searches the whole stream.
-async fn search_stream(context: &PageContext, number: usize, source: &Source, query: &Query) -> Result<StreamPart, Refusal> {
+async fn search_stream(context: &PageContext, number: usize, source: &Source, query: &Query) -> Result<StreamPart, RequestError> {
     let (task, text, at) = (encoded_segment(&source.task), encoded_segment(&query.text), query.time_parameter());
     let path = format!("/v1/client/fs/search/{}?task={task}&type={}&text={text}{at}", source.allocation, source.kind);
     let found: LogSearchResponse = context.get(&path).await?;
@@ -110,7 +110,7 @@ async fn search_stream(context: &PageContext, number: usize, source: &Source, qu
     Ok(StreamPart { lines: lines.collect(), cut_before, cut_after })
 }
 
-async fn read_stream(context: &PageContext, number: usize, source: &Source, query: &Query) -> Result<StreamPart, Refusal> {
+async fn read_stream(context: &PageContext, number: usize, source: &Source, query: &Query) -> Result<StreamPart, RequestError> {
     if !query.text.is_empty() {
         return search_stream(context, number, source, query).await;
     }
@@ -126,7 +126,7 @@ async fn read_stream(context: &PageContext, number: usize, source: &Source, quer
     let mut has_ended = false;
     while length < max_length && !has_ended {
         match body.next().await {
-            Some(bytes) => buffer.extend_from_slice(&bytes.map_err(|error| Refusal::bad(error.to_string()))?),
+            Some(bytes) => buffer.extend_from_slice(&bytes.map_err(|error| RequestError::bad(error.to_string()))?),
             None => has_ended = true,
         }
         let mut frames = serde_json::Deserializer::from_slice(&buffer).into_iter::<StreamFrame>();

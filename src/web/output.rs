@@ -28,14 +28,14 @@ pub async fn serve(context: PageContext, Path(id): Path<String>, Query(stream): 
     let Ok(id) = id.parse::<AllocId>() else { return found(&context, None) };
     let path = format!("{}&plain=true", path_of(id, &stream.task, &stream.r#type, LENGTH));
     match context.open(Method::GET, &path, &()).await {
-        Ok(answer) => match stream.lines {
-            None => as_text(answer.into_body()),
+        Ok(response) => match stream.lines {
+            None => as_text(response.into_body()),
             Some(count) => {
-                let bytes = axum::body::to_bytes(answer.into_body(), LENGTH as usize * 2).await.unwrap_or_default();
+                let bytes = axum::body::to_bytes(response.into_body(), LENGTH as usize * 2).await.unwrap_or_default();
                 as_text(Body::from(last_lines(&String::from_utf8_lossy(&bytes), count)))
             }
         },
-        Err(refusal) => (refusal.status, as_text(Body::from(refusal.message))).into_response(),
+        Err(rejection) => (rejection.status, as_text(Body::from(rejection.message))).into_response(),
     }
 }
 

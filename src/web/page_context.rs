@@ -28,7 +28,7 @@ pub type ApiHandler = Arc<dyn Fn(Request<Body>) -> BoxFuture<'static, Response<B
 pub type Staleness = Arc<dyn Fn() -> Duration + Send + Sync>;
 
 /// Maximum size of an API response that a page uses, in bytes.
-const MAX_ANSWER_SIZE: usize = 32 << 20;
+const MAX_RESPONSE_SIZE: usize = 32 << 20;
 
 /// The data that all requests share.
 pub struct Site {
@@ -85,12 +85,12 @@ pub struct PageContext {
 /// An error of the API.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-pub struct Refusal {
+pub struct RequestError {
     pub status: StatusCode,
     pub message: String,
 }
 
-impl Refusal {
+impl RequestError {
     pub fn bad(message: impl Into<String>) -> Self {
         Self { status: StatusCode::BAD_REQUEST, message: message.into() }
     }
@@ -114,34 +114,37 @@ impl FromRequestParts<Arc<Site>> for PageContext {
 
 impl PageContext {
     /// Sends a request to the API, and parses the response. `path` must be percent-encoded.
-    pub async fn call<T: DeserializeOwned>(&self, method: Method, path: &str, body: &impl Serialize) -> Result<T, Refusal> {
+    pub async fn call<T: DeserializeOwned>(&self, method: Method, path: &str, body: &impl Serialize) -> Result<T, RequestError> {
         let response = self.open(method, path, body).await?;
-        let bytes = axum::body::to_bytes(response.into_body(), MAX_ANSWER_SIZE).await;
+        let bytes = axum::body::to_bytes(response.into_body(), MAX_RESPONSE_SIZE).await;
         let bytes =
-            bytes.map_err(|error| Refusal { status: StatusCode::BAD_GATEWAY, message: format!("the answer broke off: {error}") })?;
+            bytes.map_err(|error| RequestError { status: StatusCode::BAD_GATEWAY, message: format!("the answer broke off: {error}") })?;
         // Some responses are empty.
         let bytes = if bytes.is_empty() { b"null".as_slice() } else { &bytes };
         serde_json::from_slice(bytes)
-            .map_err(|error| Refusal { status: StatusCode::BAD_GATEWAY, message: format!("unexpected answer: {error}") })
+            .map_err(|error| RequestError { status: StatusCode::BAD_GATEWAY, message: format!("unexpected answer: {error}") })
     }
 
-    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Refusal> {
+    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
         self.call(Method::GET, path, &()).await
     }
 
     /// Like [`Self::call`], but returns the response with its body as a stream.
-    pub async fn open(&self, method: Method, path: &str, body: &impl Serialize) -> Result<Response<Body>, Refusal> {
-        let body =
-            if method == Method::PUT { serde_json::to_vec(body).map_err(|error| Refusal::bad(error.to_string()))? } else { Vec::new() };
+    pub async fn open(&self, method: Method, path: &str, body: &impl Serialize) -> Result<Response<Body>, RequestError> {
+        let body = if method == Method::PUT {
+            serde_json::to_vec(body).map_err(|error| RequestError::bad(error.to_string()))?
+        } else {
+            Vec::new()
+        };
         let mut request = Request::new(Body::from(body));
         *request.method_mut() = method;
-        *request.uri_mut() = path.parse().map_err(|error| Refusal::bad(format!("{error}")))?;
+        *request.uri_mut() = path.parse().map_err(|error| RequestError::bad(format!("{error}")))?;
         request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         self.send(request).await
     }
 
     /// Sends a request to the API with the viewer's token.
-    pub async fn send(&self, mut request: Request<Body>) -> Result<Response<Body>, Refusal> {
+    pub async fn send(&self, mut request: Request<Body>) -> Result<Response<Body>, RequestError> {
         if let Some(token) = &self.viewer.token
             && let Ok(mut value) = HeaderValue::from_str(token)
         {
@@ -156,9 +159,9 @@ impl PageContext {
             return Ok(response);
         }
         let status = response.status();
-        let text = axum::body::to_bytes(response.into_body(), MAX_ANSWER_SIZE).await.unwrap_or_default();
+        let text = axum::body::to_bytes(response.into_body(), MAX_RESPONSE_SIZE).await.unwrap_or_default();
         let message = String::from_utf8_lossy(&text).trim().to_owned();
-        Err(Refusal { status, message: if message.is_empty() { status.to_string() } else { message } })
+        Err(RequestError { status, message: if message.is_empty() { status.to_string() } else { message } })
     }
 
     /// Every form contains this value. Pages of other sites cannot read it, so they cannot submit our forms.

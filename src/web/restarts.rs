@@ -78,7 +78,7 @@ async fn restart(context: &PageContext, id: AllocId) -> Result<(), String> {
     let Some(before) = store.load().allocation(id).filter(|row| runs(row)).cloned() else { return Ok(()) };
     let path = format!("/v1/client/allocation/{id}/restart");
     let asked = context.call::<serde_json::Value>(Method::PUT, &path, &AllocationRestartRequest::default()).await;
-    asked.map_err(|refusal| format!("instance {}: {refusal}", id.short()))?;
+    asked.map_err(|rejection| format!("instance {}: {rejection}", id.short()))?;
     let mut applied = store.watch_applied();
     let until_back = applied.wait_for(|_| store.load().allocation(id).is_none_or(|now| is_back(&before, now) || now.is_terminal()));
     match tokio::time::timeout(TIMEOUT, until_back).await {

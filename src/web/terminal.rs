@@ -11,7 +11,7 @@ use crate::action::{Action, field};
 use crate::actions::refused;
 use crate::components::{self, encoded_segment};
 use crate::form::Form;
-use crate::page_context::{PageContext, Refusal};
+use crate::page_context::{PageContext, RequestError};
 use crate::{assets, layout};
 use pannier_api::exec_socket;
 use pannier_api::types::exec::{ExecOutputFrame, ExecStream};
@@ -23,7 +23,7 @@ use pannier_util::shell::quoted;
 const SHELL: &str = "/bin/sh";
 
 /// In bytes.
-const MAX_REFUSAL_SIZE: usize = 64 << 10;
+const MAX_REJECTION_SIZE: usize = 64 << 10;
 
 /// The form that opens a terminal, if a task of the allocation is running.
 pub fn action(context: &PageContext, row: &Allocation) -> Markup {
@@ -48,12 +48,12 @@ pub fn action(context: &PageContext, row: &Allocation) -> Markup {
 }
 
 /// The page with the terminal. It is the response to a form with a proof, so a link from another site cannot run a command.
-pub fn page(context: &PageContext, form: &Form) -> Result<Markup, Refusal> {
-    let id: AllocId = form.needed("allocation")?.parse().map_err(|_| Refusal::bad("invalid allocation ID"))?;
-    let row = context.state.allocation(id).ok_or_else(|| Refusal::bad("the instance no longer exists"))?;
+pub fn page(context: &PageContext, form: &Form) -> Result<Markup, RequestError> {
+    let id: AllocId = form.needed("allocation")?.parse().map_err(|_| RequestError::bad("invalid allocation ID"))?;
+    let row = context.state.allocation(id).ok_or_else(|| RequestError::bad("the instance no longer exists"))?;
     let (task, text) = (form.needed("task")?, form.needed("command")?);
-    let words = words(text).ok_or_else(|| Refusal::bad("the command has an unclosed quotation mark"))?;
-    let command = serde_json::to_string(&words).map_err(|error| Refusal::bad(error.to_string()))?;
+    let words = words(text).ok_or_else(|| RequestError::bad("the command has an unclosed quotation mark"))?;
+    let command = serde_json::to_string(&words).map_err(|error| RequestError::bad(error.to_string()))?;
     let address =
         format!("/ui/terminal/{id}?task={}&command={}&proof={}", encoded_segment(task), encoded_segment(&command), context.form_proof());
     let content = html! {
@@ -91,7 +91,7 @@ fn words(text: &str) -> Option<Vec<String>> {
 }
 
 #[derive(Deserialize)]
-pub struct Wanted {
+pub struct TerminalQuery {
     task: String,
     /// The program and its arguments, as a JSON array.
     command: String,
@@ -100,7 +100,7 @@ pub struct Wanted {
 }
 
 /// `/ui/terminal/{allocation}`: the websocket that the page connects to.
-pub async fn connect(context: PageContext, Path(id): Path<String>, Query(wanted): Query<Wanted>, request: Request) -> Response {
+pub async fn connect(context: PageContext, Path(id): Path<String>, Query(wanted): Query<TerminalQuery>, request: Request) -> Response {
     let path = format!(
         "/v1/client/allocation/{}/exec?task={}&command={}&tty=true",
         encoded_segment(&id),
@@ -109,7 +109,7 @@ pub async fn connect(context: PageContext, Path(id): Path<String>, Query(wanted)
     );
     if wanted.proof != context.form_proof() {
         let message = "nothing was run: the request is not from a page of this agent. Load the page again".to_owned();
-        return refused(&context, &Refusal { status: StatusCode::FORBIDDEN, message });
+        return refused(&context, &RequestError { status: StatusCode::FORBIDDEN, message });
     }
     exec_socket::bridge(request, |mut streamed| async move {
         match path.parse() {
@@ -118,8 +118,8 @@ pub async fn connect(context: PageContext, Path(id): Path<String>, Query(wanted)
         }
         streamed.headers_mut().remove(header::COOKIE);
         match context.send(streamed).await {
-            Ok(answer) => answer,
-            Err(refusal) => error_output(&refusal.message),
+            Ok(response) => response,
+            Err(rejection) => error_output(&rejection.message),
         }
     })
     .await
@@ -127,7 +127,7 @@ pub async fn connect(context: PageContext, Path(id): Path<String>, Query(wanted)
 
 /// Sends an error as output of the command, because scripts cannot read the response to a refused websocket.
 fn error_output(problem: &str) -> Response {
-    let mut text = problem[..problem.floor_char_boundary(MAX_REFUSAL_SIZE)].replace('\n', "\r\n");
+    let mut text = problem[..problem.floor_char_boundary(MAX_REJECTION_SIZE)].replace('\n', "\r\n");
     text.push_str("\r\n");
     let stream = ExecStream { data: text.into_bytes(), close: false };
     let mut line = serde_json::to_vec(&ExecOutputFrame { stderr: Some(stream), ..ExecOutputFrame::default() }).unwrap_or_default();

@@ -27,10 +27,10 @@ const HOSTILE: &str = "\"'><script>alert(1)</script>";
 const MAX_PAGE_SIZE: usize = 40_000;
 
 /// Requests of the API as `METHOD target body`.
-type Asked = Arc<Mutex<Vec<String>>>;
+type ReceivedRequests = Arc<Mutex<Vec<String>>>;
 
 /// A fake API that records requests and changes nothing. It refuses those that would need a real server.
-fn recording_api(asked: &Asked) -> ApiHandler {
+fn recording_api(asked: &ReceivedRequests) -> ApiHandler {
     let asked = Arc::clone(asked);
     Arc::new(move |request: Request<Body>| {
         let asked = Arc::clone(&asked);
@@ -39,7 +39,7 @@ fn recording_api(asked: &Asked) -> ApiHandler {
             let body = axum::body::to_bytes(body, 1 << 20).await.unwrap();
             asked.lock().unwrap().push(format!("{} {} {}", head.method, head.uri, String::from_utf8_lossy(&body)));
             let is_read = head.method == "GET";
-            let answer = if head.uri.path().starts_with("/v1/client/fs/stat/") {
+            let response = if head.uri.path().starts_with("/v1/client/fs/stat/") {
                 json!({"IsDir": head.uri.query() == Some("path=/")}).to_string()
             } else if head.uri.path().starts_with("/v1/client/fs/ls/") {
                 json!([{"Name": HOSTILE.replace('/', "")}]).to_string()
@@ -48,13 +48,13 @@ fn recording_api(asked: &Asked) -> ApiHandler {
             } else {
                 "{}".to_owned()
             };
-            Response::new(Body::from(answer))
+            Response::new(Body::from(response))
         }
         .boxed()
     })
 }
 
-fn site(state: State, asked: &Asked) -> Arc<Site> {
+fn site(state: State, asked: &ReceivedRequests) -> Arc<Site> {
     Site::new(Store::new(state), recording_api(asked), Arc::new(|| Duration::ZERO), [1; 32])
 }
 
@@ -67,12 +67,12 @@ async fn send(site: &Arc<Site>, mut request: Request<Body>) -> (Response<()>, St
 }
 
 async fn get(state: &State, path: &str) -> (StatusCode, String) {
-    let site = site(state.clone(), &Asked::default());
-    let (answer, body) = send(&site, Request::get(path).body(Body::empty()).unwrap()).await;
-    if answer.status() == StatusCode::OK {
-        assert!(answer.headers()[header::CONTENT_SECURITY_POLICY].to_str().unwrap().contains("frame-ancestors 'none'"), "{path}");
+    let site = site(state.clone(), &ReceivedRequests::default());
+    let (response, body) = send(&site, Request::get(path).body(Body::empty()).unwrap()).await;
+    if response.status() == StatusCode::OK {
+        assert!(response.headers()[header::CONTENT_SECURITY_POLICY].to_str().unwrap().contains("frame-ancestors 'none'"), "{path}");
     }
-    (answer.status(), body)
+    (response.status(), body)
 }
 
 fn usual() -> State {
@@ -121,7 +121,7 @@ async fn every_link_leads_to_a_page_where_names_are_text() {
 
 #[tokio::test]
 async fn pages_of_a_huge_cluster_are_short() {
-    let site = site(test_states::huge(), &Asked::default());
+    let site = site(test_states::huge(), &ReceivedRequests::default());
     for path in [
         "/ui/",
         "/ui/jobs",
@@ -135,9 +135,9 @@ async fn pages_of_a_huge_cluster_are_short() {
         let (_, page) = send(&site, Request::get(path).body(Body::empty()).unwrap()).await;
         check(path, &page);
         let request = Request::get(path).header(header::ACCEPT_ENCODING, "gzip").body(Body::empty()).unwrap();
-        let answer =
+        let response =
             super::router(Arc::clone(&site)).layer(axum::Extension(Viewer::without_token(Principal::Root))).oneshot(request).await.unwrap();
-        let size = axum::body::to_bytes(answer.into_body(), 1 << 20).await.unwrap().len();
+        let size = axum::body::to_bytes(response.into_body(), 1 << 20).await.unwrap().len();
         assert!(size <= MAX_PAGE_SIZE, "{path}: {size} bytes, of {} uncompressed", page.len());
     }
 }
@@ -186,7 +186,7 @@ async fn what_is_not_there_is_said_so() {
 
 #[tokio::test]
 async fn a_form_of_a_page_is_a_request_of_the_api() {
-    let asked = Asked::default();
+    let asked = ReceivedRequests::default();
     let site = site(usual(), &asked);
     let post = |name: &str, body: String| Request::post(format!("/ui/do/{name}")).body(Body::from(body)).unwrap();
     let (_, page) = send(&site, Request::get("/ui/servers").body(Body::empty()).unwrap()).await;
@@ -194,8 +194,8 @@ async fn a_form_of_a_page_is_a_request_of_the_api() {
     asked.lock().unwrap().clear();
 
     for wrong in ["", "proof=&", "proof=0123&"] {
-        let (answer, _) = send(&site, post("stop-job", format!("{wrong}namespace=default&job=web"))).await;
-        assert_eq!(answer.status(), StatusCode::FORBIDDEN);
+        let (response, _) = send(&site, post("stop-job", format!("{wrong}namespace=default&job=web"))).await;
+        assert_eq!(response.status(), StatusCode::FORBIDDEN);
     }
     assert!(asked.lock().unwrap().is_empty(), "nothing is done for a form of another site");
 
@@ -215,17 +215,17 @@ async fn a_form_of_a_page_is_a_request_of_the_api() {
         ),
         ("collect-garbage", "", "PUT /v1/system/gc ", "/ui/servers?done=collect-garbage"),
     ] {
-        let (answer, text) = send(&site, post(name, format!("proof={proof}&{fields}"))).await;
+        let (response, text) = send(&site, post(name, format!("proof={proof}&{fields}"))).await;
         assert_eq!(
-            (answer.status(), answer.headers().get(header::LOCATION).map(|to| to.to_str().unwrap())),
+            (response.status(), response.headers().get(header::LOCATION).map(|to| to.to_str().unwrap())),
             (StatusCode::SEE_OTHER, Some(leads_to)),
             "{name}: {text}"
         );
         let last = asked.lock().unwrap().pop().unwrap();
         assert!(last.starts_with(expected), "{name}: {last}");
     }
-    let (answer, text) = send(&site, post("scale-job", format!("proof={proof}&namespace=default&job=web&group=g&count=many"))).await;
-    assert_eq!(answer.status(), StatusCode::BAD_REQUEST);
+    let (response, text) = send(&site, post("scale-job", format!("proof={proof}&namespace=default&job=web&group=g&count=many"))).await;
+    assert_eq!(response.status(), StatusCode::BAD_REQUEST);
     assert!(text.contains("has to be a number"), "{text}");
 }
 
@@ -233,7 +233,7 @@ async fn a_form_of_a_page_is_a_request_of_the_api() {
 async fn without_a_leader_pages_say_how_old_they_are() {
     for (seconds, is_said) in [(1, false), (90, true)] {
         let staleness = Arc::new(move || Duration::from_secs(seconds));
-        let site = Site::new(Store::new(usual()), recording_api(&Asked::default()), staleness, [1; 32]);
+        let site = Site::new(Store::new(usual()), recording_api(&ReceivedRequests::default()), staleness, [1; 32]);
         let (_, page) = send(&site, Request::get("/ui/jobs").body(Body::empty()).unwrap()).await;
         assert_eq!(page.contains("no contact with a leader since"), is_said, "{page}");
     }
@@ -253,24 +253,24 @@ async fn long_lists_have_parts_and_an_order() {
 
 #[tokio::test]
 async fn a_terminal_opens_for_a_form_alone() {
-    let asked = Asked::default();
+    let asked = ReceivedRequests::default();
     let state = usual();
     let id = state.allocations().next().unwrap().id;
     let site = site(state, &asked);
     let (_, page) = send(&site, Request::get("/ui/servers").body(Body::empty()).unwrap()).await;
     let proof = page.split("name=\"proof\" value=\"").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
     let form = format!("proof={proof}&allocation={id}&task=t&command=sh+-c+%27a+b%27");
-    let (answer, page) = send(&site, Request::post("/ui/do/open-terminal").body(Body::from(form)).unwrap()).await;
-    assert_eq!(answer.status(), StatusCode::OK, "{page}");
+    let (response, page) = send(&site, Request::post("/ui/do/open-terminal").body(Body::from(form)).unwrap()).await;
+    assert_eq!(response.status(), StatusCode::OK, "{page}");
     assert!(page.contains("command=%5B%22sh%22%2C%22-c%22%2C%22a%20b%22%5D"), "{page}");
     let address = format!("/ui/terminal/{id}?task=t&command=%5B%22sh%22%5D&proof=");
-    let (answer, _) = send(&site, Request::get(address).body(Body::empty()).unwrap()).await;
-    assert_eq!(answer.status(), StatusCode::FORBIDDEN);
+    let (response, _) = send(&site, Request::get(address).body(Body::empty()).unwrap()).await;
+    assert_eq!(response.status(), StatusCode::FORBIDDEN);
 }
 
 #[tokio::test]
 async fn a_viewer_is_offered_what_the_token_allows() {
-    let site = site(usual(), &Asked::default());
+    let site = site(usual(), &ReceivedRequests::default());
     for (access, job, node) in [(Access::Read, false, false), (Access::Submit, true, false), (Access::Manage, true, true)] {
         let viewer = Viewer { principal: Principal::Token(access), token: None, has_session: true };
         let ask = |path: &str| Request::get(path).extension(viewer.clone()).body(Body::empty()).unwrap();
@@ -283,7 +283,7 @@ async fn a_viewer_is_offered_what_the_token_allows() {
 
 #[tokio::test]
 async fn addresses_of_nomads_pages_lead_to_ours() {
-    let site = site(usual(), &Asked::default());
+    let site = site(usual(), &ReceivedRequests::default());
     for (path, target) in [
         ("/ui/jobs/web/deployments", "/ui/jobs/web@default"),
         ("/ui/jobs/web@default/allocations", "/ui/jobs/web@default"),
@@ -293,8 +293,8 @@ async fn addresses_of_nomads_pages_lead_to_ours() {
         ("/ui/servers/one.global", "/ui/servers"),
         ("/ui/evaluations", "/ui/events"),
     ] {
-        let (answer, _) = send(&site, Request::get(path).body(Body::empty()).unwrap()).await;
-        assert_eq!(answer.headers().get(header::LOCATION).map(|to| to.to_str().unwrap()), Some(target), "{path}");
+        let (response, _) = send(&site, Request::get(path).body(Body::empty()).unwrap()).await;
+        assert_eq!(response.headers().get(header::LOCATION).map(|to| to.to_str().unwrap()), Some(target), "{path}");
     }
     assert_eq!(get(&usual(), "/ui/jobs/web/versions").await.0, StatusCode::OK);
 }

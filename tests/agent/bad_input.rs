@@ -73,10 +73,10 @@ fn a_huge_body_is_refused_and_the_agent_goes_on() {
             break;
         }
     }
-    let mut answer = String::new();
-    let _ = stream.read_to_string(&mut answer);
-    if !answer.is_empty() {
-        assert!(answer.starts_with("HTTP/1.1 413"), "{}", answer.lines().next().unwrap_or_default());
+    let mut response = String::new();
+    let _ = stream.read_to_string(&mut response);
+    if !response.is_empty() {
+        assert!(response.starts_with("HTTP/1.1 413"), "{}", response.lines().next().unwrap_or_default());
     }
     let (status, text) =
         agent.try_request("PUT", "/v1/jobs", &format!("{{\"Job\": \"{}\"}}", "x".repeat(40 << 20))).unwrap_or((413, String::new()));

@@ -189,7 +189,7 @@ fn nothing_to_do_is_said_with_the_next_command() {
 }
 
 #[test]
-fn what_waits_for_room_is_no_problem_any_more_once_it_runs() {
+fn what_waits_for_capacity_is_no_problem_any_more_once_it_runs() {
     let agent = TestAgent::start();
     let all = agent.get("/v1/nodes?resources=true")[0]["NodeResources"]["Memory"]["MemoryMB"].as_u64().expect("the node's memory");
     let large = |id: &str| service(id, 1, "sleep 1000").replace("memory = 32", &format!("memory = {}", all * 6 / 10));
@@ -238,7 +238,7 @@ fn scaling_policies_are_listed_and_shown() {
 }
 
 #[test]
-fn waiting_for_a_job_without_room_names_the_reason() {
+fn waiting_for_a_job_without_capacity_names_the_reason() {
     let agent = TestAgent::start();
     let task = "task \"t\" {\n driver = \"raw_exec\"\n config { command = \"true\" }\n resources { memory = 10000000 }\n }";
     let path = write_job(&agent, "large", &format!("job \"large\" {{\n type = \"batch\"\n group \"g\" {{\n {task}\n }}\n}}\n"));

@@ -78,9 +78,9 @@ fn a_container_runs_and_leaves_nothing_behind() {
     let page = || -> std::io::Result<String> {
         let mut connection = TcpStream::connect(("127.0.0.1", port.unwrap_or_default()))?;
         connection.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
-        let mut answer = String::new();
-        connection.read_to_string(&mut answer)?;
-        Ok(answer)
+        let mut response = String::new();
+        connection.read_to_string(&mut response)?;
+        Ok(response)
     };
     agent.wait("its page", || page().is_ok_and(|page| page.ends_with("Hello from a container\n")));
     let run_dirs = || fs::read_dir(agent.data_dir().join("client/run")).map_or(0, Iterator::count);

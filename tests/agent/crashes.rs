@@ -81,8 +81,8 @@ fn a_crash_at_any_change_of_the_disk_loses_nothing_acknowledged() {
         if agent.launch_or_end().is_none() {
             for number in 0..3 {
                 let id = format!("crash-{}-{}-{}-{number}", std::process::id(), crash.name, crash.ordinal);
-                let answer = agent.try_request("PUT", "/v1/jobs", &sleeper(&id, 1).to_string());
-                let Some((status, text)) = answer.ok().filter(|(status, _)| *status != 0) else { break };
+                let response = agent.try_request("PUT", "/v1/jobs", &sleeper(&id, 1).to_string());
+                let Some((status, text)) = response.ok().filter(|(status, _)| *status != 0) else { break };
                 assert_eq!(status, 200, "{text}");
                 acknowledged.push(id);
             }

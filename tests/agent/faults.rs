@@ -40,8 +40,8 @@ fn killed_during_submissions_every_acknowledged_job_runs_exactly_once() {
                             return;
                         }
                         let id = format!("{prefix}{ordinal}");
-                        let answer = agent.try_request("PUT", "/v1/jobs", &sleeper(&id, 1).to_string());
-                        if matches!(answer, Ok((200, ref body)) if body.contains("EvalID")) {
+                        let response = agent.try_request("PUT", "/v1/jobs", &sleeper(&id, 1).to_string());
+                        if matches!(response, Ok((200, ref body)) if body.contains("EvalID")) {
                             acknowledged.lock().expect("not poisoned").push(id);
                         }
                     }
@@ -86,9 +86,9 @@ fn killed_during_submissions_every_acknowledged_job_runs_exactly_once() {
 fn a_request_sent_twice_is_carried_out_once() {
     let agent = TestAgent::start();
     let send = |name: &str| {
-        let answer =
+        let response =
             agent.try_request_with(&format!("x-pannier-request-id: {name}\r\n"), "PUT", "/v1/jobs", &sleeper("twice", 0).to_string());
-        let (status, text) = answer.expect("an answer");
+        let (status, text) = response.expect("an answer");
         assert_eq!(status, 200, "{text}");
         serde_json::from_str::<Value>(&text).expect("JSON")
     };
@@ -319,8 +319,8 @@ fn who_takes_the_last_of_the_disk_is_ended() {
         // Data in a tmpfs counts as memory of the task.
         group["Tasks"][0]["Resources"]["MemoryMB"] = json!(300);
         group["Tasks"][0]["Config"] = json!({"command": "/bin/sh", "args": ["-c", script]});
-        let (status, answer) = agent.try_request("PUT", "/v1/jobs", &job.to_string()).expect("an answer");
-        assert_eq!(status, 200, "{answer}");
+        let (status, response) = agent.try_request("PUT", "/v1/jobs", &job.to_string()).expect("an answer");
+        assert_eq!(status, 200, "{response}");
     };
     with_disk("modest", "exec sleep 100000", 20);
     agent.wait_count("modest", "running", 1);

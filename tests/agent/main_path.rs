@@ -167,7 +167,7 @@ fn tasks_outlive_a_killed_agent_and_are_adopted() {
 }
 
 #[test]
-fn what_does_not_fit_says_why_and_runs_when_there_is_room() {
+fn what_does_not_fit_says_why_and_runs_when_there_is_capacity() {
     let agent = TestAgent::start();
     let total = agent.get("/v1/nodes?resources=true")[0]["NodeResources"]["Memory"]["MemoryMB"].as_u64().expect("memory");
     let hog = |id: &str| batch(id, 1, "sleep 300").replace("memory = 32", &format!("memory = {}", total * 2 / 3));

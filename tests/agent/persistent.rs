@@ -62,8 +62,8 @@ fn an_orderly_restart_leaves_tasks_alone() {
     assert_eq!((&node["Datacenter"], &node["NodeClass"]), (&"edge-1".into(), &"small".into()));
     if is_root() {
         agent.cli_ok(&["var", "put", "app/db", "password=hidden"]);
-        let (status, answer) = agent.try_request("GET", "/v1/var/app/db", "").expect("an answer");
-        assert_eq!((status, answer.contains("hidden")), (403, false), "only root reads variables on loopback");
+        let (status, response) = agent.try_request("GET", "/v1/var/app/db", "").expect("an answer");
+        assert_eq!((status, response.contains("hidden")), (403, false), "only root reads variables on loopback");
         assert!(agent.cli_ok(&["var", "get", "app/db"]).contains("hidden"));
     }
     agent.run_job(JOB);
@@ -110,7 +110,7 @@ fn with_acl_enabled_this_machine_needs_a_token_too() {
 }
 
 /// Runs `pannier agent` with arguments that it must reject. Returns its output.
-fn refusal(arguments: &[&str]) -> String {
+fn rejection(arguments: &[&str]) -> String {
     let output = Command::new(program()).arg("agent").args(arguments).output().expect("it runs");
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(1), "{text}");
@@ -125,19 +125,19 @@ fn what_it_cannot_honour_it_refuses_with_a_way_out() {
         std::fs::write(&path, text).expect("written");
         path.to_str().expect("UTF-8").to_owned()
     };
-    let unknown = refusal(&["-config", &file("unknown.hcl", "datacentre = \"x\"\n")]);
+    let unknown = rejection(&["-config", &file("unknown.hcl", "datacentre = \"x\"\n")]);
     assert!(unknown.contains("unknown.hcl") && unknown.contains("datacentre") && unknown.contains("datacenter"), "{unknown}");
-    let syntax = refusal(&["-config", &file("syntax.hcl", "server {\n  enabled = \n}\n")]);
+    let syntax = rejection(&["-config", &file("syntax.hcl", "server {\n  enabled = \n}\n")]);
     assert!(syntax.contains("syntax.hcl:2"), "{syntax}");
-    assert!(refusal(&[]).contains("-dev"));
-    assert!(refusal(&["-server", "-client", "-data-dir", "/proc/pannier"]).contains("data directory /proc/pannier"));
-    assert!(refusal(&["-dev", "-bootstrap-expect", "3"]).contains("-bootstrap-expect"));
+    assert!(rejection(&[]).contains("-dev"));
+    assert!(rejection(&["-server", "-client", "-data-dir", "/proc/pannier"]).contains("data directory /proc/pannier"));
+    assert!(rejection(&["-dev", "-bootstrap-expect", "3"]).contains("-bootstrap-expect"));
     let lookup =
         file("lookup.hcl", "server {\n  enabled = true\n  retry_join = [\"provider=aws tag_key=a secret_access_key=hidden\"]\n}\n");
     let [http, rpc] = [free_port(), free_port()].map(|port| port.to_string());
     let data = dir.path().join("data").to_str().expect("UTF-8").to_owned();
     let ports = ["-bind", "127.0.0.1", "-http-port", &http, "-rpc-port", &rpc, "-data-dir", &data];
-    let error = refusal(&[&["-config", lookup.as_str()][..], &ports[..]].concat());
+    let error = rejection(&[&["-config", lookup.as_str()][..], &ports[..]].concat());
     assert!(error.contains("give their addresses or a DNS name") && !error.contains("hidden"), "{error}");
 }
 

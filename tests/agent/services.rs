@@ -69,15 +69,15 @@ fn srv_ports(name: &str) -> Vec<u16> {
     }
     query.extend([0, 0, 33, 0, 1]);
     socket.send_to(&query, "127.0.0.1:8600").expect("the query leaves");
-    let mut answer = [0; 512];
-    let length = socket.recv(&mut answer).expect("an answer");
-    let count = usize::from(answer[7]);
+    let mut response = [0; 512];
+    let length = socket.recv(&mut response).expect("an answer");
+    let count = usize::from(response[7]);
     // Each record's head is a pointer to the name, type, class, time to live and length; priority, weight, port and target follow.
     let mut ports = Vec::new();
     let mut at = query.len();
     while ports.len() < count && at + 18 <= length {
-        ports.push(u16::from_be_bytes([answer[at + 16], answer[at + 17]]));
-        at += 12 + usize::from(u16::from_be_bytes([answer[at + 10], answer[at + 11]]));
+        ports.push(u16::from_be_bytes([response[at + 16], response[at + 17]]));
+        at += 12 + usize::from(u16::from_be_bytes([response[at + 10], response[at + 11]]));
     }
     ports.sort_unstable();
     ports
@@ -492,12 +492,12 @@ fn fetch(port: u16, path: &str) -> serde_json::Value {
         let mut stream = std::net::TcpStream::connect(("127.0.0.1", port))?;
         stream.set_read_timeout(Some(Duration::from_secs(5)))?;
         write!(stream, "GET {path} HTTP/1.0\r\nhost: localhost\r\n\r\n")?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        Ok(response)
     };
-    let answer = ask().unwrap_or_default();
-    answer.split_once("\r\n\r\n").and_then(|(_, body)| serde_json::from_str(body).ok()).unwrap_or_default()
+    let response = ask().unwrap_or_default();
+    response.split_once("\r\n\r\n").and_then(|(_, body)| serde_json::from_str(body).ok()).unwrap_or_default()
 }
 
 /// The ports of `web`, and the agent that runs it, in a network of its own.

@@ -37,9 +37,9 @@ job "{id}" {{
     )
 }
 
-/// Starts an HTTP server on loopback. `answer` is called with the number of earlier connections and the connection, after its request
+/// Starts an HTTP server on loopback. `response` is called with the number of earlier connections and the connection, after its request
 /// header was read. Returns the address, and a channel that reports each connection.
-fn serve(answer: impl Fn(usize, &mut TcpStream) + Send + 'static) -> (String, Receiver<()>) {
+fn serve(respond: impl Fn(usize, &mut TcpStream) + Send + 'static) -> (String, Receiver<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
     let (tell, told) = channel();
@@ -49,7 +49,7 @@ fn serve(answer: impl Fn(usize, &mut TcpStream) + Send + 'static) -> (String, Re
             if read == 0 || tell.send(()).is_err() {
                 return;
             }
-            answer(number, &mut stream);
+            respond(number, &mut stream);
         }
     });
     (address, told)
@@ -67,8 +67,8 @@ fn artifacts_are_fetched_until_they_are_there_and_then_never_again() {
     let (address, asked) = serve(|number, stream| {
         let text = "#!/bin/sh\n[ -e ran ] && echo again && exit\ntouch ran\nexit 3\n";
         let (status, text) = if number == 0 { ("404 Not Found", "") } else { ("200 OK", text) };
-        let answer = format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{text}", text.len());
-        stream.write_all(answer.as_bytes()).expect("the agent reads");
+        let response = format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{text}", text.len());
+        stream.write_all(response.as_bytes()).expect("the agent reads");
     });
     let artifact = format!("artifact {{\n source = \"http://user:hidden@{address}/tool?key=hidden\"\n }}");
     agent.run_job(&job("late", "batch", "", "exec local/tool", &artifact));

@@ -116,7 +116,9 @@ fn a_template_cannot_read_the_variables_of_a_job_on_the_same_node() {
     }
     run(&agent, "web", &job("web", "service", "", "exec sleep 1000", &format!("vault {{}}\n{ENV}")));
     let secret = template("local/x", "{{ with secret \"secret/db\" }}{{ .Data.v }}{{ end }}", "");
-    for (id, block, reason) in [("one", ENV, "may not be read by this task"), ("two", &secret, "may only be read by tasks with a `vault` block")] {
+    for (id, block, reason) in
+        [("one", ENV, "may not be read by this task"), ("two", &secret, "may only be read by tasks with a `vault` block")]
+    {
         let alloc = run(&agent, id, &job(id, "batch", "", "true", block));
         assert!(events(&agent, &alloc).contains(reason), "{}", events(&agent, &alloc));
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::support::cluster::Cluster;
-use crate::support::faults::{ANSWER_LIMIT, Load, can_filter};
+use crate::support::faults::{Load, RESPONSE_LIMIT, can_filter};
 use crate::support::small_disk::SmallDisk;
 
 const JOBS: [(&str, usize); 1] = [("web", 6)];
@@ -21,23 +21,23 @@ fn a_leader_that_is_held_up_is_replaced_and_whoever_asks_is_answered() {
     let load = Load::start("stop", cluster.remotes(&others));
     cluster.signal(&leader, "STOP");
     // Sent at once, before any server can have noticed.
-    let answer = cluster.agent(&others[0]).remote().register("at-once", 0);
-    assert!(answer.took < ANSWER_LIMIT && matches!(answer.status, 200 | 503), "{answer:?}");
-    assert!(answer.status == 200 || answer.retry_after.is_some(), "{answer:?}");
+    let response = cluster.agent(&others[0]).remote().register("at-once", 0);
+    assert!(response.took < RESPONSE_LIMIT && matches!(response.status, 200 | 503), "{response:?}");
+    assert!(response.status == 200 || response.retry_after.is_some(), "{response:?}");
     // Some of the nodes are connected to the suspended leader.
     let token = cluster.token_header();
     for client in CLIENTS {
         let ask = ["-s", "-o", "/dev/null", "-w", "%{http_code} %{time_total}", "-H", &token, "http://127.0.0.1:4646/v1/jobs"];
-        let answer = cluster.curl(client, &ask);
-        let (status, seconds) = answer.split_once(' ').expect("two words");
+        let response = cluster.curl(client, &ask);
+        let (status, seconds) = response.split_once(' ').expect("two words");
         let took = Duration::from_secs_f64(seconds.parse().expect("a number"));
-        assert!(took < ANSWER_LIMIT && matches!(status, "200" | "503"), "{client}: {answer}");
+        assert!(took < RESPONSE_LIMIT && matches!(status, "200" | "503"), "{client}: {response}");
     }
     cluster.wait("another one to lead", |cluster| cluster.agent(&others[0]).register("while-held-up", 0).0 == 200);
     let read = cluster.agent(&others[1]).remote().request("GET", "/v1/jobs", None);
     assert!(read.status == 200 && read.text.contains("while-held-up"), "{read:?}");
     cluster.signal(&leader, "CONT");
-    // The old leader may still believe that it leads, but its answers must be correct.
+    // The old leader may still believe that it leads, but its responses must be correct.
     let own = cluster.agent(&leader).remote().request("GET", "/v1/jobs?consistent=true", None);
     assert!(own.status == 503 || own.text.contains("while-held-up"), "{own:?}");
     let mut acknowledged = load.stop().acknowledged;
@@ -58,9 +58,9 @@ fn the_smaller_side_of_a_partition_refuses_and_the_larger_goes_on() {
         cluster.part(&leader, other);
     }
     let alone = cluster.agent(&leader).remote().register("by-nobody", 0);
-    assert!(alone.status == 503 && alone.retry_after.is_some() && alone.took < ANSWER_LIMIT, "{alone:?}");
+    assert!(alone.status == 503 && alone.retry_after.is_some() && alone.took < RESPONSE_LIMIT, "{alone:?}");
     let read = cluster.agent(&leader).remote().request("GET", "/v1/jobs?consistent=true", None);
-    assert!(read.status == 503 && read.took < ANSWER_LIMIT, "{read:?}");
+    assert!(read.status == 503 && read.took < RESPONSE_LIMIT, "{read:?}");
     let stale = cluster.agent(&leader).remote().request("GET", "/v1/jobs?stale=true", None);
     assert_eq!(stale.status, 200, "what it has it may still show");
     cluster.wait("it to say how old that is", |cluster| {
@@ -105,8 +105,8 @@ fn one_way_partitions_cost_at_most_a_change_of_leaders() {
     cluster.block(&leader, &others[0]);
     for number in 0..20 {
         let name = format!("beside-{number}");
-        let answer = cluster.agent(&leader).remote().register(&name, 0);
-        assert_eq!(answer.status, 200, "a follower that hears nothing disturbs nobody: {answer:?}");
+        let response = cluster.agent(&leader).remote().register(&name, 0);
+        assert_eq!(response.status, 200, "a follower that hears nothing disturbs nobody: {response:?}");
         acknowledged.push(name);
     }
     assert_eq!(cluster.leader(), leader);
@@ -197,8 +197,8 @@ fn a_leader_whose_disk_is_full_makes_way() {
     let body = format!("@{}", body.display());
     for _ in 0..8 {
         let url = "http://127.0.0.1:4646/v1/jobs";
-        let answer = cluster.curl("s2", &["-s", "-X", "PUT", "-o", "/dev/null", "-w", "%{http_code}", "--data-binary", &body, url]);
-        assert!(["200", "503"].contains(&answer.as_str()), "{answer}");
+        let response = cluster.curl("s2", &["-s", "-X", "PUT", "-o", "/dev/null", "-w", "%{http_code}", "--data-binary", &body, url]);
+        assert!(["200", "503"].contains(&response.as_str()), "{response}");
     }
     let said = cluster.ended("s1");
     assert!(said.contains("consensus stopped") && said.contains("No space left on device"), "{said}");

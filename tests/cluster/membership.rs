@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use crate::support::cluster::Cluster;
-use crate::support::faults::{ANSWER_LIMIT, can_filter};
+use crate::support::faults::{RESPONSE_LIMIT, can_filter};
 
 /// Longer than the time that these clusters give a node for its next heartbeat: a ttl of up to 4 s and 2 s of grace.
 const HEARTBEAT_DEADLINE: Duration = Duration::from_secs(8);
@@ -230,8 +230,8 @@ fn only_members_get_in_and_each_gets_only_its_own() {
     let own = cluster.node_id("c1").parse().expect("an id");
     for (node, expected) in [(pannier::model::NodeId(7), "403"), (own, "200")] {
         let asked = pannier::codec::encode(&pannier::rpc::Message((node, 0u64))).expect("encoded");
-        let answer = rpc_with(&cluster, "/v1/node/assignments", pannier::rpc::PROTOCOL, Some(&asked));
-        assert_eq!(answer, expected, "a node reads what concerns it, and nothing else");
+        let response = rpc_with(&cluster, "/v1/node/assignments", pannier::rpc::PROTOCOL, Some(&asked));
+        assert_eq!(response, expected, "a node reads what concerns it, and nothing else");
     }
     assert_eq!(rpc_with(&cluster, "/v1/cluster/servers", "0", None), "400", "another version of the protocol");
 
@@ -261,7 +261,7 @@ fn what_the_network_and_the_machines_do_costs_nothing_that_was_acknowledged() {
     let asked_at = Instant::now();
     let (status, text) = cluster.agent(&leader).register("by-nobody", 0);
     assert_eq!(status, 503, "{text}");
-    assert!(asked_at.elapsed() < ANSWER_LIMIT, "{:?}", asked_at.elapsed());
+    assert!(asked_at.elapsed() < RESPONSE_LIMIT, "{:?}", asked_at.elapsed());
     let others = cluster.other_servers(&leader);
     cluster.wait("the others to go on", |cluster| cluster.agent(&others[0]).register("by-the-others", 0).0 == 200);
     cluster.heal(&leader);
@@ -273,7 +273,7 @@ fn what_the_network_and_the_machines_do_costs_nothing_that_was_acknowledged() {
     let asked_at = Instant::now();
     let (status, _) = cluster.agent(&others[0]).register("while-held-up", 0);
     assert!(status == 200 || status == 503, "{status}");
-    assert!(asked_at.elapsed() < ANSWER_LIMIT, "{:?}", asked_at.elapsed());
+    assert!(asked_at.elapsed() < RESPONSE_LIMIT, "{:?}", asked_at.elapsed());
     cluster.wait("the others to go on", |cluster| cluster.agent(&others[0]).register("while-held-up", 0).0 == 200);
     cluster.signal(&held_up, "CONT");
     cluster.wait("all servers to have the same state", |cluster| cluster.servers_agree());

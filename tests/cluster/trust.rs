@@ -78,9 +78,9 @@ fn the_command_line_trusts_the_authority_it_is_given_and_no_other() {
     assert!(!done && text.contains("Permission denied"), "{text}");
 
     // A token that has become known can be replaced.
-    let (done, answer) = run(&["operator", "token", "rotate"], &[("NOMAD_CACERT", authority)]);
-    let another = answer.lines().next().expect("the token");
-    assert!(done, "{answer}");
+    let (done, response) = run(&["operator", "token", "rotate"], &[("NOMAD_CACERT", authority)]);
+    let another = response.lines().next().expect("the token");
+    assert!(done, "{response}");
     let (done, text) = run(&members, &[("NOMAD_CACERT", authority)]);
     assert!(!done && text.contains("Permission denied"), "{text}");
     let (done, text) = run(&members, &[("NOMAD_CACERT", authority), ("NOMAD_TOKEN", another)]);

@@ -149,9 +149,9 @@ fn a_saved_state_is_restored_into_a_fresh_cluster() {
     // The agent also verifies the archive itself.
     let body = format!("@{damaged}");
     let header = cluster.token_header();
-    let answer =
+    let response =
         cluster.curl("s2", &["-s", "-H", &header, "-X", "PUT", "--data-binary", &body, "http://127.0.0.1:4646/v1/operator/snapshot"]);
-    assert!(answer.contains("failed to restore the snapshot"), "{answer}");
+    assert!(response.contains("failed to restore the snapshot"), "{response}");
     assert_eq!(cluster.running("young").len(), 1, "a damaged archive changes nothing");
 
     let follower = cluster.other_servers(&cluster.leader())[0].clone();

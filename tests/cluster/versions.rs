@@ -48,8 +48,8 @@ fn a_cluster_of_the_first_release_is_upgraded_one_agent_at_a_time() {
         acknowledged.extend(load.stop().acknowledged);
         if name == "s2" {
             lead(&mut cluster, "s1");
-            let (_, refusal) = drain(&cluster, &cluster.node_id("c1"));
-            assert!(refusal.contains("\"s3\" may not understand") && refusal.contains("upgrade it first"), "{refusal}");
+            let (_, rejection) = drain(&cluster, &cluster.node_id("c1"));
+            assert!(rejection.contains("\"s3\" may not understand") && rejection.contains("upgrade it first"), "{rejection}");
         }
     }
     assert_eq!(["c1", "c2"].map(|node| cluster.agent(node).task_pids()), tasks, "the tasks did not notice");
@@ -166,7 +166,7 @@ fn an_interrupted_upgrade_is_rolled_back_and_can_be_repeated() {
     cluster.wait("the job to run", |cluster| cluster.agent("c1").task_pids().len() == 2);
     let tasks = cluster.agent("c1").task_pids();
 
-    // The node's new program stays on trial, because it waits for the content of a configuration file.
+    // The node's new program stays unconfirmed, because it waits for the content of a configuration file.
     let configuration = cluster.agent("c1").data_dir().with_file_name("more.hcl");
     fs::remove_file(&configuration).expect("the file is removed");
     nix::unistd::mkfifo(&configuration, nix::sys::stat::Mode::S_IRWXU).expect("a named pipe");

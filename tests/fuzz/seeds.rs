@@ -141,9 +141,9 @@ impl Seeds {
         for (number, command) in [Status, Wait, Signal(15), Kill, Release].into_iter().enumerate() {
             self.message(&format!("request-{number}"), &protocol::Request::new(command))?;
         }
-        let answers = [Response::Done, Response::Status { pid: 7, exit: Some(exit.clone()) }, Response::Error { message: "no".into() }];
-        for (number, answer) in answers.into_iter().enumerate() {
-            self.message(&format!("response-{number}"), &answer)?;
+        let responses = [Response::Done, Response::Status { pid: 7, exit: Some(exit.clone()) }, Response::Error { message: "no".into() }];
+        for (number, response) in responses.into_iter().enumerate() {
+            self.message(&format!("response-{number}"), &response)?;
         }
         let launch = LaunchPlan {
             version: LAUNCH_PLAN_VERSION,

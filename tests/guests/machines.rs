@@ -1,4 +1,5 @@
-//! Virtual machines end to end: a guest of Debian's kernel and busybox, and a cloud image. Under QEMU's own emulation where KVM does not work.
+//! Virtual machines end to end: a guest of Debian's kernel and busybox, and a cloud image. Under QEMU's own emulation where KVM does not
+//! work.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -52,9 +53,9 @@ fn port_of(agent: &TestAgent, alloc: &str) -> u16 {
 fn page(host: &str, port: u16, path: &str) -> std::io::Result<String> {
     let mut connection = TcpStream::connect((host, port))?;
     write!(connection, "GET {path} HTTP/1.0\r\n\r\n")?;
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer)?;
-    Ok(answer)
+    let mut response = String::new();
+    connection.read_to_string(&mut response)?;
+    Ok(response)
 }
 
 fn is_served(port: u16) -> bool {
@@ -416,7 +417,7 @@ fn a_guest_is_paused_asked_and_ended() {
     let memory = || guest_memory()[0]["InstanceStats"]["memory"]["Summary"]["IntDenominatorVal"].as_u64();
     agent.wait("the guest's figures", || memory().is_some_and(|total| total > 50 && total < 128));
 
-    // A paused guest does not answer, one that goes on does.
+    // A paused guest does not respond, one that goes on does.
     agent.cli_ok(&["alloc", "signal", "-s", "SIGSTOP", &asked]);
     agent.wait("the guest to pause", || !exec(&["true"]).status.success());
     agent.cli_ok(&["alloc", "signal", "-s", "SIGCONT", &asked]);

@@ -91,11 +91,11 @@ impl Browser {
         }
         self.input.write_all(format!("{message}\0").as_bytes()).expect("chromium listens");
         loop {
-            let mut answer = self.messages.recv_timeout(TIMEOUT).unwrap_or_else(|error| panic!("{method}: {error}"));
-            if answer["id"] == self.last_id {
-                return if answer.get("error").is_none() { Ok(answer["result"].take()) } else { Err(answer["error"].take()) };
+            let mut response = self.messages.recv_timeout(TIMEOUT).unwrap_or_else(|error| panic!("{method}: {error}"));
+            if response["id"] == self.last_id {
+                return if response.get("error").is_none() { Ok(response["result"].take()) } else { Err(response["error"].take()) };
             }
-            self.note(&answer);
+            self.note(&response);
         }
     }
 
@@ -112,9 +112,9 @@ impl Browser {
 
     /// Evaluates an expression in the page, and waits for its promise.
     pub fn evaluate(&mut self, expression: &str) -> Value {
-        let answer = self.call("Runtime.evaluate", json!({"expression": expression, "returnByValue": true, "awaitPromise": true}));
-        assert!(answer.get("exceptionDetails").is_none(), "{expression}: {answer}");
-        answer["result"]["value"].clone()
+        let response = self.call("Runtime.evaluate", json!({"expression": expression, "returnByValue": true, "awaitPromise": true}));
+        assert!(response.get("exceptionDetails").is_none(), "{expression}: {response}");
+        response["result"]["value"].clone()
     }
 
     /// Opens an address, and waits until the page is loaded.
@@ -136,8 +136,8 @@ impl Browser {
         let started = Instant::now();
         loop {
             // This fails while the browser changes the page.
-            let answer = self.try_call("Runtime.evaluate", json!({"expression": format!("!!({expression})"), "returnByValue": true}));
-            if answer.is_ok_and(|answer| answer["result"]["value"] == true) {
+            let response = self.try_call("Runtime.evaluate", json!({"expression": format!("!!({expression})"), "returnByValue": true}));
+            if response.is_ok_and(|response| response["result"]["value"] == true) {
                 return;
             }
             if started.elapsed() > TIMEOUT {

@@ -476,8 +476,8 @@ impl ClusterAgent {
 
     /// Sends a request over loopback. The status is 0 if there is no response.
     pub fn request(&self, method: &str, path: &str, body: Option<&Value>) -> (u16, String) {
-        let answer = self.remote().request(method, path, body);
-        (answer.status, answer.text)
+        let response = self.remote().request(method, path, body);
+        (response.status, response.text)
     }
 
     pub fn try_get(&self, path: &str) -> Option<(u16, Value)> {
@@ -491,8 +491,8 @@ impl ClusterAgent {
 
     /// Registers a service whose `count` instances print a greeting and sleep.
     pub fn register(&self, name: &str, count: u32) -> (u16, String) {
-        let answer = self.remote().register(name, count);
-        (answer.status, answer.text)
+        let response = self.remote().register(name, count);
+        (response.status, response.text)
     }
 
     pub fn task_pids(&self) -> Vec<u32> {

@@ -97,9 +97,9 @@ pub fn serve(content: Vec<u8>) -> String {
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let head = BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).count();
-            let answer = format!("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}\r\n\r\n", content.len());
+            let response = format!("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}\r\n\r\n", content.len());
             // Errors are ignored: the client may have closed the connection.
-            let _ = if head > 0 { stream.write_all(answer.as_bytes()).and_then(|()| stream.write_all(&content)) } else { Ok(()) };
+            let _ = if head > 0 { stream.write_all(response.as_bytes()).and_then(|()| stream.write_all(&content)) } else { Ok(()) };
         }
     });
     address

@@ -1,4 +1,5 @@
-//! Faults for a cluster in network namespaces: lost and delayed packets, and power cuts. Also writes during a fault, and the checks after it.
+//! Faults for a cluster in network namespaces: lost and delayed packets, and power cuts. Also writes during a fault, and the checks after
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -16,7 +17,7 @@ use super::cluster::{Cluster, ClusterAgent, ip_ok};
 use super::remote::{Remote, within};
 
 /// Clients get a response within 5 s. The rest is for curl and for a machine that runs a whole cluster on two cores.
-pub const ANSWER_LIMIT: Duration = Duration::from_secs(8);
+pub const RESPONSE_LIMIT: Duration = Duration::from_secs(8);
 
 /// Whether packets can be dropped. Reports if not.
 pub fn can_filter() -> bool {
@@ -177,12 +178,12 @@ impl Cluster {
         self.wait(&format!("{wanted} tasks to run on the nodes"), |cluster| {
             cluster.names().iter().map(|name| cluster.agent(name).task_pids().len()).sum::<usize>() == wanted
         });
-        self.verify_room();
+        self.verify_capacity();
         self.wait("all servers to have the same state", |cluster| cluster.servers_agree());
     }
 
     /// Checks that no node runs more allocations than fit on it.
-    fn verify_room(&self) {
+    fn verify_capacity(&self) {
         const DIMENSIONS: [(&str, &str); 2] = [("Cpu", "CpuShares"), ("Memory", "MemoryMB")];
         let mut free: BTreeMap<String, [i64; 2]> = BTreeMap::new();
         let nodes = self.get("/v1/nodes?resources=true");
@@ -243,7 +244,7 @@ pub struct Outcome {
 }
 
 impl Load {
-    /// Registers the jobs `prefix-0`, `prefix-1` and so on. Each response must arrive within [`ANSWER_LIMIT`], and be a success or a
+    /// Registers the jobs `prefix-0`, `prefix-1` and so on. Each response must arrive within [`RESPONSE_LIMIT`], and be a success or a
     /// failure that allows a retry.
     pub fn start(prefix: &str, servers: Vec<Remote>) -> Self {
         let stopped = Arc::new(AtomicBool::new(false));
@@ -255,15 +256,15 @@ impl Load {
                     break;
                 }
                 let name = format!("{prefix}-{number}");
-                let answer = server.register(&name, 0);
-                assert!(answer.took < ANSWER_LIMIT, "{name}: {answer:?}");
-                match answer.status {
+                let response = server.register(&name, 0);
+                assert!(response.took < RESPONSE_LIMIT, "{name}: {response:?}");
+                match response.status {
                     200 => outcome.acknowledged.push(name),
                     503 => {
-                        assert!(answer.retry_after.is_some(), "{name}: no retry advice in {answer:?}");
+                        assert!(response.retry_after.is_some(), "{name}: no retry advice in {response:?}");
                         outcome.refused += 1;
                     }
-                    _ => panic!("{name}: {answer:?}"),
+                    _ => panic!("{name}: {response:?}"),
                 }
             }
             outcome

@@ -189,20 +189,20 @@ fn serve_download() {
 fn serve_names(address: &str) {
     const HEADER: usize = 12;
     let socket = UdpSocket::bind((address, 53)).expect("port 53 is free");
-    let answer = |query: &[u8]| {
+    let respond = |query: &[u8]| {
         let name_length = query.get(HEADER..)?.iter().position(|byte| *byte == 0)? + 1;
         let question = query.get(HEADER..HEADER + name_length + 4)?;
         let wants_address = question[name_length..].starts_with(&[0, 1]);
-        let mut answer = [&query[..2], &[0x81, 0x80, 0, 1, 0, wants_address.into(), 0, 0, 0, 0], question].concat();
+        let mut respond = [&query[..2], &[0x81, 0x80, 0, 1, 0, wants_address.into(), 0, 0, 0, 0], question].concat();
         if wants_address {
-            answer.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4].into_iter().chain(REMOTE.octets()));
+            respond.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4].into_iter().chain(REMOTE.octets()));
         }
-        Some(answer)
+        Some(respond)
     };
     thread::spawn(move || {
         let mut query = [0; 1500];
         while let Ok((length, client)) = socket.recv_from(&mut query) {
-            let _ = answer(&query[..length]).map(|answer| socket.send_to(&answer, client));
+            let _ = respond(&query[..length]).map(|respond| socket.send_to(&respond, client));
         }
     });
 }

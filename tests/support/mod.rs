@@ -450,13 +450,13 @@ fn exchange(mut stream: impl Read + Write, headers: &str, method: &str, path: &s
         "{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{headers}content-length: {}\r\n\r\n{body}",
         body.len()
     )?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer)?;
-    Ok(parse_answer(&answer))
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response)?;
+    Ok(parse_response(&response))
 }
 
-fn parse_answer(answer: &[u8]) -> (u16, String) {
-    let text = String::from_utf8_lossy(answer);
+fn parse_response(response: &[u8]) -> (u16, String) {
+    let text = String::from_utf8_lossy(response);
     let status = text.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap_or(0);
     let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));
     let is_chunked = head.to_ascii_lowercase().contains("transfer-encoding: chunked");

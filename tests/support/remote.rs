@@ -20,7 +20,7 @@ pub struct Remote {
 
 /// The result of a request. The status is 0 if there was no response.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     pub text: String,
     pub took: Duration,
@@ -32,7 +32,7 @@ impl Remote {
         Self { namespace: namespace.to_owned() }
     }
 
-    pub fn request(&self, method: &str, path: &str, body: Option<&Value>) -> Answer {
+    pub fn request(&self, method: &str, path: &str, body: Option<&Value>) -> HttpResponse {
         let url = format!("http://127.0.0.1:4646{path}");
         let mut command = within(&self.namespace, "curl");
         command.args(["-s", "-m", "20", "-X", method, "-w", "\n%{http_code} %{time_total} %header{retry-after}", &url]);
@@ -44,7 +44,7 @@ impl Remote {
         let (body, facts) = text.rsplit_once('\n').unwrap_or(("", ""));
         let mut facts = facts.split(' ');
         let mut next = || facts.next().filter(|fact| !fact.is_empty());
-        Answer {
+        HttpResponse {
             status: next().and_then(|status| status.parse().ok()).unwrap_or(0),
             text: body.to_owned(),
             took: Duration::from_secs_f64(next().and_then(|seconds| seconds.parse().ok()).unwrap_or(0.0)),
@@ -53,7 +53,7 @@ impl Remote {
     }
 
     /// Registers a service whose `count` instances print a greeting and sleep.
-    pub fn register(&self, name: &str, count: u32) -> Answer {
+    pub fn register(&self, name: &str, count: u32) -> HttpResponse {
         let task = json!({
             "Name": "t", "Driver": "raw_exec",
             "Config": {"command": "/bin/sh", "args": ["-c", format!("echo hello from {name}; exec sleep 100000")]},

@@ -8,10 +8,10 @@ use std::sync::{Mutex, PoisonError};
 
 /// The addresses by server id.
 #[derive(Default)]
-pub struct Addresses(Mutex<BTreeMap<u64, Known>>);
+pub struct Addresses(Mutex<BTreeMap<u64, ServerAddress>>);
 
 #[derive(Default)]
-struct Known {
+struct ServerAddress {
     /// The address in the log, if there is one.
     logged: Option<String>,
     /// The latest known address; empty if none is known yet.

@@ -16,9 +16,9 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The results of asking every listed address once.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Round {
-    /// The answers of the other servers, by id.
-    answers: BTreeMap<u64, PeerStatus>,
-    /// The errors of the addresses that did not answer.
+    /// The responses of the other servers, by id.
+    responses: BTreeMap<u64, PeerStatus>,
+    /// The errors of the addresses that did not respond.
     silent: Vec<String>,
 }
 
@@ -26,11 +26,11 @@ impl Round {
     pub async fn ask(own: u64, others: &[String], dial: impl Fn(&str) -> Channel) -> Self {
         let mut round = Self::default();
         for address in others {
-            let answer: Result<PeerStatus, RpcError> = dial(address).call(PEER_STATUS, (), TIMEOUT).await;
-            match answer {
+            let response: Result<PeerStatus, RpcError> = dial(address).call(PEER_STATUS, (), TIMEOUT).await;
+            match response {
                 // The list contains this server's own address.
                 Ok(status) if status.id == own => {}
-                Ok(status) => drop(round.answers.insert(status.id, status)),
+                Ok(status) => drop(round.responses.insert(status.id, status)),
                 Err(error) => round.silent.push(error.to_string()),
             }
         }
@@ -39,7 +39,7 @@ impl Round {
 
     /// The ids of all servers that were found, in ascending order.
     pub fn found(&self, own: u64) -> Vec<u64> {
-        let mut found: Vec<u64> = self.answers.keys().copied().chain([own]).collect();
+        let mut found: Vec<u64> = self.responses.keys().copied().chain([own]).collect();
         found.sort_unstable();
         found
     }
@@ -47,14 +47,14 @@ impl Round {
     /// Whether this server must create the cluster. An address that does not answer prevents this, because there may already be a cluster.
     pub fn must_bootstrap(&self, own: u64, expected: usize) -> bool {
         let found = self.found(own);
-        let is_agreed = self.answers.values().all(|status| !status.is_member && status.found == found);
+        let is_agreed = self.responses.values().all(|status| !status.is_member && status.found == found);
         self.silent.is_empty() && found.len() == expected && found[0] == own && is_agreed
     }
 
     /// Logs what the server is waiting for.
     pub fn report(&self, expected: usize) {
-        let found = self.answers.len() + 1;
-        if self.answers.values().any(|status| status.is_member) {
+        let found = self.responses.len() + 1;
+        if self.responses.values().any(|status| status.is_member) {
             tracing::info!("waiting to be let into the cluster");
         } else if found > expected {
             tracing::warn!(found, expected, "waiting: bootstrap_expect must be the number of servers that all of them list");
@@ -78,7 +78,7 @@ mod tests {
     fn one_of_all_founds() {
         let status = |id: u64, found: &[u64]| PeerStatus { id, is_member: false, found: found.to_vec() };
         let round =
-            |answers: &[PeerStatus]| Round { answers: answers.iter().map(|row| (row.id, row.clone())).collect(), silent: Vec::new() };
+            |responses: &[PeerStatus]| Round { responses: responses.iter().map(|row| (row.id, row.clone())).collect(), silent: Vec::new() };
         let all = [3, 5, 9];
         for own in all {
             let others: Vec<PeerStatus> = all.into_iter().filter(|id| *id != own).map(|id| status(id, &all)).collect();

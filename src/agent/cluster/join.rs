@@ -23,17 +23,17 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_
 pub async fn renew_expired(tls: &TlsContext, request: Vec<u8>, server: &str) -> Result<Admission, RpcError> {
     let request =
         JoinRequest { token: 0, secret: String::new(), identity: tls.own().identity, request, addresses: Vec::new(), observed: None };
-    let mut answer = Err(RpcError::Unreachable(server.to_owned()));
+    let mut response = Err(RpcError::Unreachable(server.to_owned()));
     // During a rotation there are two authorities, and either may have issued the server's certificate.
     for authority in &tls.credentials().authorities {
         let pinned = pinned_client_config(fingerprint(authority)).map_err(|error| RpcError::Failed(error.to_string()))?;
         let channel = Channel::anonymous(server, pinned);
-        answer = channel.call(JOIN, request.clone(), TIMEOUT).await;
-        if !matches!(answer, Err(RpcError::Unreachable(_))) {
+        response = channel.call(JOIN, request.clone(), TIMEOUT).await;
+        if !matches!(response, Err(RpcError::Unreachable(_))) {
             break;
         }
     }
-    answer
+    response
 }
 
 /// Whether the token is still valid and belongs to an authority that is not among the trusted ones in `credentials`.

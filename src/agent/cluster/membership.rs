@@ -58,7 +58,7 @@ impl Membership {
         let (token, identity, at) = (request.token, request.identity, Timestamp::now());
         // Checked before it is proposed. Otherwise anyone could fill the log with invalid requests.
         let mut trial = (**state.security()).clone();
-        trial.join(token, &secret.digest(), identity, key, at).map_err(|refusal| RpcError::Forbidden(refusal.to_string()))?;
+        trial.join(token, &secret.digest(), identity, key, at).map_err(|rejection| RpcError::Forbidden(rejection.to_string()))?;
         // The node in a server's own process has an identity without having joined. Nobody else may take it over while that node is alive.
         if let Some(node) = identity.node().filter(|_| !state.security().members.contains_key(&identity)) {
             if self.server.has_heard(node) {
@@ -80,7 +80,7 @@ impl Membership {
         let admission = self.admission(identity, &request.request, &addresses)?;
         let change = SecurityChange::Join { token, secret: secret.digest(), identity, key, at };
         self.server.change_security(change).await.map_err(|error| match error {
-            ServerError::Rejected(Rejection::JoinRefused(refusal)) => RpcError::Forbidden(refusal.to_string()),
+            ServerError::Rejected(Rejection::JoinRefused(rejection)) => RpcError::Forbidden(rejection.to_string()),
             ServerError::NoLeader => RpcError::NoLeader,
             other => RpcError::Failed(other.to_string()),
         })?;
@@ -127,7 +127,7 @@ impl Membership {
         })
     }
 
-    /// This server's answer to others that want to form a cluster with it.
+    /// This server's response to others that want to form a cluster with it.
     pub fn peer_status(&self) -> PeerStatus {
         let raft = self.server.raft();
         let found = self.found.lock().unwrap_or_else(PoisonError::into_inner).clone();

@@ -101,7 +101,8 @@ mod tests {
             return pannier_util::skipped::skipped("a network namespace needs root");
         }
         let (bound, servers, previous) = ("0.0.0.0:4647".parse().unwrap(), ["192.0.2.1:4647".to_owned()], ["192.0.2.2".parse().unwrap()]);
-        let within_a_minute = |works_alone| tokio::time::timeout(Duration::from_secs(60), reachable(bound, &servers, &previous, works_alone));
+        let within_a_minute =
+            |works_alone| tokio::time::timeout(Duration::from_secs(60), reachable(bound, &servers, &previous, works_alone));
         assert_eq!(within_a_minute(true).await.unwrap().to_string(), "192.0.2.2:4647");
         assert!(within_a_minute(false).await.is_err());
     }

@@ -34,13 +34,13 @@ impl Handler for ClusterService {
         async move {
             let path = request.uri().path();
             if path == JOIN {
-                return pannier_rpc::answer(request, SMALL, |join| self.membership.join(caller, join)).await;
+                return pannier_rpc::respond(request, SMALL, |join| self.membership.join(caller, join)).await;
             }
             let Some(identity) = caller.identity else {
-                return pannier_rpc::refusal(&RpcError::Forbidden("a certificate of this cluster is needed: join first".to_owned()));
+                return pannier_rpc::rejection(&RpcError::Forbidden("a certificate of this cluster is needed: join first".to_owned()));
             };
             if !self.membership.server.store().load().security().admits(&identity) {
-                return pannier_rpc::refusal(&RpcError::Forbidden("this member was revoked".to_owned()));
+                return pannier_rpc::rejection(&RpcError::Forbidden("this member was revoked".to_owned()));
             }
             self.handle_member(caller, identity, request).await
         }
@@ -54,7 +54,7 @@ impl ClusterService {
         if request.method() == Method::CONNECT {
             return match identity.node() {
                 Some(node) => self.attach(node, request),
-                None => pannier_rpc::refusal(&RpcError::Forbidden("only nodes attach".to_owned())),
+                None => pannier_rpc::rejection(&RpcError::Forbidden("only nodes attach".to_owned())),
             };
         }
         if path.starts_with(NODE_PREFIX) {
@@ -64,16 +64,16 @@ impl ClusterService {
             return self.front.serve_member(identity, request).await;
         }
         match path {
-            RENEW => pannier_rpc::answer(request, SMALL, |renew| async move { self.membership.renew(caller, &renew) }).await,
-            AUTHORITIES => pannier_rpc::answer(request, SMALL, |(): ()| async move { Ok(self.membership.authorities()) }).await,
-            SERVERS => pannier_rpc::answer(request, SMALL, |(): ()| async move { Ok(self.membership.servers()) }).await,
+            RENEW => pannier_rpc::respond(request, SMALL, |renew| async move { self.membership.renew(caller, &renew) }).await,
+            AUTHORITIES => pannier_rpc::respond(request, SMALL, |(): ()| async move { Ok(self.membership.authorities()) }).await,
+            SERVERS => pannier_rpc::respond(request, SMALL, |(): ()| async move { Ok(self.membership.servers()) }).await,
             _ if !identity.is_server() => {
-                pannier_rpc::refusal(&RpcError::Forbidden(format!("{path} is for servers, this is the certificate of {identity}")))
+                pannier_rpc::rejection(&RpcError::Forbidden(format!("{path} is for servers, this is the certificate of {identity}")))
             }
-            ANNOUNCE => pannier_rpc::answer(request, SMALL, |announcement| self.membership.announce(caller, announcement)).await,
-            PEER_STATUS => pannier_rpc::answer(request, SMALL, |(): ()| async move { Ok(self.membership.peer_status()) }).await,
+            ANNOUNCE => pannier_rpc::respond(request, SMALL, |announcement| self.membership.announce(caller, announcement)).await,
+            PEER_STATUS => pannier_rpc::respond(request, SMALL, |(): ()| async move { Ok(self.membership.peer_status()) }).await,
             _ if path.starts_with(RAFT_PREFIX) => self.membership.server.raft().handle(request).await,
-            other => pannier_rpc::refusal(&RpcError::Unknown(other.to_owned())),
+            other => pannier_rpc::rejection(&RpcError::Unknown(other.to_owned())),
         }
     }
 

@@ -88,7 +88,7 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
             })),
             formation: entry.formation,
             snapshot: config.snapshot_thresholds(),
-            is_on_trial: upgrade.is_on_trial(),
+            is_unconfirmed: upgrade.is_unconfirmed(),
             ..RaftConfig::new(data_dir.join("server"))
         })
         .await?;
@@ -312,8 +312,8 @@ async fn start_client(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
         (Some(credentials), _) if is_good && !may_be_left_behind => credentials,
         (old, Some(token)) => {
             let joining = join(&directory, token, Identity::client(node), &servers, Vec::new(), old.as_ref());
-            let no_answer = |_| Err(AgentError::Join("no server answered".to_owned()));
-            let joined = tokio::time::timeout(timeout, joining).await.unwrap_or_else(no_answer);
+            let no_response = |_| Err(AgentError::Join("no server answered".to_owned()));
+            let joined = tokio::time::timeout(timeout, joining).await.unwrap_or_else(no_response);
             match (joined, old.filter(|_| can_go_on)) {
                 (Ok((credentials, known)), _) => {
                     servers.extend(known.into_iter().filter(|address| !servers.contains(address)).collect::<Vec<_>>());

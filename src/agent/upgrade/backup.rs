@@ -1,7 +1,7 @@
-//! The copy of the earlier program that is kept while a new program is on trial.
+//! The copy of the earlier program that is kept while a new program is unconfirmed.
 //!
-//! The copy is stored beside the program. Its agent holds a lock on it, so a copy without a lock was left by an interrupted trial. Its name
-//! ends with the checksum of the new program, which tells whether that program is still the installed one.
+//! The copy is stored beside the program. Its agent holds a lock on it, so a copy without a lock was left by an interrupted upgrade. Its
+//! name ends with the checksum of the new program, which tells whether that program is still the installed one.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -38,7 +38,7 @@ impl Backup {
         Ok(Self { path, file })
     }
 
-    /// The copies that interrupted trials left beside `program`.
+    /// The copies that interrupted upgrades left beside `program`.
     pub fn abandoned(program: &Path) -> Vec<Self> {
         let prefix = prefix(program);
         let entries = program.parent().and_then(|directory| fs::read_dir(directory).ok()).into_iter().flatten().flatten();
@@ -50,7 +50,7 @@ impl Backup {
         &self.path
     }
 
-    /// Whether the copy was made for the trial of the program with this checksum.
+    /// Whether the copy was made for the upgrade to the program with this checksum.
     pub fn is_for(&self, checksum: &str) -> bool {
         self.path.to_string_lossy().rsplit('-').next() == Some(checksum)
     }
@@ -60,7 +60,7 @@ impl Backup {
         fs::rename(&self.path, program)
     }
 
-    /// Removes the copy durably: after its trial, the new program may write data that the earlier one cannot read.
+    /// Removes the copy durably: after the confirmation, the new program may write data that the earlier one cannot read.
     pub fn discard(self) {
         if let Err(error) = fs::remove_file(&self.path).and_then(|()| self.sync_directory()) {
             tracing::warn!(path = %self.path.display(), %error, "cannot remove the copy of the earlier program");

@@ -1,8 +1,9 @@
 //! Replaces the program of a running agent.
 //!
-//! The new program is received over the API ([`receive`]) and replaces the installed file. Then the agent shuts down without stopping its tasks,
-//! and starts the new program in the same process ([`start`]), so service managers see no restart. The new program is on trial until it has
-//! rejoined the cluster. If it fails, takes too long, or is killed before that, the earlier program is restored from its [`backup`].
+//! The new program is received over the API ([`receive`]) and replaces the installed file. Then the agent shuts down without stopping its
+//! tasks, and starts the new program in the same process ([`start`]), so service managers see no restart. The new program is unconfirmed
+//! until it has rejoined the cluster. If it fails, takes too long, or is killed before that, the earlier program is restored from its
+//! [`backup`].
 
 mod backup;
 mod children;
@@ -28,10 +29,10 @@ use pannier_util::executable::Checksum;
 use pannier_util::task::detach;
 
 /// How long a new program may take until it is ready.
-const TRIAL: Duration = Duration::from_secs(120);
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The time for sending the response to an upload before the agent stops.
-const ANSWER_DELAY: Duration = Duration::from_millis(300);
+const RESPONSE_DELAY: Duration = Duration::from_millis(300);
 
 /// Where packages install the program.
 const PACKAGED: &str = "/usr/bin/pannier";
@@ -41,7 +42,7 @@ pub struct Upgrade {
     program: PathBuf,
     /// The checksum of the running program. The installed file may be another one by now.
     checksum: OnceCell<String>,
-    /// The earlier program while this one is on trial, or this one after it was replaced.
+    /// The earlier program while this one is unconfirmed, or this one after it was replaced.
     backup: Arc<Mutex<Option<Backup>>>,
     ready: AtomicBool,
     rollback_reason: Mutex<Option<String>>,
@@ -78,11 +79,11 @@ impl Upgrade {
     /// Allows uploads, and cleans up after an interrupted upgrade.
     ///
     /// # Errors
-    /// The trial of this program was interrupted. [`Self::roll_back`] then starts the earlier one.
+    /// The upgrade to this program was interrupted. [`Self::roll_back`] then starts the earlier one.
     pub fn enable(&self) -> Result<(), AgentError> {
         self.is_persistent.store(true, Ordering::Relaxed);
         receive::remove_partial_upload(&self.program);
-        if self.is_on_trial() {
+        if self.is_unconfirmed() {
             return Ok(());
         }
         for backup in Backup::abandoned(&self.program) {
@@ -95,13 +96,13 @@ impl Upgrade {
         Ok(())
     }
 
-    /// Marks the agent as ready when `ready` resolves, which ends a trial. Only returns if the trial takes too long.
+    /// Marks the agent as ready when `ready` resolves, which confirms an upgrade. Only returns if that takes too long.
     pub async fn trial(&self, ready: impl Future<Output = ()>) -> AgentError {
         children::reap(std::mem::take(&mut *lock(&self.inherited)));
-        if !self.is_on_trial() {
+        if !self.is_unconfirmed() {
             ready.await;
-        } else if tokio::time::timeout(TRIAL, ready).await.is_err() {
-            return AgentError::System(format!("the new program was not ready after {} seconds", TRIAL.as_secs()));
+        } else if tokio::time::timeout(CONFIRMATION_TIMEOUT, ready).await.is_err() {
+            return AgentError::System(format!("the new program was not ready after {} seconds", CONFIRMATION_TIMEOUT.as_secs()));
         }
         if let Some(backup) = lock(&self.backup).take() {
             tracing::info!("the new program is ready");
@@ -159,7 +160,7 @@ impl Upgrade {
             let installed = tokio::task::spawn_blocking(move || uploaded.install(&program, &checksum)).await;
             *lock(&backup) = Some(installed.map_err(|error| ProgramRefused(error.to_string()))??);
             detach(async move {
-                tokio::time::sleep(ANSWER_DELAY).await;
+                tokio::time::sleep(RESPONSE_DELAY).await;
                 replaced.send_replace(true);
             });
             Ok::<_, ProgramRefused>(())

@@ -17,7 +17,7 @@ use pannier_api::handles::{ProgramContent, ProgramRefused};
 use pannier_util::executable::{Checksum, HEAD, processor};
 
 /// How long the new program may take to print its help.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Stores a program beside the installed one, and checks it. A refused or incomplete upload leaves no file.
 pub async fn receive(program: &Path, checksum: &str, mut content: ProgramContent) -> Result<UploadedFile, ProgramRefused> {
@@ -72,11 +72,11 @@ async fn check_that_it_works(path: &Path) -> Result<(), ProgramRefused> {
             match ask().await {
                 // A child process that is being started has this agent's open files for a moment, including the upload.
                 Err(error) if error.kind() == io::ErrorKind::ExecutableFileBusy => tokio::time::sleep(Duration::from_millis(100)).await,
-                answer => return answer,
+                response => return response,
             }
         }
     };
-    let problem = match tokio::time::timeout(ANSWER_TIMEOUT, answering).await {
+    let problem = match tokio::time::timeout(RESPONSE_TIMEOUT, answering).await {
         Ok(Ok(output)) if output.status.success() && String::from_utf8_lossy(&output.stdout).contains("pannier") => return Ok(()),
         Ok(Ok(output)) => {
             let errors = String::from_utf8_lossy(&output.stderr);
@@ -149,7 +149,7 @@ mod tests {
 
     use super::*;
 
-    async fn refusal(program: &Path, content: Vec<Result<&'static [u8], &'static str>>, checksum: &str) -> String {
+    async fn rejection(program: &Path, content: Vec<Result<&'static [u8], &'static str>>, checksum: &str) -> String {
         let pieces = content.into_iter().map(|piece| piece.map(Bytes::from_static).map_err(Into::into));
         receive(program, checksum, stream::iter(pieces.collect::<Vec<_>>()).boxed()).await.err().unwrap().to_string()
     }
@@ -166,7 +166,7 @@ mod tests {
         let sum = sum.text();
         if cfg!(target_arch = "x86_64") {
             assert_eq!(
-                refusal(&program, vec![Ok(&ARM[..5]), Ok(&ARM[5..])], "").await,
+                rejection(&program, vec![Ok(&ARM[..5]), Ok(&ARM[5..])], "").await,
                 "the program is for aarch64, this machine is x86_64"
             );
         }
@@ -176,8 +176,8 @@ mod tests {
             (vec![Ok(&OWN[..24])], &sum, "did not arrive as it was sent"),
             (vec![Ok(OWN)], &sum, "does not work on this machine"),
         ] {
-            let refusal = refusal(&program, content, checksum).await;
-            assert!(refusal.contains(expected), "{refusal}");
+            let rejection = rejection(&program, content, checksum).await;
+            assert!(rejection.contains(expected), "{rejection}");
         }
         assert_eq!(fs::read_to_string(&program).unwrap(), "installed");
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "nothing is left beside it");

@@ -10,7 +10,7 @@ use std::process::Command;
 use super::{Upgrade, lock};
 use pannier_util::open_files;
 
-/// Set for a program on trial: the path of the backup of the earlier one.
+/// Set for an unconfirmed program: the path of the backup of the earlier one.
 const EARLIER_PROGRAM: &str = "PANNIER_EARLIER_PROGRAM";
 
 /// Set for a restored program: why the new one failed.
@@ -39,7 +39,7 @@ pub fn take_handover() -> Handover {
     }
 }
 
-/// Starts the earlier program again if this one is on trial and has not called [`take_handover`]. That happens if it rejects the agent's
+/// Starts the earlier program again if this one is unconfirmed and has not called [`take_handover`]. That happens if it rejects the agent's
 /// arguments.
 pub fn roll_back_unless_started() {
     let Some(earlier) = std::env::var_os(EARLIER_PROGRAM).map(PathBuf::from) else { return };
@@ -59,13 +59,13 @@ impl Upgrade {
     }
 
     /// Whether the earlier program is restored if this one fails.
-    pub fn is_on_trial(&self) -> bool {
+    pub fn is_unconfirmed(&self) -> bool {
         lock(&self.backup).is_some() && !self.is_ready()
     }
 
-    /// Restores and starts the earlier program if this one is on trial. Returns `None` if it is not on trial, or else the error.
+    /// Restores and starts the earlier program if this one is unconfirmed. Returns `None` if it is confirmed, or else the error.
     pub fn roll_back(&self, reason: &str) -> Option<io::Error> {
-        if !self.is_on_trial() {
+        if !self.is_unconfirmed() {
             return None;
         }
         tracing::warn!("returning to the earlier program");

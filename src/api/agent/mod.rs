@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
 
-use super::call::{Answer, Call, done};
+use super::call::{Call, HandlerResult, done};
 use super::handles::{AgentDescription, Peer, ServerStatus};
 use super::types::agent::{
     AgentHealth, AgentHost, AgentJoinResponse, AgentMember, AgentPartHealth, AgentScheduler, AgentSchedulers, AgentSchedulersConfig,
@@ -18,7 +18,7 @@ use crate::types::status::MemberStatus;
 use pannier_model::NodeId;
 
 /// `GET /v1/agent/self`.
-pub async fn own(call: Call) -> Answer {
+pub async fn own(call: Call) -> HandlerResult {
     let agent = call.api.agent.description();
     let status = call.api.server.status();
     let own_peer = status.peers.iter().find(|peer| peer.name == status.name).cloned().unwrap_or_else(|| Peer {
@@ -62,7 +62,7 @@ fn statistics(status: &ServerStatus, agent: &AgentDescription, own_node: Option<
     statistics
 }
 
-pub async fn members(call: Call) -> Answer {
+pub async fn members(call: Call) -> HandlerResult {
     let status = call.api.server.status();
     let builds = call.api.cluster.builds().await;
     let members = ServerMembers {
@@ -74,7 +74,7 @@ pub async fn members(call: Call) -> Answer {
     call.plain(&members)
 }
 
-/// `build` is the server's release, or `None` if the server does not answer.
+/// `build` is the server's release, or `None` if the server does not respond.
 fn member(peer: &Peer, status: &ServerStatus, build: Option<&String>) -> AgentMember {
     let (address, port) = peer.address.rsplit_once(':').unwrap_or((&peer.address, ""));
     let tags = [
@@ -101,14 +101,14 @@ fn member(peer: &Peer, status: &ServerStatus, build: Option<&String>) -> AgentMe
     }
 }
 
-pub async fn servers(call: Call) -> Answer {
+pub async fn servers(call: Call) -> HandlerResult {
     let status = call.api.server.status();
     let addresses: Vec<_> = status.peers.iter().map(|peer| &peer.address).collect();
     call.plain(&addresses)
 }
 
 /// Changes nothing, because nodes learn the servers' addresses from the cluster. Accepts only addresses of servers in this cluster.
-pub async fn set_servers(call: Call) -> Answer {
+pub async fn set_servers(call: Call) -> HandlerResult {
     let status = call.api.server.status();
     let mut addresses = call.query.all("address").filter(|address| !address.is_empty()).peekable();
     if addresses.peek().is_none() {
@@ -128,7 +128,7 @@ fn is_member(status: &ServerStatus, address: &str) -> bool {
 }
 
 /// `type=client` or `type=server` selects one part. The status is 500 if a requested part does not work.
-pub async fn health(call: Call) -> Answer {
+pub async fn health(call: Call) -> HandlerResult {
     let agent = call.api.agent.description();
     let asked = call.query.get("type").filter(|half| !half.is_empty());
     let wanted = |half| asked.is_none_or(|asked| asked == half);
@@ -157,7 +157,7 @@ pub async fn health(call: Call) -> Answer {
 }
 
 /// Refuses the request. Servers join with a token, for which they get a certificate; an address is not enough.
-pub async fn join(call: Call) -> Answer {
+pub async fn join(call: Call) -> HandlerResult {
     let addresses: Vec<&str> = call.query.all("address").filter(|address| !address.is_empty()).collect();
     if addresses.is_empty() {
         return Err(ApiError::bad_request("missing address to join"));
@@ -177,7 +177,7 @@ pub async fn join(call: Call) -> Answer {
 const SCHEDULERS: [&str; 5] = ["service", "batch", "system", "sysbatch", "_core"];
 
 /// There is one scheduler, on the leader.
-pub async fn schedulers(call: Call) -> Answer {
+pub async fn schedulers(call: Call) -> HandlerResult {
     let status = served(&call)?;
     let is_paused = !status.is_leader || call.api.server.store().load().scheduler_config().pause_eval_broker;
     let own = status.peers.iter().find(|peer| peer.name == status.name);
@@ -191,7 +191,7 @@ pub async fn schedulers(call: Call) -> Answer {
     call.plain(&AgentSchedulers { server_id: status.name, schedulers: vec![scheduler] })
 }
 
-pub async fn schedulers_config(call: Call) -> Answer {
+pub async fn schedulers_config(call: Call) -> HandlerResult {
     let status = served(&call)?;
     let enabled_schedulers = SCHEDULERS.map(str::to_owned).to_vec();
     call.plain(&AgentSchedulersConfig { server_id: status.name, num_schedulers: 1, enabled_schedulers })
@@ -203,7 +203,7 @@ fn served(call: &Call) -> Result<ServerStatus, ApiError> {
     if is_server { Ok(call.api.server.status()) } else { Err(ApiError::bad_request("Server only endpoint")) }
 }
 
-pub async fn host(call: Call) -> Answer {
+pub async fn host(call: Call) -> HandlerResult {
     let agent = call.api.agent.description();
     let node = call.api.nodes.local().map(|node| node.node_id().to_string());
     let host_data = HostData { os: std::env::consts::OS.to_owned(), arch: std::env::consts::ARCH.to_owned(), version: agent.version };

@@ -7,13 +7,13 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::require_this_agent;
 use crate::ApiError;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::framing;
 use crate::handles::{FileFrame, LogLevel, NodeError};
 
 /// `log_level` (default info), `log_json` for lines of JSON, `plain` for text instead of frames. `node_id` and `server_id` select an agent;
 /// requests for other agents were forwarded before.
-pub async fn monitor(call: Call) -> Answer {
+pub async fn monitor(call: Call) -> HandlerResult {
     let level = call.query.get("log_level").filter(|level| !level.is_empty()).unwrap_or("info");
     let level = LogLevel::parse(level).ok_or_else(|| ApiError::bad_request(format!("Unknown log level: {level}")))?;
     require_this_agent(&call)?;

@@ -7,11 +7,11 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 
 use super::require_this_agent;
 use crate::ApiError;
-use crate::call::{Answer, Call, done};
+use crate::call::{Call, HandlerResult, done};
 use crate::types::program::AgentProgram;
 
 /// `node_id` and `server_id` select an agent. Requests for other agents were forwarded before.
-pub async fn read(call: Call) -> Answer {
+pub async fn read(call: Call) -> HandlerResult {
     require_this_agent(&call)?;
     let state = call.api.agent.program().state().await;
     call.plain(&AgentProgram {
@@ -27,13 +27,13 @@ pub async fn read(call: Call) -> Answer {
 }
 
 /// `sha256` is the checksum of the program in the body. The response is sent after the program is installed. Then the agent restarts.
-pub async fn replace(mut call: Call) -> Answer {
+pub async fn replace(mut call: Call) -> HandlerResult {
     require_this_agent(&call)?;
     let checksum = call.query.get("sha256").filter(|text| text.len() == 64).map(str::to_ascii_lowercase);
     let checksum = checksum.ok_or_else(|| ApiError::bad_request("sha256 is missing: the program's checksum, in hexadecimal"))?;
     let body = std::mem::replace(call.stream.get_mut().unwrap_or_else(PoisonError::into_inner), Body::empty());
     let content = body.into_data_stream().map_err(Into::into).boxed();
     let replaced = call.api.agent.program().replace(checksum, content).await;
-    replaced.map_err(|refusal| ApiError::bad_request(refusal.to_string()))?;
+    replaced.map_err(|rejection| ApiError::bad_request(rejection.to_string()))?;
     Ok(done())
 }

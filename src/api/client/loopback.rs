@@ -16,14 +16,14 @@ use tokio::net::TcpListener;
 
 use super::Address;
 
-/// Status and body of an answer; a body of several pieces is sent chunk by chunk.
-pub type Answer = (u16, Vec<&'static str>);
+/// Status and body of a response; a body of several pieces is sent chunk by chunk.
+pub type FakeResponse = (u16, Vec<&'static str>);
 
 /// Targets and tokens of the calls so far.
 pub type Seen = Arc<Mutex<Vec<(String, Option<String>)>>>;
 
-/// Responds to each request with the result of `answer` for its path, until the test's runtime ends.
-pub async fn agent(answer: fn(&str) -> Answer) -> (Address, Seen) {
+/// Responds to each request with the result of `response_for` for its path, until the test's runtime ends.
+pub async fn agent(response_for: fn(&str) -> FakeResponse) -> (Address, Seen) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address: Address = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
     let seen = Seen::default();
@@ -34,7 +34,7 @@ pub async fn agent(answer: fn(&str) -> Answer) -> (Address, Seen) {
             let service = service_fn(move |request: Request<Incoming>| {
                 let token = request.headers().get("x-nomad-token").map(|value| value.to_str().unwrap().to_owned());
                 log.lock().unwrap().push((request.uri().to_string(), token));
-                let response = respond(answer(request.uri().path()));
+                let response = respond(response_for(request.uri().path()));
                 async move { Ok::<_, Infallible>(response) }
             });
             pannier_util::task::detach(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(socket), service));
@@ -43,7 +43,7 @@ pub async fn agent(answer: fn(&str) -> Answer) -> (Address, Seen) {
     (address, seen)
 }
 
-pub fn respond((status, pieces): Answer) -> Response<BoxBody<Bytes, Infallible>> {
+pub fn respond((status, pieces): FakeResponse) -> Response<BoxBody<Bytes, Infallible>> {
     let body = match pieces.as_slice() {
         [whole] => Full::new(Bytes::from_static(whole.as_bytes())).boxed(),
         _ => StreamBody::new(stream::iter(pieces.into_iter().map(|piece| Ok(Frame::data(Bytes::from_static(piece.as_bytes())))))).boxed(),

@@ -121,7 +121,7 @@ pub struct Client {
     is_local_view: bool,
 }
 
-/// Names the servers that do not answer, and what to do.
+/// Names the servers that do not respond, and what to do.
 fn explain_missing_leader(members: &[AgentMember]) -> String {
     let silent: Vec<String> = members
         .iter()
@@ -245,11 +245,11 @@ impl Client {
         }
         let status = response.status();
         let body = self.collect(response).await.unwrap_or_default();
-        Err(self.refusal(status, &body).await)
+        Err(self.rejection(status, &body).await)
     }
 
     /// The error for a response that is not a success.
-    async fn refusal(&self, status: StatusCode, body: &[u8]) -> ClientError {
+    async fn rejection(&self, status: StatusCode, body: &[u8]) -> ClientError {
         let mut message = status_text(status, body);
         if status == StatusCode::SERVICE_UNAVAILABLE && KnownError::of(&message) == Some(KnownError::NoLeader) {
             // Servers answer this without a leader, too.

@@ -70,7 +70,7 @@ impl Client {
         let status = response.status();
         let body = self.collect(response).await?;
         if !status.is_success() && status != StatusCode::TOO_MANY_REQUESTS {
-            return Err(self.refusal(status, &body).await);
+            return Err(self.rejection(status, &body).await);
         }
         serde_json::from_slice(&body).map_err(|source| ClientError::Decode { path, source })
     }

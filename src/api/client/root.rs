@@ -26,13 +26,13 @@ impl Client {
         if let Some(Some(known)) = self.root.get() {
             return self.send_by(known, request).await;
         }
-        let answer = self.send_by(&self.http, request.clone()).await?;
-        if answer.status() != StatusCode::FORBIDDEN {
-            return Ok(answer);
+        let response = self.send_by(&self.http, request.clone()).await?;
+        if response.status() != StatusCode::FORBIDDEN {
+            return Ok(response);
         }
         match self.root.get_or_init(|| self.find_socket()).await {
             Some(socket) => self.send_by(socket, request).await,
-            None => Ok(answer),
+            None => Ok(response),
         }
     }
 
@@ -63,11 +63,11 @@ impl Client {
 
     /// The address of root's socket, if this user can open it.
     async fn socket_address(&self) -> Option<Address> {
-        let answer = self.send_by(&self.http, ApiRequest::get(&["agent", "self"])).await.ok()?;
-        let data_dir = match answer.headers().get(DATA_DIR_HEADER) {
+        let response = self.send_by(&self.http, ApiRequest::get(&["agent", "self"])).await.ok()?;
+        let data_dir = match response.headers().get(DATA_DIR_HEADER) {
             Some(named) => String::from_utf8(named.as_bytes().to_vec()).ok()?,
             None => {
-                let agent: AgentSelf = serde_json::from_slice(&answer.into_body().collect().await.ok()?.to_bytes()).ok()?;
+                let agent: AgentSelf = serde_json::from_slice(&response.into_body().collect().await.ok()?.to_bytes()).ok()?;
                 agent.config.get("DataDir")?.as_str()?.to_owned()
             }
         };

@@ -4,10 +4,10 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 
-use super::loopback::{Answer, agent, respond};
+use super::loopback::{FakeResponse, agent, respond};
 use super::*;
 
-fn answer(path: &str) -> Answer {
+fn response_for(path: &str) -> FakeResponse {
     match path {
         "/v1/evaluation/e1" => (200, vec![r#"{"ID":"e1","Status":"complete"}"#]),
         "/v1/jobs" => (200, vec!["{\"not\": \"a list\"}"]),
@@ -24,17 +24,17 @@ fn client(address: Address) -> Client {
 
 #[tokio::test]
 async fn a_query_carries_token_and_namespace_and_returns_the_index() {
-    let (address, seen) = agent(answer).await;
-    let answer = client(address).await_evaluation("e1", 7, std::time::Duration::from_secs(5)).await.unwrap();
-    assert_eq!((answer.index, answer.value.status.as_str()), (42, "complete"));
+    let (address, seen) = agent(response_for).await;
+    let response = client(address).await_evaluation("e1", 7, std::time::Duration::from_secs(5)).await.unwrap();
+    assert_eq!((response.index, response.value.status.as_str()), (42, "complete"));
     let (target, token) = seen.lock().unwrap()[0].clone();
     assert_eq!(target, "/v1/evaluation/e1?index=7&wait=5s&namespace=prod");
     assert_eq!(token.as_deref(), Some("s3cret"));
 }
 
 #[tokio::test]
-async fn refusals_carry_status_and_text() {
-    let (address, _) = agent(answer).await;
+async fn rejections_carry_status_and_text() {
+    let (address, _) = agent(response_for).await;
     let client = client(address);
     let missing = client.job("x").await.unwrap_err();
     assert!(missing.is_not_found());
@@ -47,7 +47,7 @@ async fn refusals_carry_status_and_text() {
 
 #[tokio::test]
 async fn frames_are_read_across_pieces() {
-    let (address, _) = agent(answer).await;
+    let (address, _) = agent(response_for).await;
     let client = client(address);
     let request = LogRequest { task: "t".into(), stream: "stdout", ..Default::default() };
     let mut frames = client.logs("a1", &request).await.unwrap();
@@ -81,7 +81,7 @@ async fn speaks_over_a_unix_socket() {
     let listener = tokio::net::UnixListener::bind(&path).unwrap();
     let server = pannier_util::task::detach(async move {
         let (socket, _) = listener.accept().await.unwrap();
-        let service = service_fn(|_| async { Ok::<_, Infallible>(respond(answer("/v1/evaluation/e1"))) });
+        let service = service_fn(|_| async { Ok::<_, Infallible>(respond(response_for("/v1/evaluation/e1"))) });
         let _ = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(socket), service).await;
     });
     let client = client(format!("unix://{}", path.display()).parse().unwrap());

@@ -48,7 +48,7 @@ pub fn stub(state: &State, node: &pannier_model::Node, fields: StubFields) -> No
 }
 
 fn allocated(state: &State, node: &pannier_model::Node) -> NodeUse {
-    let ask = state.usage_of(node.id).map(|usage| &usage.ask);
+    let ask = state.usage_of(node.id).map(|usage| &usage.requested);
     let resources = &node.resources;
     NodeUse {
         cpu: ask.map_or(0, |ask| ask.cpu.0),

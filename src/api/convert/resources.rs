@@ -70,7 +70,7 @@ pub fn allocated(allocation: &Allocation, group: Option<&TaskGroup>) -> Allocate
     AllocatedResources {
         tasks,
         shared: AllocatedSharedResources {
-            disk_mb: signed(allocation.ask.disk.0),
+            disk_mb: signed(allocation.requested.disk.0),
             networks: networks(allocation, group),
             ports: allocation.ports.iter().map(AllocatedPort::from).collect(),
         },
@@ -82,17 +82,17 @@ fn cpu_of(task: &Task, group: &TaskGroup, allocation: &Allocation) -> u64 {
     if task.resources.cores == 0 {
         return task.resources.cpu.0;
     }
-    let asked = group.ask();
-    allocation.ask.cpu.0.saturating_sub(asked.cpu.0) * u64::from(task.resources.cores) / u64::from(asked.cores.max(1))
+    let asked = group.requested();
+    allocation.requested.cpu.0.saturating_sub(asked.cpu.0) * u64::from(task.resources.cores) / u64::from(asked.cores.max(1))
 }
 
 /// The resources of the whole allocation, in Nomad's older form.
 pub fn flat(allocation: &Allocation, group: Option<&TaskGroup>) -> Resources {
     Resources {
-        cpu: signed(allocation.ask.cpu.0),
-        cores: allocation.ask.cores.into(),
-        memory_mb: signed(allocation.ask.memory.0),
-        disk_mb: signed(allocation.ask.disk.0),
+        cpu: signed(allocation.requested.cpu.0),
+        cores: allocation.requested.cores.into(),
+        memory_mb: signed(allocation.requested.memory.0),
+        disk_mb: signed(allocation.requested.disk.0),
         networks: networks(allocation, group),
         ..Resources::default()
     }

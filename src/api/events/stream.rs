@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::broker::{Batch, Delivery};
 use super::topics::Topics;
 use crate::ApiContext;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use pannier_auth::Principal;
 
 /// Interval of heartbeats. It is much shorter than the 30 seconds that clients expect, so that dead connections are found early.
@@ -25,7 +25,7 @@ const HEARTBEAT: Duration = Duration::from_secs(10);
 const HEARTBEAT_LINE: &[u8] = b"{}\n";
 
 /// `topic=Topic:key` (repeated), `index=N` to start at, `namespace`.
-pub async fn stream(call: Call) -> Answer {
+pub async fn stream(call: Call) -> HandlerResult {
     let topics = Topics::of(&call.query)?;
     let from = call.query.index()?;
     // A client that was connected to another server may have seen a newer index. Without a leader, the stream opens all the same.

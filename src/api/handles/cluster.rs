@@ -7,7 +7,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
 use super::ServerError;
-use super::server::{Answer, refuse};
+use super::server::{PendingResult, refuse};
 use pannier_model::autopilot::AutopilotConfig;
 use pannier_model::security::{Access, ApiToken, JoinToken, Role};
 use pannier_model::{Text, TokenId};
@@ -17,50 +17,50 @@ use pannier_util::clock::Timestamp;
 #[expect(unused_variables, reason = "the defaults refuse every request")]
 pub trait ClusterHandle: Send + Sync + 'static {
     /// Creates a token with which `uses` machines can join within `ttl`.
-    fn create_join_token(&self, role: Role, ttl: Duration, uses: u32) -> Answer<'_, NewJoinToken> {
+    fn create_join_token(&self, role: Role, ttl: Duration, uses: u32) -> PendingResult<'_, NewJoinToken> {
         refuse()
     }
 
-    fn revoke_join_token(&self, id: u128) -> Answer<'_, ()> {
+    fn revoke_join_token(&self, id: u128) -> PendingResult<'_, ()> {
         refuse()
     }
 
     /// Removes a server (name, id or address) or a node (id) from the cluster, and revokes its certificate.
-    fn force_leave(&self, member: String) -> Answer<'_, ()> {
+    fn force_leave(&self, member: String) -> PendingResult<'_, ()> {
         refuse()
     }
 
     /// Removes a server (id or address) from the Raft group. Its certificate stays valid.
-    fn remove_peer(&self, server: String) -> Answer<'_, ()> {
+    fn remove_peer(&self, server: String) -> PendingResult<'_, ()> {
         refuse()
     }
 
     /// Makes another voter the leader: the one with this id or address, or any.
-    fn transfer_leadership(&self, server: Option<String>) -> Answer<'_, ()> {
+    fn transfer_leadership(&self, server: Option<String>) -> PendingResult<'_, ()> {
         refuse()
     }
 
     /// Performs the next step of replacing the certificate authority, and returns its name. Without `force`, it is refused until all
     /// members have had time to learn of the previous step.
-    fn rotate_authority(&self, force: bool) -> Answer<'_, &'static str> {
+    fn rotate_authority(&self, force: bool) -> PendingResult<'_, &'static str> {
         refuse()
     }
 
     /// Replaces the operator's token, and returns the new one.
-    fn rotate_operator_token(&self) -> Answer<'_, String> {
+    fn rotate_operator_token(&self) -> PendingResult<'_, String> {
         refuse()
     }
 
     /// Creates a token for the API. Without `ttl`, it is valid until it is revoked.
-    fn create_api_token(&self, name: Text, access: Access, ttl: Option<Duration>) -> Answer<'_, NewApiToken> {
+    fn create_api_token(&self, name: Text, access: Access, ttl: Option<Duration>) -> PendingResult<'_, NewApiToken> {
         refuse()
     }
 
-    fn revoke_api_token(&self, id: TokenId) -> Answer<'_, ()> {
+    fn revoke_api_token(&self, id: TokenId) -> PendingResult<'_, ()> {
         refuse()
     }
 
-    /// The releases of the servers by id, without servers that do not answer.
+    /// The releases of the servers by id, without servers that do not respond.
     fn builds(&self) -> BoxFuture<'_, BTreeMap<String, String>> {
         async { BTreeMap::new() }.boxed()
     }
@@ -71,17 +71,17 @@ pub trait ClusterHandle: Send + Sync + 'static {
     }
 
     /// Returns the index of the change. With `check_index`, only if it is the settings' modify index.
-    fn set_autopilot_config(&self, config: AutopilotConfig, check_index: Option<u64>) -> Answer<'_, u64> {
+    fn set_autopilot_config(&self, config: AutopilotConfig, check_index: Option<u64>) -> PendingResult<'_, u64> {
         refuse()
     }
 
     /// Encodes the state. It contains all writes that were acknowledged before the call; with `stale`, only those that this server has.
-    fn save_state(&self, stale: bool) -> Answer<'_, SavedState> {
+    fn save_state(&self, stale: bool) -> PendingResult<'_, SavedState> {
         refuse()
     }
 
     /// Replaces the state with one from [`Self::save_state`]. Invalid bytes change nothing.
-    fn restore_state(&self, bytes: Vec<u8>) -> Answer<'_, u64> {
+    fn restore_state(&self, bytes: Vec<u8>) -> PendingResult<'_, u64> {
         refuse()
     }
 }

@@ -17,6 +17,6 @@ pub use exec::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest};
 pub use images::NodeImages;
 pub use node::{ByteStream, FileEvent, FileFrame, FileInfo, FrameStream, Instance, LogKind, LogRequest, NodeApi, NodeDirectory, Origin};
 pub use program::{ProgramContent, ProgramHandle, ProgramRefused, ProgramState};
-pub use server::{Answer, Peer, ServerHandle, ServerStatus};
+pub use server::{Peer, PendingResult, ServerHandle, ServerStatus};
 
 pub use pannier_state::requests::*;

@@ -12,10 +12,10 @@ use pannier_state::requests::{Operation, Request, Responder, ServerError};
 use pannier_state::{State, Store};
 
 /// The future result of an operation.
-pub type Answer<'a, T> = BoxFuture<'a, Result<T, ServerError>>;
+pub type PendingResult<'a, T> = BoxFuture<'a, Result<T, ServerError>>;
 
 /// The default of all operations, for agents without a server.
-pub(super) fn refuse<'a, T: Send + 'a>() -> Answer<'a, T> {
+pub(super) fn refuse<'a, T: Send + 'a>() -> PendingResult<'a, T> {
     async { Err(ServerError::NoLeader) }.boxed()
 }
 
@@ -29,7 +29,7 @@ pub trait ServerHandle: Send + Sync + 'static {
 
     /// Resolves when [`Self::store`] contains every write that was acknowledged before the call. The leader confirms this by its lease, or,
     /// if `consistent`, by asking a quorum, which does not depend on clocks.
-    fn read_barrier(&self, consistent: bool) -> Answer<'_, ()> {
+    fn read_barrier(&self, consistent: bool) -> PendingResult<'_, ()> {
         refuse()
     }
 
@@ -37,17 +37,17 @@ pub trait ServerHandle: Send + Sync + 'static {
     fn problems(&self, job: &Job) -> Vec<String>;
 
     /// Executes a write. Callers use `submit`, which returns the response.
-    fn execute<'a>(&'a self, operation: Operation<'a>) -> Answer<'a, ()> {
+    fn execute<'a>(&'a self, operation: Operation<'a>) -> PendingResult<'a, ()> {
         refuse()
     }
 
     /// Returns what a registration of the job would change. Writes nothing.
-    fn plan_job(&self, job: Job) -> Answer<'_, DryRun> {
+    fn plan_job(&self, job: Job) -> PendingResult<'_, DryRun> {
         refuse()
     }
 
     /// Returns why the instances of a job are on their nodes, or why they have none. Writes nothing.
-    fn explain_job(&self, key: JobKey) -> Answer<'_, Explanation> {
+    fn explain_job(&self, key: JobKey) -> PendingResult<'_, Explanation> {
         refuse()
     }
 

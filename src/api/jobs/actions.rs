@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::{existing_job, index_of_job};
 use crate::ApiError;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::client::ApiRequest;
 use crate::handles::Instance;
 use crate::query::Query;
@@ -30,7 +30,7 @@ fn actions(task: &Task) -> Vec<Action> {
     task.other.get("Actions").and_then(|actions| serde_json::from_value(passthrough::to_json(actions)).ok()).unwrap_or_default()
 }
 
-pub async fn list(call: Call) -> Answer {
+pub async fn list(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let view = call.view(&[Table::Jobs], |state| index_of_job(state, &key)).await?;
     let job = existing_job(&view.state, &key)?;

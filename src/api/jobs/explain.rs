@@ -1,9 +1,9 @@
 //! `GET /v1/job/:id/explain`: why the instances of a job are on their nodes, or why they have none.
 
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::types::explain::JobExplanation;
 
-pub async fn explain(call: Call) -> Answer {
+pub async fn explain(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     if !call.query.stale()? {
         call.api.server.read_barrier(false).await?;

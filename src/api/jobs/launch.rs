@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 
 use super::register::priority;
 use crate::ApiError;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::convert::optional_id;
 use crate::handles::{DispatchInput, DispatchJob, ForcePeriodicJob};
 use crate::types::job::{
@@ -13,7 +13,7 @@ use crate::types::job::{
 use pannier_model::Text;
 
 /// `PUT /v1/job/:id/dispatch`. The idempotency token can be in the query or in the body.
-pub async fn dispatch(call: Call) -> Answer {
+pub async fn dispatch(call: Call) -> HandlerResult {
     let request: JobDispatchRequest = call.json_or_default()?;
     if !request.job_id.is_empty() && request.job_id != call.parameter() {
         return Err(ApiError::bad_request("Job ID does not match"));
@@ -24,7 +24,7 @@ pub async fn dispatch(call: Call) -> Answer {
 }
 
 /// `PUT /v1/job/:id/dispatch/batch`. Some of the dispatches can fail while others succeed.
-pub async fn dispatch_batch(call: Call) -> Answer {
+pub async fn dispatch_batch(call: Call) -> HandlerResult {
     let JobDispatchBatchRequest { dispatches } = call.json_or_default()?;
     if dispatches.len() > MAX_DISPATCHES {
         return Err(ApiError::bad_request(format!("{} dispatches are more than the {MAX_DISPATCHES} of one request", dispatches.len())));
@@ -74,7 +74,7 @@ fn token(text: &str) -> Result<Option<Text>, ApiError> {
 }
 
 /// `PUT /v1/job/:id/dispatch/payload`. The body is the payload.
-pub async fn dispatch_payload(call: Call) -> Answer {
+pub async fn dispatch_payload(call: Call) -> HandlerResult {
     let idempotency_token = token(call.query.get("idempotency_token").unwrap_or_default())?;
     let request = DispatchInput { payload: call.body.to_vec(), idempotency_token, ..DispatchInput::default() };
     accept(&call, request).await
@@ -88,7 +88,7 @@ const MAX_DISPATCHES: usize = 10_000;
 
 const DISPATCH_CONCURRENCY: usize = 200;
 
-async fn accept(call: &Call, input: DispatchInput) -> Answer {
+async fn accept(call: &Call, input: DispatchInput) -> HandlerResult {
     let dispatched = call.api.server.submit(DispatchJob { key: call.job_key()?, input }).await?;
     let response = JobDispatchResponse {
         dispatched_job_id: dispatched.job_id.to_string(),
@@ -101,7 +101,7 @@ async fn accept(call: &Call, input: DispatchInput) -> Answer {
 }
 
 /// `PUT /v1/job/:id/periodic/force`.
-pub async fn force_periodic(call: Call) -> Answer {
+pub async fn force_periodic(call: Call) -> HandlerResult {
     let launched = call.api.server.submit(ForcePeriodicJob { key: call.job_key()? }).await?;
     let response =
         PeriodicForceResponse { eval_id: optional_id(launched.eval_id), eval_create_index: launched.index, index: launched.index };

@@ -1,6 +1,6 @@
 //! `GET /v1/jobs`.
 
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::page::{self, NamedKey, Page};
 use crate::{convert, job_json};
 use pannier_model::Job;
@@ -10,7 +10,7 @@ use pannier_state::Table;
 pub const TABLES: [Table; 3] = [Table::Jobs, Table::Allocations, Table::Evaluations];
 
 /// `meta=true` adds each job's metadata.
-pub async fn list(call: Call) -> Answer {
+pub async fn list(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     let namespace = call.query.namespace();
     let with_meta = call.query.flag("meta", false)?;

@@ -5,14 +5,14 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 use serde_json::{Value, json};
 
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::objects::namespaces;
 use crate::types::job::{JobParseRequest, JobValidateRequest, JobValidateResponse};
 use crate::{ApiError, job_json};
 use pannier_jobspec::{Diagnostic, Severity};
 
 /// Errors are sent as text with the lines of the source, or, with `?diagnostics`, as JSON: `{"Diagnostics": [...]}`.
-pub async fn parse(call: Call) -> Answer {
+pub async fn parse(call: Call) -> HandlerResult {
     let request: JobParseRequest = call.json()?;
     if request.job_hcl.trim().is_empty() {
         return Err(ApiError::bad_request("Job spec is empty"));
@@ -31,7 +31,7 @@ pub async fn parse(call: Call) -> Answer {
 }
 
 /// The status is 200 for invalid jobs, too: the request itself succeeds, and its result is the list of errors.
-pub async fn validate(call: Call) -> Answer {
+pub async fn validate(call: Call) -> HandlerResult {
     let request: JobValidateRequest = call.json()?;
     if request.job == Value::Null {
         return Err(ApiError::bad_request("Job must be specified"));

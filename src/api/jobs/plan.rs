@@ -1,6 +1,6 @@
 //! `PUT /v1/job/:id/plan`: what a registration of the job would change.
 
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::convert::allocation::{self, StubFields};
 use crate::types::evaluation::Evaluation;
 use crate::types::job::{JobPlanRequest, JobPlanResponse, PlanAnnotations};
@@ -9,7 +9,7 @@ use pannier_model::{EvalId, EvalStatus, EvalTrigger, Job};
 use pannier_scheduler::DryRun;
 use pannier_util::clock::Timestamp;
 
-pub async fn plan(call: Call) -> Answer {
+pub async fn plan(call: Call) -> HandlerResult {
     let request: JobPlanRequest = call.json()?;
     let parsed = job_json::from_request(&call, request.job)?;
     if *parsed.job.key.id != *call.parameter() {

@@ -3,7 +3,7 @@
 use super::tags::with_tag;
 use super::{existing_job, index_of_job};
 use crate::blocking::newest;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::convert;
 use crate::convert::allocation::{self, StubFields};
 use crate::page::Page;
@@ -12,14 +12,14 @@ use crate::types::evaluation::Evaluation;
 use pannier_model::{Job, JobKey};
 use pannier_state::{State, Table};
 
-pub async fn read(call: Call) -> Answer {
+pub async fn read(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let view = call.view(&[Table::Jobs], |state| index_of_job(state, &key)).await?;
     let job = existing_job(&view.state, &key)?;
     call.found(&view, &with_tag(&view.state, job))
 }
 
-pub async fn summary(call: Call) -> Answer {
+pub async fn summary(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let tables = super::list::TABLES;
     let view = call.view_of_tables(&tables).await?;
@@ -30,7 +30,7 @@ pub async fn summary(call: Call) -> Answer {
 }
 
 /// `all=true` adds those of an earlier job with the same id.
-pub async fn allocations(call: Call) -> Answer {
+pub async fn allocations(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let all = call.query.flag("all", false)?;
     let view = call.view_of_tables(&[Table::Allocations]).await?;
@@ -44,7 +44,7 @@ pub async fn allocations(call: Call) -> Answer {
     .await
 }
 
-pub async fn evaluations(call: Call) -> Answer {
+pub async fn evaluations(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let view = call.view_of_tables(&[Table::Evaluations]).await?;
     call.rendered(&view, move |state| {
@@ -56,7 +56,7 @@ pub async fn evaluations(call: Call) -> Answer {
 }
 
 /// `all=true` adds those of an earlier job with the same id.
-pub async fn deployments(call: Call) -> Answer {
+pub async fn deployments(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let all = call.query.flag("all", false)?;
     let view = call.view_of_tables(&[Table::Deployments]).await?;
@@ -70,7 +70,7 @@ pub async fn deployments(call: Call) -> Answer {
 }
 
 /// The newest deployment, or `null`.
-pub async fn latest_deployment(call: Call) -> Answer {
+pub async fn latest_deployment(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let view = call.view_of_tables(&[Table::Deployments]).await?;
     let latest = view.state.deployments_of_job(&key).max_by_key(|row| row.create_index);

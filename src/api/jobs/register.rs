@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::handles::{DeregisterJob, EvaluateJob, RegisterJob};
 use crate::types::job::{JobDeregisterResponse, JobEvaluateRequest, JobRegisterRequest, JobRegisterResponse};
 use crate::{ApiError, job_json};
@@ -12,18 +12,18 @@ use pannier_model::JobKey;
 const MAX_SUBMISSION: usize = 1 << 20;
 
 /// `PUT /v1/jobs`.
-pub async fn register(call: Call) -> Answer {
+pub async fn register(call: Call) -> HandlerResult {
     let request: JobRegisterRequest = call.json()?;
     accept(&call, request, None).await
 }
 
 /// `PUT /v1/job/:id`.
-pub async fn update(call: Call) -> Answer {
+pub async fn update(call: Call) -> HandlerResult {
     let request: JobRegisterRequest = call.json()?;
     accept(&call, request, Some(call.parameter())).await
 }
 
-async fn accept(call: &Call, request: JobRegisterRequest, id: Option<&str>) -> Answer {
+async fn accept(call: &Call, request: JobRegisterRequest, id: Option<&str>) -> HandlerResult {
     let parsed = job_json::from_request(call, request.job)?;
     if id.is_some_and(|id| id != &*parsed.job.key.id) {
         return Err(ApiError::bad_request("Job ID does not match"));
@@ -53,7 +53,7 @@ async fn accept(call: &Call, request: JobRegisterRequest, id: Option<&str>) -> A
 }
 
 /// `DELETE /v1/job/:id`.
-pub async fn deregister(call: Call) -> Answer {
+pub async fn deregister(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let purge = call.query.flag("purge", false)?;
     let no_shutdown_delay = call.query.flag("no_shutdown_delay", false)?;
@@ -71,7 +71,7 @@ pub async fn deregister(call: Call) -> Answer {
 }
 
 /// `PUT /v1/job/:id/evaluate`.
-pub async fn evaluate(call: Call) -> Answer {
+pub async fn evaluate(call: Call) -> HandlerResult {
     let request: JobEvaluateRequest = call.json_or_default()?;
     let key: JobKey = call.job_key()?;
     let registered = call.api.server.submit(EvaluateJob { key, force_reschedule: request.eval_options.force_reschedule }).await?;

@@ -1,6 +1,6 @@
 //! `GET /v1/jobs/results`.
 
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::convert::time_or_never;
 use crate::page::{self, NamedKey};
 use crate::types::job::{JobCondition, JobProblem};
@@ -9,7 +9,7 @@ use crate::types::status::{ConditionStatus, ProblemKind};
 use pannier_model::job_result::{self, JobOutcome};
 use pannier_state::Table;
 
-pub async fn list(call: Call) -> Answer {
+pub async fn list(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     let namespace = call.query.namespace();
     let view = call.view_of_tables(&[Table::Jobs]).await?;

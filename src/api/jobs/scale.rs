@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::existing_job;
 use crate::ApiError;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::handles::ScaleJob;
 use crate::types::job::JobRegisterResponse;
 use crate::types::scale::{ScaleRequest, ScaleStatus, ScalingEvent, TaskGroupScaleStatus};
@@ -16,7 +16,7 @@ use pannier_state::{State, Table};
 /// Largest size in bytes of a request that is stored as a scaling event.
 const MAX_EVENT: usize = 64 << 10;
 
-pub async fn status(call: Call) -> Answer {
+pub async fn status(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let view = call.view_of_tables(&[Table::Jobs, Table::Allocations]).await?;
     let job = existing_job(&view.state, &key)?;
@@ -73,7 +73,7 @@ fn event_to_api(event: &scaling::ScalingEvent) -> ScalingEvent {
     }
 }
 
-pub async fn scale(call: Call) -> Answer {
+pub async fn scale(call: Call) -> HandlerResult {
     let request: ScaleRequest = call.json()?;
     let group = request.target.get("Group").filter(|name| !name.is_empty());
     let group = group.ok_or_else(|| ApiError::bad_request("missing task group name for scaling action"))?.clone();

@@ -1,6 +1,6 @@
 //! `/v1/jobs/statuses`: jobs with the states of their allocations. The last changed job is first.
 
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::page::{self, Page};
 use crate::types::job_state::{AllocationState, JobState, JobStatusesRequest, LatestDeployment};
 use crate::{convert, job_json};
@@ -9,7 +9,7 @@ use pannier_state::{State, Table};
 
 const TABLES: [Table; 3] = [Table::Jobs, Table::Allocations, Table::Deployments];
 
-pub async fn statuses(call: Call) -> Answer {
+pub async fn statuses(call: Call) -> HandlerResult {
     let request: JobStatusesRequest = call.json_or_default()?;
     let mut list = call.query.list()?;
     // The default order is newest first.

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::types::job::{JobTagRequest, JobTagResponse, JobVersionTag};
 use crate::{ApiError, job_json};
 use pannier_model::Job;
@@ -29,7 +29,7 @@ pub fn with_tag(state: &State, job: &Job) -> Value {
     value
 }
 
-pub async fn tag(call: Call) -> Answer {
+pub async fn tag(call: Call) -> HandlerResult {
     let request: JobTagRequest = call.json()?;
     let name = name(&call)?;
     if name.chars().count() > MAX_NAME_LENGTH || request.description.chars().count() > MAX_DESCRIPTION_LENGTH {
@@ -42,7 +42,7 @@ pub async fn tag(call: Call) -> Answer {
     call.written(index, &JobTagResponse { name, description, tagged_time, index })
 }
 
-pub async fn untag(call: Call) -> Answer {
+pub async fn untag(call: Call) -> HandlerResult {
     let name = name(&call)?;
     let index = call.api.server.submit(Command::UntagJobVersion { key: call.job_key()?, name: name.as_str().into() }).await?;
     call.written(index, &JobTagResponse { name, index, ..JobTagResponse::default() })

@@ -7,13 +7,13 @@ use serde_json::Value;
 
 use super::tags::with_tag;
 use super::{existing_job, index_of_job};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::handles::RevertJob;
 use crate::types::job::{JobRegisterResponse, JobRevertRequest, JobSubmission, JobVersionsResponse};
 use crate::{ApiError, job_json};
 use pannier_state::{Command, Table};
 
-pub async fn versions(call: Call) -> Answer {
+pub async fn versions(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let view = call.view(&[Table::Jobs], |state| index_of_job(state, &key)).await?;
     existing_job(&view.state, &key)?;
@@ -37,7 +37,7 @@ pub async fn versions(call: Call) -> Answer {
     call.found(&view, &JobVersionsResponse { versions, diffs })
 }
 
-pub async fn revert(call: Call) -> Answer {
+pub async fn revert(call: Call) -> HandlerResult {
     let request: JobRevertRequest = call.json()?;
     check_body_id(&call, &request.job_id)?;
     let revert = RevertJob { key: call.job_key()?, version: request.job_version, enforce_prior: request.enforce_prior_version };
@@ -55,7 +55,7 @@ struct StabilityRequest {
     stable: bool,
 }
 
-pub async fn stable(call: Call) -> Answer {
+pub async fn stable(call: Call) -> HandlerResult {
     let request: StabilityRequest = call.json()?;
     check_body_id(&call, &request.job_id)?;
     let command = Command::SetJobStability { key: call.job_key()?, version: request.job_version, stable: request.stable };
@@ -64,7 +64,7 @@ pub async fn stable(call: Call) -> Answer {
 }
 
 /// `version=N` selects a version. The default is the newest one.
-pub async fn submission(call: Call) -> Answer {
+pub async fn submission(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let version = call.query.number("version")?;
     let view = call.view(&[Table::Jobs], |state| index_of_job(state, &key)).await?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::ApiContext;
 use crate::handles::{ClusterHealth, ServerStatus};
-use pannier_model::{Ask, EvalStatus, Evaluation, Job, JobStatus, NodeStatus, fit};
+use pannier_model::{EvalStatus, Evaluation, Job, JobStatus, NodeStatus, ResourceRequest, fit};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
 use pannier_util::metrics::MetricKey;
@@ -124,9 +124,9 @@ fn of_evaluations(state: &State, now: Timestamp) -> Gauges {
 }
 
 /// The resources that the instances without a node request.
-fn missing(job: &Job, evaluation: &Evaluation) -> Ask {
-    let groups = evaluation.queued.iter().filter_map(|(name, count)| Some(fit::times(job.group(name)?.ask(), *count)));
-    groups.fold(Ask::default(), fit::add)
+fn missing(job: &Job, evaluation: &Evaluation) -> ResourceRequest {
+    let groups = evaluation.queued.iter().filter_map(|(name, count)| Some(fit::times(job.group(name)?.requested(), *count)));
+    groups.fold(ResourceRequest::default(), fit::add)
 }
 
 fn of_servers(health: &ClusterHealth) -> Gauges {

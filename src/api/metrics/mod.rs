@@ -12,7 +12,7 @@ use axum::response::IntoResponse as _;
 use tokio::sync::{broadcast, watch};
 
 use super::ApiError;
-use super::call::{Answer, Call};
+use super::call::{Call, HandlerResult};
 use super::types::operator::{GaugeValue, MetricsSummary, SampledValue};
 use pannier_model::{AllocClientStatus, Allocation, EvalStatus};
 use pannier_state::Store;
@@ -21,7 +21,7 @@ use pannier_util::clock::Timestamp;
 use pannier_util::metrics::{MetricKey, Registry};
 
 /// JSON, or text for Prometheus with `format=prometheus`.
-pub async fn read(call: Call) -> Answer {
+pub async fn read(call: Call) -> HandlerResult {
     let mut gauges = call.api.metrics.gauges();
     gauges.extend(cluster::gauges(&call.api));
     gauges.extend(process::gauges());

@@ -11,7 +11,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 
 use super::{named, node_of_allocation};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::exec_socket::MAX_MESSAGE;
 use crate::handles::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest, NodeApi, NodeError};
 use crate::jobs::actions;
@@ -22,12 +22,12 @@ use pannier_model::AllocId;
 /// Interval of heartbeats, by which clients, agents and proxies notice dead connections.
 const HEARTBEAT: Duration = Duration::from_secs(10);
 
-pub async fn not_a_socket(_: Call) -> Answer {
+pub async fn not_a_socket(_: Call) -> HandlerResult {
     Err(ApiError::bad_request("this endpoint speaks websocket: connect with `Upgrade: websocket`, or use `pannier alloc exec`"))
 }
 
 /// `task`, `command` (a list in JSON), `tty`.
-pub async fn exec(call: Call) -> Answer {
+pub async fn exec(call: Call) -> HandlerResult {
     let command = call.query.get("command").unwrap_or_default();
     let command: Vec<String> =
         serde_json::from_str(command).map_err(|_| ApiError::bad_request("command must be a list of strings in JSON"))?;
@@ -40,7 +40,7 @@ pub async fn exec(call: Call) -> Answer {
 }
 
 /// `action`, `allocID`, `group`, `task`, `tty`: runs an action of a job on this node. Requests for other nodes were forwarded before.
-pub async fn action(call: Call) -> Answer {
+pub async fn action(call: Call) -> HandlerResult {
     let (job, no_path) = (call.job_key()?, || ApiError::not_found(NO_PATH_TO_NODE));
     let node = call.api.nodes.local().ok_or_else(no_path)?;
     let actions::Run { alloc, task, command } = if call.api.agent.description().server_enabled {
@@ -54,7 +54,7 @@ pub async fn action(call: Call) -> Answer {
     run(call, &*node, alloc, Some(task), command).await
 }
 
-async fn run(mut call: Call, node: &dyn NodeApi, alloc: AllocId, task: Option<String>, command: Vec<String>) -> Answer {
+async fn run(mut call: Call, node: &dyn NodeApi, alloc: AllocId, task: Option<String>, command: Vec<String>) -> HandlerResult {
     let has_terminal = call.query.flag("tty", false)?;
     let inputs = inputs(std::mem::take(call.stream.get_mut().unwrap_or_else(PoisonError::into_inner)));
     let outputs = node.exec(ExecRequest { alloc, task, command, has_terminal }, inputs).await?;

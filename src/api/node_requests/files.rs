@@ -2,7 +2,7 @@
 
 use super::{named, node_of_allocation};
 use crate::ApiError;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::framing;
 use crate::handles::{FileInfo, LogKind, LogRequest, NodeError, Origin};
 use crate::types::files::FsEntry;
@@ -21,7 +21,7 @@ impl From<FileInfo> for FsEntry {
     }
 }
 
-pub async fn list(call: Call) -> Answer {
+pub async fn list(call: Call) -> HandlerResult {
     let (id, node) = node_of_allocation(&call).await?;
     // Without a path, the allocation's directory.
     let path = call.query.get("path").filter(|path| !path.is_empty()).unwrap_or("/").to_owned();
@@ -29,20 +29,20 @@ pub async fn list(call: Call) -> Answer {
     call.plain(&entries)
 }
 
-pub async fn stat(call: Call) -> Answer {
+pub async fn stat(call: Call) -> HandlerResult {
     let path = required_path(&call)?;
     let (id, node) = node_of_allocation(&call).await?;
     call.plain(&FsEntry::from(node.stat_file(id, path).await?))
 }
 
-pub async fn cat(call: Call) -> Answer {
+pub async fn cat(call: Call) -> HandlerResult {
     let path = required_path(&call)?;
     let (id, node) = node_of_allocation(&call).await?;
     Ok(framing::bytes(node.read_file(id, path, 0, None).await?))
 }
 
 /// `offset` and `limit` are in bytes. Without a limit, reads to the end.
-pub async fn read_at(call: Call) -> Answer {
+pub async fn read_at(call: Call) -> HandlerResult {
     let path = required_path(&call)?;
     let offset = call.query.number("offset")?.ok_or_else(|| ApiError::bad_request("must provide an offset"))?;
     // In Nomad, -1 means no limit.
@@ -52,7 +52,7 @@ pub async fn read_at(call: Call) -> Answer {
 }
 
 /// `follow` (default true), `origin`, `offset`, `plain`.
-pub async fn follow(call: Call) -> Answer {
+pub async fn follow(call: Call) -> HandlerResult {
     let path = required_path(&call)?;
     let follow = call.query.flag("follow", true)?;
     let plain = call.query.flag("plain", false)?;
@@ -68,7 +68,7 @@ pub async fn follow(call: Call) -> Answer {
 }
 
 /// `task`, `type=stdout|stderr`, `follow` (default false), `origin`, `offset`, `at`, `plain`, `times`.
-pub async fn logs(call: Call) -> Answer {
+pub async fn logs(call: Call) -> HandlerResult {
     let (task, kind) = log_stream(&call)?;
     let follow = call.query.flag("follow", false)?;
     let plain = call.query.flag("plain", false)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{asked_node, named};
 use crate::ApiError;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::handles::NodeImages;
 use crate::types::images::{ImageImportRequest, ImagePullRequest};
 
@@ -13,16 +13,16 @@ fn images(call: &Call) -> Result<Arc<dyn NodeImages>, ApiError> {
     asked_node(call)?.images().ok_or_else(|| ApiError::bad_request("this node runs no containers"))
 }
 
-pub async fn list(call: Call) -> Answer {
+pub async fn list(call: Call) -> HandlerResult {
     call.plain(&images(&call)?.list().await?)
 }
 
-pub async fn pull(call: Call) -> Answer {
+pub async fn pull(call: Call) -> HandlerResult {
     let request: ImagePullRequest = call.json()?;
     call.plain(&images(&call)?.pull(request.image).await?)
 }
 
-pub async fn import(call: Call) -> Answer {
+pub async fn import(call: Call) -> HandlerResult {
     let request: ImageImportRequest = call.json()?;
     let path = PathBuf::from(request.path);
     if !path.is_absolute() {
@@ -32,6 +32,6 @@ pub async fn import(call: Call) -> Answer {
 }
 
 /// Removes every image that no task uses.
-pub async fn prune(call: Call) -> Answer {
+pub async fn prune(call: Call) -> HandlerResult {
     call.plain(&images(&call)?.prune().await?)
 }

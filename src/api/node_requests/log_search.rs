@@ -6,7 +6,7 @@ use futures_util::StreamExt as _;
 
 use super::files::{log_stream, log_time};
 use super::{named, node_of_allocation};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::handles::{LogRequest, Origin};
 use crate::log_lines::{LogLine, LogLines};
 use crate::types::files::{LogMatch, LogSearchResponse};
@@ -18,7 +18,7 @@ const MAX_LINES: usize = 500;
 const MAX_BYTES: usize = 64 << 10;
 
 /// `task`, `type=stdout|stderr`, `text`, `at`.
-pub async fn search(call: Call) -> Answer {
+pub async fn search(call: Call) -> HandlerResult {
     let (task, kind) = log_stream(&call)?;
     let text = named(call.query.get("text")).ok_or_else(|| ApiError::bad_request("must provide the text to search for"))?;
     let mut search = Search::new(&text, log_time(&call)?);

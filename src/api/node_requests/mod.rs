@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::ApiError;
-use super::call::{Answer, Call, done};
+use super::call::{Call, HandlerResult, done};
 use super::framing;
 use super::handles::NodeApi;
 use super::types::allocation::{AllocationRestartRequest, AllocationSignalRequest};
@@ -41,33 +41,33 @@ fn asked_node(call: &Call) -> Result<Arc<dyn NodeApi>, ApiError> {
     }
 }
 
-pub async fn node_stats(call: Call) -> Answer {
+pub async fn node_stats(call: Call) -> HandlerResult {
     call.plain(&asked_node(&call)?.host_stats().await?)
 }
 
 /// `task` selects one task.
-pub async fn allocation_stats(call: Call) -> Answer {
+pub async fn allocation_stats(call: Call) -> HandlerResult {
     let (id, node) = node_of_allocation(&call).await?;
     call.plain(&node.alloc_stats(id, named(call.query.get("task"))).await?)
 }
 
 /// The data of an ended allocation. The node that runs its replacement sends this request.
-pub async fn data(call: Call) -> Answer {
+pub async fn data(call: Call) -> HandlerResult {
     let (id, node) = node_of_allocation(&call).await?;
     Ok(framing::bytes(node.data(id).await?))
 }
 
-pub async fn checks(call: Call) -> Answer {
+pub async fn checks(call: Call) -> HandlerResult {
     let (id, node) = node_of_allocation(&call).await?;
     call.plain(&node.alloc_checks(id).await?)
 }
 
-pub async fn metadata(call: Call) -> Answer {
+pub async fn metadata(call: Call) -> HandlerResult {
     call.plain(&asked_node(&call)?.meta())
 }
 
 /// The node's id can be in the query or in the body.
-pub async fn change_metadata(call: Call) -> Answer {
+pub async fn change_metadata(call: Call) -> HandlerResult {
     let request: NodeMetaRequest = call.json()?;
     if let Some(key) = request.meta.keys().find(|key| key.is_empty() || key.starts_with('.') || key.ends_with('.')) {
         return Err(ApiError::bad_request(format!("{key:?} cannot be a key of metadata")));
@@ -80,18 +80,18 @@ pub async fn change_metadata(call: Call) -> Answer {
     call.plain(&node.meta())
 }
 
-pub async fn collect(call: Call) -> Answer {
+pub async fn collect(call: Call) -> HandlerResult {
     asked_node(&call)?.collect(None).await?;
     Ok(done())
 }
 
-pub async fn collect_allocation(call: Call) -> Answer {
+pub async fn collect_allocation(call: Call) -> HandlerResult {
     let (id, node) = node_of_allocation(&call).await?;
     node.collect(Some(id)).await?;
     Ok(done())
 }
 
-pub async fn restart(call: Call) -> Answer {
+pub async fn restart(call: Call) -> HandlerResult {
     let request: AllocationRestartRequest = call.json_or_default()?;
     let task = named(Some(&request.task_name));
     if request.all_tasks && task.is_some() {
@@ -102,7 +102,7 @@ pub async fn restart(call: Call) -> Answer {
     call.plain(&json!({}))
 }
 
-pub async fn signal(call: Call) -> Answer {
+pub async fn signal(call: Call) -> HandlerResult {
     let request: AllocationSignalRequest = call.json()?;
     if request.signal.is_empty() {
         return Err(ApiError::bad_request("signal must be specified"));

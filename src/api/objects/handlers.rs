@@ -6,13 +6,13 @@ use serde_json::json;
 
 use super::ApiObject;
 use crate::ApiError;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::handles::ServerError;
 use crate::page::{self, IdKey};
 use pannier_state::State;
 use pannier_state::objects::{Object, Write};
 
-pub async fn list<T: ApiObject>(call: Call) -> Answer {
+pub async fn list<T: ApiObject>(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     let view = call.view_of_tables(T::TABLES).await?;
     call.rendered(&view, move |state| {
@@ -27,13 +27,13 @@ pub async fn list<T: ApiObject>(call: Call) -> Answer {
     .await
 }
 
-pub async fn read<T: ApiObject>(call: Call) -> Answer {
+pub async fn read<T: ApiObject>(call: Call) -> HandlerResult {
     let view = call.view_of_tables(T::TABLES).await?;
     call.found(&view, &find::<T>(&view.state, call.parameter())?)
 }
 
 /// The name is in the path or in the body.
-pub async fn write<T: ApiObject>(call: Call) -> Answer {
+pub async fn write<T: ApiObject>(call: Call) -> HandlerResult {
     let mut object: T = call.json()?;
     if !call.parameter().is_empty() {
         if object.name().is_empty() {
@@ -47,7 +47,7 @@ pub async fn write<T: ApiObject>(call: Call) -> Answer {
     submit::<T>(&call, Write::put(object.into_stored()?)).await
 }
 
-pub async fn delete<T: ApiObject>(call: Call) -> Answer {
+pub async fn delete<T: ApiObject>(call: Call) -> HandlerResult {
     submit::<T>(&call, Write::delete(call.parameter().into())).await
 }
 
@@ -58,7 +58,7 @@ pub fn find<T: ApiObject>(state: &State, name: &str) -> Result<T, ApiError> {
     found.ok_or_else(|| ServerError::Rejected(T::Stored::not_found(&name.into())).into())
 }
 
-async fn submit<T: ApiObject>(call: &Call, write: Write<T::Stored>) -> Answer {
+async fn submit<T: ApiObject>(call: &Call, write: Write<T::Stored>) -> HandlerResult {
     let check_index = if T::HAS_CHECK_AND_SET { call.query.number("cas")? } else { None };
     let index = call.api.server.submit(write.if_index(check_index)).await?;
     call.written(index, &())

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{ApiObject, handlers};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::convert::node::{self, StubFields};
 use crate::convert::scheduler::{algorithm_from, algorithm_name};
 use crate::page::{NamedKey, Page};
@@ -107,7 +107,7 @@ pub fn names(state: &State) -> BTreeSet<Text> {
     named.chain(state.objects::<node_pool::NodePool>().map(|pool| pool.name.clone())).chain(BUILT_IN.map(Text::from)).collect()
 }
 
-async fn nodes(call: Call) -> Answer {
+async fn nodes(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     let name = call.parameter().to_owned();
     let fields = StubFields { resources: call.query.flag("resources", false)?, os: call.query.flag("os", false)? };
@@ -121,7 +121,7 @@ async fn nodes(call: Call) -> Answer {
     .await
 }
 
-async fn jobs(call: Call) -> Answer {
+async fn jobs(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     if !list.prefix.is_empty() {
         return Err(ApiError::bad_request("prefix is not supported here"));

@@ -60,8 +60,8 @@ fn operation(route: &Route, method: &str, generator: &mut SchemaGenerator) -> Va
     if headers.as_object().is_some_and(|headers| !headers.is_empty()) {
         done["headers"] = headers;
     }
-    if let Some(answer) = route.documented.answer {
-        done["content"] = content(answer, generator);
+    if let Some(response) = route.documented.response {
+        done["content"] = content(response, generator);
     }
     let mut operation = json!({
         "operationId": operation_id(route.template, method),

@@ -60,7 +60,7 @@ pub struct JsonWebKey {
 pub struct Documented {
     pub body: Option<Shape>,
     /// Type of the response, if it is a single JSON document.
-    pub answer: Option<Shape>,
+    pub response: Option<Shape>,
 }
 
 /// A type of a body.

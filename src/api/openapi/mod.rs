@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::ApiError;
-use super::call::{Answer, Call};
+use super::call::{Call, HandlerResult};
 
 #[cfg(test)]
 mod describe;
@@ -15,7 +15,7 @@ mod parameters;
 
 const DOCUMENT: &str = include_str!("document.json");
 
-pub async fn document(call: Call) -> Answer {
+pub async fn document(call: Call) -> HandlerResult {
     let document: Value = serde_json::from_str(DOCUMENT).map_err(|error| ApiError::internal(error.to_string()))?;
     call.plain(&document)
 }

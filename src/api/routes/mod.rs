@@ -25,7 +25,7 @@ macro_rules! routes {
             #[cfg(test)]
             documented: Documented {
                 body: routes!(@shape $($body)?),
-                answer: routes!(@shape $($response)?),
+                response: routes!(@shape $($response)?),
             },
         }),*];
     };
@@ -55,7 +55,7 @@ mod variables;
 use axum::http::Method;
 use futures_util::future::BoxFuture;
 
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use pannier_auth::Capability;
 
 static NOUNS: &[&[Route]] = &[
@@ -142,7 +142,7 @@ pub enum Transfer {
 }
 
 /// A handler as a plain function pointer.
-pub type Handler = fn(Call) -> BoxFuture<'static, Answer>;
+pub type Handler = fn(Call) -> BoxFuture<'static, HandlerResult>;
 
 /// A route. `matching` explains the variables in templates, such as `{id}`.
 #[derive(Clone, Copy)]

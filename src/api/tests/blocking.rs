@@ -52,7 +52,7 @@ async fn a_query_for_a_job_that_comes_later_wakes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_wait_ends_with_the_unchanged_answer() {
+async fn the_wait_ends_with_the_unchanged_response() {
     let world = World::new();
     world.service("web");
     let index = world.get("/v1/jobs").await.index();

@@ -130,7 +130,7 @@ async fn answers_have_the_type_that_the_list_of_routes_names() {
     let mut checked = 0;
     // The event stream has no end.
     for route in routes::all().filter(|route| route.verb == Verb::Get && route.template != "/v1/event/stream") {
-        let Some(shape) = route.documented.answer else { continue };
+        let Some(shape) = route.documented.response else { continue };
         let id = if route.template.starts_with("/v1/node/") {
             &node
         } else if route.template.starts_with("/v1/allocation/") {
@@ -140,8 +140,8 @@ async fn answers_have_the_type_that_the_list_of_routes_names() {
         };
         let reply = world.get(&route.template.replace("{id}", id).replace("{name}", "default")).await;
         if reply.status == StatusCode::OK {
-            let answer = reply.json();
-            assert_eq!((shape.again)(answer.clone()).unwrap(), answer, "{}", route.template);
+            let response = reply.json();
+            assert_eq!((shape.again)(response.clone()).unwrap(), response, "{}", route.template);
             checked += 1;
         }
     }

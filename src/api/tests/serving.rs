@@ -43,9 +43,9 @@ const REGIONS: &str = "GET /v1/regions HTTP/1.1\r\nHost: x\r\nConnection: close\
 async fn requests_are_answered_and_the_loop_ends_when_told() {
     let world = World::new();
     let serving = start(&world, ServeConfig::default()).await;
-    let answer = exchange(serving.address, REGIONS).await;
-    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n") && answer.ends_with("[\"global\"]"), "{answer}");
-    assert!(answer.contains("\r\nContent-Type: application/json"), "{answer}");
+    let response = exchange(serving.address, REGIONS).await;
+    assert!(response.starts_with("HTTP/1.1 200 OK\r\n") && response.ends_with("[\"global\"]"), "{response}");
+    assert!(response.contains("\r\nContent-Type: application/json"), "{response}");
     serving.shutdown.send(()).unwrap();
     serving.task.await.unwrap();
     assert!(TcpStream::connect(serving.address).await.is_err());
@@ -57,7 +57,7 @@ async fn connections_over_the_limit_are_told_so() {
     let serving = start(&world, ServeConfig { max_connections_per_client: 1, ..ServeConfig::default() }).await;
     let mut first = TcpStream::connect(serving.address).await.unwrap();
     first.write_all(b"GET /v1/regions HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
-    // Its answer proves that the first connection was accepted before the second.
+    // Its response proves that the first connection was accepted before the second.
     first.read_u8().await.unwrap();
     let refused = exchange(serving.address, "").await;
     assert!(refused.starts_with("HTTP/1.1 429 Too Many Requests\r\n"), "{refused}");
@@ -73,16 +73,16 @@ async fn a_slow_head_is_not_waited_for() {
     let world = World::new();
     let serving = start(&world, ServeConfig { header_read_timeout: Duration::from_millis(50), ..ServeConfig::default() }).await;
     for beginning in ["GET /v1/regions HTTP/1.1\r\nHost: ", ""] {
-        let answer = exchange(serving.address, beginning).await;
-        assert!(!answer.contains("200 OK"), "{answer}");
+        let response = exchange(serving.address, beginning).await;
+        assert!(!response.contains("200 OK"), "{response}");
     }
     // The time-out between requests is longer.
     let mut resting = TcpStream::connect(serving.address).await.unwrap();
-    let mut answer = [0; 1024];
+    let mut response = [0; 1024];
     for _ in 0..2 {
         resting.write_all(b"GET /v1/regions HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
-        let length = resting.read(&mut answer).await.unwrap();
-        assert!(answer[..length].starts_with(b"HTTP/1.1 200 OK"), "{}", String::from_utf8_lossy(&answer[..length]));
+        let length = resting.read(&mut response).await.unwrap();
+        assert!(response[..length].starts_with(b"HTTP/1.1 200 OK"), "{}", String::from_utf8_lossy(&response[..length]));
         tokio::time::sleep(Duration::from_millis(150)).await;
     }
 }
@@ -130,7 +130,7 @@ async fn a_command_is_spoken_to_over_a_websocket() {
     );
     let mut stream = TcpStream::connect(serving.address).await.unwrap();
     stream.write_all(page.as_bytes()).await.unwrap();
-    let mut answer = [0; 64];
-    let length = stream.read(&mut answer).await.unwrap();
-    assert!(answer[..length].starts_with(b"HTTP/1.1 403"), "{}", String::from_utf8_lossy(&answer));
+    let mut response = [0; 64];
+    let length = stream.read(&mut response).await.unwrap();
+    assert!(response[..length].starts_with(b"HTTP/1.1 403"), "{}", String::from_utf8_lossy(&response));
 }

@@ -111,9 +111,9 @@ async fn children_are_dispatched_and_forced() {
     let body = json!({"Payload": "aGVsbG8=", "IdPrefixTemplate": "p", "Meta": {"a": "b"}, "Priority": 60});
     let reply = world.put("/v1/job/a%2Fb/dispatch", body.clone()).await;
     assert_eq!(reply.status, StatusCode::OK, "{}", reply.text);
-    let answer = reply.json();
-    assert_eq!((answer["DispatchedJobID"].as_str(), answer["JobCreateIndex"].as_u64()), (Some("a/b/p/hello"), Some(7)));
-    assert_ne!(answer["EvalID"], "");
+    let response = reply.json();
+    assert_eq!((response["DispatchedJobID"].as_str(), response["JobCreateIndex"].as_u64()), (Some("a/b/p/hello"), Some(7)));
+    assert_ne!(response["EvalID"], "");
     // The token may be in the query or in the body.
     assert_eq!(world.put("/v1/job/a/dispatch?idempotency_token=x", body).await.json()["EvalID"], "");
     assert_eq!(world.put("/v1/job/a/dispatch", json!({"IdempotencyToken": "x"})).await.json()["EvalID"], "");

@@ -28,7 +28,7 @@ pub struct AclToken {
     /// Names the token in paths. It opens nothing.
     #[serde(rename = "AccessorID", deserialize_with = "null_as_default")]
     pub accessor_id: String,
-    /// Only in the answer to the request that made it.
+    /// Only in the response to the request that made it.
     #[serde(rename = "SecretID", deserialize_with = "null_as_default", skip_serializing_if = "String::is_empty")]
     pub secret_id: String,
     #[serde(deserialize_with = "null_as_default")]

@@ -1,4 +1,4 @@
-//! Jobs as lists, summaries and the answers to registering, planning, validating and stopping one.
+//! Jobs as lists, summaries and the responses to registering, planning, validating and stopping one.
 //! The full job is a `serde_json::Value` here: its shape belongs to `jobspec::json`, and clients read it through `job_fields`.
 
 use std::collections::BTreeMap;

@@ -239,7 +239,7 @@ pub struct JoinTokenRequest {
     pub uses: Option<u32>,
 }
 
-/// A join token. Its text is only in the answer to the request that made it, and never in `Debug`.
+/// A join token. Its text is only in the response to the request that made it, and never in `Debug`.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use pannier_util::skipped::skipped;
 
-use crate::support::{Asked, Place, serve};
+use crate::support::{ReceivedRequest, Workspace, serve};
 
 /// `fetch-artifact <directory> <source>`
 const FETCH_MODE: &str = "fetch-artifact";
@@ -19,14 +19,14 @@ pub fn fetch_mode() -> Option<u8> {
     if mode != FETCH_MODE {
         return None;
     }
-    let place = Place::new();
+    let place = Workspace::new();
     let mut request = place.request(&source, "any", &[]);
     request.destination.root = root.into();
     let fetched = tokio::runtime::Runtime::new().unwrap().block_on(place.run(&request));
     Some(fetched.inspect_err(|error| eprintln!("{error}")).is_err().into())
 }
 
-struct Machine(Place);
+struct Machine(Workspace);
 
 impl Machine {
     /// `home`: files of the home directory. They are saved as Notepad does.
@@ -36,7 +36,7 @@ impl Machine {
             skipped(format_args!("the agent's home directory: needs root and git"));
             return None;
         }
-        let machine = Self(Place::new());
+        let machine = Self(Workspace::new());
         fs::create_dir_all(machine.path("home/.aws")).unwrap();
         for (name, text) in home {
             fs::write(machine.path("home").join(name), format!("\u{feff}{}", text.replace('\n', "\r\n"))).unwrap();
@@ -61,7 +61,7 @@ impl Machine {
 }
 
 /// `me:50% off`
-fn has_password((_, head): &Asked) -> bool {
+fn has_password((_, head): &ReceivedRequest) -> bool {
     head.iter().any(|line| line.ends_with(": Basic bWU6NTAlIG9mZg=="))
 }
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use crate::support::{Place, pack, serve};
+use crate::support::{Workspace, pack, serve};
 
 #[tokio::test]
 async fn nothing_is_written_outside_of_the_destination() {
@@ -19,7 +19,7 @@ async fn nothing_is_written_outside_of_the_destination() {
         };
         (200, String::new(), content.clone())
     });
-    let place = Place::new();
+    let place = Workspace::new();
     fs::create_dir(place.dir.path().join("alloc/web/secrets")).unwrap();
     let refused = place.fetch(&format!("http://{server}/above.tar"), "any", &[]).await.unwrap_err();
     assert!(refused.contains("leads out"), "{refused}");
@@ -43,7 +43,7 @@ async fn archives_have_limits() {
     let many = pack("mkdir d; for i in 1 2 3 4 5; do echo x > d/$i; done; tar cf a.tar d", "a.tar");
     let large = pack("head -c 300000 /dev/zero > f; tar czf a.tgz f", "a.tgz");
     let (server, _) = serve(move |(path, _)| (200, String::new(), if path.ends_with("tgz") { large.clone() } else { many.clone() }));
-    let place = Place::with(|options, _| {
+    let place = Workspace::with(|options, _| {
         options.decompression_file_count_limit = 5;
         options.decompression_size_limit = 100_000;
         options.http_max_size = 50_000;
@@ -52,7 +52,7 @@ async fn archives_have_limits() {
         let refused = place.fetch(&format!("http://{server}/{name}"), "any", &[]).await.unwrap_err();
         assert!(refused.contains(key), "{refused}");
     }
-    let place = Place::with(|options, _| options.http_max_size = 100);
+    let place = Workspace::with(|options, _| options.http_max_size = 100);
     let refused = place.fetch(&format!("http://{server}/plain"), "any", &[]).await.unwrap_err();
     assert!(refused.contains("http_max_size"), "{refused}");
 }

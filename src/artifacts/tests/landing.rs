@@ -4,7 +4,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 
 use pannier_util::skipped::skipped;
 
-use crate::support::{Place, pack, serve};
+use crate::support::{Workspace, pack, serve};
 
 const FILES: &str =
     "mkdir -p r-1/bin; echo -n a > r-1/a; printf '#!/bin/sh\n' > r-1/bin/run; chmod 4755 r-1/bin/run; ln -s run r-1/bin/link";
@@ -28,18 +28,18 @@ async fn archives_are_unpacked_and_files_are_not() {
         let content = pack(&format!("{FILES}; {command}"), name);
         let (server, _) = serve(move |_| (200, String::new(), content.clone()));
         let all = ["r-1/a=a", "r-1/bin/link=#!/bin/sh\n", "r-1/bin/run=#!/bin/sh\n"];
-        let place = Place::new();
+        let place = Workspace::new();
         place.fetch(&format!("http://{server}/{name}"), "any", &[]).await.unwrap();
         assert_eq!(place.found(), all, "{name}");
         let mode = place.dir.path().join("alloc/web/local/x/r-1/bin/run").metadata().unwrap().permissions().mode();
         assert_eq!(mode & 0o7777, 0o755, "{name}: no set-user-id bit");
 
-        let place = Place::new();
+        let place = Workspace::new();
         place.fetch(&format!("http://{server}/{name}//r-*/bin"), "any", &[]).await.unwrap();
         assert_eq!(place.found(), ["link=#!/bin/sh\n", "run=#!/bin/sh\n"], "{name}");
         place.fetch(&format!("http://{server}/{name}//r-1/a"), "file", &[]).await.unwrap_err();
 
-        let place = Place::new();
+        let place = Workspace::new();
         place.fetch(&format!("http://{server}/{name}//r-1/a"), "file", &[]).await.unwrap();
         assert_eq!(place.found(), ["=a"], "{name}");
         let refused = place.fetch(&format!("http://{server}/{name}"), "file", &[]).await.unwrap_err();
@@ -53,7 +53,7 @@ async fn archives_are_unpacked_and_files_are_not() {
 async fn single_files_have_their_names() {
     let compressed = pack("printf '#!/bin/sh\n' > tool; gzip tool", "tool.gz");
     let (server, _) = serve(move |(path, _)| (200, String::new(), if path.ends_with("gz") { compressed.clone() } else { b"text".into() }));
-    let place = Place::new();
+    let place = Workspace::new();
     for source in ["tool.gz", "notes", "download?id=1&filename=named"] {
         place.fetch(&format!("http://{server}/{source}"), "any", &[]).await.unwrap();
     }
@@ -64,7 +64,7 @@ async fn single_files_have_their_names() {
     assert_eq!((mode("tool"), mode("notes")), (0o755, 0o644));
     assert_eq!(place.found(), ["named=text", "notes=text", "tool=#!/bin/sh\n"]);
 
-    let place = Place::new();
+    let place = Workspace::new();
     place.fetch(&format!("http://{server}/notes"), "file", &[]).await.unwrap();
     assert_eq!(place.found(), ["=text"]);
 }
@@ -76,7 +76,7 @@ async fn files_belong_to_the_tasks_user() {
     }
     let content = pack(&format!("{FILES}; tar czf a.tgz r-1"), "a.tgz");
     let (server, _) = serve(move |_| (200, String::new(), content.clone()));
-    let place = Place::new();
+    let place = Workspace::new();
     let mut request = place.request(&format!("http://{server}/a.tgz"), "any", &[]);
     request.destination.owner = Some((1234, 5678));
     place.run(&request).await.unwrap();

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::MetadataExt as _;
 
-use crate::support::{Place, pack, serve};
+use crate::support::{Workspace, pack, serve};
 
 /// Of `text`.
 const SUM: &str = "982d9e3eb996f559e633f4d194def3761d909f5a3b647d1a851fead67c32c9d1";
@@ -12,7 +12,10 @@ async fn a_signed_url_is_sent_as_written() {
     let (server, asked) = serve(|_| (200, String::new(), b"text".into()));
     let signed = "/a%2Fb/c+d?Signature=e~f%2fg%20h==&flag&scope=i/j";
     for getter in ["", "s3::"] {
-        Place::new().fetch(&format!("{getter}http://{server}{signed}"), "file", &[("checksum", &format!("sha256:{SUM}"))]).await.unwrap();
+        Workspace::new()
+            .fetch(&format!("{getter}http://{server}{signed}"), "file", &[("checksum", &format!("sha256:{SUM}"))])
+            .await
+            .unwrap();
         assert_eq!(asked.lock().unwrap().pop().unwrap().0, signed);
     }
 }
@@ -24,7 +27,7 @@ async fn a_password_reaches_no_other_server() {
         _ => (200, String::new(), b"text".into()),
     });
     let (server, _) = serve(move |_| (302, format!("Location: http://{other}/first\r\n"), Vec::new()));
-    Place::new().fetch(&format!("http://me:secret@{server}/file"), "any", &[]).await.unwrap();
+    Workspace::new().fetch(&format!("http://me:secret@{server}/file"), "any", &[]).await.unwrap();
     let asked = asked.lock().unwrap().clone();
     assert!(asked.len() == 2 && !asked.iter().flat_map(|(_, head)| head).any(|line| line.starts_with("authorization")), "{asked:?}");
 }
@@ -36,7 +39,7 @@ async fn s3_is_asked_again_with_the_region_that_it_names() {
         true => (404, String::new(), b"<Error><Code>NoSuchKey</Code></Error>".into()),
         false => (400, "x-amz-bucket-region: eu-north-1\r\n".to_owned(), Vec::new()),
     });
-    let place = Place::new();
+    let place = Workspace::new();
     let options = [("aws_access_key_id", "me"), ("aws_access_key_secret", "hidden")];
     place.fetch(&format!("s3::http://{server}/bucket/v1+2"), "any", &options).await.unwrap();
     assert_eq!(place.found(), ["v1+2=text"]);
@@ -49,7 +52,10 @@ async fn checksums_are_read_as_windows_saves_them() {
     let list = format!("\u{feff}{} *file\r\n", SUM.to_uppercase());
     for content in [list.clone().into_bytes(), list.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
         let (server, _) = serve(move |(path, _)| (200, String::new(), if path == "/SUMS" { content.clone() } else { b"text".into() }));
-        Place::new().fetch(&format!("http://{server}/file"), "any", &[("checksum", &format!("file:http://{server}/SUMS"))]).await.unwrap();
+        Workspace::new()
+            .fetch(&format!("http://{server}/file"), "any", &[("checksum", &format!("file:http://{server}/SUMS"))])
+            .await
+            .unwrap();
     }
 }
 
@@ -62,7 +68,7 @@ with zipfile.ZipFile("a.zip", "w") as archive:
         entry = zipfile.ZipInfo(name); entry.create_system = 0; entry.external_attr = 0x20; archive.writestr(entry, text)'"##;
     let content = pack(script, "a.zip");
     let (server, _) = serve(move |_| (200, String::new(), content.clone()));
-    let place = Place::new();
+    let place = Workspace::new();
     place.fetch(&format!("http://{server}/a.zip"), "any", &[]).await.unwrap();
     let mode = |name: &str| place.dir.path().join("alloc/web/local/x").join(name).metadata().unwrap().mode() & 0o777;
     assert_eq!((mode("bin/run"), mode("notes")), (0o755, 0o644));

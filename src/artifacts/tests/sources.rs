@@ -5,7 +5,7 @@ use std::process::Command;
 
 use pannier_util::skipped::skipped;
 
-use crate::support::{Place, serve};
+use crate::support::{Workspace, serve};
 
 #[tokio::test]
 async fn servers_see_headers_passwords_and_the_rest_of_the_options() {
@@ -14,7 +14,7 @@ async fn servers_see_headers_passwords_and_the_rest_of_the_options() {
         _ if !head.iter().any(|line| line.starts_with("authorization: Basic bWU6c2VjcmV0")) => (401, String::new(), Vec::new()),
         _ => (200, String::new(), b"text".into()),
     });
-    let place = Place::new();
+    let place = Workspace::new();
     let mut request = place.request(&format!("http://me:secret@{server}/moved"), "file", &[("extra", "1"), ("archive", "false")]);
     request.headers.insert("X-Wanted".to_owned(), "yes".to_owned());
     place.run(&request).await.unwrap();
@@ -39,7 +39,7 @@ async fn checksums_are_checked_before_anything_is_placed() {
         "/SUMS" => (200, String::new(), format!("{SUM}  dist/file\n").into_bytes()),
         _ => (200, String::new(), b"text".into()),
     });
-    let place = Place::new();
+    let place = Workspace::new();
     let source = format!("http://{server}/file");
     let wrong = format!("sha256:{}", "0".repeat(64));
     let refused = place.fetch(&source, "any", &[("checksum", &wrong)]).await.unwrap_err();
@@ -58,7 +58,7 @@ async fn checksums_are_checked_before_anything_is_placed() {
 #[tokio::test]
 async fn objects_of_s3_are_asked_for_with_a_signature() {
     let (server, asked) = serve(|_| (200, String::new(), b"text".into()));
-    let place = Place::new();
+    let place = Workspace::new();
     let options = [("aws_access_key_id", "me"), ("aws_access_key_secret", "hidden"), ("region", "eu-west-1"), ("version", "3")];
     place.fetch(&format!("s3::http://{server}/bucket/key"), "any", &options).await.unwrap();
     assert_eq!(place.found(), ["key=text"]);
@@ -73,7 +73,7 @@ async fn repositories_are_cloned() {
     if Command::new("git").arg("--version").output().is_err() {
         return skipped(format_args!("repositories: no git"));
     }
-    let place = Place::with(|options, dir| options.file_source_dirs = vec![dir.join("srv")]);
+    let place = Workspace::with(|options, dir| options.file_source_dirs = vec![dir.join("srv")]);
     let repository = place.dir.path().join("srv/repo");
     let script = "git init -q -b main .; mkdir d; echo -n 1 > d/f; echo -n a > a; git add .; git commit -qm 1; git tag v1; echo -n 2 > d/f; git commit -qam 2";
     fs::create_dir_all(&repository).unwrap();
@@ -90,13 +90,13 @@ async fn repositories_are_cloned() {
     assert_eq!(place.found(), ["a=a", "d/f=1", "f=2"]);
     let refused = place.fetch(&source, "any", &[("ref", "nosuch")]).await.unwrap_err();
     assert!(refused.contains("git: ") && refused.contains("nosuch"), "{refused}");
-    let refused = Place::new().fetch(&source, "any", &[]).await.unwrap_err();
+    let refused = Workspace::new().fetch(&source, "any", &[]).await.unwrap_err();
     assert!(refused.contains("file_source_dirs"), "{refused}");
 }
 
 #[tokio::test]
 async fn files_of_the_node_need_the_operators_leave() {
-    let place = Place::with(|options, dir| options.file_source_dirs = vec![dir.join("srv")]);
+    let place = Workspace::with(|options, dir| options.file_source_dirs = vec![dir.join("srv")]);
     let srv = place.dir.path().join("srv");
     fs::create_dir_all(srv.join("d")).unwrap();
     fs::write(srv.join("d/f"), "f").unwrap();

@@ -11,18 +11,18 @@ use std::sync::{Arc, Mutex};
 use pannier_artifacts::{ArtifactOptions, Destination, Fetcher, Request, place};
 use tempfile::TempDir;
 
-pub struct Place {
+pub struct Workspace {
     pub dir: TempDir,
     pub fetcher: Fetcher,
 }
 
 /// A request's path and its header lines.
-pub type Asked = (String, Vec<String>);
+pub type ReceivedRequest = (String, Vec<String>);
 
 /// Status, additional header lines, and body.
-pub type Answer = (u16, String, Vec<u8>);
+pub type FakeResponse = (u16, String, Vec<u8>);
 
-impl Place {
+impl Workspace {
     pub fn new() -> Self {
         Self::with(|_, _| {})
     }
@@ -78,27 +78,31 @@ impl Place {
     }
 }
 
-/// Starts a server that responds with the results of `answer`.
-pub fn serve(answer: impl Fn(&Asked) -> Answer + Send + Sync + 'static) -> (SocketAddr, Arc<Mutex<Vec<Asked>>>) {
+/// Starts a server that responds with the results of `respond`.
+pub fn serve(respond: impl Fn(&ReceivedRequest) -> FakeResponse + Send + Sync + 'static) -> (SocketAddr, Arc<Mutex<Vec<ReceivedRequest>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let asked: Arc<Mutex<Vec<Asked>>> = Arc::default();
+    let asked: Arc<Mutex<Vec<ReceivedRequest>>> = Arc::default();
     let seen = Arc::clone(&asked);
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            let _ = serve_one(&stream, &seen, &answer);
+            let _ = serve_one(&stream, &seen, &respond);
         }
     });
     (address, asked)
 }
 
-fn serve_one(stream: &TcpStream, seen: &Mutex<Vec<Asked>>, answer: &dyn Fn(&Asked) -> Answer) -> std::io::Result<()> {
+fn serve_one(
+    stream: &TcpStream,
+    seen: &Mutex<Vec<ReceivedRequest>>,
+    respond: &dyn Fn(&ReceivedRequest) -> FakeResponse,
+) -> std::io::Result<()> {
     let mut lines = BufReader::new(stream).lines();
     let first = lines.next().transpose()?.unwrap_or_default();
     let head: Vec<String> = lines.map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
     let asked = (first.split(' ').nth(1).unwrap_or_default().to_owned(), head);
     seen.lock().unwrap().push(asked.clone());
-    let (status, headers, body) = answer(&asked);
+    let (status, headers, body) = respond(&asked);
     let head = format!("HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n{headers}\r\n", body.len());
     let mut stream = stream;
     stream.write_all(head.as_bytes())?;

@@ -58,12 +58,12 @@ pub async fn follow(target: &JobTarget, style: Style, selection: &Selection) -> 
     let (sender, mut events) = channel(1024);
     let mut followed = BTreeSet::new();
     let mut readers = JoinSet::new();
-    let mut answer = list(client, id, 0).await?;
-    let shown_first = initial_allocations(&answer.value);
+    let mut response = list(client, id, 0).await?;
+    let shown_first = initial_allocations(&response.value);
     let old = spawn_readers(&mut readers, &mut followed, client, &shown_first, selection, selection.from, &sender);
     // Allocations that had ended before are not followed.
     let already_ended: BTreeSet<String> =
-        answer.value.iter().filter(|row| row.client_status.is_terminal()).map(|row| row.id.clone()).collect();
+        response.value.iter().filter(|row| row.client_status.is_terminal()).map(|row| row.id.clone()).collect();
     print_in_order(&mut events, old, selection.from, style).await?;
     loop {
         tokio::select! {
@@ -72,15 +72,15 @@ pub async fn follow(target: &JobTarget, style: Style, selection: &Selection) -> 
             },
             // This may have been the last stream.
             Some(_) = readers.join_next() => {}
-            changed = list(client, id, answer.index) => {
-                answer = changed?;
-                let rows: Vec<_> = answer.value.iter().filter(|row| !already_ended.contains(&row.id)).cloned().collect();
+            changed = list(client, id, response.index) => {
+                response = changed?;
+                let rows: Vec<_> = response.value.iter().filter(|row| !already_ended.contains(&row.id)).cloned().collect();
                 spawn_readers(&mut readers, &mut followed, client, &rows, selection, From::Start, &sender);
             }
         }
         if readers.is_empty()
             && events.is_empty()
-            && answer.value.iter().all(|row| row.client_status.is_terminal())
+            && response.value.iter().all(|row| row.client_status.is_terminal())
             && is_stopped(client, id).await
         {
             note("The job has ended.");
@@ -89,12 +89,12 @@ pub async fn follow(target: &JobTarget, style: Style, selection: &Selection) -> 
     }
 }
 
-type Answer = pannier_api::client::Indexed<Vec<AllocationListStub>>;
+type Listing = pannier_api::client::Indexed<Vec<AllocationListStub>>;
 
-async fn list(client: &Client, id: &str, index: u64) -> Result<Answer, ClientError> {
+async fn list(client: &Client, id: &str, index: u64) -> Result<Listing, ClientError> {
     let request = ApiRequest::get(&["job", id, "allocations"]).wait_beyond(index, WAIT);
-    let answer = client.fetch_indexed::<Option<Vec<AllocationListStub>>>(request).await?;
-    Ok(Answer { index: answer.index, next_token: answer.next_token, value: answer.value.unwrap_or_default() })
+    let response = client.fetch_indexed::<Option<Vec<AllocationListStub>>>(request).await?;
+    Ok(Listing { index: response.index, next_token: response.next_token, value: response.value.unwrap_or_default() })
 }
 
 async fn is_stopped(client: &Client, id: &str) -> bool {

@@ -34,11 +34,11 @@ impl StopArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
         let id = resolve::allocation(&session, &self.allocation).await?;
-        let answer = resolve::or_missing("allocation", &id, session.client.stop_allocation(&id, self.no_shutdown_delay).await)?;
-        if self.detach || answer.eval_id.is_empty() {
-            print(&answer.eval_id)?;
+        let response = resolve::or_missing("allocation", &id, session.client.stop_allocation(&id, self.no_shutdown_delay).await)?;
+        if self.detach || response.eval_id.is_empty() {
+            print(&response.eval_id)?;
             return Ok(Exit::Ok);
         }
-        follow::evaluation(&session, &answer.eval_id, self.verbose).await
+        follow::evaluation(&session, &response.eval_id, self.verbose).await
     }
 }

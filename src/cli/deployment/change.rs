@@ -66,8 +66,8 @@ impl PromoteArgs {
     pub async fn run(self) -> Outcome {
         let session = self.target.connection.open()?;
         let id = resolve::deployment(&session, &self.target.deployment).await?;
-        let answer = session.client.promote_deployment(&id, &self.group).await?;
-        self.target.report_and_follow(&session, &id, &answer, "promoted").await
+        let response = session.client.promote_deployment(&id, &self.group).await?;
+        self.target.report_and_follow(&session, &id, &response, "promoted").await
     }
 }
 
@@ -85,8 +85,8 @@ impl ResumeArgs {
     pub async fn run(self) -> Outcome {
         let session = self.target.connection.open()?;
         let id = resolve::deployment(&session, &self.target.deployment).await?;
-        let answer = session.client.pause_deployment(&id, false).await?;
-        self.target.report_and_follow(&session, &id, &answer, "resumed").await
+        let response = session.client.pause_deployment(&id, false).await?;
+        self.target.report_and_follow(&session, &id, &response, "resumed").await
     }
 }
 
@@ -94,9 +94,9 @@ impl FailArgs {
     pub async fn run(self) -> Outcome {
         let session = self.target.connection.open()?;
         let id = resolve::deployment(&session, &self.target.deployment).await?;
-        let answer = session.client.fail_deployment(&id).await?;
-        print(&format!("Deployment {id:?} failed\nEvaluation ID: {}", answer.eval_id))?;
-        if let Some(version) = answer.reverted_job_version {
+        let response = session.client.fail_deployment(&id).await?;
+        print(&format!("Deployment {id:?} failed\nEvaluation ID: {}", response.eval_id))?;
+        if let Some(version) = response.reverted_job_version {
             print(&format!("The job goes back to version {version}"))?;
         }
         Ok(Exit::Ok)
@@ -104,8 +104,8 @@ impl FailArgs {
 }
 
 impl Target {
-    async fn report_and_follow(&self, session: &Session, id: &str, answer: &DeploymentUpdateResponse, what: &str) -> Outcome {
-        print(&format!("Deployment {id:?} {what}\nEvaluation ID: {}", answer.eval_id))?;
+    async fn report_and_follow(&self, session: &Session, id: &str, response: &DeploymentUpdateResponse, what: &str) -> Outcome {
+        print(&format!("Deployment {id:?} {what}\nEvaluation ID: {}", response.eval_id))?;
         if self.detach { Ok(Exit::Ok) } else { follow::deployment(session, id, self.verbose).await }
     }
 }

@@ -91,21 +91,21 @@ impl DispatchArgs {
             priority: self.priority.unwrap_or(0),
             idempotency_token: self.idempotency_token.unwrap_or_default(),
         };
-        let answer = client.dispatch_job(&id, &request).await?;
+        let response = client.dispatch_job(&id, &request).await?;
         if self.wait.is_set() {
-            let run = AwaitedJob { id: &answer.dispatched_job_id, index: answer.job_create_index };
+            let run = AwaitedJob { id: &response.dispatched_job_id, index: response.job_create_index };
             return self.wait.until_ended(&Session { client, style: session.style }, run).await;
         }
         let mut facts = Pairs::default();
-        facts.add("Dispatched Job ID", &answer.dispatched_job_id);
-        facts.add_some("Evaluation ID", &answer.eval_id);
+        facts.add("Dispatched Job ID", &response.dispatched_job_id);
+        facts.add_some("Evaluation ID", &response.eval_id);
         print(&facts.render(session.style))?;
         // There is no evaluation if the idempotency token was used before.
-        if self.detach || answer.eval_id.is_empty() {
+        if self.detach || response.eval_id.is_empty() {
             return Ok(Exit::Ok);
         }
         print("")?;
-        follow::evaluation(&Session { client, style: session.style }, &answer.eval_id, self.verbose).await
+        follow::evaluation(&Session { client, style: session.style }, &response.eval_id, self.verbose).await
     }
 }
 

@@ -77,8 +77,8 @@ pub async fn dispatch(session: &Session, job: &str, runs: Vec<JobDispatchRequest
     let count = runs.len();
     let (mut ids, mut refused) = (Vec::new(), Vec::new());
     for part in runs.chunks(BATCH_SIZE) {
-        let answer = session.client.dispatch_jobs(job, &JobDispatchBatchRequest { dispatches: part.to_vec() }).await?;
-        for outcome in answer.dispatched {
+        let response = session.client.dispatch_jobs(job, &JobDispatchBatchRequest { dispatches: part.to_vec() }).await?;
+        for outcome in response.dispatched {
             if outcome.error.is_empty() {
                 ids.push(outcome.dispatched_job_id);
             } else {

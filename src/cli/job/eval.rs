@@ -34,11 +34,11 @@ impl EvalArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
         let resolve::JobTarget { client, id } = resolve::job(&session, &self.job).await?;
-        let answer = client.evaluate_job(&id, self.force_reschedule).await?;
-        if self.detach || answer.eval_id.is_empty() {
-            print(&format!("Created eval ID: {}", answer.eval_id))?;
+        let response = client.evaluate_job(&id, self.force_reschedule).await?;
+        if self.detach || response.eval_id.is_empty() {
+            print(&format!("Created eval ID: {}", response.eval_id))?;
             return Ok(Exit::Ok);
         }
-        follow::evaluation(&Session { client, style: session.style }, &answer.eval_id, self.verbose).await
+        follow::evaluation(&Session { client, style: session.style }, &response.eval_id, self.verbose).await
     }
 }

@@ -29,7 +29,7 @@ pub struct ExplainArgs {
     /// Id of the job, or the beginning of it
     #[arg(value_name = "JOB")]
     job: String,
-    /// Print the agent's answer as JSON
+    /// Print the agent's response as JSON
     #[arg(long)]
     json: bool,
     /// Show ids in full

@@ -43,10 +43,10 @@ impl HistoryArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
         let resolve::JobTarget { client, id } = resolve::job(&session, &self.job).await?;
-        let answer = client.job_versions(&id, self.patch).await?;
-        let mut differences = answer.diffs.into_iter();
+        let response = client.job_versions(&id, self.patch).await?;
+        let mut differences = response.diffs.into_iter();
         // The n-th diff compares the n-th version with its predecessor. The oldest version has no diff.
-        let mut versions: Vec<_> = answer.versions.into_iter().map(|job| (job, differences.next())).collect();
+        let mut versions: Vec<_> = response.versions.into_iter().map(|job| (job, differences.next())).collect();
         if let Some(wanted) = self.version {
             versions.retain(|(job, _)| job.version == wanted);
             if versions.is_empty() {

@@ -44,11 +44,11 @@ impl ForceArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
         let resolve::JobTarget { client, id } = resolve::job(&session, &self.job).await?;
-        let answer = client.force_periodic_job(&id).await?;
+        let response = client.force_periodic_job(&id).await?;
         if self.detach {
-            print(&format!("Force periodic successful\nEvaluation ID: {}", answer.eval_id))?;
+            print(&format!("Force periodic successful\nEvaluation ID: {}", response.eval_id))?;
             return Ok(Exit::Ok);
         }
-        follow::evaluation(&Session { client, style: session.style }, &answer.eval_id, self.verbose).await
+        follow::evaluation(&Session { client, style: session.style }, &response.eval_id, self.verbose).await
     }
 }

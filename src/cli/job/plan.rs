@@ -33,7 +33,7 @@ pub struct PlanArgs {
     /// Show how the job differs from the running one
     #[arg(long, value_name = "BOOL", action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
     diff: bool,
-    /// Print the agent's answer as JSON
+    /// Print the agent's response as JSON
     #[arg(long)]
     json_output: bool,
     /// Show unchanged parts of the job and defaults too
@@ -64,31 +64,31 @@ impl PlanArgs {
         let id = input.id().to_owned();
         // The diff is requested even with `-diff=false`. It shows whether a periodic or parameterized job is new or changed.
         let request = JobPlanRequest { job: input.job.clone(), diff: true, policy_override: self.policy_override, ..Default::default() };
-        let mut answer = client.plan_job(&id, &request).await?;
-        let exit = if changes(&answer) || (input.model.is_template() && differs(&answer)) { Exit::Changes } else { Exit::Ok };
+        let mut response = client.plan_job(&id, &request).await?;
+        let exit = if changes(&response) || (input.model.is_template() && differs(&response)) { Exit::Changes } else { Exit::Ok };
         if !self.diff {
-            answer.diff = None;
+            response.diff = None;
         }
         if self.json_output {
-            print_json(&answer)?;
+            print_json(&response)?;
         } else {
-            answer.warnings = input.unreported(&answer.warnings);
+            response.warnings = input.unreported(&response.warnings);
             let defaults = if self.verbose { None } else { defaults_of(&input.model) };
-            print(&render(&answer, &self.jobspec.command_line(), style, defaults.as_ref())?)?;
+            print(&render(&response, &self.jobspec.command_line(), style, defaults.as_ref())?)?;
         }
         Ok(exit)
     }
 }
 
 /// True when an allocation would be created or destroyed.
-fn changes(answer: &JobPlanResponse) -> bool {
-    let updates = answer.annotations.iter().flat_map(|annotations| annotations.desired_tg_updates.values());
+fn changes(response: &JobPlanResponse) -> bool {
+    let updates = response.annotations.iter().flat_map(|annotations| annotations.desired_tg_updates.values());
     updates.into_iter().any(|group| group.stop + group.place + group.migrate + group.destructive_update + group.canary > 0)
 }
 
 /// True when the job itself is new or changed.
-fn differs(answer: &JobPlanResponse) -> bool {
-    answer.diff.as_ref().and_then(|diff| JobDiff::deserialize(diff).ok()).is_some_and(|diff| diff.r#type != DiffType::None)
+fn differs(response: &JobPlanResponse) -> bool {
+    response.diff.as_ref().and_then(|diff| JobDiff::deserialize(diff).ok()).is_some_and(|diff| diff.r#type != DiffType::None)
 }
 
 /// The diff of a new job that has the same groups and tasks as `job`, but only default values.
@@ -106,23 +106,23 @@ fn defaults_of(job: &Job) -> Option<JobDiff> {
 }
 
 /// The values in `defaults` are omitted from the diff of a new job. With `None`, everything is shown, including unchanged parts.
-fn render(answer: &JobPlanResponse, jobspec: &str, style: Style, defaults: Option<&JobDiff>) -> anyhow::Result<String> {
+fn render(response: &JobPlanResponse, jobspec: &str, style: Style, defaults: Option<&JobDiff>) -> anyhow::Result<String> {
     let mut parts = Vec::new();
-    if let Some(value) = &answer.diff {
+    if let Some(value) = &response.diff {
         let mut difference: JobDiff = serde_json::from_value(value.clone())?;
         if let Some(defaults) = defaults {
             difference.leave_out(defaults);
         }
         parts.push(diff::render(&difference, style, defaults.is_none()));
     }
-    let verdict = if answer.failed_tg_allocs.is_empty() {
+    let verdict = if response.failed_tg_allocs.is_empty() {
         style.paint(Paint::Good, "- All tasks would be placed.")
     } else {
         let head = style.paint(Paint::Waiting, "- WARNING: not all allocations would be placed.");
-        format!("{head}\n{}", indent(&failures::render(&answer.failed_tg_allocs)))
+        format!("{head}\n{}", indent(&failures::render(&response.failed_tg_allocs)))
     };
     parts.push(format!("{}\n{verdict}", style.bold("Scheduler dry-run:")));
-    if let Some(annotations) = answer.annotations.as_ref().filter(|annotations| !annotations.preempted_allocs.is_empty()) {
+    if let Some(annotations) = response.annotations.as_ref().filter(|annotations| !annotations.preempted_allocs.is_empty()) {
         let evicted: Vec<String> = annotations
             .preempted_allocs
             .iter()
@@ -130,15 +130,15 @@ fn render(answer: &JobPlanResponse, jobspec: &str, style: Style, defaults: Optio
             .collect();
         parts.push(format!("{}\n{}", style.bold("Allocations that would be preempted:"), evicted.join("\n")));
     }
-    if let Some(next) = &answer.next_periodic_launch
+    if let Some(next) = &response.next_periodic_launch
         && !next.starts_with("0001-")
     {
         parts.push(format!("- The job would be launched next at {next}."));
     }
-    if !answer.warnings.is_empty() {
-        parts.push(format!("{}\n{}", style.paint(Paint::Waiting, "Job warnings:"), answer.warnings.trim_end()));
+    if !response.warnings.is_empty() {
+        parts.push(format!("{}\n{}", style.paint(Paint::Waiting, "Job warnings:"), response.warnings.trim_end()));
     }
-    let index = answer.job_modify_index;
+    let index = response.job_modify_index;
     parts.push(format!(
         "{}\nTo submit the job only if it has not changed since, run:\n\n  pannier job run -check-index {index} {jobspec}",
         style.bold(&format!("Job Modify Index: {index}"))
@@ -156,20 +156,20 @@ mod tests {
 
     #[test]
     fn only_created_or_destroyed_allocations_are_changes() {
-        let answer = |updates: serde_json::Value| -> JobPlanResponse {
+        let respond = |updates: serde_json::Value| -> JobPlanResponse {
             serde_json::from_value(json!({"Annotations": {"DesiredTGUpdates": {"web": updates}}})).unwrap()
         };
         assert!(!changes(&JobPlanResponse::default()));
-        assert!(!changes(&answer(json!({"Ignore": 2, "InPlaceUpdate": 1}))));
+        assert!(!changes(&respond(json!({"Ignore": 2, "InPlaceUpdate": 1}))));
         for kind in ["Place", "Stop", "Migrate", "DestructiveUpdate", "Canary"] {
-            assert!(changes(&answer(json!({ kind: 1 }))), "{kind}");
+            assert!(changes(&respond(json!({ kind: 1 }))), "{kind}");
         }
     }
 
     #[test]
     fn an_added_or_edited_job_differs() {
-        let answer = |kind: &str| JobPlanResponse { diff: Some(json!({"Type": kind, "ID": "nightly"})), ..Default::default() };
-        assert!(differs(&answer("Added")) && differs(&answer("Edited")) && !differs(&answer("None")));
+        let respond = |kind: &str| JobPlanResponse { diff: Some(json!({"Type": kind, "ID": "nightly"})), ..Default::default() };
+        assert!(differs(&respond("Added")) && differs(&respond("Edited")) && !differs(&respond("None")));
     }
 
     #[test]
@@ -178,8 +178,8 @@ mod tests {
             "Name": "t", "Driver": "raw_exec", "KillTimeout": 30_000_000_000_u64, "Config": {"command": "true"}}]}]});
         let parsed = pannier_jobspec::json::job_from_value(job).unwrap();
         let diff = serde_json::to_value(pannier_jobspec::diff::job_diff(None, Some(&parsed.job))).unwrap();
-        let answer = JobPlanResponse { diff: Some(diff), ..Default::default() };
-        let text = render(&answer, "web.hcl", Style::PLAIN, defaults_of(&parsed.job).as_ref()).unwrap();
+        let response = JobPlanResponse { diff: Some(diff), ..Default::default() };
+        let text = render(&response, "web.hcl", Style::PLAIN, defaults_of(&parsed.job).as_ref()).unwrap();
         let expected = "\
 +   Job: \"web\"
 +   Task Group: \"g\"
@@ -196,12 +196,12 @@ mod tests {
 
     #[test]
     fn all_parts_of_the_plan_are_rendered() {
-        let answer: JobPlanResponse = serde_json::from_value(json!({
+        let response: JobPlanResponse = serde_json::from_value(json!({
             "JobModifyIndex": 42, "Diff": {"Type": "Added", "ID": "web"}, "Warnings": "old field",
             "FailedTGAllocs": {"web": {"NodesEvaluated": 1, "NodesExhausted": 1, "DimensionExhausted": {"cpu": 1}}},
         }))
         .unwrap();
-        let text = render(&answer, "web.hcl", Style::PLAIN, Some(&JobDiff::default())).unwrap();
+        let text = render(&response, "web.hcl", Style::PLAIN, Some(&JobDiff::default())).unwrap();
         for part in
             ["+   Job: \"web\"", "WARNING", "    * Dimension \"cpu\" exhausted on 1 node", "old field", "run -check-index 42 web.hcl"]
         {

@@ -36,8 +36,8 @@ impl PromoteArgs {
         let session = self.connection.open()?;
         let resolve::JobTarget { client, id } = resolve::job(&session, &self.job).await?;
         let Some(deployment) = client.latest_deployment(&id).await? else { bail!("job {id:?} has no deployment to promote") };
-        let answer = client.promote_deployment(&deployment.id, &self.group).await?;
-        print(&format!("Deployment {:?} promoted\nEvaluation ID: {}", deployment.id, answer.eval_id))?;
+        let response = client.promote_deployment(&deployment.id, &self.group).await?;
+        print(&format!("Deployment {:?} promoted\nEvaluation ID: {}", deployment.id, response.eval_id))?;
         if self.detach {
             return Ok(Exit::Ok);
         }

@@ -27,7 +27,7 @@ const WAIT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum OnError {
-    Ask,
+    ResourceRequest,
     Fail,
 }
 
@@ -158,8 +158,8 @@ impl RestartArgs {
     async fn until_restarted(&self, client: &Client, before: &Allocation) -> anyhow::Result<()> {
         let mut index = 0;
         loop {
-            let answer = client.await_allocation(&before.id, index, WAIT).await?;
-            let now = answer.value;
+            let response = client.await_allocation(&before.id, index, WAIT).await?;
+            let now = response.value;
             if now.client_status.is_terminal() {
                 let why = task_errors::newest(&now.task_states).unwrap_or(now.client_description);
                 bail!("allocation {:?} did not come back: {why}", now.id);
@@ -167,7 +167,7 @@ impl RestartArgs {
             if has_restarted(before, &now, &self.task) {
                 return Ok(());
             }
-            index = answer.index;
+            index = response.index;
         }
     }
 }

@@ -41,12 +41,12 @@ impl RevertArgs {
             Ok(version) => version,
             Err(_) => tagged(&client, &id, &self.version).await?,
         };
-        let answer = client.revert_job(&id, version).await?;
-        if self.detach || answer.eval_id.is_empty() {
-            print(&format!("Job {id:?} reverted to version {version}\nEvaluation ID: {}", answer.eval_id))?;
+        let response = client.revert_job(&id, version).await?;
+        if self.detach || response.eval_id.is_empty() {
+            print(&format!("Job {id:?} reverted to version {version}\nEvaluation ID: {}", response.eval_id))?;
             return Ok(Exit::Ok);
         }
-        follow::evaluation(&Session { client, style: session.style }, &answer.eval_id, self.verbose).await
+        follow::evaluation(&Session { client, style: session.style }, &response.eval_id, self.verbose).await
     }
 }
 

@@ -83,12 +83,12 @@ impl RunArgs {
             eval_priority: self.eval_priority.unwrap_or(0),
             ..Default::default()
         };
-        let answer = session.client.register_job(&request).await.map_err(explain_conflict)?;
-        let warnings = input.unreported(&answer.warnings);
+        let response = session.client.register_job(&request).await.map_err(explain_conflict)?;
+        let warnings = input.unreported(&response.warnings);
         if !warnings.is_empty() {
             note(&format!("Warnings:\n{warnings}"));
         }
-        if answer.eval_id.is_empty() {
+        if response.eval_id.is_empty() {
             // Periodic and parameterized jobs only run through their children.
             print("Job registration successful")?;
             let (job, now) = (&input.model, Timestamp::now());
@@ -102,23 +102,23 @@ impl RunArgs {
         }
         if self.wait.is_set() {
             if !input.model.job_type.is_batch() {
-                return Box::pin(self.wait.until_healthy(&session, &input, &answer, self.verbose)).await;
+                return Box::pin(self.wait.until_healthy(&session, &input, &response, self.verbose)).await;
             }
-            if answer.is_unchanged() {
+            if response.is_unchanged() {
                 note(&format!(
                     "Job {0:?} is unchanged, so this is the result of its last run; `pannier job start {0}` runs it again",
                     input.id()
                 ));
             }
-            return self.wait.until_ended(&session, AwaitedJob { id: input.id(), index: answer.job_modify_index }).await;
+            return self.wait.until_ended(&session, AwaitedJob { id: input.id(), index: response.job_modify_index }).await;
         }
         if self.detach {
-            print(&format!("Job registration successful\nEvaluation ID: {}", answer.eval_id))?;
+            print(&format!("Job registration successful\nEvaluation ID: {}", response.eval_id))?;
             return Ok(Exit::Ok);
         }
-        let exit = follow::evaluation(&session, &answer.eval_id, self.verbose).await?;
-        if answer.is_unchanged() {
-            print_unchanged(&session, &input, &answer.eval_id).await?;
+        let exit = follow::evaluation(&session, &response.eval_id, self.verbose).await?;
+        if response.is_unchanged() {
+            print_unchanged(&session, &input, &response.eval_id).await?;
         }
         Ok(exit)
     }

@@ -60,15 +60,15 @@ impl ScaleArgs {
             job_modify_index: self.check_index.unwrap_or(0),
             ..Default::default()
         };
-        let answer = client.scale_job(&id, &request).await?;
-        if !answer.warnings.is_empty() {
-            note(&format!("Warnings:\n{}", answer.warnings.trim_end()));
+        let response = client.scale_job(&id, &request).await?;
+        if !response.warnings.is_empty() {
+            note(&format!("Warnings:\n{}", response.warnings.trim_end()));
         }
-        if answer.eval_id.is_empty() || self.detach {
-            print(&format!("Job {id:?} scaled\nEvaluation ID: {}", answer.eval_id))?;
+        if response.eval_id.is_empty() || self.detach {
+            print(&format!("Job {id:?} scaled\nEvaluation ID: {}", response.eval_id))?;
             return Ok(Exit::Ok);
         }
-        follow::evaluation(&Session { client, style: session.style }, &answer.eval_id, self.verbose).await
+        follow::evaluation(&Session { client, style: session.style }, &response.eval_id, self.verbose).await
     }
 }
 

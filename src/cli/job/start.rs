@@ -45,15 +45,15 @@ impl StartArgs {
         }
         // The source is submitted again, so that the new version keeps it. A job without a stored source is started anyway.
         let submission = client.job_submission(&id, job.version).await.ok();
-        let answer = client.register_job(&JobRegisterRequest { job: job.into_started(), submission, ..Default::default() }).await?;
-        if answer.eval_id.is_empty() {
+        let response = client.register_job(&JobRegisterRequest { job: job.into_started(), submission, ..Default::default() }).await?;
+        if response.eval_id.is_empty() {
             print(&format!("Job {id:?} started"))?;
             return Ok(Exit::Ok);
         }
         if self.detach {
-            print(&format!("Job {id:?} started\nEvaluation ID: {}", answer.eval_id))?;
+            print(&format!("Job {id:?} started\nEvaluation ID: {}", response.eval_id))?;
             return Ok(Exit::Ok);
         }
-        follow::evaluation(&Session { client, style: session.style }, &answer.eval_id, self.verbose).await
+        follow::evaluation(&Session { client, style: session.style }, &response.eval_id, self.verbose).await
     }
 }

@@ -1,11 +1,11 @@
 //! `job template`: renders a job's templates with the cluster's data, without running the job.
 
-mod answers;
+mod responses;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
 
-use self::answers::ClusterAnswers;
+use self::responses::ClusterResponses;
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::jobspec_input::{self, JobspecArgs};
@@ -15,8 +15,8 @@ use pannier_template::{Options, Template};
 
 /// Render the templates of a job file without running the job
 ///
-/// Services, variables, keys and secrets are read from the cluster. Values that only a node knows, such as its addresses, files and ports, are
-/// shown as notes in angle brackets.
+/// Services, variables, keys and secrets are read from the cluster. Values that only a node knows, such as its addresses, files and ports,
+/// are shown as notes in angle brackets.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -36,17 +36,17 @@ impl TemplateArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
         let input = jobspec_input::read(&self.jobspec, session.client.namespace())?;
-        let mut answers = ClusterAnswers::new(input.client(&session.client));
+        let mut responses = ClusterResponses::new(input.client(&session.client));
         let job = &input.model;
         let is_selected = |task: &&Task| self.task.as_deref().is_none_or(|wanted| *task.name == *wanted);
         let mut count = 0;
         for group in &job.groups {
             for task in group.tasks.iter().filter(is_selected) {
-                answers.environment = answers::environment(job, group, task);
+                responses.environment = responses::environment(job, group, task);
                 for spec in &task.templates {
                     let place = format!("{}/{}: {}", group.name, task.name, spec.destination);
                     note(&format!("==> {place}"));
-                    let rendered = answers.render(&parse(spec)?).await.with_context(|| place.clone())?;
+                    let rendered = responses.render(&parse(spec)?).await.with_context(|| place.clone())?;
                     print_bytes(&rendered)?;
                     count += 1;
                 }

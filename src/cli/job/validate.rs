@@ -31,8 +31,8 @@ impl ValidateArgs {
         let session = self.connection.open()?;
         let input = jobspec_input::read(&self.jobspec, session.client.namespace())?;
         let client = input.client(&session.client);
-        let answer = match client.validate_job(input.job.clone()).await {
-            Ok(answer) => answer,
+        let response = match client.validate_job(input.job.clone()).await {
+            Ok(response) => response,
             Err(error @ ClientError::Connect { .. }) => {
                 let problems = check_drivers(&input.model);
                 if !problems.is_empty() {
@@ -45,15 +45,15 @@ impl ValidateArgs {
             }
             Err(error) => return Err(error.into()),
         };
-        let warnings = input.unreported(&answer.warnings);
+        let warnings = input.unreported(&response.warnings);
         if !warnings.is_empty() {
             note(&format!("Warnings:\n{warnings}"));
         }
-        if !answer.validation_errors.is_empty() {
-            return Err(invalid(&answer.validation_errors));
+        if !response.validation_errors.is_empty() {
+            return Err(invalid(&response.validation_errors));
         }
-        if !answer.error.is_empty() {
-            bail!("the job is not valid: {}", answer.error.trim_end());
+        if !response.error.is_empty() {
+            bail!("the job is not valid: {}", response.error.trim_end());
         }
         print("Job validation successful")?;
         Ok(Exit::Ok)

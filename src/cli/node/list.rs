@@ -61,7 +61,7 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Outcome {
     Ok(Exit::Ok)
 }
 
-/// The usage of each node. `None` for those that do not answer.
+/// The usage of each node. `None` for those that do not respond.
 async fn host_stats(client: &Client, nodes: &[NodeListStub]) -> Vec<Option<HostStats>> {
     let ask = async |node: &NodeListStub| match node.status {
         NodeStatus::Ready => tokio::time::timeout(STATS_TIMEOUT, client.host_stats(&node.id)).await.ok()?.ok(),

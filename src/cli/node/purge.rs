@@ -25,9 +25,9 @@ impl PurgeArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
         let id = self.node.id(&session).await?;
-        let answer = session.client.purge_node(&id).await?;
+        let response = session.client.purge_node(&id).await?;
         print(&format!("Node {id:?} is forgotten"))?;
-        for evaluation in &answer.eval_ids {
+        for evaluation in &response.eval_ids {
             print(&format!("Evaluation ID: {evaluation}"))?;
         }
         Ok(Exit::Ok)

@@ -32,8 +32,8 @@ pub struct RotateArgs {
 
 impl RotateArgs {
     async fn run(self) -> Outcome {
-        let answer = self.connection.open()?.client.rotate_operator_token().await?;
-        print(&answer.token)?;
+        let response = self.connection.open()?.client.rotate_operator_token().await?;
+        print(&response.token)?;
         note("Keep it: it is shown only once. The file `operator-token` of the first server holds the old one.");
         Ok(Exit::Ok)
     }

@@ -148,15 +148,15 @@ impl Screen {
         }
         let foot = size.map(|_| cut(self.keys(), width));
         let taken = lines.len() + usize::from(foot.is_some());
-        let room = size.map_or(usize::MAX, |size| size.rows.saturating_sub(taken));
+        let capacity = size.map_or(usize::MAX, |size| size.rows.saturating_sub(taken));
         match &self.data {
-            Some(Data::Overview { jobs, nodes }) => lines.extend(self.overview(jobs, nodes, room, width)),
-            Some(Data::Job { condition, instances }) => lines.extend(self.job(condition, instances, room, width)),
+            Some(Data::Overview { jobs, nodes }) => lines.extend(self.overview(jobs, nodes, capacity, width)),
+            Some(Data::Job { condition, instances }) => lines.extend(self.job(condition, instances, capacity, width)),
             Some(Data::Output(output)) => {
-                let first = output.len().saturating_sub(room);
+                let first = output.len().saturating_sub(capacity);
                 lines.extend(output[first..].iter().map(|line| self.output_line(line, width)));
             }
-            Some(Data::Events(events)) => lines.extend(events.iter().take(room).map(|event| event_line(event, width))),
+            Some(Data::Events(events)) => lines.extend(events.iter().take(capacity).map(|event| event_line(event, width))),
             None => {}
         }
         lines.extend(foot);
@@ -188,18 +188,18 @@ impl Screen {
         }
     }
 
-    fn overview(&self, jobs: &[JobListStub], nodes: &[NodeListStub], room: usize, width: usize) -> Vec<String> {
+    fn overview(&self, jobs: &[JobListStub], nodes: &[NodeListStub], capacity: usize, width: usize) -> Vec<String> {
         // Two headings and a blank line take three rows.
-        let room = room.saturating_sub(3);
+        let capacity = capacity.saturating_sub(3);
         let troubled = nodes.iter().filter(|node| urgency(node_state(node)) < NORMAL).count();
-        let wanted = troubled.max(MAX_NODE_ROWS).min(room / 2);
+        let wanted = troubled.max(MAX_NODE_ROWS).min(capacity / 2);
         // Nodes also get the rows that jobs do not need.
-        let for_nodes = wanted.max(room.saturating_sub(jobs.len().max(1))).min(nodes.len());
+        let for_nodes = wanted.max(capacity.saturating_sub(jobs.len().max(1))).min(nodes.len());
         let mut lines = vec![self.style.bold(&cut("JOBS", width))];
         if jobs.is_empty() {
             lines.push(cut("none: `pannier job init` creates an example", width));
         }
-        let in_view = self.in_view(jobs, room.saturating_sub(for_nodes));
+        let in_view = self.in_view(jobs, capacity.saturating_sub(for_nodes));
         lines.extend(in_view.map(|(mark, job)| self.job_row(mark, job, width)));
         lines.push(String::new());
         lines.push(self.style.bold(&cut("NODES", width)));
@@ -208,7 +208,7 @@ impl Screen {
     }
 
     /// The problems of a job with the commands that help, and its instances.
-    fn job(&self, condition: &JobCondition, instances: &[AllocationListStub], room: usize, width: usize) -> Vec<String> {
+    fn job(&self, condition: &JobCondition, instances: &[AllocationListStub], capacity: usize, width: usize) -> Vec<String> {
         let mut lines = Vec::new();
         for problem in &condition.problems {
             let group = if problem.group.is_empty() { String::new() } else { format!("{}: ", problem.group) };
@@ -217,22 +217,22 @@ impl Screen {
             lines.push(cut(&printable(&format!("{group}{}{next}", problem.message)), width));
             lines.extend(problem.commands.iter().map(|command| cut(&printable(&format!("    {command}")), width)));
         }
-        lines.truncate(room / 2);
+        lines.truncate(capacity / 2);
         lines.push(self.style.bold(&cut("INSTANCES", width)));
         if instances.is_empty() {
             lines.push(cut("none", width));
         }
-        let in_view = self.in_view(instances, room.saturating_sub(lines.len()));
+        let in_view = self.in_view(instances, capacity.saturating_sub(lines.len()));
         lines.extend(in_view.map(|(mark, row)| self.instance_row(mark, row, width)));
         lines
     }
 
     /// The rows that fit, among them the selected one, which is marked.
-    fn in_view<'a, T>(&self, rows: &'a [T], room: usize) -> impl Iterator<Item = (char, &'a T)> + use<'a, T> {
+    fn in_view<'a, T>(&self, rows: &'a [T], capacity: usize) -> impl Iterator<Item = (char, &'a T)> + use<'a, T> {
         let chosen = self.position();
-        let first = chosen.map_or(0, |at| (at + 1).saturating_sub(room));
+        let first = chosen.map_or(0, |at| (at + 1).saturating_sub(capacity));
         let marked = rows.iter().enumerate().map(move |(at, row)| (if chosen == Some(at) { '>' } else { ' ' }, row));
-        marked.skip(first).take(room)
+        marked.skip(first).take(capacity)
     }
 
     fn job_row(&self, mark: char, job: &JobListStub, width: usize) -> String {
@@ -394,7 +394,7 @@ mod tests {
         screen.press(b"\x1b[A");
         screen.press(b"\r");
         assert!(matches!(screen.view(), View::Job(job) if job.id == "worse"), "{:?}", screen.view());
-        // The answer to an earlier request.
+        // The response to an earlier request.
         screen.show(Update { view: View::Overview, data: Ok(overview()) });
         assert!(screen.data.is_none());
         show(&mut screen, job());

@@ -5,7 +5,7 @@ use reqwest::{Client, Response, Url};
 use serde::Deserialize;
 
 use super::challenge::Challenge;
-use super::{Credentials, refusal};
+use super::{Credentials, rejection};
 use pannier_download::{DownloadError, Source};
 
 /// The response of a token service. Docker Hub sends both fields, Harbor leaves one empty, and others send only one.
@@ -117,7 +117,7 @@ impl Source for TokenRequest<'_> {
             Some(body) => self.client.post(self.url.clone()).body(body.clone()),
             None => self.client.get(self.url.clone()),
         };
-        pannier_download::success_or_reason(pannier_download::send(request.headers(self.headers.clone())).await?, refusal::reason).await
+        pannier_download::success_or_reason(pannier_download::send(request.headers(self.headers.clone())).await?, rejection::reason).await
     }
 }
 

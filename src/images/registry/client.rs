@@ -9,7 +9,7 @@ use reqwest::{Client, Method, Response, StatusCode, Url};
 
 use super::authentication::authorize;
 use super::challenge::Challenge;
-use super::{Credentials, Endpoint, RegistryConfig, refusal};
+use super::{Credentials, Endpoint, RegistryConfig, rejection};
 use crate::error::Cause;
 use crate::manifest::{self, Descriptor};
 use pannier_download::digest::Digest;
@@ -191,6 +191,6 @@ impl Resource<'_> {
 impl Source for Resource<'_> {
     async fn open(&self, headers: HeaderMap) -> Result<Response, DownloadError> {
         // Boxed, since the future is large and part of many others.
-        pannier_download::success_or_reason(Box::pin(self.send_authorized(&headers)).await?, refusal::reason).await
+        pannier_download::success_or_reason(Box::pin(self.send_authorized(&headers)).await?, rejection::reason).await
     }
 }

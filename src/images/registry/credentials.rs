@@ -66,7 +66,7 @@ async fn of_docker(path: &Path, registry: &str) -> Result<Option<Credentials>, S
 /// The output of a credential helper.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Answer {
+struct HelperOutput {
     #[serde(default)]
     username: String,
     secret: String,
@@ -99,13 +99,14 @@ async fn ask(helper: &str, registry: &str) -> Result<Option<Credentials>, String
         // Docker's protocol defines this message.
         return if message.contains("credentials not found") { Ok(None) } else { Err(format!("{program} failed: {message}")) };
     }
-    let answer: Answer = serde_json::from_slice(&output.stdout).map_err(|_| format!("{program} did not answer with credentials"))?;
-    if answer.secret.is_empty() {
+    let response: HelperOutput =
+        serde_json::from_slice(&output.stdout).map_err(|_| format!("{program} did not answer with credentials"))?;
+    if response.secret.is_empty() {
         return Ok(None);
     }
-    Ok(Some(if matches!(answer.username.as_str(), "<token>" | "") {
-        Credentials::IdentityToken(answer.secret)
+    Ok(Some(if matches!(response.username.as_str(), "<token>" | "") {
+        Credentials::IdentityToken(response.secret)
     } else {
-        Credentials::Password { username: answer.username, password: answer.secret }
+        Credentials::Password { username: response.username, password: response.secret }
     }))
 }

@@ -9,7 +9,7 @@ mod client;
 mod credentials;
 mod docker_config;
 mod endpoint;
-mod refusal;
+mod rejection;
 
 use std::collections::BTreeMap;
 use std::fmt;

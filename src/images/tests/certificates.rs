@@ -98,12 +98,12 @@ async fn an_authority_is_read_as_windows_saves_it() {
 async fn a_server_without_tls_is_said_to_be_one() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let answer = async {
+    let response = async {
         let (mut stream, _) = listener.accept().await.unwrap();
         tokio::io::AsyncWriteExt::write_all(&mut stream, b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
         stream
     };
-    let (_stream, result) = tokio::join!(answer, get(&address, None));
+    let (_stream, result) = tokio::join!(response, get(&address, None));
     let error = result.unwrap_err();
     assert!(error.contains("plain_http"), "{error}");
 }

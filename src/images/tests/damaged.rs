@@ -11,7 +11,7 @@ use crate::support::server::{Response, Server, serve_image};
 use crate::support::{files, request, store};
 
 /// Pulls an image that must be rejected. Returns the error.
-async fn refusal(image: TestImage) -> Option<String> {
+async fn rejection(image: TestImage) -> Option<String> {
     let store = store().await?;
     let server = Server::with_image(image).await;
     let error = store.ensure(&request(&server.name("a"))).await.expect_err("refused");
@@ -34,7 +34,7 @@ async fn layers_that_reach_outside_are_refused() {
         (Archive::new().symlink("etc", "/proc/self/root/etc").hard_link("a", "etc/passwd"), "not in the layer"),
         (Archive::new().file(".wh...", b""), "removes nothing"),
     ] {
-        let Some(error) = refusal(TestImage::new(&[layer.finish()])).await else { return };
+        let Some(error) = rejection(TestImage::new(&[layer.finish()])).await else { return };
         assert!(error.contains(reason), "{reason}: {error}");
     }
 }
@@ -55,7 +55,7 @@ async fn damaged_layers_are_refused() {
         (b"not a tar archive".to_vec(), "too early"),
         (Archive::new().file("a", &[1; 9000]).finish()[..5000].to_vec(), "too early"),
     ] {
-        let Some(error) = refusal(TestImage::new(&[layer])).await else { return };
+        let Some(error) = rejection(TestImage::new(&[layer])).await else { return };
         assert!(error.contains(reason), "{reason}: {error}");
     }
 }
@@ -65,11 +65,11 @@ async fn truncated_and_replaced_layers_are_refused() {
     let layer = Archive::new().file("a", &(0..50_000_u32).flat_map(u32::to_le_bytes).collect::<Vec<u8>>()).finish();
     let compressed = gzip(&layer);
     let truncated = TestImage::from_parts(&[(Digest::of(&layer), compressed[..compressed.len() / 2].to_vec())], json!({}));
-    let Some(error) = refusal(truncated).await else { return };
+    let Some(error) = rejection(truncated).await else { return };
     assert!(error.contains("too early"), "{error}");
 
     let replaced = TestImage::from_parts(&[(Digest::of(b"other"), compressed)], json!({}));
-    let Some(error) = refusal(replaced).await else { return };
+    let Some(error) = rejection(replaced).await else { return };
     assert!(error.contains("unpacks to content with the digest"), "{error}");
 }
 
@@ -79,7 +79,7 @@ async fn a_layer_that_unpacks_to_far_more_than_it_weighs_is_refused() {
     let archive = Archive::new().file("zeros", &vec![0; 1024 * 1024]).finish();
     let bomb = gzip(&archive[..512 + 1024 * 1024]).repeat(300);
     assert!(bomb.len() < 2 * 1024 * 1024);
-    let Some(error) = refusal(TestImage::from_parts(&[(Digest::of(b""), bomb)], json!({}))).await else { return };
+    let Some(error) = rejection(TestImage::from_parts(&[(Digest::of(b""), bomb)], json!({}))).await else { return };
     assert!(error.contains("far more than it weighs"), "{error}");
 }
 
@@ -87,7 +87,7 @@ async fn a_layer_that_unpacks_to_far_more_than_it_weighs_is_refused() {
 async fn ten_thousand_layers_are_refused_at_once() {
     let start = Instant::now();
     let layer = (Digest::of(b""), gzip(b""));
-    let Some(error) = refusal(TestImage::from_parts(&vec![layer; 10_000], json!({}))).await else { return };
+    let Some(error) = rejection(TestImage::from_parts(&vec![layer; 10_000], json!({}))).await else { return };
     assert!(error.contains("10000 layers"), "{error}");
     assert!(start.elapsed() < Duration::from_secs(5));
 }

@@ -36,21 +36,21 @@ async fn public_and_private_images_are_pulled() {
 }
 
 #[tokio::test]
-async fn refusals_are_explained_in_the_registrys_words() {
+async fn rejections_are_explained_in_the_registrys_words() {
     let Some(store) = store().await else { return };
     let words = ["(incorrect username or password)", "(denied)", "(Invalid Username", "(HTTP Basic: Access denied)", "(unauthorized)", ";"];
     for (provider, words) in Provider::ALL.into_iter().zip(words) {
         let hosted = start(provider).await;
-        let refusal = async |name: &str, credentials: Option<Credentials>| {
+        let rejection = async |name: &str, credentials: Option<Credentials>| {
             let error = store.ensure(&PullRequest { credentials, ..request(&hosted.registry.name(name)) }).await.expect_err(name);
             assert!(!error.is_temporary(), "{provider:?}: {error}");
             error.to_string()
         };
-        let error = refusal(PRIVATE, None).await;
+        let error = rejection(PRIVATE, None).await;
         assert!(error.contains("wants credentials"), "{provider:?}: {error}");
-        let error = refusal(PRIVATE, login(provider, "wrong")).await;
+        let error = rejection(PRIVATE, login(provider, "wrong")).await;
         assert!(error.contains("refuses the credentials") && error.contains(words), "{provider:?}: {error}");
-        let error = refusal(&format!("{PRIVATE}:missing"), login(provider, PASSWORD)).await;
+        let error = rejection(&format!("{PRIVATE}:missing"), login(provider, PASSWORD)).await;
         assert!(error.contains("no such image"), "{provider:?}: {error}");
     }
     let harbor = start(Provider::Harbor).await;

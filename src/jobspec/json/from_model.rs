@@ -15,7 +15,7 @@ use super::types::{
 use super::{policies, services};
 use pannier_model::job::Periodic;
 use pannier_model::task::{Artifact, Template};
-use pannier_model::{DeviceShare, Job, JobType, MebiBytes, Network, NumaAsk, Port, Task, TaskGroup, Text};
+use pannier_model::{DeviceShare, Job, JobType, MebiBytes, Network, NumaRequest, Port, Task, TaskGroup, Text};
 
 pub fn text(value: &Text) -> Option<String> {
     Some(value.to_string())
@@ -269,7 +269,7 @@ fn resources(task: &Task) -> ApiResources {
             constraints: each(&device.constraints, policies::constraint_to_api),
             affinities: each(&device.affinities, policies::affinity_to_api),
         }),
-        numa: (resources.numa != NumaAsk::default()).then(|| ApiNuma {
+        numa: (resources.numa != NumaRequest::default()).then(|| ApiNuma {
             affinity: policies::name_of(super::into_model::NUMA_AFFINITIES, resources.numa.affinity),
             devices: (!resources.numa.devices.is_empty()).then(|| resources.numa.devices.iter().map(ToString::to_string).collect()),
         }),

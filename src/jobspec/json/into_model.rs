@@ -22,7 +22,7 @@ use pannier_model::{
     ConfigValue, EphemeralDisk, Job, JobKey, JobStatus, JobType, Lifecycle, LifecycleHook, MebiBytes, MegaHertz, Network, NetworkMode,
     Port, Task, TaskGroup, TaskResources, Text,
 };
-use pannier_model::{DeviceAsk, DeviceShare, NumaAffinity, NumaAsk};
+use pannier_model::{DeviceRequest, DeviceShare, NumaAffinity, NumaRequest};
 use pannier_util::clock::Timestamp;
 
 /// Collects invalid values with their paths.
@@ -354,7 +354,7 @@ fn resources(api: ApiResources, other: &mut Other, at: &mut Problems<'_>) -> Tas
     }
     let mut devices = Vec::new();
     for device in api.devices.unwrap_or_default() {
-        devices.push(device_ask(device, &mut here));
+        devices.push(device_request(device, &mut here));
     }
     TaskResources {
         cpu: MegaHertz(here.integer("cpu", api.cpu)),
@@ -369,17 +369,17 @@ fn resources(api: ApiResources, other: &mut Other, at: &mut Problems<'_>) -> Tas
     }
 }
 
-fn numa(api: ApiNuma, at: &mut Problems<'_>) -> NumaAsk {
+fn numa(api: ApiNuma, at: &mut Problems<'_>) -> NumaRequest {
     let mut here = at.inside("numa");
-    NumaAsk {
+    NumaRequest {
         affinity: here.variant("affinity", api.affinity.as_deref(), NUMA_AFFINITIES),
         devices: api.devices.unwrap_or_default().into_iter().map(Text::from).collect(),
     }
 }
 
-fn device_ask(api: ApiDevice, at: &mut Problems<'_>) -> DeviceAsk {
+fn device_request(api: ApiDevice, at: &mut Problems<'_>) -> DeviceRequest {
     let mut here = at.inside(format!("device[{}]", api.name.as_deref().unwrap_or_default()));
-    DeviceAsk {
+    DeviceRequest {
         name: text(api.name),
         count: api.count.unwrap_or(1),
         share: device_share(api.share, &mut here),

@@ -13,7 +13,7 @@ use serde_json::Value as Json;
 
 use self::types::ApiJob;
 use super::validate::{Problem, validate};
-use super::{KeptVariables, MAX_SOURCE, Parsed, Place, decode, defaults};
+use super::{KeptVariables, MAX_SOURCE, Parsed, SourceText, decode, defaults};
 use pannier_config::diagnostic::{Diagnostic, Severity, Source};
 use pannier_config::reading::Path;
 use pannier_model::Job;
@@ -28,7 +28,7 @@ pub fn job_from_slice(bytes: &[u8], file: &str) -> Result<Parsed, Vec<Diagnostic
         return Err(vec![Diagnostic::without_position(Severity::Error, "too-big", file, message)]);
     }
     let value: Json = serde_json::from_slice(bytes).map_err(|error| vec![json_error(bytes, file, &error)])?;
-    from_value(value, &Place { source: String::from_utf8_lossy(bytes).into_owned(), ..Place::nowhere(file) })
+    from_value(value, &SourceText { source: String::from_utf8_lossy(bytes).into_owned(), ..SourceText::nowhere(file) })
 }
 
 /// As [`job_from_slice`], for JSON that is parsed already.
@@ -36,11 +36,11 @@ pub fn job_from_slice(bytes: &[u8], file: &str) -> Result<Parsed, Vec<Diagnostic
 /// # Errors
 /// When a field has the wrong type or a value that does not exist; without a place.
 pub fn job_from_value(value: Json) -> Result<Parsed, Vec<Diagnostic>> {
-    from_value(value, &Place::nowhere("job.json"))
+    from_value(value, &SourceText::nowhere("job.json"))
 }
 
 /// `place` has the text that `value` was read from, if there is one.
-fn from_value(value: Json, place: &Place) -> Result<Parsed, Vec<Diagnostic>> {
+fn from_value(value: Json, place: &SourceText) -> Result<Parsed, Vec<Diagnostic>> {
     let (mut value, outer) = unwrapped(value);
     decode::durations::to_nanoseconds(&decode::JOB, &mut value);
     let (api, unknown) = unknown::read(&value).map_err(|error| {
@@ -51,7 +51,7 @@ fn from_value(value: Json, place: &Place) -> Result<Parsed, Vec<Diagnostic>> {
         vec![diagnostic]
     })?;
     // Only errors of types have places: what is judged later is named by paths of the model.
-    let place = Place::nowhere(&place.file);
+    let place = SourceText::nowhere(&place.file);
     let built = build(api).map_err(|problems| place.locate(&problems))?;
     Ok(Parsed {
         job: built.job,

@@ -48,33 +48,33 @@ fn decode<T: DeserializeOwned>(value: &Json) -> Result<(T, Vec<String>), WrongFi
     Ok((read, found.iter().filter_map(|places| path_to(value, places)).take(MAX_FIELDS).collect()))
 }
 
-enum Place {
+enum PathSegment {
     Field(String),
     Item(usize),
 }
 
-fn collect(path: &Path<'_>, places: &mut Vec<Place>) {
+fn collect(path: &Path<'_>, places: &mut Vec<PathSegment>) {
     match path {
         Path::Root => {}
         Path::Seq { parent, index } => {
             collect(parent, places);
-            places.push(Place::Item(*index));
+            places.push(PathSegment::Item(*index));
         }
         Path::Map { parent, key } => {
             collect(parent, places);
-            places.push(Place::Field(key.clone()));
+            places.push(PathSegment::Field(key.clone()));
         }
         Path::Some { parent } | Path::NewtypeStruct { parent } | Path::NewtypeVariant { parent } => collect(parent, places),
     }
 }
 
 /// `None` where there is nothing to tell: Nomad's clients write every field that they know, mostly empty.
-fn path_to(value: &Json, places: &[Place]) -> Option<String> {
+fn path_to(value: &Json, places: &[PathSegment]) -> Option<String> {
     let mut at = value;
     let mut path = String::new();
     for place in places {
         match place {
-            Place::Field(name) => {
+            PathSegment::Field(name) => {
                 // Known names are given as they are read, which may be in another letter case.
                 let members = at.as_object()?;
                 at = members.get(name).or_else(|| Some(members.iter().find(|(other, _)| other.eq_ignore_ascii_case(name))?.1))?;
@@ -83,7 +83,7 @@ fn path_to(value: &Json, places: &[Place]) -> Option<String> {
                 }
                 path.push_str(name);
             }
-            Place::Item(index) => {
+            PathSegment::Item(index) => {
                 at = at.get(index)?;
                 path.push_str(&format!("[{index}]"));
             }

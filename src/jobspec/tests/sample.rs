@@ -16,7 +16,7 @@ use pannier_model::{
     Affinity, ConfigValue, Constraint, EphemeralDisk, Job, JobKey, JobStatus, JobType, Lifecycle, LifecycleHook, MebiBytes, MegaHertz,
     Network, NetworkMode, Operand, Port, Spread, SpreadTarget, Task, TaskGroup, TaskResources, Text,
 };
-use pannier_model::{DeviceAsk, DeviceShare, NumaAffinity, NumaAsk};
+use pannier_model::{DeviceRequest, DeviceShare, NumaAffinity, NumaRequest};
 use pannier_util::clock::Timestamp;
 use pannier_util::random::split_mix;
 
@@ -320,14 +320,14 @@ impl Dice {
                 cores: self.pick(&[0, 1, u16::MAX]),
                 memory: MebiBytes(u64::from(self.number())),
                 memory_max: MebiBytes(u64::from(self.number())),
-                devices: self.list(|dice| DeviceAsk {
+                devices: self.list(|dice| DeviceRequest {
                     name: dice.text(),
                     count: dice.roll(u64::MAX),
                     share: DeviceShare(dice.pick(&[1, 125, 500, 999, 1000])),
                     constraints: dice.list(Self::constraint),
                     affinities: dice.list(Self::affinity),
                 }),
-                numa: NumaAsk {
+                numa: NumaRequest {
                     affinity: self.pick(&[NumaAffinity::None, NumaAffinity::Prefer, NumaAffinity::Require]),
                     devices: self.list(Self::text),
                 },

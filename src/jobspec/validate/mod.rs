@@ -69,9 +69,9 @@ pub fn validate(job: &Job) -> Vec<Problem> {
     let mut rules = Rules { job, path: "job".to_owned(), problems: &mut problems, expressions: &expressions };
     identity(&mut rules);
     for (index, datacenter) in job.datacenters.iter().enumerate() {
-        rules.refuse_if(datacenter.is_empty(), "datacenters", || format!("entry {index} is empty"));
+        rules.reject_if(datacenter.is_empty(), "datacenters", || format!("entry {index} is empty"));
     }
-    rules.refuse_if(job.datacenters.is_empty(), "datacenters", || "there must be at least one".to_owned());
+    rules.reject_if(job.datacenters.is_empty(), "datacenters", || "there must be at least one".to_owned());
     constraints(&mut rules, &job.constraints, true);
     affinities(&mut rules, &job.affinities);
     spreads(&mut rules, &job.spreads);
@@ -91,22 +91,22 @@ pub fn validate(job: &Job) -> Vec<Problem> {
 fn identity(rules: &mut Rules<'_>) {
     let job = rules.job;
     let id = &job.key.id;
-    rules.refuse_if(id.is_empty(), "id", || "must not be empty".to_owned());
-    rules.refuse_if(id.contains([' ', '\0']), "id", || format!("{id:?} must not hold spaces or NUL"));
-    rules.refuse_if(job.name.contains('\0'), "name", || "must not hold NUL".to_owned());
-    rules.refuse_if(job.key.namespace.is_empty(), "namespace", || "must not be empty".to_owned());
-    rules.refuse_if(job.node_pool.is_empty(), "node_pool", || "must not be empty".to_owned());
-    rules.refuse_if(!(1..=MAX_PRIORITY).contains(&job.priority), "priority", || format!("{} is not in 1..={MAX_PRIORITY}", job.priority));
+    rules.reject_if(id.is_empty(), "id", || "must not be empty".to_owned());
+    rules.reject_if(id.contains([' ', '\0']), "id", || format!("{id:?} must not hold spaces or NUL"));
+    rules.reject_if(job.name.contains('\0'), "name", || "must not hold NUL".to_owned());
+    rules.reject_if(job.key.namespace.is_empty(), "namespace", || "must not be empty".to_owned());
+    rules.reject_if(job.node_pool.is_empty(), "node_pool", || "must not be empty".to_owned());
+    rules.reject_if(!(1..=MAX_PRIORITY).contains(&job.priority), "priority", || format!("{} is not in 1..={MAX_PRIORITY}", job.priority));
 }
 
 /// Checks periodic and parameterized jobs.
 fn templates(rules: &mut Rules<'_>) {
     let job = rules.job;
     if let Some(periodic) = &job.periodic {
-        rules.refuse_if(!job.job_type.is_batch(), "periodic", || {
+        rules.reject_if(!job.job_type.is_batch(), "periodic", || {
             format!("a {} job cannot be periodic, only batch and sysbatch", job.job_type.name())
         });
-        rules.refuse_if(periodic.specs.is_empty(), "periodic.cron", || "is required".to_owned());
+        rules.reject_if(periodic.specs.is_empty(), "periodic.cron", || "is required".to_owned());
         for (index, spec) in periodic.specs.iter().enumerate() {
             let name = if index == 0 { "periodic.cron" } else { "periodic.crons" };
             if let Err(problem) = Cron::parse(spec) {
@@ -118,11 +118,11 @@ fn templates(rules: &mut Rules<'_>) {
         }
     }
     if let Some(parameterized) = &job.parameterized {
-        rules.refuse_if(!job.job_type.is_batch(), "parameterized", || {
+        rules.reject_if(!job.job_type.is_batch(), "parameterized", || {
             format!("a {} job cannot be parameterized, only batch and sysbatch", job.job_type.name())
         });
         let known = ["optional", "required", "forbidden"];
-        rules.refuse_if(!known.contains(&&*parameterized.payload), "parameterized.payload", || {
+        rules.reject_if(!known.contains(&&*parameterized.payload), "parameterized.payload", || {
             format!("{:?} is not one of {}", parameterized.payload, known.join(", "))
         });
         for key in parameterized.meta_required.iter().filter(|key| parameterized.meta_optional.contains(key)) {
@@ -133,10 +133,10 @@ fn templates(rules: &mut Rules<'_>) {
 
 fn groups(rules: &mut Rules<'_>) {
     let job = rules.job;
-    rules.refuse_if(job.groups.is_empty(), "group", || "there must be at least one group".to_owned());
+    rules.reject_if(job.groups.is_empty(), "group", || "there must be at least one group".to_owned());
     let mut names = BTreeSet::new();
     for spec in &job.groups {
-        rules.refuse_if(!names.insert(&spec.name), "group", || format!("there are two groups named {:?}", spec.name));
+        rules.reject_if(!names.insert(&spec.name), "group", || format!("there are two groups named {:?}", spec.name));
         group::check(&mut rules.inside(&format!("group[{}]", spec.name)), spec);
     }
 }
@@ -163,7 +163,7 @@ impl Rules<'_> {
         self.problems.push(Problem::error(format!("{}.{name}", self.path), message).with_help(help));
     }
 
-    fn refuse_if(&mut self, broken: bool, name: &str, message: impl FnOnce() -> String) {
+    fn reject_if(&mut self, broken: bool, name: &str, message: impl FnOnce() -> String) {
         if broken {
             self.refuse(name, message());
         }
@@ -186,7 +186,7 @@ impl Rules<'_> {
         self.expressions.set(met);
         if met > MAX_REGULAR_EXPRESSIONS {
             // Reported once. Further expressions are not checked.
-            self.refuse_if(met == MAX_REGULAR_EXPRESSIONS + 1, name, || {
+            self.reject_if(met == MAX_REGULAR_EXPRESSIONS + 1, name, || {
                 format!("the job has more than {MAX_REGULAR_EXPRESSIONS} regular expressions")
             });
         // Without the limit on their number, compiling the expressions of one job could take gigabytes.
@@ -203,7 +203,7 @@ impl Rules<'_> {
 /// Checks values that are stored unchanged.
 fn plain_values<'a, K: AsRef<str> + 'a>(rules: &mut Rules<'_>, values: impl IntoIterator<Item = (&'a K, &'a ConfigValue)>) {
     for (name, value) in values {
-        rules.refuse_if(value.depth() > MAX_NESTING, name.as_ref(), || format!("is nested deeper than {MAX_NESTING} levels"));
+        rules.reject_if(value.depth() > MAX_NESTING, name.as_ref(), || format!("is nested deeper than {MAX_NESTING} levels"));
     }
 }
 
@@ -212,12 +212,12 @@ fn constraints(rules: &mut Rules<'_>, constraints: &[Constraint], whole_groups: 
     for (index, constraint) in constraints.iter().enumerate() {
         let mut here = rules.inside(&format!("constraint[{index}]"));
         let distinct = matches!(constraint.operand, Operand::DistinctHosts | Operand::DistinctProperty);
-        here.refuse_if(distinct && !whole_groups, "operator", || format!("`{}` is for jobs and groups", constraint.operand.name()));
+        here.reject_if(distinct && !whole_groups, "operator", || format!("`{}` is for jobs and groups", constraint.operand.name()));
         comparison(&mut here, &constraint.left, constraint.operand, &constraint.right);
         nearby(&mut here, &constraint.left, constraint.operand, &constraint.right, true);
         if constraint.operand == Operand::DistinctProperty && !constraint.right.is_empty() {
             let is_count = constraint.right.parse::<u64>().is_ok_and(|count| count > 0);
-            here.refuse_if(!is_count, "value", || format!("{:?} is not a count of 1 or more", constraint.right));
+            here.reject_if(!is_count, "value", || format!("{:?} is not a count of 1 or more", constraint.right));
         }
     }
 }
@@ -225,8 +225,8 @@ fn constraints(rules: &mut Rules<'_>, constraints: &[Constraint], whole_groups: 
 fn comparison(here: &mut Rules<'_>, left: &str, operand: Operand, right: &str) {
     let needs_left = operand != Operand::DistinctHosts;
     let needs_right = !matches!(operand, Operand::DistinctHosts | Operand::DistinctProperty | Operand::IsSet | Operand::IsNotSet);
-    here.refuse_if(needs_left && left.is_empty(), "attribute", || "is required".to_owned());
-    here.refuse_if(needs_right && right.is_empty(), "value", || format!("`{}` needs one", operand.name()));
+    here.reject_if(needs_left && left.is_empty(), "attribute", || "is required".to_owned());
+    here.reject_if(needs_right && right.is_empty(), "value", || format!("`{}` needs one", operand.name()));
     if operand == Operand::Regexp {
         here.regular_expression("value", right);
     }
@@ -236,46 +236,46 @@ fn comparison(here: &mut Rules<'_>, left: &str, operand: Operand, right: &str) {
         _ => return,
     };
     let is_interpolated = right.contains("${");
-    here.refuse_if(!right.is_empty() && !is_interpolated && VersionRequirements::parse(right, dialect).is_none(), "value", || {
+    here.reject_if(!right.is_empty() && !is_interpolated && VersionRequirements::parse(right, dialect).is_none(), "value", || {
         format!("{right:?} is no list of versions such as \">= 1.2, < 2.0\"")
     });
 }
 
 /// Checks conditions on other jobs nearby (`${job.<id>}`). Their value is a number of instances.
 fn nearby(here: &mut Rules<'_>, left: &str, operand: Operand, right: &str, required: bool) {
-    here.refuse_if(neighbours::parse(right).is_some(), "value", || "a reference to a job belongs into `attribute`".to_owned());
+    here.reject_if(neighbours::parse(right).is_some(), "value", || "a reference to a job belongs into `attribute`".to_owned());
     let reference = match neighbours::parse(left) {
         None => return,
         Some(Err(problem)) => return here.refuse("attribute", problem),
         Some(Ok(reference)) => reference,
     };
     let everywhere = here.runs_everywhere();
-    here.refuse_if(everywhere, "attribute", || "a system job runs on every node, whoever else is there".to_owned());
+    here.reject_if(everywhere, "attribute", || "a system job runs on every node, whoever else is there".to_owned());
     use Operand::{Equal, Greater, GreaterOrEqual, IsNotSet, IsSet, Less, LessOrEqual, NotEqual};
     let is_presence = matches!(operand, IsSet | IsNotSet);
     let is_number = matches!(operand, Equal | NotEqual | Less | LessOrEqual | Greater | GreaterOrEqual);
-    here.refuse_if(!is_presence && !is_number, "operator", || {
+    here.reject_if(!is_presence && !is_number, "operator", || {
         format!("`{}` does not compare a number of instances: use is_set, is_not_set, =, !=, <, <=, > or >=", operand.name())
     });
-    here.refuse_if(is_number && right.trim().parse::<u32>().is_err(), "value", || format!("{right:?} is not a number of instances"));
+    here.reject_if(is_number && right.trim().parse::<u32>().is_err(), "value", || format!("{right:?} is not a number of instances"));
     if reference.job == here.job.key.id {
         let keeps_apart = matches!(operand, IsNotSet | Less | LessOrEqual);
-        here.refuse_if(!required || !keeps_apart, "attribute", || {
+        here.reject_if(!required || !keeps_apart, "attribute", || {
             "the job itself can only be kept apart, by is_not_set, < or <= in a constraint; to level it out, use `spread`".to_owned()
         });
-        here.refuse_if(operand == Less && right.trim() == "0", "value", || "no instance would have a place".to_owned());
+        here.reject_if(operand == Less && right.trim() == "0", "value", || "no instance would have a place".to_owned());
     }
 }
 
 fn affinities(rules: &mut Rules<'_>, affinities: &[Affinity]) {
     let everywhere = rules.runs_everywhere();
     rules
-        .refuse_if(everywhere && !affinities.is_empty(), "affinity", || "a system job runs on every node and has no affinities".to_owned());
+        .reject_if(everywhere && !affinities.is_empty(), "affinity", || "a system job runs on every node and has no affinities".to_owned());
     for (index, affinity) in affinities.iter().enumerate() {
         let mut here = rules.inside(&format!("affinity[{index}]"));
         let distinct = matches!(affinity.operand, Operand::DistinctHosts | Operand::DistinctProperty);
-        here.refuse_if(distinct, "operator", || format!("`{}` is not for affinities", affinity.operand.name()));
-        here.refuse_if(!(-100..=100).contains(&affinity.weight) || affinity.weight == 0, "weight", || {
+        here.reject_if(distinct, "operator", || format!("`{}` is not for affinities", affinity.operand.name()));
+        here.reject_if(!(-100..=100).contains(&affinity.weight) || affinity.weight == 0, "weight", || {
             format!("{} is not in -100..=100, or is 0", affinity.weight)
         });
         comparison(&mut here, &affinity.left, affinity.operand, &affinity.right);
@@ -285,18 +285,18 @@ fn affinities(rules: &mut Rules<'_>, affinities: &[Affinity]) {
 
 fn spreads(rules: &mut Rules<'_>, spreads: &[Spread]) {
     let everywhere = rules.runs_everywhere();
-    rules.refuse_if(everywhere && !spreads.is_empty(), "spread", || "a system job runs on every node and has no spreads".to_owned());
+    rules.reject_if(everywhere && !spreads.is_empty(), "spread", || "a system job runs on every node and has no spreads".to_owned());
     let mut attributes = BTreeSet::new();
     for (index, spread) in spreads.iter().enumerate() {
         let mut here = rules.inside(&format!("spread[{index}]"));
-        here.refuse_if(spread.attribute.is_empty(), "attribute", || "is required".to_owned());
-        here.refuse_if(!attributes.insert(&spread.attribute), "attribute", || format!("{:?} is spread over already", spread.attribute));
-        here.refuse_if(!(1..=100).contains(&spread.weight), "weight", || format!("{} is not in 1..=100", spread.weight));
+        here.reject_if(spread.attribute.is_empty(), "attribute", || "is required".to_owned());
+        here.reject_if(!attributes.insert(&spread.attribute), "attribute", || format!("{:?} is spread over already", spread.attribute));
+        here.reject_if(!(1..=100).contains(&spread.weight), "weight", || format!("{} is not in 1..=100", spread.weight));
         let sum: u32 = spread.targets.iter().map(|target| u32::from(target.percent)).sum();
-        here.refuse_if(sum > 100, "target", || format!("the percents sum up to {sum}, more than 100"));
+        here.reject_if(sum > 100, "target", || format!("the percents sum up to {sum}, more than 100"));
         let mut values = BTreeSet::new();
         for target in &spread.targets {
-            here.refuse_if(!values.insert(&target.value), "target", || format!("{:?} is there twice", target.value));
+            here.reject_if(!values.insert(&target.value), "target", || format!("{:?} is there twice", target.value));
         }
     }
 }

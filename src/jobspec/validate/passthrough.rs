@@ -1,4 +1,5 @@
-//! Rules for stanzas that are stored as plain values (see `json::passthrough`). Mistakes are reported even if pannier does not support the stanza.
+//! Rules for stanzas that are stored as plain values (see `json::passthrough`). Mistakes are reported even if pannier does not support the
+//! stanza.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +14,13 @@ const MAX_DESCRIPTION_LENGTH: usize = 1_000;
 pub fn job(rules: &mut Rules<'_>, job: &Job) {
     let Some(ui) = job.other.get("UI") else { return };
     let length = text(ui, "Description").chars().count();
-    rules.refuse_if(length > MAX_DESCRIPTION_LENGTH, "ui.description", || {
+    rules.reject_if(length > MAX_DESCRIPTION_LENGTH, "ui.description", || {
         format!("has {length} characters, more than the {MAX_DESCRIPTION_LENGTH} allowed")
     });
     for (index, link) in items(ui.get("Links")).enumerate() {
         let mut at = rules.inside(&format!("ui.link[{index}]"));
-        at.refuse_if(text(link, "Label").is_empty(), "label", || "is required".to_owned());
-        at.refuse_if(text(link, "URL").is_empty(), "url", || "is required".to_owned());
+        at.reject_if(text(link, "Label").is_empty(), "label", || "is required".to_owned());
+        at.reject_if(text(link, "URL").is_empty(), "url", || "is required".to_owned());
     }
 }
 
@@ -34,9 +35,9 @@ pub fn service(rules: &mut Rules<'_>, index: usize, service: &Service, other: &O
     const OF_CONSUL: &str = "is for services of the provider \"consul\"";
     let has = |part: &str| other.contains_key(format!("Services[{index}].{part}").as_str());
     let mut at = rules.inside(&format!("service[{index}]"));
-    at.refuse_if(has("Connect"), "connect", || OF_CONSUL.to_owned());
-    at.refuse_if(!service.canary_meta.is_empty(), "canary_meta", || OF_CONSUL.to_owned());
-    at.refuse_if(has("EnableTagOverride"), "enable_tag_override", || OF_CONSUL.to_owned());
+    at.reject_if(has("Connect"), "connect", || OF_CONSUL.to_owned());
+    at.reject_if(!service.canary_meta.is_empty(), "canary_meta", || OF_CONSUL.to_owned());
+    at.reject_if(has("EnableTagOverride"), "enable_tag_override", || OF_CONSUL.to_owned());
     for position in 0..service.checks.len() {
         let mut here = at.inside(&format!("check[{position}]"));
         for (field, name) in [
@@ -45,7 +46,7 @@ pub fn service(rules: &mut Rules<'_>, index: usize, service: &Service, other: &O
             ("FailuresBeforeWarning", "failures_before_warning"),
             ("Expose", "expose"),
         ] {
-            here.refuse_if(has(&format!("Checks[{position}].{field}")), name, || OF_CONSUL.to_owned());
+            here.reject_if(has(&format!("Checks[{position}].{field}")), name, || OF_CONSUL.to_owned());
         }
     }
 }
@@ -54,10 +55,10 @@ pub fn service(rules: &mut Rules<'_>, index: usize, service: &Service, other: &O
 fn without_mesh(at: &mut Rules<'_>, connect: &ConfigValue) {
     const NO_MESH: &str = "there is no service mesh";
     let is_set = |value: Option<&ConfigValue>| value.is_some_and(|value| !matches!(value, ConfigValue::Null | ConfigValue::Bool(false)));
-    at.refuse_if(is_set(connect.get("Gateway")), "gateway", || format!("{NO_MESH} that it could lead into or out of"));
-    at.refuse_if(is_set(connect.get("Native")), "native", || format!("{NO_MESH} that gives the task certificates"));
+    at.reject_if(is_set(connect.get("Gateway")), "gateway", || format!("{NO_MESH} that it could lead into or out of"));
+    at.reject_if(is_set(connect.get("Native")), "native", || format!("{NO_MESH} that gives the task certificates"));
     let proxy = connect.get("SidecarService").and_then(|sidecar| sidecar.get("Proxy"));
-    at.refuse_if(is_set(proxy.and_then(|proxy| proxy.get("TransparentProxy"))), "sidecar_service.proxy.transparent_proxy", || {
+    at.reject_if(is_set(proxy.and_then(|proxy| proxy.get("TransparentProxy"))), "sidecar_service.proxy.transparent_proxy", || {
         format!("{NO_MESH}: name each service in `upstreams`, with a `local_bind_port`")
     });
 }
@@ -70,7 +71,7 @@ pub fn task(rules: &mut Rules<'_>, task: &Task) {
     for (index, identity) in items(task.other.get("Identities")).enumerate() {
         let mut at = rules.inside(&format!("identity[{index}]"));
         let name = text(identity, "Name");
-        at.refuse_if(!names.insert(name), "name", || format!("there are two identities named {name:?}"));
+        at.reject_if(!names.insert(name), "name", || format!("there are two identities named {name:?}"));
         change_mode(&mut at, identity);
     }
     named(rules, task, "Secrets", "secret", &|c| c.is_ascii_alphanumeric() || c == '_', "letters, digits and `_`");
@@ -81,16 +82,16 @@ pub fn task(rules: &mut Rules<'_>, task: &Task) {
             // Nomad's clients send -1 for an unset id.
             let is_id =
                 matches!(task.other.get(format!("Templates[{index}].{field}").as_str()), None | Some(ConfigValue::Int(-1..0xffff_ffff)));
-            rules.refuse_if(!is_id, &format!("template[{index}].{name}"), || "must be a number from 0 to 4294967294".to_owned());
+            rules.reject_if(!is_id, &format!("template[{index}].{name}"), || "must be a number from 0 to 4294967294".to_owned());
         }
     }
     for device in &task.resources.numa.devices {
         let is_asked = task.resources.devices.iter().any(|asked| asked.name == *device);
-        rules.refuse_if(!is_asked, "resources.numa.devices", || format!("the task asks for no device {device:?}"));
+        rules.reject_if(!is_asked, "resources.numa.devices", || format!("the task asks for no device {device:?}"));
     }
     if let Some(ConfigValue::Int(secrets)) = task.other.get("Resources.SecretsMB") {
         let secrets = MebiBytes(u64::try_from(*secrets).unwrap_or(0));
-        rules.refuse_if(secrets > task.resources.memory, "resources.secrets", || {
+        rules.reject_if(secrets > task.resources.memory, "resources.secrets", || {
             format!("{secrets} is more than memory {}", task.resources.memory)
         });
     }
@@ -101,9 +102,9 @@ fn secrets(rules: &mut Rules<'_>, task: &Task) {
     for secret in items(task.other.get("Secrets")) {
         let name = text(secret, "Name");
         let path = format!("secret[{name}]");
-        rules.refuse_if(!names.insert(name), &path, || format!("there are two secrets named {name:?}"));
+        rules.reject_if(!names.insert(name), &path, || format!("there are two secrets named {name:?}"));
         let mut at = rules.inside(&path);
-        at.refuse_if(text(secret, "Path").is_empty(), "path", || "is required".to_owned());
+        at.reject_if(text(secret, "Path").is_empty(), "path", || "is required".to_owned());
         match text(secret, "Provider") {
             "" => at.refuse("provider", "is required".to_owned()),
             other => at.warn_if(!matches!(other, "nomad" | "vault"), "provider", || {
@@ -126,14 +127,14 @@ fn secrets(rules: &mut Rules<'_>, task: &Task) {
 
 fn change_mode(at: &mut Rules<'_>, stanza: &ConfigValue) {
     let needs_signal = text(stanza, "ChangeMode") == "signal" && text(stanza, "ChangeSignal").is_empty();
-    at.refuse_if(needs_signal, "change_signal", || "is required by change_mode \"signal\"".to_owned());
+    at.reject_if(needs_signal, "change_signal", || "is required by change_mode \"signal\"".to_owned());
 }
 
 fn named(rules: &mut Rules<'_>, task: &Task, field: &str, name: &str, allowed: &dyn Fn(char) -> bool, words: &str) {
     for item in items(task.other.get(field)) {
         let label = text(item, "Name");
         let is_name = !label.is_empty() && label.len() <= 128 && label.chars().all(allowed);
-        rules.refuse_if(!is_name, &format!("{name}[{label}]"), || format!("{label:?} is not a name: {words}, at most 128"));
+        rules.reject_if(!is_name, &format!("{name}[{label}]"), || format!("{label:?} is not a name: {words}, at most 128"));
     }
 }
 

@@ -8,12 +8,12 @@ use pannier_util::go_duration::format;
 
 pub fn restart(rules: &mut Rules<'_>, policy: &RestartPolicy) {
     let least = Duration::from_secs(5);
-    rules.refuse_if(policy.interval < least, "interval", || format!("{} is less than {}", format(policy.interval), format(least)));
-    rules.refuse_if(policy.attempts == 0 && policy.mode == RestartMode::Delay, "mode", || {
+    rules.reject_if(policy.interval < least, "interval", || format!("{} is less than {}", format(policy.interval), format(least)));
+    rules.reject_if(policy.attempts == 0 && policy.mode == RestartMode::Delay, "mode", || {
         "`delay` with 0 attempts would wait for ever".to_owned()
     });
     let needed = policy.delay.saturating_mul(policy.attempts);
-    rules.refuse_if(needed > policy.interval, "interval", || {
+    rules.reject_if(needed > policy.interval, "interval", || {
         format!("{} attempts with a delay of {} do not fit into {}", policy.attempts, format(policy.delay), format(policy.interval))
     });
 }
@@ -23,9 +23,9 @@ pub fn reschedule(rules: &mut Rules<'_>, policy: &ReschedulePolicy) {
         return;
     }
     let least_delay = Duration::from_secs(5);
-    rules.refuse_if(policy.delay < least_delay, "delay", || format!("{} is less than {}", format(policy.delay), format(least_delay)));
+    rules.reject_if(policy.delay < least_delay, "delay", || format!("{} is less than {}", format(policy.delay), format(least_delay)));
     let grows = policy.delay_function != DelayFunction::Constant;
-    rules.refuse_if(grows && policy.max_delay < policy.delay, "max_delay", || {
+    rules.reject_if(grows && policy.max_delay < policy.delay, "max_delay", || {
         format!("{} is less than the delay", format(policy.max_delay))
     });
     if policy.unlimited {
@@ -35,9 +35,9 @@ pub fn reschedule(rules: &mut Rules<'_>, policy: &ReschedulePolicy) {
         return;
     }
     let least = Duration::from_secs(15);
-    rules.refuse_if(policy.interval < least, "interval", || format!("{} is less than {}", format(policy.interval), format(least)));
+    rules.reject_if(policy.interval < least, "interval", || format!("{} is less than {}", format(policy.interval), format(least)));
     let needed = total_delay(policy);
-    rules.refuse_if(needed > policy.interval, "interval", || {
+    rules.reject_if(needed > policy.interval, "interval", || {
         format!("{} attempts take at least {}, which does not fit into {}", policy.attempts, format(needed), format(policy.interval))
     });
 }
@@ -67,19 +67,19 @@ fn total_delay(policy: &ReschedulePolicy) -> Duration {
 }
 
 pub fn update(rules: &mut Rules<'_>, update: &UpdateStrategy) {
-    rules.refuse_if(update.min_healthy_time >= update.healthy_deadline, "min_healthy_time", || {
+    rules.reject_if(update.min_healthy_time >= update.healthy_deadline, "min_healthy_time", || {
         format!("{} is not less than healthy_deadline {}", format(update.min_healthy_time), format(update.healthy_deadline))
     });
     let has_deadline = !update.progress_deadline.is_zero();
-    rules.refuse_if(has_deadline && update.healthy_deadline >= update.progress_deadline, "healthy_deadline", || {
+    rules.reject_if(has_deadline && update.healthy_deadline >= update.progress_deadline, "healthy_deadline", || {
         format!("{} is not less than progress_deadline {}", format(update.healthy_deadline), format(update.progress_deadline))
     });
-    rules.refuse_if(update.auto_promote && update.canary == 0, "auto_promote", || "needs `canary` above 0".to_owned());
+    rules.reject_if(update.auto_promote && update.canary == 0, "auto_promote", || "needs `canary` above 0".to_owned());
 }
 
 pub fn migrate(rules: &mut Rules<'_>, migrate: &MigrateStrategy) {
-    rules.refuse_if(migrate.max_parallel == 0, "max_parallel", || "must be 1 or more".to_owned());
-    rules.refuse_if(migrate.min_healthy_time >= migrate.healthy_deadline, "min_healthy_time", || {
+    rules.reject_if(migrate.max_parallel == 0, "max_parallel", || "must be 1 or more".to_owned());
+    rules.reject_if(migrate.min_healthy_time >= migrate.healthy_deadline, "min_healthy_time", || {
         format!("{} is not less than healthy_deadline {}", format(migrate.min_healthy_time), format(migrate.healthy_deadline))
     });
 }

@@ -10,7 +10,7 @@ const JOBS: &str = "nomad/jobs";
 
 pub fn warn(rules: &mut Rules<'_>, template: &Template, group: &TaskGroup, task: &Task) {
     for query in template.literal_queries() {
-        if let Some((message, help)) = refusal(&query, rules.job, group, task) {
+        if let Some((message, help)) = rejection(&query, rules.job, group, task) {
             let message = format!("{message}: the task fails when the template reads it");
             rules.problems.push(Problem::warning(format!("{}.data", rules.path), message).with_help(Some(help)));
         }
@@ -18,7 +18,7 @@ pub fn warn(rules: &mut Rules<'_>, template: &Template, group: &TaskGroup, task:
 }
 
 /// Why the query would be refused, and a way out.
-fn refusal(query: &Query, job: &Job, group: &TaskGroup, task: &Task) -> Option<(String, String)> {
+fn rejection(query: &Query, job: &Job, group: &TaskGroup, task: &Task) -> Option<(String, String)> {
     // Children of a periodic or parameterized job read the variables of their parent.
     let of_job = format!("{JOBS}/{}", job.parent_id.as_ref().unwrap_or(&job.key.id));
     match query {

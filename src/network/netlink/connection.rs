@@ -24,8 +24,8 @@ impl Connection {
         Ok(Self { socket, sequence: 0, buffer: vec![0; BUFFER] })
     }
 
-    /// Sends a request, passes the payload of every answer to `answer`, and returns when the kernel reports the end.
-    pub fn exchange(&mut self, message: Message, mut answer: impl FnMut(&[u8])) -> io::Result<()> {
+    /// Sends a request, passes the payload of every response to `respond`, and returns when the kernel reports the end.
+    pub fn exchange(&mut self, message: Message, mut respond: impl FnMut(&[u8])) -> io::Result<()> {
         self.sequence = self.sequence.wrapping_add(1);
         send(self.socket.as_raw_fd(), &message.finish(self.sequence), MsgFlags::empty())?;
         loop {
@@ -34,7 +34,7 @@ impl Connection {
                 match i32::from(reply.kind) {
                     libc::NLMSG_DONE => return Ok(()),
                     libc::NLMSG_ERROR => return outcome(reply.payload),
-                    _ => answer(reply.payload),
+                    _ => respond(reply.payload),
                 }
             }
         }

@@ -49,10 +49,10 @@ impl Netlink {
         self.connection.exchange(message, |_| ())
     }
 
-    /// Sends a query and collects the answers that `parse` returns.
+    /// Sends a query and collects the responses that `parse` returns.
     fn ask<T>(&mut self, question: Message, parse: impl Fn(&[u8]) -> Option<T>) -> io::Result<Vec<T>> {
-        let mut answers = Vec::new();
-        self.connection.exchange(question, |payload| answers.extend(parse(payload)))?;
-        Ok(answers)
+        let mut responses = Vec::new();
+        self.connection.exchange(question, |payload| responses.extend(parse(payload)))?;
+        Ok(responses)
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::{ONLY_IPV6, PROXY_MODE, Scope, by_short_path, socket_path};
 use crate::lease::Lease;
 
-/// Time-out for a proxy's answer. It normally takes microseconds, but the machine may be busy.
+/// Time-out for a proxy's response. It normally takes microseconds, but the machine may be busy.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
@@ -58,13 +58,13 @@ impl Proxies {
         // The proxy gets its own process group, so that a signal from the terminal that ends the agent does not reach it.
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).process_group(0);
         let mut child = command.spawn().map_err(start_error)?;
-        let mut answer = String::new();
+        let mut response = String::new();
         if let Some(output) = child.stdout.take() {
-            BufReader::new(output).read_line(&mut answer).map_err(start_error)?;
+            BufReader::new(output).read_line(&mut response).map_err(start_error)?;
         }
-        if answer != "\n" {
+        if response != "\n" {
             reap(&mut child);
-            return Err(ProxyError::Refused(answer.trim().to_owned()));
+            return Err(ProxyError::Refused(response.trim().to_owned()));
         }
         self.children.insert(alloc.to_owned(), child);
         Ok(true)

@@ -34,7 +34,7 @@ pub fn start(listen: SocketAddr, target: SocketAddr, tasks: &TaskSet) -> io::Res
     Ok(())
 }
 
-/// Forwards data until both sides have ended or one has failed. If the allocation does not answer, the client's connection is reset.
+/// Forwards data until both sides have ended or one has failed. If the allocation does not respond, the client's connection is reset.
 async fn pass_on(mut client: TcpStream, target: SocketAddr) -> io::Result<()> {
     let mut server = match TcpStream::connect(target).await {
         Ok(server) => server,

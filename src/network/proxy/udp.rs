@@ -72,13 +72,13 @@ async fn open(socket: Arc<UdpSocket>, peer: Peer, target: SocketAddr, replies: &
     let any = if target.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
     let session = Arc::new(UdpSocket::bind(any).await?);
     session.connect(target).await?;
-    let answers = Arc::clone(&session);
+    let responses = Arc::clone(&session);
     replies.spawn(async move {
         let mut buffer = vec![0; MAX_DATAGRAM_SIZE];
-        while let Ok(received) = timeout(IDLE, answers.recv(&mut buffer)).await {
+        while let Ok(received) = timeout(IDLE, responses.recv(&mut buffer)).await {
             // An error means that the allocation does not listen. It may do so later.
             let Ok(length) = received else { continue };
-            let _ = socket.async_io(Interest::WRITABLE, || answer(&socket, &buffer[..length], peer)).await;
+            let _ = socket.async_io(Interest::WRITABLE, || respond(&socket, &buffer[..length], peer)).await;
         }
     });
     Ok(session)
@@ -100,7 +100,7 @@ fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<(usize, Peer)> {
     }
 }
 
-fn answer(socket: &UdpSocket, datagram: &[u8], peer: Peer) -> io::Result<usize> {
+fn respond(socket: &UdpSocket, datagram: &[u8], peer: Peer) -> io::Result<usize> {
     let parts = [IoSlice::new(datagram)];
     let client = SockaddrStorage::from(peer.client);
     let length = match peer.local {

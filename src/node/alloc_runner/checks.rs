@@ -118,7 +118,7 @@ impl Checks {
 }
 
 /// A check that should be running.
-struct Wanted {
+struct DesiredCheck {
     spec: CheckSpec,
     run: u64,
     event_task: Text,
@@ -133,7 +133,7 @@ impl AllocRunner {
         let now = self.shared.now();
         let is_same = |key: &CheckKey, check: &Check| wanted.get(key).is_some_and(|new| new.run == check.run && new.spec == check.spec);
         self.checks.0.retain(|key, check| is_same(key, check));
-        for (key, Wanted { spec, run, event_task, is_adopted }) in wanted {
+        for (key, DesiredCheck { spec, run, event_task, is_adopted }) in wanted {
             self.checks.0.entry(key).or_insert_with(|| {
                 let machine = if is_adopted { CheckMachine::adopted(&spec, now) } else { CheckMachine::new(&spec, spec.initial, now) };
                 Check { spec, run, event_task, machine, finding: None, running_probe: None }
@@ -143,14 +143,14 @@ impl AllocRunner {
         self.restart_unhealthy(now);
     }
 
-    fn wanted_checks(&self) -> BTreeMap<CheckKey, Wanted> {
+    fn wanted_checks(&self) -> BTreeMap<CheckKey, DesiredCheck> {
         let mut wanted = BTreeMap::new();
         let Some(group) = self.group().filter(|_| self.stop.is_none()) else { return wanted };
         for (name, slot) in self.tasks.slots.iter().filter(|(_, slot)| slot.machine.is_running()) {
             if let Some(plan) = slot.handle.as_ref().and_then(|handle| handle.health_check()) {
                 let (spec, is_adopted) = (of_image(name, plan), slot.start == 0);
                 let key = CheckKey { task: name.clone(), places: None };
-                wanted.insert(key, Wanted { spec, run: slot.start, event_task: name.clone(), is_adopted });
+                wanted.insert(key, DesiredCheck { spec, run: slot.start, event_task: name.clone(), is_adopted });
             }
         }
         let mut services = group.services.iter().chain(group.tasks.iter().flat_map(|task| &task.services));
@@ -170,7 +170,7 @@ impl AllocRunner {
                 let source = Source { service, check, places: (index, place), other, task: &task.name, network };
                 let spec = source.resolve(|text| interpolation.text(text), |mode, port| addresses.address(mode, port, task));
                 let key = CheckKey { task: if is_of_task { task.name.clone() } else { "".into() }, places: Some((index, place)) };
-                wanted.insert(key, Wanted { spec, run, event_task: task.name.clone(), is_adopted });
+                wanted.insert(key, DesiredCheck { spec, run, event_task: task.name.clone(), is_adopted });
             }
         }
         wanted

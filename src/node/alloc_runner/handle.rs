@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::checks::{CheckKey, CheckView};
-use super::turn_requests::TurnAnswer;
+use super::turn_requests::TurnResponse;
 use crate::checks::Finding;
 use crate::error::NodeError;
 use crate::task_runner::launch::{LaunchOutcome, TaskFacts};
@@ -69,7 +69,7 @@ pub enum AllocMessage {
     /// The servers' answer to the request for a turn to restart.
     Turn {
         id: u64,
-        answer: TurnAnswer,
+        response: TurnResponse,
     },
     /// A report about one start of a task.
     Task {

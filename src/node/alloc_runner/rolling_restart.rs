@@ -1,7 +1,7 @@
 //! Restarts tasks whose templates have changed, at most `update.max_parallel` instances of the group at a time.
 //!
-//! The allocation waits for a turn, restarts, and holds the turn until it is healthy again or `healthy_deadline` has passed. It does not wait
-//! if it serves nobody anyway: the new data may be what all instances need to become healthy.
+//! The allocation waits for a turn, restarts, and holds the turn until it is healthy again or `healthy_deadline` has passed. It does not
+//! wait if it serves nobody anyway: the new data may be what all instances need to become healthy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::handle::AllocMessage;
 use super::runner::AllocRunner;
-use super::turn_requests::{TurnAnswer, TurnRequests};
+use super::turn_requests::{TurnRequests, TurnResponse};
 use crate::task_runner::{RestartReason, TaskInput, event};
 use pannier_model::policy::{HealthCheck, UpdateStrategy};
 use pannier_model::{JobType, Text, event_kind};
@@ -18,8 +18,8 @@ use pannier_runtime::driver::LaunchEvent;
 use pannier_util::clock::Timestamp;
 use pannier_util::random::random_u128;
 
-/// While the servers do not answer, the first `max_parallel` instances restart after this time, the next ones after twice this time, and so
-/// on.
+/// While the servers do not respond, the first `max_parallel` instances restart after this time, the next ones after twice this time, and
+/// so on.
 const SILENCE_STEP: Duration = Duration::from_secs(30);
 
 /// A turn that the allocation waits for or holds. Dropping it releases the turn.
@@ -96,11 +96,11 @@ impl AllocRunner {
         }
     }
 
-    pub(super) fn on_turn_answer(&mut self, id: u64, answer: TurnAnswer) {
+    pub(super) fn on_turn_response(&mut self, id: u64, response: TurnResponse) {
         let Some(turn) = self.turn.as_mut().filter(|turn| turn.id == id && turn.phase == Phase::Waiting) else { return };
-        match answer {
-            TurnAnswer::Granted => turn.phase = Phase::Granted,
-            TurnAnswer::Delayed => {
+        match response {
+            TurnResponse::Granted => turn.phase = Phase::Granted,
+            TurnResponse::Delayed => {
                 let message = "A template has changed; waiting for the turn to restart (update.max_parallel)";
                 self.note(&self.outdated_tasks(), message);
             }
@@ -130,7 +130,7 @@ impl AllocRunner {
         };
         let (is_held, receiver) = watch::channel(false);
         let sender = self.sender.clone();
-        self.work.spawn(requests.run(receiver, move |answer| drop(sender.send(AllocMessage::Turn { id, answer }))));
+        self.work.spawn(requests.run(receiver, move |response| drop(sender.send(AllocMessage::Turn { id, response }))));
         Turn { id, phase: Phase::Waiting, since: now, due: None, is_held }
     }
 

@@ -15,8 +15,8 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// What a waiting allocation learns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TurnAnswer {
-    /// Other instances come first, or the servers do not answer. Reported once.
+pub enum TurnResponse {
+    /// Other instances come first, or the servers do not respond. Reported once.
     Delayed,
     Granted,
 }
@@ -32,11 +32,11 @@ pub struct TurnRequests {
 
 impl TurnRequests {
     /// Waits for the turn while `is_held` is false, renews it while it is true, and releases it when its sender is dropped.
-    pub async fn run(self, mut is_held: watch::Receiver<bool>, on_answer: impl Fn(TurnAnswer) + Send + Sync) {
+    pub async fn run(self, mut is_held: watch::Receiver<bool>, on_response: impl Fn(TurnResponse) + Send + Sync) {
         if !*is_held.borrow_and_update() {
             let waiting = async {
-                self.wait(&on_answer).await;
-                on_answer(TurnAnswer::Granted);
+                self.wait(&on_response).await;
+                on_response(TurnResponse::Granted);
                 pending::<()>().await;
             };
             tokio::select! {
@@ -53,7 +53,7 @@ impl TurnRequests {
         let _ = self.send(TurnStep::Release).await;
     }
 
-    async fn wait(&self, on_answer: &(impl Fn(TurnAnswer) + Sync)) {
+    async fn wait(&self, on_response: &(impl Fn(TurnResponse) + Sync)) {
         let mut answered_at = Instant::now();
         let mut is_reported = false;
         loop {
@@ -67,7 +67,7 @@ impl TurnRequests {
                 Err(_) => sleep(RETRY).await,
             }
             if !std::mem::replace(&mut is_reported, true) {
-                on_answer(TurnAnswer::Delayed);
+                on_response(TurnResponse::Delayed);
             }
         }
     }

@@ -90,11 +90,11 @@ async fn http(probe: &HttpProbe) -> reqwest::Result<Finding> {
     for (name, value) in &probe.headers {
         request = request.header(name, value);
     }
-    let mut answer = request.send().await?;
-    let code = answer.status();
+    let mut response = request.send().await?;
+    let code = response.status();
     let mut body = Vec::new();
     while body.len() < MAX_OUTPUT
-        && let Some(piece) = answer.chunk().await?
+        && let Some(piece) = response.chunk().await?
     {
         body.extend(piece);
     }
@@ -112,16 +112,16 @@ async fn grpc(address: &str, service: &str, tls: Option<&TlsProbe>) -> reqwest::
     let url = format!("{scheme}://{address}{}", grpc::PATH);
     let (client, url) = client(&url, &tls.cloned().unwrap_or_default(), ClientBuilder::http2_prior_knowledge).await?;
     let request = client.post(url).header("content-type", "application/grpc").header("te", "trailers").body(grpc::request(service));
-    let answer = request.send().await?;
-    let refusal = answer.headers().get("grpc-status").map(|status| {
-        let text = answer.headers().get("grpc-message").map(|text| String::from_utf8_lossy(text.as_bytes()).into_owned());
+    let response = request.send().await?;
+    let rejection = response.headers().get("grpc-status").map(|status| {
+        let text = response.headers().get("grpc-message").map(|text| String::from_utf8_lossy(text.as_bytes()).into_owned());
         format!("gRPC status {}: {}", String::from_utf8_lossy(status.as_bytes()), text.unwrap_or_default())
     });
-    let status = answer.bytes().await?;
+    let status = response.bytes().await?;
     Ok(match grpc::status(&status) {
         Some("SERVING") => Finding::new(ServiceStatus::Passing, "SERVING"),
         Some(other) => Finding::critical(other),
-        None => Finding::critical(refusal.unwrap_or_else(|| "the answer is not that of gRPC's health protocol".to_owned())),
+        None => Finding::critical(rejection.unwrap_or_else(|| "the answer is not that of gRPC's health protocol".to_owned())),
     })
 }
 
@@ -174,8 +174,8 @@ async fn read(stream: &mut Stream) -> Vec<u8> {
     let mut kept = Vec::new();
     let mut buffer = vec![0; MAX_OUTPUT];
     while let Ok(count @ 1..) = stream.read(&mut buffer).await {
-        let room = MAX_OUTPUT - kept.len();
-        kept.extend_from_slice(&buffer[..count.min(room)]);
+        let capacity = MAX_OUTPUT - kept.len();
+        kept.extend_from_slice(&buffer[..count.min(capacity)]);
     }
     kept
 }

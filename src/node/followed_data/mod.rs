@@ -2,7 +2,7 @@
 //!
 //! One loop asks the servers for all subjects together. While the servers are unreachable, the last answers remain valid.
 //!
-//! A kept answer can be older than the allocation that needs it: assignments arrive by another request, and a refusal depends on which
+//! A kept answer can be older than the allocation that needs it: assignments arrive by another request, and a rejection depends on which
 //! allocations the node had. So a [`Follower`] only gets answers to requests that began after its creation.
 //!
 //! Without the servers, the [`OfflineCache`] supplies responses from before the agent's start, and lookups get the current state of the
@@ -28,7 +28,7 @@ use pannier_util::backoff::Backoff;
 const RETRY_BASE: Duration = Duration::from_millis(200);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 
-/// A request that the servers answer at once, and the pause after a failed one, are not interrupted for this long. Otherwise no answer
+/// A request that the servers answer at once, and the pause after a failed one, are not interrupted for this long. Otherwise no response
 /// would arrive while many tasks start.
 const MIN_WAIT: Duration = Duration::from_secs(1);
 
@@ -44,7 +44,7 @@ pub struct FollowedData {
     entries: Mutex<BTreeMap<Subject, Entry>>,
     /// The number of the latest request.
     requests: AtomicU64,
-    /// Counts subjects that need an answer at once.
+    /// Counts subjects that need a response at once.
     wanted: watch::Sender<u64>,
     /// Counts changes of the data.
     changed: watch::Sender<u64>,
@@ -65,7 +65,7 @@ struct Entry {
     is_looked_up: bool,
     /// The number of the request that returned `data`.
     answered_by: u64,
-    /// A follower needs the answer to a request with a higher number.
+    /// A follower needs the response to a request with a higher number.
     needed_after: u64,
 }
 
@@ -140,11 +140,11 @@ impl FollowedData {
     }
 
     /// The number of changes so far.
-    pub fn answers(&self) -> u64 {
+    pub fn responses(&self) -> u64 {
         *self.changed.borrow()
     }
 
-    /// Returns the answer, and waits for it if there is none yet. The subject is then followed for some minutes, so that the next call
+    /// Returns the response, and waits for it if there is none yet. The subject is then followed for some minutes, so that the next call
     /// returns at once.
     pub async fn fetch(&self, subject: &Subject, timeout: Duration) -> Option<Arc<Data>> {
         let mut changes = self.changes();
@@ -284,7 +284,7 @@ impl Follower {
         Self { data, subjects: BTreeSet::new(), created_after, accepts_old: false }
     }
 
-    /// The last answer, unless it is older than this follower.
+    /// The last response, unless it is older than this follower.
     pub fn get(&self, subject: &Subject) -> Option<Arc<Data>> {
         let entries = self.data.entries();
         let entry = entries.get(subject);
@@ -308,12 +308,12 @@ impl Follower {
         cache.set_subjects(&self.subjects, responses);
     }
 
-    /// The answers for all followed subjects.
+    /// The responses for all followed subjects.
     pub fn all(&self) -> Vec<Arc<Data>> {
         self.subjects.iter().filter_map(|subject| self.get(subject)).collect()
     }
 
-    /// Makes [`Self::get`] return older answers too, except refusals. For use while the servers do not answer.
+    /// Makes [`Self::get`] return older answers too, except rejections. For use while the servers do not respond.
     pub fn accept_old(&mut self) {
         self.accepts_old = true;
     }

@@ -190,8 +190,8 @@ fn subjects<'a>(
             other => return Err(format!("secret {name:?}: there is no provider {other:?}; use \"nomad\" or \"vault\"")),
         };
         // The block itself asks for the rights of a `vault` block.
-        let refusal = access.refusal(&subject).filter(|_| !matches!(subject, Subject::Secret { .. }));
-        refusal.map_or(Ok((name, (subject, path))), |reason| Err(format!("secret {name:?}: {reason}")))
+        let rejection = access.rejection(&subject).filter(|_| !matches!(subject, Subject::Secret { .. }));
+        rejection.map_or(Ok((name, (subject, path))), |reason| Err(format!("secret {name:?}: {reason}")))
     };
     blocks(task).iter().map(subject).collect()
 }

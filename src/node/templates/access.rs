@@ -24,12 +24,16 @@ impl Access {
     }
 
     /// Why the task may not read the subject; `None`: it may. Lists of variables are filtered with [`Self::owns`].
-    pub fn refusal(&self, subject: &Subject) -> Option<String> {
+    pub fn rejection(&self, subject: &Subject) -> Option<String> {
         match subject {
-            Subject::Variable { namespace, path } if !self.owns(namespace, path) => {
-                Some(format!("{path:?} may not be read by this task: it reads {} in the namespace {:?}", self.own.join(", "), self.namespace))
+            Subject::Variable { namespace, path } if !self.owns(namespace, path) => Some(format!(
+                "{path:?} may not be read by this task: it reads {} in the namespace {:?}",
+                self.own.join(", "),
+                self.namespace
+            )),
+            Subject::Secret { path, .. } if !self.has_vault_block => {
+                Some(format!("{path:?} may only be read by tasks with a `vault` block"))
             }
-            Subject::Secret { path, .. } if !self.has_vault_block => Some(format!("{path:?} may only be read by tasks with a `vault` block")),
             _ => None,
         }
     }

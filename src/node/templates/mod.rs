@@ -1,11 +1,11 @@
 //! The templates of a task: rendered before it starts, and again whenever their data changes.
 
 mod access;
-mod answers;
 mod change;
 mod env_file;
 mod mounted;
 mod places;
+mod responses;
 mod socket_address;
 mod watch;
 
@@ -31,10 +31,10 @@ use pannier_runtime::shim::plan::Credentials;
 use pannier_template::{Outcome, Query};
 
 pub use access::Access;
-use answers::{TaskAnswers, subject_of};
 use change::{Blocks, Unwritten};
 pub use change::{ChangeAction, ChangeScript};
 pub use places::Places;
+use responses::{TaskResponses, subject_of};
 
 const DEFAULT_MODE: u32 = 0o644;
 
@@ -147,9 +147,9 @@ impl TaskTemplates {
         }
     }
 
-    /// Renders all templates. Returns the texts and the queries without an answer. Follows the data that the templates ask for.
+    /// Renders all templates. Returns the texts and the queries without a response. Follows the data that the templates ask for.
     fn render(&mut self) -> Result<(Vec<Vec<u8>>, BTreeSet<Query>), TemplateError> {
-        let answers = TaskAnswers {
+        let responses = TaskResponses {
             data: &self.follower,
             node: &self.scope.node,
             access: &self.scope.access,
@@ -161,7 +161,7 @@ impl TaskTemplates {
         let mut texts = Vec::new();
         let mut failed = None;
         for template in &self.templates {
-            let rendered = template.parsed.render(&answers);
+            let rendered = template.parsed.render(&responses);
             subjects.extend(rendered.queries.iter().filter_map(|query| subject_of(query, &self.scope.access.namespace)));
             match rendered.outcome {
                 Outcome::Text(text) => texts.push(text),
@@ -171,7 +171,7 @@ impl TaskTemplates {
                 }
             }
         }
-        subjects.retain(|subject| self.scope.access.refusal(subject).is_none());
+        subjects.retain(|subject| self.scope.access.rejection(subject).is_none());
         self.follower.follow(subjects);
         if missing.is_empty() && failed.is_none() {
             self.follower.store(&self.scope.cache);

@@ -12,7 +12,7 @@ use pannier_rpc::node_data::{Data, DataBatch, Followed, Subject};
 use pannier_rpc::restart_turn::{TurnRequest, TurnStep};
 use pannier_rpc::{Assignment, AssignmentBatch, HeartbeatReply, LinkError, NodeLink, TokenRequest, WorkloadToken};
 
-/// Servers whose answers the test determines.
+/// Servers whose responses the test determines.
 pub struct FakeServers {
     slice: watch::Sender<AssignmentBatch>,
     pub updates: watch::Sender<BTreeMap<AllocId, AllocationUpdate>>,

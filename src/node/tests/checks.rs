@@ -39,7 +39,7 @@ async fn a_deployment_waits_for_checks_and_the_registry_knows_them() {
     let update = machine.servers.update(web.allocation.id, |update| status(update) == Some(ServiceStatus::Critical)).await;
     assert_eq!(update.health, None, "it runs long enough, and is no good");
 
-    let _answers = TcpListener::bind(address).await.unwrap();
+    let _responses = TcpListener::bind(address).await.unwrap();
     let update = machine.servers.update(web.allocation.id, |update| update.health.is_some()).await;
     assert_eq!((update.health.unwrap().healthy, status(&update)), (true, Some(ServiceStatus::Passing)));
     let messages: Vec<String> = update.task_states["task"].events.iter().map(|event| event.message.to_string()).collect();

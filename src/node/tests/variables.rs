@@ -33,7 +33,7 @@ pub fn rendered(node: &NodeHandle, assignment: &Assignment) -> String {
     std::fs::read_to_string(node.alloc_dir(assignment.allocation.id).unwrap().join("task/local/x")).unwrap()
 }
 
-/// Changes the data without waking the request that waits for it, like an answer that is still on its way.
+/// Changes the data without waking the request that waits for it, like a response that is still on its way.
 fn change_unnoticed(machine: &Machine, version: u64, new: Data) {
     machine.servers.data.send_if_modified(|data| {
         data.insert(subject(), (version, new));
@@ -42,7 +42,7 @@ fn change_unnoticed(machine: &Machine, version: u64, new: Data) {
 }
 
 #[tokio::test]
-async fn a_new_allocation_gets_neither_a_kept_refusal_nor_a_kept_value() {
+async fn a_new_allocation_gets_neither_a_kept_rejection_nor_a_kept_value() {
     for (kept, end) in
         [(Data::Refused("not for this task".into()), AllocClientStatus::Failed), (variable("old"), AllocClientStatus::Running)]
     {

@@ -19,9 +19,9 @@ use pannier_model::security::Identity;
 use pannier_rpc::testing::TestAuthority;
 use pannier_rpc::{Body, Caller, Channel, Handler, Listener, ListenerConfig};
 
-struct Answers(Raft);
+struct RaftHandler(Raft);
 
-impl Handler for Answers {
+impl Handler for RaftHandler {
     fn handle(self: Arc<Self>, _caller: Caller, request: Request<Incoming>) -> BoxFuture<'static, Response<Body>> {
         async move { self.0.handle(request).await }.boxed()
     }
@@ -53,7 +53,7 @@ impl Server {
         };
         let raft = log.start(config).await.unwrap();
         let serving =
-            pannier_util::task::detach(Listener::new(listener, tls, ListenerConfig::default()).serve(Arc::new(Answers(raft.clone()))));
+            pannier_util::task::detach(Listener::new(listener, tls, ListenerConfig::default()).serve(Arc::new(RaftHandler(raft.clone()))));
         Self { raft, address, serving }
     }
 
@@ -192,11 +192,11 @@ async fn a_server_that_comes_too_late_for_the_log_gets_a_snapshot() {
 }
 
 #[tokio::test]
-async fn a_program_on_trial_leaves_a_log_that_the_earlier_one_can_read() {
+async fn an_unconfirmed_program_leaves_a_log_that_the_earlier_one_can_read() {
     let directory = tempfile::tempdir().unwrap();
-    let raft = Raft::open(RaftConfig { level: 2, is_on_trial: true, ..RaftConfig::new(directory.path()) }).await.unwrap();
+    let raft = Raft::open(RaftConfig { level: 2, is_unconfirmed: true, ..RaftConfig::new(directory.path()) }).await.unwrap();
     raft.all_understand(2).await.unwrap_err();
-    raft.end_trial();
+    raft.confirm_upgrade();
     raft.all_understand(2).await.unwrap();
     raft.shutdown().await;
 }

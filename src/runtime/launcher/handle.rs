@@ -28,10 +28,10 @@ use pannier_util::clock::Timestamp;
 use pannier_util::signal;
 use pannier_util::task::OwnedTask;
 
-const NO_ANSWER: &str = "the task's shim does not answer";
+const NO_RESPONSE: &str = "the task's shim does not answer";
 
 /// A shim that hangs, on a disk or by SIGSTOP, still lets others connect.
-pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a task may take to die of SIGKILL.
 const KILL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -86,8 +86,8 @@ impl ShimHandle {
     }
 
     async fn ask(&self, command: Command) -> Result<(), String> {
-        let asked = tokio::time::timeout(ANSWER_TIMEOUT, self.ask_with_retries(command)).await;
-        asked.unwrap_or_else(|_| Err(NO_ANSWER.to_owned()))
+        let asked = tokio::time::timeout(RESPONSE_TIMEOUT, self.ask_with_retries(command)).await;
+        asked.unwrap_or_else(|_| Err(NO_RESPONSE.to_owned()))
     }
 
     async fn ask_with_retries(&self, command: Command) -> Result<(), String> {
@@ -101,14 +101,14 @@ impl ShimHandle {
 
     /// SIGKILL to everything, with or without the shim's help.
     async fn kill(&self) -> Result<(), String> {
-        let asked = tokio::time::timeout(ANSWER_TIMEOUT, self.ask_with_retries(Command::Kill)).await;
+        let asked = tokio::time::timeout(RESPONSE_TIMEOUT, self.ask_with_retries(Command::Kill)).await;
         if asked.is_err()
             && let Some(shim) = Connection::open(self.run_dir()).await.ok().and_then(|connection| connection.peer())
         {
             // One that hangs would not tell of the end: another takes its place.
             let _ = kill(Pid::from_raw(shim), Signal::SIGKILL);
         }
-        let asked = asked.unwrap_or_else(|_| Err(NO_ANSWER.to_owned()));
+        let asked = asked.unwrap_or_else(|_| Err(NO_RESPONSE.to_owned()));
         if let (Err(_), Some(paths)) = (&asked, &self.plan.cgroup) {
             paths.kill();
             return Ok(());
@@ -199,8 +199,8 @@ impl TaskHandle for ShimHandle {
                 return Ok(());
             }
             // For as long as the task may take: a shim whose disk stalls delivers the signal late.
-            let asked = tokio::time::timeout(grace.max(ANSWER_TIMEOUT), self.ask_with_retries(Command::Signal(number))).await;
-            match asked.unwrap_or_else(|_| Err(NO_ANSWER.to_owned())) {
+            let asked = tokio::time::timeout(grace.max(RESPONSE_TIMEOUT), self.ask_with_retries(Command::Signal(number))).await;
+            match asked.unwrap_or_else(|_| Err(NO_RESPONSE.to_owned())) {
                 Ok(()) if self.ends_within(grace).await => return Ok(()),
                 Ok(()) => {}
                 Err(problem) => tracing::debug!(run_dir = ?self.run_dir(), "the stop signal was not delivered: {problem}"),
@@ -252,7 +252,7 @@ impl TaskHandle for ShimHandle {
             {
                 tracing::warn!(run_dir = ?self.run_dir(), "a task is released that could not be stopped: {problem}");
             }
-            // Without an answer there is no shim left to let go.
+            // Without a response there is no shim left to let go.
             let _ = self.ask(Command::Release).await;
             remove_traces(self.run_dir(), self.plan.cgroup.clone()).await;
         }

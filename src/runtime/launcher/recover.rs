@@ -18,7 +18,7 @@ use nix::fcntl::{Flock, FlockArg};
 use tokio::time::Instant;
 
 use super::client::Connection;
-use super::handle::{ANSWER_TIMEOUT, ShimHandle, lost};
+use super::handle::{RESPONSE_TIMEOUT, ShimHandle, lost};
 use super::{Launcher, remove_traces};
 use crate::driver::{ExitRecord, Recovered};
 use crate::shim::identity;
@@ -27,7 +27,7 @@ use crate::shim::protocol::Command;
 use crate::shim::record::{self, EXIT_FILE, STATE_FILE, ShimState};
 use pannier_util::backoff::Backoff;
 
-/// How long to retry if a shim holds the lock but does not answer: it may be starting, or writing the exit record.
+/// How long to retry if a shim holds the lock but does not respond: it may be starting, or writing the exit record.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The time limit for an adopting shim to record the end of its task.
@@ -64,7 +64,7 @@ impl Launcher {
 
     /// `None`: a shim is starting or ending; try again.
     async fn try_recover(&self, run_dir: &Path, plan: &ShimPlan) -> Option<Recovered> {
-        if let Ok(Ok((pid, exit))) = tokio::time::timeout(ANSWER_TIMEOUT, status(run_dir, Command::Status)).await {
+        if let Ok(Ok((pid, exit))) = tokio::time::timeout(RESPONSE_TIMEOUT, status(run_dir, Command::Status)).await {
             return Some(match exit {
                 Some(exit) => self.exited(plan.clone(), pid, exit),
                 None => self.running(plan.clone(), pid),
@@ -85,8 +85,9 @@ impl Launcher {
             return None;
         }
         let ended = !state.is_alive();
-        let answer = tokio::time::timeout(EXIT_RECORD_TIMEOUT, status(run_dir, if ended { Command::Wait } else { Command::Status })).await;
-        let (pid, exit) = answer.ok()?.ok()?;
+        let response =
+            tokio::time::timeout(EXIT_RECORD_TIMEOUT, status(run_dir, if ended { Command::Wait } else { Command::Status })).await;
+        let (pid, exit) = response.ok()?.ok()?;
         Some(match exit {
             Some(exit) => self.exited(plan.clone(), pid, exit),
             None => self.running(plan.clone(), pid),

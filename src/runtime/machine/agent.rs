@@ -14,10 +14,10 @@ use super::json_lines::JsonLines;
 use super::{AGENT, connect};
 
 /// Limit in bytes of everything read on one connection. The agent returns up to 16 MiB of each output stream, in base64.
-const MAX_ANSWERS: u64 = 64 << 20;
+const MAX_RESPONSES: u64 = 64 << 20;
 
-/// A guest whose agent does not answer within this time is assumed to have none.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+/// A guest whose agent does not respond within this time is assumed to have none.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The status includes the output, which takes longer.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(60);
@@ -33,24 +33,24 @@ pub(super) struct Finished {
 }
 
 impl Agent {
-    /// Connects. Fails if no agent answers.
+    /// Connects. Fails if no agent responds.
     pub async fn open(run_dir: &Path) -> io::Result<Self> {
-        let mut lines = JsonLines::new(connect(run_dir, AGENT).await?, MAX_ANSWERS);
+        let mut lines = JsonLines::new(connect(run_dir, AGENT).await?, MAX_RESPONSES);
         // The port may still hold answers to earlier clients.
         let id = std::process::id();
         let synced = async {
             lines.send("guest-sync", json!({"id": id})).await?;
-            while lines.answer("return").await? != json!(id) {}
+            while lines.respond("return").await? != json!(id) {}
             Ok::<_, io::Error>(())
         };
-        timeout(ANSWER_TIMEOUT, synced).await??;
+        timeout(RESPONSE_TIMEOUT, synced).await??;
         Ok(Self(lines))
     }
 
     async fn call(&mut self, command: &str, arguments: Value, limit: Duration) -> io::Result<Value> {
         let call = async {
             self.0.send(command, arguments).await?;
-            self.0.answer("return").await
+            self.0.respond("return").await
         };
         timeout(limit, call).await?
     }
@@ -69,7 +69,7 @@ impl Agent {
         if !env.is_empty() {
             request["env"] = json!(env);
         }
-        let started = self.call("guest-exec", request, ANSWER_TIMEOUT).await?;
+        let started = self.call("guest-exec", request, RESPONSE_TIMEOUT).await?;
         started["pid"].as_i64().ok_or_else(|| io::ErrorKind::InvalidData.into())
     }
 

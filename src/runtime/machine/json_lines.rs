@@ -28,7 +28,7 @@ impl JsonLines {
     }
 
     /// Returns the value of `key` in the next line that has it. Fails if an error comes first.
-    pub async fn answer(&mut self, key: &str) -> io::Result<Value> {
+    pub async fn respond(&mut self, key: &str) -> io::Result<Value> {
         loop {
             let mut line = self.next().await?;
             if let Some(error) = line.get("error") {

@@ -59,8 +59,8 @@ impl LogFiles {
             if self.size >= self.max_size {
                 self.rotate()?;
             }
-            let room = usize::try_from(self.max_size - self.size).unwrap_or(usize::MAX);
-            let (now, later) = bytes.split_at(fitting(bytes, room, self.size == 0));
+            let capacity = usize::try_from(self.max_size - self.size).unwrap_or(usize::MAX);
+            let (now, later) = bytes.split_at(fitting(bytes, capacity, self.size == 0));
             if now.is_empty() {
                 self.rotate()?;
                 continue;
@@ -90,14 +90,14 @@ impl LogFiles {
     }
 }
 
-/// How many of `bytes` to write to a file with `room` bytes left: all if they fit, else those up to the last line break that fits. Without
-/// such a line break none, so that the line starts a new file. A `fresh` file is filled completely.
-fn fitting(bytes: &[u8], room: usize, fresh: bool) -> usize {
-    if bytes.len() <= room {
+/// How many of `bytes` to write to a file with `capacity` bytes left: all if they fit, else those up to the last line break that fits.
+/// Without such a line break none, so that the line starts a new file. A `fresh` file is filled completely.
+fn fitting(bytes: &[u8], capacity: usize, fresh: bool) -> usize {
+    if bytes.len() <= capacity {
         return bytes.len();
     }
-    let from = room.saturating_sub(LINE_SEARCH);
-    bytes[from..room].iter().rposition(|byte| *byte == b'\n').map_or(if fresh { room } else { 0 }, |at| from + at + 1)
+    let from = capacity.saturating_sub(LINE_SEARCH);
+    bytes[from..capacity].iter().rposition(|byte| *byte == b'\n').map_or(if fresh { capacity } else { 0 }, |at| from + at + 1)
 }
 
 /// The file is readable for all users, whatever the shim's umask: log collectors run as their own users.

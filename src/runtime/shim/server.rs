@@ -47,8 +47,8 @@ impl Server {
         self.clients.is_empty()
     }
 
-    /// Accepts connections and handles requests. `answer` returns the response; `None` defers it until the task has ended.
-    pub fn serve(&mut self, mut answer: impl FnMut(Command) -> Option<Response>) {
+    /// Accepts connections and handles requests. `respond` returns the response; `None` defers it until the task has ended.
+    pub fn serve(&mut self, mut respond: impl FnMut(Command) -> Option<Response>) {
         while let Ok((stream, _)) = self.listener.accept() {
             if self.clients.len() < MAX_CLIENTS && may_connect(&stream) && stream.set_nonblocking(true).is_ok() {
                 self.clients.push(Client { stream, received: Vec::new(), waits: false, closed: false });
@@ -61,7 +61,7 @@ impl Server {
                     client.send(&Response::Error { message: format!("this shim speaks protocol version {}", protocol::VERSION) });
                     continue;
                 }
-                match answer(request.command) {
+                match respond(request.command) {
                     Some(response) => client.send(&response),
                     None => client.waits = true,
                 }

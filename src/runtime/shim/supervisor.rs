@@ -100,7 +100,7 @@ impl Supervisor {
                 is_at_rest = true;
             }
             self.copy_logs();
-            self.answer();
+            self.respond();
         }
         let _ = std::fs::remove_file(SOCKET);
         Ok(())
@@ -185,7 +185,7 @@ impl Supervisor {
         more
     }
 
-    fn answer(&mut self) {
+    fn respond(&mut self) {
         let Self { server, task, exit, released, shutdown_requested, .. } = self;
         let status = || Response::Status { pid: task.pid, exit: exit.clone() };
         server.serve(|command| match command {

@@ -12,7 +12,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::Account;
 
-/// The time limit for an answer, in milliseconds. A directory server may be unreachable.
+/// The time limit for a response, in milliseconds. A directory server may be unreachable.
 const TIMEOUT_MS: u16 = 20_000;
 
 /// Finds a user by name or number. `None`: there is no such user, or no `getent`.

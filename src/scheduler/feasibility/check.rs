@@ -61,7 +61,7 @@ impl Check {
         &self.text
     }
 
-    /// Whether the answer may differ between nodes of one class.
+    /// Whether the response may differ between nodes of one class.
     pub fn is_node_unique(&self) -> bool {
         is_unique(&self.left) || is_unique(&self.right)
     }

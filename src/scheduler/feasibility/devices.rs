@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use super::check::Check;
 use super::quantity;
 use crate::packing::{DeviceNeed, DeviceOffer};
-use pannier_model::{DeviceAsk, DeviceGroup, DeviceShare, Node, TaskGroup, Text};
+use pannier_model::{DeviceGroup, DeviceRequest, DeviceShare, Node, TaskGroup, Text};
 
 /// One `device` block, compiled.
 #[derive(Debug)]
@@ -22,19 +22,19 @@ impl DeviceRequirement {
     /// The requirements of a group: task by task, in the order of the specification. Every task has its own devices, even if tasks never
     /// run together, because the contents of a device outlive a task.
     pub fn of(group: &TaskGroup) -> Vec<Self> {
-        let asks = group.tasks.iter().flat_map(|task| task.resources.devices.iter().map(|ask| (task.name.clone(), ask)));
-        asks.map(|(task, ask)| Self::new(task, ask)).collect()
+        let requests = group.tasks.iter().flat_map(|task| task.resources.devices.iter().map(|requested| (task.name.clone(), requested)));
+        requests.map(|(task, requested)| Self::new(task, requested)).collect()
     }
 
-    fn new(task: Text, ask: &DeviceAsk) -> Self {
+    fn new(task: Text, requested: &DeviceRequest) -> Self {
         Self {
             task,
-            name: ask.name.clone(),
+            name: requested.name.clone(),
             // No node has `u16::MAX` devices, so a larger count makes no difference.
-            count: u16::try_from(ask.count).unwrap_or(u16::MAX),
-            share: ask.share,
-            constraints: ask.constraints.iter().map(Check::from).collect(),
-            affinities: ask.affinities.iter().map(|affinity| (Check::from(affinity), i64::from(affinity.weight))).collect(),
+            count: u16::try_from(requested.count).unwrap_or(u16::MAX),
+            share: requested.share,
+            constraints: requested.constraints.iter().map(Check::from).collect(),
+            affinities: requested.affinities.iter().map(|affinity| (Check::from(affinity), i64::from(affinity.weight))).collect(),
         }
     }
 
@@ -126,8 +126,8 @@ mod tests {
 
     fn accepted(name: &str, count: u64, constraints: &[(&str, &str, &str)]) -> Vec<u16> {
         let constraints = constraints.iter().map(|(left, operand, right)| constraint(left, operand, right)).collect();
-        let ask = DeviceAsk { name: name.into(), count, constraints, ..DeviceAsk::default() };
-        DeviceRequirement::new("t".into(), &ask).offers(&fleet_node()).iter().map(|offer| offer.group).collect()
+        let requested = DeviceRequest { name: name.into(), count, constraints, ..DeviceRequest::default() };
+        DeviceRequirement::new("t".into(), &requested).offers(&fleet_node()).iter().map(|offer| offer.group).collect()
     }
 
     #[test]
@@ -160,8 +160,9 @@ mod tests {
     #[test]
     fn affinities_put_the_liked_group_first() {
         let like = |right: &str, weight| Affinity { left: "${device.model}".into(), operand: Operand::Equal, right: right.into(), weight };
-        let ask = DeviceAsk { name: "gpu".into(), count: 1, affinities: vec![like("A100", 30), like("T4", -70)], ..DeviceAsk::default() };
-        let requirement = DeviceRequirement::new("t".into(), &ask);
+        let requested =
+            DeviceRequest { name: "gpu".into(), count: 1, affinities: vec![like("A100", 30), like("T4", -70)], ..DeviceRequest::default() };
+        let requirement = DeviceRequirement::new("t".into(), &requested);
         let offers: Vec<_> = requirement.offers(&fleet_node()).iter().map(|offer| (offer.group, offer.weight)).collect();
         assert_eq!(offers, [(1, 30), (2, 0), (0, -70)]);
         assert_eq!(requirement.affinity_weight(), 100);

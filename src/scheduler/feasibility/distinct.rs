@@ -12,11 +12,11 @@ use pannier_model::{AllocClientStatus, AllocId, Allocation, Constraint, Job, Job
 
 /// Whether instances avoid each other's nodes: `Some(true)` for all instances of the job, `Some(false)` for those of the group.
 pub fn distinct_hosts(job: &Job, group: &TaskGroup) -> Option<bool> {
-    let asks = |constraint: &Constraint| constraint.operand == Operand::DistinctHosts && &*constraint.right != "false";
-    if job.constraints.iter().any(asks) {
+    let requests = |constraint: &Constraint| constraint.operand == Operand::DistinctHosts && &*constraint.right != "false";
+    if job.constraints.iter().any(requests) {
         return Some(true);
     }
-    own_constraints(group).any(asks).then_some(false)
+    own_constraints(group).any(requests).then_some(false)
 }
 
 /// At most `limit` instances may run where `constraint.left` has the same value.

@@ -1,5 +1,5 @@
 //! Which nodes may run a group at all: datacenter, pool, drivers and constraints. This is where strings are
-//! compared; the packing core gets the answer as one verdict per node class.
+//! compared; the packing core gets the response as one verdict per node class.
 
 mod check;
 mod devices;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::profile::GroupProfile;
 use super::requirements::{affinities, constraints, host_networks};
 use crate::packing::Classes;
-use pannier_model::{Affinity, Constraint, DeviceAsk, Job, TaskGroup, Text};
+use pannier_model::{Affinity, Constraint, DeviceRequest, Job, TaskGroup, Text};
 
 #[derive(Debug, Default)]
 pub struct Profiles(HashMap<Signature, Arc<GroupProfile>>);
@@ -22,7 +22,7 @@ struct Signature {
     constraints: Vec<Constraint>,
     affinities: Vec<Affinity>,
     /// Each with the name of the task that asks for it.
-    devices: Vec<(Text, DeviceAsk)>,
+    devices: Vec<(Text, DeviceRequest)>,
     /// Source, read-only, per instance.
     volumes: Vec<(Text, bool, bool)>,
     host_networks: BTreeSet<Text>,
@@ -54,7 +54,8 @@ impl Profiles {
 
 impl Signature {
     fn of(job: &Job, group: &TaskGroup) -> Self {
-        let devices = group.tasks.iter().flat_map(|task| task.resources.devices.iter().map(|ask| (task.name.clone(), ask.clone())));
+        let devices =
+            group.tasks.iter().flat_map(|task| task.resources.devices.iter().map(|requested| (task.name.clone(), requested.clone())));
         Self {
             namespace: job.key.namespace.clone(),
             pool: job.node_pool.clone(),

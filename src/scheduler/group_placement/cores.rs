@@ -46,7 +46,7 @@ pub fn demand(group: &TaskGroup, devices: &[DeviceRequirement]) -> CoreDemand {
         push(&mut demand, request.range.clone(), request.affinity);
         end = request.range.end;
     }
-    push(&mut demand, end..group.ask().cores.into(), NumaAffinity::None);
+    push(&mut demand, end..group.requested().cores.into(), NumaAffinity::None);
     demand
 }
 
@@ -61,7 +61,7 @@ fn push(demand: &mut CoreDemand, range: Range<usize>, affinity: NumaAffinity) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use pannier_model::{JobType, Lifecycle, LifecycleHook, NumaAsk, fixtures};
+    use pannier_model::{JobType, Lifecycle, LifecycleHook, NumaRequest, fixtures};
 
     #[test]
     fn tasks_that_run_together_have_cores_of_their_own() {
@@ -88,7 +88,7 @@ mod tests {
                     let mut task = fixtures::task(&format!("task-{at}"));
                     task.lifecycle.clone_from(lifecycle);
                     task.resources.cores = *cores;
-                    task.resources.numa = NumaAsk { affinity: *affinity, devices: Vec::new() };
+                    task.resources.numa = NumaRequest { affinity: *affinity, devices: Vec::new() };
                     task
                 })
                 .collect();

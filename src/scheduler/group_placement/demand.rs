@@ -10,14 +10,14 @@ use pannier_model::{Node, Spread, TaskGroup, Text};
 
 /// Why a node is left out although its class is feasible.
 #[derive(Clone, Debug)]
-pub enum Refusal {
+pub enum Exclusion {
     /// A property of the node itself, in Nomad's words.
     ByNode(Text),
     /// The instances that run on the node or near it.
     ByNeighbours(UnmetRequirement),
 }
 
-impl Refusal {
+impl Exclusion {
     pub fn text(&self) -> Text {
         match self {
             Self::ByNode(text) => text.clone(),
@@ -33,7 +33,7 @@ pub struct PlacementPlan {
     /// The `distinct_property` constraint of each distinct axis, as text.
     pub distinct_names: Vec<Text>,
     /// Nodes left out by a condition that cannot be checked per class, each with that condition.
-    pub filtered: Vec<(NodeOrd, Refusal)>,
+    pub filtered: Vec<(NodeOrd, Exclusion)>,
 }
 
 pub struct DemandBuilder<'a> {
@@ -68,13 +68,13 @@ impl<'a> DemandBuilder<'a> {
         let spreads: Vec<&Spread> = job.spreads.iter().chain(&group.spreads).collect();
         let weights: f64 = spreads.iter().map(|spread| f64::from(spread.weight)).sum();
         let demand = Demand {
-            ask: group.ask(),
+            requested: group.requested(),
             ports: ports(group),
             devices: self.request.profile.device_demand(),
             cores: cores::demand(group, self.request.profile.requirements.devices()),
             algorithm: self.request.algorithm,
             // Service instances replace each other when a node fails, so they are kept apart. Batch
-            // instances are packed, which leaves more room.
+            // instances are packed, which leaves more capacity.
             anti_affinity: !job.job_type.is_batch(),
             group_count: group.count,
             spreads: spreads.iter().map(|spread| self.spread_axis(spread, weights, &candidates)).collect(),
@@ -86,7 +86,7 @@ impl<'a> DemandBuilder<'a> {
         PlacementPlan { demand, distinct_names, filtered }
     }
 
-    fn candidates(&self, distinct_hosts: Option<bool>, filtered: &mut Vec<(NodeOrd, Refusal)>) -> Vec<Candidate> {
+    fn candidates(&self, distinct_hosts: Option<bool>, filtered: &mut Vec<(NodeOrd, Exclusion)>) -> Vec<Candidate> {
         let profile = self.request.profile;
         let requirements = &profile.requirements;
         // Nodes are shortlisted only if the instances that run on them do not matter.
@@ -116,20 +116,20 @@ impl<'a> DemandBuilder<'a> {
             if requirements.asks_each_node() {
                 let node = self.fleet.node(ord);
                 if let Verdict::Filtered(reason) = requirements.node_verdict(node, self.request.instance) {
-                    filtered.push((ord, Refusal::ByNode(reason)));
+                    filtered.push((ord, Exclusion::ByNode(reason)));
                     continue;
                 }
                 weight += requirements.node_affinity(node);
             }
             if let Some(unmet) = conditions.iter_mut().position(|nearby| !nearby.holds_on(self.fleet, ord)) {
-                filtered.push((ord, Refusal::ByNeighbours(UnmetRequirement::Nearby(conditions[unmet].text().clone()))));
+                filtered.push((ord, Exclusion::ByNeighbours(UnmetRequirement::Nearby(conditions[unmet].text().clone()))));
                 continue;
             }
             for (nearby, liking) in &mut preferences {
                 weight += if nearby.holds_on(self.fleet, ord) { *liking } else { 0 };
             }
             if occupied.get(ord.at()).is_some_and(|occupied| *occupied) {
-                filtered.push((ord, Refusal::ByNeighbours(UnmetRequirement::DistinctHosts)));
+                filtered.push((ord, Exclusion::ByNeighbours(UnmetRequirement::DistinctHosts)));
                 continue;
             }
             candidates.push(Candidate { ord, collisions: collisions.get(ord.at()).copied().unwrap_or(0), affinity: weight as f64 / scale });

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use super::GroupRequest;
-use super::demand::{PlacementPlan, Refusal};
+use super::demand::{Exclusion, PlacementPlan};
 use super::shortage::{self, Free};
 use crate::feasibility::{UnmetRequirement, count_filtered};
 use crate::packing::{Fleet, NodeOrd, Obstacle, Packer, TERMS};
@@ -20,14 +20,14 @@ pub struct Counts {
     filtered: PlacementMetrics,
     distinct_names: Vec<Text>,
     /// Nodes left out by a condition that cannot be checked per class.
-    left_out: Vec<(NodeOrd, Refusal)>,
+    left_out: Vec<(NodeOrd, Exclusion)>,
 }
 
 impl Counts {
     pub fn new(fleet: &Fleet, request: &GroupRequest<'_>, plan: &PlacementPlan) -> Self {
         let mut filtered = request.profile.counts().clone();
-        for (ord, refusal) in &plan.filtered {
-            count_filtered(&mut filtered, fleet.node(*ord), &refusal.text(), 1);
+        for (ord, rejection) in &plan.filtered {
+            count_filtered(&mut filtered, fleet.node(*ord), &rejection.text(), 1);
         }
         Self { filtered, distinct_names: plan.distinct_names.clone(), left_out: plan.filtered.clone() }
     }

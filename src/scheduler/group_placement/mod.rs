@@ -100,21 +100,21 @@ impl GroupOutcome {
     }
 }
 
-/// Finds places for `instances`, takes them from the fleet and adds them to `live`. At most `room` instances that replace a running
+/// Finds places for `instances`, takes them from the fleet and adds them to `live`. At most `capacity` instances that replace a running
 /// instance are placed, less the number of other instances placed: those do not run yet.
 pub fn place_group(
     fleet: &mut Fleet,
     request: &GroupRequest<'_>,
     instances: Vec<Instance>,
-    room: usize,
+    capacity: usize,
     live: &mut Vec<Live>,
     mut preemptor: Option<Preemptor<'_>>,
 ) -> GroupOutcome {
     let mut outcome = GroupOutcome::default();
     for volumes::Part { instance, instances } in volumes::parts(fleet, request, instances) {
-        let room = room.saturating_sub(outcome.placed);
+        let capacity = capacity.saturating_sub(outcome.placed);
         preemptor.iter_mut().for_each(Preemptor::start_over);
-        outcome.append(place_part(fleet, &GroupRequest { instance, ..*request }, instances, room, live, preemptor.as_mut()));
+        outcome.append(place_part(fleet, &GroupRequest { instance, ..*request }, instances, capacity, live, preemptor.as_mut()));
     }
     outcome
 }
@@ -123,7 +123,7 @@ fn place_part(
     fleet: &mut Fleet,
     request: &GroupRequest<'_>,
     instances: Vec<Instance>,
-    room: usize,
+    capacity: usize,
     live: &mut Vec<Live>,
     preemptor: Option<&mut Preemptor<'_>>,
 ) -> GroupOutcome {
@@ -132,7 +132,7 @@ fn place_part(
     }
     if let Some(nodes) = shortlist::shortlist(fleet, request, &instances, metrics::SHOWN_SCORES) {
         let (start, before) = (fleet.checkpoint(), live.len());
-        let outcome = place_among(fleet, request, instances.clone(), room, live, None, Some(&nodes));
+        let outcome = place_among(fleet, request, instances.clone(), capacity, live, None, Some(&nodes));
         if outcome.queued == 0 {
             return outcome;
         }
@@ -140,7 +140,7 @@ fn place_part(
         fleet.roll_back(start);
         live.truncate(before);
     }
-    place_among(fleet, request, instances, room, live, preemptor, None)
+    place_among(fleet, request, instances, capacity, live, preemptor, None)
 }
 
 /// Places the instances on `nodes`, or anywhere if it is `None`.
@@ -148,7 +148,7 @@ fn place_among(
     fleet: &mut Fleet,
     request: &GroupRequest<'_>,
     instances: Vec<Instance>,
-    room: usize,
+    capacity: usize,
     live: &mut Vec<Live>,
     preemptor: Option<&mut Preemptor<'_>>,
     nodes: Option<&[NodeOrd]>,
@@ -178,13 +178,13 @@ fn place_among(
     };
 
     let (destructive, needed): (Vec<_>, Vec<_>) =
-        instances.into_iter().partition(|instance| instance.predecessor_action == PredecessorAction::StopToMakeRoom);
+        instances.into_iter().partition(|instance| instance.predecessor_action == PredecessorAction::StopToFreeCapacity);
     let (plain, special): (Vec<_>, Vec<_>) = needed.into_iter().partition(Instance::is_plain);
     for instance in special {
         placer.place_special(instance);
     }
     placer.place_plain(&plain);
-    let allowed = room.saturating_sub(placer.outcome.placed).min(destructive.len());
+    let allowed = capacity.saturating_sub(placer.outcome.placed).min(destructive.len());
     placer.outcome.put_off = u32::try_from(destructive.len() - allowed).unwrap_or(u32::MAX);
     for instance in destructive.into_iter().take(allowed) {
         placer.place_special(instance);
@@ -244,7 +244,7 @@ impl GroupPlacer<'_, '_> {
         }
         self.outcome.queued += 1;
         if let Some(previous) = instance.previous.as_deref()
-            && instance.predecessor_action == PredecessorAction::StopToMakeRoom
+            && instance.predecessor_action == PredecessorAction::StopToFreeCapacity
             && !instance.must_move
             && could_follow(&self.packer, self.request, previous)
         {
@@ -272,7 +272,7 @@ impl GroupPlacer<'_, '_> {
         );
     }
 
-    /// Preempts allocations to make room for one instance, on `only_on` or on the node where that costs least.
+    /// Preempts allocations to free capacity for one instance, on `only_on` or on the node where that costs least.
     fn preempt(&mut self, only_on: Option<NodeId>) -> Option<Pick> {
         let preemptor = self.preemptor.as_mut()?;
         let found = match only_on {
@@ -322,7 +322,7 @@ fn stop_when_placed(instance: &Instance) -> Option<StopOrder> {
     match instance.predecessor_action {
         PredecessorAction::Settled => None,
         PredecessorAction::StopWhenPlaced => Some(stop_of(previous.id, StopReason::Rescheduled)),
-        PredecessorAction::StopToMakeRoom => Some(stop_of(previous.id, StopReason::Updated)),
+        PredecessorAction::StopToFreeCapacity => Some(stop_of(previous.id, StopReason::Updated)),
     }
 }
 

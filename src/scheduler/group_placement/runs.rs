@@ -8,7 +8,7 @@ use crate::packing::{Fleet, Pick};
 use crate::reconcile::Instance;
 use pannier_model::device::DevicePosition;
 use pannier_model::plan::{NodeScore, Placement, PlacementMetrics, Run};
-use pannier_model::{Ask, AssignedDevice, AssignedPort, Node, NodeId, Port, TaskGroup};
+use pannier_model::{AssignedDevice, AssignedPort, Node, NodeId, Port, ResourceRequest, TaskGroup};
 
 /// With preemption, every instance carries the scores of all instances recorded with it. This limits how many runs share a record.
 const MAX_PUSHES: usize = 32;
@@ -19,10 +19,10 @@ pub struct RunBuilder<'a> {
     parts: Vec<Part>,
 }
 
-/// Runs that become one placement. They have the same metrics and the same ask, which can differ between nodes:
+/// Runs that become one placement. They have the same metrics and the same request, which can differ between nodes:
 /// whole cores have the compute of their node.
 struct Part {
-    ask: Ask,
+    requested: ResourceRequest,
     /// The runs preempt other allocations.
     pushes: bool,
     /// Metrics of an instance that has other candidate nodes than the rest.
@@ -49,7 +49,7 @@ impl<'a> RunBuilder<'a> {
             reschedules: instance.reschedules,
             preempts: pick.evicts,
         };
-        self.push(pick.ask, run, own_metrics);
+        self.push(pick.requested, run, own_metrics);
     }
 
     /// Adds equal instances. Which index goes to which node does not matter, so indexes are assigned node by node.
@@ -77,42 +77,42 @@ impl<'a> RunBuilder<'a> {
                     preempts: pick.evicts.clone(),
                 };
                 done = of_run.end;
-                self.push(pick.ask, run, None);
+                self.push(pick.requested, run, None);
             }
         }
     }
 
-    fn push(&mut self, ask: Ask, run: Run, own_metrics: Option<Arc<PlacementMetrics>>) {
+    fn push(&mut self, requested: ResourceRequest, run: Run, own_metrics: Option<Arc<PlacementMetrics>>) {
         let pushes = !run.preempts.is_empty();
         // With preemption, the preemption scores are shown instead.
         let own_metrics = own_metrics.filter(|_| !pushes);
         let metrics = own_metrics.as_ref().map(Arc::as_ptr);
         let is_alike = |part: &&mut Part| {
-            let has_room = !pushes || part.runs.len() < MAX_PUSHES;
-            part.ask == ask && part.pushes == pushes && has_room && part.own_metrics.as_ref().map(Arc::as_ptr) == metrics
+            let has_capacity = !pushes || part.runs.len() < MAX_PUSHES;
+            part.requested == requested && part.pushes == pushes && has_capacity && part.own_metrics.as_ref().map(Arc::as_ptr) == metrics
         };
         match self.parts.iter_mut().rfind(is_alike) {
             Some(part) => part.runs.push(run),
-            None => self.parts.push(Part { ask, pushes, own_metrics, runs: vec![run] }),
+            None => self.parts.push(Part { requested, pushes, own_metrics, runs: vec![run] }),
         }
     }
 
     /// `scores` are those of the nodes where allocations are preempted.
     pub fn finish(self, scores: &BTreeMap<NodeId, NodeScore>) -> Vec<Placement> {
         let Self { request, metrics, mut parts } = self;
-        // Placements with preemption come first, because others may need the room that they make.
+        // Placements with preemption come first, because others may need the capacity that they make.
         parts.sort_by_key(|part| !part.pushes);
         let pushing = |runs: &[Run]| {
             let nodes: BTreeSet<NodeId> = runs.iter().map(|run| run.node).collect();
             let scores = nodes.iter().filter_map(|node| scores.get(node)).cloned().collect();
             Arc::new(PlacementMetrics { scores, ..PlacementMetrics::clone(&metrics) })
         };
-        let placement = |Part { ask, pushes, own_metrics, runs }: Part| Placement {
+        let placement = |Part { requested, pushes, own_metrics, runs }: Part| Placement {
             eval_id: request.eval,
             job: request.reference.clone(),
             newest: request.newest,
             group: request.group.name.clone(),
-            ask,
+            requested,
             deployment: request.deployment,
             canary: request.canary,
             metrics: if pushes { pushing(&runs) } else { own_metrics.unwrap_or_else(|| Arc::clone(&metrics)) },

@@ -5,13 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::GroupRequest;
-use super::demand::Refusal;
+use super::demand::Exclusion;
 use crate::feasibility::{NearbyCheck, UnmetRequirement, Verdict};
 use crate::packing::{NodeOrd, Obstacle, Packer};
 use pannier_model::device::DeviceUsage;
 use pannier_model::fit::{self, Dimension};
 use pannier_model::plan::Missing;
-use pannier_model::{Ask, Node, NodeStatus, Text};
+use pannier_model::{Node, NodeStatus, ResourceRequest, Text};
 
 /// At most this many lines of each kind are kept.
 const MAX_LINES: usize = 12;
@@ -23,7 +23,7 @@ const MAX_NAMES: usize = 3;
 pub fn analyse(
     packer: &Packer<'_>,
     request: &GroupRequest<'_>,
-    filtered: &[(NodeOrd, Refusal)],
+    filtered: &[(NodeOrd, Exclusion)],
     distinct_names: &[Text],
     queued: u32,
 ) -> (Vec<Missing>, Vec<Text>) {
@@ -38,13 +38,13 @@ pub fn analyse(
         is_spread_out: false,
     };
     analysis.classes();
-    for (ord, refusal) in filtered {
+    for (ord, rejection) in filtered {
         let node = packer.fleet().node(*ord);
-        let lacks = match refusal {
-            Refusal::ByNode(_) => request.profile.requirements.unmet_by_node(node, request.instance).collect(),
-            Refusal::ByNeighbours(lack) => vec![lack.clone()],
+        let lacks = match rejection {
+            Exclusion::ByNode(_) => request.profile.requirements.unmet_by_node(node, request.instance).collect(),
+            Exclusion::ByNeighbours(lack) => vec![lack.clone()],
         };
-        analysis.unmet(node, lacks, 1, u32::from(analysis.has_room(*ord)));
+        analysis.unmet(node, lacks, 1, u32::from(analysis.has_capacity(*ord)));
     }
     for (ord, obstacle) in packer.obstacles() {
         analysis.obstacle(ord, obstacle, distinct_names);
@@ -71,9 +71,9 @@ pub struct Free {
 impl Free {
     /// One value for each amount that the node is short of.
     pub fn short<'a>(packer: &'a Packer<'_>, ord: NodeOrd) -> impl Iterator<Item = Self> + 'a {
-        let free = fit::subtract(packer.fleet().available(ord), packer.fleet().usage(ord).ask);
-        let ask = packer.ask_on(ord);
-        let of = move |dimension| Self { dimension, free: amount(free, dimension), asked: amount(ask, dimension) };
+        let free = fit::subtract(packer.fleet().available(ord), packer.fleet().usage(ord).requested);
+        let requested = packer.request_on(ord);
+        let of = move |dimension| Self { dimension, free: amount(free, dimension), asked: amount(requested, dimension) };
         AMOUNTS.into_iter().map(of).filter(|row| row.free < row.asked)
     }
 
@@ -92,7 +92,7 @@ struct Analysis<'a> {
     lacks: BTreeMap<(Text, UnmetRequirement), Extent>,
     /// Number of nodes that lack nothing but this.
     only: BTreeMap<UnmetRequirement, u32>,
-    /// The shortest list of two or more requirements that nodes with room lack, and how many nodes lack exactly these.
+    /// The shortest list of two or more requirements that nodes with capacity lack, and how many nodes lack exactly these.
     closest: Option<(Vec<UnmetRequirement>, u32)>,
     /// By dimension: nodes that are short of nothing else, and the most that one of them has free.
     shrink: BTreeMap<Dimension, (u32, Free)>,
@@ -101,8 +101,8 @@ struct Analysis<'a> {
 }
 
 impl Analysis<'_> {
-    fn has_room(&self, ord: NodeOrd) -> bool {
-        self.packer.fleet().has_room(ord, self.packer.ask_on(ord))
+    fn has_capacity(&self, ord: NodeOrd) -> bool {
+        self.packer.fleet().has_capacity(ord, self.packer.request_on(ord))
     }
 
     fn note(&mut self, node: &Node, lack: UnmetRequirement, free: Option<Free>) {
@@ -118,38 +118,38 @@ impl Analysis<'_> {
         let (fleet, requirements) = (self.packer.fleet(), &profile.requirements);
         let is_unfit = |class: u32| !matches!(profile.class_verdict(class), Verdict::OtherPool | Verdict::Feasible);
         if !requirements.asks_each_node() {
-            let mut roomy: BTreeMap<u32, u32> = BTreeMap::new();
-            for ord in fleet.placeable().filter(|ord| is_unfit(fleet.class(*ord)) && self.has_room(*ord)) {
-                *roomy.entry(fleet.class(ord)).or_default() += 1;
+            let mut large: BTreeMap<u32, u32> = BTreeMap::new();
+            for ord in fleet.placeable().filter(|ord| is_unfit(fleet.class(*ord)) && self.has_capacity(*ord)) {
+                *large.entry(fleet.class(ord)).or_default() += 1;
             }
             for (class, node, nodes) in fleet.classes().placeable().filter(|(class, ..)| is_unfit(*class)) {
-                self.unmet(node, requirements.unmet(node), nodes, roomy.get(&class).copied().unwrap_or_default());
+                self.unmet(node, requirements.unmet(node), nodes, large.get(&class).copied().unwrap_or_default());
             }
             return;
         }
         for ord in fleet.placeable().filter(|ord| is_unfit(fleet.class(*ord))) {
             let node = fleet.node(ord);
             let unmet = requirements.unmet(node).into_iter().chain(requirements.unmet_by_node(node, instance));
-            self.unmet(node, unmet.collect(), 1, u32::from(self.has_room(ord)));
+            self.unmet(node, unmet.collect(), 1, u32::from(self.has_capacity(ord)));
         }
     }
 
-    /// Records that `nodes` nodes like this one lack all of `lacks`. `roomy` of them have room.
-    fn unmet(&mut self, node: &Node, lacks: Vec<UnmetRequirement>, nodes: u32, roomy: u32) {
+    /// Records that `nodes` nodes like this one lack all of `lacks`. `large` of them have capacity.
+    fn unmet(&mut self, node: &Node, lacks: Vec<UnmetRequirement>, nodes: u32, large: u32) {
         for lack in &lacks {
             self.lacks.entry((node.class.clone(), lack.clone())).or_default().nodes += nodes;
         }
-        if roomy == 0 {
+        if large == 0 {
             return;
         }
         if let [lack] = &lacks[..] {
-            *self.only.entry(lack.clone()).or_default() += roomy;
+            *self.only.entry(lack.clone()).or_default() += large;
             return;
         }
         match &mut self.closest {
-            Some((fewest, nodes)) if *fewest == lacks => *nodes += roomy,
+            Some((fewest, nodes)) if *fewest == lacks => *nodes += large,
             Some((fewest, _)) if fewest.len() <= lacks.len() => {}
-            closest => *closest = Some((lacks, roomy)),
+            closest => *closest = Some((lacks, large)),
         }
     }
 
@@ -214,7 +214,7 @@ impl Analysis<'_> {
         changes.extend(self.waiting_nodes());
         for (dimension, (nodes, Free { free, asked, .. })) in &self.shrink {
             // The compute of whole cores follows from the cores. The job did not ask for it.
-            let is_asked_for = *dimension != Dimension::Cpu || self.request.group.ask().cores == 0;
+            let is_asked_for = *dimension != Dimension::Cpu || self.request.group.requested().cores == 0;
             if *free > 0 && is_asked_for {
                 let (most, asked) = (quantity(*dimension, *free), quantity(*dimension, *asked));
                 changes.push(format!(
@@ -272,8 +272,8 @@ impl Analysis<'_> {
             let node = fleet.node(ord);
             // A lost node comes back without its allocations, so its whole capacity counts.
             let is_there = node.status == NodeStatus::Ready;
-            let has_room = if is_there { self.has_room(ord) } else { self.capacity(ord, 1) > 0 };
-            if !self.request.profile.allows(fleet, ord, self.request.instance) || !has_room {
+            let has_capacity = if is_there { self.has_capacity(ord) } else { self.capacity(ord, 1) > 0 };
+            if !self.request.profile.allows(fleet, ord, self.request.instance) || !has_capacity {
                 continue;
             }
             let reason = match node.status {
@@ -304,7 +304,7 @@ impl Analysis<'_> {
         !needs_neighbour && !self.is_spread_out && (self.packer.candidates() > 0 || !is_refused)
     }
 
-    /// How many more nodes the group needs, of the kind that has the most room for it.
+    /// How many more nodes the group needs, of the kind that has the most capacity for it.
     fn more_nodes(&self) -> Option<String> {
         let fleet = self.packer.fleet();
         let asks_each_node = self.request.profile.requirements.asks_each_node();
@@ -326,8 +326,12 @@ impl Analysis<'_> {
 
     /// How many instances an empty node of this kind holds, up to `most`.
     fn capacity(&self, ord: NodeOrd, most: u32) -> u32 {
-        let (available, ask) = (self.packer.fleet().available(ord), self.packer.ask_on(ord));
-        let fit = AMOUNTS.into_iter().filter(|dimension| amount(ask, *dimension) > 0).map(|d| amount(available, d) / amount(ask, d)).min();
+        let (available, requested) = (self.packer.fleet().available(ord), self.packer.request_on(ord));
+        let fit = AMOUNTS
+            .into_iter()
+            .filter(|dimension| amount(requested, *dimension) > 0)
+            .map(|d| amount(available, d) / amount(requested, d))
+            .min();
         let most = if self.packer.is_alone_on_its_node() { most.min(1) } else { most };
         let fit = u32::try_from(fit.unwrap_or(u64::MAX)).unwrap_or(u32::MAX).min(most);
         self.packer.most_by_devices(ord, &DeviceUsage::default(), fit)
@@ -348,12 +352,12 @@ impl Analysis<'_> {
     }
 }
 
-fn amount(ask: Ask, dimension: Dimension) -> u64 {
+fn amount(requested: ResourceRequest, dimension: Dimension) -> u64 {
     match dimension {
-        Dimension::Cpu => ask.cpu.0,
-        Dimension::Cores => ask.cores.into(),
-        Dimension::Memory => ask.memory.0,
-        Dimension::Disk => ask.disk.0,
+        Dimension::Cpu => requested.cpu.0,
+        Dimension::Cores => requested.cores.into(),
+        Dimension::Memory => requested.memory.0,
+        Dimension::Disk => requested.disk.0,
         Dimension::Numa | Dimension::Port(_) | Dimension::Devices => 0,
     }
 }

@@ -18,21 +18,21 @@ pub fn shortlist(fleet: &mut Fleet, request: &GroupRequest<'_>, instances: &[Ins
     let number = Instance::number(instances) as usize;
     let few = number <= MAX_SHORTLIST_INSTANCES && number * NODES_PER_INSTANCE <= fleet.len();
     let packs = request.algorithm == SchedulerAlgorithm::Binpack;
-    if !few || !packs || !request.is_first || !instances.iter().all(Instance::is_plain) || !asks_for_room_only(request) {
+    if !few || !packs || !request.is_first || !instances.iter().all(Instance::is_plain) || !asks_for_capacity_only(request) {
         return None;
     }
-    let ask = request.group.ask();
+    let requested = request.group.requested();
     let devices = request.profile.device_demand();
     // The compute of whole cores depends on the node.
-    if ask.cores > 0 || devices.affinity_weight != 0 {
+    if requested.cores > 0 || devices.affinity_weight != 0 {
         return None;
     }
     let allowed = |class: u32| *request.profile.class_verdict(class) == Verdict::Feasible;
-    Some(fleet.shortlist(ask, &devices, number.max(shown), &allowed))
+    Some(fleet.shortlist(requested, &devices, number.max(shown), &allowed))
 }
 
 /// Whether nodes of one class differ for the group only in their free resources.
-fn asks_for_room_only(request: &GroupRequest<'_>) -> bool {
+fn asks_for_capacity_only(request: &GroupRequest<'_>) -> bool {
     let GroupRequest { job, group, profile, .. } = request;
     let requirements = &profile.requirements;
     let of_tasks = group.tasks.iter().flat_map(|task| &task.constraints);

@@ -13,9 +13,9 @@ pub struct Part {
     pub instances: Vec<Instance>,
 }
 
-/// Splits the instances by the volume that they need. Instances that stop their predecessor to make room come last, because the number of
-/// others limits how many may be replaced. Instances whose volume does not exist stay together, so that the work is bounded by the number
-/// of volumes and not by the count that the job asks for.
+/// Splits the instances by the volume that they need. Instances that stop their predecessor to free capacity come last, because the number
+/// of others limits how many may be replaced. Instances whose volume does not exist stay together, so that the work is bounded by the
+/// number of volumes and not by the count that the job asks for.
 pub fn parts(fleet: &Fleet, request: &GroupRequest<'_>, instances: Vec<Instance>) -> Vec<Part> {
     let mut own = request.profile.requirements.volumes().iter().filter(|volume| volume.is_per_instance());
     let Some(volume) = own.next() else {
@@ -38,6 +38,6 @@ pub fn parts(fleet: &Fleet, request: &GroupRequest<'_>, instances: Vec<Instance>
     if let Some(first) = nowhere.first() {
         parts.push(Part { instance: Some(first.index), instances: nowhere });
     }
-    parts.sort_by_key(|part| part.instances.iter().any(|instance| instance.predecessor_action == PredecessorAction::StopToMakeRoom));
+    parts.sort_by_key(|part| part.instances.iter().any(|instance| instance.predecessor_action == PredecessorAction::StopToFreeCapacity));
     parts
 }

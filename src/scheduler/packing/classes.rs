@@ -104,7 +104,7 @@ fn shared_facts(facts: &BTreeMap<Text, Text>) -> impl Iterator<Item = (&Text, &T
     facts.iter().filter(|(name, _)| !name.contains("unique."))
 }
 
-/// Whether two groups of devices match the same asks as long as nothing is taken.
+/// Whether two groups of devices match the same requests as long as nothing is taken.
 fn offers_alike(a: &DeviceGroup, b: &DeviceGroup) -> bool {
     let healthy = |group: &DeviceGroup| group.instances.iter().filter(|instance| instance.healthy).count();
     (&a.vendor, &a.kind, &a.name, &a.attributes) == (&b.vendor, &b.kind, &b.name, &b.attributes) && healthy(a) == healthy(b)

@@ -84,7 +84,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Finds room for the remaining blocks, and devices near all of them. Takes nothing if it fails.
+    /// Finds capacity for the remaining blocks, and devices near all of them. Takes nothing if it fails.
     fn meet(&mut self, left: &[usize], devices: &impl Fn(&[Option<u16>]) -> Option<DeviceChoice>) -> Option<DeviceChoice> {
         self.tries += 1;
         if self.tries > MAX_ATTEMPTS {
@@ -95,11 +95,11 @@ impl Search<'_> {
         };
         let CoreBlock { count, affinity } = self.blocks[block];
         let free_on = |node: &NumaNode| node.cores.iter().copied().filter(|core| self.free.contains(core)).collect::<Vec<u16>>();
-        let mut roomy: Vec<(usize, u16, Vec<u16>)> =
+        let mut large: Vec<(usize, u16, Vec<u16>)> =
             self.numa.iter().map(|node| (node, free_on(node))).map(|(node, free)| (free.len(), node.id, free)).collect();
-        roomy.retain(|(free, ..)| *free >= usize::from(count));
-        roomy.sort_by_key(|(free, id, _)| (*free, *id));
-        for (_, id, mut cores) in roomy {
+        large.retain(|(free, ..)| *free >= usize::from(count));
+        large.sort_by_key(|(free, id, _)| (*free, *id));
+        for (_, id, mut cores) in large {
             cores.sort_unstable();
             cores.truncate(count.into());
             cores.iter().for_each(|core| _ = self.free.remove(core));

@@ -3,7 +3,7 @@
 use super::NodeOrd;
 use super::cores::CoreDemand;
 use super::devices::DeviceDemand;
-use pannier_model::Ask;
+use pannier_model::ResourceRequest;
 use pannier_model::scheduler_config::SchedulerAlgorithm;
 
 /// The value on an axis of a node that has no such value.
@@ -12,8 +12,8 @@ pub const NO_VALUE: u32 = u32::MAX;
 /// Equal instances of one group and the nodes that may take them.
 #[derive(Clone, Debug)]
 pub struct Demand {
-    /// The ask of one instance. The compute of whole cores is added per node.
-    pub ask: Ask,
+    /// The request of one instance. The compute of whole cores is added per node.
+    pub requested: ResourceRequest,
     pub ports: PortDemand,
     pub devices: DeviceDemand,
     pub cores: CoreDemand,

@@ -51,8 +51,8 @@ impl DeviceDemand {
 
     /// Devices for one instance on a node of `class`, beside what is taken. Returns `None` if there are not enough.
     ///
-    /// Each ask is met within one group of equal devices: the group with the best affinity that leaves enough for the other asks. Shares
-    /// go to the fullest device that has room, so that other devices stay whole.
+    /// Each request is met within one group of equal devices: the group with the best affinity that leaves enough for the other asks.
+    /// Shares go to the fullest device that has capacity, so that other devices stay whole.
     pub fn choose(&self, class: u32, groups: &[DeviceGroup], usage: &DeviceUsage) -> Option<DeviceChoice> {
         self.choose_where(class, groups, usage, &|_, _| true)
     }
@@ -135,7 +135,7 @@ impl<F: Fn(usize, &DeviceInstance) -> bool> Search<'_, F> {
     }
 }
 
-/// `need.count` devices of one group. Prefers the fullest devices that have room.
+/// `need.count` devices of one group. Prefers the fullest devices that have capacity.
 fn pick(
     groups: &[DeviceGroup],
     held: &DeviceUsage,
@@ -146,13 +146,13 @@ fn pick(
     let before = groups.iter().take(usize::from(group)).map(|group| group.instances.len()).sum::<usize>();
     let instances = &groups.get(usize::from(group))?.instances;
     if need.count == 1 {
-        // Nearly every ask is for one device. This case avoids a list.
+        // Nearly every request is for one device. This case avoids a list.
         let mut fullest: Option<(DeviceShare, DevicePosition)> = None;
         for (at, instance) in instances.iter().enumerate() {
             let position = DevicePosition(u16::try_from(before + at).ok()?);
             let taken = held.taken(position);
-            let has_room = instance.healthy && allowed(instance) && taken.checked_add(need.share).is_some();
-            if has_room && fullest.is_none_or(|(most, _)| taken > most) {
+            let has_capacity = instance.healthy && allowed(instance) && taken.checked_add(need.share).is_some();
+            if has_capacity && fullest.is_none_or(|(most, _)| taken > most) {
                 fullest = Some((taken, position));
             }
         }
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_of_several_devices_leave_room_for_shares_of_one() {
+    fn shares_of_several_devices_leave_capacity_for_shares_of_one() {
         let three = demand(&[(1, 400), (1, 400), (2, 300)], &[&[(0, 0)], &[(0, 0)], &[(0, 0)]]);
         assert_eq!(chosen(&three, &[group(2)], &[]), Some(vec![(0, 0), (1, 1), (2, 0), (2, 1)]));
     }

@@ -1,10 +1,10 @@
-//! Nodes ordered by how full they are, so that the best for a small ask is found without looking at all of them.
+//! Nodes ordered by how full they are, so that the best for a small request is found without looking at all of them.
 //!
 //! Nodes of one size are a *bucket*. In a bucket, packing an instance takes the same fractions `a` of compute and `b` of memory from
 //! each node, so the *energy* `10^cpu + 10^memory` of the free fractions after it is at least the energy before, divided by
 //! `10^max(a, b)`. Nodes are sorted by energy, in blocks that record the most and the least that is free on their nodes. A search starts
-//! at the lowest energy that a node with room can have. It skips blocks that have no room or cannot improve the result, and ends where
-//! the energy is too high for a better score.
+//! at the lowest energy that a node with capacity can have. It skips blocks that have no capacity or cannot improve the result, and ends
+//! where the energy is too high for a better score.
 //!
 //! Changes are collected and applied before the next search, so a plan that fills thousands of nodes pays for them once.
 
@@ -16,7 +16,7 @@ use foldhash::fast::RandomState;
 use super::NodeOrd;
 use super::fleet::signed;
 use super::score::{self, fixed};
-use pannier_model::Ask;
+use pannier_model::ResourceRequest;
 use pannier_model::scheduler_config::SchedulerAlgorithm;
 
 /// A block with more nodes than this is split in two.
@@ -144,12 +144,12 @@ impl Index {
         }
     }
 
-    /// The `count` best nodes for `ask` by their packing score, best first; a tie goes to the lower ordinal.
+    /// The `count` best nodes for `requested` by their packing score, best first; a tie goes to the lower ordinal.
     /// Considers only classes that `allowed` accepts.
-    pub fn best(&self, ask: Ask, count: usize, allowed: &dyn Fn(u32) -> bool) -> Best {
+    pub fn best(&self, requested: ResourceRequest, count: usize, allowed: &dyn Fn(u32) -> bool) -> Best {
         let mut found = Best::new(count);
         for bucket in &self.buckets {
-            bucket.search(ask, allowed, &mut found);
+            bucket.search(requested, allowed, &mut found);
         }
         found
     }
@@ -197,11 +197,11 @@ impl Bucket {
         fitting.is_some()
     }
 
-    fn search(&self, ask: Ask, allowed: &dyn Fn(u32) -> bool, found: &mut Best) {
-        let (cpu, memory, disk) = (signed(ask.cpu.0), signed(ask.memory.0), signed(ask.disk.0));
+    fn search(&self, requested: ResourceRequest, allowed: &dyn Fn(u32) -> bool, found: &mut Best) {
+        let (cpu, memory, disk) = (signed(requested.cpu.0), signed(requested.memory.0), signed(requested.disk.0));
         let cpu_factor = score::power_of_ten(cpu as f64 * self.inverse_cpu);
         let memory_factor = score::power_of_ten(memory as f64 * self.inverse_memory);
-        // A node with room has at least the energy of the ask. The factor allows for the error of the table behind `power_of_ten`.
+        // A node with capacity has at least the energy of the request. The factor allows for the error of the table behind `power_of_ten`.
         let first = fixed((cpu_factor + memory_factor) * 0.999);
         let shrink = 0.999 / cpu_factor.max(memory_factor);
         let start = self.blocks.partition_point(|block| block.highest.0 < first);

@@ -1,15 +1,15 @@
 //! How well an instance fits on a node: the `binpack` term of its score.
 //!
 //! There is one default policy for all workloads. Without devices it is Google's best fit v3 as Nomad uses it
-//! ([`super::score::packing`]). On a node with free devices it is the loss of their value ([`super::device_value`]), as a number below zero:
-//! work that needs no devices goes to nodes without any, and among nodes with devices the smallest loss decides. Instances of a batch job
-//! are not kept apart (`job-anti-affinity`), because they do not stand in for each other.
+//! ([`super::score::packing`]). On a node with free devices it is the loss of their value ([`super::device_value`]), as a number below
+//! zero: work that needs no devices goes to nodes without any, and among nodes with devices the smallest loss decides. Instances of a batch
+//! job are not kept apart (`job-anti-affinity`), because they do not stand in for each other.
 
 use super::device_value::IdleDevices;
 use super::devices::{DeviceChoice, DeviceDemand};
 use super::score;
 use super::{Fleet, NodeOrd};
-use pannier_model::Ask;
+use pannier_model::ResourceRequest;
 use pannier_model::device::{DevicePosition, DeviceShare};
 use pannier_model::scheduler_config::SchedulerAlgorithm;
 
@@ -22,33 +22,33 @@ impl Fleet {
     pub fn packing(
         &self,
         ord: NodeOrd,
-        ask: Ask,
+        requested: ResourceRequest,
         devices: &DeviceDemand,
         choice: Option<&DeviceChoice>,
         device_value: f64,
         algorithm: SchedulerAlgorithm,
     ) -> f64 {
-        let (cpu, memory) = self.free_fractions(ord, ask);
+        let (cpu, memory) = self.free_fractions(ord, requested);
         let fill = score::packing(algorithm, cpu, memory);
         if algorithm == SchedulerAlgorithm::Spread || (device_value == 0.0 && devices.is_empty()) {
             return fill;
         }
         let taken = choice.map(|choice| shares(choice, devices)).unwrap_or_default();
-        with_loss(fill, device_value - self.device_value(ord, ask, &taken))
+        with_loss(fill, device_value - self.device_value(ord, requested, &taken))
     }
 
     /// The current value of a node's free devices; zero without any.
     pub fn current_device_value(&self, ord: NodeOrd) -> f64 {
-        if self.has_devices(ord) { self.device_value(ord, Ask::default(), &[]) } else { 0.0 }
+        if self.has_devices(ord) { self.device_value(ord, ResourceRequest::default(), &[]) } else { 0.0 }
     }
 
     pub fn choose_devices(&self, ord: NodeOrd, devices: &DeviceDemand) -> Option<DeviceChoice> {
         devices.choose(self.class(ord), &self.node(ord).resources.devices, &self.usage(ord).devices)
     }
 
-    /// The value of a node's free devices after `ask` and `taken` are taken from it.
-    fn device_value(&self, ord: NodeOrd, ask: Ask, taken: &[(DevicePosition, DeviceShare)]) -> f64 {
-        let (cpu, memory) = self.free_beside(ord, ask);
+    /// The value of a node's free devices after `requested` and `taken` are taken from it.
+    fn device_value(&self, ord: NodeOrd, requested: ResourceRequest, taken: &[(DevicePosition, DeviceShare)]) -> f64 {
+        let (cpu, memory) = self.free_beside(ord, requested);
         let typical = self.typical();
         let mut uses = Vec::new();
         typical.append_uses(&self.idle_devices(ord, taken), &mut uses);

@@ -63,7 +63,7 @@ pub struct Ranking {
 }
 
 impl Ranking {
-    /// Ranks `slots` candidates; `scored` are those that have room, with their scores.
+    /// Ranks `slots` candidates; `scored` are those that have capacity, with their scores.
     pub fn new(spreads: Spreads, buckets: Vec<u32>, slots: usize, scored: impl Iterator<Item = (u32, OwnScore)>) -> Self {
         let number = spreads.buckets();
         let mut entries: Vec<[Vec<Entry>; MAX_TERMS]> = (0..number).map(|_| Default::default()).collect();

@@ -5,16 +5,16 @@
 //! dynamic ports. It does not cover devices, which have their own tests.
 
 use super::{Demand, Fleet, NO_VALUE, SpreadAxis, SpreadGoal};
-use pannier_model::Ask;
+use pannier_model::ResourceRequest;
 use pannier_model::fit;
 use pannier_model::scheduler_config::SchedulerAlgorithm;
 
 pub struct Reference {
     demand: Demand,
-    /// By candidate: the ask of one instance, the capacity, the used part of it, and the number of instances placed there so far.
-    asks: Vec<Ask>,
-    available: Vec<Ask>,
-    used: Vec<Ask>,
+    /// By candidate: the request of one instance, the capacity, the used part of it, and the number of instances placed there so far.
+    requests: Vec<ResourceRequest>,
+    available: Vec<ResourceRequest>,
+    used: Vec<ResourceRequest>,
     taken: Vec<u32>,
     /// By candidate: whether one of the fixed ports is taken.
     collides: Vec<bool>,
@@ -23,26 +23,27 @@ pub struct Reference {
 impl Reference {
     pub fn new(fleet: &Fleet, demand: &Demand) -> Self {
         let available = demand.candidates.iter().map(|candidate| fleet.available(candidate.ord)).collect();
-        let used = demand.candidates.iter().map(|candidate| fleet.usage(candidate.ord).ask).collect();
-        let with_cores = |ord| fit::compute_of_cores(fleet.node(ord), demand.ask.cores) + demand.ask.cpu;
-        let asks = demand.candidates.iter().map(|candidate| Ask { cpu: with_cores(candidate.ord), ..demand.ask }).collect();
+        let used = demand.candidates.iter().map(|candidate| fleet.usage(candidate.ord).requested).collect();
+        let with_cores = |ord| fit::compute_of_cores(fleet.node(ord), demand.requested.cores) + demand.requested.cpu;
+        let requests =
+            demand.candidates.iter().map(|candidate| ResourceRequest { cpu: with_cores(candidate.ord), ..demand.requested }).collect();
         let collides = |ord| {
             let held = fleet.usage(ord);
             demand.ports.fixed.iter().any(|(port, shared)| held.ports.contains(port) || (!shared && held.shared_ports.contains_key(port)))
         };
         let collides = demand.candidates.iter().map(|candidate| collides(candidate.ord)).collect();
-        Self { demand: demand.clone(), asks, available, used, taken: vec![0; demand.candidates.len()], collides }
+        Self { demand: demand.clone(), requests, available, used, taken: vec![0; demand.candidates.len()], collides }
     }
 
     /// The total of one more instance on a candidate; `None` if it cannot take one.
     pub fn score(&self, slot: usize) -> Option<f64> {
         let Demand { algorithm, distinct_hosts, .. } = self.demand;
-        let (has, used, ask) = (self.available[slot], self.used[slot], self.asks[slot]);
-        let left = |has: u64, used: u64, ask: u64| has.checked_sub(used)?.checked_sub(ask);
-        let cpu = left(has.cpu.0, used.cpu.0, ask.cpu.0)?;
-        let memory = left(has.memory.0, used.memory.0, ask.memory.0)?;
-        left(has.disk.0, used.disk.0, ask.disk.0)?;
-        left(has.cores.into(), used.cores.into(), ask.cores.into())?;
+        let (has, used, requested) = (self.available[slot], self.used[slot], self.requests[slot]);
+        let left = |has: u64, used: u64, requested: u64| has.checked_sub(used)?.checked_sub(requested);
+        let cpu = left(has.cpu.0, used.cpu.0, requested.cpu.0)?;
+        let memory = left(has.memory.0, used.memory.0, requested.memory.0)?;
+        left(has.disk.0, used.disk.0, requested.disk.0)?;
+        left(has.cores.into(), used.cores.into(), requested.cores.into())?;
         if self.collides[slot] || (distinct_hosts && self.taken[slot] > 0) {
             return None;
         }
@@ -89,7 +90,7 @@ impl Reference {
     /// Gives a candidate one instance.
     pub fn take(&mut self, slot: usize) {
         self.taken[slot] += 1;
-        self.used[slot] = fit::add(self.used[slot], self.asks[slot]);
+        self.used[slot] = fit::add(self.used[slot], self.requests[slot]);
         self.collides[slot] = self.demand.ports.fixed.iter().any(|(_, shared)| !shared);
         for axis in &mut self.demand.distinct {
             if axis.values[slot] != NO_VALUE {

@@ -35,7 +35,7 @@ pub fn readable(score: i64) -> f64 {
     score as f64 / UNIT
 }
 
-/// How well a node is filled once the ask is taken, 0..=1, from the fractions of compute and memory that stay free:
+/// How well a node is filled once the request is taken, 0..=1, from the fractions of compute and memory that stay free:
 /// Google's best-fit v3 as Nomad uses it, `(20 - (10^cpu + 10^memory)) / 18`, or its mirror image for `Spread`.
 pub fn packing(algorithm: SchedulerAlgorithm, free_cpu: f64, free_memory: f64) -> f64 {
     let total = power_of_ten(free_cpu) + power_of_ten(free_memory);

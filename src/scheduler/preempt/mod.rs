@@ -1,7 +1,8 @@
-//! Makes room for important work on a full fleet: less important allocations leave.
+//! Frees capacity for important work on a full fleet: less important allocations leave.
 //!
-//! This happens only if no node has room and the scheduler configuration allows it for the job's type, and only to victims whose priority
-//! is at least [`MIN_PRIORITY_GAP`] lower. `victims` finds the smallest set of victims on one node. This module chooses the node where
+//! This happens only if no node has capacity and the scheduler configuration allows it for the job's type, and only to victims whose
+//! priority is at least [`MIN_PRIORITY_GAP`] lower. `victims` finds the smallest set of victims on one node. This module chooses the node
+//! where
 //!
 //! 1. the highest priority among the victims is the lowest,
 //! 2. the fewest victims leave beyond their group's `migrate.max_parallel`,
@@ -141,7 +142,7 @@ impl<'a> Preemptor<'a> {
         let need = Need {
             node,
             available: fleet.available(ord),
-            ask: packer.ask_on(ord),
+            requested: packer.request_on(ord),
             shortage: packer.asks_beyond_amounts().then_some(&shortage),
         };
         let victims = victims::choose(&need, fleet.usage(ord), &candidates, self.residents)?;
@@ -153,7 +154,7 @@ impl<'a> Preemptor<'a> {
             highest: victims.iter().map(|victim| victim.priority).max().unwrap_or_default(),
             beyond,
             victims: u32::try_from(victims.len()).unwrap_or(u32::MAX),
-            waste: waste(&need, fleet.usage(ord).ask, &victims),
+            waste: waste(&need, fleet.usage(ord).requested, &victims),
             ord,
         };
         Some((cost, victims.into_iter().cloned().collect()))
@@ -161,13 +162,14 @@ impl<'a> Preemptor<'a> {
 }
 
 /// How much of what the victims free stays unused, in tenths of the node: the larger value of compute and memory.
-fn waste(need: &Need<'_>, used: pannier_model::Ask, victims: &[&Resident]) -> u8 {
-    let freed = victims.iter().fold(pannier_model::Ask::default(), |sum, victim| pannier_model::fit::add(sum, victim.alloc.ask));
-    let tenths = |available: u64, used: u64, freed: u64, ask: u64| {
-        let left = (available + freed).saturating_sub(used + ask).min(freed);
+fn waste(need: &Need<'_>, used: pannier_model::ResourceRequest, victims: &[&Resident]) -> u8 {
+    let freed =
+        victims.iter().fold(pannier_model::ResourceRequest::default(), |sum, victim| pannier_model::fit::add(sum, victim.alloc.requested));
+    let tenths = |available: u64, used: u64, freed: u64, requested: u64| {
+        let left = (available + freed).saturating_sub(used + requested).min(freed);
         left.saturating_mul(10) / available.max(1)
     };
-    let cpu = tenths(need.available.cpu.0, used.cpu.0, freed.cpu.0, need.ask.cpu.0);
-    let memory = tenths(need.available.memory.0, used.memory.0, freed.memory.0, need.ask.memory.0);
+    let cpu = tenths(need.available.cpu.0, used.cpu.0, freed.cpu.0, need.requested.cpu.0);
+    let memory = tenths(need.available.memory.0, used.memory.0, freed.memory.0, need.requested.memory.0);
     u8::try_from(cpu.max(memory)).unwrap_or(u8::MAX)
 }

@@ -1,5 +1,5 @@
 //! The allocations that preemption may evict, by node. They are read from the state when preemption first looks at a node, and again
-//! after something on that node has changed. So a fleet with room pays nothing.
+//! after something on that node has changed. So a fleet with capacity pays nothing.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

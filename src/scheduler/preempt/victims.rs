@@ -2,14 +2,14 @@
 //!
 //! Residents of lower priority go first. Within one priority, residents whose group may still lose instances (`migrate.max_parallel`) go
 //! before others. Among these, the resident whose size is closest to what is still missing goes first (Euclidean distance over compute,
-//! cores, memory and disk, each relative to the ask). Residents that free nothing of what is missing are skipped. Finally, victims that
+//! cores, memory and disk, each relative to the request). Residents that free nothing of what is missing are skipped. Finally, victims that
 //! are not needed after all stay, the highest priority first. Every remaining victim is necessary.
 
 use super::residents::{Resident, Residents};
 use crate::packing::Obstacle;
 use pannier_model::fit::{self, Dimension, Usage};
 use pannier_model::network::DYNAMIC_PORTS;
-use pannier_model::{Ask, Node};
+use pannier_model::{Node, ResourceRequest};
 
 /// What a node lacks for the instance, given what others hold there.
 pub type Shortage<'a> = dyn Fn(&Usage) -> Option<Obstacle> + 'a;
@@ -17,31 +17,31 @@ pub type Shortage<'a> = dyn Fn(&Usage) -> Option<Obstacle> + 'a;
 /// What an instance needs of a node.
 pub struct Need<'a> {
     pub node: &'a Node,
-    pub available: Ask,
+    pub available: ResourceRequest,
     /// Compute of whole cores included.
-    pub ask: Ask,
+    pub requested: ResourceRequest,
     /// Checks everything beyond compute, memory, disk and the number of cores. `None`: the instance needs nothing else.
     pub shortage: Option<&'a Shortage<'a>>,
 }
 
 /// What a node's allocations hold after some of them have left.
 #[derive(Clone)]
-struct Trial {
-    used: Ask,
+struct RemainingUsage {
+    used: ResourceRequest,
     /// Only set if ports, core ids or devices matter, because it is expensive to copy.
     full: Option<Usage>,
 }
 
-impl Trial {
+impl RemainingUsage {
     fn remove(&mut self, node: &Node, resident: &Resident) {
-        self.used = fit::subtract(self.used, resident.alloc.ask);
+        self.used = fit::subtract(self.used, resident.alloc.requested);
         if let Some(usage) = &mut self.full {
             usage.remove_beside_reserved(node, &resident.alloc);
         }
     }
 
     fn put_back(&mut self, node: &Node, resident: &Resident) {
-        self.used = fit::add(self.used, resident.alloc.ask);
+        self.used = fit::add(self.used, resident.alloc.requested);
         if let Some(usage) = &mut self.full {
             usage.add(node, &resident.alloc);
         }
@@ -49,23 +49,23 @@ impl Trial {
 }
 
 impl Need<'_> {
-    fn obstacle(&self, trial: &Trial) -> Option<Obstacle> {
-        if let Some(dimension) = fit::first_exhausted(self.available, trial.used, self.ask) {
+    fn obstacle(&self, trial: &RemainingUsage) -> Option<Obstacle> {
+        if let Some(dimension) = fit::first_exhausted(self.available, trial.used, self.requested) {
             return Some(Obstacle::Exhausted(dimension));
         }
         self.shortage.and_then(|shortage| shortage(trial.full.as_ref()?))
     }
 
     /// What is missing, dimension by dimension.
-    fn missing(&self, trial: &Trial) -> Ask {
-        fit::subtract(fit::add(trial.used, self.ask), self.available)
+    fn missing(&self, trial: &RemainingUsage) -> ResourceRequest {
+        fit::subtract(fit::add(trial.used, self.requested), self.available)
     }
 }
 
 /// A smallest set of `candidates` that must leave so that the instance fits beside `usage`; empty if it fits already. `None`: it does not
 /// fit even without all of them. `candidates` are sorted by ascending priority. `residents` knows how many others of their groups leave.
 pub fn choose<'a>(need: &Need<'_>, usage: &Usage, candidates: &[&'a Resident], residents: &Residents) -> Option<Vec<&'a Resident>> {
-    let mut trial = Trial { used: usage.ask, full: need.shortage.is_some().then(|| usage.clone()) };
+    let mut trial = RemainingUsage { used: usage.requested, full: need.shortage.is_some().then(|| usage.clone()) };
     let mut victims: Vec<&Resident> = Vec::new();
     let mut left: Vec<&'a Resident> = candidates.to_vec();
     while let Some(obstacle) = need.obstacle(&trial) {
@@ -78,7 +78,14 @@ pub fn choose<'a>(need: &Need<'_>, usage: &Usage, candidates: &[&'a Resident], r
     Some(victims)
 }
 
-fn next(need: &Need<'_>, trial: &Trial, obstacle: Obstacle, left: &[&Resident], victims: &[&Resident], all: &Residents) -> Option<usize> {
+fn next(
+    need: &Need<'_>,
+    trial: &RemainingUsage,
+    obstacle: Obstacle,
+    left: &[&Resident],
+    victims: &[&Resident],
+    all: &Residents,
+) -> Option<usize> {
     let missing = need.missing(trial);
     let mut best: Option<((u8, bool, f64), usize)> = None;
     for (at, resident) in left.iter().enumerate() {
@@ -88,7 +95,7 @@ fn next(need: &Need<'_>, trial: &Trial, obstacle: Obstacle, left: &[&Resident], 
         if !helps(obstacle, missing, resident) {
             continue;
         }
-        let key = (resident.priority, is_beyond(resident, victims, all), distance(need.ask, missing, resident.alloc.ask));
+        let key = (resident.priority, is_beyond(resident, victims, all), distance(need.requested, missing, resident.alloc.requested));
         if best.is_none_or(|(best, _)| key.partial_cmp(&best).is_some_and(std::cmp::Ordering::is_lt)) {
             best = Some((key, at));
         }
@@ -104,8 +111,8 @@ pub fn is_beyond(resident: &Resident, victims: &[&Resident], all: &Residents) ->
 }
 
 /// Whether evicting `resident` frees something that is missing.
-fn helps(obstacle: Obstacle, missing: Ask, resident: &Resident) -> bool {
-    let ask = resident.alloc.ask;
+fn helps(obstacle: Obstacle, missing: ResourceRequest, resident: &Resident) -> bool {
+    let requested = resident.alloc.requested;
     match obstacle {
         Obstacle::Exhausted(Dimension::Port(port)) => resident.alloc.ports.iter().any(|held| held.value == port),
         Obstacle::NoDynamicPort => resident.alloc.ports.iter().any(|held| DYNAMIC_PORTS.contains(&held.value)),
@@ -114,31 +121,31 @@ fn helps(obstacle: Obstacle, missing: Ask, resident: &Resident) -> bool {
         // There are enough free cores, but not the right ones.
         Obstacle::Exhausted(Dimension::Cores) if missing.cores == 0 => !resident.alloc.cores.is_empty(),
         Obstacle::Exhausted(_) => {
-            (missing.cpu.0 > 0 && ask.cpu.0 > 0)
-                || (missing.cores > 0 && ask.cores > 0)
-                || (missing.memory.0 > 0 && ask.memory.0 > 0)
-                || (missing.disk.0 > 0 && ask.disk.0 > 0)
+            (missing.cpu.0 > 0 && requested.cpu.0 > 0)
+                || (missing.cores > 0 && requested.cores > 0)
+                || (missing.memory.0 > 0 && requested.memory.0 > 0)
+                || (missing.disk.0 > 0 && requested.disk.0 > 0)
         }
         Obstacle::DistinctHosts | Obstacle::DistinctProperty(_) => false,
     }
 }
 
-fn distance(ask: Ask, missing: Ask, freed: Ask) -> f64 {
-    let part = |ask: u64, missing: u64, freed: u64| {
-        if ask == 0 {
+fn distance(requested: ResourceRequest, missing: ResourceRequest, freed: ResourceRequest) -> f64 {
+    let part = |requested: u64, missing: u64, freed: u64| {
+        if requested == 0 {
             return 0.0;
         }
-        let off = (missing as f64 - freed as f64) / ask as f64;
+        let off = (missing as f64 - freed as f64) / requested as f64;
         off * off
     };
-    part(ask.cpu.0, missing.cpu.0, freed.cpu.0)
-        + part(ask.cores.into(), missing.cores.into(), freed.cores.into())
-        + part(ask.memory.0, missing.memory.0, freed.memory.0)
-        + part(ask.disk.0, missing.disk.0, freed.disk.0)
+    part(requested.cpu.0, missing.cpu.0, freed.cpu.0)
+        + part(requested.cores.into(), missing.cores.into(), freed.cores.into())
+        + part(requested.memory.0, missing.memory.0, freed.memory.0)
+        + part(requested.disk.0, missing.disk.0, freed.disk.0)
 }
 
 /// Removes victims that are not needed after all.
-fn spare(need: &Need<'_>, trial: &mut Trial, victims: &mut Vec<&Resident>) {
+fn spare(need: &Need<'_>, trial: &mut RemainingUsage, victims: &mut Vec<&Resident>) {
     if victims.len() < 2 {
         return;
     }

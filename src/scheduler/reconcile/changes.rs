@@ -26,7 +26,7 @@ pub struct GroupChanges {
     /// Number of destructive updates that wait until the newest instances run.
     pub put_off: u32,
     /// How many of `places` may replace a running instance, less the number of others that find a place.
-    pub room: usize,
+    pub capacity: usize,
     pub counts: ChangeCounts,
     /// When the next set of updates may start (`update.stagger`), if nothing else delays it.
     pub next_set: Option<Timestamp>,
@@ -93,7 +93,7 @@ pub struct Instance {
     pub count: u32,
     pub previous: Option<Arc<Allocation>>,
     pub predecessor_action: PredecessorAction,
-    /// Neither the previous instance nor this one may run on the previous node, so stopping the previous instance makes no room.
+    /// Neither the previous instance nor this one may run on the previous node, so stopping the previous instance makes no capacity.
     pub must_move: bool,
     /// Earlier reschedule attempts, oldest first.
     pub reschedules: Vec<RescheduleEvent>,
@@ -147,5 +147,5 @@ pub enum PredecessorAction {
     /// Stopped once the replacement has a place.
     StopWhenPlaced,
     /// Stopped once the replacement has a place, or if the replacement could run in its place.
-    StopToMakeRoom,
+    StopToFreeCapacity,
 }

@@ -18,11 +18,11 @@ pub enum Difference {
 /// Compares the newest job with older specifications, each once per group.
 pub struct Comparison<'a> {
     context: &'a Context<'a>,
-    known: BTreeMap<(JobRef, Text), Known>,
+    known: BTreeMap<(JobRef, Text), VersionComparison>,
 }
 
 #[derive(Clone, Copy)]
-struct Known {
+struct VersionComparison {
     difference: Difference,
     /// The job was stopped in between, and registered again.
     restarted: bool,
@@ -49,9 +49,9 @@ impl<'a> Comparison<'a> {
         self.known(old, group).restarted
     }
 
-    fn known(&mut self, old: &JobRef, group: &TaskGroup) -> Known {
+    fn known(&mut self, old: &JobRef, group: &TaskGroup) -> VersionComparison {
         if *old == self.context.reference {
-            return Known { difference: Difference::Same, restarted: false };
+            return VersionComparison { difference: Difference::Same, restarted: false };
         }
         let key = (old.clone(), group.name.clone());
         let context = self.context;
@@ -59,8 +59,8 @@ impl<'a> Comparison<'a> {
     }
 }
 
-fn compare(context: &Context<'_>, old: &JobRef, group: &TaskGroup) -> Known {
-    let destructive = Known { difference: Difference::Destructive, restarted: false };
+fn compare(context: &Context<'_>, old: &JobRef, group: &TaskGroup) -> VersionComparison {
+    let destructive = VersionComparison { difference: Difference::Destructive, restarted: false };
     // `old` belongs to a purged job with the same name, or its specification is no longer stored.
     if old.modify_index < context.job.create_index {
         return destructive;
@@ -76,7 +76,7 @@ fn compare(context: &Context<'_>, old: &JobRef, group: &TaskGroup) -> Known {
     }
     let between = |job: &Arc<Job>| (old.version + 1..context.reference.version).contains(&job.version);
     let restarted = context.view.job_versions(&context.job.key).iter().any(|job| job.stop && between(job));
-    Known { difference: Difference::InPlace, restarted }
+    VersionComparison { difference: Difference::InPlace, restarted }
 }
 
 /// Whether an instance of the old specification could continue under the new one.

@@ -130,9 +130,9 @@ fn update(
     }
     // Instances that do not work are replaced first, because that interrupts nothing.
     outdated.sort_by_key(|allocation| is_proven(allocation));
-    let room = rollout.room(outdated.len(), unsettled, is_unhealthy);
-    changes.room = room;
-    let now = outdated.len().min(room);
+    let capacity = rollout.capacity(outdated.len(), unsettled, is_unhealthy);
+    changes.capacity = capacity;
+    let now = outdated.len().min(capacity);
     changes.put_off = len(&outdated[now..]);
     changes.counts.ignore += changes.put_off;
     let replaced: BTreeSet<_> = outdated.iter().take(now).map(|allocation| allocation.id).collect();
@@ -140,7 +140,7 @@ fn update(
     sorted.later.retain(|waiting| !replaced.contains(&waiting.alloc.id));
     for allocation in outdated.iter().take(now) {
         changes.counts.destructive += 1;
-        let predecessor_action = PredecessorAction::StopToMakeRoom;
+        let predecessor_action = PredecessorAction::StopToFreeCapacity;
         // A name that the group no longer has is not passed on: work done under it would not count.
         let index = if allocation.index < group.count { allocation.index } else { names.take_next() };
         let must_move = comparison.difference(&allocation.job, group) == Difference::InPlace;
@@ -171,8 +171,8 @@ fn conclude(
 }
 
 /// Number of places that this deployment emptied and has not filled again. On a full cluster an update stops an instance to make
-/// room, and another job may take that room first. As long as the place is missing, it counts as being replaced. Otherwise the update
-/// would stop one instance after the other.
+/// capacity, and another job may take that capacity first. As long as the place is missing, it counts as being replaced. Otherwise the
+/// update would stop one instance after the other.
 fn lost_places(context: &Context<'_>, allocations: &[Arc<Allocation>]) -> usize {
     let Some(deployment) = context.deployment else { return 0 };
     let is_emptied = |row: &&Arc<Allocation>| {

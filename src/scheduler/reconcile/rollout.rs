@@ -117,7 +117,7 @@ impl<'a> Rollout<'a> {
     }
 
     /// How many instances may be replaced now: `max_parallel` less the `unsettled`, none while one is unhealthy.
-    pub fn room(&self, outdated: usize, unsettled: u32, is_unhealthy: bool) -> usize {
+    pub fn capacity(&self, outdated: usize, unsettled: u32, is_unhealthy: bool) -> usize {
         match self.strategy {
             None => usize::MAX,
             Some(_) if is_unhealthy || self.holds_back(outdated) => 0,

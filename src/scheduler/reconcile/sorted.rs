@@ -216,7 +216,7 @@ impl Sorted {
         self.stop_all(needless.into_iter().map(|(allocation, _)| allocation).collect(), StopReason::NotNeeded, changes);
     }
 
-    /// Reserves the name of each disconnected allocation for its replacement. The replacement may have to wait for room, and no
+    /// Reserves the name of each disconnected allocation for its replacement. The replacement may have to wait for capacity, and no
     /// other instance takes the name meanwhile.
     pub fn reserve_names(&mut self, count: u32, names: &mut NameIndex) {
         for (allocation, name) in &mut self.away {

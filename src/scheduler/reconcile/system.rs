@@ -47,13 +47,13 @@ pub fn reconcile(
     let running_canaries = running_canaries.filter(|row| !changes.away.contains(&row.id) || allocation_state::has_started(row));
     let missing_canaries = if rollout.is_paused() { 0 } else { (canaries as usize).saturating_sub(running_canaries.count()) };
     let unsettled = unsettled + rollout.suspiciously_silent(allocations, &changes.away);
-    let mut room = rollout.room(outdated.len(), unsettled, is_unhealthy);
-    let next_set = rollout.next_set(allocations, context).filter(|_| room > 0 && canaries == 0 && !outdated.is_empty());
+    let mut capacity = rollout.capacity(outdated.len(), unsettled, is_unhealthy);
+    let next_set = rollout.next_set(allocations, context).filter(|_| capacity > 0 && canaries == 0 && !outdated.is_empty());
     if next_set.is_some() {
-        room = 0;
+        capacity = 0;
     }
-    let now = outdated.len().min(if canaries > 0 { missing_canaries } else { room });
-    changes.room = if canaries > 0 { missing_canaries } else { room };
+    let now = outdated.len().min(if canaries > 0 { missing_canaries } else { capacity });
+    changes.capacity = if canaries > 0 { missing_canaries } else { capacity };
     changes.next_set = next_set;
     changes.put_off = len(&outdated[now..]);
     changes.counts.ignore += changes.put_off;
@@ -63,7 +63,7 @@ pub fn reconcile(
             changes.counts.canary += u32::from(canaries > 0);
             changes.places.push(Instance {
                 previous: Some(Arc::clone(allocation)),
-                predecessor_action: PredecessorAction::StopToMakeRoom,
+                predecessor_action: PredecessorAction::StopToFreeCapacity,
                 only_on: Some(allocation.node_id),
                 canary: canaries > 0,
                 ..Instance::new(INDEX)

@@ -1,4 +1,4 @@
-//! Devices, from the job's ask to the allocation.
+//! Devices, from the job's request to the allocation.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::testing::constraint;
-use pannier_model::{Affinity, DeviceAsk, DeviceGroup, DeviceInstance, DeviceShare, MebiBytes, MegaHertz, Operand};
+use pannier_model::{Affinity, DeviceGroup, DeviceInstance, DeviceRequest, DeviceShare, MebiBytes, MegaHertz, Operand};
 
 fn cards(model: &str, memory: &str, count: usize) -> DeviceGroup {
     DeviceGroup {
@@ -34,15 +34,15 @@ fn fleet() -> FakeState {
     state
 }
 
-fn asking(id: &str, count: u32, ask: DeviceAsk) -> Job {
+fn asking(id: &str, count: u32, requested: DeviceRequest) -> Job {
     let mut job = job(id, count);
     let resources = &mut job.groups[0].tasks[0].resources;
-    (resources.cpu, resources.memory, resources.devices) = (MegaHertz(10), MebiBytes(10), vec![ask]);
+    (resources.cpu, resources.memory, resources.devices) = (MegaHertz(10), MebiBytes(10), vec![requested]);
     job
 }
 
-fn gpu(name: &str, count: u64, share: u16) -> DeviceAsk {
-    DeviceAsk { name: name.into(), count, share: DeviceShare(share), ..DeviceAsk::default() }
+fn gpu(name: &str, count: u64, share: u16) -> DeviceRequest {
+    DeviceRequest { name: name.into(), count, share: DeviceShare(share), ..DeviceRequest::default() }
 }
 
 /// Used thousandths of each device.
@@ -58,9 +58,9 @@ fn in_use(state: &FakeState) -> BTreeMap<String, u16> {
 
 #[test]
 fn as_many_instances_as_there_are_devices_for() {
-    let model = |right: &str| DeviceAsk { constraints: vec![constraint("${device.model}", "=", right)], ..gpu("gpu", 1, 1000) };
-    let memory = DeviceAsk { constraints: vec![constraint("${device.attr.memory}", ">=", "20 GiB")], ..gpu("gpu", 1, 1000) };
-    for (name, ask, placed_of_20) in [
+    let model = |right: &str| DeviceRequest { constraints: vec![constraint("${device.model}", "=", right)], ..gpu("gpu", 1, 1000) };
+    let memory = DeviceRequest { constraints: vec![constraint("${device.attr.memory}", ">=", "20 GiB")], ..gpu("gpu", 1, 1000) };
+    for (name, requested, placed_of_20) in [
         ("whole cards of any kind", gpu("gpu", 1, 1000), 6),
         ("two at a time, of one kind", gpu("nvidia/gpu", 2, 1000), 3),
         ("three at a time", gpu("nvidia/gpu", 3, 1000), 1),
@@ -75,7 +75,7 @@ fn as_many_instances_as_there_are_devices_for() {
         ("more than any node has", gpu("gpu", 5, 1000), 0),
     ] {
         let mut state = fleet();
-        let registered = state.register(asking("j", 20, ask));
+        let registered = state.register(asking("j", 20, requested));
         assert_eq!(placed(&run(&mut state, &registered)), placed_of_20, "{name}");
         assert!(in_use(&state).values().all(|share| *share <= 1000), "{name}: {:?}", in_use(&state));
     }
@@ -111,8 +111,8 @@ fn shares_fill_one_card_before_they_open_another() {
 fn the_liked_model_is_taken_while_there_is_one() {
     let mut state = fleet();
     let like = Affinity { left: "${device.model}".into(), operand: Operand::Equal, right: "T4".into(), weight: 100 };
-    let ask = DeviceAsk { affinities: vec![like], ..gpu("gpu", 1, 1000) };
-    let registered = state.register(asking("j", 2, ask));
+    let requested = DeviceRequest { affinities: vec![like], ..gpu("gpu", 1, 1000) };
+    let registered = state.register(asking("j", 2, requested));
     let plan = run(&mut state, &registered);
     assert_eq!(in_use(&state).into_keys().collect::<Vec<_>>(), ["T4-0", "T4-1"]);
     let best = &plan.placements[0].metrics.scores[0];
@@ -148,7 +148,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn nobody_waits_beside_a_card_with_room(
+    fn nobody_waits_beside_a_card_with_capacity(
         nodes in prop::collection::vec(0usize..4, 1..4),
         jobs in prop::collection::vec((1u32..12, prop::sample::select(vec![1000u16, 700, 500, 333, 250, 10])), 1..6),
         endings in any::<u64>(),
@@ -163,8 +163,8 @@ proptest! {
             let placed = placed(&run(&mut state, &registered));
             let used = in_use(&state);
             prop_assert!(used.values().all(|used| *used <= 1000), "{used:?}");
-            let has_room = used.len() < all || used.values().any(|used| used + share <= 1000);
-            prop_assert!(placed == count || !has_room, "{placed} of {count} with {share} each beside {used:?}");
+            let has_capacity = used.len() < all || used.values().any(|used| used + share <= 1000);
+            prop_assert!(placed == count || !has_capacity, "{placed} of {count} with {share} each beside {used:?}");
             // Some instances end and leave gaps.
             for (_, row) in (0..).zip(state.live(&registered.key)).filter(|(at, _)| endings >> at & 1 == 1) {
                 state.edit(row.id, |row| row.client_status = pannier_model::AllocClientStatus::Complete);

@@ -234,7 +234,7 @@ fn check_plan(before: &World, plan: &Plan) {
     let current = before.active().filter(|deployment| deployment.job == job.reference());
     let promotes = plan.deployment_updates.iter().any(|update| !update.promote.is_empty());
     let replaced = plan.stops.iter().filter(|stop| &*stop.description == "alloc is being updated due to job update").count();
-    // An allocation that this plan marks as lost without placing a replacement does not hold up others: there may never be room for it.
+    // An allocation that this plan marks as lost without placing a replacement does not hold up others: there may never be capacity for it.
     let has_successor = |id| plan.placements.iter().flat_map(|placement| &placement.runs).any(|run| run.previous == Some(id));
     let is_lost =
         |id| plan.stops.iter().any(|stop| stop.alloc == id && stop.client_status == Some(AllocClientStatus::Lost)) && !has_successor(id);

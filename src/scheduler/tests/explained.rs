@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::testing::{constraint, node, offer, port, volume};
-use pannier_model::{Affinity, DeviceAsk, Eligibility, JobKey, JobType, MebiBytes, MegaHertz, NodeStatus, Operand, Spread};
+use pannier_model::{Affinity, DeviceRequest, Eligibility, JobKey, JobType, MebiBytes, MegaHertz, NodeStatus, Operand, Spread};
 
 /// Nodes 1 and 2 of class `big` (8,192 MiB), node 3 without a class.
 fn fleet() -> FakeState {
@@ -90,7 +90,9 @@ fn one_thing_that_is_missing_is_named_and_two_are_no_advice() {
         (
             "a device",
             |_| (),
-            |job| job.groups[0].tasks[0].resources.devices = vec![DeviceAsk { name: "gpu".into(), count: 1, ..DeviceAsk::default() }],
+            |job| {
+                job.groups[0].tasks[0].resources.devices = vec![DeviceRequest { name: "gpu".into(), count: 1, ..DeviceRequest::default() }]
+            },
             "big x2: device gpu",
             &["1 more node with device gpu (3 lack nothing else)"],
         ),

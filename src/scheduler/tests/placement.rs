@@ -258,13 +258,13 @@ fn whole_cores_are_given_by_id_with_their_compute() {
     let registered = state.register(wanted);
     let plan = run(&mut state, &registered);
     assert_eq!(placed(&plan), 2);
-    assert_eq!(plan.placements[0].ask.cpu, MegaHertz(2000));
+    assert_eq!(plan.placements[0].requested.cpu, MegaHertz(2000));
     let cores: BTreeSet<u16> = state.live(&registered.key).iter().flat_map(|a| a.cores.to_vec()).collect();
     assert_eq!(cores, BTreeSet::from([0, 1, 2, 3]));
 }
 
 #[test]
-fn what_is_stopped_holds_its_room_until_it_has_ended() {
+fn what_is_stopped_holds_its_capacity_until_it_has_ended() {
     let mut state = FakeState::new(1);
     let first = state.register(job("first", 8));
     run(&mut state, &first);
@@ -348,7 +348,7 @@ fn a_pool_is_packed_or_spread_as_it_says() {
 
 #[test]
 fn cores_lie_on_one_numa_node_where_that_is_asked() {
-    use pannier_model::{NumaAffinity, NumaAsk, NumaNode};
+    use pannier_model::{NumaAffinity, NumaNode, NumaRequest};
     // Each case: cores and affinity of an instance, and the number of instances; then the cores that
     // they get, or the dimension that is short.
     for (cores, affinity, count, expected) in [
@@ -368,7 +368,7 @@ fn cores_lie_on_one_numa_node_where_that_is_asked() {
         let mut wanted = job("j", count);
         let resources = &mut wanted.groups[0].tasks[0].resources;
         (resources.cpu, resources.cores) = (MegaHertz(0), cores);
-        resources.numa = NumaAsk { affinity, devices: Vec::new() };
+        resources.numa = NumaRequest { affinity, devices: Vec::new() };
         let registered = state.register(wanted);
         run(&mut state, &registered);
         let mut given: Vec<Vec<u16>> = state.live(&registered.key).iter().map(|row| row.cores.to_vec()).collect();
@@ -384,7 +384,7 @@ fn cores_lie_on_one_numa_node_where_that_is_asked() {
 }
 
 #[test]
-fn memory_max_takes_no_room() {
+fn memory_max_takes_no_capacity() {
     let mut state = FakeState::new(1);
     let mut wanted = job("j", 8);
     wanted.groups[0].tasks[0].resources.memory_max = MebiBytes(8_000);
@@ -393,7 +393,7 @@ fn memory_max_takes_no_room() {
 }
 
 #[test]
-fn what_the_operator_reserved_is_no_room() {
+fn what_the_operator_reserved_is_no_capacity() {
     let reserve: [fn(&mut Node); 3] = [
         |node| node.resources.reserved_cpu = MegaHertz(2_000),
         |node| node.resources.reserved_memory = MebiBytes(node.resources.memory.0 - 4_000),

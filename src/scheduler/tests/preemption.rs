@@ -10,7 +10,7 @@ use pannier_model::fit::Usage;
 use pannier_model::plan::MIN_PRIORITY_GAP;
 use pannier_model::policy::{HealthCheck, MigrateStrategy};
 use pannier_model::{
-    AllocDesiredStatus, AllocId, AssignedDevice, AssignedPort, DeviceAsk, DeviceGroup, DeviceInstance, DeviceShare, JobType, MebiBytes,
+    AllocDesiredStatus, AllocId, AssignedDevice, AssignedPort, DeviceGroup, DeviceInstance, DeviceRequest, DeviceShare, JobType, MebiBytes,
     MegaHertz, NodeId,
 };
 
@@ -43,7 +43,7 @@ fn resident_with(
     let job = state.register(job);
     row.id = AllocId(u128::from(state.index));
     row.job = job.reference();
-    row.ask.cpu = MegaHertz(cpu);
+    row.requested.cpu = MegaHertz(cpu);
     state.allocations.insert(row.id, Arc::new(row.clone()));
     row.id
 }
@@ -101,7 +101,7 @@ fn only_as_configured_and_only_for_jobs_that_matter_less() {
 
 #[test]
 fn the_least_important_and_the_best_fitting_leave() {
-    // Each case: residents (name, node, priority, MHz) on two nodes of 4,000 MHz, the ask in MHz, and the evicted jobs.
+    // Each case: residents (name, node, priority, MHz) on two nodes of 4,000 MHz, the request in MHz, and the evicted jobs.
     type Case<'a> = (&'a str, &'a [(&'a str, u128, u8, u64)], u64, &'a [&'a str]);
     let cases: [Case<'_>; 12] = [
         ("room elsewhere comes first", &[("a", 1, 10, 3000)], 2000, &[]),
@@ -117,12 +117,12 @@ fn the_least_important_and_the_best_fitting_leave() {
         ("none when all would not do", &[("a", 1, 20, 2000), ("b", 1, 75, 2000), ("c", 2, 75, 4000)], 3000, &[]),
         ("none that is untouchable", &[("a", 1, 71, 4000), ("b", 2, 75, 4000)], 100, &[]),
     ];
-    for (name, residents, ask, expected) in cases {
+    for (name, residents, requested, expected) in cases {
         let mut state = state(2);
         for (job, node, priority, cpu) in residents {
             resident(&mut state, job, *node, *priority, *cpu);
         }
-        assert_eq!(losers(&mut state, important("high", 1, ask)), expected, "{name}");
+        assert_eq!(losers(&mut state, important("high", 1, requested)), expected, "{name}");
     }
 }
 
@@ -153,8 +153,8 @@ fn the_score_of_what_leaves_is_told() {
     // The result of the formula for the priorities 20 and 30 is 30 + 50 / 30.
     let expected = 1.0 / (1.0 + (0.0048 * (30.0 + 50.0 / 30.0 - 2048.0f64)).exp());
     assert!((scores[0].total - expected).abs() < 1e-9, "{}", scores[0].total);
-    let found_room = &of(false).metrics.scores;
-    assert_eq!((found_room[0].node, &*found_room[0].terms[0].0), (NodeId(3), "binpack"), "room comes without");
+    let found_capacity = &of(false).metrics.scores;
+    assert_eq!((found_capacity[0].node, &*found_capacity[0].terms[0].0), (NodeId(3), "binpack"), "room comes without");
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn a_group_that_gave_enough_is_spared_while_others_can_give() {
     let service = state.register(service);
     for (id, node) in [(1, 1), (2, 2)] {
         let mut row = allocation(&service, id, node);
-        row.ask.cpu = MegaHertz(4000);
+        row.requested.cpu = MegaHertz(4000);
         state.allocations.insert(row.id, Arc::new(row));
     }
     resident(&mut state, "batch", 3, 20, 4000);
@@ -199,7 +199,7 @@ fn ports_cores_and_devices_are_freed_too() {
     resident(&mut fleet, "plain", 1, 10, 1000);
     resident_with(&mut fleet, "pinned", 1, 20, 3000, |_, row| {
         row.cores = vec![0, 1, 2].into();
-        row.ask.cores = 3;
+        row.requested.cores = 3;
     });
     let mut wanted = important("high", 1, 0);
     wanted.groups[0].tasks[0].resources.cores = 2;
@@ -224,12 +224,12 @@ fn ports_cores_and_devices_are_freed_too() {
     resident_with(&mut fleet, "large", 1, 20, 100, |_, row| row.devices = vec![share(600)].into());
     let mut wanted = important("high", 1, 100);
     wanted.groups[0].tasks[0].resources.devices =
-        vec![DeviceAsk { name: "gpu".into(), count: 1, share: DeviceShare(500), ..Default::default() }];
+        vec![DeviceRequest { name: "gpu".into(), count: 1, share: DeviceShare(500), ..Default::default() }];
     assert_eq!(losers(&mut fleet, wanted), ["large"]);
 }
 
 #[test]
-fn the_evicted_hand_their_room_over_and_their_jobs_look_again() {
+fn the_evicted_hand_their_capacity_over_and_their_jobs_look_again() {
     let mut state = state(1);
     let victim = resident(&mut state, "low", 1, 20, 4000);
     let high = state.register(important("high", 2, 2000));
@@ -241,7 +241,7 @@ fn the_evicted_hand_their_room_over_and_their_jobs_look_again() {
     state.apply(&plan);
     let row = &state.allocations[&victim];
     assert_eq!(row.desired_status, AllocDesiredStatus::Evict);
-    assert!(row.occupies() && !row.holds_room(), "it still runs, but its room is promised");
+    assert!(row.occupies() && !row.holds_capacity(), "it still runs, but its room is promised");
     assert_eq!(state.live(&high.key).iter().flat_map(|a| a.history.preempted.clone()).collect::<Vec<_>>(), [victim]);
 
     // Its job finds no other place, and evicts nothing in turn.
@@ -259,7 +259,7 @@ fn the_evicted_hand_their_room_over_and_their_jobs_look_again() {
 }
 
 #[test]
-fn who_makes_room_is_placed_before_those_who_need_it() {
+fn who_frees_capacity_is_placed_before_those_who_need_it() {
     let mut state = state(1);
     resident(&mut state, "low", 1, 20, 3000);
     let high = state.register(important("high", 3, 1000));
@@ -321,10 +321,10 @@ proptest! {
         for (number, (on, priority, cpu, memory, cores)) in crowd.into_iter().enumerate() {
             let free = (0..4u16).find(|core| !usage[on as usize].cores.contains(core));
             let id = resident_with(&mut fleet, &format!("crowd-{number}"), on, priority, cpu * 100, |_, row| {
-                row.ask.memory = MebiBytes(memory * 100);
-                row.ask.disk = MebiBytes(0);
+                row.requested.memory = MebiBytes(memory * 100);
+                row.requested.disk = MebiBytes(0);
                 if let Some(core) = free.filter(|_| cores > 0) {
-                    row.ask.cores = 1;
+                    row.requested.cores = 1;
                     row.cores = vec![core].into();
                 }
             });
@@ -344,7 +344,7 @@ proptest! {
         let gone = evicted(&plan);
         fleet.apply(&plan);
 
-        let room = |node: NodeId, without: &BTreeSet<AllocId>| {
+        let capacity = |node: NodeId, without: &BTreeSet<AllocId>| {
             let mut usage = Usage::default();
             let staying = before.allocations.values().filter(|row| row.node_id == node && !without.contains(&row.id));
             staying.for_each(|row| usage.add(&before.nodes[&node], row));
@@ -355,11 +355,11 @@ proptest! {
         match fleet.live(&wanted.key).first() {
             Some(row) => {
                 let node = &fleet.nodes[&row.node_id];
-                prop_assert!(room(node.id, &gone).try_add(node, row).is_ok(), "capacity");
+                prop_assert!(capacity(node.id, &gone).try_add(node, row).is_ok(), "capacity");
                 for spared in &gone {
                     let fewer: BTreeSet<_> = gone.iter().filter(|id| *id != spared).copied().collect();
                     let ask_alone = pannier_model::Allocation { cores: Default::default(), ..(**row).clone() };
-                    let mut usage = room(node.id, &fewer);
+                    let mut usage = capacity(node.id, &fewer);
                     let free_cores = 4 - usage.cores.len();
                     let fits = usage.try_add(node, &ask_alone).is_ok() && free_cores >= usize::from(cores);
                     prop_assert!(!fits, "{spared} left for nothing");
@@ -369,8 +369,8 @@ proptest! {
                 for node in before.nodes.values() {
                     let all: BTreeSet<_> = before.allocations.values().filter(|row| row.node_id == node.id).map(|row| row.id).filter(yields).collect();
                     let mut row = allocation(&wanted, 0, node.id.0);
-                    row.ask.cpu = MegaHertz(row.ask.cpu.0 + 1000 * u64::from(cores));
-                    let mut usage = room(node.id, &all);
+                    row.requested.cpu = MegaHertz(row.requested.cpu.0 + 1000 * u64::from(cores));
+                    let mut usage = capacity(node.id, &all);
                     let free_cores = 4 - usage.cores.len();
                     let fits = usage.try_add(node, &row).is_ok() && free_cores >= usize::from(cores);
                     prop_assert!(!fits, "{} could have taken it", node.name);

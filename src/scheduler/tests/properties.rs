@@ -8,8 +8,8 @@ use super::*;
 use crate::testing::{constraint, node, port};
 use pannier_model::fit::Usage;
 use pannier_model::{
-    AllocClientStatus, Ask, DeviceAsk, DeviceGroup, DeviceInstance, DeviceShare, EphemeralDisk, JobType, MebiBytes, MegaHertz, NodeStatus,
-    Operand, Spread,
+    AllocClientStatus, DeviceGroup, DeviceInstance, DeviceRequest, DeviceShare, EphemeralDisk, JobType, MebiBytes, MegaHertz, NodeStatus,
+    Operand, ResourceRequest, Spread,
 };
 
 /// A cluster and jobs, so small that ports collide and resources run out all the time.
@@ -113,7 +113,7 @@ fn build_job(number: usize, shape: &JobShape) -> Job {
     group.tasks[0].resources.cores = shape.cores;
     if shape.device > 0 {
         let share = DeviceShare(shape.device);
-        group.tasks[0].resources.devices = vec![DeviceAsk { name: "acme/gpu".into(), count: 1, share, ..DeviceAsk::default() }];
+        group.tasks[0].resources.devices = vec![DeviceRequest { name: "acme/gpu".into(), count: 1, share, ..DeviceRequest::default() }];
     }
     if let Some(rack) = shape.rack {
         group.constraints.push(constraint("${meta.rack}", "=", &rack.to_string()));
@@ -143,7 +143,7 @@ fn process_all(state: &mut FakeState, jobs: &[Arc<Job>]) -> Plan {
 fn check(state: &FakeState, jobs: &[Arc<Job>]) {
     for node in state.nodes.values() {
         let mut usage = Usage::default();
-        for allocation in state.allocations.values().filter(|a| a.node_id == node.id && a.holds_room()) {
+        for allocation in state.allocations.values().filter(|a| a.node_id == node.id && a.holds_capacity()) {
             assert_eq!(usage.try_add(node, allocation), Ok(()), "{} on {}", allocation.name(), node.name);
         }
     }
@@ -237,10 +237,10 @@ proptest! {
         for run in plan.placements.iter().flat_map(|placement| &placement.runs) {
             taken[run.node.0 as usize - 1] += run.count;
         }
-        let (reference_taken, reference_total) = reference(&state, registered.groups[0].ask(), count);
+        let (reference_taken, reference_total) = reference(&state, registered.groups[0].requested(), count);
         prop_assert_eq!(taken.iter().sum::<u32>(), reference_taken.iter().sum::<u32>());
         // Rounding may decide near-ties differently, but the quality must be the same.
-        let total = replay(&state, registered.groups[0].ask(), count, &taken);
+        let total = replay(&state, registered.groups[0].requested(), count, &taken);
         prop_assert!((total - reference_total).abs() < 1e-3 * f64::from(count), "{} {}", total, reference_total);
     }
 }
@@ -254,23 +254,23 @@ fn process_all_again(state: &FakeState, plan: &Plan) -> Plan {
 }
 
 /// The documented formula, implemented independently.
-fn score(node: &pannier_model::Node, ask: Ask, held: u32, count: u32) -> Option<f64> {
+fn score(node: &pannier_model::Node, requested: ResourceRequest, held: u32, count: u32) -> Option<f64> {
     let after = |total: u64, each: u64| total.checked_sub(each * u64::from(held + 1)).map(|free| free as f64 / total as f64);
-    let cpu = after(node.resources.cpu.0, ask.cpu.0)?;
-    let memory = after(node.resources.memory.0, ask.memory.0)?;
-    after(node.resources.disk.0, ask.disk.0)?;
+    let cpu = after(node.resources.cpu.0, requested.cpu.0)?;
+    let memory = after(node.resources.memory.0, requested.memory.0)?;
+    after(node.resources.disk.0, requested.disk.0)?;
     let packing = (20.0 - 10f64.powf(cpu) - 10f64.powf(memory)).clamp(0.0, 18.0) / 18.0;
     Some(if held == 0 { packing } else { (packing - f64::from(held + 1) / f64::from(count)) / 2.0 })
 }
 
 /// Takes the best node of a full scan each time. Returns the instances per node and the sum of their scores.
-fn reference(state: &FakeState, ask: Ask, count: u32) -> (Vec<u32>, f64) {
+fn reference(state: &FakeState, requested: ResourceRequest, count: u32) -> (Vec<u32>, f64) {
     let nodes: Vec<_> = state.nodes.values().collect();
     let mut held = vec![0u32; nodes.len()];
     let mut total = 0.0;
     for _ in 0..count {
         let best = (0..nodes.len())
-            .filter_map(|at| Some((score(nodes[at], ask, held[at], count)?, at)))
+            .filter_map(|at| Some((score(nodes[at], requested, held[at], count)?, at)))
             .max_by(|a, b| a.0.total_cmp(&b.0).then(b.1.cmp(&a.1)));
         let Some((score, at)) = best else {
             break;
@@ -282,8 +282,8 @@ fn reference(state: &FakeState, ask: Ask, count: u32) -> (Vec<u32>, f64) {
 }
 
 /// The sum of the scores of a given distribution.
-fn replay(state: &FakeState, ask: Ask, count: u32, taken: &[u32]) -> f64 {
+fn replay(state: &FakeState, requested: ResourceRequest, count: u32, taken: &[u32]) -> f64 {
     let scores =
-        state.nodes.values().zip(taken).flat_map(|(node, taken)| (0..*taken).filter_map(move |held| score(node, ask, held, count)));
+        state.nodes.values().zip(taken).flat_map(|(node, taken)| (0..*taken).filter_map(move |held| score(node, requested, held, count)));
     scores.sum()
 }

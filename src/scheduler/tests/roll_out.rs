@@ -123,7 +123,7 @@ fn a_roll_out_goes_on_to_failed_old_instances() {
 }
 
 #[test]
-fn on_a_full_cluster_the_old_makes_room_for_the_new() {
+fn on_a_full_cluster_the_old_frees_capacity_for_the_new() {
     let mut state = FakeState::new(1);
     let registered = state.register(with_max_parallel(job("j", 8), 1));
     run(&mut state, &registered);
@@ -152,7 +152,7 @@ fn an_update_goes_on_where_one_place_was_missing_all_along() {
 }
 
 #[test]
-fn an_update_whose_room_another_job_took_stops_no_more() {
+fn an_update_whose_capacity_another_job_took_stops_no_more() {
     let mut state = FakeState::new(1);
     let registered = state.register(with_max_parallel(job("j", 8), 1));
     run(&mut state, &registered);

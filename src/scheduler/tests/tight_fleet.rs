@@ -147,7 +147,7 @@ impl World {
     fn check(&self) {
         for node in self.state.nodes.values() {
             let mut usage = Usage::default();
-            for row in self.state.allocations.values().filter(|row| row.node_id == node.id && row.holds_room()) {
+            for row in self.state.allocations.values().filter(|row| row.node_id == node.id && row.holds_capacity()) {
                 assert_eq!(usage.try_add(node, row), Ok(()), "{} on {}", row.name(), node.name);
             }
         }

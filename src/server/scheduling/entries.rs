@@ -138,7 +138,7 @@ impl PlanSplitter {
         for mut run in placement.runs {
             while run.count > 0 {
                 let each = instance_bytes(&run);
-                let fitting = self.room_for(each).min(run.count as usize);
+                let fitting = self.capacity_for(each).min(run.count as usize);
                 let needs_new_part = fitting == 0;
                 let count = if needs_new_part { self.most_per_part(each, header).min(run.count as usize) } else { fitting };
                 let (head, tail) = split(run, u32::try_from(count).unwrap_or(u32::MAX));
@@ -157,7 +157,7 @@ impl PlanSplitter {
         }
     }
 
-    fn room_for(&self, each: usize) -> usize {
+    fn capacity_for(&self, each: usize) -> usize {
         let rows = self.limits.rows.saturating_sub(self.load.rows);
         let bytes = self.limits.bytes.saturating_sub(self.load.bytes + RUN) / each.max(1);
         rows.min(bytes)

@@ -136,7 +136,7 @@ impl Scheduler {
 
     async fn settle(&mut self, server: &Server, (ticket, outcome): Outcome) {
         server.server_metrics.plans_under_way.set(self.commits.len() as f64);
-        // The state was published before the answer arrived.
+        // The state was published before the response arrived.
         self.read_feed(server);
         match outcome {
             Ok(reply) if reply.dropped_placements > 0 => {

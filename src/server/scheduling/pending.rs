@@ -99,8 +99,8 @@ impl Pending {
                 }
                 self.touched.allocations.extend(before.iter().chain(after).map(|row| row.id).take(1));
                 self.touched.nodes.extend(before.iter().chain(after).map(|row| row.node_id).take(1));
-                if let Some(row) = before.as_ref().filter(|row| row.holds_room())
-                    && !after.as_ref().is_some_and(|row| row.holds_room())
+                if let Some(row) = before.as_ref().filter(|row| row.holds_capacity())
+                    && !after.as_ref().is_some_and(|row| row.holds_capacity())
                 {
                     self.unblocking.note_node(Some(row.node_id), index);
                 }
@@ -188,7 +188,8 @@ impl Pending {
         }
     }
 
-    /// The evaluations to decide now. Evaluations of held jobs stay due until a later call. For `node_visits` see [`super::entries::Limits`].
+    /// The evaluations to decide now. Evaluations of held jobs stay due until a later call. For `node_visits` see
+    /// [`super::entries::Limits`].
     pub fn take_due(
         &mut self,
         state: &State,

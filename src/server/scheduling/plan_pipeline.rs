@@ -73,7 +73,7 @@ struct InFlight {
     jobs: BTreeSet<JobKey>,
     /// The jobs that conditions of `jobs` refer to.
     referenced: BTreeSet<JobKey>,
-    /// The state contains the entry, only the answer is missing.
+    /// The state contains the entry, only the response is missing.
     is_applied: bool,
 }
 
@@ -191,7 +191,7 @@ impl PlanPipeline {
     pub fn applied(&mut self, state: &State, ticket: u128, index: u64, dropped: u32) {
         let Some(entry) = self.take_in_flight(state, ticket) else { return };
         if dropped > 0 {
-            // The dropped placements leave room that counted as taken when other evaluations found no place.
+            // The dropped placements leave capacity that counted as taken when other evaluations found no place.
             self.pending.retry_blocked(state.index().max(index) + 1);
             for job in &entry.jobs {
                 self.pending.retry_job(state, job);

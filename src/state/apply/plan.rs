@@ -1,6 +1,6 @@
 //! Plans are checked against the current state and then expanded into rows.
 //!
-//! Safety does not depend on the leader's scheduler. A placement is dropped if its job, its node or the room for it is gone. Its
+//! Safety does not depend on the leader's scheduler. A placement is dropped if its job, its node or the capacity for it is gone. Its
 //! evaluation then goes back to the scheduler instead of being completed.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -133,7 +133,7 @@ impl Transaction<'_> {
 
     fn place_all(&mut self, plan: &Plan) -> Dropped {
         let mut dropped = Dropped::default();
-        let mut room = HeldResources::default();
+        let mut capacity = HeldResources::default();
         let mut ordinal = plan.first_ordinal;
         for placement in &plan.placements {
             let current = self.state.jobs.get(&placement.job.key);
@@ -146,7 +146,7 @@ impl Transaction<'_> {
                 eval_id: placement.eval_id,
                 job: JobRef { key: own_key.unwrap_or_else(|| placement.job.key.clone()), ..placement.job },
                 group: own_group().unwrap_or_else(|| placement.group.clone()),
-                ask: placement.ask,
+                requested: placement.requested,
                 deployment: placement.deployment,
                 metrics: Arc::clone(&placement.metrics),
                 create_index: self.index,
@@ -156,7 +156,7 @@ impl Transaction<'_> {
                 for instance in 0..run.count {
                     let id = AllocId::derive(plan.id_seed, ordinal);
                     ordinal += 1;
-                    if !(is_current && self.place(&common, placement.canary, run, instance, id, &mut room)) {
+                    if !(is_current && self.place(&common, placement.canary, run, instance, id, &mut capacity)) {
                         dropped.placements += 1;
                         dropped.evaluations.insert(placement.eval_id);
                     }
@@ -167,7 +167,7 @@ impl Transaction<'_> {
     }
 
     /// Writes the row of one instance if its node can take it.
-    fn place(&mut self, common: &Arc<Common>, canary: bool, run: &Run, instance: u32, id: AllocId, room: &mut HeldResources) -> bool {
+    fn place(&mut self, common: &Arc<Common>, canary: bool, run: &Run, instance: u32, id: AllocId, capacity: &mut HeldResources) -> bool {
         let at = common.create_time;
         let Some(node) = self.state.nodes.get(&run.node).cloned() else { return false };
         if !node.is_placeable() {
@@ -202,9 +202,9 @@ impl Transaction<'_> {
             endpoints: Default::default(),
         };
         let Some(victims) = self.victims(&common.job, run) else { return false };
-        let usage = room.of(self, &node);
+        let usage = capacity.of(self, &node);
         let before = (!victims.is_empty()).then(|| usage.clone());
-        for victim in victims.iter().filter(|victim| victim.holds_room()) {
+        for victim in victims.iter().filter(|victim| victim.holds_capacity()) {
             usage.remove(&node, victim);
         }
         if usage.try_add(&node, &allocation).is_err() {

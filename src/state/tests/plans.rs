@@ -105,7 +105,7 @@ fn a_plan_for_an_older_specification_is_dropped() {
 }
 
 #[test]
-fn a_stopped_allocation_holds_its_room_until_its_node_says_it_ended() {
+fn a_stopped_allocation_holds_its_capacity_until_its_node_says_it_ended() {
     let (mut state, job) = cluster(27);
     place(&mut state, fixtures::placing(&job, NodeId(1), 0, 27, 42));
     let id = state.allocations_of_job(&job.key).next().unwrap().id;

@@ -208,7 +208,7 @@ fn check(state: &State, registered: &BTreeMap<JobKey, Job>) {
         let changed = state.allocations_on_node(node.id).filter(|row| row.alloc_modify_index > middle).count();
         assert_eq!(state.allocations_changed_on_node(node.id, middle).count(), changed);
         let mut usage = Usage::default();
-        state.allocations_on_node(node.id).filter(|row| row.holds_room()).for_each(|row| usage.add(node, row));
+        state.allocations_on_node(node.id).filter(|row| row.holds_capacity()).for_each(|row| usage.add(node, row));
         assert_eq!(state.usage_of(node.id).map(|usage| &**usage), Some(&usage), "the sum is kept in step");
     }
     for row in state.allocations() {
@@ -218,14 +218,14 @@ fn check(state: &State, registered: &BTreeMap<JobKey, Job>) {
 }
 
 /// A node may shrink below what runs on it, when it registers again with less capacity. But nothing is ever placed beyond its capacity.
-fn check_room(before: &State, after: &State) {
+fn check_capacity(before: &State, after: &State) {
     for node in after.nodes() {
         let is_new = |id: AllocId| before.allocation(id).is_none();
         if !after.allocations_on_node(node.id).any(|row| is_new(row.id)) {
             continue;
         }
         let mut usage = Usage::default();
-        for row in after.allocations_on_node(node.id).filter(|row| row.holds_room()) {
+        for row in after.allocations_on_node(node.id).filter(|row| row.holds_capacity()) {
             usage.try_add(node, row).expect("a placement never oversubscribes its node");
         }
     }
@@ -262,7 +262,7 @@ proptest! {
                 _ => {}
             }
             check(&one, &registered);
-            check_room(&before, &one);
+            check_capacity(&before, &one);
             // The other replica is restarted from a snapshot now and then.
             if ordinal % 7 == 0 {
                 other = snapshot::decode(&snapshot::encode(&other).unwrap()).unwrap();

@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 use super::arguments::{bytes, count, subject, text};
 use super::records::{self, optional_after};
 use super::{Arity, Function, Outcome};
-use crate::answers::{Answer, Key, Parameters, Place, Query, ServiceInstance};
+use crate::responses::{Key, Parameters, Query, QueryResponse, Scope, ServiceInstance};
 use crate::run::Run;
 use crate::value::Value;
 use pannier_util::query_string;
@@ -13,11 +13,11 @@ use pannier_util::query_string;
 pub(super) const FUNCTIONS: &[Function] = &[
     Function::stateful("datacenters", Arity::between(0, 1), |run, _| names(run, Query::Datacenters)),
     Function::stateful("env", Arity::exactly(1), |run, arguments| {
-        Ok(run.answers.environment(text(arguments, 0)?).unwrap_or_default().into())
+        Ok(run.responses.environment(text(arguments, 0)?).unwrap_or_default().into())
     }),
     Function::stateful("envOrDefault", Arity::exactly(2), |run, arguments| {
         let default = text(arguments, 1)?;
-        Ok(run.answers.environment(text(arguments, 0)?).unwrap_or_else(|| default.to_owned()).into())
+        Ok(run.responses.environment(text(arguments, 0)?).unwrap_or_else(|| default.to_owned()).into())
     }),
     Function::stateful("file", Arity::exactly(1), |run, arguments| {
         let path = subject(arguments, 0)?.to_owned();
@@ -25,13 +25,13 @@ pub(super) const FUNCTIONS: &[Function] = &[
             return Ok(Value::text(""));
         }
         match run.ask(Query::File { path }, false)? {
-            Some(Answer::Nothing) => Err("there is no such file in the task's directory".to_owned()),
-            answer => Ok(content(answer)),
+            Some(QueryResponse::Nothing) => Err("there is no such file in the task's directory".to_owned()),
+            response => Ok(content(response)),
         }
     }),
     Function::stateful("key", Arity::exactly(1), |run, arguments| Ok(content(key(run, arguments, true)?))),
     Function::stateful("keyExists", Arity::exactly(1), |run, arguments| {
-        Ok(matches!(key(run, arguments, false)?, Some(Answer::Text(_))).into())
+        Ok(matches!(key(run, arguments, false)?, Some(QueryResponse::Text(_))).into())
     }),
     Function::stateful("keyOrDefault", Arity::exactly(2), |run, arguments| {
         let default = Value::from_bytes(bytes(arguments, 1)?.to_vec());
@@ -41,19 +41,19 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::stateful("ls", Arity::exactly(1), |run, arguments| keys(run, arguments, Keys { nested: false, must_exist: false })),
     Function::stateful("mustEnv", Arity::exactly(1), |run, arguments| {
         let name = text(arguments, 0)?;
-        let value = run.answers.environment(name).filter(|value| !value.is_empty());
+        let value = run.responses.environment(name).filter(|value| !value.is_empty());
         value.map(Value::from).ok_or_else(|| format!("the environment variable {name} is empty or not set"))
     }),
     Function::stateful("node", Arity::between(0, 1), |run, arguments| {
         let (name, place) = place(if arguments.is_empty() { "" } else { text(arguments, 0)? });
         match run.ask(Query::Node { name: Some(name).filter(|name| !name.is_empty()), place }, true)? {
-            Some(Answer::Nodes(nodes)) => nodes.first().map_or(Ok(Value::Nil), records::catalog_node),
+            Some(QueryResponse::Nodes(nodes)) => nodes.first().map_or(Ok(Value::Nil), records::catalog_node),
             _ => Ok(Value::Nil),
         }
     }),
     Function::stateful("nodes", Arity::between(0, 1), |run, arguments| {
         let (_, place) = place(if arguments.is_empty() { "" } else { text(arguments, 0)? });
-        let Some(Answer::Nodes(nodes)) = run.ask(Query::Nodes { place }, false)? else { return Value::list(Vec::new()) };
+        let Some(QueryResponse::Nodes(nodes)) = run.ask(Query::Nodes { place }, false)? else { return Value::list(Vec::new()) };
         let mut sorted: Vec<_> = nodes.iter().collect();
         sorted.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
         Value::list(sorted.into_iter().map(records::node).collect::<Result<_, _>>()?)
@@ -66,7 +66,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::stateful("pkiCert", Arity::at_least(1), |run, arguments| {
         let (path, parameters) = secret_arguments(arguments)?;
         match run.ask(Query::Certificate { path, parameters }, true)? {
-            Some(Answer::Secret(secret)) => records::certificate(&secret),
+            Some(QueryResponse::Secret(secret)) => records::certificate(&secret),
             _ => Ok(Value::Nil),
         }
     }),
@@ -75,7 +75,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::stateful("secret", Arity::at_least(1), |run, arguments| {
         let (path, parameters) = secret_arguments(arguments)?;
         match run.ask(Query::Secret { path, parameters }, true)? {
-            Some(Answer::Secret(secret)) => records::secret(&secret),
+            Some(QueryResponse::Secret(secret)) => records::secret(&secret),
             _ => Ok(Value::Nil),
         }
     }),
@@ -95,37 +95,37 @@ pub(super) const FUNCTIONS: &[Function] = &[
 ];
 
 /// Parses `name?ns=x@datacenter~near`. `~near` has no effect, because distances between nodes are unknown.
-fn place(text: &str) -> (String, Place) {
+fn place(text: &str) -> (String, Scope) {
     let (text, _) = optional_after(text.trim(), '~');
     let (text, datacenter) = optional_after(&text, '@');
     let (name, parameters) = optional_after(&text, '?');
     let parameters = parameters.unwrap_or_default();
     let namespace = query_string::raw_value(&parameters, "ns").map(str::to_owned);
-    (name, Place { namespace, datacenter })
+    (name, Scope { namespace, datacenter })
 }
 
-fn content(answer: Option<Answer>) -> Value {
-    match answer {
-        Some(Answer::Text(text)) => Value::from_bytes(text.to_vec()),
+fn content(response: Option<QueryResponse>) -> Value {
+    match response {
+        Some(QueryResponse::Text(text)) => Value::from_bytes(text.to_vec()),
         _ => Value::text(""),
     }
 }
 
 fn names(run: &mut Run<'_>, query: Query) -> Outcome {
-    let Some(Answer::Names(names)) = run.ask(query, false)? else { return Value::list(Vec::new()) };
+    let Some(QueryResponse::Names(names)) = run.ask(query, false)? else { return Value::list(Vec::new()) };
     let mut sorted: Vec<&str> = names.iter().map(String::as_str).collect();
     sorted.sort_unstable();
     Value::texts(sorted)
 }
 
 fn services(run: &mut Run<'_>, query: Query) -> Outcome {
-    let Some(Answer::Services(services)) = run.ask(query, false)? else { return Value::list(Vec::new()) };
+    let Some(QueryResponse::Services(services)) = run.ask(query, false)? else { return Value::list(Vec::new()) };
     let mut sorted: Vec<_> = services.iter().collect();
     sorted.sort_by(|a, b| a.name.cmp(&b.name));
     Value::list(sorted.into_iter().map(records::service).collect::<Result<_, _>>()?)
 }
 
-fn key(run: &mut Run<'_>, arguments: &[Value], must_exist: bool) -> Result<Option<Answer>, String> {
+fn key(run: &mut Run<'_>, arguments: &[Value], must_exist: bool) -> Result<Option<QueryResponse>, String> {
     let text = subject(arguments, 0)?;
     if text.is_empty() {
         return Ok(None);
@@ -148,7 +148,7 @@ fn keys(run: &mut Run<'_>, arguments: &[Value], wanted: Keys) -> Outcome {
     let (prefix, place) = place(text);
     let prefix = prefix.trim_matches('/').to_owned();
     let query = Query::Keys { prefix: prefix.clone(), place };
-    let Some(Answer::Keys(keys)) = run.ask(query.clone(), wanted.must_exist)? else { return Value::list(Vec::new()) };
+    let Some(QueryResponse::Keys(keys)) = run.ask(query.clone(), wanted.must_exist)? else { return Value::list(Vec::new()) };
     let name = |key: &Key| key.path.strip_prefix(&prefix).unwrap_or(&key.path).trim_start_matches('/').to_owned();
     let mut named: Vec<(String, &Key)> = keys.iter().map(|key| (name(key), key)).collect();
     // The keys of folders end in a slash.
@@ -202,7 +202,7 @@ fn service(run: &mut Run<'_>, arguments: &[Value]) -> Outcome {
     }
     let (selector, place) = place(&selector);
     let (tag, name) = tag_and_name(&selector)?;
-    let Some(Answer::Instances(instances)) = run.ask(Query::Service { name: name.to_owned(), place }, false)? else {
+    let Some(QueryResponse::Instances(instances)) = run.ask(Query::Service { name: name.to_owned(), place }, false)? else {
         return Value::list(Vec::new());
     };
     let is_wanted = |instance: &&ServiceInstance| {
@@ -228,7 +228,7 @@ fn nomad_service(run: &mut Run<'_>, arguments: &[Value]) -> Outcome {
     }
     let (selector, region) = optional_after(selector, '@');
     let (tag, name) = tag_and_name(&selector)?;
-    let Some(Answer::Instances(instances)) = run.ask(Query::NomadService { name: name.to_owned(), region }, false)? else {
+    let Some(QueryResponse::Instances(instances)) = run.ask(Query::NomadService { name: name.to_owned(), region }, false)? else {
         return Value::list(Vec::new());
     };
     let mut found: Vec<&ServiceInstance> = instances.iter().collect();

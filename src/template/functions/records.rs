@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::Outcome;
 use super::time::format_time;
-use crate::answers::{Key, Node, Secret, ServiceInstance, ServiceName, Variable};
 use crate::format::json;
+use crate::responses::{Key, Node, Secret, ServiceInstance, ServiceName, Variable};
 use crate::value::{Entries, MapKind, RecordKind, Value};
 use pannier_util::clock::Timestamp;
 

@@ -13,7 +13,7 @@ use pannier_util::clock::Timestamp;
 pub(super) const FUNCTIONS: &[Function] = &[Function::stateful("timestamp", Arity::between(0, 1), timestamp)];
 
 fn timestamp(run: &mut Run<'_>, arguments: &[Value]) -> Outcome {
-    let now = run.answers.now();
+    let now = run.responses.now();
     let layout = if arguments.is_empty() { "2006-01-02T15:04:05Z07:00" } else { text(arguments, 0)? };
     if layout == "unix" {
         return Ok(now.seconds().to_string().into());

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use super::arguments::subject;
 use super::records::{self, optional_after};
 use super::{Arity, Function, Outcome};
-use crate::answers::{Answer, Query, Variable};
+use crate::responses::{Query, QueryResponse, Variable};
 use crate::run::Run;
 use crate::value::{MapKind, Value};
 
 pub(super) const FUNCTIONS: &[Function] = &[
     Function::stateful("nomadVar", Arity::exactly(1), |run, arguments| match variable(run, arguments, true)? {
-        Some(Answer::Variable(variable)) => items(&variable),
+        Some(QueryResponse::Variable(variable)) => items(&variable),
         _ => Value::map_of(MapKind::Variable(Arc::default()), Default::default()),
     }),
     Function::stateful("nomadVarExists", Arity::exactly(1), |run, arguments| {
-        Ok(matches!(variable(run, arguments, false)?, Some(Answer::Variable(_))).into())
+        Ok(matches!(variable(run, arguments, false)?, Some(QueryResponse::Variable(_))).into())
     }),
     Function::stateful("nomadVarList", Arity::between(0, 1), |run, arguments| list(run, arguments, false)),
     Function::stateful("nomadVarListSafe", Arity::between(0, 1), |run, arguments| list(run, arguments, true)),
@@ -31,7 +31,7 @@ fn path(text: &str) -> (String, Option<String>, Option<String>) {
     (path.trim_end().trim_matches('/').to_owned(), namespace, region)
 }
 
-fn variable(run: &mut Run<'_>, arguments: &[Value], must_exist: bool) -> Result<Option<Answer>, String> {
+fn variable(run: &mut Run<'_>, arguments: &[Value], must_exist: bool) -> Result<Option<QueryResponse>, String> {
     let text = subject(arguments, 0)?;
     if text.is_empty() {
         return Ok(None);
@@ -47,8 +47,8 @@ fn list(run: &mut Run<'_>, arguments: &[Value], must_exist: bool) -> Outcome {
     let prefix = if arguments.is_empty() { "" } else { subject(arguments, 0)? };
     let (prefix, namespace, region) = path(prefix);
     let query = Query::Variables { prefix, namespace, region };
-    let answer = run.ask(query.clone(), must_exist)?;
-    let Some(Answer::Variables(variables)) = answer else { return Value::list(Vec::new()) };
+    let response = run.ask(query.clone(), must_exist)?;
+    let Some(QueryResponse::Variables(variables)) = response else { return Value::list(Vec::new()) };
     if variables.is_empty() && must_exist {
         run.miss(query);
     }

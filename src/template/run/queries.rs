@@ -1,9 +1,9 @@
-//! Records the queries of a run, and those without an answer.
+//! Records the queries of a run, and those without a response.
 
 use std::collections::BTreeSet;
 
 use super::Run;
-use crate::answers::{Answer, Query};
+use crate::responses::{Query, QueryResponse};
 
 #[derive(Default)]
 pub(crate) struct Queries {
@@ -12,23 +12,23 @@ pub(crate) struct Queries {
 }
 
 impl Run<'_> {
-    /// Returns the answer, or `None` if it is not known yet. The run then continues with an empty value, and its text is not used. With
+    /// Returns the response, or `None` if it is not known yet. The run then continues with an empty value, and its text is not used. With
     /// `must_exist`, the same applies if the subject does not exist.
-    pub fn ask(&mut self, query: Query, must_exist: bool) -> Result<Option<Answer>, String> {
-        let answer = self.answers.answer(&query);
-        if let Some(Answer::Refused(reason)) = answer {
+    pub fn ask(&mut self, query: Query, must_exist: bool) -> Result<Option<QueryResponse>, String> {
+        let response = self.responses.response(&query);
+        if let Some(QueryResponse::Refused(reason)) = response {
             self.queries.all.insert(query);
             return Err(reason);
         }
-        if answer.is_none() || (must_exist && matches!(answer, Some(Answer::Nothing))) {
+        if response.is_none() || (must_exist && matches!(response, Some(QueryResponse::Nothing))) {
             self.queries.missing.insert(query.clone());
         }
         self.queries.all.insert(query);
-        self.spend(answer.as_ref().map_or(0, Answer::size))?;
-        Ok(answer)
+        self.spend(response.as_ref().map_or(0, QueryResponse::size))?;
+        Ok(response)
     }
 
-    /// Marks a query as missing although it has an answer, because the answer lacks what the template needs.
+    /// Marks a query as missing although it has a response, because the response lacks what the template needs.
     pub fn miss(&mut self, query: Query) {
         self.queries.missing.insert(query);
     }

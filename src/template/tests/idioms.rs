@@ -46,7 +46,7 @@ fn what_is_missing_is_named() {
     assert_eq!(render("{{ range safeTree \"empty\" }}{{ end }}"), "missing: kv.list(empty)");
     // These functions do not wait for something that does not exist.
     assert_eq!(render("{{ keyExists \"absent\" }}{{ nomadVarExists \"absent\" }}{{ range ls \"empty\" }}{{ end }}"), "falsefalse");
-    // The error results only from the empty value in place of the answer.
+    // The error results only from the empty value in place of the response.
     assert_eq!(render("{{ (index (service \"later\") 0).Port }}"), "missing: health.service(later)");
 }
 

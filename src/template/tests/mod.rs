@@ -11,19 +11,19 @@ mod speed;
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::{Answer, Answers, Key, Options, Outcome, Place, Query, Rendered, Secret, ServiceInstance, Template, Variable};
+use crate::{Key, Options, Outcome, Query, QueryResponse, Rendered, Responses, Scope, Secret, ServiceInstance, Template, Variable};
 use pannier_util::clock::Timestamp;
 
 /// Answers for tests.
 #[derive(Default)]
-pub(crate) struct Known {
-    answers: HashMap<Query, Answer>,
+pub(crate) struct FakeResponses {
+    responses: HashMap<Query, QueryResponse>,
     environment: BTreeMap<&'static str, &'static str>,
 }
 
-impl Answers for Known {
-    fn answer(&self, query: &Query) -> Option<Answer> {
-        self.answers.get(query).cloned()
+impl Responses for FakeResponses {
+    fn response(&self, query: &Query) -> Option<QueryResponse> {
+        self.responses.get(query).cloned()
     }
 
     fn environment(&self, name: &str) -> Option<String> {
@@ -36,23 +36,23 @@ impl Answers for Known {
     }
 }
 
-impl Known {
-    pub fn with(mut self, query: Query, answer: Answer) -> Self {
-        self.answers.insert(query, answer);
+impl FakeResponses {
+    pub fn with(mut self, query: Query, response: QueryResponse) -> Self {
+        self.responses.insert(query, response);
         self
     }
 }
 
 pub(crate) fn key(path: &str) -> Query {
-    Query::Key { path: path.to_owned(), place: Place::default() }
+    Query::Key { path: path.to_owned(), place: Scope::default() }
 }
 
-pub(crate) fn text(text: &str) -> Answer {
-    Answer::Text(text.as_bytes().into())
+pub(crate) fn text(text: &str) -> QueryResponse {
+    QueryResponse::Text(text.as_bytes().into())
 }
 
 /// Two passing instances of `web` and a critical one, a tree of keys, a secret, a variable, and some environment variables.
-pub(crate) fn known() -> Known {
+pub(crate) fn known() -> FakeResponses {
     let instance = |number: u16, color: &str, env: &str| ServiceInstance {
         id: format!("web-{number}"),
         name: "web".to_owned(),
@@ -80,31 +80,34 @@ pub(crate) fn known() -> Known {
         modify_time: Timestamp(1_700_000_000_000_000_000),
         items: items.into_iter().map(|(key, value)| (key.into(), value.into())).collect(),
     };
-    let place = Place::default;
-    let mut known = Known::default()
-        .with(Query::Service { name: "web".to_owned(), place: place() }, Answer::Instances(instances.clone().into()))
-        .with(Query::Service { name: "none".to_owned(), place: place() }, Answer::Instances([].into()))
-        .with(Query::NomadService { name: "web".to_owned(), region: None }, Answer::Instances(instances.into()))
-        .with(Query::Keys { prefix: "cfg".to_owned(), place: place() }, Answer::Keys(keys.into()))
-        .with(Query::Keys { prefix: "empty".to_owned(), place: place() }, Answer::Keys([].into()))
+    let place = Scope::default;
+    let mut known = FakeResponses::default()
+        .with(Query::Service { name: "web".to_owned(), place: place() }, QueryResponse::Instances(instances.clone().into()))
+        .with(Query::Service { name: "none".to_owned(), place: place() }, QueryResponse::Instances([].into()))
+        .with(Query::NomadService { name: "web".to_owned(), region: None }, QueryResponse::Instances(instances.into()))
+        .with(Query::Keys { prefix: "cfg".to_owned(), place: place() }, QueryResponse::Keys(keys.into()))
+        .with(Query::Keys { prefix: "empty".to_owned(), place: place() }, QueryResponse::Keys([].into()))
         .with(key("plain"), text("value"))
         .with(key("empty"), text(""))
-        .with(key("absent"), Answer::Nothing)
+        .with(key("absent"), QueryResponse::Nothing)
         .with(key("json"), text(r#"{"a":{"b":[1,2.5,"x",null,true]},"n":1234567890}"#))
-        .with(Query::Variable { path: "nomad/jobs/web".to_owned(), namespace: None, region: None }, Answer::Variable(variable.into()))
-        .with(Query::Variable { path: "absent".to_owned(), namespace: None, region: None }, Answer::Nothing)
+        .with(
+            Query::Variable { path: "nomad/jobs/web".to_owned(), namespace: None, region: None },
+            QueryResponse::Variable(variable.into()),
+        )
+        .with(Query::Variable { path: "absent".to_owned(), namespace: None, region: None }, QueryResponse::Nothing)
         .with(
             Query::Secret { path: "secret/db".to_owned(), parameters: crate::Parameters::default() },
-            Answer::Secret(Secret { data: secret.as_object().unwrap().clone(), ..Secret::default() }.into()),
+            QueryResponse::Secret(Secret { data: secret.as_object().unwrap().clone(), ..Secret::default() }.into()),
         );
     known.environment = BTreeMap::from([("HOME", "/root/x"), ("EMPTY", ""), ("NOMAD_JOB_NAME", "web"), ("meta.rack", "r1")]);
     known
 }
 
-pub(crate) fn render_with(source: &str, options: &Options, answers: &dyn Answers) -> Rendered {
+pub(crate) fn render_with(source: &str, options: &Options, responses: &dyn Responses) -> Rendered {
     match Template::parse(source, options) {
         // Fewer steps than in production, because tests run without optimisation.
-        Ok(template) => template.render_within(1_000_000, answers),
+        Ok(template) => template.render_within(1_000_000, responses),
         Err(error) => Rendered { queries: Vec::new(), outcome: Outcome::Failed(error) },
     }
 }

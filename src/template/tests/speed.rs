@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::known;
-use crate::{Answer, Options, Outcome, Place, Query, ServiceInstance, Template};
+use crate::{Options, Outcome, Query, QueryResponse, Scope, ServiceInstance, Template};
 
 #[test]
 #[ignore = "measures: cargo test --release -p pannier-template speed -- --ignored --nocapture"]
@@ -20,8 +20,8 @@ fn speed_of_200_lines_with_50_instances() {
             ..ServiceInstance::default()
         })
         .collect();
-    let query = Query::Service { name: "large".to_owned(), place: Place::default() };
-    let known = known().with(query, Answer::Instances(instances.into()));
+    let query = Query::Service { name: "large".to_owned(), place: Scope::default() };
+    let known = known().with(query, QueryResponse::Instances(instances.into()));
     let block = "upstream {{ env \"NOMAD_JOB_NAME\" }} {\n{{- range service \"large\" }}\n  server {{ .Address }}:{{ .Port }} weight={{ add 1 2 }};\n\
                  {{- else }}\n  server 127.0.0.1:65535;\n{{- end }}\n}\n{{ if keyExists \"plain\" }}level {{ key \"plain\" | toUpper }};{{ end }}\n";
     let source = block.repeat(200 / block.lines().count());

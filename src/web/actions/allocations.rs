@@ -5,12 +5,12 @@ use serde_json::{Value, json};
 
 use super::{Outcome, unknown};
 use crate::form::Form;
-use crate::page_context::{PageContext, Refusal};
+use crate::page_context::{PageContext, RequestError};
 use pannier_api::types::allocation::{AllocationRestartRequest, AllocationSignalRequest};
 use pannier_model::AllocId;
 
-pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Outcome, Refusal> {
-    let id: AllocId = form.needed("allocation")?.parse().map_err(|_| Refusal::bad("invalid allocation ID"))?;
+pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Outcome, RequestError> {
+    let id: AllocId = form.needed("allocation")?.parse().map_err(|_| RequestError::bad("invalid allocation ID"))?;
     // Empty for all tasks.
     let task = form.get("task").to_owned();
     let (path, body) = match name {

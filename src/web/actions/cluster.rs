@@ -7,21 +7,21 @@ use serde_json::Value;
 use super::Outcome;
 use crate::components::{self, encoded_segment};
 use crate::form::Form;
-use crate::page_context::{PageContext, Refusal};
+use crate::page_context::{PageContext, RequestError};
 use crate::{layout, pages};
 use pannier_api::types::operator::{JoinTokenInfo, JoinTokenRequest};
 use pannier_api::types::variable::Variable;
 use pannier_util::shell::quoted;
 
-pub async fn collect_garbage(context: &PageContext) -> Result<Outcome, Refusal> {
+pub async fn collect_garbage(context: &PageContext) -> Result<Outcome, RequestError> {
     context.call::<Value>(Method::PUT, "/v1/system/gc", &()).await?;
     Ok(Outcome::Back("/ui/servers".to_owned()))
 }
 
 /// The token is only in this response, because the cluster stores its hash.
-pub async fn join(context: &PageContext, form: &Form) -> Result<Outcome, Refusal> {
+pub async fn join(context: &PageContext, form: &Form) -> Result<Outcome, RequestError> {
     let role = form.needed("role")?;
-    let uses = u32::try_from(form.number("uses")?).map_err(|_| Refusal::bad("the number of machines is too large"))?;
+    let uses = u32::try_from(form.number("uses")?).map_err(|_| RequestError::bad("the number of machines is too large"))?;
     let request = JoinTokenRequest { role: role.to_owned(), ttl: "1h".to_owned(), uses: Some(uses) };
     let made: JoinTokenInfo = with_token(context, form).call(Method::PUT, "/v1/operator/join-tokens", &request).await?;
     let address = pages::servers::leader_address(context).await.unwrap_or_else(|| "SERVER".to_owned());
@@ -45,7 +45,7 @@ fn with_token(context: &PageContext, form: &Form) -> PageContext {
 }
 
 /// Shows the values of a variable.
-pub async fn show_variable(context: &PageContext, form: &Form) -> Result<Outcome, Refusal> {
+pub async fn show_variable(context: &PageContext, form: &Form) -> Result<Outcome, RequestError> {
     let (namespace, path) = (form.needed("namespace")?, form.needed("path")?);
     let found: Variable =
         with_token(context, form).get(&format!("/v1/var/{}?namespace={}", components::encoded(path), encoded_segment(namespace))).await?;

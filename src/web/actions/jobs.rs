@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 use super::{Outcome, unknown};
 use crate::components::{self, encoded_segment};
 use crate::form::Form;
-use crate::page_context::{PageContext, Refusal};
+use crate::page_context::{PageContext, RequestError};
 use crate::restarts;
 use pannier_api::types::deployment::DeploymentPromoteRequest;
 use pannier_api::types::job::{EvalOptions, JobEvaluateRequest, JobRegisterRequest, JobRevertRequest, JobSubmission};
 use pannier_api::types::scale::ScaleRequest;
 use pannier_model::{DeploymentId, JobKey};
 
-pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Outcome, Refusal> {
+pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Outcome, RequestError> {
     let key = JobKey { id: form.needed("job")?.into(), namespace: form.needed("namespace")?.into() };
     let id = key.id.to_string();
     let at = |rest: &str| format!("/v1/job/{}{rest}?namespace={}", encoded_segment(&key.id), encoded_segment(&key.namespace));
@@ -30,7 +30,7 @@ pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Ou
         "start-job" => start(context, &at).await?,
         "scale-job" => {
             let request = ScaleRequest {
-                count: Some(i64::try_from(form.number("count")?).map_err(|_| Refusal::bad("the count is too large"))?),
+                count: Some(i64::try_from(form.number("count")?).map_err(|_| RequestError::bad("the count is too large"))?),
                 target: BTreeMap::from([("Group".to_owned(), form.needed("group")?.to_owned())]),
                 message: "submitted using the web interface".to_owned(),
                 ..ScaleRequest::default()
@@ -47,14 +47,14 @@ pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Ou
         }
         "launch-job" => put(at("/periodic/force"), Value::Null).await?,
         "restart-job" if restarts::begin(context, key.clone()) => return back,
-        "restart-job" => return Err(Refusal::bad("no instance of the job is running, or a restart is already in progress")),
+        "restart-job" => return Err(RequestError::bad("no instance of the job is running, or a restart is already in progress")),
         _ => return Err(unknown(name)),
     };
     back
 }
 
 /// Registers a stopped or finished job again without changes, with its source.
-async fn start(context: &PageContext, at: &impl Fn(&str) -> String) -> Result<Value, Refusal> {
+async fn start(context: &PageContext, at: &impl Fn(&str) -> String) -> Result<Value, RequestError> {
     let mut job: Value = context.get(&at("")).await?;
     let version = job["Version"].as_u64().unwrap_or(0);
     let submission: Option<JobSubmission> = context.get(&format!("{}&version={version}", at("/submission"))).await.ok();
@@ -66,10 +66,10 @@ async fn start(context: &PageContext, at: &impl Fn(&str) -> String) -> Result<Va
     context.call(Method::PUT, "/v1/jobs", &JobRegisterRequest { job, submission, ..JobRegisterRequest::default() }).await
 }
 
-pub async fn change_deployment(context: &PageContext, name: &str, form: &Form) -> Result<Outcome, Refusal> {
-    let id: DeploymentId = form.needed("deployment")?.parse().map_err(|_| Refusal::bad("invalid deployment ID"))?;
+pub async fn change_deployment(context: &PageContext, name: &str, form: &Form) -> Result<Outcome, RequestError> {
+    let id: DeploymentId = form.needed("deployment")?.parse().map_err(|_| RequestError::bad("invalid deployment ID"))?;
     let key = context.state.deployment(id).map(|deployment| deployment.job.key.clone());
-    let key = key.ok_or_else(|| Refusal::bad("the deployment no longer exists"))?;
+    let key = key.ok_or_else(|| RequestError::bad("the deployment no longer exists"))?;
     let body = match name {
         "promote" => json!(DeploymentPromoteRequest { deployment_id: id.to_string(), all: true, groups: Vec::new() }),
         _ => json!({}),

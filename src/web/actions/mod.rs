@@ -10,7 +10,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::Markup;
 
 use crate::form::Form;
-use crate::page_context::{PageContext, Refusal};
+use crate::page_context::{PageContext, RequestError};
 use crate::{layout, page, terminal};
 
 /// The response to a form.
@@ -55,15 +55,15 @@ pub async fn act(context: PageContext, Path(name): Path<String>, body: String) -
     match execute(&context, &name, &body).await {
         Ok(Outcome::Back(address)) => Redirect::to(&format!("{address}?done={name}")).into_response(),
         Ok(Outcome::Shown(markup)) => page(markup),
-        Err(refusal) => refused(&context, &refusal),
+        Err(rejection) => refused(&context, &rejection),
     }
 }
 
-pub fn refused(context: &PageContext, refusal: &Refusal) -> Response {
-    (refusal.status, page(layout::refused(context, refusal))).into_response()
+pub fn refused(context: &PageContext, rejection: &RequestError) -> Response {
+    (rejection.status, page(layout::refused(context, rejection))).into_response()
 }
 
-async fn execute(context: &PageContext, name: &str, body: &str) -> Result<Outcome, Refusal> {
+async fn execute(context: &PageContext, name: &str, body: &str) -> Result<Outcome, RequestError> {
     let form = checked(context, body)?;
     match name {
         "promote" | "fail" => jobs::change_deployment(context, name, &form).await,
@@ -79,10 +79,10 @@ async fn execute(context: &PageContext, name: &str, body: &str) -> Result<Outcom
 }
 
 /// Parses a form, and checks that it comes from a page of this site.
-pub fn checked(context: &PageContext, body: &str) -> Result<Form, Refusal> {
+pub fn checked(context: &PageContext, body: &str) -> Result<Form, RequestError> {
     let form = Form::parse(body)?;
     if form.get("proof") != context.form_proof() {
-        return Err(Refusal {
+        return Err(RequestError {
             status: axum::http::StatusCode::FORBIDDEN,
             message: "nothing was done: the form is not from a page of this agent, or you have logged in anew since. Load its page again"
                 .to_owned(),
@@ -91,6 +91,6 @@ pub fn checked(context: &PageContext, body: &str) -> Result<Form, Refusal> {
     Ok(form)
 }
 
-fn unknown(name: &str) -> Refusal {
-    Refusal { status: axum::http::StatusCode::NOT_FOUND, message: format!("there is no action {name:?}") }
+fn unknown(name: &str) -> RequestError {
+    RequestError { status: axum::http::StatusCode::NOT_FOUND, message: format!("there is no action {name:?}") }
 }

@@ -7,19 +7,19 @@ use serde_json::{Value, json};
 
 use super::{Outcome, unknown};
 use crate::form::Form;
-use crate::page_context::{PageContext, Refusal};
+use crate::page_context::{PageContext, RequestError};
 use pannier_api::types::node::{DrainSpec, NodeDrainRequest, NodeEligibilityRequest};
 use pannier_model::NodeId;
 use pannier_util::go_duration;
 
-pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Outcome, Refusal> {
-    let id: NodeId = form.needed("node")?.parse().map_err(|_| Refusal::bad("invalid node ID"))?;
+pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Outcome, RequestError> {
+    let id: NodeId = form.needed("node")?.parse().map_err(|_| RequestError::bad("invalid node ID"))?;
     let node_id = id.to_string();
     let (path, body) = match name {
         "drain-node" => {
-            let deadline = go_duration::parse(form.needed("deadline")?.trim()).map_err(|error| Refusal::bad(error.to_string()))?;
+            let deadline = go_duration::parse(form.needed("deadline")?.trim()).map_err(|error| RequestError::bad(error.to_string()))?;
             let deadline = i64::try_from(deadline.as_nanos()).ok().filter(|nanoseconds| *nanoseconds > 0);
-            let deadline = deadline.ok_or_else(|| Refusal::bad("the deadline must be positive, and shorter than 292 years"))?;
+            let deadline = deadline.ok_or_else(|| RequestError::bad("the deadline must be positive, and shorter than 292 years"))?;
             let request = NodeDrainRequest {
                 node_id,
                 drain_spec: Some(DrainSpec { deadline, ignore_system_jobs: false }),

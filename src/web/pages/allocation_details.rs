@@ -16,7 +16,7 @@ use pannier_state::State;
 /// A node that does not answer must not hold up the page.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// `None` if the instance does not run, or its node does not answer.
+/// `None` if the instance does not run, or its node does not respond.
 async fn ask_node<T: DeserializeOwned>(context: &PageContext, row: &Allocation, what: &str) -> Option<T> {
     if row.client_status != AllocClientStatus::Running {
         return None;
@@ -32,7 +32,7 @@ pub async fn resources(context: &PageContext, row: &Allocation) -> Markup {
     html! {
         table class="pairs" {
             tbody {
-                @for (name, used, reserved, unit) in [("CPU", cpu, row.ask.cpu.0, "MHz"), ("Memory", memory, row.ask.memory.0, "MiB")] {
+                @for (name, used, reserved, unit) in [("CPU", cpu, row.requested.cpu.0, "MHz"), ("Memory", memory, row.requested.memory.0, "MiB")] {
                     tr {
                         th scope="row" { (name) }
                         td { @if let Some(used) = used { (components::share(used, reserved, unit)) } @else { (reserved) " " (unit) " requested" } }

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::components::{self, encoded, encoded_segment};
 use crate::order::Order;
-use crate::page_context::{PageContext, Refusal};
+use crate::page_context::{PageContext, RequestError};
 use crate::{layout, output};
 use pannier_api::types::files::FsEntry;
 use pannier_model::{AllocId, Allocation};
@@ -31,7 +31,7 @@ pub fn address(id: AllocId, path: &str) -> String {
     format!("/ui/allocations/{id}/fs?path={}", encoded(path))
 }
 
-pub async fn render(context: &PageContext, id: &str, location: &Location) -> Result<Markup, Refusal> {
+pub async fn render(context: &PageContext, id: &str, location: &Location) -> Result<Markup, RequestError> {
     let row = allocation(context, id)?;
     let names: Vec<&str> = location.path.split('/').filter(|name| !name.is_empty()).collect();
     let path = names.join("/");
@@ -51,7 +51,7 @@ pub async fn render(context: &PageContext, id: &str, location: &Location) -> Res
 }
 
 /// The whole file, for the browser to save.
-pub async fn download(context: &PageContext, id: &str, location: &Location) -> Result<Response, Refusal> {
+pub async fn download(context: &PageContext, id: &str, location: &Location) -> Result<Response, RequestError> {
     let content = context.open(Method::GET, &api_path("cat", allocation(context, id)?.id, &location.path), &()).await?;
     let name = encoded_segment(location.path.rsplit('/').next().unwrap_or_default());
     let disposition = HeaderValue::try_from(format!("attachment; filename*=UTF-8''{name}")).expect("the name is percent-encoded");
@@ -61,16 +61,16 @@ pub async fn download(context: &PageContext, id: &str, location: &Location) -> R
     Ok(response)
 }
 
-fn allocation<'a>(context: &'a PageContext, id: &str) -> Result<&'a Allocation, Refusal> {
+fn allocation<'a>(context: &'a PageContext, id: &str) -> Result<&'a Allocation, RequestError> {
     let row = id.parse().ok().and_then(|id| context.state.allocation(id));
-    Ok(row.ok_or_else(|| Refusal { status: StatusCode::NOT_FOUND, message: "there is no such instance".to_owned() })?)
+    Ok(row.ok_or_else(|| RequestError { status: StatusCode::NOT_FOUND, message: "there is no such instance".to_owned() })?)
 }
 
 fn api_path(operation: &str, id: AllocId, path: &str) -> String {
     format!("/v1/client/fs/{operation}/{id}?path=/{}", encoded(path))
 }
 
-async fn directory(context: &PageContext, id: AllocId, path: &str, page: usize) -> Result<Markup, Refusal> {
+async fn directory(context: &PageContext, id: AllocId, path: &str, page: usize) -> Result<Markup, RequestError> {
     let mut entries: Vec<FsEntry> = context.get(&api_path("ls", id, path)).await?;
     entries.sort_by(|one, other| (!one.is_dir, &one.name).cmp(&(!other.is_dir, &other.name)));
     let (shown, parts) = Order::new(&format!("/ui/allocations/{id}/fs"), &[("path", path)], "").part(&entries, page);
@@ -95,9 +95,10 @@ async fn directory(context: &PageContext, id: AllocId, path: &str, page: usize) 
     })
 }
 
-async fn file(context: &PageContext, id: AllocId, path: &str, entry: &FsEntry) -> Result<Markup, Refusal> {
+async fn file(context: &PageContext, id: AllocId, path: &str, entry: &FsEntry) -> Result<Markup, RequestError> {
     let response = context.open(Method::GET, &format!("{}&offset=0&limit={MAX_SHOWN}", api_path("readat", id, path)), &()).await?;
-    let bytes = axum::body::to_bytes(response.into_body(), MAX_SHOWN as usize).await.map_err(|error| Refusal::bad(error.to_string()))?;
+    let bytes =
+        axum::body::to_bytes(response.into_body(), MAX_SHOWN as usize).await.map_err(|error| RequestError::bad(error.to_string()))?;
     let size = entry.size.unsigned_abs();
     Ok(html! {
         p { a class="button" href={ "/ui/allocations/" (id) "/download?path=" (encoded(path)) } { "Download" } " " (human_size(size)) }

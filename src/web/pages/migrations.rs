@@ -1,4 +1,4 @@
-//! The instances that were moved away from a node because it was drained or did not answer, and where they are now.
+//! The instances that were moved away from a node because it was drained or did not respond, and where they are now.
 
 use std::sync::Arc;
 

@@ -30,7 +30,7 @@ use axum::routing::{MethodRouter, any, get, post};
 
 use crate::page_context::{PageContext, Site};
 use crate::routes::LOGIN;
-use crate::{Known, Search, about_job, actions, asked, assets, found, next_index, other_page, output, page, terminal};
+use crate::{Search, ShownIndex, about_job, actions, asked, assets, found, next_index, other_page, output, page, terminal};
 use pannier_auth::Capability;
 
 /// Addresses, names, and the keys that open the page after `g`. The keys are Nomad's where it has such a page.
@@ -95,7 +95,7 @@ pub fn all() -> Vec<Page> {
             "/ui/allocations/{id}/download",
             ReadJob,
             get(|context: PageContext, Path(id): Path<String>, Query(location)| async move {
-                files::download(&context, &id, &location).await.map_err(|refusal| actions::refused(&context, &refusal))
+                files::download(&context, &id, &location).await.map_err(|rejection| actions::refused(&context, &rejection))
             }),
         ),
         Page::new(
@@ -133,7 +133,7 @@ pub fn all() -> Vec<Page> {
         Page::new(
             "/ui/changes",
             ReadJob,
-            get(|State(site): State<Arc<Site>>, Query(known): Query<Known>| async move { next_index(&site.store, known.index).await }),
+            get(|State(site): State<Arc<Site>>, Query(known): Query<ShownIndex>| async move { next_index(&site.store, known.index).await }),
         ),
         Page::new("/ui/assets/{*name}", Public, get(|Path(name): Path<String>| async move { assets::serve(&name) })),
         Page::new("/ui/{*other}", ReadJob, get(other_page)),

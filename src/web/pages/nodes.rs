@@ -88,11 +88,11 @@ pub fn status(node: &Node) -> Markup {
 }
 
 fn used_cpu(state: &State, node: &Node) -> u64 {
-    state.usage_of(node.id).map_or(0, |usage| usage.ask.cpu.0)
+    state.usage_of(node.id).map_or(0, |usage| usage.requested.cpu.0)
 }
 
 fn used_memory(state: &State, node: &Node) -> u64 {
-    state.usage_of(node.id).map_or(0, |usage| usage.ask.memory.0)
+    state.usage_of(node.id).map_or(0, |usage| usage.requested.memory.0)
 }
 
 pub fn cpu(state: &State, node: &Node) -> Markup {

@@ -11,7 +11,7 @@ use super::{difference, job};
 use crate::actions::{checked, refused};
 use crate::components::{self, encoded_segment};
 use crate::form::Form;
-use crate::page_context::{PageContext, Refusal};
+use crate::page_context::{PageContext, RequestError};
 use crate::{layout, page};
 use pannier_api::types::diff::JobDiff;
 use pannier_api::types::job::{JobParseRequest, JobPlanRequest, JobPlanResponse, JobRegisterRequest, JobRegisterResponse, JobSubmission};
@@ -86,17 +86,17 @@ fn show(context: &PageContext, source: &str, variables: &str, result: &Markup) -
 pub async fn submit(context: PageContext, body: String) -> Response {
     let form = match checked(&context, &body) {
         Ok(form) => form,
-        Err(refusal) => return refused(&context, &refusal),
+        Err(rejection) => return refused(&context, &rejection),
     };
     let outcome = match form.get("index") {
         "" => plan(&context, &form).await,
         _ => match run(&context, &form).await {
             Ok(address) => return Redirect::to(&format!("{address}?done=run-job")).into_response(),
-            Err(refusal) => Err(refusal),
+            Err(rejection) => Err(rejection),
         },
     };
     let result = outcome.unwrap_or_else(
-        |refusal| html! { div role="alert" { p class="bad" { "This job cannot be run:" } pre class="output" tabindex="0" { (refusal.message) } } },
+        |rejection| html! { div role="alert" { p class="bad" { "This job cannot be run:" } pre class="output" tabindex="0" { (rejection.message) } } },
     );
     // Browsers send line ends as CR LF.
     page(show(&context, &lines(form.get("source")), &lines(form.get("variables")), &result))
@@ -107,10 +107,10 @@ fn lines(text: &str) -> String {
 }
 
 /// The job in the format of the API, and its key.
-async fn parse(context: &PageContext, form: &Form) -> Result<(Value, JobKey), Refusal> {
+async fn parse(context: &PageContext, form: &Form) -> Result<(Value, JobKey), RequestError> {
     let source = lines(form.needed("source")?);
     let mut job: Value = if source.trim_start().starts_with('{') {
-        serde_json::from_str(&source).map_err(|error| Refusal::bad(format!("invalid JSON: {error}")))?
+        serde_json::from_str(&source).map_err(|error| RequestError::bad(format!("invalid JSON: {error}")))?
     } else {
         let request = JobParseRequest { job_hcl: source, variables: lines(form.get("variables")), canonicalize: true };
         context.call(Method::PUT, "/v1/jobs/parse", &request).await?
@@ -119,12 +119,12 @@ async fn parse(context: &PageContext, form: &Form) -> Result<(Value, JobKey), Re
         job = inner.take();
     }
     let text = |name: &str| job[name].as_str().filter(|text| !text.is_empty());
-    let id = text("ID").ok_or_else(|| Refusal::bad("the job has no ID"))?;
+    let id = text("ID").ok_or_else(|| RequestError::bad("the job has no ID"))?;
     let key = JobKey { id: id.into(), namespace: text("Namespace").unwrap_or("default").into() };
     Ok((job, key))
 }
 
-async fn plan(context: &PageContext, form: &Form) -> Result<Markup, Refusal> {
+async fn plan(context: &PageContext, form: &Form) -> Result<Markup, RequestError> {
     let (job, key) = parse(context, form).await?;
     let path = format!("/v1/job/{}/plan?namespace={}", encoded_segment(&key.id), encoded_segment(&key.namespace));
     let plan: JobPlanResponse = context.call(Method::PUT, &path, &JobPlanRequest { job, diff: true, ..JobPlanRequest::default() }).await?;
@@ -168,7 +168,7 @@ async fn plan(context: &PageContext, form: &Form) -> Result<Markup, Refusal> {
 }
 
 /// Returns the job's page.
-async fn run(context: &PageContext, form: &Form) -> Result<String, Refusal> {
+async fn run(context: &PageContext, form: &Form) -> Result<String, RequestError> {
     let (job, key) = parse(context, form).await?;
     let source = lines(form.get("source"));
     let format = if source.trim_start().starts_with('{') { "json" } else { "hcl2" }.to_owned();

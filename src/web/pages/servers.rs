@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use maud::{Markup, html};
 
 use crate::action::{Action, field, token_field};
-use crate::page_context::{PageContext, Refusal};
+use crate::page_context::{PageContext, RequestError};
 use crate::{components, layout};
 use pannier_api::types::operator::AutopilotHealth;
 use pannier_auth::Capability;
@@ -15,8 +15,8 @@ pub async fn render(context: &PageContext) -> Markup {
         h1 { "Servers" }
         @match &health {
             Ok(health) => (servers(health)),
-            Err(refusal) => {
-                p { (components::state("unknown")) " The health of the servers is not available: " (refusal.message) }
+            Err(rejection) => {
+                p { (components::state("unknown")) " The health of the servers is not available: " (rejection.message) }
                 p { "The other pages show the last state that this server has received." }
             }
         }
@@ -42,11 +42,13 @@ pub async fn render(context: &PageContext) -> Markup {
     layout::page(context, "Servers", "/ui/servers", &content)
 }
 
-async fn health(context: &PageContext) -> Result<AutopilotHealth, Refusal> {
+async fn health(context: &PageContext) -> Result<AutopilotHealth, RequestError> {
     match context.get("/v1/operator/autopilot/health").await {
         // The API responds with this status if the servers are not healthy.
-        Err(refusal) if refusal.status == StatusCode::TOO_MANY_REQUESTS => serde_json::from_str(&refusal.message).map_err(|_| refusal),
-        answer => answer,
+        Err(rejection) if rejection.status == StatusCode::TOO_MANY_REQUESTS => {
+            serde_json::from_str(&rejection.message).map_err(|_| rejection)
+        }
+        response => response,
     }
 }
 

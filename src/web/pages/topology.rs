@@ -1,4 +1,4 @@
-//! A picture of the cluster: where there is room, and where a job runs. Larger clusters get less detail.
+//! A picture of the cluster: where there is capacity, and where a job runs. Larger clusters get less detail.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,8 +62,8 @@ pub fn render(context: &PageContext, name: &str) -> Markup {
 fn details(state: &VisibleState, node: &Node, selected: Option<&JobKey>) -> Markup {
     let (mut cpu, mut memory) = (BTreeMap::new(), BTreeMap::new());
     for row in state.allocations_on_node(node.id).filter(|row| !row.is_terminal()) {
-        *cpu.entry(&row.job.key).or_default() += row.ask.cpu.0;
-        *memory.entry(&row.job.key).or_default() += row.ask.memory.0;
+        *cpu.entry(&row.job.key).or_default() += row.requested.cpu.0;
+        *memory.entry(&row.job.key).or_default() += row.requested.memory.0;
     }
     let resources = &node.resources;
     html! {
@@ -129,7 +129,7 @@ fn cells(state: &State, nodes: &[&Node], marked: &BTreeSet<NodeId>) -> Markup {
 
 /// The used share of the scarcest resource in percent.
 fn fullness(state: &State, node: &Node) -> u64 {
-    let (cpu, memory) = state.usage_of(node.id).map_or((0, 0), |usage| (usage.ask.cpu.0, usage.ask.memory.0));
+    let (cpu, memory) = state.usage_of(node.id).map_or((0, 0), |usage| (usage.requested.cpu.0, usage.requested.memory.0));
     let resources = &node.resources;
     let part = |used: u64, total: u64, reserved: u64| (used * 100).checked_div(total.saturating_sub(reserved)).unwrap_or(100).min(100);
     part(cpu, resources.cpu.0, resources.reserved_cpu.0).max(part(memory, resources.memory.0, resources.reserved_memory.0))

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use super::{difference, job};
 use crate::action::Action;
 use crate::components::{encoded_segment, job_arguments};
-use crate::page_context::{PageContext, Refusal};
+use crate::page_context::{PageContext, RequestError};
 use crate::{Search, components, layout};
 use pannier_api::types::diff::JobDiff;
 use pannier_api::types::job::JobVersionsResponse;
@@ -14,7 +14,7 @@ use pannier_auth::Capability;
 use pannier_model::JobKey;
 use pannier_util::clock::Timestamp;
 
-pub async fn render(context: &PageContext, name: &str, search: &Search) -> Result<Markup, Refusal> {
+pub async fn render(context: &PageContext, name: &str, search: &Search) -> Result<Markup, RequestError> {
     let key = job::key_of(name);
     let found: JobVersionsResponse = context.get(&api_path(&key)).await?;
     let comparison = comparison(context, &key, &numbers(&found), search).await?;
@@ -59,7 +59,7 @@ fn numbers(found: &JobVersionsResponse) -> Vec<u64> {
 }
 
 /// The form that selects two versions, and their differences.
-async fn comparison(context: &PageContext, key: &JobKey, stored: &[u64], search: &Search) -> Result<Markup, Refusal> {
+async fn comparison(context: &PageContext, key: &JobKey, stored: &[u64], search: &Search) -> Result<Markup, RequestError> {
     let [from, to] = [&search.from, &search.to].map(|text| text.parse().ok().filter(|number| stored.contains(number)));
     let result = match from.zip(to) {
         Some((from, to)) => {

@@ -1,5 +1,5 @@
 //! Several clients write and read the same jobs through different servers, while leaders are killed, suspended and disconnected. A checker
-//! then decides whether a single machine without faults could have given all the answers.
+//! then decides whether a single machine without faults could have given all the responses.
 
 #![allow(clippy::panic, reason = "this is how a test fails")]
 
@@ -82,7 +82,7 @@ fn suffer(cluster: &mut Cluster, fault: usize, filters: bool) {
     });
 }
 
-/// A client that sends requests to the servers in turn, and records the answers.
+/// A client that sends requests to the servers in turn, and records the responses.
 struct Client<'a> {
     number: usize,
     servers: &'a [Remote],
@@ -118,18 +118,18 @@ impl Client<'_> {
     fn read(&mut self, server: &Remote, job: usize, consistent: bool) -> Option<Operation> {
         let call = self.now();
         let question = if consistent { "?consistent=true" } else { "" };
-        let answer = server.request("GET", &format!("/v1/job/lin-{job}{question}"), None);
+        let response = server.request("GET", &format!("/v1/job/lin-{job}{question}"), None);
         let returned = Some(self.now());
-        let found: Option<(u64, u64)> = match answer.status {
+        let found: Option<(u64, u64)> = match response.status {
             404 => None,
             200 => {
-                let row: serde_json::Value = serde_json::from_str(&answer.text).expect("a job");
+                let row: serde_json::Value = serde_json::from_str(&response.text).expect("a job");
                 let tag = row["Meta"]["tag"].as_str().and_then(|tag| tag.parse().ok()).expect("our tag");
                 Some((tag, row["JobModifyIndex"].as_u64().expect("an index")))
             }
             // The server is suspended or disconnected. A missing answer is no wrong answer.
             0 | 503 => return None,
-            other => panic!("{other} {}", answer.text),
+            other => panic!("{other} {}", response.text),
         };
         self.known[job] = found;
         Some(Operation { call, returned, kind: Kind::Read(found.map(|(tag, _)| tag)) })
@@ -147,17 +147,17 @@ impl Client<'_> {
                                    "Meta": {"tag": tag.to_string()}});
         let body = json!({"Job": specification, "EnforceIndex": true, "JobModifyIndex": index});
         let call = self.now();
-        let answer = server.request("PUT", "/v1/jobs", Some(&body));
+        let response = server.request("PUT", "/v1/jobs", Some(&body));
         let returned = Some(self.now());
-        match answer.status {
+        match response.status {
             200 => {
-                let row: serde_json::Value = serde_json::from_str(&answer.text).expect("an answer");
+                let row: serde_json::Value = serde_json::from_str(&response.text).expect("an answer");
                 self.known[job] = Some((tag, row["JobModifyIndex"].as_u64().expect("an index")));
                 Operation { call, returned, kind: Kind::Swapped { expected, tag } }
             }
-            500 if answer.text.contains("Enforcing job modify index") => Operation { call, returned, kind: Kind::Conflict { expected } },
+            500 if response.text.contains("Enforcing job modify index") => Operation { call, returned, kind: Kind::Conflict { expected } },
             0 | 503 => Operation { call, returned: None, kind: Kind::Unknown { expected, tag } },
-            other => panic!("{other} {}", answer.text),
+            other => panic!("{other} {}", response.text),
         }
     }
 }

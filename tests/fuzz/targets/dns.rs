@@ -55,8 +55,8 @@ static RESOLVER: LazyLock<Resolver> = LazyLock::new(|| Resolver::new(Settings::d
 fuzz_target!(|bytes: &[u8]| {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
     for (transport, most) in [(Transport::Udp, 1232), (Transport::Tcp, usize::from(u16::MAX))] {
-        if let Some(answer) = runtime.block_on(RESOLVER.answer(bytes, transport)) {
-            assert!(answer.len() <= most && answer[..2] == bytes[..2] && answer[2] & 0x80 != 0);
+        if let Some(response) = runtime.block_on(RESOLVER.answer(bytes, transport)) {
+            assert!(response.len() <= most && response[..2] == bytes[..2] && response[2] & 0x80 != 0);
         }
     }
 });

@@ -1,4 +1,4 @@
-//! Templates. After a line `=====`, the input may contain the answer to all of the template's queries. Parsing and rendering must end in
+//! Templates. After a line `=====`, the input may contain the response to all of the template's queries. Parsing and rendering must end in
 //! limited time.
 #![no_main]
 
@@ -6,28 +6,28 @@ use std::sync::Arc;
 
 use libfuzzer_sys::fuzz_target;
 use pannier::util::clock::Timestamp;
-use pannier_template::{Answer, Answers, Key, Options, Outcome, Query, Secret, ServiceInstance, Template, Variable};
+use pannier_template::{Key, Options, Outcome, Query, QueryResponse, Responses, Secret, ServiceInstance, Template, Variable};
 
 struct Same<'a>(&'a str);
 
-impl Answers for Same<'_> {
-    fn answer(&self, query: &Query) -> Option<Answer> {
+impl Responses for Same<'_> {
+    fn response(&self, query: &Query) -> Option<QueryResponse> {
         let text = || self.0.to_owned();
         Some(match query {
             Query::Service { .. } | Query::NomadService { .. } => {
                 let instance =
                     ServiceInstance { id: text(), node: text(), tags: vec![text()], status: "passing".into(), ..Default::default() };
-                Answer::Instances([instance.clone(), instance].into())
+                QueryResponse::Instances([instance.clone(), instance].into())
             }
-            Query::Variable { .. } => Answer::Variable(
+            Query::Variable { .. } => QueryResponse::Variable(
                 Variable { items: [("a".into(), self.0.into()), (self.0.into(), "b".into())].into(), ..Default::default() }.into(),
             ),
-            Query::Keys { .. } => Answer::Keys([Key { path: text(), value: self.0.into(), ..Default::default() }].into()),
+            Query::Keys { .. } => QueryResponse::Keys([Key { path: text(), value: self.0.into(), ..Default::default() }].into()),
             Query::Secret { .. } => {
-                Answer::Secret(Arc::new(Secret { data: [(text(), text().into())].into_iter().collect(), ..Default::default() }))
+                QueryResponse::Secret(Arc::new(Secret { data: [(text(), text().into())].into_iter().collect(), ..Default::default() }))
             }
-            Query::Secrets { .. } => Answer::Names([text()].into()),
-            _ => Answer::Text(self.0.as_bytes().into()),
+            Query::Secrets { .. } => QueryResponse::Names([text()].into()),
+            _ => QueryResponse::Text(self.0.as_bytes().into()),
         })
     }
 
@@ -41,7 +41,7 @@ impl Answers for Same<'_> {
 }
 
 fuzz_target!(|text: &str| {
-    let (source, answer) = text.split_once("\n=====\n").unwrap_or((text, "a/b=1,c"));
+    let (source, response) = text.split_once("\n=====\n").unwrap_or((text, "a/b=1,c"));
     let template = match Template::parse(source, &Options::default()) {
         Ok(template) => template,
         Err(error) => {
@@ -49,9 +49,9 @@ fuzz_target!(|text: &str| {
             return;
         }
     };
-    let rendered = template.render(&Same(answer));
+    let rendered = template.render(&Same(response));
     if let Outcome::Text(text) = &rendered.outcome {
-        let again = template.render(&Same(answer));
+        let again = template.render(&Same(response));
         assert_eq!(again.outcome, rendered.outcome, "the same answers give the same text");
         let _ = pannier_template::environment(&String::from_utf8_lossy(text));
     }

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use futures_util::future::FutureExt as _;
 
 use crate::handles::{
-    Answer, ChangeVariable, DeploymentChange, DeregisterJob, DispatchInput, DispatchJob, Dispatched, DrainNode, NodeChange, Operation,
-    Peer, Registered, ScaleJob, ServerError, ServerHandle, ServerStatus, SetAllocationHealth, SetNodeEligibility,
+    ChangeVariable, DeploymentChange, DeregisterJob, DispatchInput, DispatchJob, Dispatched, DrainNode, NodeChange, Operation, Peer,
+    PendingResult, Registered, ScaleJob, ServerError, ServerHandle, ServerStatus, SetAllocationHealth, SetNodeEligibility,
 };
 use pannier_model::allocation::DesiredTransition;
 use pannier_model::node::{DrainStrategy, NodeEventKind};
@@ -52,7 +52,7 @@ impl FakeServer {
     }
 }
 
-pub fn at_once<'a, T: Send + 'a>(result: Result<T, ServerError>) -> Answer<'a, T> {
+pub fn at_once<'a, T: Send + 'a>(result: Result<T, ServerError>) -> PendingResult<'a, T> {
     async move { result }.boxed()
 }
 
@@ -222,7 +222,7 @@ impl ServerHandle for FakeServer {
         }
     }
 
-    fn read_barrier(&self, _consistent: bool) -> Answer<'_, ()> {
+    fn read_barrier(&self, _consistent: bool) -> PendingResult<'_, ()> {
         at_once(if self.has_leader() { Ok(()) } else { Err(ServerError::NoLeader) })
     }
 
@@ -231,18 +231,18 @@ impl ServerHandle for FakeServer {
         drivers.filter(|driver| driver.as_ref() == "docker").map(|_| "no driver docker".to_owned()).collect()
     }
 
-    fn execute<'a>(&'a self, operation: Operation<'a>) -> Answer<'a, ()> {
+    fn execute<'a>(&'a self, operation: Operation<'a>) -> PendingResult<'a, ()> {
         at_once(self.execute_now(operation))
     }
 
-    fn plan_job(&self, job: Job) -> Answer<'_, DryRun> {
+    fn plan_job(&self, job: Job) -> PendingResult<'_, DryRun> {
         let groups = job.groups.iter().map(|group| (group.name.clone(), ChangeCounts { place: group.count, ..Default::default() }));
         // Every existing allocation counts as evicted.
         let evicted = self.store.load().allocations().map(|row| row.id).collect();
         at_once(Ok(DryRun { groups: groups.collect(), evicted, ..DryRun::default() }))
     }
 
-    fn explain_job(&self, _: JobKey) -> Answer<'_, Explanation> {
+    fn explain_job(&self, _: JobKey) -> PendingResult<'_, Explanation> {
         at_once(Err(ServerError::NotFound("job not found".into())))
     }
 

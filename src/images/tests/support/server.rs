@@ -59,21 +59,21 @@ pub struct Server {
 }
 
 impl Server {
-    pub async fn start(answer: impl Fn(&Request) -> Response + Send + Sync + 'static) -> Self {
+    pub async fn start(respond: impl Fn(&Request) -> Response + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let requests: Arc<Mutex<Vec<Request>>> = Arc::default();
-        let answer = Arc::new(answer);
+        let respond = Arc::new(respond);
         let task = pannier_util::task::detach({
             let requests = Arc::clone(&requests);
             async move {
                 while let Ok((stream, _)) = listener.accept().await {
-                    let (answer, requests) = (Arc::clone(&answer), Arc::clone(&requests));
+                    let (respond, requests) = (Arc::clone(&respond), Arc::clone(&requests));
                     pannier_util::task::detach(async move {
                         // Errors are ignored: the client may have closed the connection.
                         let _ = serve(stream, |request| {
                             requests.lock().unwrap().push(request.clone());
-                            answer(&request)
+                            respond(&request)
                         })
                         .await;
                     });
@@ -126,7 +126,7 @@ pub fn serve_image(image: &TestImage, request: &Request) -> Response {
     }
 }
 
-async fn serve(stream: TcpStream, answer: impl Fn(Request) -> Response) -> std::io::Result<()> {
+async fn serve(stream: TcpStream, respond: impl Fn(Request) -> Response) -> std::io::Result<()> {
     let mut stream = BufReader::new(stream);
     let mut line = String::new();
     stream.read_line(&mut line).await?;
@@ -145,7 +145,7 @@ async fn serve(stream: TcpStream, answer: impl Fn(Request) -> Response) -> std::
 
     let body = String::from_utf8_lossy(&body).into_owned();
     let is_head = method == "HEAD";
-    let response = answer(Request { method, path, headers, body });
+    let response = respond(Request { method, path, headers, body });
     let mut head = format!("HTTP/1.1 {} X\r\nConnection: close\r\nContent-Length: {}\r\n", response.status, response.body.len());
     for (name, value) in &response.headers {
         head += &format!("{name}: {value}\r\n");

@@ -1,5 +1,5 @@
-//! Virtual machines, of which a network namespace plays the guest: its interface is a second tap, and frames are copied between the two as an
-//! emulator would.
+//! Virtual machines, of which a network namespace plays the guest: its interface is a second tap, and frames are copied between the two as
+//! an emulator would.
 #![allow(unsafe_code)] // To connect to a tap is an ioctl.
 
 use std::fs::{File, OpenOptions};
@@ -55,7 +55,7 @@ fn boot(network: &AllocNetwork, guest: &Guest) -> File {
     namespace
 }
 
-/// What `udhcpc` makes of the answer, as a script that it runs.
+/// What `udhcpc` makes of the response, as a script that it runs.
 const TAKE_LEASE: &str = "#!/bin/sh
 [ \"$1\" = bound ] || exit 0
 ip address add $ip/$mask dev eth0

@@ -116,14 +116,14 @@ pub async fn until(mut condition: impl FnMut() -> bool) {
     until_answered(|| std::future::ready(if condition() { Ok(()) } else { Err(io::ErrorKind::TimedOut.into()) })).await;
 }
 
-/// Repeats a question until it has an answer.
+/// Repeats a question until it has a response.
 pub async fn until_answered<T, F: Future<Output = io::Result<T>>>(mut question: impl FnMut() -> F) -> T {
     let mut ticks = interval(Duration::from_millis(20));
     let answered = async {
         loop {
             ticks.tick().await;
-            if let Ok(answer) = question().await {
-                return answer;
+            if let Ok(response) = question().await {
+                return response;
             }
         }
     };
@@ -177,7 +177,7 @@ pub fn serve(namespace: &File, port: u16) {
     });
 }
 
-/// Returns the answer of the server at `to`. TCP and UDP must give the same answer.
+/// Returns the response of the server at `to`. TCP and UDP must give the same response.
 pub async fn ask(from: &File, to: &str) -> io::Result<String> {
     let to: SocketAddr = to.parse().unwrap();
     let by_tcp = ask_tcp(from, to).await?;
@@ -190,26 +190,26 @@ async fn ask_tcp(from: &File, to: SocketAddr) -> io::Result<String> {
     Ok(connect(from, to).await?.1)
 }
 
-/// Opens a connection, and returns it with the server's first answer.
+/// Opens a connection, and returns it with the server's first response.
 pub async fn connect(from: &File, to: SocketAddr) -> io::Result<(TcpStream, String)> {
     let socket = inside(from, || if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() })?;
     let mut stream = within(socket.connect(to)).await?;
-    let mut answer = [0; 64];
-    let length = within(stream.read(&mut answer)).await?;
+    let mut response = [0; 64];
+    let length = within(stream.read(&mut response)).await?;
     if length == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    Ok((stream, String::from_utf8_lossy(&answer[..length]).into_owned()))
+    Ok((stream, String::from_utf8_lossy(&response[..length]).into_owned()))
 }
 
 /// Whether a connection still echoes data.
 pub async fn is_alive(stream: &mut TcpStream) -> bool {
-    let mut answer = [0; 4];
+    let mut response = [0; 4];
     let echo = async {
         stream.write_all(b"ping").await?;
-        stream.read_exact(&mut answer).await
+        stream.read_exact(&mut response).await
     };
-    within(echo).await.is_ok() && answer == *b"ping"
+    within(echo).await.is_ok() && response == *b"ping"
 }
 
 async fn ask_udp(from: &File, to: SocketAddr) -> io::Result<String> {
@@ -226,9 +226,9 @@ pub async fn udp_client(from: &File, to: SocketAddr) -> io::Result<tokio::net::U
 
 pub async fn ask_by(socket: &tokio::net::UdpSocket) -> io::Result<String> {
     socket.send(b"?").await?;
-    let mut answer = [0; 64];
-    let length = within(socket.recv(&mut answer)).await?;
-    Ok(String::from_utf8_lossy(&answer[..length]).into_owned())
+    let mut response = [0; 64];
+    let length = within(socket.recv(&mut response)).await?;
+    Ok(String::from_utf8_lossy(&response[..length]).into_owned())
 }
 
 /// Time-out for one step. It is long enough for a busy machine, and each dropped packet costs a test this time.

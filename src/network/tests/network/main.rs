@@ -10,5 +10,5 @@ mod machine;
 mod nft_builds;
 mod proxies;
 mod recovery;
-mod refusals;
+mod rejections;
 mod routing;

@@ -43,7 +43,7 @@ impl AllocRunner {
             AllocMessage::Checks { reply } => drop(reply.send(self.checks.views())),
             AllocMessage::Checked { key, run, finding } => self.record_finding(&key, run, finding),
             AllocMessage::Task { task, start, report } => self.on_task(&task, start, report),
-            AllocMessage::Turn { id, answer } => self.on_turn_answer(id, answer),
+            AllocMessage::Turn { id, response } => self.on_turn_response(id, response),
             AllocMessage::Detach => {}
         }
     }

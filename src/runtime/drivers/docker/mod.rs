@@ -65,9 +65,9 @@ impl DockerDriver {
             return Err(StartError::Permanent(reason.to_owned()));
         }
         let (settings, problems) = self.read(&context.config);
-        let refusal = problems.first().map(ToString::to_string).or_else(|| plan::refusal(&settings, &self.options));
-        if let Some(refusal) = refusal {
-            return Err(StartError::Permanent(refusal));
+        let rejection = problems.first().map(ToString::to_string).or_else(|| plan::rejection(&settings, &self.options));
+        if let Some(rejection) = rejection {
+            return Err(StartError::Permanent(rejection));
         }
         // The options of log drivers may contain such text, and have no effect on the container.
         if let Some(key) = settings.unresolved.iter().find(|key| !key.starts_with("logging")) {

@@ -33,7 +33,7 @@ pub struct Node<'a> {
 }
 
 /// Why the operator's settings forbid this container; `None`: they allow it.
-pub fn refusal(settings: &Settings, options: &DockerOptions) -> Option<String> {
+pub fn rejection(settings: &Settings, options: &DockerOptions) -> Option<String> {
     let wishes = [
         (settings.privileged, "privileged"),
         (settings.host_pid, "pid_mode"),
@@ -231,12 +231,12 @@ mod tests {
         ];
         for (key, value) in wishes {
             let settings = settings(&[(key, value)]);
-            let refused = refusal(&settings, &safe).unwrap_or_default();
+            let refused = rejection(&settings, &safe).unwrap_or_default();
             assert!(refused.contains(key) && refused.contains("allow_privileged"), "{key}: {refused}");
-            assert_eq!(refusal(&settings, &free), None);
+            assert_eq!(rejection(&settings, &free), None);
         }
-        assert_eq!(refusal(&settings(&[("cap_add", texts(&["chown"]))]), &safe), None);
-        assert!(refusal(&settings(&[("cap_add", texts(&["sys_admin"]))]), &safe).unwrap().contains("sys_admin"));
+        assert_eq!(rejection(&settings(&[("cap_add", texts(&["chown"]))]), &safe), None);
+        assert!(rejection(&settings(&[("cap_add", texts(&["sys_admin"]))]), &safe).unwrap().contains("sys_admin"));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 
-use super::files::Found;
+use super::files::OpenFile;
 use crate::machine::guest::{DataDisk, OVERLAY};
 use crate::shim::plan::Credentials;
 
@@ -49,8 +49,9 @@ struct Base {
     is_bootable: bool,
 }
 
-/// Creates the overlay in `dir`, unless an earlier start of the task has created it. `boots`: whether the guest's BIOS starts from this disk.
-pub fn overlay(dir: &Path, base: &Found, boots: bool, user: Option<&Credentials>) -> Result<(), DiskError> {
+/// Creates the overlay in `dir`, unless an earlier start of the task has created it. `boots`: whether the guest's BIOS starts from this
+/// disk.
+pub fn overlay(dir: &Path, base: &OpenFile, boots: bool, user: Option<&Credentials>) -> Result<(), DiskError> {
     let path = dir.join(OVERLAY);
     if fs::symlink_metadata(&path).is_ok() {
         return Ok(());
@@ -74,7 +75,7 @@ pub fn overlay(dir: &Path, base: &Found, boots: bool, user: Option<&Credentials>
 }
 
 /// Checks a disk that the guest modifies directly.
-pub fn data_disk(disk: &Found, user: Option<&Credentials>) -> Result<DataDisk, DiskError> {
+pub fn data_disk(disk: &OpenFile, user: Option<&Credentials>) -> Result<DataDisk, DiskError> {
     let Base { format, needs_other_file, .. } = read_base(&disk.file)?;
     if needs_other_file {
         // A guest that wrote this header to its raw disk could read that file after its next start.
@@ -169,9 +170,9 @@ fn empty_image(base: &str, format: &str, size: u64) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    fn found(dir: &Path, content: &[u8]) -> Found {
+    fn found(dir: &Path, content: &[u8]) -> OpenFile {
         fs::write(dir.join("base"), content).unwrap();
-        Found { file: File::open(dir.join("base")).unwrap(), inside: "/local/base".into(), is_read_only: false }
+        OpenFile { file: File::open(dir.join("base")).unwrap(), inside: "/local/base".into(), is_read_only: false }
     }
 
     #[test]

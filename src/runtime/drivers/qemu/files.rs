@@ -11,7 +11,7 @@ use crate::driver::TaskContext;
 use pannier_isolation::plan::{MountKind, MountPlan};
 
 /// A file that is open for reading.
-pub struct Found {
+pub struct OpenFile {
     pub file: File,
     /// The path in QEMU's file system.
     pub inside: PathBuf,
@@ -33,7 +33,7 @@ impl<'a> Files<'a> {
     }
 
     /// Opens a file. `key`: the key in `config`, for errors.
-    pub fn open(&mut self, key: &str, path: &Path) -> Result<Found, String> {
+    pub fn open(&mut self, key: &str, path: &Path) -> Result<OpenFile, String> {
         let opened = self.find(path);
         let problem = |error: io::Error| match error.kind() {
             io::ErrorKind::NotFound => format!("config.{key}: there is no file {}", path.display()),
@@ -52,7 +52,7 @@ impl<'a> Files<'a> {
         }
     }
 
-    fn find(&mut self, path: &Path) -> io::Result<Option<Found>> {
+    fn find(&mut self, path: &Path) -> io::Result<Option<OpenFile>> {
         if path.components().any(|part| part == Component::ParentDir) {
             return Ok(None);
         }
@@ -70,14 +70,14 @@ impl<'a> Files<'a> {
         let inside = Path::new("/").join(path);
         for (destination, source, is_read_only) in places {
             if let Ok(rest) = inside.strip_prefix(&destination) {
-                return Ok(Some(Found { file: open_beneath(&source, rest)?, inside, is_read_only }));
+                return Ok(Some(OpenFile { file: open_beneath(&source, rest)?, inside, is_read_only }));
             }
         }
         self.find_allowed(path)
     }
 
     /// Finds a file in an allowed path. Links are followed if their targets are allowed too.
-    fn find_allowed(&mut self, path: &Path) -> io::Result<Option<Found>> {
+    fn find_allowed(&mut self, path: &Path) -> io::Result<Option<OpenFile>> {
         let Some(place) = self.allowed.iter().find(|allowed| path.starts_with(allowed)) else { return Ok(None) };
         let real = fs::canonicalize(path)?;
         if !self.allowed.iter().any(|allowed| fs::canonicalize(allowed).is_ok_and(|allowed| real.starts_with(allowed))) {
@@ -89,7 +89,7 @@ impl<'a> Files<'a> {
             self.mounts.push(MountPlan::bind(shown, shown, true));
         }
         let file = OpenOptions::new().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(real)?;
-        Ok(Some(Found { file, inside: path.to_owned(), is_read_only: true }))
+        Ok(Some(OpenFile { file, inside: path.to_owned(), is_read_only: true }))
     }
 }
 

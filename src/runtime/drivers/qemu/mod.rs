@@ -1,7 +1,7 @@
 //! The drivers `qemu` and `vm`: virtual machines that run in the QEMU installed on the node.
 //!
-//! QEMU runs as an isolated process, like tasks of the driver `exec`. It has access to the host's programs, the allocation's directories and the
-//! images that the operator allows. Disk images are never modified: the guest's changes go to a file of the task.
+//! QEMU runs as an isolated process, like tasks of the driver `exec`. It has access to the host's programs, the allocation's directories
+//! and the images that the operator allows. Disk images are never modified: the guest's changes go to a file of the task.
 
 mod disk;
 mod files;
@@ -56,12 +56,12 @@ pub struct QemuDriver {
     options: QemuOptions,
     /// The speed of one core. Zero: unknown.
     core_mhz: u64,
-    found: Arc<Found>,
+    found: Arc<HostFeatures>,
 }
 
 /// Detected features of the node, shared by both drivers.
 #[derive(Default)]
-struct Found {
+struct HostFeatures {
     kvm: OnceLock<Kvm>,
     properties: OnceLock<Properties>,
 }
@@ -69,7 +69,7 @@ struct Found {
 impl QemuDriver {
     /// Returns the driver `qemu`, as Nomad calls it, and its alias `vm`.
     pub fn both(options: &QemuOptions, core_mhz: u64) -> [Self; 2] {
-        let found = Arc::<Found>::default();
+        let found = Arc::<HostFeatures>::default();
         ["qemu", "vm"].map(|name| Self { name, options: options.clone(), core_mhz, found: Arc::clone(&found) })
     }
 

@@ -72,9 +72,9 @@ async fn send(run_dir: &Path, request: Request) -> io::Result<()> {
         _ => Monitor::open(run_dir).await?,
     };
     match monitor.call(command, arguments).await {
-        // QEMU may exit before it answers.
+        // QEMU may exit before it responds.
         Err(_) if request == Request::Quit => Ok(()),
-        answer => answer.map(drop),
+        response => response.map(drop),
     }
 }
 
@@ -85,9 +85,9 @@ async fn memory(run_dir: &Path) -> Option<GuestMemory> {
     let mut interval = property("guest-stats-polling-interval");
     interval["value"] = MEMORY_REPORT_INTERVAL.into();
     monitor.call("qom-set", interval).await.ok()?;
-    let answer = monitor.call("qom-get", property("guest-stats")).await.ok()?;
+    let response = monitor.call("qom-get", property("guest-stats")).await.ok()?;
     // Missing values are reported as the largest number.
-    let number = |key: &str| answer["stats"][key].as_u64().filter(|bytes| *bytes < u64::MAX);
+    let number = |key: &str| response["stats"][key].as_u64().filter(|bytes| *bytes < u64::MAX);
     Some(GuestMemory { total: number("stat-total-memory")?, available: number("stat-available-memory")? })
 }
 

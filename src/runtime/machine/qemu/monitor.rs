@@ -13,9 +13,9 @@ use crate::machine::json_lines::JsonLines;
 use pannier_util::backoff::Backoff;
 
 /// Limit in bytes of everything read on one connection. Answers are much shorter.
-const MAX_ANSWERS: u64 = 1 << 20;
+const MAX_RESPONSES: u64 = 1 << 20;
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long QEMU may take to create the socket.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -43,22 +43,22 @@ impl Monitor {
 
     async fn open_at(run_dir: &Path, socket: &str) -> io::Result<Self> {
         let open = async {
-            let mut lines = JsonLines::new(connect(run_dir, socket).await?, MAX_ANSWERS);
-            lines.answer("QMP").await?;
+            let mut lines = JsonLines::new(connect(run_dir, socket).await?, MAX_RESPONSES);
+            lines.respond("QMP").await?;
             lines.send("qmp_capabilities", Value::Null).await?;
-            lines.answer("return").await?;
+            lines.respond("return").await?;
             Ok(Self(lines))
         };
-        timeout(ANSWER_TIMEOUT, open).await?
+        timeout(RESPONSE_TIMEOUT, open).await?
     }
 
     /// Runs a command. `arguments`: null for none.
     pub async fn call(&mut self, command: &str, arguments: Value) -> io::Result<Value> {
         let call = async {
             self.0.send(command, arguments).await?;
-            self.0.answer("return").await
+            self.0.respond("return").await
         };
-        timeout(ANSWER_TIMEOUT, call).await?
+        timeout(RESPONSE_TIMEOUT, call).await?
     }
 
     /// Returns the next event. Fails if the virtual machine has ended or the connection's limit is reached.

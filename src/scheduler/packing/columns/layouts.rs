@@ -1,4 +1,4 @@
-//! What is left of a node's devices after an ask, and what that can be used for.
+//! What is left of a node's devices after a resource request, and what that can be used for.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -35,7 +35,7 @@ pub struct Family {
     offers: u32,
     /// By class: whether its nodes have suitable devices.
     may_do: Vec<bool>,
-    /// By layout: the uses of what is left after the ask, [`TOO_FEW`] or [`UNKNOWN`]. An enum would be
+    /// By layout: the uses of what is left after the request, [`TOO_FEW`] or [`UNKNOWN`]. An enum would be
     /// twice as large, and the access is random.
     after: Vec<u32>,
 }
@@ -118,7 +118,7 @@ impl Family {
         })
     }
 
-    /// The uses of what a node of this layout has left after the ask; `None` if it has too few devices.
+    /// The uses of what a node of this layout has left after the request; `None` if it has too few devices.
     pub fn after(&mut self, fleet: &Fleet, ord: NodeOrd, layout: u32, devices: &DeviceDemand, layouts: &mut Layouts) -> Option<u32> {
         let at = layout as usize;
         if devices.is_empty() {

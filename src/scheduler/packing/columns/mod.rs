@@ -1,8 +1,8 @@
 //! Caches the scores of the nodes with devices, per ask.
 //!
-//! The value of a node's devices is expensive to compute, but it changes only with the node, and jobs have few different asks. So
-//! each ask has a column of scores, and before it is used again only the nodes that changed since are scored again. What is left
-//! of a node's devices after an ask, and what that can be used for, is cached by *layout* of the free devices. All asks that
+//! The value of a node's devices is expensive to compute, but it changes only with the node, and jobs have few different requests. So
+//! each request has a column of scores, and before it is used again only the nodes that changed since are scored again. What is left
+//! of a node's devices after a resource request, and what that can be used for, is cached by *layout* of the free devices. All asks that
 //! differ only in processor and memory share it.
 
 mod changes;
@@ -20,13 +20,13 @@ use super::score::{self, fixed};
 use super::{Fleet, NodeOrd};
 use changes::Changes;
 use layouts::{Family, KnownOffers, Layouts};
-use pannier_model::Ask;
+use pannier_model::ResourceRequest;
 use pannier_model::scheduler_config::SchedulerAlgorithm;
 use pannier_util::random::split_mix;
 
 #[derive(Debug, Default)]
 pub struct Columns {
-    by_ask: HashMap<AskKey, Column, RandomState>,
+    by_request: HashMap<RequestKey, Column, RandomState>,
     families: Vec<Family>,
     offers: KnownOffers,
     /// By node.
@@ -46,15 +46,15 @@ pub struct Columns {
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct AskKey {
-    ask: Ask,
+struct RequestKey {
+    requested: ResourceRequest,
     /// A position in `families`.
     family: usize,
 }
 
 #[derive(Debug, Default)]
 struct Column {
-    /// By node; [`NO_ROOM`] also for nodes without devices.
+    /// By node; [`NO_CAPACITY`] also for nodes without devices.
     scores: Vec<i32>,
     /// Upper bound of the scores in each block of nodes.
     tops: Vec<i32>,
@@ -62,7 +62,7 @@ struct Column {
     seen: Option<u64>,
 }
 
-/// What the score of an ask depends on, in one cache line, so that the processor fetches it at once.
+/// What the score of a resource request depends on, in one cache line, so that the processor fetches it at once.
 #[derive(Clone, Copy, Debug)]
 #[repr(align(64))]
 struct State {
@@ -79,7 +79,7 @@ struct State {
 /// The state of a node that takes nothing or has no devices.
 const CLOSED: State = State { layout: 0, cpu: -1, memory: -1, disk: -1, device_value: 0.0, inverse: (0.0, 0.0) };
 
-const NO_ROOM: i32 = i32::MIN;
+const NO_CAPACITY: i32 = i32::MIN;
 
 /// Marks a score that is not computed yet.
 const UNKNOWN: i32 = i32::MIN + 1;
@@ -99,27 +99,35 @@ const MAX_STATES: usize = 8;
 impl Columns {
     /// Notes that a node with devices changed.
     pub fn touch(&mut self, ord: NodeOrd) {
-        if !self.by_ask.is_empty() {
+        if !self.by_request.is_empty() {
             self.changes.push(ord);
         }
     }
 
-    /// Offers every node with devices that has room for the ask.
-    pub fn best(&mut self, fleet: &Fleet, ask: Ask, devices: &DeviceDemand, allowed: &dyn Fn(u32) -> bool, found: &mut Best) {
+    /// Offers every node with devices that has capacity for the request.
+    pub fn best(
+        &mut self,
+        fleet: &Fleet,
+        requested: ResourceRequest,
+        devices: &DeviceDemand,
+        allowed: &dyn Fn(u32) -> bool,
+        found: &mut Best,
+    ) {
         let size = fleet.len().max(self.layouts.len());
         let epochs = (fleet.typical().epoch(), fleet.classes().epoch());
-        let is_too_much = self.by_ask.len() * size > MAX_SCORES || self.offers.len() > MAX_OFFERS || self.known.len() > MAX_STATES * size;
+        let is_too_much =
+            self.by_request.len() * size > MAX_SCORES || self.offers.len() > MAX_OFFERS || self.known.len() > MAX_STATES * size;
         if self.epochs != epochs || is_too_much {
             *self = Self { epochs, ..Self::default() };
         }
         self.states.resize(fleet.len(), CLOSED);
         self.numbers.resize(fleet.len(), 0);
         self.refresh_states(fleet);
-        let Self { by_ask, families, offers, states, layouts, changes, numbers, known, memo, .. } = self;
+        let Self { by_request, families, offers, states, layouts, changes, numbers, known, memo, .. } = self;
         let offers = offers.intern(devices);
         let family = Family::position(families, devices, offers);
-        let column = by_ask.entry(AskKey { ask, family }).or_default();
-        let mut scorer = Scorer { fleet, ask, devices, states, layouts, family: &mut families[family] };
+        let column = by_request.entry(RequestKey { requested, family }).or_default();
+        let mut scorer = Scorer { fleet, requested, devices, states, layouts, family: &mut families[family] };
         match column.seen {
             Some(seen) => {
                 column.resize(fleet.len());
@@ -153,8 +161,8 @@ impl Columns {
 
 impl Column {
     fn resize(&mut self, nodes: usize) {
-        self.scores.resize(nodes, NO_ROOM);
-        self.tops.resize(nodes.div_ceil(BLOCK), NO_ROOM);
+        self.scores.resize(nodes, NO_CAPACITY);
+        self.tops.resize(nodes.div_ceil(BLOCK), NO_CAPACITY);
     }
 
     /// Computes all scores, once per state.
@@ -187,19 +195,19 @@ impl Column {
     fn offer_block(&mut self, block: usize, fleet: &Fleet, allowed: &dyn Fn(u32) -> bool, found: &mut Best) {
         let first = NodeOrd(u32::try_from(block * BLOCK).unwrap_or(u32::MAX));
         let top = &mut self.tops[block];
-        if *top == NO_ROOM || found.excludes(i64::from(*top), first) {
+        if *top == NO_CAPACITY || found.excludes(i64::from(*top), first) {
             return;
         }
         let end = self.scores.len().min(first.at() + BLOCK);
         let scores = &self.scores[first.at()..end];
         // The bound is not lowered when a score falls, so it may be too high.
         *top = best_of(scores);
-        if *top == NO_ROOM || found.excludes(i64::from(*top), first) {
+        if *top == NO_CAPACITY || found.excludes(i64::from(*top), first) {
             return;
         }
         for (ord, score) in (first.0..).map(NodeOrd).zip(scores.iter().copied()) {
             let wide = i64::from(score);
-            if score != NO_ROOM && !found.excludes(wide, ord) && allowed(fleet.class(ord)) {
+            if score != NO_CAPACITY && !found.excludes(wide, ord) && allowed(fleet.class(ord)) {
                 found.offer(wide, ord);
             }
         }
@@ -207,29 +215,29 @@ impl Column {
 }
 
 fn best_of(scores: &[i32]) -> i32 {
-    scores.iter().copied().fold(NO_ROOM, i32::max)
+    scores.iter().copied().fold(NO_CAPACITY, i32::max)
 }
 
 struct Scorer<'a> {
     fleet: &'a Fleet,
-    ask: Ask,
+    requested: ResourceRequest,
     devices: &'a DeviceDemand,
     states: &'a [State],
     layouts: &'a mut Layouts,
-    /// The family of the ask.
+    /// The family of the request.
     family: &'a mut Family,
 }
 
 impl Scorer<'_> {
     fn score(&mut self, ord: NodeOrd) -> i32 {
         let State { layout, cpu, memory, disk, device_value: before, inverse } = self.states[ord.at()];
-        let (ask, fleet) = (self.ask, self.fleet);
+        let (requested, fleet) = (self.requested, self.fleet);
         // What stays free.
-        let (cpu, memory, disk) = (cpu - signed(ask.cpu.0), memory - signed(ask.memory.0), disk - signed(ask.disk.0));
+        let (cpu, memory, disk) = (cpu - signed(requested.cpu.0), memory - signed(requested.memory.0), disk - signed(requested.disk.0));
         if (cpu | memory | disk) < 0 {
-            return NO_ROOM;
+            return NO_CAPACITY;
         }
-        let Some(uses) = self.family.after(fleet, ord, layout, self.devices, self.layouts) else { return NO_ROOM };
+        let Some(uses) = self.family.after(fleet, ord, layout, self.devices, self.layouts) else { return NO_CAPACITY };
         let fill = score::packing(SchedulerAlgorithm::Binpack, cpu as f64 * inverse.0, memory as f64 * inverse.1);
         // As in `Fleet::packing`: if nothing can be lost, only the fill counts.
         let is_plain = before == 0.0 && self.devices.is_empty();
@@ -239,7 +247,7 @@ impl Scorer<'_> {
 
 /// Scores are between -1 and 1, in billionths, so 32 bits are enough, and twice as many are compared at once.
 fn narrow(score: f64) -> i32 {
-    i32::try_from(fixed(score).clamp(i64::from(UNKNOWN) + 1, i64::from(i32::MAX))).unwrap_or(NO_ROOM)
+    i32::try_from(fixed(score).clamp(i64::from(UNKNOWN) + 1, i64::from(i32::MAX))).unwrap_or(NO_CAPACITY)
 }
 
 impl State {
@@ -254,7 +262,7 @@ impl State {
 
 /// `None` for a node that takes nothing or has no devices.
 fn state_of(fleet: &Fleet, ord: NodeOrd, layouts: &mut Layouts) -> Option<State> {
-    if !fleet.has_devices(ord) || !fleet.is_placeable(ord) || !fleet.has_room(ord, Ask::default()) {
+    if !fleet.has_devices(ord) || !fleet.is_placeable(ord) || !fleet.has_capacity(ord, ResourceRequest::default()) {
         return None;
     }
     let layout = layouts.of(fleet, ord);

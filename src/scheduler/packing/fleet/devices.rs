@@ -30,11 +30,11 @@ impl Fleet {
     /// What the allocations with devices ask for, by kind of device; ascending.
     pub(super) fn shapes(&mut self, allocations: &[Arc<Allocation>]) -> Vec<Shape> {
         let mut shapes: Vec<Shape> = Vec::new();
-        for allocation in allocations.iter().filter(|allocation| allocation.holds_room()) {
+        for allocation in allocations.iter().filter(|allocation| allocation.holds_capacity()) {
             let first = shapes.len();
             for device in &allocation.devices {
                 let kind = self.kind(&device.kind);
-                let (cpu, memory) = (allocation.ask.cpu.0, allocation.ask.memory.0);
+                let (cpu, memory) = (allocation.requested.cpu.0, allocation.requested.memory.0);
                 match shapes[first..].iter_mut().find(|shape| shape.kind == kind) {
                     Some(shape) => {
                         shape.count = shape.count.saturating_add(1);

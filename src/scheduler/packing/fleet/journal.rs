@@ -6,13 +6,13 @@ use super::{Fleet, Row};
 use crate::packing::NodeOrd;
 use pannier_model::device::{DevicePosition, DeviceShare};
 use pannier_model::fit::{self, Dimension};
-use pannier_model::{Allocation, Ask};
+use pannier_model::{Allocation, ResourceRequest};
 
 /// What one instance takes from its node.
 #[derive(Clone, Debug, Default)]
 pub struct Grant {
     /// With the compute of whole cores on that node.
-    pub ask: Ask,
+    pub requested: ResourceRequest,
     /// The number of each port, and whether it may be shared.
     pub ports: Vec<(u16, bool)>,
     pub cores: Vec<u16>,
@@ -22,7 +22,7 @@ pub struct Grant {
 /// A change that the current plan made.
 #[derive(Debug)]
 pub enum Step {
-    /// The ask of the grant was taken this many times, and the rest of the grant once.
+    /// The request of the grant was taken this many times, and the rest of the grant once.
     Took(NodeOrd, Grant, u32),
     Released(NodeOrd, Arc<Allocation>),
 }
@@ -38,8 +38,8 @@ impl Fleet {
     /// If a dimension is exhausted, returns it and takes nothing.
     pub fn take(&mut self, ord: NodeOrd, grant: Grant, count: u32) -> Result<(), Dimension> {
         debug_assert!(count == 1 || (grant.ports.is_empty() && grant.cores.is_empty() && grant.devices.is_empty()), "{count} of one kind");
-        let ask = fit::times(grant.ask, count);
-        if let Some(dimension) = self.first_exhausted(ord, ask) {
+        let requested = fit::times(grant.requested, count);
+        if let Some(dimension) = self.first_exhausted(ord, requested) {
             return Err(dimension);
         }
         let usage = &mut self.rows[ord.at()].usage;
@@ -50,7 +50,7 @@ impl Fleet {
         for (position, share) in &grant.devices {
             usage.devices.add(*position, *share);
         }
-        usage.ask = fit::add(usage.ask, ask);
+        usage.requested = fit::add(usage.requested, requested);
         self.refresh_columns(ord);
         self.journal.push(Step::Took(ord, grant, count));
         Ok(())
@@ -82,7 +82,7 @@ impl Fleet {
                 None => return,
             };
             let usage = &mut self.rows[ord.at()].usage;
-            usage.ask = fit::subtract(usage.ask, fit::times(grant.ask, count));
+            usage.requested = fit::subtract(usage.requested, fit::times(grant.requested, count));
             for (port, shared) in grant.ports {
                 usage.release_port(port, shared);
             }
@@ -109,20 +109,20 @@ mod tests {
         fleet.set(&Arc::new(node(1)), &[]);
         let ord = fleet.ord(NodeId(1)).unwrap();
         let before = fleet.usage(ord).clone();
-        let ask = Ask { cpu: MegaHertz(3000), cores: 2, memory: MebiBytes(10), disk: MebiBytes(0) };
+        let requested = ResourceRequest { cpu: MegaHertz(3000), cores: 2, memory: MebiBytes(10), disk: MebiBytes(0) };
         let start = fleet.checkpoint();
         let devices = vec![(DevicePosition(3), DeviceShare(250))];
-        let grant = Grant { ask, ports: vec![(80, false), (81, true)], cores: vec![0, 1], devices };
+        let grant = Grant { requested, ports: vec![(80, false), (81, true)], cores: vec![0, 1], devices };
         assert_eq!(fleet.take(ord, grant, 1), Ok(()));
-        assert!(!fleet.has_room(ord, ask), "4000 MHz take 3000 once");
-        assert_eq!(fleet.take(ord, Grant { ask, ports: vec![(90, false)], ..Grant::default() }, 1), Err(Dimension::Cpu));
+        assert!(!fleet.has_capacity(ord, requested), "4000 MHz take 3000 once");
+        assert_eq!(fleet.take(ord, Grant { requested, ports: vec![(90, false)], ..Grant::default() }, 1), Err(Dimension::Cpu));
         fleet.roll_back(start);
         assert_eq!(*fleet.usage(ord), before);
-        assert!(fleet.has_room(ord, ask));
+        assert!(fleet.has_capacity(ord, requested));
     }
 
     #[test]
-    fn a_node_that_leaves_makes_room_for_another() {
+    fn a_node_that_leaves_frees_capacity_for_another() {
         let mut fleet = Fleet::default();
         fleet.set(&Arc::new(node(1)), &[]);
         let epoch = fleet.classes().epoch();

@@ -13,7 +13,7 @@ use super::{Classes, NodeOrd};
 use journal::Step;
 pub use journal::{Checkpoint, Grant};
 use pannier_model::fit::{self, Dimension, Usage};
-use pannier_model::{Allocation, Ask, Node, NodeId, Text};
+use pannier_model::{Allocation, Node, NodeId, ResourceRequest, Text};
 
 /// The columns that the hot loops read, one entry per ordinal.
 #[derive(Debug, Default)]
@@ -46,7 +46,7 @@ pub struct Fleet {
 #[derive(Debug)]
 struct Row {
     node: Arc<Node>,
-    available: Ask,
+    available: ResourceRequest,
     /// What the node's allocations hold, including the current plan. The operator's reserved ports count as held.
     usage: Usage,
     /// The kind of each device, by position; `None` if it is not healthy.
@@ -140,10 +140,10 @@ impl Fleet {
 
     fn refresh_columns(&mut self, ord: NodeOrd) {
         let Row { available, usage, .. } = &self.rows[ord.at()];
-        self.free_cpu[ord.at()] = signed(available.cpu.0) - signed(usage.ask.cpu.0);
-        self.free_memory[ord.at()] = signed(available.memory.0) - signed(usage.ask.memory.0);
-        self.free_disk[ord.at()] = signed(available.disk.0) - signed(usage.ask.disk.0);
-        self.free_cores[ord.at()] = i64::from(available.cores) - i64::from(usage.ask.cores);
+        self.free_cpu[ord.at()] = signed(available.cpu.0) - signed(usage.requested.cpu.0);
+        self.free_memory[ord.at()] = signed(available.memory.0) - signed(usage.requested.memory.0);
+        self.free_disk[ord.at()] = signed(available.disk.0) - signed(usage.requested.disk.0);
+        self.free_cores[ord.at()] = i64::from(available.cores) - i64::from(usage.requested.cores);
         self.bump(ord);
     }
 
@@ -179,7 +179,7 @@ impl Fleet {
         self.class[ord.at()]
     }
 
-    pub fn available(&self, ord: NodeOrd) -> Ask {
+    pub fn available(&self, ord: NodeOrd) -> ResourceRequest {
         self.rows[ord.at()].available
     }
 
@@ -199,44 +199,44 @@ impl Fleet {
         ords
     }
 
-    /// `ask` with the compute of its whole cores, which depends on the node's speed.
+    /// `requested` with the compute of its whole cores, which depends on the node's speed.
     #[inline]
-    pub fn effective_ask(&self, ord: NodeOrd, ask: Ask) -> Ask {
-        if ask.cores == 0 {
-            return ask;
+    pub fn effective_request(&self, ord: NodeOrd, requested: ResourceRequest) -> ResourceRequest {
+        if requested.cores == 0 {
+            return requested;
         }
-        Ask { cpu: ask.cpu + fit::compute_of_cores(&self.rows[ord.at()].node, ask.cores), ..ask }
+        ResourceRequest { cpu: requested.cpu + fit::compute_of_cores(&self.rows[ord.at()].node, requested.cores), ..requested }
     }
 
     /// Whether an effective ask fits now, ports and core ids aside.
     #[inline]
-    pub fn has_room(&self, ord: NodeOrd, ask: Ask) -> bool {
+    pub fn has_capacity(&self, ord: NodeOrd, requested: ResourceRequest) -> bool {
         let at = ord.at();
         // One sign test for all dimensions.
-        let left = (self.free_cpu[at] - signed(ask.cpu.0))
-            | (self.free_memory[at] - signed(ask.memory.0))
-            | (self.free_disk[at] - signed(ask.disk.0))
-            | (self.free_cores[at] - i64::from(ask.cores));
+        let left = (self.free_cpu[at] - signed(requested.cpu.0))
+            | (self.free_memory[at] - signed(requested.memory.0))
+            | (self.free_disk[at] - signed(requested.disk.0))
+            | (self.free_cores[at] - i64::from(requested.cores));
         left >= 0
     }
 
     /// The fractions of compute and memory that stay free once an effective ask is taken; the input of the packing score.
     #[inline]
-    pub fn free_fractions(&self, ord: NodeOrd, ask: Ask) -> (f64, f64) {
+    pub fn free_fractions(&self, ord: NodeOrd, requested: ResourceRequest) -> (f64, f64) {
         let at = ord.at();
-        let cpu = (self.free_cpu[at] - signed(ask.cpu.0)) as f64 * self.inverse_cpu[at];
-        let memory = (self.free_memory[at] - signed(ask.memory.0)) as f64 * self.inverse_memory[at];
+        let cpu = (self.free_cpu[at] - signed(requested.cpu.0)) as f64 * self.inverse_cpu[at];
+        let memory = (self.free_memory[at] - signed(requested.memory.0)) as f64 * self.inverse_memory[at];
         (cpu, memory)
     }
 
     /// How many times an effective ask fits now, ports and core ids aside.
-    pub fn capacity(&self, ord: NodeOrd, ask: Ask) -> u32 {
+    pub fn capacity(&self, ord: NodeOrd, requested: ResourceRequest) -> u32 {
         let at = ord.at();
         let times = |free: i64, asked: u64| if asked == 0 { i64::MAX } else { free.max(0) / signed(asked) };
-        let fits = times(self.free_cpu[at], ask.cpu.0)
-            .min(times(self.free_memory[at], ask.memory.0))
-            .min(times(self.free_disk[at], ask.disk.0))
-            .min(times(self.free_cores[at], u64::from(ask.cores)));
+        let fits = times(self.free_cpu[at], requested.cpu.0)
+            .min(times(self.free_memory[at], requested.memory.0))
+            .min(times(self.free_disk[at], requested.disk.0))
+            .min(times(self.free_cores[at], u64::from(requested.cores)));
         u32::try_from(fits).unwrap_or(u32::MAX)
     }
 
@@ -274,10 +274,10 @@ impl Fleet {
         (self.free_cpu[ord.at()], self.free_memory[ord.at()], self.free_disk[ord.at()])
     }
 
-    /// Free compute and memory once an ask is taken.
+    /// Free compute and memory once a resource request is taken.
     #[inline]
-    pub fn free_beside(&self, ord: NodeOrd, ask: Ask) -> (i64, i64) {
-        (self.free_cpu[ord.at()] - signed(ask.cpu.0), self.free_memory[ord.at()] - signed(ask.memory.0))
+    pub fn free_beside(&self, ord: NodeOrd, requested: ResourceRequest) -> (i64, i64) {
+        (self.free_cpu[ord.at()] - signed(requested.cpu.0), self.free_memory[ord.at()] - signed(requested.memory.0))
     }
 
     /// 1 / capacity in compute and in memory; zero if there is none.
@@ -303,9 +303,9 @@ impl Fleet {
     }
 
     /// The first dimension in which an effective ask does not fit, by the shared fit function.
-    pub fn first_exhausted(&self, ord: NodeOrd, ask: Ask) -> Option<Dimension> {
+    pub fn first_exhausted(&self, ord: NodeOrd, requested: ResourceRequest) -> Option<Dimension> {
         let row = &self.rows[ord.at()];
-        fit::first_exhausted(row.available, row.usage.ask, ask)
+        fit::first_exhausted(row.available, row.usage.requested, requested)
     }
 }
 

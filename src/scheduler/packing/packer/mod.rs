@@ -16,7 +16,7 @@ use super::{Fleet, NodeOrd, cores, ports};
 use pannier_model::device::DevicePosition;
 use pannier_model::fit::{Dimension, Usage};
 use pannier_model::scheduler_config::SchedulerAlgorithm;
-use pannier_model::{AllocId, Allocation, Ask};
+use pannier_model::{AllocId, Allocation, ResourceRequest};
 use pannier_util::random::split_mix;
 
 pub use obstacle::Obstacle;
@@ -26,8 +26,8 @@ pub use obstacle::Obstacle;
 pub struct Pick {
     pub ord: NodeOrd,
     pub count: u32,
-    /// The ask of one instance, with the compute of whole cores on this node.
-    pub ask: Ask,
+    /// The request of one instance, with the compute of whole cores on this node.
+    pub requested: ResourceRequest,
     /// Dynamic host ports, in the order asked for, instance by instance.
     pub ports: Vec<u16>,
     /// Instance by instance.
@@ -42,7 +42,7 @@ pub struct Pick {
 impl Pick {
     /// Joins another pick on the same node.
     pub fn absorb(&mut self, other: Self) {
-        debug_assert!(self.ord == other.ord && self.ask == other.ask, "instances of one group cost the same on one node");
+        debug_assert!(self.ord == other.ord && self.requested == other.requested, "instances of one group cost the same on one node");
         self.count += other.count;
         self.ports.extend(other.ports);
         self.cores.extend(other.cores);
@@ -76,7 +76,7 @@ impl<'a> Packer<'a> {
         let ranking = Ranking::new(Spreads::new(Vec::new(), 0).0, Vec::new(), 0, std::iter::empty());
         let mut packer = Self { fleet, demand, ranking, used_up: vec![false; slots], is_sticky };
         let scored =
-            (0u32..).take(slots).filter(|slot| packer.has_room(*slot as usize)).map(|slot| (slot, packer.own_score(slot as usize)));
+            (0u32..).take(slots).filter(|slot| packer.has_capacity(*slot as usize)).map(|slot| (slot, packer.own_score(slot as usize)));
         let ranking = Ranking::new(spreads, buckets, slots, scored);
         packer.ranking = ranking;
         packer
@@ -113,7 +113,7 @@ impl<'a> Packer<'a> {
         None
     }
 
-    /// Takes this node if it is a candidate and has room.
+    /// Takes this node if it is a candidate and has capacity.
     pub fn pick_on(&mut self, ord: NodeOrd) -> Option<Pick> {
         self.commit(self.slot(ord)?, 1)
     }
@@ -141,8 +141,8 @@ impl<'a> Packer<'a> {
     }
 
     /// What one instance takes from this node.
-    pub fn ask_on(&self, ord: NodeOrd) -> Ask {
-        self.fleet.effective_ask(ord, self.demand.ask)
+    pub fn request_on(&self, ord: NodeOrd) -> ResourceRequest {
+        self.fleet.effective_request(ord, self.demand.requested)
     }
 
     fn pick_by_scan(&mut self, penalised: &[NodeOrd]) -> Option<Pick> {
@@ -183,7 +183,7 @@ impl<'a> Packer<'a> {
     /// Continues with a node that stays the best: in one step if instances take amounts only, else one by one.
     fn fill(&mut self, slot: usize, limit: u32, pick: &mut Pick) {
         if !self.asks_beyond_amounts() {
-            let more = self.fleet.capacity(pick.ord, pick.ask).min(limit - pick.count);
+            let more = self.fleet.capacity(pick.ord, pick.requested).min(limit - pick.count);
             self.take_more(slot, more, pick);
             return;
         }
@@ -198,7 +198,7 @@ impl<'a> Packer<'a> {
     /// Continues with a node as long as no other is better. The scores after further instances are computed without placing them.
     fn fill_while_best(&mut self, position: u32, limit: u32, pick: &mut Pick) {
         let slot = position as usize;
-        let most = self.fleet.capacity(pick.ord, pick.ask).min(limit - pick.count);
+        let most = self.fleet.capacity(pick.ord, pick.requested).min(limit - pick.count);
         let rival = self.ranking.best_other(position);
         let is_best = |more: &u32| Some((self.own_score_after(slot, *more).total(0), Reverse(position))) > rival;
         let more = (0..most).find(|more| !is_best(more)).unwrap_or(most);
@@ -206,7 +206,7 @@ impl<'a> Packer<'a> {
     }
 
     fn take_more(&mut self, slot: usize, more: u32, pick: &mut Pick) {
-        if more > 0 && self.fleet.take(pick.ord, Grant { ask: pick.ask, ..Grant::default() }, more).is_ok() {
+        if more > 0 && self.fleet.take(pick.ord, Grant { requested: pick.requested, ..Grant::default() }, more).is_ok() {
             self.account(slot, more);
             pick.count += more;
         }
@@ -224,26 +224,26 @@ impl<'a> Packer<'a> {
     fn take_one(&mut self, slot: usize) -> Option<Pick> {
         let candidate = self.demand.candidates[slot];
         let ord = candidate.ord;
-        let ask = self.fleet.effective_ask(ord, self.demand.ask);
+        let requested = self.fleet.effective_request(ord, self.demand.requested);
         let salt = split_mix(self.demand.salt ^ split_mix(u64::from(ord.0)) ^ (u64::from(candidate.collisions) << 32));
         let usage = self.fleet.usage(ord);
         let dynamic = ports::choose_dynamic(usage, &self.demand.ports, salt)?;
         let (cores, choice) = self.choose_parts(ord, usage).ok()?;
         let grant = Grant {
-            ask,
+            requested,
             ports: self.demand.ports.fixed.iter().copied().chain(dynamic.iter().map(|port| (*port, false))).collect(),
             cores: cores.clone(),
             devices: shares(&choice, &self.demand.devices),
         };
         self.fleet.take(ord, grant, 1).ok()?;
         self.account(slot, 1);
-        Some(Pick { ord, count: 1, ask, ports: dynamic, cores, devices: choice.devices, evicts: Vec::new() })
+        Some(Pick { ord, count: 1, requested, ports: dynamic, cores, devices: choice.devices, evicts: Vec::new() })
     }
 
     /// Chooses the cores and the devices of one instance beside `usage`.
     fn choose_parts(&self, ord: NodeOrd, usage: &Usage) -> Result<(Vec<u16>, DeviceChoice), Dimension> {
-        let Demand { ask, cores, devices, .. } = &self.demand;
-        cores::choose(cores, ask.cores, devices, self.fleet.class(ord), &self.fleet.node(ord).resources, usage)
+        let Demand { requested, cores, devices, .. } = &self.demand;
+        cores::choose(cores, requested.cores, devices, self.fleet.class(ord), &self.fleet.node(ord).resources, usage)
     }
 
     /// Counts `count` more instances on a candidate.
@@ -261,7 +261,7 @@ impl<'a> Packer<'a> {
     }
 }
 
-/// Whether the best node for one instance is also the best for the next one, as long as it has room. The packing term only rises as a
+/// Whether the best node for one instance is also the best for the next one, as long as it has capacity. The packing term only rises as a
 /// node fills, and an affinity does not change. The other terms and conditions count against a second instance, and devices lose value
 /// with each instance placed beside them, so there must be none of these.
 fn stays_best(fleet: &Fleet, demand: &Demand) -> bool {

@@ -18,9 +18,9 @@ pub enum Obstacle {
 }
 
 impl Packer<'_> {
-    pub(super) fn has_room(&self, slot: usize) -> bool {
+    pub(super) fn has_capacity(&self, slot: usize) -> bool {
         let ord = self.demand.candidates[slot].ord;
-        self.fleet.has_room(ord, self.fleet.effective_ask(ord, self.demand.ask))
+        self.fleet.has_capacity(ord, self.fleet.effective_request(ord, self.demand.requested))
     }
 
     /// Whether a node is a candidate that only a lack of resources can keep from taking another instance.
@@ -54,7 +54,7 @@ impl Packer<'_> {
 
     /// Whether ports, core ids or devices are asked for.
     pub fn asks_beyond_amounts(&self) -> bool {
-        !self.demand.ports.is_empty() || self.demand.ask.cores > 0 || !self.demand.devices.is_empty()
+        !self.demand.ports.is_empty() || self.demand.requested.cores > 0 || !self.demand.devices.is_empty()
     }
 
     /// What keeps a candidate from taking another instance, if anything does.
@@ -66,8 +66,8 @@ impl Packer<'_> {
             return Some(Obstacle::DistinctProperty(axis));
         }
         let ord = self.demand.candidates[slot].ord;
-        if !self.has_room(slot) {
-            return self.fleet.first_exhausted(ord, self.fleet.effective_ask(ord, self.demand.ask)).map(Obstacle::Exhausted);
+        if !self.has_capacity(slot) {
+            return self.fleet.first_exhausted(ord, self.fleet.effective_request(ord, self.demand.requested)).map(Obstacle::Exhausted);
         }
         if !self.asks_beyond_amounts() {
             return None;
@@ -86,8 +86,8 @@ impl Packer<'_> {
 
     /// What a node lacks for one instance beside `usage`.
     pub fn shortage(&self, ord: NodeOrd, usage: &Usage) -> Option<Obstacle> {
-        let ask = self.fleet.effective_ask(ord, self.demand.ask);
-        let amount = fit::first_exhausted(self.fleet.available(ord), usage.ask, ask).map(Obstacle::Exhausted);
+        let requested = self.fleet.effective_request(ord, self.demand.requested);
+        let amount = fit::first_exhausted(self.fleet.available(ord), usage.requested, requested).map(Obstacle::Exhausted);
         amount.or_else(|| self.shortage_beyond_amounts(ord, usage))
     }
 

@@ -13,7 +13,7 @@ impl Packer<'_> {
     pub fn best(&self, count: usize, penalised: &[NodeOrd]) -> Vec<(NodeOrd, Vec<ScoredTerm>, f64)> {
         let boosts = self.ranking.boosts();
         let mut ranked: Vec<(i64, u32)> = Vec::with_capacity(count + 1);
-        for slot in (0u32..).take(self.demand.candidates.len()).filter(|slot| self.has_room(*slot as usize)) {
+        for slot in (0u32..).take(self.demand.candidates.len()).filter(|slot| self.has_capacity(*slot as usize)) {
             let total = self.penalised_total(slot, penalised, &boosts);
             if ranked.len() == count && ranked.last().is_some_and(|(worst, _)| *worst >= total) {
                 continue;
@@ -49,8 +49,8 @@ impl Packer<'_> {
     /// amounts only, on a node without devices.
     pub(super) fn own_score_after(&self, slot: usize, more: u32) -> OwnScore {
         let Candidate { ord, collisions, .. } = self.demand.candidates[slot];
-        let ask = fit::times(self.fleet.effective_ask(ord, self.demand.ask), more + 1);
-        let (cpu, memory) = self.fleet.free_fractions(ord, ask);
+        let requested = fit::times(self.fleet.effective_request(ord, self.demand.requested), more + 1);
+        let (cpu, memory) = self.fleet.free_fractions(ord, requested);
         self.own_terms(slot, score::packing(self.demand.algorithm, cpu, memory), collisions + more)
     }
 
@@ -85,11 +85,11 @@ impl Packer<'_> {
 
     fn packing(&self, slot: usize) -> f64 {
         let ord = self.demand.candidates[slot].ord;
-        let ask = self.fleet.effective_ask(ord, self.demand.ask);
+        let requested = self.fleet.effective_request(ord, self.demand.requested);
         let device_value = self.fleet.current_device_value(ord);
         let choice = if self.demand.devices.is_empty() { None } else { self.choose_parts(ord, self.fleet.usage(ord)).ok() };
         let devices = choice.as_ref().map(|(_, devices)| devices);
-        self.fleet.packing(ord, ask, &self.demand.devices, devices, device_value, self.demand.algorithm)
+        self.fleet.packing(ord, requested, &self.demand.devices, devices, device_value, self.demand.algorithm)
     }
 
     fn terms(&self, slot: usize, boost: i64, is_penalised: bool) -> Vec<ScoredTerm> {

@@ -72,12 +72,12 @@ fn build(shape: &Shape) -> (Fleet, Demand) {
     for (id, shape) in (1u128..).zip(&shape.nodes) {
         let mut node = sized(id, shape.cpu, shape.memory);
         (node.resources.total_cores, node.resources.reservable_cores) = (shape.cores, (0..shape.cores).collect());
-        let mut holder = Arc::unwrap_or_clone(holding(id, ask(shape.used.min(shape.cpu), shape.used.min(shape.memory))));
+        let mut holder = Arc::unwrap_or_clone(holding(id, requested(shape.used.min(shape.cpu), shape.used.min(shape.memory))));
         let port = |shared| AssignedPort { label: "http".into(), value: PORT, to: 0, host_ip: "".into(), shared };
         holder.ports = shape.port.map(port).into_iter().collect();
         fleet.set(&Arc::new(node), &[Arc::new(holder)]);
     }
-    let mut demand = demand(&fleet, Ask { cores: shape.cores, ..ask(shape.cpu, shape.memory) }, shape.count);
+    let mut demand = demand(&fleet, ResourceRequest { cores: shape.cores, ..requested(shape.cpu, shape.memory) }, shape.count);
     demand.ports.fixed = shape.port.map(|shared| (PORT, shared)).into_iter().collect();
     if shape.spread_algorithm {
         demand.algorithm = SchedulerAlgorithm::Spread;
@@ -137,10 +137,10 @@ proptest! {
 
     #[test]
     fn equal_tasks_score_as_much_as_with_the_reference(nodes in prop::collection::vec((1u64..9, 1u64..9), 1..12), cpu in 1u64..9, memory in 1u64..9, count in 1u32..80) {
-        let nodes: Vec<_> = (1u128..).zip(nodes).map(|(id, (cpu, memory))| (sized(id, cpu * 1000, memory * 1000), Ask::default())).collect();
+        let nodes: Vec<_> = (1u128..).zip(nodes).map(|(id, (cpu, memory))| (sized(id, cpu * 1000, memory * 1000), ResourceRequest::default())).collect();
         let mut fleet = fleet(&nodes);
         for anti_affinity in [false, true] {
-            let demand = Demand { anti_affinity, ..demand(&fleet, ask(cpu * 125, memory * 125), count) };
+            let demand = Demand { anti_affinity, ..demand(&fleet, requested(cpu * 125, memory * 125), count) };
             let mut replay = Reference::new(&fleet, &demand);
             let (number, sum) = Reference::new(&fleet, &demand).place(count);
             let start = fleet.checkpoint();

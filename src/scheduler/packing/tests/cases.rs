@@ -28,12 +28,12 @@ const fn failed_on(node: On) -> On {
     On { penalised: true, ..node }
 }
 
-/// The first pick for an ask in percent of a node: the index of the chosen node, and its total.
-fn first(nodes: &[On], ask_percent: (u64, u64), algorithm: SchedulerAlgorithm, group_count: u32) -> Option<(usize, f64)> {
-    let percent = |(cpu, memory): (u64, u64)| ask(cpu * 40, memory * 80);
-    let rows: Vec<(Node, Ask)> = (1u128..).zip(nodes).map(|(id, node)| (sized(id, 4_000, 8_000), percent(node.used))).collect();
+/// The first pick for a resource request in percent of a node: the index of the chosen node, and its total.
+fn first(nodes: &[On], requested_percent: (u64, u64), algorithm: SchedulerAlgorithm, group_count: u32) -> Option<(usize, f64)> {
+    let percent = |(cpu, memory): (u64, u64)| requested(cpu * 40, memory * 80);
+    let rows: Vec<(Node, ResourceRequest)> = (1u128..).zip(nodes).map(|(id, node)| (sized(id, 4_000, 8_000), percent(node.used))).collect();
     let mut fleet = fleet(&rows);
-    let mut demand = demand(&fleet, percent(ask_percent), group_count);
+    let mut demand = demand(&fleet, percent(requested_percent), group_count);
     (demand.algorithm, demand.anti_affinity) = (algorithm, true);
     for (candidate, node) in demand.candidates.iter_mut().zip(nodes) {
         (candidate.collisions, candidate.affinity) = (node.collisions, node.affinity);
@@ -106,8 +106,8 @@ fn the_best_node_by_the_published_formulas() {
         ),
         ("where it failed before is liked", &[failed_on(liked(1.0, on(90, 90))), liked(-1.0, on(0, 0))], (10, 10), Binpack, Some((0, 1.0))),
     ];
-    for (name, nodes, ask, algorithm, expected) in cases {
-        let found = first(nodes, ask, algorithm, 10);
+    for (name, nodes, requested, algorithm, expected) in cases {
+        let found = first(nodes, requested, algorithm, 10);
         assert_eq!(found.map(|(node, _)| node), expected.map(|(node, _)| node), "{name}: {found:?}");
         if let Some(((_, found), (_, expected))) = found.zip(expected) {
             assert!((found - expected).abs() < 1e-5, "{name}: {found} instead of {expected}");
@@ -117,9 +117,10 @@ fn the_best_node_by_the_published_formulas() {
 
 /// How many instances each value has after `count` more were placed. `nodes` has the value of each node.
 fn spread_over(nodes: &[u32], used: &[u32], goal: SpreadGoal, count: u32) -> Vec<u32> {
-    let rows: Vec<(Node, Ask)> = (1u128..).zip(nodes).map(|(id, _)| (sized(id, 100_000, 100_000), Ask::default())).collect();
+    let rows: Vec<(Node, ResourceRequest)> =
+        (1u128..).zip(nodes).map(|(id, _)| (sized(id, 100_000, 100_000), ResourceRequest::default())).collect();
     let mut fleet = fleet(&rows);
-    let mut demand = demand(&fleet, ask(100, 100), count);
+    let mut demand = demand(&fleet, requested(100, 100), count);
     demand.spreads.push(SpreadAxis { values: nodes.to_vec(), used: used.to_vec(), goal });
     let mut given = used.to_vec();
     for pick in place(&mut fleet, &demand, count) {
@@ -174,9 +175,9 @@ fn how_many_each_value_gets() {
 
 #[test]
 fn targets_are_met_with_one_node_for_each_value() {
-    let rows: Vec<(Node, Ask)> = (1..4).map(|id| (sized(id, 100_000, 100_000), Ask::default())).collect();
+    let rows: Vec<(Node, ResourceRequest)> = (1..4).map(|id| (sized(id, 100_000, 100_000), ResourceRequest::default())).collect();
     let mut fleet = fleet(&rows);
-    let mut demand = demand(&fleet, ask(100, 100), 12);
+    let mut demand = demand(&fleet, requested(100, 100), 12);
     demand.anti_affinity = true;
     let goal = SpreadGoal::Targets { wanted: vec![Some(6.0), Some(3.0), Some(3.0)], weight_share: 1.0 };
     demand.spreads.push(SpreadAxis { values: vec![0, 1, 2], used: vec![0; 3], goal });
@@ -189,9 +190,9 @@ fn targets_are_met_with_one_node_for_each_value() {
 
 #[test]
 fn a_boost_that_falls_for_all_may_change_who_is_best() {
-    let rows: Vec<(Node, Ask)> = (1..3).map(|id| (sized(id, 100_000, 100_000), Ask::default())).collect();
+    let rows: Vec<(Node, ResourceRequest)> = (1..3).map(|id| (sized(id, 100_000, 100_000), ResourceRequest::default())).collect();
     let mut fleet = fleet(&rows);
-    let mut demand = demand(&fleet, ask(100, 100), 3);
+    let mut demand = demand(&fleet, requested(100, 100), 3);
     demand.candidates[1].affinity = -0.1;
     demand.spreads.push(SpreadAxis { values: vec![0, 0], used: vec![0], goal: SpreadGoal::Even });
     // Without a boost the totals are 0 and -0.05. With a boost of -1 they are -0.5 and -0.37.
@@ -201,9 +202,9 @@ fn a_boost_that_falls_for_all_may_change_who_is_best() {
 
 #[test]
 fn a_penalty_never_helps() {
-    let rows: Vec<(Node, Ask)> = (1..3).map(|id| (sized(id, 100_000, 100_000), Ask::default())).collect();
+    let rows: Vec<(Node, ResourceRequest)> = (1..3).map(|id| (sized(id, 100_000, 100_000), ResourceRequest::default())).collect();
     let mut fleet = fleet(&rows);
-    let mut demand = demand(&fleet, ask(100, 100), 1);
+    let mut demand = demand(&fleet, requested(100, 100), 1);
     // With a boost of -3, an additional term of -1 would raise the mean.
     demand.spreads.push(SpreadAxis { values: vec![1, 1], used: vec![1, 4], goal: SpreadGoal::Even });
     let start = fleet.checkpoint();

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use super::*;
 use crate::testing;
 use pannier_model::scheduler_config::SchedulerAlgorithm;
-use pannier_model::{Allocation, Ask, MebiBytes, MegaHertz, Node, NodeId};
+use pannier_model::{Allocation, MebiBytes, MegaHertz, Node, NodeId, ResourceRequest};
 
-pub fn ask(cpu: u64, memory: u64) -> Ask {
-    Ask { cpu: MegaHertz(cpu), cores: 0, memory: MebiBytes(memory), disk: MebiBytes(0) }
+pub fn requested(cpu: u64, memory: u64) -> ResourceRequest {
+    ResourceRequest { cpu: MegaHertz(cpu), cores: 0, memory: MebiBytes(memory), disk: MebiBytes(0) }
 }
 
 pub fn sized(id: u128, cpu: u64, memory: u64) -> Node {
@@ -24,15 +24,15 @@ pub fn sized(id: u128, cpu: u64, memory: u64) -> Node {
     node
 }
 
-/// An allocation on a node that holds `ask`.
-pub fn holding(node: u128, ask: Ask) -> Arc<Allocation> {
+/// An allocation on a node that holds `requested`.
+pub fn holding(node: u128, requested: ResourceRequest) -> Arc<Allocation> {
     let mut row = testing::allocation(&testing::job("j", 1), 0, node);
-    row.ask = ask;
+    row.requested = requested;
     Arc::new(row)
 }
 
 /// A fleet of these nodes, each with the given amount in use.
-pub fn fleet(nodes: &[(Node, Ask)]) -> Fleet {
+pub fn fleet(nodes: &[(Node, ResourceRequest)]) -> Fleet {
     let mut fleet = Fleet::default();
     for (node, used) in nodes {
         fleet.set(&Arc::new(node.clone()), &[holding(node.id.0, *used)]);
@@ -41,10 +41,10 @@ pub fn fleet(nodes: &[(Node, Ask)]) -> Fleet {
 }
 
 /// Instances that any node of the fleet may take.
-pub fn demand(fleet: &Fleet, ask: Ask, count: u32) -> Demand {
+pub fn demand(fleet: &Fleet, requested: ResourceRequest, count: u32) -> Demand {
     let candidates = fleet.placeable().map(|ord| Candidate { ord, collisions: 0, affinity: 0.0 }).collect();
     Demand {
-        ask,
+        requested,
         ports: PortDemand::default(),
         devices: DeviceDemand::default(),
         cores: CoreDemand::default(),

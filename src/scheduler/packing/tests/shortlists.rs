@@ -29,14 +29,14 @@ fn any_gpu(fleet: &Fleet, count: u16, share: u16) -> DeviceDemand {
 }
 
 /// The best nodes by a scan of every node.
-fn slowly(fleet: &Fleet, ask: Ask, devices: &DeviceDemand, count: usize) -> Vec<(i64, NodeOrd)> {
+fn slowly(fleet: &Fleet, requested: ResourceRequest, devices: &DeviceDemand, count: usize) -> Vec<(i64, NodeOrd)> {
     let mut all: Vec<(i64, NodeOrd)> = fleet
         .placeable()
-        .filter(|ord| fleet.has_room(*ord, ask))
+        .filter(|ord| fleet.has_capacity(*ord, requested))
         .filter_map(|ord| {
             let choice = fleet.choose_devices(ord, devices)?;
             let device_value = fleet.current_device_value(ord);
-            Some((fixed(fleet.packing(ord, ask, devices, Some(&choice), device_value, SchedulerAlgorithm::Binpack)), ord))
+            Some((fixed(fleet.packing(ord, requested, devices, Some(&choice), device_value, SchedulerAlgorithm::Binpack)), ord))
         })
         .collect();
     all.sort_by_key(|(score, ord)| (std::cmp::Reverse(*score), *ord));
@@ -52,21 +52,21 @@ proptest! {
         // Few sizes, so that many nodes are in one bucket of the index.
         sizes in 1u64..5,
         nodes in prop::collection::vec((1u64..5, 1u64..5, 0u64..20, 0u64..20), 1..200),
-        asks in prop::collection::vec((0u64..2000, 0u64..2000, 1usize..6), 1..40),
+        requests in prop::collection::vec((0u64..2000, 0u64..2000, 1usize..6), 1..40),
     ) {
         let nodes: Vec<_> = (1u128..).zip(nodes).map(|(id, (cpu, memory, used_cpu, used_memory))| {
             let (cpu, memory) = ((cpu % sizes + 1) * 2000, (memory % sizes + 1) * 2000);
-            (sized(id, cpu, memory), ask((used_cpu * 400).min(cpu), (used_memory * 400).min(memory)))
+            (sized(id, cpu, memory), requested((used_cpu * 400).min(cpu), (used_memory * 400).min(memory)))
         }).collect();
         let mut fleet = fleet(&nodes);
         let nothing = DeviceDemand::default();
         let start = fleet.checkpoint();
-        for (number, (cpu, memory, count)) in asks.into_iter().enumerate() {
-            let ask = ask(cpu, memory);
-            let found = fleet.best_for(ask, &nothing, count, &|_| true);
-            prop_assert_eq!(&found, &slowly(&fleet, ask, &nothing, count));
+        for (number, (cpu, memory, count)) in requests.into_iter().enumerate() {
+            let requested = requested(cpu, memory);
+            let found = fleet.best_for(requested, &nothing, count, &|_| true);
+            prop_assert_eq!(&found, &slowly(&fleet, requested, &nothing, count));
             if let Some((_, ord)) = found.first() {
-                fleet.take(*ord, Grant { ask, ..Grant::default() }, 1).unwrap();
+                fleet.take(*ord, Grant { requested, ..Grant::default() }, 1).unwrap();
             }
             if number % 7 == 6 {
                 fleet.roll_back(start);
@@ -77,7 +77,7 @@ proptest! {
     #[test]
     fn a_shortlist_with_devices_is_what_a_look_at_every_node_finds(
         nodes in prop::collection::vec((1u64..5, 1u64..5, 0usize..5), 1..40),
-        asks in prop::collection::vec((0u64..4, 0u64..4, 0u16..3, 1u16..11, happening()), 1..60),
+        requests in prop::collection::vec((0u64..4, 0u64..4, 0u16..3, 1u16..11, happening()), 1..60),
     ) {
         let mut nodes: Vec<Node> = (0u128..).zip(nodes).map(|(id, (cpu, memory, devices))| {
             let node = sized(id, cpu * 2000, memory * 2000);
@@ -88,8 +88,8 @@ proptest! {
         for node in &nodes {
             fleet.set(&Arc::new(node.clone()), &[]);
         }
-        for (cpu, memory, count, share, (what, whom)) in asks {
-            let ask = ask(cpu * 300, memory * 300);
+        for (cpu, memory, count, share, (what, whom)) in requests {
+            let requested = requested(cpu * 300, memory * 300);
             let at = whom % nodes.len();
             happen(&mut fleet, what, &mut nodes[at], &mut running[at]);
             let devices = match count {
@@ -97,16 +97,16 @@ proptest! {
                 1 => any_gpu(&fleet, 1, share * 100),
                 _ => any_gpu(&fleet, count, 1000),
             };
-            let found = fleet.best_for(ask, &devices, 3, &|_| true);
-            prop_assert_eq!(&found, &slowly(&fleet, ask, &devices, 3));
+            let found = fleet.best_for(requested, &devices, 3, &|_| true);
+            prop_assert_eq!(&found, &slowly(&fleet, requested, &devices, 3));
             let Some((_, ord)) = found.first().copied() else {
                 continue;
             };
             let choice = fleet.choose_devices(ord, &devices).unwrap();
             let start = fleet.checkpoint();
             let taken = choice.devices.iter().map(|(need, position)| (*position, devices.needs[*need].share)).collect();
-            fleet.take(ord, Grant { ask, devices: taken, ..Grant::default() }, 1).unwrap();
-            prop_assert_eq!(fleet.best_for(ask, &devices, 3, &|_| true), slowly(&fleet, ask, &devices, 3));
+            fleet.take(ord, Grant { requested, devices: taken, ..Grant::default() }, 1).unwrap();
+            prop_assert_eq!(fleet.best_for(requested, &devices, 3, &|_| true), slowly(&fleet, requested, &devices, 3));
             fleet.roll_back(start);
             let assigned = |(need, DevicePosition(position)): &(usize, DevicePosition)| AssignedDevice {
                 task: "main".into(),
@@ -117,7 +117,7 @@ proptest! {
                 share: devices.needs[*need].share,
             };
             let node = fleet.node(ord).clone();
-            let mut allocation = (*holding(node.id.0, ask)).clone();
+            let mut allocation = (*holding(node.id.0, requested)).clone();
             allocation.devices = choice.devices.iter().map(assigned).collect();
             let here = &mut running[usize::try_from(node.id.0).unwrap()];
             here.push(Arc::new(allocation));
@@ -173,7 +173,7 @@ fn work_without_devices_goes_where_no_device_is_lost() {
     let mut fleet = Fleet::default();
     let plain = sized(1, 4000, 4000);
     let beside = with_devices(sized(2, 4000, 4000), 1);
-    let mut allocation = (*holding(2, ask(1000, 1000))).clone();
+    let mut allocation = (*holding(2, requested(1000, 1000))).clone();
     allocation.devices = vec![AssignedDevice {
         task: "main".into(),
         vendor: "".into(),
@@ -186,9 +186,9 @@ fn work_without_devices_goes_where_no_device_is_lost() {
     fleet.set(&Arc::new(plain), &[]);
     fleet.set(&Arc::new(beside), &[Arc::new(allocation)]);
     let nothing = DeviceDemand::default();
-    let order: Vec<u32> = fleet.best_for(ask(1000, 1000), &nothing, 2, &|_| true).into_iter().map(|(_, ord)| ord.0).collect();
+    let order: Vec<u32> = fleet.best_for(requested(1000, 1000), &nothing, 2, &|_| true).into_iter().map(|(_, ord)| ord.0).collect();
     assert_eq!(order, [0, 1], "the fuller node has half a device left, and room for whoever wants it");
     let half = any_gpu(&fleet, 1, 500);
-    let order: Vec<u32> = fleet.best_for(ask(1000, 1000), &half, 2, &|_| true).into_iter().map(|(_, ord)| ord.0).collect();
+    let order: Vec<u32> = fleet.best_for(requested(1000, 1000), &half, 2, &|_| true).into_iter().map(|(_, ord)| ord.0).collect();
     assert_eq!(order, [1]);
 }

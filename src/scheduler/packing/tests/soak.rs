@@ -84,7 +84,7 @@ impl Cluster {
                 }
             }
             Event::Place { cpu, memory, count, spreads, anti_affinity, affinity, racks } => {
-                let mut demand = demand(&self.fleet, ask(cpu * 125, memory * 125), count);
+                let mut demand = demand(&self.fleet, requested(cpu * 125, memory * 125), count);
                 demand.anti_affinity = anti_affinity;
                 if spreads {
                     demand.algorithm = SchedulerAlgorithm::Spread;
@@ -143,7 +143,7 @@ impl Cluster {
         self.newest.clear();
         for pick in picks {
             let id = self.fleet.node(pick.ord).id.0;
-            self.nodes.get_mut(&id).unwrap().1.extend((0..pick.count).map(|_| holding(id, pick.ask)));
+            self.nodes.get_mut(&id).unwrap().1.extend((0..pick.count).map(|_| holding(id, pick.requested)));
             self.newest.push((id, pick.count));
             self.set(id);
         }

@@ -117,7 +117,7 @@ fn batch_groups() {
     ]);
 }
 
-/// The replacement may have to wait for room. Until then no other instance gets the name `j.main[0]`.
+/// The replacement may have to wait for capacity. Until then no other instance gets the name `j.main[0]`.
 #[test]
 fn an_instance_out_of_touch_keeps_its_name_for_its_replacement() {
     let (mut state, newest) = build("n3 lost60", "o0a o5 o6");

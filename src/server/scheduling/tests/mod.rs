@@ -228,7 +228,7 @@ fn a_job_is_left_alone_while_a_decision_on_it_is_on_its_way() {
 
 /// The plan does not contain the evaluation, which stays blocked. The pipeline must still know that the plan stops an instance.
 #[test]
-fn a_job_is_left_alone_while_its_instance_makes_room() {
+fn a_job_is_left_alone_while_its_instance_frees_capacity() {
     let mut cluster = Cluster::new(1_000);
     cluster.node(node(1, ""));
     cluster.node(node(2, ""));
@@ -284,7 +284,7 @@ fn a_new_leader_goes_on_with_a_job_that_is_half_placed() {
     assert!(cluster.state.open_evaluations().next().is_none());
 }
 
-/// There is room for all instances when the plan is decided, but not when it is applied. Then none is placed.
+/// There is capacity for all instances when the plan is decided, but not when it is applied. Then none is placed.
 #[test]
 fn all_or_nothing_holds_when_a_plan_is_applied() {
     for all_at_once in [true, false] {

@@ -149,7 +149,7 @@ fn affected(cluster: &mut Cluster, node: u8) -> Vec<Evaluation> {
 /// Checks what must hold when nothing is in flight.
 fn check_rest(cluster: &Cluster) {
     for node in cluster.state.nodes() {
-        let rows: Vec<_> = cluster.state.allocations_on_node(node.id).filter(|row| row.holds_room()).collect();
+        let rows: Vec<_> = cluster.state.allocations_on_node(node.id).filter(|row| row.holds_capacity()).collect();
         // A node may shrink below what it runs. It must not get more allocations then.
         if rows.iter().any(|row| row.create_index > node.modify_index) {
             let mut usage = Usage::default();
@@ -180,7 +180,7 @@ struct Tally {
     done: BTreeSet<u32>,
     /// Failed instances that are not rescheduled, or not yet.
     failed: BTreeSet<u32>,
-    /// Instances of older specifications, and failed ones that are due to be rescheduled. They stay until their replacements have room.
+    /// Instances of older specifications, and failed ones that are due to be rescheduled. They stay until their replacements have capacity.
     outdated: usize,
     /// Names that two instances have.
     twice: Vec<u32>,

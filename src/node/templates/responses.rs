@@ -15,14 +15,14 @@ use crate::beneath;
 use crate::followed_data::Follower;
 use pannier_model::{Node, Text, attributes};
 use pannier_rpc::node_data::{ALL_NODES, CatalogueEntry, Data, NodeEntry, Subject, VariableEntry};
-use pannier_template::{Answer, Answers, Query, ServiceInstance, ServiceName, paths};
+use pannier_template::{Query, QueryResponse, Responses, ServiceInstance, ServiceName, paths};
 use pannier_util::clock::Timestamp;
 
 /// The size limit for files that the template function `file` reads, in bytes.
 const MAX_FILE_SIZE: u64 = 8 << 20;
 
 /// The data that a task's templates can access.
-pub struct TaskAnswers<'a> {
+pub struct TaskResponses<'a> {
     pub data: &'a Follower,
     pub node: &'a Node,
     pub access: &'a Access,
@@ -61,27 +61,27 @@ fn in_namespace(other: &Option<String>, own: &Text) -> Text {
     other.as_deref().map_or_else(|| own.clone(), Into::into)
 }
 
-impl Answers for TaskAnswers<'_> {
-    fn answer(&self, query: &Query) -> Option<Answer> {
+impl Responses for TaskResponses<'_> {
+    fn response(&self, query: &Query) -> Option<QueryResponse> {
         if let Some(subject) = subject_of(query, &self.access.namespace) {
-            if let Some(reason) = self.access.refusal(&subject) {
-                return Some(Answer::Refused(reason));
+            if let Some(reason) = self.access.rejection(&subject) {
+                return Some(QueryResponse::Refused(reason));
             }
             let data = self.data.get(&subject)?;
-            return Some(answer_of(&data, query, self.access));
+            return Some(response_of(&data, query, self.access));
         }
         Some(match query {
             Query::File { path } => self.file(path),
-            Query::Node { name: None, .. } => Answer::Nodes([this_node(self.node)].into()),
-            Query::Datacenters => Answer::Names([self.node.datacenter.to_string()].into()),
+            Query::Node { name: None, .. } => QueryResponse::Nodes([this_node(self.node)].into()),
+            Query::Datacenters => QueryResponse::Names([self.node.datacenter.to_string()].into()),
             Query::SocketAddress { expression } => {
                 let main = self.node.attributes.get("unique.network.ip-address").map_or("", |address| &**address);
                 match socket_address::evaluate(expression, main) {
-                    Ok(text) => Answer::Text(text.into_bytes().into()),
-                    Err(problem) => Answer::Refused(format!("sockaddr {expression:?}: {problem}")),
+                    Ok(text) => QueryResponse::Text(text.into_bytes().into()),
+                    Err(problem) => QueryResponse::Refused(format!("sockaddr {expression:?}: {problem}")),
                 }
             }
-            other => Answer::Refused(format!("pannier has no data for {other} yet")),
+            other => QueryResponse::Refused(format!("pannier has no data for {other} yet")),
         })
     }
 
@@ -98,8 +98,8 @@ impl Answers for TaskAnswers<'_> {
     }
 }
 
-impl TaskAnswers<'_> {
-    fn file(&self, path: &str) -> Answer {
+impl TaskResponses<'_> {
+    fn file(&self, path: &str) -> QueryResponse {
         let read = || -> std::io::Result<Vec<u8>> {
             let path = self.places.below(path).map_err(std::io::Error::other)?;
             let fd = beneath::open_beneath(self.places.alloc_dir(), &path, OFlag::O_RDONLY | OFlag::O_NONBLOCK, Mode::empty())?;
@@ -111,14 +111,14 @@ impl TaskAnswers<'_> {
             Ok(content)
         };
         match read() {
-            Ok(content) => Answer::Text(content.into()),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Answer::Nothing,
-            Err(error) => Answer::Refused(format!("file {path:?}: {error}")),
+            Ok(content) => QueryResponse::Text(content.into()),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => QueryResponse::Nothing,
+            Err(error) => QueryResponse::Refused(format!("file {path:?}: {error}")),
         }
     }
 }
 
-fn answer_of(data: &Arc<Data>, query: &Query, access: &Access) -> Answer {
+fn response_of(data: &Arc<Data>, query: &Query, access: &Access) -> QueryResponse {
     let datacenter = match query {
         Query::Service { place, .. } | Query::Nodes { place } => place.datacenter.as_deref(),
         _ => None,
@@ -126,38 +126,38 @@ fn answer_of(data: &Arc<Data>, query: &Query, access: &Access) -> Answer {
     match &**data {
         Data::Instances(entries) => {
             let here = entries.iter().filter(|entry| datacenter.is_none_or(|datacenter| *entry.datacenter == *datacenter));
-            Answer::Instances(here.map(instance).collect())
+            QueryResponse::Instances(here.map(instance).collect())
         }
-        Data::Names(names) => Answer::Services(
+        Data::Names(names) => QueryResponse::Services(
             names.iter().map(|service| ServiceName { name: service.name.to_string(), tags: strings(&service.tags) }).collect(),
         ),
         // The list of all nodes contains at least this one.
         Data::Nodes(nodes) if nodes.is_empty() && matches!(query, Query::Nodes { .. }) => {
-            Answer::Refused("the servers are too old to list nodes; upgrade them first".to_owned())
+            QueryResponse::Refused("the servers are too old to list nodes; upgrade them first".to_owned())
         }
         Data::Nodes(nodes) => {
             let here = nodes.iter().filter(|node| datacenter.is_none_or(|datacenter| *node.datacenter == *datacenter));
-            Answer::Nodes(here.map(other_node).collect())
+            QueryResponse::Nodes(here.map(other_node).collect())
         }
-        Data::Variables(found) => variable_answer(found, query, access),
-        Data::Refused(reason) => Answer::Refused(reason.to_string()),
+        Data::Variables(found) => variable_response(found, query, access),
+        Data::Refused(reason) => QueryResponse::Refused(reason.to_string()),
     }
 }
 
-fn variable_answer(found: &[VariableEntry], query: &Query, access: &Access) -> Answer {
+fn variable_response(found: &[VariableEntry], query: &Query, access: &Access) -> QueryResponse {
     let first = found.first();
     match query {
         Query::Variables { .. } => {
             let own = found.iter().filter(|entry| access.owns(&entry.namespace, &entry.path));
-            Answer::Variables(own.map(|entry| Arc::new(variable(entry))).collect())
+            QueryResponse::Variables(own.map(|entry| Arc::new(variable(entry))).collect())
         }
-        Query::Keys { .. } => Answer::Keys(found.iter().flat_map(keys).collect()),
+        Query::Keys { .. } => QueryResponse::Keys(found.iter().flat_map(keys).collect()),
         Query::Key { path, .. } => match first.and_then(|entry| entry.items.get(paths::variable_of_key(path).1)) {
-            Some(value) => Answer::Text(value.as_bytes().into()),
-            None => Answer::Nothing,
+            Some(value) => QueryResponse::Text(value.as_bytes().into()),
+            None => QueryResponse::Nothing,
         },
-        Query::Secret { .. } => first.map_or(Answer::Nothing, |entry| Answer::Secret(Arc::new(paths::secret(&entry.items)))),
-        _ => first.map_or(Answer::Nothing, |entry| Answer::Variable(Arc::new(variable(entry)))),
+        Query::Secret { .. } => first.map_or(QueryResponse::Nothing, |entry| QueryResponse::Secret(Arc::new(paths::secret(&entry.items)))),
+        _ => first.map_or(QueryResponse::Nothing, |entry| QueryResponse::Variable(Arc::new(variable(entry)))),
     }
 }
 

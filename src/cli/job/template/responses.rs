@@ -9,19 +9,19 @@ use pannier_api::client::{Client, ClientError, Rows};
 use pannier_api::types::node::NodeListStub;
 use pannier_api::types::service::ServiceRegistration;
 use pannier_model::{Job, Task, TaskGroup};
-use pannier_template::{Answer, Answers, Key, Node, Outcome, Query, ServiceInstance, ServiceName, Template, paths};
+use pannier_template::{Key, Node, Outcome, Query, QueryResponse, Responses, ServiceInstance, ServiceName, Template, paths};
 use pannier_util::clock::Timestamp;
 
-pub struct ClusterAnswers {
+pub struct ClusterResponses {
     client: Client,
     nodes: Option<Vec<NodeListStub>>,
-    known: BTreeMap<Query, Answer>,
+    known: BTreeMap<Query, QueryResponse>,
     /// The environment of the task whose template is rendered.
     pub environment: BTreeMap<String, String>,
 }
 
-impl Answers for ClusterAnswers {
-    fn answer(&self, query: &Query) -> Option<Answer> {
+impl Responses for ClusterResponses {
+    fn response(&self, query: &Query) -> Option<QueryResponse> {
         self.known.get(query).cloned()
     }
 
@@ -36,12 +36,12 @@ impl Answers for ClusterAnswers {
     }
 }
 
-impl ClusterAnswers {
+impl ClusterResponses {
     pub fn new(client: Client) -> Self {
         Self { client, nodes: None, known: BTreeMap::new(), environment: BTreeMap::new() }
     }
 
-    /// Renders the template repeatedly, and fetches the answers to new queries until there are none left.
+    /// Renders the template repeatedly, and fetches the responses to new queries until there are none left.
     pub async fn render(&mut self, template: &Template) -> anyhow::Result<Vec<u8>> {
         loop {
             let rendered = template.render(self);
@@ -57,51 +57,53 @@ impl ClusterAnswers {
                 }
             }
             for query in unknown {
-                let answer = self.fetch(&query).await?;
-                self.known.insert(query, answer);
+                let response = self.fetch(&query).await?;
+                self.known.insert(query, response);
             }
         }
     }
 
-    async fn fetch(&mut self, query: &Query) -> anyhow::Result<Answer> {
+    async fn fetch(&mut self, query: &Query) -> anyhow::Result<QueryResponse> {
         let all = self.client.in_namespace("*");
         Ok(match query {
             Query::Service { name, place } => {
                 let mut found = self.instances(&all.service(name, "any").await?).await?;
                 found.retain(|instance| place.datacenter.as_ref().is_none_or(|datacenter| instance.datacenter == *datacenter));
-                Answer::Instances(found.into())
+                QueryResponse::Instances(found.into())
             }
             Query::NomadService { name, .. } => {
                 let found = self.client.service(name, "any").await?;
-                Answer::Instances(self.instances(&found).await?.into())
+                QueryResponse::Instances(self.instances(&found).await?.into())
             }
             Query::Services { .. } => services(&all).await?,
             Query::NomadServices { .. } => services(&self.client).await?,
             Query::Variable { path, namespace, .. } => match self.variable(path, namespace.as_deref()).await? {
-                Some((variable, _)) => Answer::Variable(Arc::new(variable)),
-                None => Answer::Nothing,
+                Some((variable, _)) => QueryResponse::Variable(Arc::new(variable)),
+                None => QueryResponse::Nothing,
             },
-            Query::Variables { prefix, namespace, .. } => Answer::Variables(self.variables(prefix, namespace.as_deref()).await?.into()),
+            Query::Variables { prefix, namespace, .. } => {
+                QueryResponse::Variables(self.variables(prefix, namespace.as_deref()).await?.into())
+            }
             Query::Key { path, .. } => {
                 let (variable, item) = paths::variable_of_key(path);
                 let found = self.variable(&variable, None).await?;
                 found
                     .and_then(|(_, items)| items.get(item).cloned())
-                    .map_or(Answer::Nothing, |value| Answer::Text(value.into_bytes().into()))
+                    .map_or(QueryResponse::Nothing, |value| QueryResponse::Text(value.into_bytes().into()))
             }
-            Query::Keys { prefix, .. } => Answer::Keys(self.keys(&paths::variables_of_keys(prefix)).await?.into()),
+            Query::Keys { prefix, .. } => QueryResponse::Keys(self.keys(&paths::variables_of_keys(prefix)).await?.into()),
             Query::Secret { path, parameters } if parameters.0.is_empty() => {
                 let found = self.variable(&paths::variable_of_secret(path), None).await?;
-                found.map_or(Answer::Nothing, |(_, items)| Answer::Secret(Arc::new(paths::secret(&items))))
+                found.map_or(QueryResponse::Nothing, |(_, items)| QueryResponse::Secret(Arc::new(paths::secret(&items))))
             }
             Query::Node { name: Some(name), .. } => {
                 let nodes = self.nodes().await?.iter().filter(|node| node.name == *name).map(node).collect();
-                Answer::Nodes(nodes)
+                QueryResponse::Nodes(nodes)
             }
-            Query::Nodes { .. } => Answer::Nodes(self.nodes().await?.iter().map(node).collect()),
-            Query::Node { name: None, .. } => Answer::Nodes([Node { name: "<node>".to_owned(), ..Node::default() }].into()),
-            Query::File { .. } | Query::SocketAddress { .. } => Answer::Text(format!("<{query}>").into_bytes().into()),
-            other => Answer::Refused(format!("pannier has no data for {other} yet")),
+            Query::Nodes { .. } => QueryResponse::Nodes(self.nodes().await?.iter().map(node).collect()),
+            Query::Node { name: None, .. } => QueryResponse::Nodes([Node { name: "<node>".to_owned(), ..Node::default() }].into()),
+            Query::File { .. } | Query::SocketAddress { .. } => QueryResponse::Text(format!("<{query}>").into_bytes().into()),
+            other => QueryResponse::Refused(format!("pannier has no data for {other} yet")),
         })
     }
 
@@ -191,9 +193,9 @@ impl ClusterAnswers {
     }
 }
 
-async fn services(client: &Client) -> Result<Answer, ClientError> {
+async fn services(client: &Client) -> Result<QueryResponse, ClientError> {
     let found = client.list_services().await?.into_iter().flat_map(|in_namespace| in_namespace.services);
-    Ok(Answer::Services(found.map(|service| ServiceName { name: service.service_name, tags: service.tags }).collect()))
+    Ok(QueryResponse::Services(found.map(|service| ServiceName { name: service.service_name, tags: service.tags }).collect()))
 }
 
 fn node(node: &NodeListStub) -> Node {

@@ -1,4 +1,4 @@
-//! The interface to the caller: the queries of templates and their answers.
+//! The interface to the caller: the queries of templates and their responses.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,43 +11,43 @@ use pannier_util::clock::Timestamp;
 /// The text form is for events, such as `Missing: kv.block(app/level)`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Query {
-    /// All instances of a service in the form of Consul's catalogue, healthy or not. The answer is `Instances`.
-    Service { name: String, place: Place },
-    /// The names of all services. The answer is `Services`.
-    Services { place: Place },
-    /// All instances of a service in the job's namespace. The answer is `Instances`.
+    /// All instances of a service in the form of Consul's catalogue, healthy or not. The response is `Instances`.
+    Service { name: String, place: Scope },
+    /// The names of all services. The response is `Services`.
+    Services { place: Scope },
+    /// All instances of a service in the job's namespace. The response is `Instances`.
     NomadService { name: String, region: Option<String> },
-    /// The names of the services in the job's namespace. The answer is `Services`.
+    /// The names of the services in the job's namespace. The response is `Services`.
     NomadServices { region: Option<String> },
-    /// A variable; without a namespace, in the job's. The answer is `Variable`.
+    /// A variable; without a namespace, in the job's. The response is `Variable`.
     Variable { path: String, namespace: Option<String>, region: Option<String> },
-    /// The variables below a prefix. The answer is `Variables`.
+    /// The variables below a prefix. The response is `Variables`.
     Variables { prefix: String, namespace: Option<String>, region: Option<String> },
-    /// The value of a key. The answer is `Text`.
-    Key { path: String, place: Place },
-    /// All keys below a prefix. The answer is `Keys`.
-    Keys { prefix: String, place: Place },
-    /// A secret. With parameters this is a write, for example to issue a certificate. The answer is `Secret`.
+    /// The value of a key. The response is `Text`.
+    Key { path: String, place: Scope },
+    /// All keys below a prefix. The response is `Keys`.
+    Keys { prefix: String, place: Scope },
+    /// A secret. With parameters this is a write, for example to issue a certificate. The response is `Secret`.
     Secret { path: String, parameters: Parameters },
-    /// The names of the secrets below a path. The answer is `Names`.
+    /// The names of the secrets below a path. The response is `Names`.
     Secrets { path: String },
-    /// A certificate. A new one is issued only when the current one expires. The answer is `Secret`.
+    /// A certificate. A new one is issued only when the current one expires. The response is `Secret`.
     Certificate { path: String, parameters: Parameters },
-    /// A node by its name, or this one. The answer is `Nodes`.
-    Node { name: Option<String>, place: Place },
-    /// All nodes. The answer is `Nodes`.
-    Nodes { place: Place },
-    /// All datacenters. The answer is `Names`.
+    /// A node by its name, or this one. The response is `Nodes`.
+    Node { name: Option<String>, place: Scope },
+    /// All nodes. The response is `Nodes`.
+    Nodes { place: Scope },
+    /// All datacenters. The response is `Names`.
     Datacenters,
-    /// A file that the task may read. The answer is `Text`.
+    /// A file that the task may read. The response is `Text`.
     File { path: String },
-    /// An expression of `go-sockaddr`, such as `GetInterfaceIP "eth0"`. The answer is `Text`.
+    /// An expression of `go-sockaddr`, such as `GetInterfaceIP "eth0"`. The response is `Text`.
     SocketAddress { expression: String },
 }
 
 /// The namespace and datacenter of a query. `None` means the job's own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Place {
+pub struct Scope {
     pub namespace: Option<String>,
     pub datacenter: Option<String>,
 }
@@ -62,9 +62,9 @@ impl fmt::Debug for Parameters {
     }
 }
 
-/// The answer to a query. It is cheap to clone, and `Debug` shows no data.
+/// The response to a query. It is cheap to clone, and `Debug` shows no data.
 #[derive(Clone)]
-pub enum Answer {
+pub enum QueryResponse {
     /// The key, variable, secret or file does not exist.
     Nothing,
     Text(Arc<[u8]>),
@@ -80,8 +80,8 @@ pub enum Answer {
     Refused(String),
 }
 
-impl Answer {
-    /// Approximate number of bytes that are read to use the answer.
+impl QueryResponse {
+    /// Approximate number of bytes that are read to use the response.
     pub(crate) fn size(&self) -> usize {
         match self {
             Self::Nothing | Self::Refused(_) => 0,
@@ -98,7 +98,7 @@ impl Answer {
     }
 }
 
-impl fmt::Debug for Answer {
+impl fmt::Debug for QueryResponse {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Self::Nothing => "Nothing",
@@ -194,9 +194,9 @@ pub struct Node {
 }
 
 /// The data that a template can read. All methods return immediately; nothing is fetched during a run.
-pub trait Answers {
+pub trait Responses {
     /// The currently known answer. `None` if it has not been fetched yet.
-    fn answer(&self, query: &Query) -> Option<Answer>;
+    fn response(&self, query: &Query) -> Option<QueryResponse>;
 
     /// A variable of the task's environment.
     fn environment(&self, name: &str) -> Option<String>;
@@ -204,7 +204,7 @@ pub trait Answers {
     fn now(&self) -> Timestamp;
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Scope {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(namespace) = &self.namespace {
             write!(formatter, "?ns={namespace}")?;
