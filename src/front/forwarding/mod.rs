@@ -38,6 +38,7 @@ use pannier_node::{DataStream, NoData, OtherNodes};
 use pannier_raft::{Consistency, LEADER_WAIT};
 use pannier_rpc::{Channel, RemoteLink, RpcError};
 use pannier_server::{Server, request_id};
+use pannier_util::query_string;
 
 const RETRY: Duration = Duration::from_millis(50);
 
@@ -163,7 +164,7 @@ impl Forwarder {
     /// The node for a request below `/v1/client/`: that of the allocation in its path, or the one named in its query.
     fn node_of(&self, server: &Server, request: &Request<Body>) -> Option<NodeId> {
         let query = request.uri().query().unwrap_or_default();
-        let named = query.split('&').find_map(|pair| pair.strip_prefix("node_id=")).and_then(|id| id.parse().ok());
+        let named = query_string::raw_value(query, "node_id").and_then(|id| id.parse().ok());
         named.or_else(|| Some(server.store().load().allocation(Target::of(request).allocation()?)?.node_id))
     }
 }
@@ -236,7 +237,7 @@ pub async fn on_leader<F: Future<Output = Response<Body>>>(
 fn other_server(server: &Server, request: &Request<Body>) -> Option<Channel> {
     let may_name_a_server = Target::of(request).has_parameter("server_id") && !request.headers().contains_key(FORWARDED);
     let query = request.uri().query().filter(|_| may_name_a_server)?;
-    let asked = query.split('&').find_map(|pair| pair.strip_prefix("server_id="))?;
+    let asked = query_string::raw_value(query, "server_id")?;
     let raft = server.raft();
     let leader = raft.leader().map(|(id, _)| id);
     let region = &server.config().region;

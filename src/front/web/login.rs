@@ -14,9 +14,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use super::{WebAccess, logouts};
 use crate::response;
-use pannier_api::{Remote, percent};
+use pannier_api::Remote;
 use pannier_model::TokenId;
 use pannier_util::clock::Timestamp;
+use pannier_util::{percent, query_string};
 use pannier_web::{LOGIN, is_own_page};
 
 const COOKIE: &str = "__Host-pannier";
@@ -85,10 +86,7 @@ impl WebAccess {
             return response::text(StatusCode::PAYLOAD_TOO_LARGE, "that is no token");
         };
         let body = String::from_utf8_lossy(&body);
-        let field = |name: &str| {
-            let value = body.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))?;
-            percent::decode(value, true).ok()
-        };
+        let field = |name: &str| percent::decode_with_plus(query_string::raw_value(&body, name)?).ok();
         let next = field("next").filter(|next| is_own_page(next)).unwrap_or_else(|| "/ui/".to_owned());
         let again = |status: StatusCode, problem: &str| (status, pannier_web::login_page(&next, Some(problem))).into_response();
         if is_plain {
