@@ -159,9 +159,7 @@ impl Resolver {
         let labels: Vec<String> = name.trim_end_matches('.').split('.').map(str::to_lowercase).collect();
         let mut addresses = match names::read(&labels, &self.settings.domains) {
             Owner::Zone(_, asked) => match timeout(self.settings.lookup_timeout, self.look_up(&asked)).await {
-                Ok(Lookup::Found(Records::Service(instances))) => {
-                    instances.iter().filter_map(|instance| instance.host.address()).collect()
-                }
+                Ok(Lookup::Found(Records::Service(instances))) => instances.iter().filter_map(|instance| instance.host.address()).collect(),
                 Ok(Lookup::Found(Records::Node(node))) => node.addresses,
                 Ok(Lookup::Found(Records::Address(address))) => vec![address],
                 _ => Vec::new(),
