@@ -88,7 +88,7 @@ pub(super) async fn run<C: Controller>(server: Arc<Server>) {
 /// Resolves when the value changes. It never does after the sender is gone.
 pub(super) async fn changed<T>(receiver: &mut watch::Receiver<T>) {
     if receiver.changed().await.is_err() {
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 }
 

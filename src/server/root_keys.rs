@@ -37,7 +37,7 @@ impl Controller for RootKeys {
 
     /// One successful round is enough for each leader.
     async fn wait(&mut self, _: &Server) {
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 }
 

@@ -112,7 +112,7 @@ fn result_after_collection(agent: &mut TestAgent, args: &[&str], runs: usize) ->
     agent.wait("the outage to be noticed", || !noted(agent).is_empty());
     agent.launch();
     let code = exit_code(agent, &mut child);
-    (code, serde_json::from_str(&said(agent)).unwrap_or_else(|_| panic!("{}", noted(agent))))
+    (code, serde_json::from_str(&said(agent)).map_err(|_| noted(agent)).expect("the command prints JSON"))
 }
 
 #[test]

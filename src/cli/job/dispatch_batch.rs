@@ -154,7 +154,7 @@ impl Results {
                 Some(condition) if has_succeeded(condition) => self.complete.push(run.id),
                 // Instances that were stopped, such as by a drain, are still to be replaced.
                 Some(condition) if condition.status == ConditionStatus::Complete && run.status != JobStatus::Dead => {
-                    _ = self.open.insert(run.id)
+                    self.open.insert(run.id);
                 }
                 Some(condition) if has_ended(condition) => self.failed.push(run),
                 _ => _ = self.open.insert(run.id),

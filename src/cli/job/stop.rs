@@ -81,7 +81,7 @@ impl StopArgs {
             let mut job = if self.detach { None } else { Some(StoppingJob::observe(target).await?) };
             let response = target.client.stop_job(&target.id, &options).await?;
             match self.report(&session, target, &response.eval_id, job.as_mut()).await {
-                Err(error) if !is_closed_pipe(&error) && !(self.wait && follow::is_interrupted(&error)) => return Err(error),
+                Err(error) if !(is_closed_pipe(&error) || (self.wait && follow::is_interrupted(&error))) => return Err(error),
                 _ => stopping.extend(job),
             }
         }

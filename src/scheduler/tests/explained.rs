@@ -91,7 +91,7 @@ fn one_thing_that_is_missing_is_named_and_two_are_no_advice() {
             "a device",
             |_| (),
             |job| {
-                job.groups[0].tasks[0].resources.devices = vec![DeviceRequest { name: "gpu".into(), count: 1, ..DeviceRequest::default() }]
+                job.groups[0].tasks[0].resources.devices = vec![DeviceRequest { name: "gpu".into(), count: 1, ..DeviceRequest::default() }];
             },
             "big x2: device gpu",
             &["1 more node with device gpu (3 lack nothing else)"],

@@ -17,7 +17,7 @@ fn log_in(cluster: &Cluster, server: &str) -> String {
     let form = cluster.token_header().replace("X-Nomad-Token: ", "token=");
     let response = request(cluster, server, "/ui/login", &["-d", &form]);
     let cookie = response.lines().find_map(|line| line.strip_prefix("Set-Cookie: ")?.split(';').next());
-    cookie.unwrap_or_else(|| panic!("no cookie in {response}")).to_owned()
+    cookie.ok_or(&response).expect("the response has a cookie").to_owned()
 }
 
 fn is_logged_in(cluster: &Cluster, server: &str, cookie: &str) -> bool {
