@@ -104,6 +104,9 @@ pub fn read(args: &JobspecArgs, namespace: Option<&str>) -> anyhow::Result<Jobsp
         Some((tool, page)) => {
             anyhow!("{:?} is a file for {tool}; `pannier docs {page}` shows how to write the same as a job file", args.path)
         }
+        None if args.json && !source.trim_start().starts_with('{') => anyhow!(
+            "{name:?} is not JSON, but -json says that the job file is. Leave out -json; `job run -wait -result-json` prints the result as JSON"
+        ),
         None => report("the job file", &problems),
     })?;
     let as_written: Box<ApiJob> = serde_json::from_value(parsed.as_written.clone()).unwrap_or_default();

@@ -135,3 +135,12 @@ fn a_variable_of_another_job_is_named_before_the_start() {
         assert_eq!(said.matches("\"nomad/jobs/db\" may not be read by this task").count(), 1, "{command}: {said}");
     }
 }
+
+#[test]
+fn the_flag_json_with_a_file_in_hcl_names_the_flag_for_results() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    fs::write(dir.path().join("web.hcl"), docker_job("", "text")).expect("the job is written");
+    let output = cli(dir.path(), None, &["job", "validate", "-json", "web.hcl"]);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && said.contains("is not JSON") && said.contains("-result-json"), "{said}");
+}

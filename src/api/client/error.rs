@@ -77,7 +77,7 @@ fn way_out(message: &str) -> &'static str {
     match KnownError::of(message) {
         Some(KnownError::PermissionDenied) => {
             "; the operator's token (in server/operator-token on the server that founded the cluster) goes into NOMAD_TOKEN or -token, \
-             or run this as root on a server"
+             or run this as root on a server. A token of `pannier acl token create -policy submit` is enough to run jobs"
         }
         Some(KnownError::NoPathToNode) => {
             "; the node's agent does not run, or does not reach the servers: `pannier node status` lists the nodes"
