@@ -63,8 +63,8 @@ mod tests {
     fn what_the_task_may_not_read_is_named() {
         for (data, more, part) in [
             (r#"{{ with nomadVar "nomad/jobs/db" }}{{ .a }}{{ end }}"#, "", "\"nomad/jobs/db\" may not be read by this task"),
-            (r#"{{ if env "A" }}{{ (nomadVar "nomad/jobs/web/h").a }}{{ end }}"#, "", "\"nomad/jobs/web/h\" is not for"),
-            (r#"{{ define "a" }}{{ "shared/db" | nomadVarExists }}{{ end }}"#, "", "\"shared/db\" is not for"),
+            (r#"{{ if env "A" }}{{ (nomadVar "nomad/jobs/web/h").a }}{{ end }}"#, "", "\"nomad/jobs/web/h\" may not be read"),
+            (r#"{{ define "a" }}{{ "shared/db" | nomadVarExists }}{{ end }}"#, "", "\"shared/db\" may not be read"),
             (r#"{{ nomadVar "nomad/jobs/web@prod" }}"#, "", "in the namespace \"prod\""),
             (r#"{{ secret "secret/data/db" }}"#, "", "`vault` block"),
             (r#"{{ secret "nomad/jobs/db" }}"#, "vault {}", "may not read \"nomad/jobs/db\""),
