@@ -93,7 +93,8 @@ impl Seeds {
         for (name, bytes) in self.files("tests/golden")? {
             self.write("codec_envelope", &name, &bytes)?;
             self.write("codec_envelope", &format!("body-{name}"), bytes.get(HEADER..).unwrap_or_default())?;
-            let request = codec::decode::<Request>(&bytes).map_err(io::Error::other)?;
+            // The other files are messages, snapshots and journal records.
+            let Ok(request) = codec::decode::<Request>(&bytes) else { continue };
             index += 1;
             let _ = state.apply(index, &request);
             // Applied again with another id: the first attempt may have failed, since it depends on later commands.
