@@ -27,7 +27,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("state", &["util", "model", "codec"]),
     ("scheduler", &["util", "model"]),
     ("tls", &["util", "model", "codec"]),
-    ("auth", &["util", "model"]),
+    ("auth", &["util", "model", "config"]),
     ("rpc", &["util", "model", "codec", "tls"]),
     ("raft", &["util", "model", "codec", "state", "rpc"]),
     ("server", &["util", "model", "codec", "state", "scheduler", "tls", "auth", "raft", "rpc"]),

@@ -50,7 +50,7 @@ impl Target {
             Object::Cluster => Resource::Cluster,
             Object::Namespace(name) => Resource::Namespace(name),
             Object::Job(key) => Resource::Job(key),
-            Object::Allocation(id) => Resource::Allocation(*id),
+            Object::Allocation(id) => Resource::Allocation { id: *id, job: None },
             Object::Node(id) => Resource::Node(*id),
             Object::Variable { namespace, path } => Resource::Variable { namespace, path },
         };

@@ -8,12 +8,23 @@ use pannier_model::{AllocId, JobKey, NodeId};
 /// The object of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource<'a> {
-    /// No single object. Rights that are limited to certain objects do not apply.
+    /// Every object. Rights that are limited to certain objects do not apply.
     Cluster,
+    /// At least one object. Whoever asks this must still decide for each object that it shows or changes.
+    Any,
+    /// A namespace, with every object in it.
     Namespace(&'a str),
+    /// As `Any`, within a namespace.
+    AnyIn(&'a str),
     Job(&'a JobKey),
-    Allocation(AllocId),
+    /// Without its job, a policy must grant the capability for every job.
+    Allocation {
+        id: AllocId,
+        job: Option<&'a JobKey>,
+    },
     Node(NodeId),
+    NodePool(&'a str),
+    HostVolume(&'a str),
     Variable {
         namespace: &'a str,
         path: &'a str,
@@ -29,27 +40,36 @@ pub fn authorize(principal: &Principal, capability: Capability, resource: Resour
 /// The rights that a principal has for all resources.
 fn level_of(principal: &Principal) -> Level {
     match principal {
-        Principal::Anonymous | Principal::Node(_) | Principal::Loopback(Loopback::Monitoring) => Level::Public,
+        Principal::Anonymous | Principal::Client(_) | Principal::Node(_) | Principal::Loopback(Loopback::Monitoring) => Level::Public,
+        Principal::Token(access) => level_of_access(*access),
         Principal::Workload(_) => Level::Discover,
         // The specifications of jobs on other nodes may contain secrets.
         Principal::RootOfNode(_) => Level::List,
-        Principal::Token(Access::Read) | Principal::Loopback(Loopback::Unverified) => Level::Read,
-        Principal::Token(Access::Submit) => Level::Submit,
+        Principal::Loopback(Loopback::Unverified) => Level::Read,
         // Any user of the machine can connect to loopback, so secrets need a token or root.
         Principal::Loopback(Loopback::User) => Level::Operate,
         Principal::Loopback(Loopback::StandaloneUser) => Level::Credentials,
-        Principal::Token(Access::Manage) | Principal::Root | Principal::Agent | Principal::Unrestricted => Level::Everything,
+        Principal::Root | Principal::Agent | Principal::Unrestricted => Level::Everything,
+    }
+}
+
+pub(crate) fn level_of_access(access: Access) -> Level {
+    match access {
+        Access::Read => Level::Read,
+        Access::Submit => Level::Submit,
+        Access::Manage => Level::Everything,
     }
 }
 
 /// The rights that a principal has above its level.
 fn has_grant(principal: &Principal, capability: Capability, resource: Resource<'_>) -> bool {
     match (principal, capability, resource) {
+        (Principal::Client(client), _, _) => client.rights.allows(capability, resource),
         (Principal::Loopback(Loopback::Monitoring), Capability::MetricsRead | Capability::StatusRead, _) => true,
         (Principal::Workload(workload), Capability::VariablesRead, Resource::Variable { namespace, path }) => {
             owns_variable(workload, namespace, path)
         }
-        (Principal::Node(scope) | Principal::RootOfNode(scope), Capability::AllocMigrate, Resource::Allocation(id)) => {
+        (Principal::Node(scope) | Principal::RootOfNode(scope), Capability::AllocMigrate, Resource::Allocation { id, .. }) => {
             scope.predecessors.contains(&id)
         }
         (Principal::RootOfNode(scope), _, _) => capability.level() <= Level::Read && is_on_node(scope, resource),
@@ -74,8 +94,8 @@ fn is_on_node(scope: &NodeScope, resource: Resource<'_>) -> bool {
     match resource {
         Resource::Node(id) => id == scope.node,
         Resource::Job(key) => scope.jobs.contains(key),
-        Resource::Allocation(id) => scope.allocations.contains(&id),
-        Resource::Cluster | Resource::Namespace(_) | Resource::Variable { .. } => false,
+        Resource::Allocation { id, .. } => scope.allocations.contains(&id),
+        _ => false,
     }
 }
 
@@ -116,16 +136,17 @@ mod tests {
             allocations: [AllocId(1)].into(),
             predecessors: [AllocId(2)].into(),
         });
+        let allocation = |id| Resource::Allocation { id: AllocId(id), job: None };
         let principals = [Principal::Node(Arc::clone(&scope)), Principal::RootOfNode(scope)];
         for (capability, resource, expected) in [
             (Capability::ListJobs, Resource::Cluster, [false, true]),
             (Capability::ReadJob, Resource::Job(&own), [false, true]),
-            (Capability::ReadJob, Resource::Allocation(AllocId(1)), [false, true]),
+            (Capability::ReadJob, allocation(1), [false, true]),
             (Capability::ReadJob, Resource::Node(NodeId(1)), [false, true]),
-            (Capability::AllocMigrate, Resource::Allocation(AllocId(2)), [true, true]),
-            (Capability::AllocMigrate, Resource::Allocation(AllocId(1)), [false, false]),
+            (Capability::AllocMigrate, allocation(2), [true, true]),
+            (Capability::AllocMigrate, allocation(1), [false, false]),
             (Capability::ReadJob, Resource::Job(&other), [false, false]),
-            (Capability::ReadJob, Resource::Allocation(AllocId(2)), [false, false]),
+            (Capability::ReadJob, allocation(2), [false, false]),
             (Capability::ReadJob, Resource::Node(NodeId(2)), [false, false]),
             (Capability::ReadJob, Resource::Cluster, [false, false]),
             (Capability::SubmitJob, Resource::Job(&own), [false, false]),

@@ -1,70 +1,6 @@
 //! What a request does. Where Nomad's policies have a capability, it has the same name here.
 
-/// The right that a route or page needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Capability {
-    /// Everybody has it: load balancers and verifiers of identities have no token.
-    Public,
-
-    /// List jobs and their allocations, evaluations and deployments, without specifications.
-    ListJobs,
-    ParseJob,
-    ReadJob,
-    SubmitJob,
-    DispatchJob,
-    ScaleJob,
-    ReadJobScaling,
-    ListScalingPolicies,
-    ReadScalingPolicy,
-    ReadServices,
-
-    ReadLogs,
-    ReadFs,
-    AllocExec,
-    AllocLifecycle,
-    /// Read the data that an allocation leaves to its replacement.
-    AllocMigrate,
-
-    VariablesList,
-    VariablesRead,
-    VariablesWrite,
-    VariablesDestroy,
-
-    NamespaceList,
-    NamespaceRead,
-    NamespaceWrite,
-
-    NodeList,
-    NodeRead,
-    NodeWrite,
-    NodePoolList,
-    NodePoolRead,
-    NodePoolWrite,
-    NodePoolDelete,
-
-    /// Read the addresses of the leader and its peers, and the names of regions.
-    StatusRead,
-    MetricsRead,
-    ServerList,
-    AgentRead,
-    AgentWrite,
-    /// Replace the program that an agent runs.
-    AgentUpgrade,
-
-    OperatorRead,
-    OperatorWrite,
-    KeyringRead,
-    KeyringRotate,
-    KeyringDelete,
-    SnapshotSave,
-    SnapshotRestore,
-
-    PolicyRead,
-    /// List and revoke tokens.
-    AclManage,
-    /// Create or replace tokens and certificate authorities.
-    IssueCredentials,
-}
+use std::ops::BitOr;
 
 /// The built-in rights. Each level includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,21 +22,177 @@ pub(crate) enum Level {
     Everything,
 }
 
-impl Capability {
-    /// The lowest level that has this capability.
-    pub(crate) fn level(self) -> Level {
-        use Capability::*;
-        match self {
-            Public => Level::Public,
-            ReadServices => Level::Discover,
-            ListJobs | NamespaceList | NodeList | NodePoolList | StatusRead | ServerList => Level::List,
-            ParseJob | ReadJob | ReadJobScaling | ListScalingPolicies | ReadScalingPolicy | VariablesList | NamespaceRead | NodeRead
-            | NodePoolRead | MetricsRead | AgentRead | OperatorRead | KeyringRead | PolicyRead => Level::Read,
-            SubmitJob | DispatchJob | ScaleJob | ReadLogs | ReadFs | AllocExec | AllocLifecycle | AllocMigrate => Level::Submit,
-            NamespaceWrite | NodeWrite | NodePoolWrite | NodePoolDelete | AgentWrite | OperatorWrite | KeyringRotate | KeyringDelete
-            | AclManage => Level::Operate,
-            SnapshotSave | SnapshotRestore | IssueCredentials => Level::Credentials,
-            VariablesRead | VariablesWrite | VariablesDestroy | AgentUpgrade => Level::Everything,
+/// The rules of a policy that decide about a capability.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Area {
+    /// No rule: every holder of a policy has the capability.
+    Everybody,
+    /// `namespace`, and `job` in it.
+    Job,
+    /// `path` in the `variables` of a `namespace`.
+    Variable,
+    /// Any right in the namespace.
+    Namespace,
+    /// No rule: a token may read its own policies and roles, and the handlers select them.
+    Own,
+    NodePool,
+    HostVolume,
+    Node,
+    Agent,
+    Operator,
+    Quota,
+    /// No rule: only management tokens have the capability.
+    Management,
+}
+
+/// Each entry is `Variant "name" Level Area,`. The level is the lowest that has the capability.
+macro_rules! capabilities {
+    ($($(#[$doc:meta])* $variant:ident $name:literal $level:ident $area:ident,)*) => {
+        /// The right that a route or page needs.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Capability {
+            $($(#[$doc])* $variant,)*
         }
+
+        impl Capability {
+            pub const ALL: &[Self] = &[$(Self::$variant),*];
+
+            /// The name in messages. Capabilities of jobs have this name in policies.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)*
+                }
+            }
+
+            pub(crate) fn level(self) -> Level {
+                match self {
+                    $(Self::$variant => Level::$level,)*
+                }
+            }
+
+            pub(crate) fn area(self) -> Area {
+                match self {
+                    $(Self::$variant => Area::$area,)*
+                }
+            }
+        }
+    };
+}
+
+capabilities! {
+    /// Everybody has it: load balancers and verifiers of identities have no token.
+    Public "public" Public Everybody,
+    /// Read the addresses of the leader and its peers, and the names of regions.
+    StatusRead "status-read" List Everybody,
+    MetricsRead "metrics-read" Read Everybody,
+
+    /// List jobs and their allocations, evaluations and deployments, without specifications.
+    ListJobs "list-jobs" List Job,
+    ParseJob "parse-job" Read Job,
+    ReadJob "read-job" Read Job,
+    ReadJobScaling "read-job-scaling" Read Job,
+    ListScalingPolicies "list-scaling-policies" Read Job,
+    ReadScalingPolicy "read-scaling-policy" Read Job,
+    ReadServices "read-services" Discover Job,
+
+    /// In a policy, it includes the capabilities from here to `DeleteServiceRegistration`.
+    SubmitJob "submit-job" Submit Job,
+    RegisterJob "register-job" Submit Job,
+    PlanJob "plan-job" Submit Job,
+    RevertJob "revert-job" Submit Job,
+    StableJob "stable-job" Submit Job,
+    EvaluateJob "evaluate-job" Submit Job,
+    TagJobVersion "tag-job-version" Submit Job,
+    DeregisterJob "deregister-job" Submit Job,
+    PurgeJob "purge-job" Submit Job,
+    ScaleJob "scale-job" Submit Job,
+    ForcePeriodicJob "force-periodic-job" Submit Job,
+    PromoteDeployment "promote-deployment" Submit Job,
+    FailDeployment "fail-deployment" Submit Job,
+    PauseDeployment "pause-deployment" Submit Job,
+    UnblockDeployment "unblock-deployment" Submit Job,
+    SetAllocHealthDeployment "set-alloc-health-deployment" Submit Job,
+    DeleteServiceRegistration "delete-service-registration" Submit Job,
+    DispatchJob "dispatch-job" Submit Job,
+
+    ReadLogs "read-logs" Submit Job,
+    ReadFs "read-fs" Submit Job,
+    AllocExec "alloc-exec" Submit Job,
+    AllocLifecycle "alloc-lifecycle" Submit Job,
+    /// Read the data that an allocation leaves to its replacement.
+    AllocMigrate "alloc-migrate" Submit Management,
+
+    VariablesList "variables-list" Read Variable,
+    VariablesRead "variables-read" Everything Variable,
+    VariablesWrite "variables-write" Everything Variable,
+    VariablesDestroy "variables-destroy" Everything Variable,
+
+    NamespaceList "namespace-list" List Namespace,
+    NamespaceRead "namespace-read" Read Namespace,
+    NamespaceWrite "namespace-write" Operate Management,
+
+    NodeList "node-list" List Node,
+    NodeRead "node-read" Read Node,
+    NodeWrite "node-write" Operate Node,
+    ServerList "server-list" List Node,
+
+    NodePoolList "node-pool-list" List NodePool,
+    NodePoolRead "node-pool-read" Read NodePool,
+    NodePoolWrite "node-pool-write" Operate NodePool,
+    NodePoolDelete "node-pool-delete" Operate NodePool,
+
+    MountReadOnly "mount-readonly" Submit HostVolume,
+    MountReadWrite "mount-readwrite" Submit HostVolume,
+
+    AgentRead "agent-read" Read Agent,
+    AgentWrite "agent-write" Operate Agent,
+    /// Replace the program that an agent runs.
+    AgentUpgrade "agent-upgrade" Everything Management,
+
+    OperatorRead "operator-read" Read Operator,
+    OperatorWrite "operator-write" Operate Operator,
+    KeyringRead "keyring-read" Read Operator,
+    KeyringRotate "keyring-rotate" Operate Operator,
+    KeyringDelete "keyring-delete" Operate Operator,
+    SnapshotSave "snapshot-save" Credentials Operator,
+    SnapshotRestore "snapshot-restore" Credentials Management,
+
+    QuotaRead "quota-read" Read Quota,
+    QuotaWrite "quota-write" Operate Quota,
+
+    PolicyRead "policy-read" Read Own,
+    /// List and revoke tokens.
+    AclManage "acl-manage" Operate Management,
+    /// Create or replace tokens and certificate authorities.
+    IssueCredentials "issue-credentials" Credentials Management,
+}
+
+/// A set of capabilities.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Capabilities(u128);
+
+const _: () = assert!(Capability::ALL.len() <= u128::BITS as usize);
+
+impl Capabilities {
+    pub(crate) fn contains(self, capability: Capability) -> bool {
+        self.0 & (1 << capability as u32) != 0
+    }
+
+    pub(crate) fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+}
+
+impl FromIterator<Capability> for Capabilities {
+    fn from_iter<I: IntoIterator<Item = Capability>>(capabilities: I) -> Self {
+        Self(capabilities.into_iter().fold(0, |bits, capability| bits | (1 << capability as u32)))
+    }
+}
+
+impl BitOr for Capabilities {
+    type Output = Self;
+
+    fn bitor(self, other: Self) -> Self {
+        Self(self.0 | other.0)
     }
 }

@@ -8,11 +8,12 @@ mod capability;
 mod join_token;
 pub mod jwt;
 pub mod key;
+pub mod policy;
 mod principal;
 mod secret;
 
 pub use authorize::{Resource, authorize};
 pub use capability::Capability;
 pub use join_token::{JoinTokenText, new_join_token};
-pub use principal::{Loopback, NodeScope, Principal, Workload};
+pub use principal::{Client, Loopback, NodeScope, Principal, Workload};
 pub use secret::{Secret, SecretError};

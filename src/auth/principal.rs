@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::policy::{Policy, PolicyError, Rights};
 use pannier_model::security::Access;
 use pannier_model::{AllocId, JobKey, NodeId, Text};
 
@@ -11,8 +12,10 @@ use pannier_model::{AllocId, JobKey, NodeId, Text};
 pub enum Principal {
     #[default]
     Anonymous,
-    /// The holder of an API token.
+    /// The holder of an API token with built-in rights.
     Token(Access),
+    /// The holder of a token with policies.
+    Client(Arc<Client>),
     /// A task with its identity token.
     Workload(Arc<Workload>),
     /// A process on this machine, without a token.
@@ -27,6 +30,24 @@ pub enum Principal {
     Agent,
     /// Any sender, where access control is off: `-dev` and `acl { enabled = false }`.
     Unrestricted,
+}
+
+impl Principal {
+    /// The holder of one policy with this text.
+    ///
+    /// # Errors
+    /// The text is no policy.
+    pub fn with_rules(text: &str) -> Result<Self, PolicyError> {
+        let mut rights = Rights::default();
+        rights.add(&"rules".into(), &Policy::parse(text, "rules")?);
+        Ok(Self::Client(Arc::new(Client { rights })))
+    }
+}
+
+/// The holder of policies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Client {
+    pub rights: Rights,
 }
 
 /// How far an agent trusts a process that connects over loopback.

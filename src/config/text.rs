@@ -40,8 +40,17 @@ impl ConfigText {
 
     /// Reports a problem with a field of [`Self::value`] at its position in the text.
     pub fn diagnostic(&self, wrong: &WrongField) -> Diagnostic {
-        let source = Source::new(&self.name, &self.text);
-        source.diagnostic(Severity::Error, "wrong-value", Some(tree::place_in(&self.root, &wrong.path)), wrong.to_string())
+        self.problem_at(tree::place_in(&self.root, &wrong.path), wrong.to_string())
+    }
+
+    /// The values with their positions, for a reader that must see each block on its own.
+    pub fn root(&self) -> &Node {
+        &self.root
+    }
+
+    /// Reports a problem at the position of a part of [`Self::root`].
+    pub fn problem_at(&self, place: Range<usize>, message: String) -> Diagnostic {
+        Source::new(&self.name, &self.text).diagnostic(Severity::Error, "wrong-value", Some(place), message)
     }
 
     fn json(&self, node: &Node) -> Result<Json, Wrong> {

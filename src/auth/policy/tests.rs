@@ -1,0 +1,137 @@
+use proptest::prelude::*;
+
+use super::*;
+use crate::Capability::{self, *};
+use crate::{Principal, Resource, authorize};
+use pannier_model::JobKey;
+use pannier_model::security::Access;
+
+fn rights(texts: &[&str]) -> Rights {
+    let mut rights = Rights::default();
+    for (number, text) in texts.iter().enumerate() {
+        rights.add(&format!("p{number}").as_str().into(), &Policy::parse(text, "policy").unwrap());
+    }
+    rights
+}
+
+fn for_job(rights: &Rights, capability: Capability, namespace: &str, id: &str) -> bool {
+    rights.allows(capability, Resource::Job(&JobKey::new(namespace, id)))
+}
+
+#[test]
+fn the_exact_label_or_the_closest_pattern_counts_alone() {
+    let rights = rights(&[r#"
+        namespace "*"      { policy = "write" }
+        namespace "prod-*" { policy = "read" }
+        namespace "prod-x" { capabilities = ["dispatch-job"] }"#]);
+    let granted = |namespace| [ReadJob, DispatchJob, RegisterJob].map(|capability| for_job(&rights, capability, namespace, "web"));
+    assert_eq!(granted("dev"), [true, true, true]);
+    assert_eq!(granted("prod-a"), [true, false, false]);
+    assert_eq!(granted("prod-x"), [false, true, false]);
+    assert!(rights.allows(ReadJob, Resource::Any) && !rights.allows(ReadJob, Resource::Cluster));
+}
+
+#[test]
+fn rules_with_the_same_label_add_up_and_deny_empties_them() {
+    let (read, logs) = (r#"namespace "a" { policy = "read" }"#, r#"namespace "a" { capabilities = ["read-logs"] }"#);
+    let both = rights(&[read, logs]);
+    assert!(for_job(&both, ReadJob, "a", "web") && for_job(&both, ReadLogs, "a", "web") && !for_job(&both, ReadFs, "a", "web"));
+    assert_eq!(both.explain(ReadLogs, Resource::Job(&JobKey::new("a", "web"))).policies, ["p1".into()]);
+
+    let denied = rights(&[read, r#"namespace "a" { policy = "deny" } node { policy = "deny" }"#, r#"node { policy = "write" }"#]);
+    let expected = Explanation { is_allowed: false, rule: Some("namespace \"a\"".into()), denies: true, policies: vec!["p1".into()] };
+    assert_eq!(denied.explain(ReadJob, Resource::Job(&JobKey::new("a", "web"))), expected);
+    assert!(!denied.allows(NodeRead, Resource::Cluster) && !denied.allows(NamespaceRead, Resource::Namespace("a")));
+}
+
+#[test]
+fn a_job_rule_adds_to_its_namespace_and_covers_the_runs_of_the_job() {
+    let rights = rights(&[
+        r#"namespace "*" { policy = "read" }"#,
+        r#"namespace "a" { job "shop-*" { capabilities = ["submit-job"] } job "payroll" { policy = "deny" } }"#,
+    ]);
+    let granted = |namespace, id| [ReadJob, PurgeJob].map(|capability| for_job(&rights, capability, namespace, id));
+    assert_eq!(granted("a", "shop-web"), [true, true]);
+    assert_eq!(granted("a", "blog"), [true, false]);
+    assert_eq!(granted("b", "shop-web"), [true, false]);
+    assert_eq!(granted("a", "payroll"), [false, false]);
+    assert_eq!(granted("a", "payroll/periodic-60"), [false, false]);
+    assert!(rights.allows(PlanJob, Resource::AnyIn("a")) && !rights.allows(PlanJob, Resource::AnyIn("b")));
+    assert!(!rights.allows(ReadJob, Resource::Namespace("a")) && rights.allows(ReadJob, Resource::Namespace("b")));
+}
+
+#[test]
+fn variables_need_a_rule_of_their_own() {
+    let rights = rights(&[r#"
+        namespace "a" { policy = "write" }
+        namespace "b" { variables { path "app/*" { capabilities = ["read"] } path "app/key" { capabilities = ["deny"] } } }"#]);
+    let granted = |namespace, path| {
+        [VariablesList, VariablesRead, VariablesWrite].map(|capability| rights.allows(capability, Resource::Variable { namespace, path }))
+    };
+    assert_eq!(granted("a", "app/db"), [false; 3]);
+    assert_eq!(granted("b", "app/db/user"), [true, true, false]);
+    assert_eq!(granted("b", "app/key"), [false; 3]);
+    assert!(rights.allows(NamespaceRead, Resource::Namespace("b")) && !rights.allows(NamespaceRead, Resource::Namespace("c")));
+}
+
+#[test]
+fn a_built_in_policy_grants_the_same_as_a_token_of_its_level() {
+    let key = JobKey::new("a", "web");
+    for access in [Access::Read, Access::Submit] {
+        let mut rights = Rights::default();
+        rights.add_built_in(&"built-in".into(), access);
+        for capability in Capability::ALL.iter().copied().filter(|capability| *capability != AllocMigrate) {
+            let resources = [Resource::Job(&key), Resource::Variable { namespace: "a", path: "x" }, Resource::Any];
+            let is_granted = resources.into_iter().any(|resource| rights.allows(capability, resource));
+            assert_eq!(is_granted, authorize(&Principal::Token(access), capability, Resource::Cluster), "{capability:?}");
+        }
+    }
+}
+
+#[test]
+fn json_has_the_same_meaning() {
+    let hcl = r#"namespace "a" { policy = "read" variables { path "x" { capabilities = ["write"] } } } node { policy = "read" }"#;
+    for json in [
+        r#"{"namespace": {"a": {"policy": "read", "variables": {"path": {"x": {"capabilities": ["write"]}}}}}, "node": {"policy": "read"}}"#,
+        r#"{"namespace": [{"a": [{"policy": "read", "variables": [{"path": [{"x": [{"capabilities": ["write"]}]}]}]}]}], "node": [{"policy": "read"}]}"#,
+    ] {
+        assert_eq!(Policy::parse(json, "policy").unwrap(), Policy::parse(hcl, "policy").unwrap());
+    }
+}
+
+#[test]
+fn mistakes_have_a_line_and_a_way_out() {
+    for (text, message, help) in [
+        ("\nnamespace \"a\" { capabilities = [\"submit-jobs\"] }", "p:2:33: error: unknown capability \"submit-jobs\"", "\"submit-job\"?"),
+        ("namespaces \"a\" {}", "p:1:1: error: Invalid or duplicate policy keys: namespaces", "\"namespace\"?"),
+        ("node { policy = \"read\" }\nnode { policy = \"read\" }", "p:2:1: error: Invalid or duplicate policy keys: node", "only once"),
+        ("node { policy = \"scale\" }", "p:1:17: error: unknown policy \"scale\"", "read, write, deny"),
+        ("node { capabilities = [] }", "p:1:8: error: Invalid or duplicate policy keys: capabilities", "policy"),
+        ("namespace { policy = \"read\" }", "p:1:1: error: `namespace` needs a label", "NAME"),
+        ("namespace \"a\" {}", "p:1:11: error: this rule is empty", "`policy`"),
+        ("namespace \"a\" { capabilities = \"read-job\" }", "p:1:32: error: `capabilities` has the wrong type", "[\"NAME\"]"),
+        ("namespace \"a\" { variables { path \"/x\" {} } }", "p:1:34: error: no variable has a path", "remove"),
+        ("# nothing", "the policy has no rules", "add one"),
+    ] {
+        let error = Policy::parse(text, "p").unwrap_err().to_string();
+        assert!(error.starts_with(message) && error.contains(help), "{text}: {error}");
+    }
+}
+
+/// Tries every length for each `*`.
+fn matches_slowly(pattern: &[u8], text: &[u8]) -> bool {
+    match pattern.split_first() {
+        None => text.is_empty(),
+        Some((b'*', rest)) => (0..=text.len()).any(|skipped| matches_slowly(rest, &text[skipped..])),
+        Some((first, rest)) => text.first() == Some(first) && matches_slowly(rest, &text[1..]),
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::with_cases(2000) })]
+
+    #[test]
+    fn patterns_match_like_the_reference(pattern in "[ab*]{0,6}", text in "[ab]{0,6}") {
+        prop_assert_eq!(matches(&pattern, &text), matches_slowly(pattern.as_bytes(), text.as_bytes()));
+    }
+}
