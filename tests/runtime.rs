@@ -192,7 +192,7 @@ async fn codes_and_signals_are_told_apart() {
 
     let hung = launcher.launch(&bench.shell("hung", "trap 'exit 3' HUP; echo up; while :; do sleep 0.01; done")).await.unwrap();
     eventually("it is up", || bench.output("hung", "stdout") == "up\n").await;
-    assert!(hung.signal("SIGNOPE").await.unwrap_err().contains("SIGNOPE"));
+    assert_eq!(hung.signal("SIGNOPE").await.unwrap_err().to_string(), "unknown signal \"SIGNOPE\"");
     hung.signal("SIGHUP").await.unwrap();
     assert_eq!(hung.wait().await.exit_code, 3);
     assert!(hung.signal("SIGHUP").await.is_err(), "it is over");

@@ -128,7 +128,7 @@ impl ClusterHandle for LocalCluster {
             let (seal_key, tls) = self.trust.as_ref().ok_or_else(alone)?;
             let state = self.server.store().load();
             let next = rotation::next(state.security(), seal_key, &tls.credentials().certificate, Timestamp::now(), force);
-            let (change, step) = next.map_err(|problem| ServerError::Invalid(vec![problem]))?;
+            let (change, step) = next.map_err(|error| ServerError::Invalid(vec![error.to_string()]))?;
             self.server.change_security(change).await?;
             tracing::info!(step, "the certificate authority is being replaced");
             Ok(step)

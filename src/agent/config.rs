@@ -14,6 +14,7 @@ pub use super::config_server::{ServerSection, SharedSecret};
 use pannier_api::ServeConfig;
 use pannier_auth::JoinTokenText;
 use pannier_front::BrowserGuard;
+use pannier_model::node::DEFAULT_HTTP_PORT;
 use pannier_node::NodeConfig;
 use pannier_raft::SnapshotThresholds;
 use pannier_runtime::drivers::docker::DockerOptions;
@@ -96,7 +97,7 @@ settings! {
 settings! {
     pub struct Ports {
         /// Port of the HTTP API and the web interface.
-        pub http: u16 = 4646;
+        pub http: u16 = DEFAULT_HTTP_PORT;
         /// Port for traffic between agents; by default 4647.
         pub rpc: Option<u16> = None;
         /// Port of the DNS server on loopback; 0 or -1: off.

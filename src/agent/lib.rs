@@ -151,7 +151,7 @@ pub fn run(args: AgentArgs) -> ExitCode {
         Err(error) => {
             error!("{error}");
             // The log may be filtered or not set up yet, but the operator must see why the agent did not start.
-            eprintln!("pannier agent: {error}");
+            eprintln!("{}{error}", pannier_cli::FATAL_PREFIX);
             if let Some(problem) = upgrade.roll_back(&error.to_string()) {
                 error!("the earlier program cannot be started: {problem}");
             }

@@ -11,7 +11,8 @@ use super::style::Style;
 use pannier_api::ROOT_SOCKET;
 use pannier_api::client::{Address, Client, ClientError, ClientOptions, Tls, TlsOptions, Token};
 
-const DEFAULT_ADDRESS: &str = "http://127.0.0.1:4646";
+/// An address without a port has the default port.
+const DEFAULT_ADDRESS: &str = "http://127.0.0.1";
 
 /// The agent's address, the credentials and the colour settings.
 #[derive(Args, Clone, Default)]
@@ -118,6 +119,6 @@ mod tests {
         assert_eq!((options.token, options.region), (Some(Token::new("t")), None));
         let flags = Connection { address: Some("unix:///s".into()), ..Default::default() };
         assert_eq!(flags.options(env).unwrap().address.to_string(), "unix:///s");
-        assert_eq!(Connection::default().options(|_| None).unwrap().address.to_string(), DEFAULT_ADDRESS);
+        assert_eq!(Connection::default().options(|_| None).unwrap().address.to_string(), "http://127.0.0.1:4646");
     }
 }

@@ -12,6 +12,7 @@ use pannier_api::client::Client;
 use pannier_api::types::check::CheckResult;
 use pannier_api::types::deployment::{Deployment, DeploymentState};
 use pannier_api::types::status::{CheckMode, CheckStatus, ClientStatus};
+use pannier_model::service::default_check_name;
 use pannier_util::clock::Timestamp;
 
 /// Time between two looks at the checks. A check is reported if it fails at two of them in a row: most checks fail while a program starts.
@@ -76,8 +77,7 @@ impl FailingChecks {
 fn name(check: &CheckResult) -> String {
     match check.service.as_str() {
         "" => format!("the health check of the image of task {:?}", check.task),
-        // The name of a check that has none in the job.
-        service if check.check.starts_with("service: ") => format!("the check of service {service:?}"),
+        service if check.check == default_check_name(service) => format!("the check of service {service:?}"),
         service => format!("the check {:?} of service {service:?}", check.check),
     }
 }

@@ -70,6 +70,7 @@ pub use bundle::BundleImages;
 pub use doctor::DoctorArgs;
 use exit::{Exit, Outcome};
 use job::validate::CheckDrivers;
+pub use pannier_installer::FATAL_PREFIX;
 
 /// A cluster scheduler in one binary, in the style of Nomad
 #[derive(Parser)]

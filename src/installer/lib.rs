@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub use error::InstallError;
+pub use service::FATAL_PREFIX;
 pub use settings::Settings;
 
 use config_files::ConfigFiles;

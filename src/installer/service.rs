@@ -13,8 +13,8 @@ use pannier_util::clock::Timestamp;
 const SERVICE: &str = "pannier";
 /// The number of log lines in the error of an agent that does not start.
 const LINES: usize = 12;
-/// The prefix of the line in which the agent reports a fatal error.
-const REASON: &str = "pannier agent: ";
+/// The prefix of the line in which the agent reports a fatal error. The installer looks for it in the log, so it never changes.
+pub const FATAL_PREFIX: &str = "pannier agent: ";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The agent's log under OpenRC.
 const LOG: &str = "/var/log/pannier.log";
@@ -76,7 +76,7 @@ impl Readiness {
 
     /// Detects a fatal error in the log. OpenRC does not report restarts.
     fn from_log(log: &str) -> Option<Self> {
-        log.lines().any(|line| line.starts_with(REASON)).then_some(Self::Ended)
+        log.lines().any(|line| line.starts_with(FATAL_PREFIX)).then_some(Self::Ended)
     }
 
     /// Queries the health of the agent. OpenRC has no notification of readiness.
@@ -184,8 +184,8 @@ fn log(manager: Manager, since: i64) -> String {
 
 /// The agent's fatal error if the log has one, else the last lines.
 fn reason(log: &str) -> String {
-    match log.rfind(REASON) {
-        Some(at) => log[at + REASON.len()..].lines().take_while(|line| !line.starts_with(SERVICE)).collect::<Vec<_>>().join("\n"),
+    match log.rfind(FATAL_PREFIX) {
+        Some(at) => log[at + FATAL_PREFIX.len()..].lines().take_while(|line| !line.starts_with(SERVICE)).collect::<Vec<_>>().join("\n"),
         None => last_lines(log),
     }
 }

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::{NodeId, NodeResources, Text};
 use pannier_util::clock::Timestamp;
 
+/// The default port of an agent's HTTP API, as in Nomad.
+pub const DEFAULT_HTTP_PORT: u16 = 4646;
+
 /// The attribute that describes a problem with the node's disk. It is missing if there is none.
 pub const DISK_PROBLEM: &str = "unique.storage.problem";
 

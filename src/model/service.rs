@@ -30,6 +30,11 @@ pub enum ServiceProvider {
     Nomad,
 }
 
+/// The name of a check that has none in the job.
+pub fn default_check_name(service: &str) -> String {
+    format!("service: \"{service}\" check")
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceCheck {
     pub name: Text,

@@ -12,6 +12,7 @@ use ipnet::IpNet;
 use crate::devices::CDI_DIRS;
 use crate::offline_cache::OfflineCacheOptions;
 use pannier_artifacts::ArtifactOptions;
+use pannier_model::node::DEFAULT_HTTP_PORT;
 use pannier_model::{DeviceGroup, HostVolume, MebiBytes, MegaHertz, Text};
 use pannier_network::{NetworkConfig, NetworkError};
 
@@ -105,7 +106,7 @@ impl NodeConfig {
             class: "".into(),
             pool: Self::DEFAULT_POOL.into(),
             meta: BTreeMap::new(),
-            http_address: "127.0.0.1:4646".into(),
+            http_address: format!("127.0.0.1:{DEFAULT_HTTP_PORT}").into(),
             network_interface: None,
             host_networks: Vec::new(),
             reserved: Reserved::default(),

@@ -1,6 +1,7 @@
 //! The seam between the node and what runs tasks.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -236,6 +237,25 @@ pub trait TaskDriver: Send + Sync + 'static {
     fn prepare<'a>(&'a self, context: &'a TaskContext) -> BoxFuture<'a, Result<LaunchPlan, StartError>>;
 }
 
+/// Why a task was not signalled or stopped.
+#[derive(Debug, thiserror::Error)]
+pub enum SignalError {
+    #[error("unknown signal {0:?}")]
+    UnknownSignal(String),
+    /// The shim accepts connections, but hangs.
+    #[error("the task's shim does not answer")]
+    ShimTimedOut,
+    #[error("the task's shim does not answer: {0}")]
+    ShimUnreachable(io::Error),
+    #[error("the virtual machine's monitor does not answer: {0}")]
+    MonitorUnreachable(io::Error),
+    /// The shim responded with this error.
+    #[error("{0}")]
+    Rejected(String),
+    #[error("the task is not dead {0:?} after SIGKILL")]
+    StillRunning(Duration),
+}
+
 /// A started task, whoever its parent is now.
 pub trait TaskHandle: Send + Sync + 'static {
     /// The main process, while there is one.
@@ -245,10 +265,10 @@ pub trait TaskHandle: Send + Sync + 'static {
     fn wait(&self) -> BoxFuture<'_, ExitRecord>;
 
     /// Sends a signal (by name, `SIGHUP`) to the main process.
-    fn signal(&self, signal: &str) -> BoxFuture<'_, Result<(), String>>;
+    fn signal(&self, signal: &str) -> BoxFuture<'_, Result<(), SignalError>>;
 
     /// Sends `signal` to the main process, and SIGKILL to everything in its cgroup when it has not ended after `grace`.
-    fn stop<'a>(&'a self, signal: &'a str, grace: Duration) -> BoxFuture<'a, Result<(), String>>;
+    fn stop<'a>(&'a self, signal: &'a str, grace: Duration) -> BoxFuture<'a, Result<(), SignalError>>;
 
     fn stats(&self) -> BoxFuture<'_, Option<TaskStats>>;
 

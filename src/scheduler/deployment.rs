@@ -245,13 +245,22 @@ fn running_description<'a>(groups: impl Iterator<Item = &'a DeploymentGroup>) ->
     description
 }
 
+/// Why a deployment cannot be promoted.
+#[derive(Debug, thiserror::Error)]
+pub enum PromotionError {
+    #[error("task group {0:?} is not part of the deployment")]
+    UnknownGroup(String),
+    /// One line for each group whose canaries are not all healthy yet.
+    #[error("{}", .0.join("\n"))]
+    Unhealthy(Vec<String>),
+    #[error("no canaries to promote")]
+    NoCanaries,
+}
+
 /// The groups to promote: those named, or all that await promotion.
-///
-/// # Errors
-/// Says why the deployment cannot be promoted.
-pub fn promotable(view: &dyn StateView, deployment: &Deployment, named: Option<&[String]>) -> Result<Vec<Text>, String> {
+pub fn promotable(view: &dyn StateView, deployment: &Deployment, named: Option<&[String]>) -> Result<Vec<Text>, PromotionError> {
     if let Some(unknown) = named.into_iter().flatten().find(|name| !deployment.groups.contains_key(name.as_str())) {
-        return Err(format!("task group {unknown:?} is not part of the deployment"));
+        return Err(PromotionError::UnknownGroup(unknown.clone()));
     }
     let is_meant = |name: &Text| named.is_none_or(|named| named.iter().any(|wanted| **wanted == **name));
     let waiting = || deployment.groups.iter().filter(|(name, group)| is_meant(name) && group.awaits_promotion());
@@ -261,10 +270,10 @@ pub fn promotable(view: &dyn StateView, deployment: &Deployment, named: Option<&
         .map(|(name, healthy, desired)| format!("Task group {name:?} has {healthy}/{desired} healthy allocations"))
         .collect();
     if !unhealthy.is_empty() {
-        return Err(unhealthy.join("\n"));
+        return Err(PromotionError::Unhealthy(unhealthy));
     }
     let groups: Vec<Text> = waiting().map(|(name, _)| name.clone()).collect();
-    if groups.is_empty() { Err("no canaries to promote".to_owned()) } else { Ok(groups) }
+    if groups.is_empty() { Err(PromotionError::NoCanaries) } else { Ok(groups) }
 }
 
 /// A deployment that starts with this plan.

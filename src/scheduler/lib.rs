@@ -39,7 +39,7 @@ use pannier_model::fit::Usage;
 use pannier_model::{AllocId, EvalStatus, Evaluation, JobKey, Node, NodeId, Plan};
 use pannier_util::clock::Timestamp;
 
-pub use deployment::{failure, next_deadline, promotable, promotion, resumption};
+pub use deployment::{PromotionError, failure, next_deadline, promotable, promotion, resumption};
 pub use dry_run::{DryRun, dry_run};
 pub use explain::{Explanation, GroupExplanation, explain};
 pub use reconcile::ChangeCounts;

@@ -57,7 +57,7 @@ impl Server {
         }
         let deployment = active(&state, id, "can't promote terminal deployment")?;
         let groups = pannier_scheduler::promotable(&View(&state), &deployment, groups.as_deref());
-        let groups = groups.map_err(|problem| ServerError::Invalid(vec![problem]))?;
+        let groups = groups.map_err(|error| ServerError::Invalid(vec![error.to_string()]))?;
         let update = pannier_scheduler::promotion(&deployment, groups);
         self.update_deployment(&state, &deployment, update).await
     }

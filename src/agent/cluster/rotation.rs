@@ -12,6 +12,16 @@ use pannier_util::clock::Timestamp;
 /// Minimum time between two steps. Reachable members ask for the list of authorities several times in it.
 const MIN_STEP_INTERVAL: Duration = Duration::from_secs(120);
 
+/// Why the next step of a rotation is not taken.
+#[derive(Debug, thiserror::Error)]
+pub enum RotationError {
+    /// The step is allowed after this time.
+    #[error("members are still being told of the last step: go on in {} s, or force it", .0.as_secs().max(1))]
+    TooEarly(Duration),
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+}
+
 /// The next step of a rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
@@ -28,21 +38,19 @@ pub fn next(
     own: &[u8],
     now: Timestamp,
     force: bool,
-) -> Result<(SecurityChange, &'static str), String> {
-    let failed = |error: TlsError| error.to_string();
+) -> Result<(SecurityChange, &'static str), RotationError> {
     // Certificates are valid from [`CLOCK_SKEW`] before they are issued.
-    let made = |certificate: &[u8]| valid_from(certificate).map(|from| from + CLOCK_SKEW).map_err(failed);
+    let made = |certificate: &[u8]| valid_from(certificate).map(|from| from + CLOCK_SKEW);
     let dated = |authority: &Authority| Ok((fingerprint(&authority.certificate), made(&authority.certificate)?));
-    let authorities: Vec<(Digest, Timestamp)> = security.authorities.iter().map(dated).collect::<Result<_, String>>()?;
+    let authorities: Vec<(Digest, Timestamp)> = security.authorities.iter().map(dated).collect::<Result<_, TlsError>>()?;
     // The leader learns of a step at least as early as the other members.
     let issuing = security.authorities.first().filter(|authority| is_issued_by(own, &authority.certificate));
     let issuing_since = issuing.map(|_| made(own)).transpose()?;
-    let step = step(&authorities, issuing_since, now, force)
-        .map_err(|wait| format!("members are still being told of the last step: go on in {} s, or force it", wait.as_secs().max(1)))?;
+    let step = step(&authorities, issuing_since, now, force).map_err(RotationError::TooEarly)?;
     Ok(match step {
         Step::Trust => {
-            let authority = CertificateAuthority::create(now).map_err(failed)?;
-            let sealed_key = seal_key.seal(&authority.key()).map_err(failed)?;
+            let authority = CertificateAuthority::create(now)?;
+            let sealed_key = seal_key.seal(&authority.key())?;
             (SecurityChange::TrustAuthority(Authority { certificate: authority.certificate().to_vec(), sealed_key }), "trusted")
         }
         Step::Issue(authority) => (SecurityChange::IssueWith(authority), "issuing"),

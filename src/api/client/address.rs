@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use super::error::ClientError;
-
-const DEFAULT_PORT: u16 = 4646;
+use pannier_model::node::DEFAULT_HTTP_PORT;
 
 /// The address of an agent's HTTP API.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,7 +62,7 @@ impl FromStr for Address {
         if let Some(number) = port.strip_prefix(':') {
             number.parse::<u16>().map_err(|_| invalid("the port has to be a number up to 65535"))?;
         }
-        let authority = if port.is_empty() { format!("{authority}:{DEFAULT_PORT}") } else { authority.to_owned() };
+        let authority = if port.is_empty() { format!("{authority}:{DEFAULT_HTTP_PORT}") } else { authority.to_owned() };
         Ok(if is_secure { Self::Https { authority } } else { Self::Http { authority } })
     }
 }

@@ -5,7 +5,7 @@ use std::io;
 use rustls::CertificateError::{ExpiredContext, NotValidYetContext};
 
 use super::address::Address;
-use crate::{KnownError, NO_LEADER};
+use crate::KnownError;
 use pannier_util::clock::Timestamp;
 
 /// A failed request. The text is for users, and never contains the token.
@@ -37,6 +37,10 @@ pub enum ClientError {
     #[error("{} ({code}){}", message.trim(), way_out(message))]
     Status { code: u16, message: String },
 
+    /// The agent responded that the cluster has no leader. The explanation names the servers that are missing.
+    #[error("{explanation} (503)")]
+    NoLeader { explanation: String },
+
     #[error("the agent's answer to {path} is not what was expected: {source}")]
     Decode { path: String, source: serde_json::Error },
 
@@ -54,19 +58,20 @@ impl ClientError {
     pub fn known(&self) -> Option<KnownError> {
         match self {
             Self::Status { message, .. } => KnownError::of(message),
+            Self::NoLeader { .. } => Some(KnownError::NoLeader),
             _ => None,
         }
     }
 
-    /// Whether the cluster has no leader. The text also names the reason.
+    /// Whether the cluster has no leader.
     pub fn lacks_leader(&self) -> bool {
-        matches!(self, Self::Status { code: 503, message } if message.starts_with(NO_LEADER))
+        matches!(self, Self::NoLeader { .. } | Self::Status { code: 503, .. }) && self.known() == Some(KnownError::NoLeader)
     }
 
     /// Whether a later attempt can succeed.
     pub fn is_transient(&self) -> bool {
         match self {
-            Self::Connect { .. } | Self::Transport { .. } => true,
+            Self::Connect { .. } | Self::Transport { .. } | Self::NoLeader { .. } => true,
             Self::Status { code, .. } => matches!(code, 429 | 500 | 502..=504),
             _ => false,
         }

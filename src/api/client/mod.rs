@@ -250,11 +250,11 @@ impl Client {
 
     /// The error for a response that is not a success.
     async fn rejection(&self, status: StatusCode, body: &[u8]) -> ClientError {
-        let mut message = status_text(status, body);
+        let message = status_text(status, body);
         if status == StatusCode::SERVICE_UNAVAILABLE && KnownError::of(&message) == Some(KnownError::NoLeader) {
             // Servers answer this without a leader, too.
             let members = Box::pin(self.server_members()).await.unwrap_or_default();
-            message = explain_missing_leader(&members.members);
+            return ClientError::NoLeader { explanation: explain_missing_leader(&members.members) };
         }
         ClientError::Status { code: status.as_u16(), message }
     }

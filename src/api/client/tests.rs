@@ -14,6 +14,7 @@ fn response_for(path: &str) -> FakeResponse {
         "/v1/client/fs/logs/a1" => (200, vec!["{}{\"Offset\":5,\"Da", "ta\":\"aGVs", "bG8=\",\"File\":\"f\"}\n{", "}"]),
         "/v1/client/fs/logs/a2" => (200, vec!["{\"Data\":7}"]),
         "/v1/nodes" => (500, vec!["No cluster leader\n"]),
+        "/v1/job/leaderless" => (503, vec!["No cluster leader"]),
         _ => (404, vec!["job not found"]),
     }
 }
@@ -43,6 +44,15 @@ async fn rejections_carry_status_and_text() {
     assert_eq!(leaderless.to_string(), "No cluster leader (500)");
     assert!(leaderless.is_transient());
     assert!(matches!(client.list_jobs("").await.unwrap_err(), ClientError::Decode { path, .. } if path == "/v1/jobs"));
+}
+
+#[tokio::test]
+async fn a_missing_leader_is_recognised_after_it_was_explained() {
+    let (address, _) = agent(response_for).await;
+    let error = client(address).job("leaderless").await.unwrap_err();
+    assert_eq!(error.to_string(), "No cluster leader at the moment; try again (503)");
+    assert_eq!(error.known(), Some(KnownError::NoLeader));
+    assert!(error.lacks_leader() && error.is_transient());
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use crate::types::allocation::{
     RescheduleEvent, RescheduleTracker,
 };
 use crate::types::task::TaskState;
-use pannier_model::Job;
+use pannier_model::{Job, StopReason};
 use pannier_state::{State, condition};
 use pannier_util::clock::Timestamp;
 
@@ -34,7 +34,7 @@ pub fn stub(allocation: &pannier_model::Allocation, job: Option<&Job>, fields: S
         task_group: allocation.group.to_string(),
         allocated_resources: fields.resources.then(|| resources::allocated(allocation, group)),
         desired_status: allocation.desired_status.into(),
-        desired_description: allocation.desired_description.to_string(),
+        desired_description: StopReason::describe(allocation).to_owned(),
         client_status: allocation.client_status.into(),
         condition: condition(allocation),
         client_description: allocation.client_description.to_string(),
@@ -76,7 +76,7 @@ pub fn full(allocation: &pannier_model::Allocation, job: Option<&Job>, with_job:
         allocated_resources: Some(resources::allocated(allocation, group)),
         metrics: Some(AllocationMetric::from(&*allocation.metrics)),
         desired_status: allocation.desired_status.into(),
-        desired_description: allocation.desired_description.to_string(),
+        desired_description: StopReason::describe(allocation).to_owned(),
         desired_transition: (&allocation.desired_transition).into(),
         client_status: allocation.client_status.into(),
         condition: condition(allocation),

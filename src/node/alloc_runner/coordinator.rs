@@ -81,9 +81,9 @@ impl Coordinator {
         Self { members }
     }
 
-    /// Decides what to do now. `stop`: the reason why the servers want the allocation to end, if they do. `may_start`: whether waiting
+    /// Decides what to do now. `stop`: why the servers or the node want the allocation to end, if they do. `may_start`: whether waiting
     /// tasks may start. After an agent restart they may not until the servers have answered.
-    pub fn decide<'a>(&self, view: impl Fn(&str) -> Option<&'a TaskView>, stop: Option<&str>, may_start: bool) -> Vec<Decision> {
+    pub fn decide<'a>(&self, view: impl Fn(&str) -> Option<&'a TaskView>, stop: Option<&KillReason>, may_start: bool) -> Vec<Decision> {
         let tasks: Vec<(&Member, &TaskView)> =
             self.members.iter().filter_map(|member| view(&member.name).map(|task| (member, task))).collect();
         let mut decisions = kills(&tasks, stop);
@@ -102,13 +102,13 @@ impl Coordinator {
     }
 }
 
-fn kills(tasks: &[(&Member, &TaskView)], stop: Option<&str>) -> Vec<Decision> {
+fn kills(tasks: &[(&Member, &TaskView)], stop: Option<&KillReason>) -> Vec<Decision> {
     let failed = tasks.iter().find(|(member, task)| task.failed && member.role != Role::Poststop);
     let leader_dead = tasks.iter().any(|(member, task)| member.leader && task.stage == Stage::Dead);
     let only_sidecars_left =
         tasks.iter().all(|(member, task)| member.role.is_sidecar() || member.role == Role::Poststop || task.stage == Stage::Dead);
-    let reason = if let Some(why) = stop {
-        KillReason::AllocationStopped(why.to_owned())
+    let reason = if let Some(reason) = stop {
+        reason.clone()
     } else if let Some((member, _)) = failed {
         KillReason::SiblingFailed(member.name.to_string())
     } else if leader_dead {

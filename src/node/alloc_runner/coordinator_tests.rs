@@ -51,7 +51,8 @@ impl Scene {
     }
 
     fn decide(&self, stop: Option<&str>) -> Vec<Decision> {
-        self.coordinator.decide(|name| self.tasks.get(name), stop, true)
+        let stop = stop.map(|why| KillReason::AllocationStopped(why.to_owned()));
+        self.coordinator.decide(|name| self.tasks.get(name), stop.as_ref(), true)
     }
 
     fn is_over(&self) -> bool {

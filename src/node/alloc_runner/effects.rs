@@ -31,15 +31,16 @@ impl AllocRunner {
                     }
                 }
                 TaskEffect::Stop { signal, grace } => {
-                    let stopping =
-                        |handle: Arc<dyn TaskHandle>| async move { handle.stop(&signal, grace).await.map_err(TaskReport::StopFailed) };
+                    let stopping = |handle: Arc<dyn TaskHandle>| async move {
+                        handle.stop(&signal, grace).await.map_err(|error| TaskReport::StopFailed(error.to_string()))
+                    };
                     self.with_handle(name, stopping);
                 }
                 TaskEffect::Signal(signal) => {
                     let task = name.clone();
                     let signalling = |handle: Arc<dyn TaskHandle>| async move {
                         if let Err(problem) = handle.signal(&signal).await {
-                            tracing::warn!(%task, signal, problem, "cannot signal a task");
+                            tracing::warn!(%task, signal, problem = problem.to_string(), "cannot signal a task");
                         }
                         Ok(())
                     };

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::handle::AllocMessage;
 use super::runner::AllocRunner;
 use super::turn_requests::{TurnRequests, TurnResponse};
-use crate::task_runner::{RestartReason, TaskInput, event};
+use crate::task_runner::{EventCause, RestartReason, TaskInput};
 use pannier_model::policy::{HealthCheck, UpdateStrategy};
 use pannier_model::{JobType, Text, event_kind};
 use pannier_runtime::driver::LaunchEvent;
@@ -87,7 +87,7 @@ impl AllocRunner {
     pub(super) fn resume_turn(&mut self) {
         let Some(update) = self.rolling_update().filter(|_| self.stop.is_none()) else { return };
         let events = self.tasks.slots.values().flat_map(|slot| &slot.machine.state().events);
-        let restarted_at = events.filter(|event| event::is_template_restart(event)).map(|event| event.time).max();
+        let restarted_at = events.filter(|event| EventCause::of(event) == Some(EventCause::TemplateChanged)).map(|event| event.time).max();
         let now = self.shared.now();
         if let Some(at) = restarted_at.filter(|at| now < *at + update.healthy_deadline) {
             let mut turn = self.new_turn(&update, now);

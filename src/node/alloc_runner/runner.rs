@@ -47,11 +47,6 @@ const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before a failed write to the journal is repeated. Until then, no task starts.
 const JOURNAL_RETRY: Duration = Duration::from_secs(1);
 
-/// The reasons for which the node itself stops an allocation. They are stored in the events of the tasks, where an agent finds them after
-/// a restart, so they must not change.
-const DISCONNECTED_TOO_LONG: &str = "the servers were out of reach for too long";
-const RAN_TOO_LONG: &str = "it has run for as long as max_run_duration allows";
-
 /// Owns one allocation on this node.
 pub struct AllocRunner {
     pub(super) shared: Arc<Shared>,
@@ -71,14 +66,9 @@ pub struct AllocRunner {
     /// See [`LaunchRequest`](crate::task_runner::launch::LaunchRequest).
     pub(super) inherited: Arc<OnceCell<()>>,
     pub(super) proxies: Arc<OnceCell<Proxies>>,
-    pub(super) stop: Option<String>,
-    /// The node stopped the allocation because it could not reach the servers for too long. The servers have given up the allocation, so it
-    /// must not be reported as complete.
-    cut_off: bool,
+    pub(super) stop: Option<KillReason>,
     /// When its first task started.
     ran_since: Option<Timestamp>,
-    /// The node stopped the allocation because it ran for too long.
-    timed_out: bool,
     may_start: bool,
     pub(super) forget: bool,
     journal_retry: Option<Timestamp>,
@@ -156,13 +146,11 @@ impl AllocRunner {
 
     fn tick(&mut self) {
         if self.run_deadline().is_some_and(|at| at <= self.shared.now()) {
-            self.stop = Some(RAN_TOO_LONG.to_owned());
-            self.timed_out = true;
+            self.stop = Some(KillReason::RanTooLong);
         }
         if self.disconnect_deadline().is_some_and(|at| at <= self.shared.now()) {
             tracing::warn!(alloc = %self.id(), "the servers have been unreachable for longer than stop_on_client_after; stopping the allocation");
-            self.stop = Some(DISCONNECTED_TOO_LONG.to_owned());
-            self.cut_off = true;
+            self.stop = Some(KillReason::DisconnectedTooLong);
         }
         let names: Vec<Text> = self.tasks.slots.keys().cloned().collect();
         for name in names {
@@ -214,7 +202,7 @@ impl AllocRunner {
             let views = self.tasks.views();
             // Tasks that start over start together, after all of them have ended.
             let may_start = self.may_start && !self.tasks.slots.values().any(|slot| slot.machine.ends_to_start_over());
-            let decisions = self.coordinator.decide(|name| views.get(name), self.stop.as_deref(), may_start);
+            let decisions = self.coordinator.decide(|name| views.get(name), self.stop.as_ref(), may_start);
             if decisions.is_empty() {
                 break;
             }
@@ -288,10 +276,10 @@ impl AllocRunner {
         if self.group().is_none() {
             return (AllocClientStatus::Failed, "The job has no such group");
         }
-        if over && self.cut_off {
+        if over && self.stop == Some(KillReason::DisconnectedTooLong) {
             return (AllocClientStatus::Lost, "Stopped by its node, which could not reach the servers");
         }
-        if over && self.timed_out {
+        if over && self.stop == Some(KillReason::RanTooLong) {
             return (AllocClientStatus::Failed, "Ran for longer than max_run_duration");
         }
         status::derive(task_states, over)

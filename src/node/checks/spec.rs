@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::machine::Thresholds;
 use pannier_model::endpoint::ServiceStatus;
-use pannier_model::service::{CheckRestart, Service, ServiceCheck, ServiceProvider};
+use pannier_model::service::{CheckRestart, Service, ServiceCheck, ServiceProvider, default_check_name};
 use pannier_model::{ConfigValue, Text};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -133,7 +133,7 @@ impl Source<'_> {
         let name = fill(&check.name);
         let service_name: Text = fill(&service.name).into();
         CheckSpec {
-            name: if name.is_empty() { format!("service: \"{service_name}\" check").into() } else { name.into() },
+            name: if name.is_empty() { default_check_name(&service_name).into() } else { name.into() },
             service: service_name,
             probe: self.probe(&fill, address),
             interval: check.interval,

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::RestartReason;
 use pannier_model::task_event::{EventBody, TaskEvent, Usual};
 use pannier_model::{TaskState, event_kind};
 use pannier_runtime::driver::{ExitRecord, LaunchEvent};
@@ -88,10 +87,6 @@ pub fn killing(at: Timestamp, signal: &str, timeout: Duration, reason: &str) -> 
     event(event_kind::KILLING, at, message, &[("kill_timeout", timeout), ("kill_reason", reason.to_owned())])
 }
 
-pub fn is_kill_for(event: &TaskEvent, reason: &str) -> bool {
-    event.details.get("kill_reason").is_some_and(|known| known.contains(reason))
-}
-
 pub fn kill_failed(at: Timestamp, problem: &str) -> TaskEvent {
     event(event_kind::KILLING, at, format!("Stopping failed, trying again: {problem}"), &[("kill_error", problem.to_owned())])
 }
@@ -134,10 +129,6 @@ pub fn restart_signaled(at: Timestamp, reason: &str) -> TaskEvent {
 
 pub fn is_restart_signal(event: &TaskEvent) -> bool {
     *event.kind == *event_kind::RESTART_SIGNALED
-}
-
-pub fn is_template_restart(event: &TaskEvent) -> bool {
-    is_restart_signal(event) && *event.message == *RestartReason::Template.text()
 }
 
 pub fn signaling(at: Timestamp, signal: &str) -> TaskEvent {

@@ -402,7 +402,7 @@ async fn clean_up(request: &LaunchRequest) {
     match request.shared.runtime.recover(&request.run_dir).await {
         Recovered::Running(handle) => {
             if let Err(problem) = handle.stop("SIGKILL", Duration::ZERO).await {
-                tracing::warn!(run_dir = %request.run_dir.display(), problem, "cannot end a task whose start failed");
+                tracing::warn!(run_dir = %request.run_dir.display(), problem = problem.to_string(), "cannot end a task whose start failed");
                 return;
             }
             handle.wait().await;

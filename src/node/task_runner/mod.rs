@@ -4,6 +4,7 @@
 //! (`alloc_runner::runner`) carries out the effects, and passes the results to the machine.
 
 mod artifacts;
+mod cause;
 pub mod event;
 mod guest;
 mod host_dns;
@@ -14,6 +15,7 @@ pub mod restart;
 mod secret_artifacts;
 pub mod secrets;
 
+pub use cause::EventCause;
 pub use machine::{KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine, TaskRecord};
 pub use policy::TaskPolicy;
 pub use restart::RestartTracker;

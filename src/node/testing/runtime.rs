@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use crate::Runtime;
 use pannier_model::{ConfigValue, DriverInfo};
 use pannier_runtime::driver::{
-    ConfigProblem, ExitRecord, FileView, Recovered, StartError, TaskContext, TaskDriver, TaskHandle, TaskNetwork, TaskStats,
+    ConfigProblem, ExitRecord, FileView, Recovered, SignalError, StartError, TaskContext, TaskDriver, TaskHandle, TaskNetwork, TaskStats,
 };
 use pannier_runtime::launch::{LaunchKind, LaunchPlan, LogPlan, MockPlan};
 
@@ -48,12 +48,12 @@ impl TaskHandle for FakeTask {
         async move { exit.wait_for(Option::is_some).await.unwrap().clone().unwrap() }.boxed()
     }
 
-    fn signal(&self, signal: &str) -> BoxFuture<'_, Result<(), String>> {
+    fn signal(&self, signal: &str) -> BoxFuture<'_, Result<(), SignalError>> {
         self.signals.lock().unwrap().push(signal.to_owned());
         async { Ok(()) }.boxed()
     }
 
-    fn stop<'a>(&'a self, signal: &'a str, _grace: Duration) -> BoxFuture<'a, Result<(), String>> {
+    fn stop<'a>(&'a self, signal: &'a str, _grace: Duration) -> BoxFuture<'a, Result<(), SignalError>> {
         self.signals.lock().unwrap().push(signal.to_owned());
         self.exit(143);
         async { Ok(()) }.boxed()

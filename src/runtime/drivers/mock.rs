@@ -10,7 +10,7 @@ use tokio::sync::{Notify, watch};
 
 use super::config;
 use super::resources::launch_plan;
-use crate::driver::{ConfigProblem, ExitRecord, FileView, StartError, TaskContext, TaskDriver, TaskHandle, TaskStats};
+use crate::driver::{ConfigProblem, ExitRecord, FileView, SignalError, StartError, TaskContext, TaskDriver, TaskHandle, TaskStats};
 use crate::launch::{LaunchKind, LaunchPlan, LogPlan, MockPlan};
 use crate::shim::log_files::LogFiles;
 use pannier_model::{ConfigValue, DriverInfo};
@@ -141,12 +141,12 @@ impl TaskHandle for MockHandle {
         .boxed()
     }
 
-    fn signal(&self, _signal: &str) -> BoxFuture<'_, Result<(), String>> {
+    fn signal(&self, _signal: &str) -> BoxFuture<'_, Result<(), SignalError>> {
         let refused = self.plan.signal_error.clone();
-        async move { if refused.is_empty() { Ok(()) } else { Err(refused) } }.boxed()
+        async move { if refused.is_empty() { Ok(()) } else { Err(SignalError::Rejected(refused)) } }.boxed()
     }
 
-    fn stop<'a>(&'a self, _signal: &'a str, grace: Duration) -> BoxFuture<'a, Result<(), String>> {
+    fn stop<'a>(&'a self, _signal: &'a str, grace: Duration) -> BoxFuture<'a, Result<(), SignalError>> {
         async move {
             self.stopping.notify_one();
             if tokio::time::timeout(grace, self.wait()).await.is_err() {
@@ -206,7 +206,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let plan = MockPlan { run_for_ms: 3_600_000, signal_error: "no".into(), ..MockPlan::default() };
         let obedient = start(&plan, &logs(dir.path())).await.unwrap();
-        assert_eq!(obedient.signal("SIGHUP").await, Err("no".to_owned()));
+        assert!(matches!(obedient.signal("SIGHUP").await, Err(SignalError::Rejected(text)) if text == "no"));
         obedient.stop("SIGINT", Duration::from_secs(60)).await.unwrap();
         assert!(obedient.wait().await.is_success());
 

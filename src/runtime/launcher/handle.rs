@@ -16,7 +16,7 @@ use super::exec::exec;
 use super::remove_traces;
 use super::starter::ShimStarter;
 use crate::cgroup::stats;
-use crate::driver::{ExitRecord, OWN_STOP_SIGNAL, TaskHandle, TaskStats};
+use crate::driver::{ExitRecord, OWN_STOP_SIGNAL, SignalError, TaskHandle, TaskStats};
 use crate::exec::{ExecError, ExecRequest, ExecSession};
 use crate::launch::{HealthPlan, LaunchKind, MachinePlan};
 use crate::machine::{self, Ending};
@@ -27,8 +27,6 @@ use pannier_util::backoff::Backoff;
 use pannier_util::clock::Timestamp;
 use pannier_util::signal;
 use pannier_util::task::OwnedTask;
-
-const NO_RESPONSE: &str = "the task's shim does not answer";
 
 /// A shim that hangs, on a disk or by SIGSTOP, still lets others connect.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -85,30 +83,29 @@ impl ShimHandle {
         self.exit.borrow().clone()
     }
 
-    async fn ask(&self, command: Command) -> Result<(), String> {
-        let asked = tokio::time::timeout(RESPONSE_TIMEOUT, self.ask_with_retries(command)).await;
-        asked.unwrap_or_else(|_| Err(NO_RESPONSE.to_owned()))
+    async fn ask(&self, command: Command) -> Result<(), SignalError> {
+        self.ask_within(RESPONSE_TIMEOUT, command).await
     }
 
-    async fn ask_with_retries(&self, command: Command) -> Result<(), String> {
-        let mut connection = Connection::open(self.run_dir()).await.map_err(|error| format!("the task's shim does not answer: {error}"))?;
-        match connection.call(command).await {
-            Ok(Response::Error { message }) => Err(message),
-            Ok(_) => Ok(()),
-            Err(error) => Err(format!("the task's shim does not answer: {error}")),
+    async fn ask_within(&self, limit: Duration, command: Command) -> Result<(), SignalError> {
+        let call = async { Connection::open(self.run_dir()).await?.call(command).await };
+        match tokio::time::timeout(limit, call).await {
+            Ok(Ok(Response::Error { message })) => Err(SignalError::Rejected(message)),
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(error)) => Err(SignalError::ShimUnreachable(error)),
+            Err(_) => Err(SignalError::ShimTimedOut),
         }
     }
 
     /// SIGKILL to everything, with or without the shim's help.
-    async fn kill(&self) -> Result<(), String> {
-        let asked = tokio::time::timeout(RESPONSE_TIMEOUT, self.ask_with_retries(Command::Kill)).await;
-        if asked.is_err()
+    async fn kill(&self) -> Result<(), SignalError> {
+        let asked = self.ask(Command::Kill).await;
+        if matches!(asked, Err(SignalError::ShimTimedOut))
             && let Some(shim) = Connection::open(self.run_dir()).await.ok().and_then(|connection| connection.peer())
         {
             // One that hangs would not tell of the end: another takes its place.
             let _ = kill(Pid::from_raw(shim), Signal::SIGKILL);
         }
-        let asked = asked.unwrap_or_else(|_| Err(NO_RESPONSE.to_owned()));
         if let (Err(_), Some(paths)) = (&asked, &self.plan.cgroup) {
             paths.kill();
             return Ok(());
@@ -144,12 +141,12 @@ impl ShimHandle {
         false
     }
 
-    async fn end_by_force(&self) -> Result<(), String> {
+    async fn end_by_force(&self) -> Result<(), SignalError> {
         let killed = self.kill().await;
         if self.ends_within(KILL_TIMEOUT).await {
             return Ok(());
         }
-        killed.and(Err(format!("the task is not dead {KILL_TIMEOUT:?} after SIGKILL")))
+        killed.and(Err(SignalError::StillRunning(KILL_TIMEOUT)))
     }
 
     async fn ends_within(&self, limit: Duration) -> bool {
@@ -172,13 +169,13 @@ impl TaskHandle for ShimHandle {
         .boxed()
     }
 
-    fn signal(&self, signal: &str) -> BoxFuture<'_, Result<(), String>> {
+    fn signal(&self, signal: &str) -> BoxFuture<'_, Result<(), SignalError>> {
         let number = signal_number(signal);
         async move {
             let number = number?;
             if self.machine().is_some() {
                 let sent = machine::signal(self.run_dir(), number).await;
-                if sent.map_err(|error| format!("the virtual machine's monitor does not answer: {error}"))? {
+                if sent.map_err(SignalError::MonitorUnreachable)? {
                     return Ok(());
                 }
             }
@@ -187,9 +184,9 @@ impl TaskHandle for ShimHandle {
         .boxed()
     }
 
-    fn stop<'a>(&'a self, signal: &'a str, grace: Duration) -> BoxFuture<'a, Result<(), String>> {
+    fn stop<'a>(&'a self, signal: &'a str, grace: Duration) -> BoxFuture<'a, Result<(), SignalError>> {
         async move {
-            if let Some(machine) = self.machine().filter(|_| signal_number(signal) != Ok(Signal::SIGKILL as i32)) {
+            if let Some(machine) = self.machine().filter(|_| signal_number(signal).ok() != Some(Signal::SIGKILL as i32)) {
                 return if self.shut_down(machine, grace).await { Ok(()) } else { self.end_by_force().await };
             }
             // Whatever it was to be asked with, it has to go.
@@ -199,8 +196,7 @@ impl TaskHandle for ShimHandle {
                 return Ok(());
             }
             // For as long as the task may take: a shim whose disk stalls delivers the signal late.
-            let asked = tokio::time::timeout(grace.max(RESPONSE_TIMEOUT), self.ask_with_retries(Command::Signal(number))).await;
-            match asked.unwrap_or_else(|_| Err(NO_RESPONSE.to_owned())) {
+            match self.ask_within(grace.max(RESPONSE_TIMEOUT), Command::Signal(number)).await {
                 Ok(()) if self.ends_within(grace).await => return Ok(()),
                 Ok(()) => {}
                 Err(problem) => tracing::debug!(run_dir = ?self.run_dir(), "the stop signal was not delivered: {problem}"),
@@ -309,6 +305,6 @@ pub(super) fn lost() -> ExitRecord {
 }
 
 /// `SIGHUP` or `HUP` as a number.
-fn signal_number(name: &str) -> Result<i32, String> {
-    signal::parse(name).map(|signal| signal as i32).ok_or_else(|| format!("unknown signal {name:?}"))
+fn signal_number(name: &str) -> Result<i32, SignalError> {
+    signal::parse(name).map(|signal| signal as i32).ok_or_else(|| SignalError::UnknownSignal(name.to_owned()))
 }

@@ -16,10 +16,10 @@ use super::feasibility::GroupProfile;
 use super::neighbours::Neighbours;
 use super::packing::{Fleet, NodeOrd, Packer, Pick};
 use super::preempt::{self, Preemptor};
-use super::reconcile::{Instance, PredecessorAction, StopOrder, StopReason};
+use super::reconcile::{Instance, PredecessorAction, StopOrder};
 use pannier_model::plan::{NodeScore, Placement, PlacementMetrics};
 use pannier_model::scheduler_config::SchedulerAlgorithm;
-use pannier_model::{AllocId, Allocation, DeploymentId, EvalId, Job, JobRef, NodeId, TaskGroup};
+use pannier_model::{AllocId, Allocation, DeploymentId, EvalId, Job, JobRef, NodeId, StopReason, TaskGroup};
 
 use demand::DemandBuilder;
 use runs::RunBuilder;

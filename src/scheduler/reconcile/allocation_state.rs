@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use super::changes::StopOrder;
 use super::reschedule::{self, RescheduleDecision};
-use super::stop_reason::StopReason;
 use super::{Comparison, Context};
 use crate::view::StateView;
-use pannier_model::{AllocClientStatus, Allocation, EvalId, Node, NodeStatus, TaskGroup};
+use pannier_model::{AllocClientStatus, Allocation, EvalId, Node, NodeStatus, StopReason, TaskGroup};
 use pannier_util::clock::Timestamp;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::stop_reason::StopReason;
 use pannier_model::allocation::RescheduleEvent;
-use pannier_model::{AllocClientStatus, AllocId, Allocation, DeploymentGroup, JobRef, NodeId};
+use pannier_model::{AllocClientStatus, AllocId, Allocation, DeploymentGroup, JobRef, NodeId, StopReason};
 use pannier_util::clock::Timestamp;
 
 #[derive(Debug, Default)]

@@ -8,9 +8,8 @@ use super::names::NameIndex;
 use super::replace::{self, Replacements};
 use super::rollout::Rollout;
 use super::sorted::{Sorted, sort};
-use super::stop_reason::StopReason;
 use super::{Comparison, Context, Difference, Placeability, allocation_state, len};
-use pannier_model::{AllocClientStatus, Allocation, NodeStatus, TaskGroup};
+use pannier_model::{AllocClientStatus, Allocation, NodeStatus, StopReason, TaskGroup};
 
 pub fn reconcile(
     context: &Context<'_>,

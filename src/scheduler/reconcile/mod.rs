@@ -10,7 +10,6 @@ mod replace;
 mod reschedule;
 mod rollout;
 mod sorted;
-mod stop_reason;
 mod system;
 
 use std::collections::BTreeSet;
@@ -25,7 +24,6 @@ pub use allocation_state::{is_away, waits_for_nodes};
 pub use changes::{ChangeCounts, GroupChanges, Instance, PredecessorAction, StopOrder, WaitingAllocation};
 pub use diff::{Comparison, Difference};
 pub use reschedule::{RescheduleDecision, reschedule_decision};
-pub use stop_reason::StopReason;
 
 /// What a reconciliation may look at.
 pub struct Context<'a> {

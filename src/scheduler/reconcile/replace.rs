@@ -7,9 +7,8 @@ use super::names::NameIndex;
 use super::reschedule;
 use super::rollout::Rollout;
 use super::sorted::Sorted;
-use super::stop_reason::StopReason;
 use super::{Comparison, Context, Difference, allocation_state, len};
-use pannier_model::{Allocation, JobRef, TaskGroup};
+use pannier_model::{Allocation, JobRef, StopReason, TaskGroup};
 
 pub struct Replacements<'r, 'c> {
     pub context: &'r Context<'r>,

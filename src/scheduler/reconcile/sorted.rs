@@ -9,10 +9,9 @@ use super::changes::{GroupChanges, WaitingAllocation};
 use super::names::NameIndex;
 use super::reschedule::RescheduleDecision;
 use super::rollout::Rollout;
-use super::stop_reason::StopReason;
 use super::{Comparison, Context, Difference, len};
 use pannier_model::policy::Reconcile;
-use pannier_model::{AllocClientStatus, AllocId, Allocation, TaskGroup};
+use pannier_model::{AllocClientStatus, AllocId, Allocation, StopReason, TaskGroup};
 use pannier_util::clock::Timestamp;
 
 #[derive(Default)]

@@ -9,9 +9,8 @@ use super::group::stopping;
 use super::replace::is_unfinished;
 use super::reschedule::RescheduleDecision;
 use super::rollout::Rollout;
-use super::stop_reason::StopReason;
 use super::{Comparison, Context, Difference, Placeability, len};
-use pannier_model::{Allocation, JobType, NodeId, TaskGroup};
+use pannier_model::{Allocation, JobType, NodeId, StopReason, TaskGroup};
 
 /// Instances of system jobs differ in their node; all have the same index.
 const INDEX: u32 = 0;

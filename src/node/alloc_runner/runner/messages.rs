@@ -8,9 +8,9 @@ use crate::alloc_runner::handle::{AllocMessage, TaskReport};
 use crate::alloc_runner::health::HealthWatcher;
 use crate::error::NodeError;
 use crate::task_runner::launch::LaunchOutcome;
-use crate::task_runner::{RestartReason, TaskEffect, TaskInput, TaskMachine, TaskPolicy};
+use crate::task_runner::{KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine, TaskPolicy};
 use crate::templates::ChangeAction;
-use pannier_model::{AllocationUpdate, Job, LifecycleHook, MebiBytes, Task, TaskGroup, Text, event_kind};
+use pannier_model::{AllocationUpdate, Job, LifecycleHook, MebiBytes, StopReason, Task, TaskGroup, Text, event_kind};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::{LaunchEvent, TaskHandle};
 
@@ -21,10 +21,11 @@ impl AllocRunner {
             AllocMessage::MayStart => self.may_start = true,
             AllocMessage::Wait(message) => self.explain_wait(&message),
             AllocMessage::Stop(why) => {
-                self.stop.get_or_insert(why);
+                self.stop.get_or_insert(KillReason::AllocationStopped(why));
             }
             AllocMessage::Forget => {
-                self.stop.get_or_insert_with(|| "the servers do not know this allocation any more".to_owned());
+                self.stop
+                    .get_or_insert_with(|| KillReason::AllocationStopped("the servers do not know this allocation any more".to_owned()));
                 self.forget = true;
             }
             AllocMessage::Restart { task, all, reply } => {
@@ -97,7 +98,7 @@ impl AllocRunner {
     pub(super) fn note_desired(&mut self) {
         let allocation = &self.assignment.allocation;
         if allocation.is_terminal() && self.stop.is_none() {
-            self.stop = Some(allocation.desired_description.to_string());
+            self.stop = Some(KillReason::AllocationStopped(StopReason::describe(allocation).to_owned()));
         }
     }
 

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::{AllocRunner, DISCONNECTED_TOO_LONG, RAN_TOO_LONG, random};
+use super::{AllocRunner, random};
 use crate::alloc_dir::AllocDir;
 use crate::alloc_runner::checks::Checks;
 use crate::alloc_runner::coordinator::Coordinator;
@@ -17,7 +17,7 @@ use crate::alloc_runner::health::HealthWatcher;
 use crate::alloc_runner::tasks::{TaskSlot, Tasks};
 use crate::journal::JournalledAllocation;
 use crate::shared::Shared;
-use crate::task_runner::{TaskInput, TaskMachine, TaskRecord, event};
+use crate::task_runner::{EventCause, KillReason, TaskInput, TaskMachine, TaskRecord};
 use pannier_model::{AllocClientStatus, JobType};
 use pannier_rpc::Assignment;
 use pannier_runtime::shim::identity::boot_id;
@@ -37,12 +37,9 @@ impl AllocRunner {
     /// A runner for a journalled allocation; finds out what became of its tasks.
     pub async fn restore(shared: Arc<Shared>, entry: JournalledAllocation) -> (Self, AllocRunnerHandle) {
         let (mut runner, handle) = Self::build(shared, entry);
-        for (reason, is_known) in [(DISCONNECTED_TOO_LONG, &mut runner.cut_off), (RAN_TOO_LONG, &mut runner.timed_out)] {
-            let mut events = runner.tasks.slots.values().flat_map(|slot| &slot.machine.state().events);
-            if events.any(|event| event::is_kill_for(event, reason)) {
-                runner.stop = Some(reason.to_owned());
-                *is_known = true;
-            }
+        let events = runner.tasks.slots.values().flat_map(|slot| &slot.machine.state().events);
+        if let Some(reason) = events.filter_map(EventCause::of).find_map(KillReason::of) {
+            runner.stop = Some(reason);
         }
         runner.may_start = matches!(runner.assignment.job.job_type, JobType::System | JobType::SysBatch);
         let found = {
@@ -110,9 +107,7 @@ impl AllocRunner {
             inherited: Arc::default(),
             proxies: Arc::default(),
             stop: None,
-            cut_off: false,
             ran_since: None,
-            timed_out: false,
             may_start: false,
             forget: false,
             journal_retry: None,

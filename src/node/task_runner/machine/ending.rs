@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{KillReason, Phase, RestartReason, STOP_RETRY, TaskEffect, TaskMachine};
+use crate::task_runner::cause::with_cause;
 use crate::task_runner::event;
 use crate::task_runner::restart::{Ending, Verdict};
 use pannier_model::TaskRunState;
@@ -44,12 +45,12 @@ impl TaskMachine {
         }
         self.starts_over = false;
         match &reason {
-            KillReason::AllocationStopped(_) => {}
+            KillReason::AllocationStopped(_) | KillReason::DisconnectedTooLong | KillReason::RanTooLong => {}
             KillReason::SiblingFailed(sibling) => self.state.push(event::sibling_failed(now, sibling)),
             KillReason::LeaderDead => self.state.push(event::leader_dead(now)),
             KillReason::MainTasksDead => self.state.push(event::main_tasks_dead(now)),
         }
-        let killing = event::killing(now, &self.policy.kill_signal, self.policy.kill_timeout, reason.text());
+        let killing = with_cause(event::killing(now, &self.policy.kill_signal, self.policy.kill_timeout, reason.text()), reason.cause());
         self.kill = Some(reason);
         match self.phase {
             Phase::Waiting | Phase::Delayed { .. } => self.end_killed(now),
@@ -72,11 +73,11 @@ impl TaskMachine {
                 self.restart_requested = Some(reason);
                 // This must be the last event: after a restart of the agent, it shows that the task must be restarted.
                 self.note_shutdown_delay(now);
-                self.state.push(event::restart_signaled(now, reason.text()));
+                self.state.push(with_cause(event::restart_signaled(now, reason.text()), reason.cause()));
                 self.stop_after_delay(now)
             }
             Phase::Delayed { .. } => {
-                self.state.push(event::restart_signaled(now, reason.text()));
+                self.state.push(with_cause(event::restart_signaled(now, reason.text()), reason.cause()));
                 self.launch(now)
             }
             _ => Vec::new(),
@@ -144,7 +145,8 @@ impl TaskMachine {
     }
 
     pub(super) fn end_killed(&mut self, now: Timestamp) -> Vec<TaskEffect> {
-        self.state.push(event::killed(now, self.kill.as_ref().map_or("", KillReason::text)));
+        let reason = self.kill.as_ref();
+        self.state.push(with_cause(event::killed(now, reason.map_or("", KillReason::text)), reason.and_then(KillReason::cause)));
         self.end(now);
         Vec::new()
     }

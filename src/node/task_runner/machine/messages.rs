@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::task_runner::EventCause;
 use crate::task_runner::event::FailureKind;
 use crate::task_runner::policy::TaskPolicy;
 use pannier_runtime::driver::{ExitRecord, LaunchEvent};
@@ -66,6 +67,10 @@ impl RestartReason {
             Self::Template => "Template with change_mode restart re-rendered",
         }
     }
+
+    pub(super) fn cause(self) -> Option<EventCause> {
+        (self == Self::Template).then_some(EventCause::TemplateChanged)
+    }
 }
 
 /// Why a task is ended permanently.
@@ -73,6 +78,11 @@ impl RestartReason {
 pub enum KillReason {
     /// The servers or the agent's shutdown stop the allocation, for the given reason.
     AllocationStopped(String),
+    /// The node could not reach the servers for `stop_on_client_after`. They have given up the allocation, so it must not be reported as
+    /// complete.
+    DisconnectedTooLong,
+    /// The allocation has run for `max_run_duration`.
+    RanTooLong,
     SiblingFailed(String),
     LeaderDead,
     MainTasksDead,
@@ -82,10 +92,25 @@ impl KillReason {
     pub(super) fn text(&self) -> &str {
         match self {
             Self::AllocationStopped(why) => why,
+            Self::DisconnectedTooLong => "the servers were out of reach for too long",
+            Self::RanTooLong => "it has run for as long as max_run_duration allows",
             Self::SiblingFailed(_) => "a sibling failed",
             Self::LeaderDead => "the leader ended",
             Self::MainTasksDead => "the main tasks ended",
         }
+    }
+
+    pub(super) fn cause(&self) -> Option<EventCause> {
+        match self {
+            Self::DisconnectedTooLong => Some(EventCause::DisconnectedTooLong),
+            Self::RanTooLong => Some(EventCause::RanTooLong),
+            Self::AllocationStopped(_) | Self::SiblingFailed(_) | Self::LeaderDead | Self::MainTasksDead => None,
+        }
+    }
+
+    /// The reason that an event with this cause was recorded for. `None`: the cause is not that of a kill.
+    pub fn of(cause: EventCause) -> Option<Self> {
+        [Self::DisconnectedTooLong, Self::RanTooLong].into_iter().find(|reason| reason.cause() == Some(cause))
     }
 }
 

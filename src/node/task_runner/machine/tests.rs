@@ -290,3 +290,20 @@ fn ended(how: TaskInput, policy: TaskPolicy) -> TaskMachine {
     task.step(how, at(10), 0);
     task
 }
+
+#[test]
+fn kills_and_restarts_by_the_node_store_their_cause() {
+    let kill = |reason| TaskInput::Kill { reason, skip_shutdown_delay: false };
+    for (input, stored) in [
+        (kill(KillReason::DisconnectedTooLong), &["stop_on_client_after"; 2][..]),
+        (kill(KillReason::RanTooLong), &["max_run_duration"; 2]),
+        (TaskInput::Restart(RestartReason::Template), &["template"]),
+        (TaskInput::Restart(RestartReason::User), &[]),
+    ] {
+        let mut task = running(policy());
+        task.step(input, at(2), 0);
+        task.step(exit(143), at(3), 0);
+        let codes: Vec<&str> = task.state().events.iter().filter_map(|event| event.details.get("cause")).map(|code| &**code).collect();
+        assert_eq!(codes, stored);
+    }
+}

@@ -191,7 +191,7 @@ fn row(token: &str, position: usize, older: &Job, newest: &Job) -> Allocation {
         row.desired_status = AllocDesiredStatus::Stop;
         // Stopped during this deployment.
         row.alloc_modify_index = NEW.0 as u64;
-        row.desired_description = crate::reconcile::StopReason::Updated.code().into();
+        row.desired_description = pannier_model::StopReason::Updated.code().into();
     }
     row.history.follow_up_eval = has('l').then_some(EvalId(3000 + position as u128));
     row.desired_transition.migrate = has('m');
