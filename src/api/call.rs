@@ -1,6 +1,7 @@
 //! A request as handlers see it, and their responses.
 
 use std::fmt::Display;
+use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -17,7 +18,7 @@ use super::page::Page;
 use super::query::{Namespace, Query};
 use super::sorting::Sorting;
 use super::{ApiContext, ApiError, VisibleState};
-use pannier_auth::Principal;
+use pannier_auth::{Capability, Principal, Resource, authorize};
 use pannier_jobspec::json::unknown;
 use pannier_model::security::Digest;
 use pannier_model::{JobKey, Text};
@@ -34,6 +35,9 @@ pub struct Call {
     pub query: Query,
     /// The caller. It has the capability of the route.
     pub principal: Principal,
+    /// The address from which the request reached the first server or this agent. `None` for Unix sockets, for the agents' own requests,
+    /// and on a node for requests that a server has forwarded.
+    pub source: Option<IpAddr>,
     /// The hash of the request's API token. This server may not know the token yet.
     pub token: Option<Digest>,
     /// The variables of the path, decoded, in their order.
@@ -44,6 +48,10 @@ pub struct Call {
     pub stream: Mutex<Body>,
     pub warnings: Warnings,
 }
+
+/// The extension of a request that becomes [`Call::source`].
+#[derive(Clone, Copy)]
+pub struct Source(pub IpAddr);
 
 /// Warnings about a request. They do not make it fail.
 #[derive(Clone, Default)]
@@ -74,6 +82,11 @@ impl Call {
     /// The state as the caller may see it.
     pub fn visible(&self, state: Arc<State>) -> VisibleState {
         VisibleState::new(state, self.principal.clone())
+    }
+
+    /// Checks a right that the route cannot check, such as that for the job in the body.
+    pub fn require(&self, capability: Capability, resource: Resource<'_>) -> Result<(), ApiError> {
+        if authorize(&self.principal, capability, resource) { Ok(()) } else { Err(ApiError::denied(capability, resource)) }
     }
 
     /// The first variable of the path.

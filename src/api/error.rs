@@ -3,6 +3,7 @@
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
+use super::MISSING_CAPABILITY_HEADER;
 use super::handles::{NodeError, ServerError};
 use pannier_state::Rejection;
 
@@ -12,11 +13,13 @@ use pannier_state::Rejection;
 pub struct ApiError {
     pub status: StatusCode,
     pub message: String,
+    /// For a denied request: the value of [`MISSING_CAPABILITY_HEADER`].
+    pub missing_capability: Option<String>,
 }
 
 impl ApiError {
     pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into() }
+        Self { status, message: message.into(), missing_capability: None }
     }
 
     pub fn bad_request(message: impl Into<String>) -> Self {
@@ -41,6 +44,9 @@ impl IntoResponse for ApiError {
         let mut response = (self.status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], self.message).into_response();
         if self.status == StatusCode::SERVICE_UNAVAILABLE {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        if let Some(Ok(value)) = self.missing_capability.map(|text| HeaderValue::from_bytes(text.as_bytes())) {
+            response.headers_mut().insert(MISSING_CAPABILITY_HEADER, value);
         }
         response
     }

@@ -19,7 +19,6 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::routes::Transfer;
 use super::{ApiError, Target};
-use pannier_auth::Principal;
 
 /// Largest size of a message in bytes.
 pub const MAX_MESSAGE: usize = 1 << 20;
@@ -57,7 +56,7 @@ pub async fn bridge<F: Future<Output = Response>>(request: Request<Body>, next: 
     *streamed.method_mut() = Method::PUT;
     *streamed.uri_mut() = head.uri.clone();
     *streamed.headers_mut() = head.headers.clone();
-    streamed.extensions_mut().insert(head.extensions.remove::<Principal>().unwrap_or_default());
+    *streamed.extensions_mut() = head.extensions;
     for name in [header::CONNECTION, header::UPGRADE, header::SEC_WEBSOCKET_KEY, header::SEC_WEBSOCKET_VERSION, header::ACCEPT_ENCODING] {
         streamed.headers_mut().remove(name);
     }

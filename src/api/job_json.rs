@@ -8,9 +8,10 @@ use serde_json::Value;
 use super::ApiError;
 use super::call::Call;
 use crate::objects::namespaces;
+use pannier_auth::{Capability, Resource};
 use pannier_jobspec::diff::Updates;
 use pannier_jobspec::{Diagnostic, Severity, VariableFile, VariableSources};
-use pannier_model::{Job, MebiBytes, Text};
+use pannier_model::{Job, JobKey, MebiBytes, Text};
 use pannier_scheduler::ChangeCounts;
 
 /// Largest body of a request with a job, in bytes: twice the limit of `jobspec` for JSON, because the submission contains the source.
@@ -85,8 +86,8 @@ pub fn rendered(diagnostics: &[Diagnostic]) -> String {
 }
 
 /// The valid job in a request's body. If it has no namespace, it gets that of the request. The same applies to `default`, because some
-/// clients fill in defaults.
-pub fn from_request(call: &Call, mut value: Value) -> Result<Parsed, ApiError> {
+/// clients fill in defaults. The caller must have `capability` for the job.
+pub fn from_request(call: &Call, capability: Capability, mut value: Value) -> Result<Parsed, ApiError> {
     if call.body.len() > MAX_JOB_BODY {
         let message = format!("the job has {} bytes, more than the {MAX_JOB_BODY} allowed", call.body.len());
         return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
@@ -99,6 +100,11 @@ pub fn from_request(call: &Call, mut value: Value) -> Result<Parsed, ApiError> {
         fields.insert("Namespace".to_owned(), Value::String(call.one_namespace()?.to_string()));
     }
     let mut parsed = from_value(value).map_err(|problems| ApiError::bad_request(problems.join("\n")))?;
+    call.require(capability, Resource::Job(&parsed.job.key))?;
+    // The tasks of a child have the identity of its parent, and can read its variables.
+    if let Some(parent) = &parsed.job.parent_id {
+        call.require(capability, Resource::Job(&JobKey { namespace: parsed.job.key.namespace.clone(), id: parent.clone() }))?;
+    }
     let own_region = call.api.server.status().region;
     // `global` is Nomad's default and means the agent's region.
     if !["", "global", own_region.as_str()].contains(&&*parsed.job.region) {

@@ -1,14 +1,15 @@
-//! Finds the route of a request.
+//! Matches paths with templates, and finds the route of a request.
 //!
-//! A variable matches one segment of the path; `{path}` matches all remaining ones. Job ids can contain slashes. So in the routes of a job,
-//! the id is everything between `/v1/job/` and the rest of the template, and the longest template wins.
+//! | variable | matches |
+//! |---|---|
+//! | `{name}` | one segment |
+//! | `{*name}` | text that may contain slashes, such as a job's id |
+//! | `{..}` | any text, or none |
 
 use std::cmp::Reverse;
 use std::sync::LazyLock;
 
 use super::routes::{self, Route, Verb};
-
-const JOB_TEMPLATE: &str = "/v1/job/{id}";
 
 /// The routes of one template.
 struct Template {
@@ -16,7 +17,7 @@ struct Template {
     routes: Vec<&'static Route>,
 }
 
-/// The most specific templates first.
+/// The most specific templates first: those without variables, then the longest ones.
 static TEMPLATES: LazyLock<Vec<Template>> = LazyLock::new(|| {
     let mut templates: Vec<Template> = Vec::new();
     for route in routes::all() {
@@ -25,17 +26,12 @@ static TEMPLATES: LazyLock<Vec<Template>> = LazyLock::new(|| {
             None => templates.push(Template { text: route.template, routes: vec![route] }),
         }
     }
-    templates.sort_by_key(|template| {
-        // A job's id can contain any text, so only the length of the template counts.
-        let is_of_job = template.text.starts_with(JOB_TEMPLATE);
-        let variables = if is_of_job { 1 } else { template.text.matches('{').count() };
-        (variables, Reverse(template.text.len()))
-    });
+    templates.sort_by_key(|template| (template.text.contains('{'), Reverse(template.text.len())));
     templates
 });
 
 /// The routes of a path.
-pub struct MatchedRoutes<'a> {
+pub(crate) struct MatchedRoutes<'a> {
     pub routes: &'static [&'static Route],
     /// The values of the template's variables, not yet decoded.
     pub variables: Vec<&'a str>,
@@ -54,44 +50,37 @@ impl MatchedRoutes<'_> {
 }
 
 /// `None` if there is no route with this path, for any method. A slash at the end is ignored.
-pub fn find(path: &str) -> Option<MatchedRoutes<'_>> {
+pub(crate) fn find(path: &str) -> Option<MatchedRoutes<'_>> {
     let path = path.strip_suffix('/').unwrap_or(path);
-    TEMPLATES.iter().find_map(|template| {
-        let variables = match template.text.strip_prefix(JOB_TEMPLATE) {
-            Some(suffix) => of_job(suffix, path.strip_prefix("/v1/job/")?)?,
-            None => variables(template.text, path)?,
-        };
-        Some(MatchedRoutes { routes: &template.routes, variables })
-    })
+    TEMPLATES.iter().find_map(|template| Some(MatchedRoutes { routes: &template.routes, variables: variables(template.text, path)? }))
 }
 
-/// The job's id, and the value of the variable in the rest of the template, if it has one.
-fn of_job<'a>(suffix: &str, path: &'a str) -> Option<Vec<&'a str>> {
-    let found = match suffix.split_once("{name}") {
-        None => vec![path.strip_suffix(suffix)?],
-        Some((before, after)) => {
-            let (id, name) = path.strip_suffix(after)?.rsplit_once(before)?;
-            vec![id, name]
-        }
-    };
-    found.iter().all(|part| !part.is_empty()).then_some(found)
+/// Whether a path has the form of a template.
+pub fn matches(template: &str, path: &str) -> bool {
+    variables(template, path).is_some()
 }
 
+/// The values of the template's variables. They are taken from the right, so a variable gets the longest value that the later ones leave.
 fn variables<'a>(template: &str, path: &'a str) -> Option<Vec<&'a str>> {
-    if let Some(before) = template.strip_suffix("{path}") {
-        return path.strip_prefix(before).filter(|rest| !rest.is_empty()).map(|rest| vec![rest]);
+    let Some((prefix, rest)) = template.split_once('{') else { return (template == path).then(Vec::new) };
+    let path = path.strip_prefix(prefix)?;
+    let (mut names, suffix) = rest.rsplit_once('}')?;
+    let mut path = path.strip_suffix(suffix)?;
+    let mut values = Vec::new();
+    while let Some((before, name)) = names.rsplit_once('{') {
+        let (earlier_names, separator) = before.rsplit_once('}')?;
+        let (earlier_values, value) = path.rsplit_once(separator)?;
+        values.push(checked(name, value)?);
+        (names, path) = (earlier_names, earlier_values);
     }
-    let mut found = Vec::new();
-    let mut segments = path.split('/');
-    for expected in template.split('/') {
-        let segment = segments.next()?;
-        if expected.starts_with('{') {
-            found.push(Some(segment).filter(|segment| !segment.is_empty())?);
-        } else if segment != expected {
-            return None;
-        }
-    }
-    segments.next().is_none().then_some(found)
+    values.push(checked(names, path)?);
+    values.reverse();
+    Some(values)
+}
+
+fn checked<'a>(name: &str, value: &'a str) -> Option<&'a str> {
+    let fits = name == ".." || (!value.is_empty() && (name.starts_with('*') || !value.contains('/')));
+    fits.then_some(value)
 }
 
 #[cfg(test)]
@@ -108,11 +97,15 @@ mod tests {
         assert_eq!(found("/v1/node/pools"), Some(("/v1/node/pools", vec![])));
         assert_eq!(found("/v1/node/n1"), Some(("/v1/node/{id}", vec!["n1"])));
         assert_eq!(found("/v1/deployment/fail/d1"), Some(("/v1/deployment/fail/{id}", vec!["d1"])));
-        assert_eq!(found("/v1/job/a/b"), Some(("/v1/job/{id}", vec!["a/b"])));
-        assert_eq!(found("/v1/job/a/b/periodic/force"), Some(("/v1/job/{id}/periodic/force", vec!["a/b"])));
-        assert_eq!(found("/v1/job/plan"), Some(("/v1/job/{id}", vec!["plan"])));
-        assert_eq!(found("/v1/job/a/dispatch/payload"), Some(("/v1/job/{id}/dispatch/payload", vec!["a"])));
-        assert_eq!(found("/v1/job/a/b/versions/v1.2/tag"), Some(("/v1/job/{id}/versions/{name}/tag", vec!["a/b", "v1.2"])));
+        assert_eq!(found("/v1/job/a/b"), Some(("/v1/job/{*id}", vec!["a/b"])));
+        assert_eq!(found("/v1/job/a/b/periodic/force"), Some(("/v1/job/{*id}/periodic/force", vec!["a/b"])));
+        assert_eq!(found("/v1/job/plan"), Some(("/v1/job/{*id}", vec!["plan"])));
+        assert_eq!(found("/v1/job/a/dispatch/payload"), Some(("/v1/job/{*id}/dispatch/payload", vec!["a"])));
+        assert_eq!(found("/v1/job/a/b/versions/v1.2/tag"), Some(("/v1/job/{*id}/versions/{*name}/tag", vec!["a/b", "v1.2"])));
+        assert_eq!(found("/v1/job/a/versions/versions/tag"), Some(("/v1/job/{*id}/versions/{*name}/tag", vec!["a", "versions"])));
+        assert_eq!(found("/v1/node/pool/drain"), Some(("/v1/node/pool/{name}", vec!["drain"])));
+        assert_eq!(found("/v1/service/a/b"), Some(("/v1/service/{name}/{id}", vec!["a", "b"])));
+        assert_eq!(found("/v1/service/a/b/c"), None);
         assert_eq!(found("/v1/node/"), None);
         assert_eq!(found("/v1/node/n1/x"), None);
     }

@@ -14,10 +14,10 @@ use tower_http::CompressionLevel;
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::{CompressionLayer, Predicate};
 
-use super::call::{Call, HandlerResult, Warnings};
+use super::call::{Call, HandlerResult, Source, Warnings};
 use super::query::Query;
 use super::routes::Transfer;
-use super::{ApiContext, ApiError, PERMISSION_DENIED, Target, exec_socket, matching, parameter_names, percent, unsupported};
+use super::{ApiContext, ApiError, Target, exec_socket, matching, parameter_names, percent, unsupported};
 use pannier_auth::{Principal, Secret};
 
 /// Every endpoint of the API. A request carries its [`Principal`] as an extension; without one it is anonymous.
@@ -97,8 +97,10 @@ async fn run(context: ApiContext, request: Request) -> HandlerResult {
     // The front has decided this already. A request that did not pass it must not reach a handler.
     let principal: Principal = request.extensions().get().cloned().unwrap_or_default();
     if !target.allows(&principal) {
-        return Err(ApiError::new(StatusCode::FORBIDDEN, PERMISSION_DENIED));
+        return Err(target.denial());
     }
+    target.check_owner(&principal, context.server.store(), async { context.server.read_barrier(false).await }).await?;
+    let source = request.extensions().get::<Source>().map(|source| source.0);
     let parameters = found.variables.iter().map(|text| percent::decode(text, false)).collect::<Result<_, _>>()?;
     let query = Query::parse(request.uri().query())?;
     let region = context.agent.description().region;
@@ -114,7 +116,7 @@ async fn run(context: ApiContext, request: Request) -> HandlerResult {
     };
     let warnings = Warnings::default();
     let stream = Mutex::new(stream);
-    let call = Call { api: context, method, principal, token, query, parameters, body, stream, warnings: warnings.clone() };
+    let call = Call { api: context, method, principal, source, token, query, parameters, body, stream, warnings: warnings.clone() };
     match (route.handler)(call).await {
         Ok(mut response) => {
             for sentence in odd {

@@ -62,7 +62,7 @@ fn stub(job: &Job, group: &TaskGroup, scaling: &Scaling) -> ScalingPolicyListStu
 }
 
 /// The id is derived from the group's name. So all versions of a job have the same one, and it need not be stored.
-fn id_of(job: &JobKey, group: &str) -> PolicyId {
+pub(crate) fn id_of(job: &JobKey, group: &str) -> PolicyId {
     let digest = Sha256::digest(format!("{}\0{}\0{group}", job.namespace, job.id));
     let seed = digest.iter().take(16).fold(0, |seed, byte| (seed << 8) | u128::from(*byte));
     PolicyId::derive(seed, 0)

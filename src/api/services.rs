@@ -11,6 +11,7 @@ use super::page::{self, IdKey, Page};
 use super::query::Namespace;
 use super::types::service::{ServiceListStub, ServiceRegistration, ServiceStub};
 use crate::VisibleState;
+use pannier_auth::{Capability, Resource};
 use pannier_model::AllocId;
 use pannier_model::endpoint::ServiceStatus;
 use pannier_state::{FoundInstance, Table};
@@ -66,10 +67,13 @@ pub async fn delete(call: Call) -> HandlerResult {
     let mut all = names.iter().flat_map(|name| view.state.service_instances(name, None));
     match all.find(|found| registration(&view.state, *found).id == id) {
         None => Err(ApiError::not_found("service registration not found")),
-        Some(FoundInstance { allocation, .. }) => Err(ApiError::bad_request(format!(
-            "the instance runs, and is listed for as long as it does; `pannier alloc stop {}` stops it",
-            allocation.id.short()
-        ))),
+        Some(FoundInstance { allocation, .. }) => {
+            call.require(Capability::DeleteServiceRegistration, Resource::Job(&allocation.job.key))?;
+            Err(ApiError::bad_request(format!(
+                "the instance runs, and is listed for as long as it does; `pannier alloc stop {}` stops it",
+                allocation.id.short()
+            )))
+        }
     }
 }
 

@@ -2,11 +2,15 @@
 
 use axum::http::{Method, Request, Uri};
 
+use crate::handles::ServerError;
+use crate::node_requests::unknown_allocation;
+use crate::owned_row::OwnedRow;
 use crate::query::{Namespace, Query};
 use crate::routes::{Route, Scope, ServedBy, Transfer, Verb};
-use crate::{matching, percent};
+use crate::{ApiError, matching, percent};
 use pannier_auth::{Capability, Principal, Resource, authorize};
 use pannier_model::{AllocId, JobKey, NodeId, Text};
+use pannier_state::Store;
 
 /// Largest size of a request's body, in bytes.
 pub const MAX_BODY: usize = 32 << 20;
@@ -24,10 +28,13 @@ pub struct Target {
 /// The owned form of a [`Resource`].
 enum Object {
     Cluster,
+    Any,
+    AnyIn(Text),
     Namespace(String),
     Job(JobKey),
-    Allocation(AllocId),
+    Row(OwnedRow),
     Node(NodeId),
+    NodePool(String),
     Variable { namespace: Text, path: String },
 }
 
@@ -39,22 +46,66 @@ impl Target {
     pub fn new(method: &Method, uri: &Uri) -> Self {
         let found = matching::find(uri.path());
         let route = found.as_ref().and_then(|found| found.route(Verb::of(method)?));
-        let object = route.zip(found).and_then(|(route, found)| Object::parse(route.scope, found.variables.first()?, uri));
+        let object = route.zip(found).and_then(|(route, found)| Object::parse(route.scope, found.variables.first().unwrap_or(&""), uri));
         // An invalid name needs the capability for all resources. The handler reports what is wrong with it.
         Self { route, object: object.unwrap_or(Object::Cluster) }
     }
 
-    /// Whether `principal` may send the request. Whoever may read the agent's state may learn that a route does not exist.
+    /// Whoever may read the agent's state may learn that a route does not exist.
+    pub fn capability(&self) -> Capability {
+        self.route.map_or(Capability::AgentRead, |route| route.capability)
+    }
+
+    /// Whether `principal` may send the request, as far as the request itself tells. [`Self::check_owner`] completes the check.
     pub fn allows(&self, principal: &Principal) -> bool {
-        let resource = match &self.object {
-            Object::Cluster => Resource::Cluster,
-            Object::Namespace(name) => Resource::Namespace(name),
-            Object::Job(key) => Resource::Job(key),
-            Object::Allocation(id) => Resource::Allocation { id: *id, job: None },
-            Object::Node(id) => Resource::Node(*id),
-            Object::Variable { namespace, path } => Resource::Variable { namespace, path },
+        let allows = |resource| authorize(principal, self.capability(), resource);
+        allows(self.object.resource()) || (self.allocation().is_some() && allows(Resource::Any))
+    }
+
+    /// Checks the capability for the job of the allocation, evaluation, deployment or scaling policy in the path. The row may have been
+    /// written a moment ago, so `read_barrier` is awaited before an id counts as unknown.
+    ///
+    /// # Errors
+    /// 403, or 404 for an unknown id. The request must not go on then: the row could appear, or its node could still have its files.
+    pub async fn check_owner(
+        &self,
+        principal: &Principal,
+        store: &Store,
+        read_barrier: impl Future<Output = Result<(), ServerError>>,
+    ) -> Result<(), ApiError> {
+        let Object::Row(row) = self.object else { return Ok(()) };
+        let allows = |job: Option<&JobKey>| {
+            let resource = match row {
+                OwnedRow::Allocation(id) => Resource::Allocation { id, job },
+                _ => job.map_or(Resource::Cluster, Resource::Job),
+            };
+            authorize(principal, self.capability(), resource)
         };
-        authorize(principal, self.route.map_or(Capability::AgentRead, |route| route.capability), resource)
+        if allows(None) {
+            return Ok(());
+        }
+        let decide = || row.job(&store.load()).map(|job| allows(Some(job)));
+        let mut is_allowed = decide();
+        if is_allowed.is_none() {
+            read_barrier.await?;
+            is_allowed = decide();
+        }
+        match is_allowed {
+            Some(true) => Ok(()),
+            Some(false) => Err(self.denial()),
+            None => Err(match self.allocation().filter(|_| self.served_by() == ServedBy::Node) {
+                Some(id) => unknown_allocation(&id.to_string()),
+                None => ApiError::not_found(row.not_found()),
+            }),
+        }
+    }
+
+    /// The error for a caller who may not send the request. It does not name the job of a row, which the caller may not know.
+    pub fn denial(&self) -> ApiError {
+        match &self.object {
+            Object::Row(row) => ApiError::denied_for(self.capability(), &row.to_string()),
+            object => ApiError::denied(self.capability(), object.resource()),
+        }
     }
 
     pub fn served_by(&self) -> ServedBy {
@@ -82,7 +133,7 @@ impl Target {
     /// The allocation that the path names.
     pub fn allocation(&self) -> Option<AllocId> {
         match self.object {
-            Object::Allocation(id) => Some(id),
+            Object::Row(OwnedRow::Allocation(id)) => Some(id),
             _ => None,
         }
     }
@@ -92,17 +143,43 @@ impl Object {
     /// Reads a variable of the path in the same way as the handlers do.
     fn parse(scope: Scope, variable: &str, uri: &Uri) -> Option<Self> {
         let name = percent::decode(variable, false).ok()?;
-        let namespace = || match Query::parse(uri.query()).ok()?.namespace() {
+        let namespace = || Query::parse(uri.query()).ok().map(|query| query.namespace());
+        let one_namespace = || match namespace()? {
             Namespace::One(namespace) => Some(namespace),
             Namespace::All => None,
         };
+        // No row has an invalid id, so the handler may tell every caller with the capability that there is none.
+        let row = |row: Option<OwnedRow>| row.map_or(Self::Any, Self::Row);
         Some(match scope {
             Scope::Cluster => Self::Cluster,
+            Scope::Any => Self::Any,
+            Scope::AnyIn => match namespace()? {
+                Namespace::One(namespace) => Self::AnyIn(namespace),
+                Namespace::All => Self::Any,
+            },
             Scope::Namespace => Self::Namespace(name),
-            Scope::Job => Self::Job(JobKey::new(namespace()?, name)),
-            Scope::Allocation => Self::Allocation(name.parse().ok()?),
+            Scope::Job => Self::Job(JobKey::new(one_namespace()?, name)),
+            Scope::Allocation => row(name.parse().ok().map(OwnedRow::Allocation)),
+            Scope::Evaluation => row(name.parse().ok().map(OwnedRow::Evaluation)),
+            Scope::Deployment => row(name.parse().ok().map(OwnedRow::Deployment)),
+            Scope::ScalingPolicy => row(name.parse().ok().map(OwnedRow::ScalingPolicy)),
             Scope::Node => Self::Node(name.parse().ok()?),
-            Scope::Variable => Self::Variable { namespace: namespace()?, path: name },
+            Scope::NodePool => Self::NodePool(name),
+            Scope::Variable => Self::Variable { namespace: one_namespace()?, path: name },
         })
+    }
+
+    fn resource(&self) -> Resource<'_> {
+        match self {
+            Self::Cluster => Resource::Cluster,
+            Self::Row(OwnedRow::Allocation(id)) => Resource::Allocation { id: *id, job: None },
+            Self::Any | Self::Row(_) => Resource::Any,
+            Self::AnyIn(namespace) => Resource::AnyIn(namespace),
+            Self::Namespace(name) => Resource::Namespace(name),
+            Self::Job(key) => Resource::Job(key),
+            Self::Node(id) => Resource::Node(*id),
+            Self::NodePool(name) => Resource::NodePool(name),
+            Self::Variable { namespace, path } => Resource::Variable { namespace, path },
+        }
     }
 }

@@ -3,65 +3,79 @@
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::IntoResponse as _;
 
-use super::ApiError;
+use self::Reply::{EmptyList, Enterprise, NoContent, NotFound, Unsupported};
 use super::call::{HandlerResult, encode};
 use super::routes::Verb;
+use super::{ApiError, matching};
 
-/// Only Nomad Enterprise serves these paths. The error text is that of Nomad's open-source edition.
-const ENTERPRISE: [&str; 5] = ["/v1/sentinel/", "/v1/quota", "/v1/recommendation", "/v1/operator/license", "/v1/operator/utilization"];
+/// The first three are responses to reads only.
+#[derive(Clone, Copy)]
+enum Reply {
+    /// Terraform and dashboards read these lists.
+    EmptyList,
+    NoContent,
+    /// With Nomad's error message.
+    NotFound(&'static str),
+    /// Only Nomad Enterprise serves the path. The error text is that of Nomad's open-source edition.
+    Enterprise,
+    /// Nomad serves the path, and pannier does not.
+    Unsupported,
+}
 
-/// Lists that are always empty. Terraform and dashboards read them.
-const EMPTY_LISTS: [&str; 6] =
-    ["/v1/volumes", "/v1/volumes/claims", "/v1/plugins", "/v1/acl/roles", "/v1/acl/auth-methods", "/v1/acl/binding-rules"];
-
-/// Single objects of these kinds, with Nomad's error messages.
-const MISSING_OBJECTS: [(&str, &str); 5] = [
-    ("/v1/volume/", "volume not found"),
-    ("/v1/plugin/", "plugin not found"),
-    ("/v1/acl/role/", "ACL role not found"),
-    ("/v1/acl/auth-method/", "ACL auth-method not found"),
-    ("/v1/acl/binding-rule/", "ACL binding rule not found"),
-];
-
-/// Nomad serves these and pannier does not.
-const UNSUPPORTED: [&str; 15] = [
-    "/v1/volumes",
-    "/v1/volume/",
-    "/v1/plugins",
-    "/v1/plugin/",
-    "/v1/acl/",
-    "/v1/deployment/",
-    "/v1/allocation/",
-    "/v1/node/pool",
-    "/v1/client/",
-    "/v1/agent/keyring/",
-    "/v1/agent/pprof/",
-    "/v1/agent/monitor/export",
-    "/v1/agent/reload",
-    "/v1/operator/",
-    "/v1/system/reconcile/",
+/// The first row that matches decides.
+const PATHS: &[(&str, Reply)] = &[
+    ("/v1/volumes", EmptyList),
+    ("/v1/volumes/claims", EmptyList),
+    ("/v1/plugins", EmptyList),
+    ("/v1/acl/roles", EmptyList),
+    ("/v1/acl/auth-methods", EmptyList),
+    ("/v1/acl/binding-rules", EmptyList),
+    ("/v1/operator/license", NoContent),
+    ("/v1/volume/{..}", NotFound("volume not found")),
+    ("/v1/plugin/{..}", NotFound("plugin not found")),
+    ("/v1/acl/role/{..}", NotFound("ACL role not found")),
+    ("/v1/acl/auth-method/{..}", NotFound("ACL auth-method not found")),
+    ("/v1/acl/binding-rule/{..}", NotFound("ACL binding rule not found")),
+    ("/v1/sentinel/{..}", Enterprise),
+    ("/v1/quota{..}", Enterprise),
+    ("/v1/recommendation{..}", Enterprise),
+    ("/v1/operator/license{..}", Enterprise),
+    ("/v1/operator/utilization{..}", Enterprise),
+    ("/v1/volumes{..}", Unsupported),
+    ("/v1/volume/{..}", Unsupported),
+    ("/v1/plugins{..}", Unsupported),
+    ("/v1/plugin/{..}", Unsupported),
+    ("/v1/acl/{..}", Unsupported),
+    ("/v1/deployment/{..}", Unsupported),
+    ("/v1/allocation/{..}", Unsupported),
+    ("/v1/node/pool{..}", Unsupported),
+    ("/v1/client/{..}", Unsupported),
+    ("/v1/agent/keyring/{..}", Unsupported),
+    ("/v1/agent/pprof/{..}", Unsupported),
+    ("/v1/agent/monitor/export{..}", Unsupported),
+    ("/v1/agent/reload{..}", Unsupported),
+    ("/v1/operator/{..}", Unsupported),
+    ("/v1/system/reconcile/{..}", Unsupported),
 ];
 
 /// The response to a path that no route serves.
 pub fn respond(method: &Method, path: &str) -> HandlerResult {
-    if Verb::of(method) == Some(Verb::Get) {
-        if EMPTY_LISTS.contains(&path.strip_suffix('/').unwrap_or(path)) {
+    let is_read = Verb::of(method) == Some(Verb::Get);
+    let row = PATHS.iter().find(|(template, reply)| match reply {
+        EmptyList => is_read && matching::matches(template, path.strip_suffix('/').unwrap_or(path)),
+        NoContent | NotFound(_) => is_read && matching::matches(template, path),
+        Enterprise | Unsupported => matching::matches(template, path),
+    });
+    match row.map(|(_, reply)| *reply) {
+        Some(EmptyList) => {
             let mut response = encode(&[(); 0], false)?;
             response.headers_mut().insert(HeaderName::from_static("x-nomad-index"), HeaderValue::from_static("1"));
-            return Ok(response);
+            Ok(response)
         }
-        if path == "/v1/operator/license" {
-            return Ok(StatusCode::NO_CONTENT.into_response());
-        }
-        if let Some((_, text)) = MISSING_OBJECTS.iter().find(|(prefix, _)| path.starts_with(prefix)) {
-            return Err(ApiError::not_found(*text));
-        }
+        Some(NoContent) => Ok(StatusCode::NO_CONTENT.into_response()),
+        Some(NotFound(text)) => Err(ApiError::not_found(text)),
+        Some(Enterprise) => Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, "Nomad Enterprise only endpoint")),
+        Some(Unsupported) => Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, format!("this version does not serve {path}"))),
+        None => Err(ApiError::not_found(format!("no such endpoint: {method} {path}"))),
     }
-    if ENTERPRISE.iter().any(|prefix| path.starts_with(prefix)) {
-        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, "Nomad Enterprise only endpoint"));
-    }
-    if UNSUPPORTED.iter().any(|prefix| path.starts_with(prefix)) {
-        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, format!("this version does not serve {path}")));
-    }
-    Err(ApiError::not_found(format!("no such endpoint: {method} {path}")))
 }

@@ -13,6 +13,7 @@ use super::handles::{ChangeVariable, ServerError};
 use super::page::{self, NamedKey, Page};
 use super::types::variable::{Variable, VariableLock, VariableMetadata};
 use crate::objects::namespaces;
+use pannier_auth::{Capability, Resource, authorize};
 use pannier_model::JobKey;
 use pannier_model::variable::{LockId, VariableKey, VariableRequest};
 use pannier_state::{Rejection, State, Table};
@@ -51,6 +52,7 @@ pub async fn read(call: Call) -> HandlerResult {
 pub async fn write(call: Call) -> HandlerResult {
     let body: Variable = call.json()?;
     let key = key_of(&call, &body)?;
+    call.require(Capability::VariablesWrite, resource(&key))?;
     namespaces::require(&call.api.server.store().load(), &key.namespace, &format!("variable {:?}", &*key.path))?;
     let has = |name| call.query.get(name).is_some();
     let (acquire, renew, release) = (has("lock-acquire"), has("lock-renew"), has("lock-release"));
@@ -59,6 +61,7 @@ pub async fn write(call: Call) -> HandlerResult {
         return Err(ApiError::bad_request("only one of cas, lock-acquire, lock-renew and lock-release can be used at a time"));
     }
     let lock = lock_id(body.lock.as_ref())?;
+    let holds_lock = acquire || lock.is_some();
     let request = if acquire {
         let (ttl, delay) = durations(&body.lock.unwrap_or_default())?;
         VariableRequest::Lock { id: lock, ttl, delay, items: body.items.unwrap_or_default() }
@@ -74,7 +77,13 @@ pub async fn write(call: Call) -> HandlerResult {
         Err(error) => return rejection(&call, &key, error),
     };
     let state = call.api.server.store().load();
-    call.written(index, &present(&call, &state, &key)?.unwrap_or_else(|| variable::missing(&key)))
+    let mut written = present(&call, &state, &key)?.unwrap_or_else(|| variable::missing(&key));
+    if !may_read(&call, &key) {
+        written.items = None;
+        // Only the holder of the lock may learn its id.
+        written.lock = written.lock.filter(|_| holds_lock);
+    }
+    call.written(index, &written)
 }
 
 pub async fn delete(call: Call) -> HandlerResult {
@@ -104,7 +113,17 @@ fn rejection(call: &Call, key: &VariableKey, error: ServerError) -> HandlerResul
     }
     let state = call.api.server.store().load();
     let found = present(call, &state, key)?.unwrap_or_else(|| variable::missing(key));
+    let found = if may_read(call, key) { found } else { Variable { items: None, lock: None, ..found } };
     Ok((StatusCode::CONFLICT, call.plain(&found)?).into_response())
+}
+
+fn resource(key: &VariableKey) -> Resource<'_> {
+    Resource::Variable { namespace: &key.namespace, path: &key.path }
+}
+
+/// The right to write or destroy a variable does not include the right to read it.
+fn may_read(call: &Call, key: &VariableKey) -> bool {
+    authorize(&call.principal, Capability::VariablesRead, resource(key))
 }
 
 /// The path and the namespace can also be in the body, and must then be the same.

@@ -40,7 +40,11 @@ pub fn authorize(principal: &Principal, capability: Capability, resource: Resour
 /// The rights that a principal has for all resources.
 fn level_of(principal: &Principal) -> Level {
     match principal {
-        Principal::Anonymous | Principal::Client(_) | Principal::Node(_) | Principal::Loopback(Loopback::Monitoring) => Level::Public,
+        Principal::Anonymous
+        | Principal::Approved(_)
+        | Principal::Client(_)
+        | Principal::Node(_)
+        | Principal::Loopback(Loopback::Monitoring) => Level::Public,
         Principal::Token(access) => level_of_access(*access),
         Principal::Workload(_) => Level::Discover,
         // The specifications of jobs on other nodes may contain secrets.
@@ -65,6 +69,7 @@ pub(crate) fn level_of_access(access: Access) -> Level {
 fn has_grant(principal: &Principal, capability: Capability, resource: Resource<'_>) -> bool {
     match (principal, capability, resource) {
         (Principal::Client(client), _, _) => client.rights.allows(capability, resource),
+        (Principal::Approved(approved), _, _) => capability == *approved,
         (Principal::Loopback(Loopback::Monitoring), Capability::MetricsRead | Capability::StatusRead, _) => true,
         (Principal::Workload(workload), Capability::VariablesRead, Resource::Variable { namespace, path }) => {
             owns_variable(workload, namespace, path)

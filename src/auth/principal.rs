@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::capability::Capability;
 use crate::policy::{Policy, PolicyError, Rights};
 use pannier_model::security::Access;
 use pannier_model::{AllocId, JobKey, NodeId, Text};
@@ -26,7 +27,9 @@ pub enum Principal {
     Node(Arc<NodeScope>),
     /// Root on a node, whose agent has forwarded the request.
     RootOfNode(Arc<NodeScope>),
-    /// This agent itself, or a server that has authorized the request and forwarded it.
+    /// On an agent without a server: a caller for whose request the servers have confirmed this capability.
+    Approved(Capability),
+    /// This agent itself, or a server that has authorized the request and forwarded it without its caller.
     Agent,
     /// Any sender, where access control is off: `-dev` and `acl { enabled = false }`.
     Unrestricted,

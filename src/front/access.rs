@@ -8,18 +8,21 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
+use axum::response::IntoResponse as _;
 use futures_util::FutureExt as _;
 
 use crate::authentication;
 use crate::browser_guard::BrowserGuard;
 use crate::callers::is_of_task;
-use crate::forwarding::Forwarder;
-use crate::forwarding::wire::{FORWARDED, OF_ROOT};
+use crate::forwarding::caller::ForwardedCaller;
+use crate::forwarding::wire::{FORWARDED, OF_ROOT, no_leader};
+use crate::forwarding::{Forwarder, Role, read_barrier};
 use crate::protection::{Protection, is_local};
+use crate::remote_check::{self, Question, Verdict};
 use crate::response::text;
-use crate::web::{RECORD_LOGOUT, serve_logout_record};
+use pannier_api::call::Source;
 use pannier_api::routes::ServedBy;
-use pannier_api::{DATA_DIR_HEADER, PERMISSION_DENIED, Target};
+use pannier_api::{ApiError, DATA_DIR_HEADER, PERMISSION_DENIED, Remote, Target};
 use pannier_auth::Principal;
 use pannier_model::NodeId;
 use pannier_util::clock::Timestamp;
@@ -56,8 +59,8 @@ enum Denial {
     /// The socket of a task always needs a valid token.
     MissingToken,
     InvalidToken,
-    /// The response of the [`BrowserGuard`].
-    Browser(Box<Response<Body>>),
+    /// Another reason than missing rights, such as that of the [`BrowserGuard`].
+    Response(Box<Response<Body>>),
 }
 
 pub struct AccessControl {
@@ -75,29 +78,39 @@ impl AccessControl {
         if !matches!(origin, Origin::Server) {
             request.headers_mut().remove(FORWARDED);
         }
+        let target = Target::of(&request);
         let admitted = match origin {
-            Origin::Network => self.admit_network(&mut request).await,
+            Origin::Network => {
+                if let Some(source) = request.extensions().get::<Remote>().map(|remote| Source(remote.address.ip().to_canonical())) {
+                    request.extensions_mut().insert(source);
+                }
+                self.admit_network(&target, &mut request).await
+            }
             Origin::RootSocket => {
                 // The servers limit what root on a node may read.
                 request.headers_mut().insert(OF_ROOT, HeaderValue::from_static("1"));
                 Ok(Principal::Root)
             }
-            Origin::TaskSocket => self.admit_task(&Target::of(&request), request.headers()).await,
-            Origin::Node(node) => self.admit_node(node, is_of_root, &request),
-            Origin::Server => match self.forwarder.role.server() {
-                Some(server) if request.uri().path() == RECORD_LOGOUT => return serve_logout_record(server, request).boxed().await,
-                _ => Ok(Principal::Agent),
-            },
+            Origin::TaskSocket => self.admit_task(&target, &mut request).await,
+            Origin::Node(node) => self.admit_node(&target, node, is_of_root, request.headers()),
+            Origin::Server => self.admit_server(&mut request).await,
         };
-        match admitted {
-            Ok(principal) => self.forwarder.serve(principal, request).await,
-            Err(denial) => self.response_to(denial),
+        let principal = match admitted {
+            Ok(principal) => principal,
+            Err(denial) => return self.response_to(denial, &target),
+        };
+        // A node trusts the server that forwards a request. For all other routes, the API of a server makes this check.
+        if target.served_by() == ServedBy::Node
+            && let Some(server) = self.forwarder.role.server()
+            && let Err(error) = target.check_owner(&principal, server.store(), read_barrier(server)).await
+        {
+            return error.into_response();
         }
+        self.forwarder.serve(principal, request).await
     }
 
     /// The reference is mutable only because a request cannot be shared between threads.
-    async fn admit_network(&self, request: &mut Request<Body>) -> Result<Principal, Denial> {
-        let target = Target::of(request);
+    async fn admit_network(&self, target: &Target, request: &mut Request<Body>) -> Result<Principal, Denial> {
         let is_standalone = self.protection.is_standalone();
         let token = if is_standalone { Token::Missing } else { self.token(request.headers()) };
         if is_standalone {
@@ -129,26 +142,26 @@ impl AccessControl {
             return Err(denial);
         }
         // Where loopback needs no token, tokens count on a node only for tasks and for the requests that it forwards.
-        let may_use_token = is_for_servers(&target) || self.protection == Protection::TokensEverywhere || matches!(denial, Denial::Task);
-        if may_use_token { self.admit_by_servers(&target, request.headers()).await.ok_or(denial) } else { Err(denial) }
+        let may_use_token = is_for_servers(target) || self.protection == Protection::TokensEverywhere || matches!(denial, Denial::Task);
+        if may_use_token { self.admit_by_servers(target, request, denial).await } else { Err(denial) }
     }
 
-    async fn admit_task(&self, target: &Target, headers: &HeaderMap) -> Result<Principal, Denial> {
-        if pannier_api::token_of(headers).is_none_or(str::is_empty) {
+    async fn admit_task(&self, target: &Target, request: &mut Request<Body>) -> Result<Principal, Denial> {
+        if pannier_api::token_of(request.headers()).is_none_or(str::is_empty) {
             return Err(Denial::MissingToken);
         }
-        match self.token(headers) {
+        let token = self.token(request.headers());
+        match token {
             Token::Missing | Token::Invalid => Err(Denial::InvalidToken),
-            Token::Unchecked => self.admit_by_servers(target, headers).await.ok_or(Denial::Forbidden),
+            Token::Unchecked => self.admit_by_servers(target, request, Denial::Forbidden).await,
             Token::Valid(holder) if target.allows(&holder) => Ok(holder),
             Token::Valid(_) if self.protection == Protection::Off => Ok(Principal::Unrestricted),
             Token::Valid(_) => Err(Denial::Forbidden),
         }
     }
 
-    fn admit_node(&self, node: NodeId, is_of_root: bool, request: &Request<Body>) -> Result<Principal, Denial> {
-        let target = Target::of(request);
-        let holder = self.token(request.headers()).principal();
+    fn admit_node(&self, target: &Target, node: NodeId, is_of_root: bool, headers: &HeaderMap) -> Result<Principal, Denial> {
+        let holder = self.token(headers).principal();
         if target.allows(&holder) {
             return Ok(holder);
         }
@@ -159,12 +172,35 @@ impl AccessControl {
         member.filter(|member| target.allows(member)).ok_or(Denial::Forbidden)
     }
 
-    /// On an agent without a server. The servers authorize the requests that it forwards. For the others, it asks them about the token.
-    async fn admit_by_servers(&self, target: &Target, headers: &HeaderMap) -> Option<Principal> {
-        if is_for_servers(target) || target.route.is_none() || target.allows(&Principal::Anonymous) {
-            return Some(Principal::Anonymous);
+    /// The caller of a request that another server has admitted and forwarded.
+    async fn admit_server(&self, request: &mut Request<Body>) -> Result<Principal, Denial> {
+        let (caller, server) = ForwardedCaller::read(request.headers()).zip(self.forwarder.role.server()).ok_or(Denial::Forbidden)?;
+        if let Some(address) = caller.source {
+            request.extensions_mut().insert(Source(address));
         }
-        authentication::ask_servers(&self.forwarder, headers).await.filter(|holder| target.allows(holder))
+        let token = pannier_api::token_of(request.headers());
+        if let Some(principal) = caller.principal(&server.store().load(), token) {
+            return Ok(principal);
+        }
+        // The other server knows the token, so the state of this one may be older.
+        read_barrier(server).await.map_err(|_| Denial::Response(Box::new(no_leader())))?;
+        caller.principal(&server.store().load(), token).ok_or(Denial::Forbidden)
+    }
+
+    /// On an agent without a server. The servers authorize the requests that it forwards. For the others, it asks them.
+    async fn admit_by_servers(&self, target: &Target, request: &mut Request<Body>, denial: Denial) -> Result<Principal, Denial> {
+        if is_for_servers(target) || target.route.is_none() || target.allows(&Principal::Anonymous) {
+            return Ok(Principal::Anonymous);
+        }
+        let Role::Client { link } = &self.forwarder.role else { return Err(denial) };
+        let question = Question::about(request);
+        let principal = match remote_check::ask(link, &question, request.headers()).boxed().await {
+            Verdict::Level(access) => Principal::Token(access),
+            Verdict::Allowed => Principal::Approved(target.capability()),
+            Verdict::NotFound(message) => return Err(Denial::Response(Box::new(text(StatusCode::NOT_FOUND, message)))),
+            Verdict::Denied => return Err(denial),
+        };
+        if target.allows(&principal) { Ok(principal) } else { Err(denial) }
     }
 
     fn token(&self, headers: &HeaderMap) -> Token {
@@ -174,14 +210,14 @@ impl AccessControl {
     }
 
     fn check_browser(&self, request: &Request<Body>) -> Result<(), Denial> {
-        self.browser_guard.rejection(request).map_or(Ok(()), |response| Err(Denial::Browser(Box::new(response))))
+        self.browser_guard.rejection(request).map_or(Ok(()), |response| Err(Denial::Response(Box::new(response))))
     }
 
-    fn response_to(&self, denial: Denial) -> Response<Body> {
+    fn response_to(&self, denial: Denial, target: &Target) -> Response<Body> {
         match denial {
-            Denial::Forbidden => text(StatusCode::FORBIDDEN, PERMISSION_DENIED),
+            Denial::Forbidden => target.denial().into_response(),
             Denial::ForbiddenLocally => {
-                let mut response = text(StatusCode::FORBIDDEN, PERMISSION_DENIED);
+                let mut response = target.denial().into_response();
                 if let Ok(data_dir) = HeaderValue::from_bytes(self.data_dir.as_os_str().as_bytes()) {
                     response.headers_mut().insert(DATA_DIR_HEADER, data_dir);
                 }
@@ -194,12 +230,12 @@ impl AccessControl {
                 } else {
                     "send a token, as NOMAD_TOKEN; `pannier acl token create` makes one"
                 };
-                text(StatusCode::FORBIDDEN, format!("{PERMISSION_DENIED}: {problem}; {way_out}"))
+                ApiError { message: format!("{PERMISSION_DENIED}: {problem}; {way_out}"), ..target.denial() }.into_response()
             }
             // The texts are Nomad's.
             Denial::MissingToken => text(StatusCode::UNAUTHORIZED, "Unauthorized"),
             Denial::InvalidToken => text(StatusCode::FORBIDDEN, "Forbidden"),
-            Denial::Browser(response) => *response,
+            Denial::Response(response) => *response,
         }
     }
 }

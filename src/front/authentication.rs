@@ -2,16 +2,9 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::http::{HeaderMap, Request, StatusCode, Uri, header};
-
-use crate::forwarding::Forwarder;
-use crate::forwarding::wire::TOKEN;
-use pannier_api::types::acl::AclToken;
 use pannier_auth::jwt::{self, Audience};
 use pannier_auth::{NodeScope, Principal, Secret, Workload};
 use pannier_model::NodeId;
-use pannier_model::security::Access;
 use pannier_server::identities::{OWN_AUDIENCE, SECRETS_AUDIENCE};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
@@ -53,31 +46,6 @@ pub fn node(state: &State, node: NodeId, is_root: bool) -> Principal {
         predecessors: rows().filter_map(|row| row.history.previous).collect(),
     });
     if is_root { Principal::RootOfNode(scope) } else { Principal::Node(scope) }
-}
-
-/// Asks the servers about the API token in `headers`, on an agent that knows no tokens. `None` if they do not confirm one.
-pub async fn ask_servers(forwarder: &Forwarder, headers: &HeaderMap) -> Option<Principal> {
-    let mut request = Request::new(Body::empty());
-    *request.uri_mut() = Uri::from_static("/v1/acl/token/self");
-    for name in [TOKEN, header::AUTHORIZATION] {
-        if let Some(value) = headers.get(&name) {
-            request.headers_mut().insert(name, value.clone());
-        }
-    }
-    let response = forwarder.serve(Principal::Anonymous, request).await;
-    if response.status() != StatusCode::OK {
-        return None;
-    }
-    let body = axum::body::to_bytes(response.into_body(), pannier_api::MAX_BODY).await.ok()?;
-    let token: AclToken = serde_json::from_slice(&body).ok()?;
-    let access = if token.r#type == "management" {
-        Access::Manage
-    } else if token.policies.iter().any(|policy| policy == "submit") {
-        Access::Submit
-    } else {
-        Access::Read
-    };
-    Some(Principal::Token(access))
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@
 //! | `tls_guard`, `callers` | accepts a TCP connection, and tells the tasks of this machine from its users |
 //! | `protection`, `authentication` | finds the principals that the connection and the token prove |
 //! | `access` | selects the principal that [`pannier_auth::authorize()`] admits, or rejects the request |
+//! | `remote_check` | lets the servers decide for an agent that knows no tokens |
+//! | `internal_routes` | the requests that only other agents may send |
 //! | `forwarding` | passes the request to this agent's API, the leader or a node |
 //! | `local_view` | serves what the node knows to root, when the cluster does not respond |
 //! | `web` | finds the viewer of a page; logins and logouts |
@@ -14,18 +16,22 @@ mod authentication;
 mod browser_guard;
 mod callers;
 mod forwarding;
+mod internal_routes;
 mod local_view;
 mod protection;
+mod remote_check;
 mod response;
 mod tls_guard;
 mod web;
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response, StatusCode};
+use futures_util::FutureExt as _;
 use hyper::body::Incoming;
 
 use self::access::{AccessControl, Origin};
@@ -34,13 +40,16 @@ pub use self::callers::{Callers, is_of_task};
 use self::forwarding::wire;
 pub use self::forwarding::wire::API_PREFIX;
 pub use self::forwarding::{Forwarder, Role, Tunnels};
+use self::internal_routes::InternalRoute;
 pub use self::local_view::LocalView;
 pub use self::protection::Protection;
 pub use self::tls_guard::TlsGuard;
 use self::web::WebAccess;
 use pannier_api::Target;
+use pannier_api::call::Source;
 use pannier_api::routes::ServedBy;
-use pannier_model::security::Identity;
+use pannier_model::NodeId;
+use pannier_model::security::{self, Identity};
 use pannier_rpc::RpcError;
 use pannier_tls::seal::SealKey;
 
@@ -108,11 +117,23 @@ impl Front {
     }
 
     /// On a server: serves a request that another member has forwarded over mTLS.
-    pub async fn serve_member(&self, member: Identity, request: Request<Incoming>) -> Response<pannier_rpc::Body> {
-        let Some(request) = wire::from_wire(request) else {
+    pub async fn serve_member(&self, member: Identity, address: IpAddr, request: Request<Incoming>) -> Response<pannier_rpc::Body> {
+        let Some(mut request) = wire::from_wire(request) else {
             return pannier_rpc::rejection(&RpcError::Protocol("bad path".to_owned()));
         };
-        wire::to_wire(self.access.serve(member.node().map_or(Origin::Server, Origin::Node), request).await)
+        let origin = match member.role {
+            security::Role::Server => Origin::Server,
+            security::Role::Client => {
+                request.extensions_mut().insert(Source(address.to_canonical()));
+                Origin::Node(NodeId(member.id))
+            }
+        };
+        let response = match self.access.forwarder.role.server().zip(InternalRoute::of(member.role, request.uri().path())) {
+            Some((server, InternalRoute::RecordLogout)) => web::serve_logout_record(server, request).boxed().await,
+            Some((server, InternalRoute::Authorize)) => remote_check::serve(server, request).boxed().await,
+            None => self.access.serve(origin, request).await,
+        };
+        wire::to_wire(response)
     }
 
     /// On a node: serves a request that a server has forwarded through the tunnel.

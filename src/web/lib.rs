@@ -32,7 +32,7 @@ use maud::Markup;
 use serde::Deserialize;
 
 pub use page_context::{ApiHandler, Site, Viewer};
-pub use routes::{LOGIN, LOGOUT, is_own_page, is_page, page_paths, router};
+pub use routes::{LOGIN, LOGOUT, SessionRoute, is_own_page, is_page, page_paths, router};
 
 use crate::page_context::{PageContext, RequestError};
 use pannier_state::Store;

@@ -14,11 +14,32 @@ use tower_http::compression::predicate::SizeAbove;
 use crate::page_context::{Site, Viewer};
 use crate::pages::{self, Page};
 use crate::{layout, login_page, page};
-use pannier_auth::Capability;
+use pannier_api::{MISSING_CAPABILITY_HEADER, matching};
+use pannier_auth::{Capability, Resource, authorize};
 
 /// The addresses that the forms for login and logout are sent to.
 pub const LOGIN: &str = "/ui/login";
 pub const LOGOUT: &str = "/ui/logout";
+
+/// A request that the agent serves instead of a page, because it holds the key for sessions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionRoute {
+    Login,
+    Logout,
+}
+
+const SESSION_ROUTES: [(Method, &str, SessionRoute); 2] =
+    [(Method::POST, LOGIN, SessionRoute::Login), (Method::POST, LOGOUT, SessionRoute::Logout)];
+
+impl SessionRoute {
+    pub fn of(method: &Method, path: &str) -> Option<Self> {
+        let row = SESSION_ROUTES.into_iter().find(|(own_method, template, _)| own_method == method && matching::matches(template, path));
+        row.map(|(_, _, route)| route)
+    }
+}
+
+/// The paths of the web interface.
+const OWN_PATHS: [&str; 3] = ["/", "/ui", "/ui/{..}"];
 
 /// In bytes. Smaller responses fit into one packet.
 const MIN_COMPRESSED_SIZE: u64 = 1400;
@@ -40,7 +61,7 @@ pub fn router(site: Arc<Site>) -> Router {
 
 /// Whether a path belongs to the web interface, and not to the API.
 pub fn is_page(path: &str) -> bool {
-    path == "/" || path == "/ui" || path.starts_with("/ui/")
+    OWN_PATHS.iter().any(|template| matching::matches(template, path))
 }
 
 /// Whether the address is a page of this site, and not `//elsewhere`.
@@ -48,8 +69,17 @@ pub fn is_own_page(address: &str) -> bool {
     address.starts_with("/ui/") && !address.contains(['\\', '\r', '\n'])
 }
 
+/// The capability is needed for at least one resource. The page reads a filtered state, which decides for each object.
 async fn require(capability: Capability, request: Request, next: Next) -> Response {
-    if Viewer::of(request.extensions()).may(capability) { next.run(request).await } else { ask_for_login(&request) }
+    let viewer = Viewer::of(request.extensions());
+    if authorize(&viewer.principal, capability, Resource::Any) {
+        return next.run(request).await;
+    }
+    if viewer.token.is_none() {
+        return ask_for_login(&request);
+    }
+    let problem = format!("This page needs the capability {}: log in with a token that has it", capability.name());
+    (StatusCode::FORBIDDEN, [(MISSING_CAPABILITY_HEADER, capability.name())], login_page("/ui/", Some(&problem))).into_response()
 }
 
 fn ask_for_login(request: &Request) -> Response {

@@ -43,10 +43,10 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "GET /v1/agent/servers", "GET /v1/status/leader", "GET /v1/status/peers", "GET /v1/regions",
     ]),
     (Reading, &[
-        "PUT /v1/jobs/parse", "PUT /v1/validate/job", "GET /v1/jobs/results", "GET /v1/job/{id}", "GET /v1/job/{id}/allocations", "GET /v1/job/{id}/evaluations",
-        "GET /v1/job/{id}/deployments", "GET /v1/job/{id}/deployment", "GET /v1/job/{id}/summary", "GET /v1/job/{id}/explain",
-        "GET /v1/job/{id}/versions", "GET /v1/job/{id}/actions", "GET /v1/job/{id}/submission", "GET /v1/job/{id}/scale",
-        "GET /v1/job/{id}/services", "GET /v1/node/{id}/allocations", "GET /v1/node/pool/{name}", "GET /v1/node/pool/{name}/jobs",
+        "PUT /v1/jobs/parse", "PUT /v1/validate/job", "GET /v1/jobs/results", "GET /v1/job/{*id}", "GET /v1/job/{*id}/allocations", "GET /v1/job/{*id}/evaluations",
+        "GET /v1/job/{*id}/deployments", "GET /v1/job/{*id}/deployment", "GET /v1/job/{*id}/summary", "GET /v1/job/{*id}/explain",
+        "GET /v1/job/{*id}/versions", "GET /v1/job/{*id}/actions", "GET /v1/job/{*id}/submission", "GET /v1/job/{*id}/scale",
+        "GET /v1/job/{*id}/services", "GET /v1/node/{id}/allocations", "GET /v1/node/pool/{name}", "GET /v1/node/pool/{name}/jobs",
         "GET /v1/node/pool/{name}/nodes", "GET /v1/allocation/{id}", "GET /v1/allocation/{id}/checks", "GET /v1/allocation/{id}/services",
         "GET /v1/evaluations/count", "GET /v1/evaluation/{id}", "GET /v1/evaluation/{id}/allocations", "GET /v1/deployment/{id}",
         "GET /v1/deployment/allocations/{id}", "GET /v1/vars", "GET /v1/namespace/{name}", "GET /v1/scaling/policies",
@@ -58,10 +58,10 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "GET /v1/operator/autopilot/health", "GET /v1/openapi.json",
     ]),
     (Submit, &[
-        "PUT /v1/jobs", "PUT DELETE /v1/job/{id}", "PUT /v1/job/{id}/evaluate", "PUT /v1/job/{id}/dispatch",
-        "PUT /v1/job/{id}/dispatch/batch", "PUT /v1/job/{id}/dispatch/payload", "PUT /v1/job/{id}/periodic/force",
-        "PUT /v1/job/{id}/plan", "PUT DELETE /v1/job/{id}/versions/{name}/tag", "GET PUT /v1/job/{id}/action", "PUT /v1/job/{id}/revert",
-        "PUT /v1/job/{id}/stable", "PUT /v1/job/{id}/scale", "PUT /v1/allocation/{id}/stop", "DELETE /v1/service/{name}/{id}",
+        "PUT /v1/jobs", "PUT DELETE /v1/job/{*id}", "PUT /v1/job/{*id}/evaluate", "PUT /v1/job/{*id}/dispatch",
+        "PUT /v1/job/{*id}/dispatch/batch", "PUT /v1/job/{*id}/dispatch/payload", "PUT /v1/job/{*id}/periodic/force",
+        "PUT /v1/job/{*id}/plan", "PUT DELETE /v1/job/{*id}/versions/{*name}/tag", "GET PUT /v1/job/{*id}/action", "PUT /v1/job/{*id}/revert",
+        "PUT /v1/job/{*id}/stable", "PUT /v1/job/{*id}/scale", "PUT /v1/allocation/{id}/stop", "DELETE /v1/service/{name}/{id}",
         "PUT /v1/deployment/fail/{id}", "PUT /v1/deployment/pause/{id}", "PUT /v1/deployment/promote/{id}",
         "PUT /v1/deployment/allocation-health/{id}", "PUT /v1/deployment/unblock/{id}", "GET /v1/client/fs/ls/{alloc}",
         "GET /v1/client/fs/stat/{alloc}", "GET /v1/client/fs/cat/{alloc}", "GET /v1/client/fs/readat/{alloc}",
@@ -85,7 +85,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/operator/token/rotate", "GET PUT /v1/operator/snapshot",
     ]),
     (Everything, &[
-        "GET PUT DELETE /v1/var/{path}", "PUT /v1/agent/program",
+        "GET PUT DELETE /v1/var/{*path}", "PUT /v1/agent/program",
     ]),
 ];
 

@@ -61,7 +61,7 @@ impl ClusterService {
             return self.link.handle(identity, request).await;
         }
         if path.starts_with(API_PREFIX) {
-            return self.front.serve_member(identity, request).await;
+            return self.front.serve_member(identity, caller.address.ip(), request).await;
         }
         match path {
             RENEW => pannier_rpc::respond(request, SMALL, |renew| async move { self.membership.renew(caller, &renew) }).await,

@@ -2,10 +2,11 @@
 
 use std::io;
 
+use hyper::{HeaderMap, StatusCode};
 use rustls::CertificateError::{ExpiredContext, NotValidYetContext};
 
 use super::address::Address;
-use crate::KnownError;
+use crate::{KnownError, MISSING_CAPABILITY_HEADER, PERMISSION_DENIED};
 use pannier_util::clock::Timestamp;
 
 /// A failed request. The text is for users, and never contains the token.
@@ -41,6 +42,10 @@ pub enum ClientError {
     #[error("{explanation} (503)")]
     NoLeader { explanation: String },
 
+    /// The agent has denied the request, and named the capability and the resource.
+    #[error("{PERMISSION_DENIED} (403): the request needs {missing_capability}{}", way_out(PERMISSION_DENIED))]
+    Denied { missing_capability: String },
+
     #[error("the agent's answer to {path} is not what was expected: {source}")]
     Decode { path: String, source: serde_json::Error },
 
@@ -49,6 +54,14 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    /// The error for a response with the text `message`.
+    pub(super) fn of_response(status: StatusCode, headers: &HeaderMap, message: String) -> Self {
+        match headers.get(MISSING_CAPABILITY_HEADER).filter(|_| KnownError::of(&message) == Some(KnownError::PermissionDenied)) {
+            Some(value) => Self::Denied { missing_capability: String::from_utf8_lossy(value.as_bytes()).into_owned() },
+            None => Self::Status { code: status.as_u16(), message },
+        }
+    }
+
     /// Whether the requested object does not exist.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Status { code: 404, .. })
@@ -59,6 +72,7 @@ impl ClientError {
         match self {
             Self::Status { message, .. } => KnownError::of(message),
             Self::NoLeader { .. } => Some(KnownError::NoLeader),
+            Self::Denied { .. } => Some(KnownError::PermissionDenied),
             _ => None,
         }
     }

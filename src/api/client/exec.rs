@@ -5,7 +5,7 @@ use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt as _, StreamExt as _};
 use hyper::header::{self, HeaderValue};
 use hyper::http::uri::Scheme;
-use hyper::{Request, StatusCode, Uri};
+use hyper::{Request, Uri};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::{Error as SocketError, Message, handshake::client::generate_key};
 
@@ -65,7 +65,10 @@ impl Client {
                 let (sink, source) = socket.split();
                 Ok((ExecInputs { sink, address: address.clone() }, ExecOutputs { source, address }))
             }
-            Err(SocketError::Http(response)) => Err(refused(response.status(), response.body().as_deref().unwrap_or_default())),
+            Err(SocketError::Http(response)) => {
+                let message = status_text(response.status(), response.body().as_deref().unwrap_or_default());
+                Err(ClientError::of_response(response.status(), response.headers(), message))
+            }
             Err(error) => Err(self.broken(error)),
         }
     }
@@ -76,10 +79,6 @@ fn of_socket(uri: &Uri) -> Uri {
     let mut parts = uri.clone().into_parts();
     parts.scheme = Scheme::try_from("ws").ok();
     Uri::from_parts(parts).unwrap_or_else(|_| uri.clone())
-}
-
-fn refused(status: StatusCode, body: &[u8]) -> ClientError {
-    ClientError::Status { code: status.as_u16(), message: status_text(status, body) }
 }
 
 impl ExecInputs {

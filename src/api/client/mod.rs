@@ -243,20 +243,20 @@ impl Client {
         if response.status().is_success() {
             return Ok(response);
         }
-        let status = response.status();
+        let (status, headers) = (response.status(), response.headers().clone());
         let body = self.collect(response).await.unwrap_or_default();
-        Err(self.rejection(status, &body).await)
+        Err(self.rejection(status, &headers, &body).await)
     }
 
     /// The error for a response that is not a success.
-    async fn rejection(&self, status: StatusCode, body: &[u8]) -> ClientError {
+    async fn rejection(&self, status: StatusCode, headers: &hyper::HeaderMap, body: &[u8]) -> ClientError {
         let message = status_text(status, body);
         if status == StatusCode::SERVICE_UNAVAILABLE && KnownError::of(&message) == Some(KnownError::NoLeader) {
             // Servers answer this without a leader, too.
             let members = Box::pin(self.server_members()).await.unwrap_or_default();
             return ClientError::NoLeader { explanation: explain_missing_leader(&members.members) };
         }
-        ClientError::Status { code: status.as_u16(), message }
+        ClientError::of_response(status, headers, message)
     }
 
     async fn collect(&self, response: Response<Incoming>) -> Result<Bytes, ClientError> {

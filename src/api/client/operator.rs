@@ -67,10 +67,10 @@ impl Client {
     pub async fn autopilot_health(&self) -> Result<AutopilotHealth, ClientError> {
         let path = "/v1/operator/autopilot/health".to_owned();
         let response = self.send(ApiRequest::raw(Method::GET, path.as_str())).await?;
-        let status = response.status();
+        let (status, headers) = (response.status(), response.headers().clone());
         let body = self.collect(response).await?;
         if !status.is_success() && status != StatusCode::TOO_MANY_REQUESTS {
-            return Err(self.rejection(status, &body).await);
+            return Err(self.rejection(status, &headers, &body).await);
         }
         serde_json::from_slice(&body).map_err(|source| ClientError::Decode { path, source })
     }

@@ -55,6 +55,15 @@ async fn a_missing_leader_is_recognised_after_it_was_explained() {
     assert!(error.lacks_leader() && error.is_transient());
 }
 
+#[test]
+fn a_denial_names_the_missing_capability() {
+    let denial = crate::ApiError::denied(pannier_auth::Capability::ReadJob, pannier_auth::Resource::Namespace("büro"));
+    let response = axum::response::IntoResponse::into_response(denial);
+    let error = ClientError::of_response(response.status(), response.headers(), crate::PERMISSION_DENIED.to_owned());
+    assert!(error.to_string().starts_with(r#"Permission denied (403): the request needs read-job for namespace "büro"; "#), "{error}");
+    assert_eq!(error.known(), Some(KnownError::PermissionDenied));
+}
+
 #[tokio::test]
 async fn frames_are_read_across_pieces() {
     let (address, _) = agent(response_for).await;

@@ -7,9 +7,12 @@ use serde_json::{Value, json};
 
 use crate::call::{Call, HandlerResult};
 use crate::objects::namespaces;
+use crate::query::Namespace;
 use crate::types::job::{JobParseRequest, JobValidateRequest, JobValidateResponse};
 use crate::{ApiError, job_json};
+use pannier_auth::{Capability, Resource};
 use pannier_jobspec::{Diagnostic, Severity};
+use pannier_model::JobKey;
 
 /// Errors are sent as text with the lines of the source, or, with `?diagnostics`, as JSON: `{"Diagnostics": [...]}`.
 pub async fn parse(call: Call) -> HandlerResult {
@@ -38,6 +41,7 @@ pub async fn validate(call: Call) -> HandlerResult {
     }
     let diagnostics = match job_json::judged(request.job) {
         Ok((job, mut warnings)) => {
+            call.require(Capability::ReadJob, Resource::Job(&registered_key(&call, &job.key)))?;
             let not_allowed = namespaces::problems(&call.api.server.store().load(), &job);
             let refused = call.api.server.problems(&job).into_iter().chain(not_allowed);
             warnings.extend(refused.map(|problem| Diagnostic::without_position(Severity::Error, "refused", "", problem)));
@@ -56,4 +60,12 @@ pub async fn validate(call: Call) -> HandlerResult {
         diagnostics: job_json::diagnostics_to_value(&diagnostics),
     };
     call.plain(&response)
+}
+
+/// The key that a registration would give the job: the namespace of the request replaces `default`.
+fn registered_key(call: &Call, key: &JobKey) -> JobKey {
+    match call.query.namespace() {
+        Namespace::One(namespace) if &*key.namespace == "default" => JobKey { namespace, id: key.id.clone() },
+        _ => key.clone(),
+    }
 }

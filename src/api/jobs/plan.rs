@@ -5,13 +5,14 @@ use crate::convert::allocation::{self, StubFields};
 use crate::types::evaluation::Evaluation;
 use crate::types::job::{JobPlanRequest, JobPlanResponse, PlanAnnotations};
 use crate::{ApiError, job_json};
+use pannier_auth::{Capability, Resource, authorize};
 use pannier_model::{EvalId, EvalStatus, EvalTrigger, Job};
 use pannier_scheduler::DryRun;
 use pannier_util::clock::Timestamp;
 
 pub async fn plan(call: Call) -> HandlerResult {
     let request: JobPlanRequest = call.json()?;
-    let parsed = job_json::from_request(&call, request.job)?;
+    let parsed = job_json::from_request(&call, Capability::PlanJob, request.job)?;
     if *parsed.job.key.id != *call.parameter() {
         return Err(ApiError::bad_request("Job ID does not match"));
     }
@@ -32,6 +33,7 @@ pub async fn plan(call: Call) -> HandlerResult {
                 .evicted
                 .iter()
                 .filter_map(|id| state.allocation(*id))
+                .filter(|row| authorize(&call.principal, Capability::ListJobs, Resource::Job(&row.job.key)))
                 .map(|row| allocation::stub_in(&state, row, StubFields { resources: false, task_states: false }))
                 .collect(),
         }),

@@ -6,6 +6,7 @@ use crate::call::{Call, HandlerResult};
 use crate::handles::{DeregisterJob, EvaluateJob, RegisterJob};
 use crate::types::job::{JobDeregisterResponse, JobEvaluateRequest, JobRegisterRequest, JobRegisterResponse};
 use crate::{ApiError, job_json};
+use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
 
 /// Largest size of the source text that is stored with a job, in bytes. A longer one is left out with a warning.
@@ -24,7 +25,7 @@ pub async fn update(call: Call) -> HandlerResult {
 }
 
 async fn accept(call: &Call, request: JobRegisterRequest, id: Option<&str>) -> HandlerResult {
-    let parsed = job_json::from_request(call, request.job)?;
+    let parsed = job_json::from_request(call, Capability::RegisterJob, request.job)?;
     if id.is_some_and(|id| id != &*parsed.job.key.id) {
         return Err(ApiError::bad_request("Job ID does not match"));
     }
@@ -56,6 +57,9 @@ async fn accept(call: &Call, request: JobRegisterRequest, id: Option<&str>) -> H
 pub async fn deregister(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let purge = call.query.flag("purge", false)?;
+    if purge {
+        call.require(Capability::PurgeJob, Resource::Job(&key))?;
+    }
     let no_shutdown_delay = call.query.flag("no_shutdown_delay", false)?;
     let asked = call.query.number("eval_priority")?.unwrap_or(0);
     let eval_priority = priority(i64::try_from(asked).unwrap_or(i64::MAX))?;

@@ -17,9 +17,13 @@ use super::types::allocation::{AllocationRestartRequest, AllocationSignalRequest
 use super::types::node::NodeMetaRequest;
 use pannier_model::{AllocId, NodeId};
 
+pub fn unknown_allocation(id: &str) -> ApiError {
+    ApiError::not_found(format!("Unknown allocation {id:?}"))
+}
+
 /// The allocation in the path, and its node.
 async fn node_of_allocation(call: &Call) -> Result<(AllocId, Arc<dyn NodeApi>), ApiError> {
-    let unknown = || ApiError::not_found(format!("Unknown allocation {:?}", call.parameter()));
+    let unknown = || unknown_allocation(call.parameter());
     let id: AllocId = call.parameter().parse().map_err(|_| unknown())?;
     // The node can still have the directory of an allocation that the state of the cluster no longer contains.
     if let Some(local) = call.api.nodes.local().filter(|node| node.has_allocation(id)) {

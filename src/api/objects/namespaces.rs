@@ -9,7 +9,7 @@ use pannier_model::{Job, Text};
 use pannier_state::State;
 
 routes! {
-    Get "/v1/namespaces" NamespaceList Server [blocking list] -> Vec<Namespace> = handlers::list::<Namespace> => "List namespaces";
+    Get "/v1/namespaces" NamespaceList(Any) Server [blocking list] -> Vec<Namespace> = handlers::list::<Namespace> => "List namespaces";
     Put "/v1/namespace" NamespaceWrite Leader (Namespace) handlers::write::<Namespace> => "Create or update a namespace";
     Get "/v1/namespace/{name}" NamespaceRead(Namespace) Server [blocking] -> Namespace = handlers::read::<Namespace> => "Read a namespace";
     Put "/v1/namespace/{name}" NamespaceWrite Leader (Namespace) handlers::write::<Namespace> => "Create or update a namespace";

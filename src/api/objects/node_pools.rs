@@ -17,13 +17,13 @@ use pannier_model::{Job, Text};
 use pannier_state::{State, Table};
 
 routes! {
-    Get "/v1/node/pools" NodePoolList Server [blocking list] -> Vec<NodePool> = handlers::list::<NodePool> => "List node pools";
+    Get "/v1/node/pools" NodePoolList(Any) Server [blocking list] -> Vec<NodePool> = handlers::list::<NodePool> => "List node pools";
     Put "/v1/node/pools" NodePoolWrite Leader (NodePool) handlers::write::<NodePool> => "Create or update a node pool";
-    Get "/v1/node/pool/{name}" NodePoolRead Server [blocking] -> NodePool = handlers::read::<NodePool> => "Read a node pool";
-    Put "/v1/node/pool/{name}" NodePoolWrite Leader (NodePool) handlers::write::<NodePool> => "Create or update a node pool";
-    Delete "/v1/node/pool/{name}" NodePoolDelete Leader handlers::delete::<NodePool> => "Delete a node pool without nodes and jobs";
-    Get "/v1/node/pool/{name}/jobs" NodePoolRead Server [blocking namespace list meta] -> Vec<JobListStub> = jobs => "List the jobs of a pool";
-    Get "/v1/node/pool/{name}/nodes" NodePoolRead Server [blocking list os resources] -> Vec<NodeListStub> = nodes => "List the nodes of a pool";
+    Get "/v1/node/pool/{name}" NodePoolRead(NodePool) Server [blocking] -> NodePool = handlers::read::<NodePool> => "Read a node pool";
+    Put "/v1/node/pool/{name}" NodePoolWrite(NodePool) Leader (NodePool) handlers::write::<NodePool> => "Create or update a node pool";
+    Delete "/v1/node/pool/{name}" NodePoolDelete(NodePool) Leader handlers::delete::<NodePool> => "Delete a node pool without nodes and jobs";
+    Get "/v1/node/pool/{name}/jobs" NodePoolRead(NodePool) Server [blocking namespace list meta] -> Vec<JobListStub> = jobs => "List the jobs of a pool";
+    Get "/v1/node/pool/{name}/nodes" NodePoolRead(NodePool) Server [blocking list os resources] -> Vec<NodeListStub> = nodes => "List the nodes of a pool";
 }
 
 /// In characters.

@@ -17,7 +17,7 @@ fn describe() -> Value {
     let mut generator = settings.into_generator();
     let mut paths = Map::new();
     for route in routes::all() {
-        let path = paths.entry(route.template).or_insert_with(|| json!({}));
+        let path = paths.entry(route.documented_path()).or_insert_with(|| json!({}));
         for method in methods(route.verb) {
             path[*method] = operation(route, method, &mut generator);
         }
@@ -51,7 +51,8 @@ fn methods(verb: Verb) -> &'static [&'static str] {
 }
 
 fn operation(route: &Route, method: &str, generator: &mut SchemaGenerator) -> Value {
-    let variables = route.template.split('/').filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'));
+    let path = route.documented_path();
+    let variables = path.split('/').filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'));
     let mut all: Vec<Value> =
         variables.map(|name| json!({ "name": name, "in": "path", "required": true, "schema": { "type": "string" } })).collect();
     all.extend(parameters::named(route.parameters).into_iter().map(Parameter::describe));
@@ -160,7 +161,7 @@ fn every_route_is_described_once() {
     let mut ids = BTreeSet::new();
     for route in routes::all() {
         for method in methods(route.verb) {
-            let operation = &document["paths"][route.template][*method];
+            let operation = &document["paths"][route.documented_path()][*method];
             assert_eq!(operation["summary"], route.summary);
             assert!(ids.insert(operation["operationId"].as_str().unwrap().to_owned()), "{} {method}", route.template);
         }

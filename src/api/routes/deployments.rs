@@ -3,12 +3,12 @@
 use crate::deployments;
 
 routes! {
-    Get "/v1/deployments" ListJobs Server [blocking namespace list] -> Vec<Deployment> = deployments::list => "List deployments";
-    Get "/v1/deployment/{id}" ReadJob Server [blocking] -> Deployment = deployments::read => "Read a deployment";
-    Get "/v1/deployment/allocations/{id}" ReadJob Server [blocking] -> Vec<AllocationListStub> = deployments::allocations => "List a deployment's allocations";
-    Put "/v1/deployment/fail/{id}" SubmitJob Leader -> DeploymentUpdateResponse = deployments::fail => "Fail a deployment";
-    Put "/v1/deployment/pause/{id}" SubmitJob Leader (DeploymentPauseRequest) -> DeploymentUpdateResponse = deployments::pause => "Pause or resume a deployment";
-    Put "/v1/deployment/promote/{id}" SubmitJob Leader (DeploymentPromoteRequest) -> DeploymentUpdateResponse = deployments::promote => "Promote the canaries of a deployment";
-    Put "/v1/deployment/allocation-health/{id}" SubmitJob Leader (DeploymentAllocHealthRequest) -> DeploymentUpdateResponse = deployments::set_health => "Mark allocations of a deployment as healthy or unhealthy";
-    Put "/v1/deployment/unblock/{id}" SubmitJob Leader deployments::unblock => "Rejected: only deployments in several regions can be unblocked";
+    Get "/v1/deployments" ListJobs(AnyIn) Server [blocking namespace list] -> Vec<Deployment> = deployments::list => "List deployments";
+    Get "/v1/deployment/{id}" ReadJob(Deployment) Server [blocking] -> Deployment = deployments::read => "Read a deployment";
+    Get "/v1/deployment/allocations/{id}" ReadJob(Deployment) Server [blocking] -> Vec<AllocationListStub> = deployments::allocations => "List a deployment's allocations";
+    Put "/v1/deployment/fail/{id}" FailDeployment(Deployment) Leader -> DeploymentUpdateResponse = deployments::fail => "Fail a deployment";
+    Put "/v1/deployment/pause/{id}" PauseDeployment(Deployment) Leader (DeploymentPauseRequest) -> DeploymentUpdateResponse = deployments::pause => "Pause or resume a deployment";
+    Put "/v1/deployment/promote/{id}" PromoteDeployment(Deployment) Leader (DeploymentPromoteRequest) -> DeploymentUpdateResponse = deployments::promote => "Promote the canaries of a deployment";
+    Put "/v1/deployment/allocation-health/{id}" SetAllocHealthDeployment(Deployment) Leader (DeploymentAllocHealthRequest) -> DeploymentUpdateResponse = deployments::set_health => "Mark allocations of a deployment as healthy or unhealthy";
+    Put "/v1/deployment/unblock/{id}" UnblockDeployment(Deployment) Leader deployments::unblock => "Rejected: only deployments in several regions can be unblocked";
 }

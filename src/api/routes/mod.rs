@@ -101,16 +101,25 @@ impl Verb {
     }
 }
 
-/// The kind of resource that the first variable of a path names. The capability is checked for this resource. A route whose body can
-/// name another object than its path has the scope `Cluster`.
+/// The resource for which the capability of a route is checked. From `Namespace` on, the first variable of the path names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
+    /// Every resource.
     Cluster,
+    /// At least one resource. The handler decides for each object: it reads a filtered view, or calls [`Call::require`].
+    Any,
+    /// The same, in the namespace of the query.
+    AnyIn,
     Namespace,
     /// In the namespace of the query.
     Job,
+    /// This row and the next three count as the job that owns them.
     Allocation,
+    Evaluation,
+    Deployment,
+    ScalingPolicy,
     Node,
+    NodePool,
     /// In the namespace of the query.
     Variable,
 }
@@ -159,4 +168,12 @@ pub struct Route {
     pub parameters: &'static [&'static str],
     #[cfg(test)]
     pub documented: crate::openapi::documented::Documented,
+}
+
+#[cfg(test)]
+impl Route {
+    /// The template as OpenAPI writes it, which has only one kind of variable.
+    pub(crate) fn documented_path(&self) -> String {
+        self.template.replace('*', "")
+    }
 }

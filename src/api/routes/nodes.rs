@@ -3,7 +3,7 @@
 use crate::nodes;
 
 routes! {
-    Get "/v1/nodes" NodeList Server [blocking list os resources] -> Vec<NodeListStub> = nodes::list => "List nodes";
+    Get "/v1/nodes" NodeList(Any) Server [blocking list os resources] -> Vec<NodeListStub> = nodes::list => "List nodes";
     Get "/v1/node/{id}" NodeList(Node) Server [blocking] -> Node = nodes::read => "Read a node";
     Get "/v1/node/{id}/allocations" ReadJob(Node) Server [blocking jobs] -> Vec<Allocation> = nodes::allocations => "List a node's allocations in full";
     Put "/v1/node/{id}/evaluate" NodeWrite(Node) Leader -> NodeUpdateResponse = nodes::evaluate => "Evaluate every job on a node again";

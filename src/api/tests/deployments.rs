@@ -10,7 +10,7 @@ use pannier_state::Command;
 use pannier_util::clock::Timestamp;
 
 /// A cluster with one running deployment of one instance.
-fn deployed() -> (World, String, String) {
+pub(super) fn deployed() -> (World, String, String) {
     let world = World::new();
     let apply = |command| world.apply(command);
     apply(Command::RegisterNode { node: Box::new(fixtures::node(1)), evaluations: Vec::new(), at: Timestamp(1) });

@@ -7,6 +7,7 @@ mod errors;
 mod events;
 mod fakes;
 mod key_set;
+mod limited_rights;
 mod lists;
 mod node_requests;
 mod operator;

@@ -17,7 +17,12 @@ fn method_of(verb: Verb) -> Method {
 }
 
 fn example(template: &str) -> String {
-    template.replace("{id}", "some%2Fthing").replace("{alloc}", "a1").replace("{name}", "default").replace("{path}", "some/thing")
+    template
+        .replace('*', "")
+        .replace("{id}", "some%2Fthing")
+        .replace("{alloc}", "a1")
+        .replace("{name}", "default")
+        .replace("{path}", "some/thing")
 }
 
 #[tokio::test]
@@ -107,7 +112,7 @@ async fn job_ids_may_hold_slashes_and_the_names_of_suffixes() {
 async fn the_document_lists_the_routes() {
     let document = World::new().get("/v1/openapi.json").await.json();
     for route in routes::all() {
-        assert!(document["paths"][route.template].is_object(), "{}", route.template);
+        assert!(document["paths"][route.documented_path()].is_object(), "{}", route.template);
     }
 }
 
@@ -138,7 +143,7 @@ async fn answers_have_the_type_that_the_list_of_routes_names() {
         } else {
             "web"
         };
-        let reply = world.get(&route.template.replace("{id}", id).replace("{name}", "default")).await;
+        let reply = world.get(&route.documented_path().replace("{id}", id).replace("{name}", "default")).await;
         if reply.status == StatusCode::OK {
             let response = reply.json();
             assert_eq!((shape.again)(response.clone()).unwrap(), response, "{}", route.template);

@@ -18,6 +18,7 @@ async fn response(world: &World, route: &Route, principal: Principal, body: &str
         method: Method::GET,
         query: Query::parse(Some("namespace=*")).unwrap(),
         principal,
+        source: None,
         token: None,
         parameters: vec![if route.template.contains("pool") { "all" } else { "api" }.to_owned()],
         body: body.to_owned().into(),
@@ -35,7 +36,9 @@ async fn no_list_or_search_shows_a_job_or_node_that_its_caller_may_not_see() {
     let node = world.ids("/v1/nodes").await.remove(0);
     let names_one = |text: &String| text.contains("\"web") || text.contains("\"api\"") || text.contains(&node);
     let mut checked = 0;
-    for route in routes::all().filter(|route| route.served_by == ServedBy::Server && route.scope == Scope::Cluster) {
+    for route in routes::all().filter(|route| {
+        route.served_by == ServedBy::Server && matches!(route.scope, Scope::Cluster | Scope::Any | Scope::AnyIn | Scope::NodePool)
+    }) {
         let body = match route.verb {
             Verb::Get => "",
             Verb::Put if route.template.starts_with("/v1/search") => r#"{"Text": "web"}"#,

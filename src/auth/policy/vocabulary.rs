@@ -94,6 +94,7 @@ fn implied(capability: Capability) -> &'static [Capability] {
             SetAllocHealthDeployment,
             DeleteServiceRegistration,
         ],
+        PurgeJob => &[DeregisterJob],
         DispatchJob => &[ForcePeriodicJob],
         ReadJob => &[ReadJobScaling, ReadServices],
         ReadFs => &[ReadLogs],

@@ -54,6 +54,11 @@ impl Forwarder {
     }
 }
 
+/// Sends a request that changes nothing to the servers. `None` if none responds.
+pub async fn ask_servers(link: &RemoteLink, request: Request<Body>) -> Option<Response<Body>> {
+    send_to_servers(link, &BufferedRequest::read(request).await.ok()?, true).await.ok()
+}
+
 /// Tries one server after the other, for about [`LEADER_WAIT`].
 async fn send_to_servers(link: &RemoteLink, buffered: &BufferedRequest, may_repeat: bool) -> Result<Response<Body>, NoServer> {
     let begun = Instant::now();

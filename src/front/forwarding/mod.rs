@@ -9,6 +9,7 @@
 //! | a read | this server: the API asks the leader how new the state must be, unless the read is `stale` |
 //! | any request to an agent that is not a server | its own node if the request is about that node, otherwise a server; see `client` |
 
+pub mod caller;
 mod client;
 mod program_upload;
 mod sessions;
@@ -26,6 +27,7 @@ use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use tokio::time::Instant;
 use tower::ServiceExt as _;
 
+pub(crate) use self::client::ask_servers;
 pub use self::tunnels::Tunnels;
 use self::wire::{BufferedRequest, FORWARDED, HEAD_TIMEOUT, NOT_LEADER, no_leader};
 use crate::response::text;
@@ -38,6 +40,7 @@ use pannier_node::{DataStream, NoData, OtherNodes};
 use pannier_raft::{Consistency, LEADER_WAIT};
 use pannier_rpc::{Channel, RemoteLink, RpcError};
 use pannier_server::{Server, request_id};
+use pannier_state::requests::ServerError;
 use pannier_util::query_string;
 
 const RETRY: Duration = Duration::from_millis(50);
@@ -123,7 +126,7 @@ impl Forwarder {
         let mut node = self.node_of(server, &request);
         if node.is_none() && Target::of(&request).allocation().is_some() {
             // The allocation may have been placed a moment ago. Without a leader, the state of this server has to be enough.
-            drop(server.raft().read_barrier(Consistency::Lease).await);
+            drop(read_barrier(server).await);
             node = self.node_of(server, &request);
         }
         let Some(node) = node else { return self.local(request).await };
@@ -186,6 +189,11 @@ impl OtherNodes for Forwarder {
     }
 }
 
+/// Waits until the state of this server has every write that was acknowledged before.
+pub(crate) async fn read_barrier(server: &Server) -> Result<(), ServerError> {
+    server.raft().read_barrier(Consistency::Lease).boxed().await.map_err(ServerError::from)
+}
+
 /// Serves a request with `serve` if this server leads, and forwards it to the leader otherwise. Without a leader, this waits for at
 /// most [`LEADER_WAIT`].
 pub async fn on_leader<F: Future<Output = Response<Body>>>(
@@ -217,7 +225,7 @@ pub async fn on_leader<F: Future<Output = Response<Body>>>(
             && let Some(channel) = raft.channel_to(id, &address)
         {
             tokio::select! {
-                sent = wire::send(&channel, buffered.to_request(), true) => match sent {
+                sent = wire::send_to_leader(&channel, buffered.to_request()) => match sent {
                     Ok(response) if !response.headers().contains_key(NOT_LEADER) => return response,
                     Ok(_) | Err(RpcError::Unreachable(_) | RpcError::Timeout(_)) => {}
                     Err(error) => return text(StatusCode::BAD_GATEWAY, error.to_string()),

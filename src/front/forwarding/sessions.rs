@@ -13,10 +13,9 @@ use http_body_util::BodyExt as _;
 use tokio::task::JoinSet;
 
 use super::wire::{self, FORWARDED};
-use super::{Forwarder, Role, Tunnels, is_no_path, no_path, node_response};
+use super::{Forwarder, Role, Tunnels, is_no_path, no_path, node_response, read_barrier};
 use pannier_api::exec_socket::open_body;
 use pannier_model::security::Identity;
-use pannier_raft::Consistency;
 use pannier_rpc::Channel;
 use pannier_server::Server;
 
@@ -47,7 +46,7 @@ impl Forwarder {
         let mut node = self.node_of(server, &request);
         if node.is_none() {
             // The allocation may have been placed a moment ago. Without a leader, the state of this server has to be enough.
-            drop(server.raft().read_barrier(Consistency::Lease).await);
+            drop(read_barrier(server).await);
             node = self.node_of(server, &request);
         }
         let Some(node) = node.filter(|node| self.local_node != Some(*node)) else { return self.local(request).await };

@@ -7,7 +7,9 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 
+use super::caller::ForwardedCaller;
 use crate::response::text;
+use pannier_api::call::Source;
 use pannier_api::{NO_LEADER, Target};
 use pannier_auth::Principal;
 use pannier_rpc::{Channel, RpcError};
@@ -24,7 +26,7 @@ pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-pannier-request-id
 /// The operator's token, as Nomad's clients send it.
 pub const TOKEN: HeaderName = HeaderName::from_static("x-nomad-token");
 
-/// Set by a server that forwards a request. The receiver must not forward it again.
+/// Set by a server that forwards a request. The receiver must not forward it again. Its value is a [`ForwardedCaller`].
 pub const FORWARDED: HeaderName = HeaderName::from_static("x-pannier-forwarded");
 
 /// Set by a node that forwards a request from root's socket.
@@ -41,6 +43,7 @@ pub struct BufferedRequest {
     pub headers: HeaderMap,
     pub body: Bytes,
     pub principal: Principal,
+    pub source: Option<Source>,
 }
 
 impl BufferedRequest {
@@ -52,7 +55,7 @@ impl BufferedRequest {
         let body = axum::body::to_bytes(body, limit).await.map_err(too_large)?;
         head.headers.entry(REQUEST_ID).or_insert_with(|| id_value(random_u128()));
         let principal = head.extensions.remove().unwrap_or_default();
-        Ok(Self { method: head.method, uri: head.uri, headers: head.headers, body, principal })
+        Ok(Self { method: head.method, uri: head.uri, headers: head.headers, body, principal, source: head.extensions.remove() })
     }
 
     pub fn id(&self) -> u128 {
@@ -65,6 +68,9 @@ impl BufferedRequest {
         *request.uri_mut() = self.uri.clone();
         *request.headers_mut() = self.headers.clone();
         request.extensions_mut().insert(self.principal.clone());
+        if let Some(source) = self.source {
+            request.extensions_mut().insert(source);
+        }
         request
     }
 }
@@ -96,11 +102,26 @@ fn remove_hop_headers(headers: &mut HeaderMap, is_last_hop: bool) {
 }
 
 /// Forwards a request to another agent's API. The response streams.
-pub async fn send(channel: &Channel, request: Request<ApiBody>, is_last_hop: bool) -> Result<Response<ApiBody>, RpcError> {
+pub async fn send(channel: &Channel, mut request: Request<ApiBody>, is_last_hop: bool) -> Result<Response<ApiBody>, RpcError> {
+    remove_hop_headers(request.headers_mut(), is_last_hop);
+    transmit(channel, request).await
+}
+
+/// Forwards a request with its caller, including the token.
+pub async fn send_to_leader(channel: &Channel, mut request: Request<ApiBody>) -> Result<Response<ApiBody>, RpcError> {
+    let caller = ForwardedCaller::of(request.extensions()).to_header().ok_or_else(|| RpcError::Failed("bad caller".to_owned()))?;
+    let headers = request.headers_mut();
+    remove_hop_headers(headers, false);
+    headers.remove(header::COOKIE);
+    headers.remove(OF_ROOT);
+    headers.insert(FORWARDED, caller);
+    transmit(channel, request).await
+}
+
+async fn transmit(channel: &Channel, request: Request<ApiBody>) -> Result<Response<ApiBody>, RpcError> {
     let (mut head, body) = request.into_parts();
     let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
     head.uri = format!("{API_PREFIX}{target}").parse().map_err(|_| RpcError::Failed(format!("bad path {target:?}")))?;
-    remove_hop_headers(&mut head.headers, is_last_hop);
     head.extensions = axum::http::Extensions::new();
     let body = body.map_err(Into::into).boxed_unsync();
     let (head, body) = channel.send(Request::from_parts(head, body)).await?.into_parts();

@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::WebAccess;
 use crate::forwarding::on_leader;
+use crate::internal_routes::RECORD_LOGOUT;
 use pannier_api::types::acl::AclToken;
 use pannier_api::{ApiError, MAX_BODY};
 use pannier_auth::Principal;
@@ -22,9 +23,6 @@ use pannier_state::objects::Write;
 use pannier_state::requests::{Request as _, Responder, ServerError};
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
-
-/// The path at which the leader takes a [`WebLogout`] from other servers. It is no route of the API.
-pub const RECORD_LOGOUT: &str = "/internal/web-logout";
 
 /// The reason why a logout was not recorded.
 #[derive(Debug, thiserror::Error)]

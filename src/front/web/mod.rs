@@ -15,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 use tower::ServiceExt as _;
 
 use self::attempts::Attempts;
-pub use self::logouts::{RECORD_LOGOUT, serve_logout_record};
+pub use self::logouts::serve_logout_record;
 use crate::access::{AccessControl, Origin};
 use crate::protection::{Protection, is_from_loopback};
 use crate::{authentication, response};
@@ -23,7 +23,7 @@ use pannier_auth::Principal;
 use pannier_server::Server;
 use pannier_tls::seal::SealKey;
 use pannier_util::clock::Timestamp;
-use pannier_web::{LOGIN, LOGOUT, Site, Viewer};
+use pannier_web::{SessionRoute, Site, Viewer};
 
 /// The web interface of a server.
 pub struct WebAccess {
@@ -72,10 +72,10 @@ impl WebAccess {
         if is_of_another_site(&request) {
             return another_site();
         }
-        match (request.method(), request.uri().path()) {
-            (&Method::POST, LOGIN) => self.log_in(request).await,
-            (&Method::POST, LOGOUT) => self.log_out(request.headers()).await,
-            _ => {
+        match SessionRoute::of(request.method(), request.uri().path()) {
+            Some(SessionRoute::Login) => self.log_in(request).await,
+            Some(SessionRoute::Logout) => self.log_out(request.headers()).await,
+            None => {
                 let viewer = self.session(request.headers()).and_then(|session| self.viewer(session.token, true));
                 self.show(request, viewer.unwrap_or_else(|| Viewer::without_token(Principal::Anonymous))).await
             }

@@ -60,7 +60,7 @@ impl Page {
 }
 
 pub fn all() -> Vec<Page> {
-    use Capability::{AgentRead, NodeRead, OperatorRead, Public, ReadJob, VariablesList};
+    use Capability::{NodeRead, OperatorRead, Public, ReadJob, VariablesList};
     vec![
         Page::new("/", ReadJob, get(|| async { Redirect::temporary("/ui/") })),
         Page::new("/ui", ReadJob, get(|| async { Redirect::temporary("/ui/") })),
@@ -105,12 +105,12 @@ pub fn all() -> Vec<Page> {
         ),
         Page::new(
             "/ui/docs",
-            AgentRead,
+            ReadJob,
             get(|context: PageContext, Query(search): Query<Search>| async move { page(manual::contents(&context, &search.q)) }),
         ),
         Page::new(
             "/ui/docs/{name}",
-            AgentRead,
+            ReadJob,
             get(|context: PageContext, Path(name): Path<String>| async move { found(&context, manual::render(&context, &name)) }),
         ),
         Page::new(
