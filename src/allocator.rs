@@ -3,9 +3,14 @@
 //!
 //! A simulation has none of it: it would draw from the simulated randomness.
 
-#![allow(unsafe_code)] // The name under which jemalloc looks for its settings.
+#![allow(unsafe_code)] // The name under which jemalloc looks for its settings, and its control function.
 
+use std::ptr::null_mut;
+
+use tikv_jemalloc_sys::mallctl;
 use tikv_jemallocator::Jemalloc;
+
+use pannier_util::heap::Allocator;
 
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
@@ -14,3 +19,30 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 /// Settings in `_RJEM_MALLOC_CONF` count more.
 #[unsafe(export_name = "_rjem_malloc_conf")]
 pub static SETTINGS: &[u8; 47] = b"narenas:1,dirty_decay_ms:1000,muzzy_decay_ms:0\0";
+
+/// For [`pannier_util::heap::set_allocator`].
+pub const FUNCTIONS: Allocator = Allocator { allocated_bytes, release };
+
+fn allocated_bytes() -> Option<usize> {
+    let (mut epoch, mut bytes, mut length) = (1u64, 0usize, size_of::<usize>());
+    // SAFETY: `epoch` takes a `uint64_t` and refreshes the statistics; `stats.allocated` gives a `size_t`. The pointers and lengths match.
+    let is_read = unsafe {
+        mallctl(c"epoch".as_ptr(), null_mut(), null_mut(), (&raw mut epoch).cast(), size_of::<u64>()) == 0
+            && mallctl(c"stats.allocated".as_ptr(), (&raw mut bytes).cast(), &raw mut length, null_mut(), 0) == 0
+    };
+    is_read.then_some(bytes)
+}
+
+fn release() {
+    // The number 4096 stands for all arenas.
+    for command in [c"thread.tcache.flush", c"arena.4096.purge"] {
+        // SAFETY: these commands neither take nor give a value.
+        unsafe { mallctl(command.as_ptr(), null_mut(), null_mut(), null_mut(), 0) };
+    }
+    // RocksDB uses the allocator of the C library.
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    // SAFETY: it has no preconditions.
+    unsafe {
+        nix::libc::malloc_trim(0);
+    }
+}

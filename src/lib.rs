@@ -59,6 +59,6 @@ pub use pannier_util as util;
 pub use pannier_web as web;
 
 #[cfg(not(test))]
-mod allocator;
+pub mod allocator;
 #[cfg(test)]
 mod simulation;

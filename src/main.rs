@@ -15,6 +15,7 @@ fn main() -> ExitCode {
         return ExitCode::from(code);
     }
     pannier::util::version::set_build(env!("PANNIER_BUILD"));
+    pannier::util::heap::set_allocator(pannier::allocator::FUNCTIONS);
     // These modes have an async runtime, so they cannot be started from `early`.
     let arguments: Vec<String> = texts().skip(1).collect();
     match arguments.as_slice() {

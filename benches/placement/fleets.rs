@@ -64,7 +64,7 @@ pub fn even_spread(attribute: &str) -> Spread {
 }
 
 pub fn job(kind: JobType, count: u32) -> Job {
-    Job { job_type: kind, groups: vec![group("work", count, 250, 256)], ..testing::job("bench", count) }
+    Job { job_type: kind, groups: vec![group("work", count, 250, 256)].into(), ..testing::job("bench", count) }
 }
 
 pub fn group(name: &str, count: u32, cpu: u64, memory: u64) -> TaskGroup {

@@ -37,7 +37,7 @@ fn preemption(report: &mut Report, name: &str, each: u32, target: f64) {
     }
     // As large as the smallest existing instance.
     let mut wanted = Job { priority: 80, ..job(JobType::Service, NODES) };
-    wanted.groups = vec![group("work", NODES, 20_000 / parts, 256)];
+    wanted.groups = vec![group("work", NODES, 20_000 / parts, 256)].into();
     measure(report, name, full, wanted, NODES, target);
 }
 

@@ -234,6 +234,7 @@ impl Parts {
 
     async fn run(mut self, config: &AgentConfig, stop_signal: StopSignal, upgrade: &Upgrade) -> Result<End, AgentError> {
         self.tasks.spawn(service_manager::announce(is_ready(self.node.clone(), self.raft.clone())));
+        self.tasks.spawn(pannier_util::heap::release_when_quiet());
         let raft = self.raft.clone();
         let consensus_ended = async {
             match &raft {

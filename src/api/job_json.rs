@@ -126,7 +126,7 @@ pub fn from_request(call: &Call, capability: Capability, mut value: Value) -> Re
 
 /// Without memory oversubscription, `memory_max` has no effect. Removes it and adds a warning.
 fn drop_memory_max(parsed: &mut Parsed) {
-    for group in &mut parsed.job.groups {
+    for group in parsed.job.groups.iter_mut() {
         for task in group.tasks.iter_mut().filter(|task| task.resources.memory_max > task.resources.memory) {
             task.resources.memory_max = MebiBytes::ZERO;
             parsed.warnings.push(format!(

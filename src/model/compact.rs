@@ -111,6 +111,12 @@ impl<K: Ord + 'static, V: PartialEq + 'static> StaticDefault for BTreeMap<K, V> 
     }
 }
 
+impl<T: PartialEq + 'static> StaticDefault for Vec<T> {
+    fn static_default() -> &'static Self {
+        const { &Self::new() }
+    }
+}
+
 /// It makes no difference whether memory was allocated for the value.
 impl<T: StaticDefault> PartialEq for BoxedDefault<T> {
     fn eq(&self, other: &Self) -> bool {

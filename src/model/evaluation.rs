@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::copy_on_write::CopyOnWrite;
 use super::plan::PlacementMetrics;
 use super::{DeploymentId, EvalId, JobKey, JobType, NodeId, Text};
 use pannier_util::clock::Timestamp;
@@ -29,7 +30,7 @@ pub struct Evaluation {
     /// Why groups could not be placed, by group.
     pub failed_groups: BTreeMap<Text, Arc<PlacementMetrics>>,
     /// Instances still waiting for a place, by group.
-    pub queued: BTreeMap<Text, u32>,
+    pub queued: CopyOnWrite<BTreeMap<Text, u32>>,
     pub snapshot_index: u64,
     pub create_index: u64,
     pub modify_index: u64,
@@ -56,7 +57,7 @@ impl Evaluation {
             previous: None,
             blocked: None,
             failed_groups: BTreeMap::new(),
-            queued: BTreeMap::new(),
+            queued: CopyOnWrite::default(),
             snapshot_index: 0,
             create_index: 0,
             modify_index: 0,

@@ -24,7 +24,7 @@ pub fn job(id: &str, job_type: JobType, count: u32) -> Job {
         constraints: Vec::new(),
         affinities: Vec::new(),
         spreads: Vec::new(),
-        groups: vec![group("web", job_type, count)],
+        groups: vec![group("web", job_type, count)].into(),
         update: None,
         periodic: None,
         parameterized: None,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::copy_on_write::CopyOnWrite;
 use super::policy::UpdateStrategy;
 use super::{Affinity, ConfigValue, Constraint, JobKey, JobRef, Spread, TaskGroup, Text};
 use pannier_util::clock::Timestamp;
@@ -28,7 +29,7 @@ pub struct Job {
     pub constraints: Vec<Constraint>,
     pub affinities: Vec<Affinity>,
     pub spreads: Vec<Spread>,
-    pub groups: Vec<TaskGroup>,
+    pub groups: CopyOnWrite<Vec<TaskGroup>>,
     pub update: Option<UpdateStrategy>,
     pub periodic: Option<Periodic>,
     pub parameterized: Option<Parameterized>,

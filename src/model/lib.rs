@@ -15,6 +15,7 @@ pub mod compact;
 pub mod config_value;
 pub mod connect;
 pub mod constraint;
+pub mod copy_on_write;
 pub mod deployment;
 pub mod device;
 pub mod driver_keys;

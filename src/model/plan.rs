@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::allocation::RescheduleEvent;
+use super::copy_on_write::CopyOnWrite;
 use super::{
     AllocClientStatus, AllocDesiredStatus, AllocId, AssignedDevice, AssignedPort, Deployment, DeploymentId, DeploymentStatus, EvalId,
     Evaluation, JobRef, NodeId, ResourceRequest, Text,
@@ -139,7 +140,7 @@ pub struct PlacementMetrics {
     pub nodes_evaluated: u32,
     pub nodes_filtered: u32,
     pub nodes_in_pool: u32,
-    pub nodes_available: BTreeMap<Text, u32>,
+    pub nodes_available: CopyOnWrite<BTreeMap<Text, u32>>,
     /// Filtered nodes by node class.
     pub class_filtered: BTreeMap<Text, u32>,
     /// Filtered nodes by the constraint that excluded them (`${attr.kernel.name} = linux`, `missing drivers`, ...).

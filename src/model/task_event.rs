@@ -80,7 +80,7 @@ thread_local! {
 impl EventBody {
     /// The shared copy of this content. Every row, snapshot and report comes with texts of its own. These are freed at once, before they
     /// are scattered among memory that stays allocated.
-    fn shared(self) -> Arc<Self> {
+    pub fn shared(self) -> Arc<Self> {
         let details: usize = self.details.iter().map(|(key, value)| key.len() + value.len()).sum();
         if self.kind.len() + self.message.len() + details > MAX_KNOWN_LENGTH {
             return self.into();

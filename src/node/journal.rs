@@ -179,8 +179,8 @@ fn open(path: &Path) -> Result<(DB, Vec<JournalledAllocation>), JournalError> {
     let mut options = Options::default();
     options.create_if_missing(true);
     // A few thousand small records: the defaults are sized for databases a thousand times larger.
-    options.set_write_buffer_size(4 << 20);
-    options.set_max_write_buffer_number(2);
+    options.set_write_buffer_size(1 << 20);
+    options.set_max_write_buffer_number(8);
     options.set_max_open_files(64);
     // Read once, at the start: RocksDB's own cache would take 6 MB at once.
     let mut table = BlockBasedOptions::default();

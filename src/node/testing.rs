@@ -44,7 +44,7 @@ pub fn service_job(id: &str) -> Job {
         render_templates: false,
     };
     let group = TaskGroup { tasks: vec![task("task")], restart, ..fixtures::group("group", JobType::Service, 1) };
-    Job { groups: vec![group], ..fixtures::job(id, JobType::Service, 1) }
+    Job { groups: vec![group].into(), ..fixtures::job(id, JobType::Service, 1) }
 }
 
 /// A service `shop` with an http check at this port.

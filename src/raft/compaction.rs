@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::Core;
 use super::config::SnapshotThresholds;
+use super::log_store::LogStore;
 use super::snapshots::SnapshotDirectory;
 use super::types::TypeConfig;
 
@@ -78,9 +79,14 @@ impl SnapshotPressure {
     }
 }
 
-/// Runs until consensus stops.
-pub(super) async fn run(core: Core, pressure: Arc<SnapshotPressure>, snapshots: Arc<SnapshotDirectory>) {
-    if let Err(error) = compact(&core, &pressure, &snapshots).await {
+/// Also drops old entries from memory. Runs until consensus stops.
+pub(super) async fn run(core: Core, log: LogStore, pressure: Arc<SnapshotPressure>, snapshots: Arc<SnapshotDirectory>) {
+    let outcome = tokio::select! {
+        biased;
+        outcome = compact(&core, &pressure, &snapshots) => outcome,
+        () = log.expire_entries() => Ok(()),
+    };
+    if let Err(error) = outcome {
         tracing::debug!(%error, "compaction ends with consensus");
     }
 }

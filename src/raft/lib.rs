@@ -161,7 +161,7 @@ impl Raft {
         let mut tasks = JoinSet::new();
         let (stopped_sender, stopped) = watch::channel(None);
         tasks.spawn(leadership::follow(core.clone(), leads_sender, stopped_sender));
-        tasks.spawn(compaction::run(core.clone(), pressure, snapshots));
+        tasks.spawn(compaction::run(core.clone(), log.clone(), pressure, snapshots));
         if config.dialer.is_some() {
             tasks.spawn(membership::keep(core.clone(), own.clone(), stabilization.subscribe()));
         }

@@ -195,7 +195,7 @@ impl DecisionWriter<'_> {
         };
         let mut primary = self.ended(&self.due.primary, EvalStatus::Complete, &description);
         primary.deployment_id = decision.deployment.or_else(|| self.rolled_out()).or(primary.deployment_id);
-        primary.queued = decision.queued.clone();
+        primary.queued = decision.queued.clone().into();
         primary.failed_groups = decision.reported_failures();
         primary.blocked = blocked_id;
         primary.next = self.next.or(primary.next);
@@ -231,13 +231,13 @@ impl DecisionWriter<'_> {
         let is_as_urgent = (kept.priority, kept.job_modify_index) == (priority, job_modify_index);
         // The short wait for an old instance is not worth a write.
         let has_same_failures = decision.waits_for_own_instances || kept.failed_groups == decision.failed;
-        if kept.queued == decision.queued && has_same_failures && is_as_urgent {
+        if *kept.queued == decision.queued && has_same_failures && is_as_urgent {
             return None;
         }
         Some(Evaluation {
             priority,
             job_modify_index,
-            queued: decision.queued.clone(),
+            queued: decision.queued.clone().into(),
             failed_groups: decision.reported_failures(),
             snapshot_index: self.view.index(),
             modify_time: self.now,
@@ -249,7 +249,7 @@ impl DecisionWriter<'_> {
         Evaluation {
             status: EvalStatus::Blocked,
             status_description: "waits for capacity to place the remaining allocations".into(),
-            queued: decision.queued.clone(),
+            queued: decision.queued.clone().into(),
             failed_groups: decision.reported_failures(),
             snapshot_index: self.view.index(),
             ..self.successor(EvalTrigger::QueuedAllocs)

@@ -32,7 +32,7 @@ pub fn group(name: &str, count: u32) -> TaskGroup {
 /// A service job with one group `web` of `count`.
 pub fn job(id: &str, count: u32) -> Job {
     let indexes = Job { create_index: 10, modify_index: 10, job_modify_index: 10, ..fixtures::job(id, JobType::Service, count) };
-    Job { groups: vec![group("web", count)], ..indexes }
+    Job { groups: vec![group("web", count)].into(), ..indexes }
 }
 
 pub fn port(label: &str, static_port: Option<u16>) -> Network {

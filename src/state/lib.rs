@@ -15,6 +15,7 @@ pub mod objects;
 pub mod requests;
 mod restore;
 mod services;
+mod sharing;
 pub mod snapshot;
 pub mod store;
 pub mod summary;

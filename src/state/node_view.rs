@@ -23,7 +23,7 @@ impl State {
         }
         for (key, job) in state.jobs.clone() {
             let mut job = Arc::unwrap_or_clone(job);
-            for group in &mut job.groups {
+            for group in job.groups.iter_mut() {
                 let instances = state.allocations_of_job(&key).filter(|row| row.group == group.name && !row.is_server_terminal());
                 group.count = instances.count() as u32;
             }

@@ -261,7 +261,8 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, row: Row) -> Result<
             state.table_indexes[..HEADER_TABLES].copy_from_slice(&table_indexes);
             state.scheduler_config = scheduler_config;
         }
-        Row::Specification(job) => {
+        Row::Specification(mut job) => {
+            state.share_with_family(Arc::make_mut(&mut job));
             state.specifications.insert((job.key.clone(), job.job_modify_index), job);
         }
         Row::Current(key, index) => {
@@ -271,9 +272,9 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, row: Row) -> Result<
                 reason: format!("job {key} has no specification {index}"),
             })?;
             if let Some(parent) = job.parent() {
-                state.children.insert((parent, key.clone()));
+                state.children.insert((parent, job.key.clone()));
             }
-            state.jobs.insert(key, job);
+            state.jobs.insert(job.key.clone(), job);
         }
         Row::Submission(key, index, row) => {
             state.submissions.insert((key, index), row);
@@ -285,6 +286,7 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, row: Row) -> Result<
         }
         Row::Common(mut row) => {
             state.share_names(Arc::make_mut(&mut row));
+            state.share_metrics(&mut Arc::make_mut(&mut row).metrics);
             common.push(row);
         }
         Row::Allocation(ordinal, mut row) => {
@@ -296,7 +298,8 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, row: Row) -> Result<
             Arc::make_mut(&mut row).common = Arc::clone(known);
             insert_allocation(state, row);
         }
-        Row::Evaluation(row) => {
+        Row::Evaluation(mut row) => {
+            state.share_evaluation(Arc::make_mut(&mut row));
             state.evaluations_by_job.insert((row.job.clone(), row.id));
             if !row.is_terminal() {
                 state.open_evaluations.insert(row.id);

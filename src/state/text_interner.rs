@@ -1,10 +1,12 @@
 //! Keeps one copy of each text that occurs often. Reports of nodes and rows of snapshots have a copy of their own for every row. With
 //! this table a million rows with the same few words share them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use imbl::OrdSet;
+use imbl::{OrdMap, OrdSet};
 
+use pannier_model::copy_on_write::CopyOnWrite;
 use pannier_model::{TaskStates, Text};
 
 /// The table is cleared when it has more texts than this. The limit is needed because nodes decide how many different texts there are.
@@ -13,11 +15,17 @@ const MAX_TEXTS: usize = 4_096;
 /// Longer texts rarely occur twice.
 const MAX_LENGTH: usize = 96;
 
+/// The same limit for maps of counts.
+const MAX_COUNTS: usize = 256;
+
+type Counts = BTreeMap<Text, u32>;
+
 /// Determines only which equal texts share memory, so it is not part of the state's value.
 #[derive(Clone, Default)]
 pub(super) struct TextInterner {
     known: OrdSet<Text>,
     empty: Option<Text>,
+    counts: OrdMap<Counts, CopyOnWrite<Counts>>,
 }
 
 impl PartialEq for TextInterner {
@@ -54,6 +62,18 @@ impl TextInterner {
         if Arc::strong_count(text) == 1 {
             *text = self.share(text);
         }
+    }
+
+    /// The shared copy of counts by name, such as nodes by datacenter.
+    pub(super) fn share_counts(&mut self, counts: &CopyOnWrite<Counts>) -> CopyOnWrite<Counts> {
+        if let Some(known) = self.counts.get(&**counts) {
+            return known.clone();
+        }
+        if self.counts.len() >= MAX_COUNTS {
+            self.counts.clear();
+        }
+        self.counts.insert(Counts::clone(counts), counts.clone());
+        counts.clone()
     }
 
     pub(super) fn share_states(&mut self, reported: &TaskStates) -> TaskStates {

@@ -17,6 +17,7 @@ pub mod errors;
 pub mod executable;
 pub mod go_duration;
 pub mod go_regex;
+pub mod heap;
 #[cfg(target_os = "linux")]
 pub mod interfaces;
 pub mod metrics;

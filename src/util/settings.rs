@@ -159,7 +159,7 @@ macro_rules! plain {
     )* };
 }
 
-plain! { bool i64 u16 u32 u64 usize String }
+plain! { bool f64 i64 u16 u32 u64 usize String }
 
 impl Setting for PathBuf {
     fn merge<'de, D: Deserializer<'de>>(&mut self, value: D) -> Result<(), D::Error> {

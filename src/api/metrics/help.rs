@@ -38,6 +38,7 @@ const HELP: &[(&str, &str)] = &[
     ("nomad.nomad.plan.queue_depth", "Plans that are being committed"),
     ("nomad.nomad.plan.submit", "Milliseconds until a plan is committed"),
     ("nomad.nomad.worker.invoke_scheduler", "Milliseconds of a round of the scheduler"),
+    ("nomad.runtime.alloc_bytes", "Bytes that the agent has allocated and not freed, without those of RocksDB"),
     ("nomad.raft.", "This server in the Raft group"),
     ("nomad.raft.commitTime", "Milliseconds until an entry is committed and applied"),
     ("nomad.raft.leader.lastContact", "Milliseconds since this server heard of its leader"),

@@ -22,6 +22,7 @@ pub fn gauges() -> Vec<(MetricKey, f64)> {
         ("process.cpu_seconds_total", field(11).zip(field(12)).map(|(user, system)| (user + system) / TICKS)),
         ("process.threads", field(17)),
         ("process.open_fds", files),
+        ("nomad.runtime.alloc_bytes", pannier_util::heap::allocated_bytes().map(|bytes| bytes as f64)),
     ];
     found.into_iter().filter_map(|(name, value)| Some((MetricKey::new(name, &[]), value?))).collect()
 }

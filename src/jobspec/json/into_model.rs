@@ -114,7 +114,7 @@ pub fn job(api: ApiJob, problems: &mut Vec<(String, String)>) -> Job {
         constraints: policies::constraints_to_model(api.constraints, &mut at),
         affinities: policies::affinities_to_model(api.affinities, &mut at),
         spreads: policies::spreads_to_model(api.spreads, &mut at),
-        groups,
+        groups: groups.into(),
         update: api.update.and_then(|update| policies::update_to_model(&update, &mut at.inside("update"))),
         periodic: api.periodic.map(|periodic| Periodic {
             enabled: periodic.enabled.unwrap_or(true),

@@ -159,7 +159,7 @@ impl Dice {
             constraints: self.list(Self::constraint),
             affinities: self.list(Self::affinity),
             spreads: self.list(Self::spread),
-            groups: self.list(|dice| dice.group(job_type, rolls_out)),
+            groups: self.list(|dice| dice.group(job_type, rolls_out)).into(),
             update: if rolls_out { self.maybe(Self::update) } else { None },
             periodic: self.maybe(|dice| Periodic {
                 enabled: dice.yes(),

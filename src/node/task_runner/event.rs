@@ -28,7 +28,7 @@ fn event(kind: &str, at: Timestamp, message: String, details: &[(&str, String)])
         details: details.iter().map(|(key, value)| ((*key).into(), value.as_str().into())).collect(),
         fails_task: details.iter().any(|(key, _)| *key == "fails_task"),
     };
-    TaskEvent { time: at, body: body.into() }
+    TaskEvent { time: at, body: body.shared() }
 }
 
 pub fn received(at: Timestamp) -> TaskEvent {

@@ -34,7 +34,7 @@ use std::time::Duration;
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, RaftLogReader};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use self::device::{Operation, Recovered};
 use self::tail::Tail;
@@ -42,10 +42,13 @@ pub(super) use self::tail::entry_bytes;
 use self::writer::{Completion, Job, OpenDevice, WriteFailure};
 use super::error::RaftError;
 use super::types::{Entry, LogId, TypeConfig, Vote};
-use pannier_util::blocking;
+use pannier_util::{blocking, heap};
 
 /// Memory limit for the newest entries, in bytes of their encoding. The entries are stored decoded, which takes several times as much.
 const TAIL_BYTES: usize = 8 << 20;
+
+/// An entry stays in memory for one to two times this long. By then it is normally applied and replicated.
+const TAIL_TIME: Duration = Duration::from_secs(1);
 
 /// Limit of requests in one message to a follower, in bytes. A single larger entry is still sent.
 const READ_BYTES: usize = 4 << 20;
@@ -54,6 +57,7 @@ const READ_BYTES: usize = 4 << 20;
 #[derive(Clone)]
 pub(super) struct LogStore {
     tail: Arc<Mutex<Tail>>,
+    appended: Arc<Notify>,
     failure: Arc<OnceLock<WriteFailure>>,
     open: Arc<Mutex<Option<Open>>>,
     closed: watch::Receiver<()>,
@@ -80,7 +84,7 @@ impl LogStore {
         let failure = Arc::new(OnceLock::new());
         let (device, closed) = OpenDevice::new(device);
         let queue = writer::start(Arc::clone(&device), Arc::clone(&tail), Arc::clone(&failure))?;
-        Ok(Self { tail, failure, open: Arc::new(Mutex::new(Some(Open { device, queue }))), closed })
+        Ok(Self { tail, appended: Arc::default(), failure, open: Arc::new(Mutex::new(Some(Open { device, queue }))), closed })
     }
 
     /// Writes everything that is queued, syncs it, and returns when the files are closed. The log cannot be used afterwards.
@@ -88,6 +92,20 @@ impl LogStore {
         drop(self.open.lock().unwrap_or_else(PoisonError::into_inner).take());
         // The channel never reports a change. It returns an error when the device is closed.
         let _ = self.closed.clone().changed().await;
+    }
+
+    /// Drops old entries from memory. Has no timer while the log is idle. Never returns.
+    pub(super) async fn expire_entries(&self) {
+        loop {
+            self.appended.notified().await;
+            let mut has_entries = true;
+            while has_entries {
+                let sequence = self.tail().sequence;
+                tokio::time::sleep(TAIL_TIME).await;
+                has_entries = self.tail().expire(sequence);
+                heap::note_freed();
+            }
+        }
     }
 
     /// Duration of the slowest write since the previous call, including a write that is still running.
@@ -225,6 +243,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             tail.append(&entries, sequence)?;
             sequence
         };
+        self.appended.notify_one();
         self.submit(Operation::Append(entries), sequence, Completion::Flushed(callback)).await
     }
 

@@ -260,7 +260,9 @@ fn database_options() -> Options {
 
 fn family_options() -> Options {
     let mut options = Options::default();
-    options.set_write_buffer_size(16 << 20);
+    // One buffer stays in memory while the server is idle, so it is small. Under load, several wait for their flush.
+    options.set_write_buffer_size(2 << 20);
+    options.set_max_write_buffer_number(16);
     options.set_compression_type(DBCompressionType::None);
     // Entries are written once, rarely read, and then in order, so the kernel's page cache is enough. RocksDB's own cache takes 6 MB for
     // each family from the start.
@@ -344,7 +346,7 @@ mod tests {
         let names = std::fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().path());
         let newest = names.filter(|path| path.file_name().unwrap().to_string_lossy().starts_with("OPTIONS-")).max().unwrap();
         let options = std::fs::read_to_string(newest).unwrap();
-        for wanted in ["stats_dump_period_sec=0", "stats_persist_period_sec=0", "max_log_file_size=1048576", "write_buffer_size=16777216"] {
+        for wanted in ["stats_dump_period_sec=0", "stats_persist_period_sec=0", "max_log_file_size=1048576", "write_buffer_size=2097152"] {
             assert!(options.lines().any(|line| line.trim() == wanted), "{wanted} is not among\n{options}");
         }
     }

@@ -83,7 +83,7 @@ impl Disk {
         let disk = self.clone();
         let queue =
             writer::start_simulated(Arc::clone(&device), Arc::clone(&tail), Arc::clone(&failure), move || disk.contents().sync_time);
-        let log = LogStore { tail, failure, open: Arc::new(Mutex::new(Some(Open { device, queue }))), closed };
+        let log = LogStore { tail, appended: Arc::default(), failure, open: Arc::new(Mutex::new(Some(Open { device, queue }))), closed };
         OpenedLog { log, recovered }
     }
 

@@ -1,7 +1,7 @@
 //! The part of the log that is in memory: its first and last index, and the newest entries.
 //!
 //! An entry must be readable as soon as `append` returns, before it is written. So each entry stays in memory until it is written, and
-//! afterwards as long as the newest entries fit in the byte budget. Entries that are being replicated or applied are therefore nearly
+//! afterwards until it expires or no longer fits in the byte budget. Entries that are being replicated or applied are therefore nearly
 //! always in memory.
 
 use std::collections::VecDeque;
@@ -28,7 +28,9 @@ pub(super) struct Tail {
     pub(super) committed: Option<LogId>,
     /// Number of the newest operation that was given to the writer. In contrast to indexes, these numbers are never reused after a
     /// truncation.
-    sequence: u64,
+    pub(super) sequence: u64,
+    /// Number of the newest operation that was written.
+    written: u64,
     /// Number of truncations and purges. If it changes, entries that were located earlier may no longer exist.
     pub(super) removals: u64,
 }
@@ -59,6 +61,7 @@ impl Tail {
             vote: recovered.vote,
             committed: recovered.committed,
             sequence: 0,
+            written: 0,
             removals: 0,
         }
     }
@@ -120,9 +123,19 @@ impl Tail {
 
     /// Marks all operations up to `sequence` as written. Their entries may now be dropped from memory.
     pub(super) fn settle(&mut self, sequence: u64) {
+        self.written = sequence;
         while self.bytes > self.byte_budget && self.entries.front().is_some_and(|cached| cached.sequence <= sequence) {
             self.pop(VecDeque::pop_front);
         }
+    }
+
+    /// Drops the written entries of all operations up to `sequence` from memory. Returns whether entries remain.
+    pub(super) fn expire(&mut self, sequence: u64) -> bool {
+        while self.entries.front().is_some_and(|cached| cached.sequence <= sequence.min(self.written)) {
+            self.pop(VecDeque::pop_front);
+        }
+        self.entries.shrink_to(2 * self.entries.len());
+        !self.entries.is_empty()
     }
 
     /// Finds the existing entries in `range`.
@@ -191,6 +204,20 @@ mod tests {
         assert_eq!((located.cold, indexes(&located.hot)), (0..1, vec![1]));
         tail.settle(2);
         assert_eq!(tail.locate(0..2).cold, 0..2);
+    }
+
+    #[test]
+    fn entries_expire_when_they_are_old_and_written() {
+        let mut tail = tail(1 << 20);
+        (0..3).for_each(|index| tail.append(&[request(1, index, 7)], index + 1).unwrap());
+        tail.settle(1);
+        assert!(tail.expire(2));
+        assert_eq!(indexes(&tail.locate(0..3).hot), [1, 2]);
+        tail.settle(3);
+        assert!(tail.expire(2));
+        assert_eq!(indexes(&tail.locate(0..3).hot), [2]);
+        assert!(!tail.expire(3));
+        assert_eq!(tail.locate(0..3).cold, 0..3);
     }
 
     #[test]

@@ -240,7 +240,7 @@ fn instance_bytes(run: &Run) -> usize {
 
 fn metrics_bytes(metrics: &PlacementMetrics) -> usize {
     let maps = [
-        &metrics.nodes_available,
+        &*metrics.nodes_available,
         &metrics.class_filtered,
         &metrics.constraint_filtered,
         &metrics.class_exhausted,

@@ -53,7 +53,7 @@ impl Transaction<'_> {
 
     /// Makes `job` the version after `current`.
     fn add_version(&mut self, job: &Job, current: Option<&Job>, submission: Option<&Arc<Submission>>, at: Timestamp) {
-        let row = Arc::new(Job {
+        let mut row = Job {
             version: current.map_or(0, |current| current.version + 1),
             create_index: current.map_or(self.index, |current| current.create_index),
             modify_index: self.index,
@@ -62,13 +62,14 @@ impl Transaction<'_> {
             stable: false,
             status: current.map_or(JobStatus::Pending, |current| current.status),
             ..Job::clone(job)
-        });
+        };
+        self.state.share_with_family(&mut row);
         if let Some(submission) = submission {
             self.state.submissions.insert((row.key.clone(), self.index), Arc::clone(submission));
         }
         self.touched_jobs.insert(row.key.clone());
         let key = row.key.clone();
-        self.put_job_row(row, true);
+        self.put_job_row(Arc::new(row), true);
         self.forget_old_specifications(&key);
     }
 

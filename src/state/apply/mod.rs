@@ -286,7 +286,9 @@ impl Transaction<'_> {
     fn put_evaluation(&mut self, evaluation: &Evaluation) {
         let before = self.state.evaluations.get(&evaluation.id).cloned();
         let create_index = before.as_ref().map_or(self.index, |row| row.create_index);
-        let row = Arc::new(Evaluation { create_index, modify_index: self.index, ..evaluation.clone() });
+        let mut row = Evaluation { create_index, modify_index: self.index, ..evaluation.clone() };
+        self.state.share_evaluation(&mut row);
+        let row = Arc::new(row);
         self.state.evaluations.insert(row.id, Arc::clone(&row));
         self.state.evaluations_by_job.insert((row.job.clone(), row.id));
         if row.is_terminal() {

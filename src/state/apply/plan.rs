@@ -142,13 +142,15 @@ impl Transaction<'_> {
             // All rows share the names of the specification instead of the plan's copies.
             let own_group = || specification.as_ref()?.group(&placement.group).map(|group| group.name.clone());
             let own_key = specification.as_ref().map(|job| job.key.clone());
+            let mut metrics = Arc::clone(&placement.metrics);
+            self.state.share_metrics(&mut metrics);
             let common = Arc::new(Common {
                 eval_id: placement.eval_id,
                 job: JobRef { key: own_key.unwrap_or_else(|| placement.job.key.clone()), ..placement.job },
                 group: own_group().unwrap_or_else(|| placement.group.clone()),
                 requested: placement.requested,
                 deployment: placement.deployment,
-                metrics: Arc::clone(&placement.metrics),
+                metrics,
                 create_index: self.index,
                 create_time: plan.created_at,
             });

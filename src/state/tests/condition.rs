@@ -141,7 +141,8 @@ fn instances_without_a_place_are_counted_until_they_have_one() {
     let job = state.register(fixtures::job("web", JobType::Service, 2), Timestamp(1));
     let pending = Evaluation::pending(EvalId(1), job.key.clone(), job.job_type, 50, EvalTrigger::QueuedAllocs, Timestamp(1));
     let group = job.groups[0].name.clone();
-    let behind_old_instances = Evaluation { status: EvalStatus::Blocked, queued: [(group.clone(), 2)].into(), ..pending };
+    let behind_old_instances =
+        Evaluation { status: EvalStatus::Blocked, queued: std::collections::BTreeMap::from([(group.clone(), 2)]).into(), ..pending };
     state.execute(Plan { evaluations: vec![behind_old_instances.clone()], ..Plan::default() });
     assert_eq!((at(&state, 1).health, at(&state, 1).problems), (JobHealth::Starting, Vec::new()));
     let blocked = Evaluation { failed_groups: [(group, Default::default())].into(), ..behind_old_instances };
