@@ -1,59 +1,37 @@
-//! Passes the changes of the state to the followers of the event stream. Keeps the newest ones, so that a follower can start in the past.
+//! Passes the changes of the state to the followers of the event stream, and to the history.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use tokio::sync::{broadcast, watch};
 
-use super::event::{self, Event};
-use pannier_state::changes::Changes;
+use super::batch::{Batch, Rendering};
+use super::history::History;
+use pannier_state::Store;
 use pannier_state::store::Publication;
-use pannier_state::{State, Store};
 
-/// Default number of indexes whose events are kept: some minutes of a busy cluster.
-const MAX_INDEXES: usize = 10_000;
-/// Largest number of changes in the kept batches. Each change keeps some kilobytes of an older state in memory.
-const MAX_CHANGES: usize = 20_000;
 /// Largest number of batches that a follower may lag behind.
 const FOLLOWER_QUEUE: usize = 1024;
-/// Largest number of changes in the batches that the slowest follower has not read.
-const MAX_UNREAD_CHANGES: usize = 500_000;
-
-/// The events of one index. They are created when the first follower reads them, so changes without followers cost nothing.
-pub struct Batch {
-    pub index: u64,
-    publication: Publication,
-    /// Position of this batch in the publication.
-    position: usize,
-    events: OnceLock<Vec<Event>>,
-}
-
-impl Batch {
-    fn changes(&self) -> &Changes {
-        &self.publication.changes[self.position]
-    }
-
-    fn state(&self) -> &State {
-        &self.publication.state
-    }
-
-    /// The number of changes that the batch keeps in memory.
-    fn size(&self) -> usize {
-        self.changes().changes.len()
-    }
-
-    pub fn events(&self) -> &[Event] {
-        self.events.get_or_init(|| event::of_changes(self.state(), self.changes()))
-    }
-}
+/// Largest size of the batches that the slowest follower has not read: about 400,000 new allocations.
+const MAX_UNREAD_BYTES: usize = 256 << 20;
 
 /// A message to a follower.
 #[derive(Clone)]
 pub enum Delivery {
-    /// Weak, because a follower that does not read must not keep gigabytes in memory. The batch is gone if the follower is too slow.
-    Batch(Weak<Batch>),
+    Batch(Arc<Slot>),
     /// Changes were lost, or the whole state was replaced. The follower has to start again; the text is the reason.
     Broken(&'static str),
+}
+
+/// A batch in the followers' queue, which frees it when all have read it. The broker empties the slot earlier if a follower that does
+/// not read would keep too much in memory.
+pub struct Slot(Mutex<Option<Arc<Rendering>>>);
+
+impl Slot {
+    /// `None` if the follower was too slow.
+    pub fn get(&self) -> Option<Arc<Rendering>> {
+        lock(&self.0).clone()
+    }
 }
 
 /// The events for one follower: the kept ones, then the new ones.
@@ -64,40 +42,34 @@ pub struct Subscription {
     pub missing: Option<u64>,
 }
 
-/// Batches and the number of all their changes.
+/// The slots that some followers have not read, with the sizes of their batches.
 #[derive(Default)]
-struct Queue {
-    batches: VecDeque<Arc<Batch>>,
-    changes: usize,
+struct Unread {
+    slots: VecDeque<(Weak<Slot>, usize)>,
+    bytes: usize,
 }
 
-impl Queue {
-    fn push(&mut self, batch: Arc<Batch>) {
-        self.changes += batch.size();
-        self.batches.push_back(batch);
-    }
-
-    /// Removes the oldest batches until at most `most` batches with at most `changes` changes are left. The newest batch always stays.
-    /// Returns the index of the last batch that was removed.
-    fn trim(&mut self, most: usize, changes: usize) -> Option<u64> {
-        let mut forgotten = None;
-        while self.batches.len() > most || (self.batches.len() > 1 && self.changes > changes) {
-            let Some(batch) = self.batches.pop_front() else { break };
-            self.changes -= batch.size();
-            forgotten = Some(batch.index);
+impl Unread {
+    /// The new slot is never emptied, so that followers also get a batch that is larger than the limit.
+    fn push(&mut self, slot: &Arc<Slot>, bytes: usize) {
+        self.bytes += bytes;
+        while let Some((oldest, size)) = self.slots.front() {
+            if let Some(oldest) = oldest.upgrade() {
+                if self.bytes <= MAX_UNREAD_BYTES {
+                    break;
+                }
+                *lock(&oldest.0) = None;
+            }
+            self.bytes -= size;
+            self.slots.pop_front();
         }
-        forgotten
+        self.slots.push_back((Arc::downgrade(slot), bytes));
     }
 }
 
 struct Inner {
-    /// Largest number of kept indexes.
-    most: usize,
-    kept: Queue,
-    /// Events up to this index may be missing.
-    forgotten: u64,
-    /// Batches that some followers have not read.
-    unread: Queue,
+    history: History,
+    unread: Unread,
     sender: broadcast::Sender<Delivery>,
 }
 
@@ -113,79 +85,86 @@ impl Default for EventBroker {
 }
 
 impl EventBroker {
-    /// Keeps the events of `most` indexes (`event_buffer_size`).
-    pub fn new(most: Option<usize>) -> Self {
+    /// `indexes` is the setting `event_buffer_size`.
+    pub fn new(indexes: Option<usize>) -> Self {
         let (sender, _) = broadcast::channel(FOLLOWER_QUEUE);
-        let (kept, unread) = (Queue::default(), Queue::default());
-        Self { inner: Mutex::new(Inner { most: most.unwrap_or(MAX_INDEXES), kept, forgotten: 0, unread, sender }) }
+        Self { inner: Mutex::new(Inner { history: History::new(indexes), unread: Unread::default(), sender }) }
     }
 
     /// Returns the events from the index `from` on, or from the oldest kept one.
-    pub fn subscribe(&self, from: u64) -> Subscription {
-        let inner = self.lock();
-        let history = inner.kept.batches.iter().filter(|batch| batch.index >= from).cloned().collect();
-        let missing = Some(inner.forgotten).filter(|forgotten| from > 0 && *forgotten >= from);
-        Subscription { history, receiver: inner.sender.subscribe(), missing }
-    }
-
-    /// The events before the agent's start are unknown.
-    fn begin(&self, index: u64) {
-        self.lock().forgotten = index;
+    pub(super) fn subscribe(&self, from: u64) -> Subscription {
+        let inner = lock(&self.inner);
+        let missing = Some(inner.history.forgotten()).filter(|forgotten| from > 0 && *forgotten >= from);
+        Subscription { history: inner.history.since(from), receiver: inner.sender.subscribe(), missing }
     }
 
     fn publish(&self, publication: &Publication) {
-        let mut inner = self.lock();
         if publication.replaced {
-            inner.break_off("the state was replaced by a snapshot");
-            inner.forgotten = publication.state.index();
-            return;
+            return self.break_off("the state was replaced by a snapshot", publication.state.index());
         }
-        for (position, changes) in publication.changes.iter().enumerate().filter(|(_, changes)| !changes.changes.is_empty()) {
-            let batch = Arc::new(Batch { index: changes.index, publication: publication.clone(), position, events: OnceLock::new() });
-            inner.kept.push(Arc::clone(&batch));
-            let most = inner.most;
-            if let Some(index) = inner.kept.trim(most, MAX_CHANGES) {
-                inner.forgotten = index;
+        for batch in publication.changes.iter().filter_map(|changes| Batch::of(&publication.state, changes)).map(Arc::new) {
+            let mut inner = lock(&self.inner);
+            if inner.sender.receiver_count() > 0 {
+                let slot = Arc::new(Slot(Mutex::new(Some(Arc::new(Rendering::new(Arc::clone(&batch)))))));
+                inner.unread.push(&slot, batch.bytes());
+                // The error means that the last follower has just left.
+                let _ = inner.sender.send(Delivery::Batch(slot));
             }
-            // The error means that there are no followers.
-            let _ = inner.sender.send(Delivery::Batch(Arc::downgrade(&batch)));
-            inner.unread.push(batch);
-            let lag = inner.sender.len();
-            inner.unread.trim(lag, MAX_UNREAD_CHANGES);
+            inner.history.push(batch);
         }
     }
 
-    fn break_off(&self, reason: &'static str) {
-        self.lock().break_off(reason);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Ends all streams. Events up to `index` are missing.
+    fn break_off(&self, reason: &'static str, index: u64) {
+        let mut inner = lock(&self.inner);
+        inner.history.restart(index);
+        let _ = inner.sender.send(Delivery::Broken(reason));
     }
 }
 
-impl Inner {
-    fn break_off(&mut self, reason: &'static str) {
-        self.forgotten = self.kept.batches.back().map_or(self.forgotten, |newest| newest.index);
-        self.kept = Queue::default();
-        let _ = self.sender.send(Delivery::Broken(reason));
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Adds the changes of the store to the broker until the agent stops. It subscribes when it is called, not when it is first polled.
 pub fn run(broker: Arc<EventBroker>, store: &Store, mut stopping: watch::Receiver<bool>) -> impl Future<Output = ()> + Send + 'static {
-    let mut feed = store.subscribe();
-    broker.begin(store.load().index());
+    let (mut feed, applied) = (store.subscribe(), store.watch_applied());
+    // The events before the agent's start are unknown.
+    lock(&broker.inner).history.restart(store.load().index());
     async move {
         loop {
             tokio::select! {
                 received = feed.recv() => match received {
                     Ok(publication) => broker.publish(&publication),
-                    Err(broadcast::error::RecvError::Lagged(_)) => broker.break_off("events were lost"),
+                    Err(broadcast::error::RecvError::Lagged(_)) => {
+                        let index = *applied.borrow();
+                        broker.break_off("events were lost", index);
+                    }
                     Err(broadcast::error::RecvError::Closed) => return,
                 },
                 _ = stopping.wait_for(|stopping| *stopping) => return,
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unread_batches_are_limited_by_their_bytes() {
+        let mut unread = Unread::default();
+        let mut send = |bytes| {
+            let batch = Batch { index: 1, events: Box::new([]), own_bytes: bytes, specifications: Box::new([]) };
+            let slot = Arc::new(Slot(Mutex::new(Some(Arc::new(Rendering::new(Arc::new(batch)))))));
+            unread.push(&slot, bytes);
+            slot
+        };
+        // All followers have read this one.
+        drop(send(MAX_UNREAD_BYTES));
+        let slots = [MAX_UNREAD_BYTES / 2, MAX_UNREAD_BYTES / 2, 1].map(&mut send);
+        assert_eq!(slots.each_ref().map(|slot| slot.get().is_some()), [false, true, true]);
+        assert!(send(2 * MAX_UNREAD_BYTES).get().is_some());
     }
 }

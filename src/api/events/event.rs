@@ -1,208 +1,185 @@
-//! Converts changes of the state to events of the stream.
+//! One event of the stream. It holds the changed row and never a state, and is only rendered for a follower that gets it.
 
 use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use crate::convert::service::{registration, registrations_of};
+use super::footprint;
 use crate::objects::{self, ObjectEvent};
 use crate::types::service::ServiceRegistration;
 use crate::{convert, job_json, types};
 use pannier_auth::{Capability, Principal, Resource, authorize};
-use pannier_model::{AllocClientStatus, Allocation, JobKey};
-use pannier_state::changes::{AllocationChange, Change, Changes};
-use pannier_state::{FoundInstance, State};
+use pannier_model::allocation::Common;
+use pannier_model::{Allocation, Deployment, DeploymentId, Evaluation, Job, JobKey, Node};
+use pannier_state::State;
+use pannier_state::changes::{AllocationChange, Change};
 
-/// One event, encoded once for all followers.
-#[derive(Debug)]
-pub struct Event {
-    pub topic: &'static str,
-    pub key: String,
-    /// The job that the object belongs to. `None` for nodes and stored objects.
-    pub job: Option<JobKey>,
-    /// What a follower needs to get the event: for the job, or else for the cluster.
-    capability: Capability,
-    /// More keys that subscriptions can use, such as the job of an allocation or the deployment of an evaluation.
-    pub filter_keys: Vec<String>,
-    pub encoded: String,
+/// An object after its change, or before its removal. `kind` is the event's `Type`.
+pub enum Event {
+    Job { kind: &'static str, row: Arc<Job> },
+    Node { kind: &'static str, row: Arc<Node> },
+    Allocation { kind: &'static str, row: Arc<Allocation>, job: Option<Arc<Job>> },
+    Evaluation { row: Arc<Evaluation> },
+    Deployment { kind: &'static str, row: Arc<Deployment> },
+    Service { kind: &'static str, row: Box<ServiceRegistration>, job: JobKey },
+    Object { event: Box<ObjectEvent>, bytes: usize },
 }
 
 impl Event {
-    /// Whether `principal` may read the object in the payload.
-    pub fn is_visible_to(&self, principal: &Principal) -> bool {
-        authorize(principal, self.capability, self.job.as_ref().map_or(Resource::Cluster, Resource::Job))
-    }
-}
-
-/// The events of one log entry, in the order of its changes.
-pub fn of_changes(state: &State, changes: &Changes) -> Vec<Event> {
-    let of_one = |change| of_change(state, changes.index, change).into_iter().chain(of_services(state, changes.index, change));
-    changes.changes.iter().flat_map(of_one).collect()
-}
-
-/// Instances of services that a change added or removed.
-fn of_services(state: &State, index: u64, change: &Change) -> Vec<Event> {
-    let (gone, come) = match change {
-        Change::Allocation { before, after, .. } => {
-            let serving = |row: &Option<Arc<Allocation>>| row.iter().flat_map(|row| registrations_of(state, row)).collect::<Vec<_>>();
-            let (mut gone, mut come) = (serving(before), serving(after));
-            let is_same =
-                |a: &ServiceRegistration, b: &ServiceRegistration| *a == ServiceRegistration { modify_index: a.modify_index, ..b.clone() };
-            come.retain(|new| !gone.iter().any(|old| is_same(old, new)));
-            let is_left = |old: &ServiceRegistration| {
-                after.as_ref().is_some_and(|row| registrations_of(state, row).iter().any(|new| new.id == old.id))
-            };
-            gone.retain(|old| !is_left(old));
-            (gone, come)
-        }
-        Change::Node { before: Some(before), after: Some(after) } if before.status != after.status => {
-            let rows = || state.allocations_on_node(after.id).filter(|row| row.client_status == AllocClientStatus::Running);
-            let come: Vec<_> = rows().flat_map(|row| registrations_of(state, row)).collect();
-            let all = rows().filter(|row| !row.is_server_terminal());
-            let all = all.flat_map(|row| row.endpoints.services.iter().map(|instance| FoundInstance { allocation: row, instance }));
-            if come.is_empty() { (all.map(|found| registration(state, found)).collect(), come) } else { (Vec::new(), come) }
-        }
-        _ => return Vec::new(),
-    };
-    let event = |kind: &'static str, service: ServiceRegistration| {
-        let parts = Parts {
-            topic: "Service",
-            kind,
-            key: service.id.clone(),
-            job: Some(JobKey::new(service.namespace.as_str(), service.job_id.as_str())),
-            filter_keys: vec![service.job_id.clone(), service.service_name.clone()],
-            payload: json!({ "Service": service }),
-        };
-        finish(index, parts)
-    };
-    let gone = gone.into_iter().map(|service| event("ServiceDeregistration", service));
-    gone.chain(come.into_iter().map(|service| event("ServiceRegistration", service))).collect()
-}
-
-struct Parts<'a> {
-    topic: &'static str,
-    kind: &'a str,
-    key: String,
-    job: Option<JobKey>,
-    filter_keys: Vec<String>,
-    payload: Value,
-}
-
-fn of_change(state: &State, index: u64, change: &Change) -> Option<Event> {
-    let parts = match change {
-        // Nomad has no events for these.
-        Change::Variable { .. } => return None,
-        Change::Job { before, after, registered, .. } => {
-            let job = after.as_ref().or(before.as_ref())?;
-            Parts {
-                topic: "Job",
-                kind: match (after, registered) {
+    /// `None` if the change has no event.
+    pub fn of(state: &State, change: &Change) -> Option<Self> {
+        Some(match change {
+            // Nomad has no events for these.
+            Change::Variable { .. } | Change::SchedulerConfig => return None,
+            Change::Job { before, after, registered, .. } => {
+                let kind = match (after, registered) {
                     (Some(job), true) if job.stop => "JobDeregistered",
                     (None, _) => "JobDeregistered",
                     (Some(job), false) if job.stop && before.as_ref().is_some_and(|before| !before.stop) => "JobDeregistered",
                     (Some(_), true) => "JobRegistered",
                     // The status follows from another change.
                     (Some(_), false) => "EvaluationUpdated",
-                },
-                key: job.key.id.to_string(),
-                job: Some(job.key.clone()),
-                filter_keys: Vec::new(),
-                payload: json!({ "Job": job_json::to_value(job) }),
+                };
+                Self::Job { kind, row: newest(before, after)? }
             }
-        }
-        Change::Node { before, after } => {
-            let node = after.as_ref().or(before.as_ref())?;
-            let kind = match (before, after) {
-                (_, None) => "NodeDeregistration",
-                (Some(before), Some(after)) if before.drain != after.drain => "NodeDrain",
-                (Some(before), Some(after)) if before.eligibility != after.eligibility => "NodeEligibility",
-                (Some(before), Some(after)) if before.status != after.status => "NodeStreamEvent",
-                _ => "NodeRegistration",
-            };
-            Parts {
-                topic: "Node",
-                kind,
-                key: node.id.to_string(),
-                job: None,
-                filter_keys: vec![node.name.to_string()],
-                payload: json!({ "Node": types::node::Node::from(&**node) }),
+            Change::Node { before, after } => {
+                let kind = match (before, after) {
+                    (_, None) => "NodeDeregistration",
+                    (Some(before), Some(after)) if before.drain != after.drain => "NodeDrain",
+                    (Some(before), Some(after)) if before.eligibility != after.eligibility => "NodeEligibility",
+                    (Some(before), Some(after)) if before.status != after.status => "NodeStreamEvent",
+                    _ => "NodeRegistration",
+                };
+                Self::Node { kind, row: newest(before, after)? }
             }
-        }
-        Change::Allocation { before, after, source } => {
-            let row = after.as_ref().or(before.as_ref())?;
-            let kind = match (before, source) {
-                (None, _) => "AllocationCreated",
-                (_, AllocationChange::Plan) => "PlanResult",
-                (_, AllocationChange::DesiredTransition) => "AllocationUpdateDesiredStatus",
-                (_, AllocationChange::Client | AllocationChange::Collected) => "AllocationUpdated",
-            };
-            let deployment = row.deployment.map(|id| id.to_string());
-            Parts {
-                topic: "Allocation",
-                kind,
-                key: row.id.to_string(),
-                job: Some(row.job.key.clone()),
-                filter_keys: [row.job.key.id.to_string()].into_iter().chain(deployment).collect(),
-                payload: json!({ "Allocation": convert::allocation::full_in(state, row, false) }),
+            Change::Allocation { before, after, source } => {
+                let kind = match (before, source) {
+                    (None, _) => "AllocationCreated",
+                    (_, AllocationChange::Plan) => "PlanResult",
+                    (_, AllocationChange::DesiredTransition) => "AllocationUpdateDesiredStatus",
+                    (_, AllocationChange::Client | AllocationChange::Collected) => "AllocationUpdated",
+                };
+                let row = newest(before, after)?;
+                Self::Allocation { kind, job: state.specification(&row.job).cloned(), row }
             }
-        }
-        Change::Evaluation { before, after } => {
-            let row = after.as_ref().or(before.as_ref())?;
-            let deployment = row.deployment_id.map(|id| id.to_string());
-            Parts {
-                topic: "Evaluation",
-                kind: "EvaluationUpdated",
-                key: row.id.to_string(),
-                job: Some(row.job.clone()),
-                filter_keys: [row.job.id.to_string()].into_iter().chain(deployment).collect(),
-                payload: json!({ "Evaluation": types::evaluation::Evaluation::from(&**row) }),
+            Change::Evaluation { before, after } => Self::Evaluation { row: newest(before, after)? },
+            Change::Deployment { before, after } => {
+                let kind = match (before, after) {
+                    (Some(before), Some(after)) if is_newly_promoted(before, after) => "DeploymentPromotion",
+                    (Some(before), Some(after)) if before.status == after.status => "DeploymentAllocHealth",
+                    _ => "DeploymentStatusUpdate",
+                };
+                Self::Deployment { kind, row: newest(before, after)? }
             }
-        }
-        Change::Deployment { before, after } => {
-            let row = after.as_ref().or(before.as_ref())?;
-            let kind = match (before, after) {
-                (Some(before), Some(after)) if before.groups.iter().any(|(name, group)| newly_promoted(group, after.groups.get(name))) => {
-                    "DeploymentPromotion"
-                }
-                (Some(before), Some(after)) if before.status == after.status => "DeploymentAllocHealth",
-                _ => "DeploymentStatusUpdate",
-            };
-            Parts {
-                topic: "Deployment",
-                kind,
-                key: row.id.to_string(),
-                job: Some(row.job.key.clone()),
-                filter_keys: vec![row.job.key.id.to_string()],
-                payload: json!({ "Deployment": types::deployment::Deployment::from(&**row) }),
+            Change::Object { before, after, .. } => {
+                let event = objects::KINDS.iter().find_map(|kind| (kind.event)(change))?;
+                Self::Object { event: Box::new(event), bytes: footprint::of(after.as_ref().or(before.as_ref())?) }
             }
+        })
+    }
+
+    /// Whether `principal` may read the object in the payload. This needs no state, so it also works for removed objects.
+    pub fn is_visible_to(&self, principal: &Principal) -> bool {
+        let (capability, resource) = match self {
+            Self::Job { row, .. } => (Capability::ReadJob, Resource::Job(&row.key)),
+            Self::Node { row, .. } => (Capability::NodeRead, Resource::Node(row.id)),
+            Self::Allocation { row, .. } => (Capability::ReadJob, Resource::Allocation { id: row.id, job: Some(&row.job.key) }),
+            Self::Evaluation { row } => (Capability::ReadJob, Resource::Job(&row.job)),
+            Self::Deployment { row, .. } => (Capability::ReadJob, Resource::Job(&row.job.key)),
+            Self::Service { job, .. } => (Capability::ReadJob, Resource::Job(job)),
+            Self::Object { event, .. } => (event.capability, (event.resource)(&event.name)),
+        };
+        authorize(principal, capability, resource)
+    }
+
+    pub fn topic(&self) -> &'static str {
+        match self {
+            Self::Job { .. } => "Job",
+            Self::Node { .. } => "Node",
+            Self::Allocation { .. } => "Allocation",
+            Self::Evaluation { .. } => "Evaluation",
+            Self::Deployment { .. } => "Deployment",
+            Self::Service { .. } => "Service",
+            Self::Object { event, .. } => event.topic,
         }
-        Change::Object { .. } => {
-            let ObjectEvent { topic, capability, kind, name, payload } = objects::KINDS.iter().find_map(|kind| (kind.event)(change))?;
-            let parts = Parts { topic, kind: &kind, key: name.to_string(), job: None, filter_keys: Vec::new(), payload };
-            return Some(Event { capability, ..finish(index, parts) });
+    }
+
+    /// `None` for nodes and stored objects.
+    pub fn namespace(&self) -> Option<&str> {
+        let job = match self {
+            Self::Job { row, .. } => &row.key,
+            Self::Allocation { row, .. } => &row.job.key,
+            Self::Evaluation { row } => &row.job,
+            Self::Deployment { row, .. } => &row.job.key,
+            Self::Service { job, .. } => job,
+            Self::Node { .. } | Self::Object { .. } => return None,
+        };
+        Some(&job.namespace)
+    }
+
+    /// The object's key, and more keys that subscriptions can use, such as the job of an allocation.
+    pub fn keys(&self) -> (String, Vec<String>) {
+        let with_deployment = |job: &JobKey, deployment: Option<DeploymentId>| -> Vec<String> {
+            [job.id.to_string()].into_iter().chain(deployment.map(|id| id.to_string())).collect()
+        };
+        match self {
+            Self::Job { row, .. } => (row.key.id.to_string(), Vec::new()),
+            Self::Node { row, .. } => (row.id.to_string(), vec![row.name.to_string()]),
+            Self::Allocation { row, .. } => (row.id.to_string(), with_deployment(&row.job.key, row.deployment)),
+            Self::Evaluation { row } => (row.id.to_string(), with_deployment(&row.job, row.deployment_id)),
+            Self::Deployment { row, .. } => (row.id.to_string(), vec![row.job.key.id.to_string()]),
+            Self::Service { row, .. } => (row.id.clone(), vec![row.job_id.clone(), row.service_name.clone()]),
+            Self::Object { event, .. } => (event.name.to_string(), Vec::new()),
         }
-        Change::SchedulerConfig => return None,
-    };
-    Some(finish(index, parts))
+    }
+
+    /// The event as JSON.
+    pub fn encode(&self, index: u64) -> String {
+        let (kind, payload): (&str, Value) = match self {
+            Self::Job { kind, row } => (kind, json!({ "Job": job_json::to_value(row) })),
+            Self::Node { kind, row } => (kind, json!({ "Node": types::node::Node::from(&**row) })),
+            Self::Allocation { kind, row, job } => (kind, json!({ "Allocation": convert::allocation::full(row, job.as_deref(), false) })),
+            Self::Evaluation { row } => ("EvaluationUpdated", json!({ "Evaluation": types::evaluation::Evaluation::from(&**row) })),
+            Self::Deployment { kind, row } => (kind, json!({ "Deployment": types::deployment::Deployment::from(&**row) })),
+            Self::Service { kind, row, .. } => (kind, json!({ "Service": row })),
+            Self::Object { event, .. } => (&event.kind, (event.payload)()),
+        };
+        let (key, filter_keys) = self.keys();
+        let namespace = self.namespace().unwrap_or_default().to_owned();
+        let event =
+            types::event::Event { topic: self.topic().to_owned(), r#type: kind.to_owned(), key, namespace, filter_keys, index, payload };
+        // The types' only maps have text keys, so encoding cannot fail; an empty event would still be valid JSON.
+        serde_json::to_string(&event).unwrap_or_else(|_| "{}".to_owned())
+    }
+
+    /// The specification that the event keeps in memory. Many events share one.
+    pub fn specification(&self) -> Option<&Arc<Job>> {
+        match self {
+            Self::Job { row, .. } => Some(row),
+            Self::Allocation { job, .. } => job.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// The memory that the event keeps, without its [`Self::specification`].
+    pub fn bytes(&self) -> usize {
+        let row = match self {
+            Self::Job { .. } => 0,
+            Self::Node { row, .. } => footprint::of(&**row),
+            Self::Allocation { row, .. } => footprint::of(&**row) + size_of::<Common>(),
+            Self::Evaluation { row } => footprint::of(&**row),
+            Self::Deployment { row, .. } => footprint::of(&**row),
+            Self::Service { row, .. } => footprint::of(&**row),
+            Self::Object { bytes, .. } => size_of::<ObjectEvent>() + bytes,
+        };
+        size_of::<Self>() + row
+    }
 }
 
-fn newly_promoted(before: &pannier_model::DeploymentGroup, after: Option<&pannier_model::DeploymentGroup>) -> bool {
-    !before.promoted && after.is_some_and(|after| after.promoted)
+fn newest<T>(before: &Option<Arc<T>>, after: &Option<Arc<T>>) -> Option<Arc<T>> {
+    after.as_ref().or(before.as_ref()).cloned()
 }
 
-fn finish(index: u64, parts: Parts<'_>) -> Event {
-    let namespace = parts.job.as_ref().map(|job| job.namespace.to_string()).unwrap_or_default();
-    let event = types::event::Event {
-        topic: parts.topic.to_owned(),
-        r#type: parts.kind.to_owned(),
-        key: parts.key.clone(),
-        namespace,
-        filter_keys: parts.filter_keys.clone(),
-        index,
-        payload: parts.payload,
-    };
-    // The types' only maps have text keys, so encoding cannot fail; an empty event would still be valid JSON.
-    let encoded = serde_json::to_string(&event).unwrap_or_else(|_| "{}".to_owned());
-    let capability = if parts.job.is_some() { Capability::ReadJob } else { Capability::NodeRead };
-    Event { topic: parts.topic, key: parts.key, job: parts.job, capability, filter_keys: parts.filter_keys, encoded }
+fn is_newly_promoted(before: &Deployment, after: &Deployment) -> bool {
+    before.groups.iter().any(|(name, group)| !group.promoted && after.groups.get(name).is_some_and(|after| after.promoted))
 }

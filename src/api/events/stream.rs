@@ -14,7 +14,8 @@ use serde_json::json;
 use tokio::sync::broadcast;
 use tokio::time::Instant;
 
-use super::broker::{Batch, Delivery};
+use super::batch::{Batch, Rendering};
+use super::broker::Delivery;
 use super::topics::Topics;
 use crate::ApiContext;
 use crate::call::{Call, HandlerResult};
@@ -99,12 +100,12 @@ impl Follower {
 
     async fn next_line(&mut self) -> Option<Bytes> {
         loop {
-            let batch = match self.history.pop_front() {
-                Some(batch) => batch,
+            let rendering = match self.history.pop_front() {
+                Some(batch) => Arc::new(Rendering::new(batch)),
                 None => tokio::select! {
                     delivery = self.receiver.recv() => match delivery {
-                        Ok(Delivery::Batch(batch)) => match batch.upgrade() {
-                            Some(batch) => batch,
+                        Ok(Delivery::Batch(slot)) => match slot.get() {
+                            Some(rendering) => rendering,
                             None => return Some(self.end_with(LAGGED)),
                         },
                         Ok(Delivery::Broken(reason)) => return Some(self.end_with(reason)),
@@ -115,7 +116,9 @@ impl Follower {
                     () = self.context.stopped() => return None,
                 },
             };
-            if let Some(line) = line_of(&batch, &self.topics, &self.principal).filter(|_| batch.index >= self.from) {
+            if rendering.batch.index >= self.from
+                && let Some(line) = line_of(&rendering, &self.topics, &self.principal)
+            {
                 return Some(line);
             }
         }
@@ -129,11 +132,10 @@ impl Follower {
 }
 
 /// The events of a batch that match the subscription and that the principal may see, if there are any.
-fn line_of(batch: &Batch, topics: &Topics, principal: &Principal) -> Option<Bytes> {
-    let events = batch.events().iter().filter(|event| topics.include(event) && event.is_visible_to(principal));
-    let wanted: Vec<&str> = events.map(|event| event.encoded.as_str()).collect();
+fn line_of(rendering: &Rendering, topics: &Topics, principal: &Principal) -> Option<Bytes> {
+    let wanted = rendering.select(|event| topics.include(event) && event.is_visible_to(principal));
     if wanted.is_empty() {
         return None;
     }
-    Some(Bytes::from(format!("{{\"Index\":{},\"Events\":[{}]}}\n", batch.index, wanted.join(","))))
+    Some(Bytes::from(format!("{{\"Index\":{},\"Events\":[{}]}}\n", rendering.batch.index, wanted.join(","))))
 }

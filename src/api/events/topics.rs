@@ -1,5 +1,7 @@
 //! The topics of a subscription: `topic=Job:web&topic=Node`.
 
+use std::cell::LazyCell;
+
 use super::event::Event;
 use crate::ApiError;
 use crate::query::{Namespace, Query};
@@ -57,11 +59,12 @@ impl Topics {
     }
 
     pub fn include(&self, event: &Event) -> bool {
-        let in_namespace = event.job.as_ref().is_none_or(|job| self.namespace.includes(&job.namespace));
-        in_namespace
-            && self.wanted.iter().any(|(topic, key)| {
-                (topic == ANY || topic == event.topic)
-                    && (key == ANY || *key == event.key || event.filter_keys.iter().any(|other| other == key))
-            })
+        if event.namespace().is_some_and(|namespace| !self.namespace.includes(namespace)) {
+            return false;
+        }
+        let keys = LazyCell::new(|| event.keys());
+        self.wanted
+            .iter()
+            .any(|(topic, key)| (topic == ANY || topic == event.topic()) && (key == ANY || *key == keys.0 || keys.1.contains(key)))
     }
 }

@@ -11,7 +11,7 @@ use crate::page::{NamedKey, Page};
 use crate::routes::routes;
 use crate::types::node::{NodePool, NodePoolSchedulerConfiguration};
 use crate::{ApiError, convert, job_json, jobs, nodes, page};
-use pannier_auth::Capability;
+use pannier_auth::{Capability, Resource};
 use pannier_model::node_pool::{self, ALL, BUILT_IN, DEFAULT, PoolScheduler};
 use pannier_model::{Job, Text};
 use pannier_state::{State, Table};
@@ -86,6 +86,10 @@ impl ApiObject for NodePool {
             modify_index: 0,
             node_identity_ttl: Duration::from_nanos(u64::try_from(self.node_identity_ttl).unwrap_or(0)),
         })
+    }
+
+    fn resource(name: &str) -> Resource<'_> {
+        Resource::NodePool(name)
     }
 
     fn implicit(state: &State) -> Vec<Self> {

@@ -1,12 +1,14 @@
 //! What a stored object must define to appear in the API.
 
+use std::sync::Arc;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::ApiError;
 use crate::routes::Route;
-use pannier_auth::Capability;
+use pannier_auth::{Capability, Resource};
 use pannier_model::Text;
 use pannier_state::objects::{Listed, Object};
 use pannier_state::{Change, State, Table};
@@ -47,6 +49,11 @@ pub trait ApiObject: Serialize + DeserializeOwned + Send + 'static {
         Vec::new()
     }
 
+    /// The resource for which a caller needs a capability. The default suits types that policies do not select by name.
+    fn resource(_name: &str) -> Resource<'_> {
+        Resource::Cluster
+    }
+
     /// The name of the type in messages.
     fn noun() -> &'static str {
         Self::Stored::NOUN
@@ -83,16 +90,20 @@ pub(crate) struct ObjectEvent {
     /// Such as `NodePoolUpserted`.
     pub kind: String,
     pub name: Text,
-    pub payload: Value,
+    pub resource: fn(&str) -> Resource<'_>,
+    /// Only called for a follower that gets the event.
+    pub payload: Box<dyn Fn() -> Value + Send + Sync>,
 }
 
 impl ObjectEvent {
     fn of<T: ApiObject>(change: &Change) -> Option<Self> {
         let (topic, capability) = T::EVENTS?;
         let change = change.of_object::<T::Stored>()?;
-        let stored = change.after.or(change.before)?;
+        let stored = Arc::clone(change.after.or(change.before)?);
         let kind = format!("{topic}{}", if change.after.is_some() { "Upserted" } else { "Deleted" });
-        Some(Self { topic, capability, kind, name: stored.key(), payload: json!({ topic: T::from_stored(stored) }) })
+        let name = stored.key();
+        let payload = Box::new(move || json!({ topic: T::from_stored(&stored) }));
+        Some(Self { topic, capability, kind, name, resource: T::resource, payload })
     }
 }
 

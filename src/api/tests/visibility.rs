@@ -12,7 +12,7 @@ use crate::routes::{self, Route, Scope, ServedBy, Verb};
 use pannier_auth::Principal;
 
 /// The beginning of the response. `None` for an error.
-async fn response(world: &World, route: &Route, principal: Principal, body: &str) -> Option<String> {
+pub async fn response(world: &World, route: &Route, principal: Principal, body: &str) -> Option<String> {
     let call = Call {
         api: world.context.clone(),
         method: Method::GET,

@@ -1,0 +1,65 @@
+//! The events of one index, and the memory that they keep.
+
+use std::sync::{Arc, OnceLock};
+
+use super::event::Event;
+use super::{footprint, services};
+use pannier_state::State;
+use pannier_state::changes::Changes;
+
+/// The events of one log entry, in the order of its changes.
+pub struct Batch {
+    pub index: u64,
+    pub events: Box<[Event]>,
+    /// The memory of the events, without the specifications.
+    pub own_bytes: usize,
+    pub specifications: Box<[Specification]>,
+}
+
+/// A version of a job that the events of a batch keep in memory. Other batches may keep the same one.
+pub struct Specification {
+    /// Identifies it as long as the batch exists.
+    pub address: usize,
+    pub bytes: usize,
+}
+
+impl Batch {
+    /// `None` if the changes have no events.
+    pub fn of(state: &State, changes: &Changes) -> Option<Self> {
+        let of_change = |change| Event::of(state, change).into_iter().chain(services::events(state, change));
+        let events: Box<[Event]> = changes.changes.iter().flat_map(of_change).collect();
+        if events.is_empty() {
+            return None;
+        }
+        let mut jobs: Vec<_> = events.iter().filter_map(Event::specification).collect();
+        jobs.sort_unstable_by_key(|job| Arc::as_ptr(job));
+        jobs.dedup_by_key(|job| Arc::as_ptr(job));
+        let specifications =
+            jobs.into_iter().map(|job| Specification { address: Arc::as_ptr(job).addr(), bytes: footprint::of(&**job) }).collect();
+        let own_bytes = size_of::<Self>() + events.iter().map(Event::bytes).sum::<usize>();
+        Some(Self { index: changes.index, events, own_bytes, specifications })
+    }
+
+    /// All the memory that the batch keeps.
+    pub fn bytes(&self) -> usize {
+        self.own_bytes + self.specifications.iter().map(|job| job.bytes).sum::<usize>()
+    }
+}
+
+/// A batch that followers are reading. They share the JSON of its events, which is freed when the last of them is done.
+pub struct Rendering {
+    pub batch: Arc<Batch>,
+    encoded: Box<[OnceLock<String>]>,
+}
+
+impl Rendering {
+    pub fn new(batch: Arc<Batch>) -> Self {
+        Self { encoded: batch.events.iter().map(|_| OnceLock::new()).collect(), batch }
+    }
+
+    /// The JSON of the wanted events. The others are not rendered.
+    pub fn select(&self, is_wanted: impl Fn(&Event) -> bool) -> Vec<&str> {
+        let wanted = self.batch.events.iter().zip(&self.encoded).filter(|(event, _)| is_wanted(event));
+        wanted.map(|(event, encoded)| encoded.get_or_init(|| event.encode(self.batch.index)).as_str()).collect()
+    }
+}

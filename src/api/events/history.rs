@@ -1,0 +1,84 @@
+//! The newest batches, for followers that start in the past.
+
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+
+use super::batch::Batch;
+
+const DEFAULT_INDEXES: usize = 10_000;
+const DEFAULT_BYTES: usize = 4 << 20;
+/// The memory that each index of `event_buffer_size` allows.
+const BYTES_PER_INDEX: usize = 4 << 10;
+
+/// Both limits hold for the newest batch, too: that of a garbage collection would keep all collected rows in memory.
+pub struct History {
+    max_indexes: usize,
+    max_bytes: usize,
+    batches: VecDeque<Arc<Batch>>,
+    bytes: usize,
+    /// The number of batches that keep each specification, by its address. Its bytes count once.
+    specifications: HashMap<usize, usize>,
+    /// Events up to this index may be missing.
+    forgotten: u64,
+}
+
+impl History {
+    /// `indexes` is the setting `event_buffer_size`.
+    pub fn new(indexes: Option<usize>) -> Self {
+        Self {
+            max_indexes: indexes.unwrap_or(DEFAULT_INDEXES),
+            max_bytes: indexes.unwrap_or(0).saturating_mul(BYTES_PER_INDEX).max(DEFAULT_BYTES),
+            batches: VecDeque::new(),
+            bytes: 0,
+            specifications: HashMap::new(),
+            forgotten: 0,
+        }
+    }
+
+    pub fn since(&self, index: u64) -> VecDeque<Arc<Batch>> {
+        self.batches.iter().filter(|batch| batch.index >= index).cloned().collect()
+    }
+
+    /// The newest index whose events may be missing.
+    pub fn forgotten(&self) -> u64 {
+        self.forgotten
+    }
+
+    pub fn push(&mut self, batch: Arc<Batch>) {
+        self.bytes += batch.own_bytes;
+        for job in &batch.specifications {
+            let users = self.specifications.entry(job.address).or_default();
+            if *users == 0 {
+                self.bytes += job.bytes;
+            }
+            *users += 1;
+        }
+        self.batches.push_back(batch);
+        while self.batches.len() > self.max_indexes || self.bytes > self.max_bytes {
+            let Some(oldest) = self.batches.pop_front() else { break };
+            self.release(&oldest);
+        }
+    }
+
+    /// Removes all batches. Events up to `index` count as missing.
+    pub fn restart(&mut self, index: u64) {
+        self.batches.clear();
+        self.specifications.clear();
+        self.bytes = 0;
+        self.forgotten = index;
+    }
+
+    fn release(&mut self, batch: &Batch) {
+        self.forgotten = self.forgotten.max(batch.index);
+        self.bytes -= batch.own_bytes;
+        for job in &batch.specifications {
+            let Entry::Occupied(mut users) = self.specifications.entry(job.address) else { continue };
+            *users.get_mut() -= 1;
+            if *users.get() == 0 {
+                users.remove();
+                self.bytes -= job.bytes;
+            }
+        }
+    }
+}
