@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::ApiContext;
 use crate::handles::{ClusterHealth, ServerStatus};
-use pannier_model::{EvalStatus, Evaluation, Job, JobStatus, NodeStatus, ResourceRequest, fit};
+use pannier_model::{EvalStatus, Evaluation, Job, JobKey, JobStatus, NodeStatus, ResourceRequest, Text, fit};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
 use pannier_util::metrics::MetricKey;
@@ -65,27 +65,34 @@ fn of_raft(status: &ServerStatus) -> Gauges {
     gauges.into_iter().map(|(name, value)| (MetricKey::new(&format!("nomad.raft.{name}"), &[]), value as f64)).collect()
 }
 
-/// Instances by job and group.
+/// Instances by job and group. Runs are counted on their parent, because there can be any number of them.
 fn of_jobs(state: &State) -> Gauges {
-    let mut gauges = Gauges::new();
+    const STATUSES: [&str; 7] = ["queued", "complete", "failed", "running", "starting", "lost", "unknown"];
+    let mut totals: BTreeMap<(JobKey, Text), [f64; STATUSES.len()]> = BTreeMap::new();
     for job in state.jobs() {
-        for (name, group) in state.summary(&job.key).iter() {
-            let mut labels = vec![("job", &*job.key.id), ("namespace", &*job.key.namespace), ("task_group", name)];
-            labels.extend(job.parent_id.as_deref().map(|parent| ("parent_id", parent)));
-            for (status, count) in [
-                ("queued", group.queued),
-                ("complete", group.complete),
-                ("failed", group.failed),
-                ("running", group.running),
-                ("starting", group.starting),
-                ("lost", group.lost),
-                ("unknown", group.unknown),
-            ] {
-                gauges.insert(MetricKey::new(&format!("nomad.nomad.job_summary.{status}"), &labels), f64::from(count));
+        let counted_on = registered_job(state, job);
+        for (name, group) in state.summary(&job.key) {
+            let counts = [group.queued, group.complete, group.failed, group.running, group.starting, group.lost, group.unknown];
+            for (total, count) in totals.entry((counted_on.clone(), name)).or_default().iter_mut().zip(counts) {
+                *total += f64::from(count);
             }
         }
     }
+    let mut gauges = Gauges::new();
+    for ((job, group), counts) in totals {
+        let labels = [("job", &*job.id), ("namespace", &*job.namespace), ("task_group", &*group)];
+        for (status, count) in STATUSES.into_iter().zip(counts) {
+            gauges.insert(MetricKey::new(&format!("nomad.nomad.job_summary.{status}"), &labels), count);
+        }
+    }
     gauges
+}
+
+/// The job that a user registered: `job` itself, or the one that launched it. A job that is both parameterized and periodic launches
+/// its runs through dispatched children.
+fn registered_job(state: &State, job: &Job) -> JobKey {
+    let Some(parent) = job.parent() else { return job.key.clone() };
+    state.job(&parent).and_then(|parent| parent.parent()).unwrap_or(parent)
 }
 
 /// Evaluations that wait for the scheduler, and those that wait for free resources.
@@ -114,7 +121,8 @@ fn of_evaluations(state: &State, now: Timestamp) -> Gauges {
         add(key("blocked_evals.total_blocked"), 1.0);
         let Some(job) = state.job(&evaluation.job) else { continue };
         let missing = missing(job, evaluation);
-        let labels = [("job", &*job.key.id), ("namespace", &*job.key.namespace)];
+        let counted_on = registered_job(state, job);
+        let labels = [("job", &*counted_on.id), ("namespace", &*counted_on.namespace)];
         for (name, amount) in [("cpu", missing.cpu.0), ("memory", missing.memory.0)] {
             add(key(&format!("blocked_evals.{name}")), amount as f64);
             add(MetricKey::new(&format!("nomad.nomad.blocked_evals.job.{name}"), &labels), amount as f64);

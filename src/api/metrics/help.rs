@@ -34,7 +34,7 @@ const HELP: &[(&str, &str)] = &[
     ("nomad.nomad.broker.", "Evaluations that wait for the scheduler"),
     ("nomad.nomad.heartbeat.active", "Nodes that the leader hears of"),
     ("nomad.nomad.job_status.", "Jobs by status"),
-    ("nomad.nomad.job_summary.", "Instances of a job's group, by status"),
+    ("nomad.nomad.job_summary.", "Instances of a job's group, by status, including those of the job's runs"),
     ("nomad.nomad.plan.queue_depth", "Plans that are being committed"),
     ("nomad.nomad.plan.submit", "Milliseconds until a plan is committed"),
     ("nomad.nomad.worker.invoke_scheduler", "Milliseconds of a round of the scheduler"),

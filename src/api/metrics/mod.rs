@@ -3,6 +3,7 @@
 mod cluster;
 mod help;
 mod process;
+mod series;
 mod text;
 
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse as _;
 use tokio::sync::{broadcast, watch};
 
+use self::series::Series;
 use super::ApiError;
 use super::call::{Call, HandlerResult};
 use super::types::operator::{GaugeValue, MetricsSummary, SampledValue};
@@ -22,35 +24,36 @@ use pannier_util::metrics::{MetricKey, Registry};
 
 /// JSON, or text for Prometheus with `format=prometheus`.
 pub async fn read(call: Call) -> HandlerResult {
-    let mut gauges = call.api.metrics.gauges();
-    gauges.extend(cluster::gauges(&call.api));
-    gauges.extend(process::gauges());
+    let mut series = Series::of(&call.api.metrics);
+    series.gauges.extend(cluster::gauges(&call.api));
+    series.gauges.extend(process::gauges());
     if let Some(node) = call.api.nodes.local() {
-        gauges.extend(node.gauges().await);
+        series.gauges.extend(node.gauges().await);
     }
+    series.keep_visible_to(&call.principal);
     match call.query.get("format") {
-        None | Some("") => call.plain(&summary(&call.api.metrics, gauges)),
+        None | Some("") => call.plain(&summary(series)),
         Some("prometheus") => {
-            let text = text::prometheus(&call.api.metrics, gauges);
+            let text = text::prometheus(series);
             Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response())
         }
         Some(other) => Err(ApiError::bad_request(format!("unknown metrics format {other:?}"))),
     }
 }
 
-fn summary(registry: &Registry, gauges: Vec<(MetricKey, f64)>) -> MetricsSummary {
+fn summary(series: Series) -> MetricsSummary {
     let labels = |key: &MetricKey| key.labels.iter().cloned().collect();
     MetricsSummary {
         timestamp: Timestamp::now().rfc3339(),
-        gauges: gauges.into_iter().map(|(key, value)| GaugeValue { labels: labels(&key), name: key.name, value }).collect(),
+        gauges: series.gauges.into_iter().map(|(key, value)| GaugeValue { labels: labels(&key), name: key.name, value }).collect(),
         points: Vec::new(),
-        counters: registry
-            .counters()
+        counters: series
+            .counters
             .into_iter()
             .map(|(key, count)| SampledValue { labels: labels(&key), name: key.name, count, sum: count as f64, ..SampledValue::default() })
             .collect(),
-        samples: registry
-            .timings()
+        samples: series
+            .timings
             .into_iter()
             .map(|(key, seen)| SampledValue {
                 labels: labels(&key),

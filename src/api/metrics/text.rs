@@ -3,17 +3,18 @@
 use std::fmt::Write as _;
 
 use super::help;
-use pannier_util::metrics::{Distribution, MetricKey, Registry};
+use super::series::Series;
+use pannier_util::metrics::{Distribution, MetricKey};
 
-pub fn prometheus(registry: &Registry, gauges: Vec<(MetricKey, f64)>) -> String {
+pub fn prometheus(series: Series) -> String {
     let mut text = String::new();
-    family(&mut text, "gauge", gauges, |text, name, labels, value| {
+    family(&mut text, "gauge", series.gauges, |text, name, labels, value| {
         let _ = writeln!(text, "{name}{labels} {value}");
     });
-    family(&mut text, "counter", registry.counters(), |text, name, labels, value| {
+    family(&mut text, "counter", series.counters, |text, name, labels, value| {
         let _ = writeln!(text, "{name}{labels} {value}");
     });
-    family(&mut text, "summary", registry.timings(), |text, name, labels, seen: Distribution| {
+    family(&mut text, "summary", series.timings, |text, name, labels, seen: Distribution| {
         let _ = writeln!(text, "{name}_sum{labels} {}\n{name}_count{labels} {}", seen.sum, seen.count);
     });
     text
@@ -77,6 +78,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use pannier_util::metrics::Registry;
 
     #[test]
     fn names_are_grouped_described_and_their_labels_escaped() {
@@ -85,7 +87,7 @@ mod tests {
         registry.counter("nomad.client.allocs.complete", &[]).add(1);
         registry.timing("nomad.raft.commitTime", &[]).record(Duration::from_millis(4));
         let gauges = vec![(MetricKey::new("nomad.client.host.memory.total", &[]), 5.0)];
-        let text = prometheus(&registry, gauges);
+        let text = prometheus(Series { gauges, ..Series::of(&registry) });
         assert!(text.contains("# TYPE nomad_rpc_x_count_total counter\nnomad_rpc_x_count_total{job=\"a\\\"b\\\\\"} 3\n"), "{text}");
         assert!(
             text.contains("# TYPE nomad_raft_commit_time summary\nnomad_raft_commit_time_sum 4\nnomad_raft_commit_time_count 1\n"),

@@ -9,6 +9,7 @@ mod fakes;
 mod key_set;
 mod limited_rights;
 mod lists;
+mod metrics;
 mod node_requests;
 mod operator;
 mod routes;
