@@ -5,6 +5,11 @@ use std::ops::Range;
 
 use serde::Serialize;
 
+/// Of a line with more bytes, a problem shows only the surroundings of its column.
+const MAX_LINE_LENGTH: usize = 1_000;
+/// The bytes on each side of the column that are then shown.
+const CONTEXT: usize = 50;
+
 /// The severity of a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -27,8 +32,11 @@ impl Severity {
 pub struct Position {
     pub line: usize,
     pub column: usize,
-    /// The complete line, without its line break.
+    /// The line, without its line break. Of a very long one, only the part around the column.
     pub source_line: String,
+    /// The number of characters of the line before `source_line`.
+    #[serde(skip)]
+    pub skipped: usize,
     /// The number of characters to mark; at least 1.
     pub length: usize,
 }
@@ -72,8 +80,12 @@ impl Diagnostic {
             let gutter = position.line.to_string();
             let blank = " ".repeat(gutter.len());
             // Tabs are kept, so that the caret is below the right character whatever the terminal's tab width.
-            let indent: String =
-                position.source_line.chars().take(position.column - 1).map(|c| if c == '\t' { '\t' } else { ' ' }).collect();
+            let indent: String = position
+                .source_line
+                .chars()
+                .take(position.column - 1 - position.skipped)
+                .map(|c| if c == '\t' { '\t' } else { ' ' })
+                .collect();
             let _ = writeln!(text, " {} {} {}", paint("34", &gutter), paint("34", "|"), position.source_line);
             let _ = writeln!(text, " {blank} {} {indent}{}", paint("34", "|"), paint(severity_colour, &"^".repeat(position.length)));
         }
@@ -88,6 +100,7 @@ impl Diagnostic {
 #[derive(Debug, Default)]
 pub struct Report {
     list: Vec<Diagnostic>,
+    is_closed: bool,
 }
 
 impl Report {
@@ -99,8 +112,13 @@ impl Report {
         }
     }
 
+    /// Ignores all further problems. They would only follow from the last one.
+    pub fn close(&mut self) {
+        self.is_closed = true;
+    }
+
     pub fn is_full(&self) -> bool {
-        self.list.len() >= Self::MAX_PROBLEMS
+        self.is_closed || self.list.len() >= Self::MAX_PROBLEMS
     }
 
     pub fn is_empty(&self) -> bool {
@@ -110,6 +128,7 @@ impl Report {
     pub fn append(&mut self, other: Self) {
         let capacity = Self::MAX_PROBLEMS.saturating_sub(self.list.len());
         self.list.extend(other.list.into_iter().take(capacity));
+        self.is_closed |= other.is_closed;
     }
 
     /// The problems in the order of the source.
@@ -160,6 +179,17 @@ impl<'a> Source<'a> {
         }
     }
 
+    /// # Errors
+    /// The text has more than `limit` bytes. The position is that of the first byte too many.
+    pub fn check_length(&self, limit: usize) -> Result<(), Vec<Diagnostic>> {
+        if self.text.len() <= limit {
+            return Ok(());
+        }
+        let message = format!("the file has {} bytes, more than the {limit} allowed", self.text.len());
+        let help = "keep large data in other files, such as artifacts that tasks download";
+        Err(vec![self.diagnostic(Severity::Error, "too-big", Some(limit..limit + 1), message).with_help(help)])
+    }
+
     /// The position of a byte range. Only its first line is marked.
     pub fn position(&self, span: &Range<usize>) -> Position {
         if let Some(origin) = self.origin {
@@ -169,12 +199,18 @@ impl<'a> Source<'a> {
         let end = floor_boundary(self.text, span.end.max(start));
         let line_start = self.text[..start].rfind('\n').map_or(0, |at| at + 1);
         let line_end = self.text[start..].find('\n').map_or(self.text.len(), |at| start + at);
-        let source_line = self.text[line_start..line_end].trim_end_matches('\r');
-        let marked = self.text[start..end.min(line_end).max(start)].trim_end().chars().count();
+        let shown = if line_end - line_start > MAX_LINE_LENGTH {
+            floor_boundary(self.text, start.saturating_sub(CONTEXT)).max(line_start)
+                ..floor_boundary(self.text, start + CONTEXT).min(line_end)
+        } else {
+            line_start..line_end
+        };
+        let marked = self.text[start..end.min(shown.end).max(start)].trim_end().chars().count();
         Position {
             line: self.text[..line_start].bytes().filter(|byte| *byte == b'\n').count() + 1,
             column: self.text[line_start..start].chars().count() + 1,
-            source_line: source_line.to_owned(),
+            skipped: self.text[line_start..shown.start].chars().count(),
+            source_line: self.text[shown].trim_end_matches('\r').to_owned(),
             length: marked.max(1),
         }
     }
@@ -199,6 +235,13 @@ mod tests {
         let span = source.text.find('1').map(|at| at..at + 1);
         let diagnostic = source.diagnostic(Severity::Error, "test", span, "wrong").with_help("do better");
         assert_eq!(diagnostic.render(false), "a.hcl:2:8: error: wrong\n 2 | \tköy = 1\n   | \t      ^\n  help: do better\n");
+    }
+
+    #[test]
+    fn a_very_long_line_is_shown_around_the_column() {
+        let text = format!("{}x{}", "ö".repeat(5_000), "-".repeat(5_000));
+        let shown = Source::new("a", &text).diagnostic(Severity::Error, "test", Some(10_000..10_001), "wrong").render(false);
+        assert_eq!(shown, format!("a:1:5001: error: wrong\n 1 | {}x{}\n   | {}^\n", "ö".repeat(25), "-".repeat(49), " ".repeat(25)));
     }
 
     #[test]

@@ -86,10 +86,15 @@ impl<'a> Reader<'a> {
                     break self.value()?;
                 }
                 Some('{') => break self.object()?,
-                Some(c) if c == '"' || is_name(c) => labels.push(self.name()?),
+                Some(c) if c == '"' || is_name(c) => {
+                    // Each label becomes an object around the block.
+                    self.descend()?;
+                    labels.push(self.name()?);
+                }
                 _ => return Err((key_span, format!("`{key}` has no value: write `{key} = ...`, or `{key} {{ ... }}` for a block"))),
             }
         };
+        self.depth -= labels.len();
         let labelled = |inner: Node, (key, key_span): (String, Range<usize>)| {
             let span = inner.span.clone();
             Node { span, value: Value::Object(vec![Member { key, key_span, value: inner }]) }
@@ -122,11 +127,16 @@ impl<'a> Reader<'a> {
         Ok(Node { span: start..self.at, value })
     }
 
-    fn nested(&mut self, read: fn(&mut Self) -> Result<Value, Wrong>) -> Result<Value, Wrong> {
+    fn descend(&mut self) -> Result<(), Wrong> {
         if self.depth == MAX_DEPTH {
             return Err((self.here(), format!("nested more than {MAX_DEPTH} levels deep")));
         }
         self.depth += 1;
+        Ok(())
+    }
+
+    fn nested(&mut self, read: fn(&mut Self) -> Result<Value, Wrong>) -> Result<Value, Wrong> {
+        self.descend()?;
         let value = read(self);
         self.depth -= 1;
         value

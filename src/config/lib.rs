@@ -18,3 +18,6 @@ pub mod yaml;
 
 pub use self::diagnostic::{Diagnostic, Severity};
 pub use self::text::{ConfigText, config_from_hcl};
+
+/// The largest file that is parsed, in bytes. Jobspecs have a lower limit.
+pub const MAX_FILE_SIZE: usize = 8 << 20;

@@ -7,7 +7,7 @@ use serde_json::{Map, Value as Json};
 use crate::diagnostic::{Diagnostic, Severity, Source};
 use crate::reading::WrongField;
 use crate::tree::{self, Node, Value, Wrong};
-use crate::{hcl, json};
+use crate::{MAX_FILE_SIZE, hcl, json};
 use pannier_util::text_file;
 
 /// A configuration file.
@@ -23,6 +23,7 @@ impl ConfigText {
     /// # Errors
     /// The problems in the text, with their positions.
     pub fn read(text: &str, name: &str) -> Result<Self, Vec<Diagnostic>> {
+        Source::new(name, text).check_length(MAX_FILE_SIZE)?;
         let text = &text_file::normalize(text);
         let parsed = if text.trim_start().starts_with('{') { json::parse(text) } else { hcl::parse(text) };
         let root = parsed.map_err(|wrong| vec![syntax_error(name, text, wrong)])?;
@@ -177,8 +178,18 @@ ports { http = 0x1226 /* 4646 */ }"#;
         ] {
             assert_eq!(problem(text).lines().next().unwrap_or_default(), expected);
         }
-        let deep = format!("a = {}", "[".repeat(10_000));
-        assert!(problem(&deep).contains("levels deep"));
+    }
+
+    #[test]
+    fn deep_and_huge_files_are_refused_where_they_pass_the_limit() {
+        for (text, expected) in [
+            (format!("a = {}", "[".repeat(100_000)), "agent:1:65: error: nested more than 60 levels deep"),
+            (format!("{}{{}}", "a ".repeat(100_000)), "agent:1:123: error: nested more than 60 levels deep"),
+            ("a b c {".repeat(100_000), "agent:1:143: error: nested more than 60 levels deep"),
+            (" ".repeat(MAX_FILE_SIZE + 1), "agent:1:8388609: error: the file has 8388609 bytes, more than the 8388608 allowed"),
+        ] {
+            assert_eq!(problem(&text).lines().next(), Some(expected));
+        }
     }
 
     #[test]

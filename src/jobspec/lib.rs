@@ -131,10 +131,7 @@ pub fn parse(input: &Input<'_>) -> Result<Parsed, Vec<Diagnostic>> {
     let Input { source, file, .. } = *input;
     // Browsers and other clients pass on the line ends of Windows, which would reach the scripts in heredocs.
     let source = &text_file::normalize(source);
-    if source.len() > MAX_SOURCE {
-        let message = format!("the jobspec has {} bytes, more than the {MAX_SOURCE} allowed", source.len());
-        return Err(vec![Diagnostic::without_position(Severity::Error, "too-big", file, message)]);
-    }
+    Source::new(file, source).check_length(MAX_SOURCE)?;
     if source.trim_start().starts_with(['{', '[']) {
         let (made, origin) = hcl_json::to_native(source, file).map_err(|problem| vec![*problem])?;
         return read(input, &made, Some(&origin));

@@ -29,6 +29,7 @@ pub fn map_element(kind: Kind, name: &str, expr: &Expression, scope: &Scope<'_>)
         other => other,
     };
     let value = evaluate(expr, scope)?;
+    scope.spend(value.weight(), expr.span())?;
     convert(inner, &value).map_err(|problem| problem.located(inner, name, expr, &value))
 }
 

@@ -26,9 +26,9 @@ use self::connect::CONNECT;
 use self::schema::{Child, Shape, Stanza};
 use super::drivers;
 use super::hcl::dynamic;
-use super::hcl::variables::to_diagnostic;
+use super::hcl::variables::report_error;
 use super::hcl::{EvalError, Scope};
-use super::validate::Problem;
+use super::validate::{MAX_NESTING, Problem};
 use pannier_config::diagnostic::{Report, Severity, Source};
 use pannier_util::suggest::{did_you_mean, nearest, usual_name};
 
@@ -37,7 +37,7 @@ pub use self::stanzas::JOB;
 /// The positions of a job's parts in the source, by path (`job.group[web].task[a].driver`).
 pub type Spans = BTreeMap<String, Range<usize>>;
 
-/// The work that is counted for each decoded attribute, see `Meter`.
+/// The work that is counted for each decoded attribute and block, see `Meter`.
 const COST_PER_ATTRIBUTE: usize = 20;
 
 /// Decodes one jobspec's blocks.
@@ -57,14 +57,20 @@ struct Instance<'a> {
     span: Option<Range<usize>>,
 }
 
+impl<'a> Instance<'a> {
+    fn of(block: &'a Block) -> Self {
+        let labels = block.labels.iter().map(|label| label.as_str().to_owned()).collect();
+        Self { name: block.ident.as_str(), labels, body: &block.body, span: block.ident.span() }
+    }
+}
+
 impl<'a> Decoder<'a> {
     pub fn new(source: &'a Source<'a>) -> Self {
         Self { source, report: Report::default(), spans: Spans::new(), odd: Vec::new() }
     }
 
     pub fn error(&mut self, error: EvalError) {
-        let source = self.source;
-        self.report.add(|| to_diagnostic(source, error));
+        report_error(&mut self.report, self.source, error);
     }
 
     fn complain(&mut self, code: &'static str, span: Option<Range<usize>>, message: String, help: Option<String>) {
@@ -136,11 +142,7 @@ impl<'a> Decoder<'a> {
             match structure {
                 Structure::Attribute(attribute) => self.attribute(stanza, name, path, attribute, scope, object),
                 Structure::Block(block) if block.ident.as_str() == "dynamic" => self.dynamic(stanza, name, path, block, scope, object),
-                Structure::Block(block) => {
-                    let labels = block.labels.iter().map(|label| label.as_str().to_owned()).collect();
-                    let instance = Instance { name: block.ident.as_str(), labels, body: &block.body, span: block.ident.span() };
-                    self.block(stanza, name, path, &instance, scope, object);
-                }
+                Structure::Block(block) => self.block(stanza, name, path, &Instance::of(block), scope, object),
             }
         }
     }
@@ -258,7 +260,7 @@ impl<'a> Decoder<'a> {
             for attribute in block.body.attributes() {
                 self.note_bare_name(&format!("{path}.{}.{}", block.name, attribute.key.as_str()), &attribute.value, scope);
             }
-            self.open_body(block.body, scope)
+            self.open_body(block.body, scope, 0)
         } else {
             self.map_body(known.kind, block, path, scope)
         };
@@ -307,8 +309,9 @@ impl<'a> Decoder<'a> {
         map
     }
 
-    /// Decodes a body with arbitrary keys. Blocks become lists, and their labels become maps around them.
-    fn open_body(&mut self, body: &Body, scope: &Scope<'_>) -> Map<String, Json> {
+    /// Decodes a body with arbitrary keys. Blocks become lists, and their labels become maps around them. `depth` counts the blocks
+    /// and labels around the body.
+    fn open_body(&mut self, body: &Body, scope: &Scope<'_>, depth: usize) -> Map<String, Json> {
         let mut map = Map::new();
         for structure in body {
             match structure {
@@ -323,26 +326,46 @@ impl<'a> Decoder<'a> {
                         for generated in expansion.blocks {
                             let mut inner = Scope::child(scope);
                             inner.set(&expansion.iterator_name, generated.iterator);
-                            let content = self.open_body(expansion.content, &inner);
-                            append_open(&mut map, expansion.name, &generated.labels, content);
+                            let instance = Instance {
+                                name: expansion.name,
+                                labels: generated.labels,
+                                body: expansion.content,
+                                span: block.ident.span(),
+                            };
+                            self.open_block(&instance, &inner, depth, &mut map);
+                            if self.report.is_full() {
+                                break;
+                            }
                         }
                     }
                     Err(error) => self.error(*error),
                 },
-                Structure::Block(block) => {
-                    let labels: Vec<String> = block.labels.iter().map(|label| label.as_str().to_owned()).collect();
-                    let content = self.open_body(&block.body, scope);
-                    append_open(&mut map, block.ident.as_str(), &labels, content);
-                }
+                Structure::Block(block) => self.open_block(&Instance::of(block), scope, depth, &mut map),
             }
         }
         map
+    }
+
+    fn open_block(&mut self, block: &Instance<'_>, scope: &Scope<'_>, depth: usize, map: &mut Map<String, Json>) {
+        let depth = depth + 1 + block.labels.len();
+        if depth > MAX_NESTING {
+            let message = format!("blocks and their labels are nested more than {MAX_NESTING} levels deep here");
+            return self.complain("too-deep", block.span.clone(), message, None);
+        }
+        if let Err(error) = scope.spend(1 + block.labels.len(), block.span.clone()) {
+            return self.error(*error);
+        }
+        let content = self.open_body(block.body, scope, depth);
+        append_open(map, block.name, &block.labels, content);
     }
 
     fn child(&mut self, child: &'static Child, path: &str, block: &Instance<'_>, scope: &Scope<'_>, object: &mut Map<String, Json>) {
         if let Some(reason) = child.refused {
             let message = format!("pannier does not support `{}`", child.name);
             return self.complain("unsupported", block.span.clone(), message, Some(reason.to_owned()));
+        }
+        if let Err(error) = scope.spend(COST_PER_ATTRIBUTE, block.span.clone()) {
+            return self.error(*error);
         }
         let wanted = usize::from(matches!(child.shape, Shape::Labelled(_) | Shape::Keyed));
         if block.labels.len() != wanted {

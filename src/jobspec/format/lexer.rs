@@ -1,5 +1,7 @@
 //! Splits HCL into the tokens that the layout needs. The text must be valid HCL.
 
+use std::collections::HashMap;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A name or a number.
@@ -22,69 +24,119 @@ pub struct Token<'a> {
     pub spaced: bool,
 }
 
-const OPERATORS: [&str; 9] = ["...", "==", "!=", "<=", ">=", "&&", "||", "=>", "::"];
-
 /// The tokens of each line. A blank line has none.
 pub fn lines(text: &str) -> Vec<Vec<Token<'_>>> {
-    let text = text.strip_suffix('\n').unwrap_or(text);
     let mut lines = vec![Vec::new()];
-    let mut at = 0;
-    let mut spaced = false;
-    while at < text.len() {
-        let rest = &text[at..];
-        if rest.starts_with('\n') {
-            lines.push(Vec::new());
-            at += 1;
-            spaced = false;
-            continue;
+    for token in Lexer::new(text) {
+        match (token, lines.last_mut()) {
+            (Some(token), Some(line)) => line.push(token),
+            _ => lines.push(Vec::new()),
         }
-        if let Some(space) = rest.chars().next().filter(|c| c.is_whitespace() || *c == '\u{feff}') {
-            at += space.len_utf8();
-            spaced = true;
-            continue;
-        }
-        let (kind, length) = token(rest);
-        if let Some(line) = lines.last_mut() {
-            line.push(Token { kind, text: &rest[..length], spaced });
-        }
-        at += length;
-        spaced = false;
     }
     lines
 }
 
-/// The type and length of the first token in `rest`.
-fn token(rest: &str) -> (Kind, usize) {
+/// All tokens. The text is only read as far as the caller takes them.
+pub fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
+    Lexer::new(text).flatten()
+}
+
+/// Tells whether a heredoc has an end, without a search for each heredoc.
+pub struct LastLines<'a>(HashMap<&'a str, usize>);
+
+impl<'a> LastLines<'a> {
+    pub fn of(text: &'a str) -> Self {
+        let mut rest = text.len();
+        let lines = text.split_inclusive('\n').map(|line| {
+            rest -= line.len();
+            (line.trim(), rest + line.len())
+        });
+        Self(lines.collect())
+    }
+
+    /// Whether a line in the last `length` bytes of the text is `marker`.
+    pub fn has(&self, marker: &str, length: usize) -> bool {
+        self.0.get(marker).is_some_and(|from_end| *from_end <= length)
+    }
+}
+
+struct Lexer<'a> {
+    rest: &'a str,
+    /// Set once a heredoc had no end.
+    last_lines: Option<LastLines<'a>>,
+}
+
+impl<'a> Lexer<'a> {
+    fn new(text: &'a str) -> Self {
+        Self { rest: text.strip_suffix('\n').unwrap_or(text), last_lines: None }
+    }
+
+    /// The length of the heredoc that begins here, including its end marker. `None`: it is not a heredoc.
+    fn heredoc_length(&mut self) -> Option<usize> {
+        let is_space = |c: char| c.is_whitespace() && c != '\n';
+        let head = self.rest.strip_prefix("<<")?.trim_start_matches('-').trim_start_matches(is_space);
+        let (marker, tail) = head.split_at(head.find(|c| !is_word(c)).unwrap_or(head.len()));
+        let body = tail.trim_start_matches(is_space).strip_prefix('\n')?;
+        if marker.is_empty() || self.last_lines.as_ref().is_some_and(|lines| !lines.has(marker, body.len())) {
+            return None;
+        }
+        let mut at = self.rest.len() - body.len();
+        for line in body.split_inclusive('\n') {
+            if line.trim() == marker {
+                return Some(at + line.trim_end().len());
+            }
+            at += line.len();
+        }
+        self.last_lines = Some(LastLines::of(body));
+        None
+    }
+}
+
+impl<'a> Iterator for Lexer<'a> {
+    /// `None` is the end of a line.
+    type Item = Option<Token<'a>>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let mut spaced = false;
+        let first = loop {
+            let first = self.rest.chars().next()?;
+            if !first.is_whitespace() && first != '\u{feff}' {
+                break first;
+            }
+            self.rest = &self.rest[first.len_utf8()..];
+            if first == '\n' {
+                return Some(None);
+            }
+            spaced = true;
+        };
+        let heredoc = if first == '<' { self.heredoc_length() } else { None };
+        let (kind, length) = heredoc.map_or_else(|| token(first, self.rest), |length| (Kind::Heredoc, length));
+        let (text, rest) = self.rest.split_at(length);
+        self.rest = rest;
+        Some(Some(Token { kind, text, spaced }))
+    }
+}
+
+fn is_word(c: char) -> bool {
+    c.is_alphanumeric() || matches!(c, '_' | '-')
+}
+
+/// The type and length of the token at the start of `rest`, whose first character is `first`.
+fn token(first: char, rest: &str) -> (Kind, usize) {
     let line_length = || rest.find('\n').map_or(rest.len(), |end| rest[..end].trim_end().len());
-    if rest.starts_with('#') || rest.starts_with("//") {
-        return (Kind::Comment, line_length());
-    }
-    if rest.starts_with("/*") {
-        return (Kind::Comment, rest.find("*/").map_or(rest.len(), |end| end + 2));
-    }
-    if rest.starts_with('"') {
-        return (Kind::Quoted, quoted_length(rest));
-    }
-    if rest.starts_with("<<")
-        && let Some(length) = heredoc_length(rest)
-    {
-        return (Kind::Heredoc, length);
-    }
-    let is_word = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-');
-    if rest.starts_with(|c: char| c.is_ascii_digit()) {
-        return (Kind::Word, number_length(rest));
-    }
-    if rest.starts_with(|c: char| c.is_alphabetic() || c == '_') {
-        return (Kind::Word, rest.find(|c| !is_word(c)).unwrap_or(rest.len()));
-    }
-    if let Some(operator) = OPERATORS.iter().find(|operator| rest.starts_with(**operator)) {
-        return (Kind::Operator, operator.len());
-    }
-    match rest.chars().next() {
-        Some('{' | '[' | '(') => (Kind::Open, 1),
-        Some('}' | ']' | ')') => (Kind::Close, 1),
-        Some(other) => (Kind::Operator, other.len_utf8()),
-        None => (Kind::Operator, 0),
+    match (first, rest.as_bytes().get(1)) {
+        ('#', _) | ('/', Some(b'/')) => (Kind::Comment, line_length()),
+        ('/', Some(b'*')) => (Kind::Comment, rest.find("*/").map_or(rest.len(), |end| end + 2)),
+        ('"', _) => (Kind::Quoted, quoted_length(rest)),
+        ('{' | '[' | '(', _) => (Kind::Open, 1),
+        ('}' | ']' | ')', _) => (Kind::Close, 1),
+        ('0'..='9', _) => (Kind::Word, number_length(rest)),
+        ('.', Some(b'.')) if rest.starts_with("...") => (Kind::Operator, 3),
+        ('=' | '!' | '<' | '>', Some(b'=')) | ('&', Some(b'&')) | ('|', Some(b'|')) | ('=', Some(b'>')) | (':', Some(b':')) => {
+            (Kind::Operator, 2)
+        }
+        _ if first.is_alphabetic() || first == '_' => (Kind::Word, rest.find(|c| !is_word(c)).unwrap_or(rest.len())),
+        _ => (Kind::Operator, first.len_utf8()),
     }
 }
 
@@ -140,21 +192,4 @@ fn quoted_length(rest: &str) -> usize {
         }
     }
     rest.len()
-}
-
-/// The length of a heredoc, including its end marker. `None`: it is not a heredoc.
-fn heredoc_length(rest: &str) -> Option<usize> {
-    let (head, body) = rest.split_once('\n')?;
-    let marker = head[2..].trim_start_matches('-').trim();
-    if marker.is_empty() || !marker.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '-')) {
-        return None;
-    }
-    let mut at = head.len() + 1;
-    for line in body.split_inclusive('\n') {
-        if line.trim() == marker {
-            return Some(at + line.trim_end().len());
-        }
-        at += line.len();
-    }
-    None
 }

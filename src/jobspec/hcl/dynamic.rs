@@ -7,8 +7,8 @@ use super::eval::{elements, evaluate, text_of};
 use super::scope::{EvalError, EvalResult, Scope};
 use super::value::Value;
 
-/// The work that is counted for each generated block, see `Meter`.
-const COST_PER_BLOCK: usize = 100;
+/// The work that is counted for each generated block, in addition to the iteration, see `Meter`.
+const COST_PER_BLOCK: usize = 96;
 
 /// A block that a `dynamic` block generates.
 pub struct Generated {
@@ -53,7 +53,7 @@ pub fn expand<'a>(block: &'a Block, scope: &Scope<'_>) -> EvalResult<Expansion<'
     let for_each = for_each.ok_or_else(|| bad("a `dynamic` block needs `for_each`"))?;
     let collection = evaluate(for_each, scope)?;
     let mut blocks = Vec::new();
-    for (key, value) in elements(&collection, for_each.span())? {
+    for (key, value) in elements(&collection, scope, for_each.span())? {
         scope.spend(COST_PER_BLOCK, block.ident.span())?;
         let pair = [("key".to_owned(), key), ("value".to_owned(), value)];
         let iterator = Scope::fits(Value::map(pair.into()), for_each.span())?;

@@ -11,9 +11,6 @@ use super::scope::{EvalError, EvalResult, Scope};
 use super::value::Value;
 use super::{functions, operators, template, traversal, types};
 
-/// The work that is counted for each iteration of a loop, in addition to its expressions, see `Meter`.
-pub const COST_PER_ROUND: usize = 4;
-
 /// Evaluates `expr`.
 ///
 /// # Errors
@@ -142,6 +139,7 @@ fn function_call(call: &FuncCall, scope: &Scope<'_>, span: Option<Range<usize>>)
         ("convert", [value, kind]) => {
             let target = types::parse(kind).map_err(|problem| EvalError::new("bad-type", kind.span(), problem))?;
             let value = evaluate(value, scope)?;
+            scope.spend(value.weight() / 16, span.clone())?;
             return target.convert(&value).map_err(|problem| EvalError::new("wrong-type", span, problem));
         }
         _ => {}
@@ -186,8 +184,7 @@ fn for_expression(comprehension: &ForExpr, scope: &Scope<'_>, span: Option<Range
     let mut list = Vec::new();
     let mut map: BTreeMap<String, Value> = BTreeMap::new();
     let mut groups: BTreeMap<String, Vec<Value>> = BTreeMap::new();
-    for (key, item) in elements(&collection, intro.collection_expr.span())? {
-        scope.spend(COST_PER_ROUND, intro.collection_expr.span())?;
+    for (key, item) in elements(&collection, scope, intro.collection_expr.span())? {
         let mut inner = Scope::child(scope);
         if let Some(name) = &intro.key_var {
             inner.set(name.as_str(), key);
@@ -220,8 +217,14 @@ fn for_expression(comprehension: &ForExpr, scope: &Scope<'_>, span: Option<Range
     Scope::fits(Value::map(map), span)
 }
 
-/// The keys and elements of a collection, in the order of `for`, `%{for}` and `for_each`.
-pub fn elements(collection: &Value, span: Option<Range<usize>>) -> EvalResult<Vec<(Value, Value)>> {
+/// The keys and elements of a collection, in the order of `for`, `%{for}` and `for_each`. Counts the work of a loop over them.
+pub fn elements(collection: &Value, scope: &Scope<'_>, span: Option<Range<usize>>) -> EvalResult<Vec<(Value, Value)>> {
+    let count = match collection {
+        Value::List(items) => items.len(),
+        Value::Map(items) => items.len(),
+        _ => 0,
+    };
+    scope.spend_iterations(count, span.clone())?;
     match collection {
         Value::List(items) if items.is_set() => Ok(items.iter().map(|item| (item.clone(), item.clone())).collect()),
         Value::List(items) => Ok((0i64..).zip(items.iter()).map(|(index, item)| (Value::int(index), item.clone())).collect()),

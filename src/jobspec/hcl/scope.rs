@@ -6,9 +6,16 @@ use std::ops::Range;
 
 use super::value::{TooBig, Value};
 use crate::files::FileAccess;
+use pannier_util::suggest::did_you_mean;
 
 /// The maximum work for one jobspec. A unit is roughly one accessed value or 16 bytes of output.
 const BUDGET: usize = 8_000_000;
+/// The maximum number of iterations of all `for` and `dynamic` together.
+const MAX_ITERATIONS: usize = 250_000;
+/// The work that is counted for each iteration, in addition to its expressions.
+const COST_PER_ITERATION: usize = 4;
+/// Suggestions for mistyped names end after this many comparisons. `try` and `can` in a loop can cause any number of errors.
+const MAX_COMPARISONS: usize = 20_000;
 /// The maximum nesting of expressions and blocks during the evaluation. The parser has a separate limit for the text, which allows several
 /// levels here for each of its own.
 const MAX_EVAL_DEPTH: usize = 160;
@@ -46,15 +53,14 @@ impl EvalError {
 pub struct Meter {
     spent: Cell<usize>,
     depth: Cell<usize>,
+    iterations: Cell<usize>,
+    comparisons: Cell<usize>,
 }
 
-impl Meter {
-    /// Adds `units` of work. Returns false if the limit is exceeded.
-    pub fn spend(&self, units: usize) -> bool {
-        let spent = self.spent.get().saturating_add(units);
-        self.spent.set(spent);
-        spent <= BUDGET
-    }
+/// Adds to a counter of a [`Meter`], and returns the sum.
+fn add(counter: &Cell<usize>, amount: usize) -> usize {
+    counter.set(counter.get().saturating_add(amount));
+    counter.get()
 }
 
 /// The names that an expression can use. Each scope refers to the one around it.
@@ -94,10 +100,30 @@ impl<'a> Scope<'a> {
 
     /// Adds work. `span` is the position for the error.
     pub fn spend(&self, units: usize, span: Option<Range<usize>>) -> EvalResult<()> {
-        if self.meter.spend(units) {
+        if add(&self.meter.spent, units) <= BUDGET {
             return Ok(());
         }
-        Err(EvalError::new("too-much-work", span, "the jobspec takes too much work to evaluate"))
+        let help = "a function reads all of its arguments at each call; move calls on large values out of loops, into `locals`";
+        Err(EvalError::new("too-much-work", span, "the jobspec takes too much work to evaluate").with_help(Some(help)))
+    }
+
+    /// Adds the work of a loop before it starts.
+    pub fn spend_iterations(&self, count: usize, span: Option<Range<usize>>) -> EvalResult<()> {
+        if add(&self.meter.iterations, count) <= MAX_ITERATIONS {
+            return self.spend(count * COST_PER_ITERATION, span);
+        }
+        // Nothing more is evaluated.
+        self.meter.spent.set(BUDGET);
+        let message = format!("the loops of the jobspec have more than {MAX_ITERATIONS} iterations in all");
+        Err(EvalError::new("too-much-work", span, message).with_help(Some("loops within loops multiply; look values up in a map instead")))
+    }
+
+    /// Suggests a key of `known` for a mistyped one.
+    pub fn did_you_mean(&self, name: &str, known: &BTreeMap<String, Value>) -> Option<String> {
+        if add(&self.meter.comparisons, known.len()) > MAX_COMPARISONS {
+            return None;
+        }
+        did_you_mean(name, known.keys().map(String::as_str))
     }
 
     /// Runs `step` one nesting level deeper.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use hcl_edit::Span;
 use hcl_edit::template::{Directive, Element, ForDirective, HeredocTemplate, IfDirective, StringTemplate, Strip};
 
-use super::eval::{COST_PER_ROUND, article, bool_of, elements, evaluate};
+use super::eval::{article, bool_of, elements, evaluate};
 use super::scope::{EvalError, EvalResult, Scope};
 use super::value::{MAX_WEIGHT, Value};
 
@@ -98,13 +98,12 @@ impl<'a> Renderer<'a> {
         let head = &walk.for_expr;
         let collection = evaluate(&head.collection_expr, scope)?;
         let body: Vec<&Element> = head.template.iter().collect();
-        for (key, item) in elements(&collection, head.collection_expr.span())? {
+        for (key, item) in elements(&collection, scope, head.collection_expr.span())? {
             let mut inner = Scope::child(scope);
             if let Some(name) = &head.key_var {
                 inner.set(name.as_str(), key);
             }
             inner.set(head.value_var.as_str(), item);
-            scope.spend(COST_PER_ROUND, span.cloned())?;
             self.sequence(&body, head.strip.strip_end(), walk.endfor_expr.strip.strip_start(), &inner, span)?;
         }
         Ok(())

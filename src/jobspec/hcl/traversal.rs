@@ -8,7 +8,6 @@ use hcl_edit::{Decorated, Span};
 use super::eval::{article, evaluate as evaluate_expression, number_of, text_of};
 use super::scope::{EvalError, EvalResult, Scope};
 use super::value::Value;
-use pannier_util::suggest::did_you_mean;
 
 type Operators = [Decorated<TraversalOperator>];
 
@@ -28,7 +27,7 @@ pub fn evaluate_root(root: &str, operators: &Operators, scope: &Scope<'_>, span:
                 && let TraversalOperator::GetAttr(name) = name
                 && !known.contains_key(name.as_str())
             {
-                return Err(undeclared(root, name.as_str(), known.keys().map(String::as_str), name.span().or(span)));
+                return Err(undeclared(root, name.as_str(), scope.did_you_mean(name.as_str(), known), name.span().or(span)));
             }
             walk(value.clone(), operators, scope, span.as_ref())
         }
@@ -36,13 +35,12 @@ pub fn evaluate_root(root: &str, operators: &Operators, scope: &Scope<'_>, span:
     }
 }
 
-fn undeclared<'a>(root: &str, name: &str, known: impl Iterator<Item = &'a str>, span: Option<Range<usize>>) -> Box<EvalError> {
+fn undeclared(root: &str, name: &str, suggestion: Option<String>, span: Option<Range<usize>>) -> Box<EvalError> {
     let declare = match root {
         "var" => format!("declare it with `variable {name:?} {{}}`"),
         _ => format!("declare it with `locals {{ {name} = ... }}`"),
     };
-    EvalError::new("undeclared-name", span, format!("`{root}.{name}` is not declared"))
-        .with_help(did_you_mean(name, known).or(Some(declare)))
+    EvalError::new("undeclared-name", span, format!("`{root}.{name}` is not declared")).with_help(suggestion.or(Some(declare)))
 }
 
 fn verbatim(root: &str, operators: &Operators, scope: &Scope<'_>, span: Option<&Range<usize>>) -> EvalResult {
@@ -81,9 +79,11 @@ fn walk(mut value: Value, operators: &Operators, scope: &Scope<'_>, span: Option
         let here = operator.span().or_else(|| span.cloned());
         rest = tail;
         value = match operator.value() {
-            TraversalOperator::GetAttr(name) => attribute(&value, name.as_str(), here)?,
-            TraversalOperator::LegacyIndex(index) => element(&value, &Value::int(i64::try_from(*index.value()).unwrap_or(i64::MAX)), here)?,
-            TraversalOperator::Index(key) => element(&value, &evaluate_expression(key, scope)?, here)?,
+            TraversalOperator::GetAttr(name) => attribute(&value, name.as_str(), scope, here)?,
+            TraversalOperator::LegacyIndex(index) => {
+                element(&value, &Value::int(i64::try_from(*index.value()).unwrap_or(i64::MAX)), scope, here)?
+            }
+            TraversalOperator::Index(key) => element(&value, &evaluate_expression(key, scope)?, scope, here)?,
             TraversalOperator::AttrSplat(_) => {
                 // `.*` applies the following attributes to each element. An index applies to the list of results.
                 let taken = tail.iter().take_while(|next| matches!(next.value(), TraversalOperator::GetAttr(_))).count();
@@ -101,27 +101,30 @@ fn walk(mut value: Value, operators: &Operators, scope: &Scope<'_>, span: Option
 }
 
 fn splat(value: &Value, each: &Operators, scope: &Scope<'_>, span: Option<&Range<usize>>) -> EvalResult {
-    let items: Vec<Value> = match value {
-        Value::Null => Vec::new(),
-        Value::List(items) => items.to_vec(),
-        single => vec![single.clone()],
+    let items: &[Value] = match value {
+        Value::Null => &[],
+        Value::List(items) => items.as_slice(),
+        single => std::slice::from_ref(single),
     };
-    let results = scope.nested(span.cloned(), || items.into_iter().map(|item| walk(item, each, scope, span)).collect())?;
+    // Otherwise `walk` counts the work.
+    if each.is_empty() {
+        scope.spend(items.len(), span.cloned())?;
+    }
+    let results = scope.nested(span.cloned(), || items.iter().map(|item| walk(item.clone(), each, scope, span)).collect())?;
     Scope::fits(Value::list(results), span.cloned())
 }
 
-fn attribute(value: &Value, name: &str, span: Option<Range<usize>>) -> EvalResult {
+fn attribute(value: &Value, name: &str, scope: &Scope<'_>, span: Option<Range<usize>>) -> EvalResult {
     let Value::Map(items) = value else {
         return Err(EvalError::new("wrong-type", span, format!("{} has no attributes", article(value))));
     };
     items.get(name).cloned().ok_or_else(|| {
-        EvalError::new("unknown-key", span, format!("there is no attribute `{name}` here"))
-            .with_help(did_you_mean(name, items.keys().map(String::as_str)))
+        EvalError::new("unknown-key", span, format!("there is no attribute `{name}` here")).with_help(scope.did_you_mean(name, items))
     })
 }
 
 /// Returns `value[key]`.
-pub fn element(value: &Value, key: &Value, span: Option<Range<usize>>) -> EvalResult {
+fn element(value: &Value, key: &Value, scope: &Scope<'_>, span: Option<Range<usize>>) -> EvalResult {
     match value {
         Value::List(items) => {
             let index = number_of(key, "the index", span.clone())?.as_i64();
@@ -134,7 +137,7 @@ pub fn element(value: &Value, key: &Value, span: Option<Range<usize>>) -> EvalRe
                 )
             })
         }
-        Value::Map(_) => attribute(value, &text_of(key, "the key", span.clone())?, span),
+        Value::Map(_) => attribute(value, &text_of(key, "the key", span.clone())?, scope, span),
         other => Err(EvalError::new("wrong-type", span, format!("{} cannot be indexed", article(other)))),
     }
 }

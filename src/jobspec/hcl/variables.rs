@@ -10,6 +10,7 @@ use super::scope::{EvalError, Meter, Scope};
 use super::types::{self, Type};
 use super::value::Value;
 use crate::syntax;
+use pannier_config::MAX_FILE_SIZE;
 use pannier_config::diagnostic::{Diagnostic, Report, Severity, Source};
 use pannier_util::suggest::did_you_mean;
 
@@ -271,6 +272,10 @@ impl<'a> Variables<'a> {
 
     fn read_file(&mut self, file: &VariableFile) -> Vec<(String, Value)> {
         let source = Source::new(&file.name, &file.text);
+        if let Err(problems) = source.check_length(MAX_FILE_SIZE) {
+            problems.into_iter().for_each(|problem| self.report.add(|| problem));
+            return Vec::new();
+        }
         if file.is_json() || pannier_util::text_file::has_extension(&file.name, &["json"]) {
             let parsed = serde_json::from_str(&file.text).map_err(|error| error.to_string());
             let map = parsed.and_then(|json: serde_json::Value| Value::from_json(&json).map_err(|error| error.to_string()));
@@ -298,7 +303,7 @@ impl<'a> Variables<'a> {
         for attribute in body.attributes() {
             match evaluate(&attribute.value, &scope) {
                 Ok(value) => values.push((attribute.key.as_str().to_owned(), value)),
-                Err(error) => self.report.add(|| to_diagnostic(&source, *error)),
+                Err(error) => report_error(&mut self.report, &source, *error),
             }
         }
         values
@@ -321,8 +326,7 @@ impl<'a> Variables<'a> {
     }
 
     fn error(&mut self, error: EvalError) {
-        let source = self.source;
-        self.report.add(|| to_diagnostic(source, error));
+        report_error(&mut self.report, self.source, error);
     }
 }
 
@@ -332,8 +336,11 @@ fn evaluate_text(text: &str) -> Result<Value, String> {
     evaluate(&expr, &Scope::root(None, &meter)).map_err(|error| error.message)
 }
 
-pub fn to_diagnostic(source: &Source<'_>, error: EvalError) -> Diagnostic {
-    let mut diagnostic = source.diagnostic(Severity::Error, error.code, error.span, error.message);
-    diagnostic.help = error.help;
-    diagnostic
+/// Adds an error to a report. After a final one, every further expression would fail in the same way.
+pub fn report_error(report: &mut Report, source: &Source<'_>, error: EvalError) {
+    let is_final = error.is_final();
+    report.add(|| Diagnostic { help: error.help, ..source.diagnostic(Severity::Error, error.code, error.span, error.message) });
+    if is_final {
+        report.close();
+    }
 }

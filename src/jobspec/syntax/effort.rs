@@ -2,26 +2,60 @@
 //! the expression ends before it. So each enclosing bracket in such a position doubles the work. Texts that could take too long are
 //! rejected before they are parsed.
 
-use std::ops::Range;
-
 use super::place;
 use crate::MAX_SOURCE;
 use crate::format::lexer::{self, Kind, Token};
+use pannier_config::diagnostic::{Diagnostic, Severity, Source};
 
 /// The maximum number of bytes that the parser may read, including repeated reads. This takes less than a second. The longest allowed
 /// jobspec without nested operands needs an eighth of it.
 pub const MAX_BYTES: usize = 8 * MAX_SOURCE;
 
+/// The parser's own limits, for the levels of nesting and for the operators in one expression.
+const MAX_DEPTH: usize = 64;
+const MAX_OPERATORS: usize = 128;
+
+/// A limit that a text exceeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Limit {
+    #[error("blocks, brackets and operators are nested more than {MAX_DEPTH} levels deep here")]
+    Depth,
+    #[error("the expression has more than {MAX_OPERATORS} operators")]
+    Operators,
+    #[error("operators and brackets are nested too deeply here")]
+    NestedOperands,
+    #[error("the text is too long from here on")]
+    Length,
+}
+
+impl Limit {
+    /// The limit that an error of the parser is about.
+    pub fn of_parser(message: &str) -> Option<Self> {
+        let limits = [("nested levels", Self::Depth), ("chained binary operators", Self::Operators)];
+        limits.into_iter().find_map(|(words, limit)| message.contains(words).then_some(limit))
+    }
+
+    pub fn diagnostic(self, source: &Source<'_>, offset: usize) -> Diagnostic {
+        let (code, help) = match self {
+            Self::Length => ("too-big", "keep large data in other files"),
+            _ => ("too-deep", "name its parts in `locals`"),
+        };
+        source.diagnostic(Severity::Error, code, Some(offset..offset + 1), self.to_string()).with_help(help)
+    }
+}
+
 /// The maximum number of bytes that the parser reads for a text.
 ///
 /// # Errors
-/// The bracket at which the number exceeds [`MAX_BYTES`].
-pub fn of(text: &str) -> Result<usize, Range<usize>> {
+/// The first limit that the text exceeds, with the position. The rest of the text is not read.
+pub fn of(text: &str) -> Result<usize, (Limit, usize)> {
     let mut effort = Effort::default();
     let mut before: Option<Token<'_>> = None;
-    for token in lexer::lines(text).into_iter().flatten() {
+    for token in lexer::tokens(text) {
         let start = place(text, token.text);
         match token.kind {
+            // The parser allows one more bracket if it is empty.
+            Kind::Open if effort.open.len() > MAX_DEPTH => return Err((Limit::Depth, start)),
             Kind::Open => effort.open(is_read_again(before.as_ref(), token.text)),
             Kind::Close => effort.close(),
             Kind::Quoted | Kind::Heredoc => effort.template(token.text),
@@ -29,7 +63,9 @@ pub fn of(text: &str) -> Result<usize, Range<usize>> {
         }
         effort.bytes = effort.bytes.saturating_add(token.text.len().saturating_mul(effort.weight()));
         if effort.bytes > MAX_BYTES {
-            return Err(start..start + 1);
+            // Without repeated reads, each byte counts three times at most.
+            let is_long = start + token.text.len() > MAX_BYTES / 3;
+            return Err((if is_long { Limit::Length } else { Limit::NestedOperands }, start));
         }
         before = Some(token);
     }
@@ -80,6 +116,9 @@ impl Effort {
                 _ => {}
             }
             self.bytes = self.bytes.saturating_add(self.weight().saturating_mul(c.len_utf8()));
+            if self.bytes > MAX_BYTES {
+                return;
+            }
             before = c;
         }
         while self.open.len() > outside {

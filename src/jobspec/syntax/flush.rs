@@ -20,7 +20,7 @@ pub fn plain(text: &str) -> (Cow<'_, str>, BTreeSet<usize>) {
     }
     let mut plain = text.to_owned();
     let mut contents = BTreeSet::new();
-    let heredocs = lexer::lines(text).into_iter().flatten().filter(|token| token.kind == Kind::Heredoc);
+    let heredocs = lexer::tokens(text).filter(|token| token.kind == Kind::Heredoc);
     for token in heredocs.filter(|token| token.text.starts_with("<<-")) {
         let start = place(text, token.text);
         plain.replace_range(start..start + 3, " <<");

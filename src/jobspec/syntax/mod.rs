@@ -17,13 +17,14 @@ use hcl_edit::parser;
 use hcl_edit::structure::Body;
 use hcl_edit::visit_mut::VisitMut as _;
 
+use self::effort::Limit;
+use pannier_config::MAX_FILE_SIZE;
 use pannier_config::diagnostic::{Diagnostic, Severity, Source};
 
 /// The maximum number of reported errors. The parser stops at the first one, so the text is corrected and parsed again to find others.
 const MAX_ERRORS: usize = 20;
 /// Longer texts are not parsed again, since that would take too long.
 const MAX_REPARSED_LENGTH: usize = 100_000;
-const TOO_DEEP: &str = "operators and brackets are nested too deeply here";
 
 /// The explanation of an error.
 struct Explanation {
@@ -39,9 +40,8 @@ struct Explanation {
 /// # Errors
 /// The text is not valid HCL. Contains the first mistake, and later ones that are independent of it.
 pub fn parse(source: &Source<'_>) -> Result<Body, Vec<Diagnostic>> {
-    let effort = effort::of(source.text).map_err(|span| {
-        vec![source.diagnostic(Severity::Error, "too-deep", Some(span), TOO_DEEP).with_help("name its parts in `locals`")]
-    })?;
+    source.check_length(MAX_FILE_SIZE)?;
+    let effort = effort::of(source.text).map_err(|(limit, offset)| vec![limit.diagnostic(source, offset)])?;
     let (text, contents) = flush::plain(source.text);
     let (mut body, mut keys) =
         repeated_keys::parse(&text, effort, parser::parse_body).map_err(|error| syntax_errors(source, &error, effort))?;
@@ -55,7 +55,7 @@ pub fn parse(source: &Source<'_>) -> Result<Body, Vec<Diagnostic>> {
 /// # Errors
 /// Why the text is not an expression.
 pub fn parse_expression(text: &str) -> Result<Expression, String> {
-    let effort = effort::of(text).map_err(|_| TOO_DEEP.to_owned())?;
+    let effort = effort::of(text).map_err(|(limit, _)| limit.to_string())?;
     let (text, contents) = flush::plain(text);
     let (mut expression, mut keys) = repeated_keys::parse(&text, effort, parser::parse_expr).map_err(|error| error.message().to_owned())?;
     keys.visit_expr_mut(&mut expression);
@@ -89,6 +89,9 @@ fn place(text: &str, part: &str) -> usize {
 fn diagnose(source: &Source<'_>, error: &parser::Error, text: &str) -> (Diagnostic, Option<String>) {
     let offset = error.location().offset();
     let expected = error.message();
+    if let Some(limit) = Limit::of_parser(expected) {
+        return (limit.diagnostic(source, offset), None);
+    }
     // In a generated text, explanations would refer to code that the author does not know.
     let explained = if source.origin.is_none() { explain(text, offset, expected) } else { None };
     match explained {

@@ -50,7 +50,7 @@ pub fn parse<T>(text: &str, effort: usize, parse: fn(&str) -> Result<T, parser::
 fn first_key(text: &str) -> Option<(ObjectKey, usize)> {
     let line = text.lines().next()?;
     let mut depth = 0usize;
-    let assignment = lexer::lines(line).into_iter().flatten().find(|token| {
+    let assignment = lexer::tokens(line).find(|token| {
         match token.kind {
             Kind::Open => depth += 1,
             Kind::Close => depth = depth.saturating_sub(1),

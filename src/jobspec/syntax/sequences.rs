@@ -14,7 +14,7 @@ pub const ESCAPE_PERCENT: &str = "write `%%{` where the two characters are meant
 /// Checks the texts that begin before the end of the line at which the parser failed.
 pub fn foreign(text: &str, offset: usize) -> Option<Explanation> {
     let line_end = text[offset..].find('\n').map_or(text.len(), |end| offset + end);
-    let tokens = lexer::lines(text).into_iter().flatten().take_while(|token| place(text, token.text) <= line_end);
+    let tokens = lexer::tokens(text).take_while(|token| place(text, token.text) <= line_end);
     let mut texts = tokens.filter(|token| matches!(token.kind, Kind::Quoted | Kind::Heredoc));
     let (start, (span, message, help)) = texts.find_map(|token| Some((place(text, token.text), first_in(token.text)?)))?;
     let at = start + span.start;

@@ -1,14 +1,12 @@
 //! Detects mistakes that affect more than one line, such as unclosed brackets.
 
+use std::cell::LazyCell;
+
 use super::{Explanation, place, repeated_keys};
-use crate::format::lexer::{self, Kind, Token};
+use crate::format::lexer::{self, Kind, LastLines, Token, tokens};
 
 fn explanation(at: usize, length: usize, message: impl Into<String>, help: impl Into<String>) -> Explanation {
     Explanation { span: at..at + length, message: message.into(), help: Some(help.into()), corrected: None }
-}
-
-fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
-    lexer::lines(text).into_iter().flatten()
 }
 
 pub fn open_comment(text: &str) -> Option<Explanation> {
@@ -55,6 +53,7 @@ fn has_open_quote(line: &str) -> bool {
 }
 
 pub fn open_heredoc(text: &str) -> Option<Explanation> {
+    let last_lines = LazyCell::new(|| LastLines::of(text));
     let mut at = 0;
     for line in text.split_inclusive('\n') {
         if let Some(found) = line.find("<<")
@@ -62,7 +61,7 @@ pub fn open_heredoc(text: &str) -> Option<Explanation> {
         {
             let marker = line[found + 2..].trim_start_matches('-').trim();
             let is_marker = !marker.is_empty() && marker.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '-'));
-            if is_marker && !text[at + line.len()..].lines().any(|line| line.trim() == marker) {
+            if is_marker && !last_lines.has(marker, text.len() - at - line.len()) {
                 let message = format!("the heredoc `{marker}` is never ended");
                 let help = format!("end it with `{marker}` alone on a line");
                 return Some(explanation(at + found, line.trim_end().len() - found, message, help));

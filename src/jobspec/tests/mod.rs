@@ -5,6 +5,7 @@ mod errors;
 mod examples;
 mod hcl_jobs;
 mod json_jobs;
+mod limits;
 mod properties;
 mod sample;
 mod wild;
