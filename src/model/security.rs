@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize};
+use imbl::OrdMap;
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{NodeId, Text, TokenId};
 use pannier_util::clock::Timestamp;
@@ -96,11 +97,18 @@ pub struct ClusterSecurity {
     pub authorities: Vec<Authority>,
     pub operator_token: Digest,
     pub join_tokens: BTreeMap<u128, JoinToken>,
-    pub members: BTreeMap<Identity, Joined>,
+    /// A persistent map, because each join copies this struct and a cluster has thousands of members.
+    #[serde(deserialize_with = "read_members")]
+    pub members: OrdMap<Identity, Joined>,
     pub revoked: BTreeSet<Identity>,
     /// By the hashes of their secrets.
     #[serde(default)]
     pub api_tokens: BTreeMap<Digest, ApiToken>,
+}
+
+/// `OrdMap` itself would allocate for whatever length the input claims.
+fn read_members<'de, D: Deserializer<'de>>(deserializer: D) -> Result<OrdMap<Identity, Joined>, D::Error> {
+    Ok(BTreeMap::<Identity, Joined>::deserialize(deserializer)?.into_iter().collect())
 }
 
 /// What the holder of a token may do in the HTTP API. Each level includes the ones before it.
