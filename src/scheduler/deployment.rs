@@ -184,10 +184,16 @@ fn deadline(
     if healthy.len() >= wanted as usize { None } else { last_end.max(Some(due)) }
 }
 
-/// The first time at which a running deployment fails unless something becomes healthy before.
-pub fn next_deadline(view: &dyn StateView, deployment: &Deployment) -> Option<Timestamp> {
+/// The first time at which a running deployment fails unless something becomes healthy before. A time after `now` may be too early: ask
+/// again then.
+pub fn next_deadline(view: &dyn StateView, deployment: &Deployment, now: Timestamp) -> Option<Timestamp> {
     if deployment.status != DeploymentStatus::Running {
         return None;
+    }
+    // Allocations can only postpone a deadline, and reading them is expensive.
+    let earliest = deployment.groups.values().filter_map(|group| group.require_progress_by).min()?;
+    if earliest > now {
+        return Some(earliest);
     }
     deadlines(view, deployment, &view.allocations_of_job(&deployment.job.key)).min()
 }

@@ -35,7 +35,8 @@ impl Server {
     /// Writes the reports of nodes to the log. The evaluations that result from them are in the same entry.
     pub(super) async fn update_allocations(&self, updates: Vec<AllocationUpdate>) -> Result<(), ServerError> {
         let now = Timestamp::now();
-        if updates.iter().any(|update| self.store().load().allocation(update.id).is_none()) {
+        let knows_all = |state: &State| updates.iter().all(|update| state.allocation(update.id).is_some());
+        if !knows_all(&self.store().load()) {
             // The node may know the allocation from a server that is ahead of this one.
             self.raft().read_barrier(Consistency::Lease).await?;
         }

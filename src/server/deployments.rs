@@ -117,7 +117,7 @@ fn overdue(state: &State, now: Timestamp) -> (Vec<Evaluation>, Option<Timestamp>
         // A healthy instance may end. This changes the deadline without changing the deployment, so the deadline is computed again
         // regularly.
         next = next.into_iter().chain([now + POLL_INTERVAL]).min();
-        let Some(deadline) = pannier_scheduler::next_deadline(&view, deployment) else { continue };
+        let Some(deadline) = pannier_scheduler::next_deadline(&view, deployment, now) else { continue };
         if deadline > now {
             next = next.into_iter().chain([deadline]).min();
         } else if !is_about_to_be_evaluated(state, deployment) {
