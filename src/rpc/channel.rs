@@ -17,11 +17,11 @@ use rustls::pki_types::ServerName;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
+use tokio::sync::Notify;
 use tokio_rustls::TlsConnector;
 
 use super::body::{self, Body, MAX_MESSAGE};
 use super::{Message, PROTOCOL, PROTOCOL_HEADER, RpcError, keep_alive};
-use pannier_codec::FIRST_LEVEL;
 #[cfg(any(test, feature = "testing"))]
 use pannier_codec::LEVEL;
 use pannier_model::security::Identity;
@@ -51,11 +51,13 @@ struct Inner {
 /// The latest attempt to connect, and then its result.
 type Attempt = Shared<BoxFuture<'static, Result<Connection, RpcError>>>;
 
+type Opening = OwnedTask<Result<Connection, RpcError>>;
+
 #[derive(Clone)]
-struct Connection {
-    sender: SendRequest<Body>,
+pub(super) struct Connection {
+    pub sender: SendRequest<Body>,
     /// The newest schema level that both sides understand.
-    level: u32,
+    pub level: u32,
 }
 
 #[derive(Clone)]
@@ -65,7 +67,7 @@ enum Dial {
     /// Over TLS with other settings and without a certificate of our own, to join a cluster.
     Anonymous(Arc<ClientConfig>),
     /// The peer opened the connection, so it cannot be opened again from this side.
-    Given,
+    Given { used: Arc<Notify> },
     /// Without a connection: a simulation delivers whole messages.
     #[cfg(any(test, feature = "testing"))]
     Simulated(Arc<dyn Wire>),
@@ -87,9 +89,9 @@ impl Channel {
         Self::with(address.into(), Dial::Anonymous(config), None)
     }
 
-    /// A channel over a connection that the peer opened. It carries streamed requests; messages use the schema of the first release.
-    pub(super) fn given(address: String, sender: SendRequest<Body>) -> Self {
-        Self::with(address, Dial::Given, Some(Connection { sender, level: FIRST_LEVEL }))
+    /// A channel over a connection that the peer opened. `used` is notified before each request, so `opening` can wait for the first.
+    pub(super) fn given(address: String, opening: Opening, used: Arc<Notify>) -> Self {
+        Self::with(address, Dial::Given { used }, Some(attempt_of(opening)))
     }
 
     #[cfg(any(test, feature = "testing"))]
@@ -97,8 +99,7 @@ impl Channel {
         Self::with(address.into(), Dial::Simulated(wire), None)
     }
 
-    fn with(address: String, dial: Dial, connection: Option<Connection>) -> Self {
-        let attempt = connection.map(|open| std::future::ready(Ok(open)).boxed().shared());
+    fn with(address: String, dial: Dial, attempt: Option<Attempt>) -> Self {
         Self { inner: Arc::new(Inner { address, dial, attempt: Mutex::new(attempt) }) }
     }
 
@@ -186,6 +187,9 @@ impl Channel {
     /// All callers share one attempt to connect. It continues in its own task when they time out. Otherwise a distant peer could never be
     /// reached with a short time-out.
     async fn connection(&self) -> Result<Connection, RpcError> {
+        if let Dial::Given { used } = &self.inner.dial {
+            used.notify_one();
+        }
         let attempt = {
             let mut current = self.attempt();
             current.take_if(|attempt| has_failed(attempt));
@@ -196,16 +200,19 @@ impl Channel {
 
     fn connect(&self) -> Attempt {
         let (dial, address) = (self.inner.dial.clone(), self.inner.address.clone());
-        let connecting = OwnedTask::spawn(async move {
+        attempt_of(OwnedTask::spawn(async move {
             let dialled = tokio::time::timeout(CONNECT_TIMEOUT, dial.open(&address)).await;
             dialled.unwrap_or(Err(RpcError::Timeout(address)))
-        });
-        connecting.map(|ended| ended.map_err(|error| RpcError::Failed(error.to_string()))?).boxed().shared()
+        }))
     }
 
     fn attempt(&self) -> MutexGuard<'_, Option<Attempt>> {
         self.inner.attempt.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn attempt_of(opening: Opening) -> Attempt {
+    opening.map(|ended| ended.map_err(|error| RpcError::Failed(error.to_string()))?).boxed().shared()
 }
 
 /// Whether the attempt has ended with an error, or its connection was closed since.
@@ -221,7 +228,7 @@ impl Dial {
         let (config, expected) = match self {
             Dial::Member { tls, expected } => (tls.client(), *expected),
             Dial::Anonymous(config) => (Arc::clone(config), None),
-            Dial::Given => return Err(unreachable("the connection is closed".to_owned())),
+            Dial::Given { .. } => return Err(unreachable("the connection is closed".to_owned())),
             #[cfg(any(test, feature = "testing"))]
             Dial::Simulated(_) => return Err(unreachable("a simulation has no connections".to_owned())),
         };

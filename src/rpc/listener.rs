@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -14,6 +15,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 
 use super::body::{Body, CallerLevel, rejection};
 use super::{PROTOCOL, PROTOCOL_HEADER, RpcError, keep_alive};
@@ -105,14 +107,9 @@ struct Connection {
 }
 
 impl Connection {
+    /// Each member has such a future for as long as it is connected, so the large parts that it needs only at first are boxed.
     async fn run(self, stream: TcpStream, handler: Arc<impl Handler>) -> Result<(), String> {
-        keep_alive::set_up(&stream).map_err(|error| error.to_string())?;
-        let accepting = async {
-            // Waits for the first byte, so that silent connections take no place among the handshakes.
-            stream.peek(&mut [0]).await.map_err(|error| error.to_string())?;
-            let _turn = self.handshakes.acquire().await.map_err(|error| error.to_string())?;
-            self.acceptor.accept(stream).await.map_err(|error| error.to_string())
-        };
+        let accepting = Box::pin(self.accept(stream));
         let stream = tokio::time::timeout(self.config.handshake_timeout, accepting).await.map_err(|_| "handshake timed out")??;
         let level = CallerLevel(level_of(stream.get_ref().1.alpn_protocol()));
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
@@ -122,8 +119,8 @@ impl Connection {
         let stay = peer.map_or(ANONYMOUS_TIMEOUT, |peer| peer.not_after.since(Timestamp::now()));
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(level);
-            let handler = Arc::clone(&handler);
-            async move { Ok::<_, Infallible>(handle(handler, caller, request).await) }
+            let response = handle(Arc::clone(&handler), caller, request);
+            async move { Ok::<_, Infallible>(response.await) }
         });
         let serving = hyper::server::conn::http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
@@ -133,13 +130,22 @@ impl Connection {
             .serve_connection(TokioIo::new(stream), service);
         tokio::time::timeout(stay, serving).await.map_err(|_| "its time is over")?.map_err(|error| error.to_string())
     }
+
+    async fn accept(&self, stream: TcpStream) -> Result<Box<TlsStream<TcpStream>>, String> {
+        keep_alive::set_up(&stream).map_err(|error| error.to_string())?;
+        // Waits for the first byte, so that silent connections take no place among the handshakes.
+        stream.peek(&mut [0]).await.map_err(|error| error.to_string())?;
+        let _turn = self.handshakes.acquire().await.map_err(|error| error.to_string())?;
+        self.acceptor.accept(stream).await.map(Box::new).map_err(|error| error.to_string())
+    }
 }
 
-async fn handle(handler: Arc<impl Handler>, caller: Caller, request: Request<Incoming>) -> Response<Body> {
+fn handle(handler: Arc<impl Handler>, caller: Caller, request: Request<Incoming>) -> BoxFuture<'static, Response<Body>> {
     let version = request.headers().get(PROTOCOL_HEADER).and_then(|value| value.to_str().ok());
     if version != Some(PROTOCOL) {
-        let theirs = version.unwrap_or("none").to_owned();
-        return rejection(&RpcError::Protocol(format!("this server speaks version {PROTOCOL} of the protocol, the caller {theirs}")));
+        let theirs = version.unwrap_or("none");
+        let error = RpcError::Protocol(format!("this server speaks version {PROTOCOL} of the protocol, the caller {theirs}"));
+        return std::future::ready(rejection(&error)).boxed();
     }
-    handler.handle(caller, request).await
+    handler.handle(caller, request)
 }

@@ -29,13 +29,24 @@ struct Echo {
     tunnel: Mutex<Option<Channel>>,
 }
 
+impl Echo {
+    async fn attached(&self) -> Channel {
+        loop {
+            if let Some(channel) = self.tunnel.lock().await.clone() {
+                return channel;
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
 impl Handler for Echo {
     fn handle(self: Arc<Self>, caller: Caller, request: Request<Incoming>) -> BoxFuture<'static, Response<Body>> {
         async move {
             if request.method() == Method::CONNECT {
                 let (response, upgrading) = tunnel_of(request);
                 pannier_util::task::detach(async move {
-                    let channel = tunnel_channel(upgrading.await.unwrap(), "node".to_owned()).await.unwrap();
+                    let channel = tunnel_channel(upgrading.await.unwrap(), "node".to_owned());
                     *self.tunnel.lock().await = Some(channel);
                 });
                 return response;
@@ -130,12 +141,7 @@ async fn a_server_reaches_a_node_through_the_nodes_own_connection() {
         Ok::<_, std::convert::Infallible>(Response::new(full(format!("node says {}", request.uri().path()))))
     });
     let node = pannier_util::task::detach(serve_tunnel(stream, service));
-    let to_node = loop {
-        if let Some(channel) = echo.tunnel.lock().await.clone() {
-            break channel;
-        }
-        tokio::task::yield_now().await;
-    };
+    let to_node = echo.attached().await;
     let mut request = Request::new(empty());
     *request.uri_mut() = "/v1/client/stats".parse().unwrap();
     let response = to_node.send(request).await.unwrap();
@@ -144,6 +150,20 @@ async fn a_server_reaches_a_node_through_the_nodes_own_connection() {
     // The channel reports that the node is gone.
     node.abort();
     drop(channel);
+    while !to_node.is_broken() {
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn a_tunnel_that_was_never_used_is_broken_when_its_node_is_gone() {
+    let authority = TestAuthority::new();
+    let (address, echo, _serving) = listen(authority.member(Identity::server(1))).await;
+    let channel = Channel::new(address.to_string(), authority.member(Identity::client(NodeId(9))), None);
+    let stream = channel.tunnel().await.unwrap();
+    let to_node = echo.attached().await;
+    assert!(!to_node.is_broken());
+    drop((stream, channel));
     while !to_node.is_broken() {
         tokio::task::yield_now().await;
     }

@@ -1,16 +1,27 @@
 //! Sends requests from a server to a node over the connection that the node opened. The node opens a `CONNECT` stream and serves HTTP/2
 //! inside it. A node behind NAT is thus reachable without a port of its own.
 
+use std::fmt::Display;
+use std::io::Cursor;
+use std::sync::Arc;
+
 use hyper::body::Incoming;
 use hyper::header::HeaderValue;
 use hyper::service::Service;
 use hyper::upgrade::Upgraded;
 use hyper::{Method, Request, Response};
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use tokio::io::AsyncReadExt as _;
+use tokio::sync::Notify;
 
 use super::body::{self, Body};
-use super::channel::{Channel, handshake};
+use super::channel::{Channel, Connection, handshake};
 use super::{PROTOCOL, PROTOCOL_HEADER, RpcError, rejection};
+use pannier_codec::FIRST_LEVEL;
+use pannier_util::task::OwnedTask;
+
+/// Limit of what a node sends through its tunnel before the first request, in bytes. It sends only its HTTP/2 settings.
+const MAX_UNREQUESTED: usize = 1024;
 
 impl Channel {
     /// The node's side: opens a tunnel to the server.
@@ -47,7 +58,31 @@ pub fn tunnel_of(request: Request<Incoming>) -> (Response<Body>, impl Future<Out
 }
 
 /// The server's side: a channel to the node through its tunnel. `name` appears in error messages.
-pub async fn tunnel_channel(stream: Upgraded, name: String) -> Result<Channel, RpcError> {
-    let connection = handshake(stream).await.map_err(|error| RpcError::Unreachable(format!("{name}: {error}")))?;
-    Ok(Channel::given(name, connection))
+///
+/// HTTP/2 starts with the first request, because its buffers take more than 30 kB and most tunnels are never used.
+pub fn tunnel_channel(stream: Upgraded, name: String) -> Channel {
+    let used = Arc::new(Notify::new());
+    let (first_use, node) = (Arc::clone(&used), name.clone());
+    let opening = OwnedTask::spawn(async move {
+        let unreachable = |reason: &dyn Display| RpcError::Unreachable(format!("{node}: {reason}"));
+        let (mut reader, writer) = tokio::io::split(TokioIo::new(stream));
+        // Only reading shows that the node has closed the tunnel.
+        let mut received = Vec::new();
+        loop {
+            tokio::select! {
+                biased;
+                read = reader.read_buf(&mut received) => {
+                    if read.map_err(|error| unreachable(&error))? == 0 || received.len() > MAX_UNREQUESTED {
+                        return Err(unreachable(&"the connection is closed"));
+                    }
+                }
+                () = first_use.notified() => break,
+            }
+        }
+        let stream = TokioIo::new(tokio::io::join(Cursor::new(received).chain(reader), writer));
+        let sender = Box::pin(handshake(stream)).await.map_err(|error| unreachable(&error))?;
+        // A tunnel carries streamed requests. Messages would use the schema of the first release.
+        Ok(Connection { sender, level: FIRST_LEVEL })
+    });
+    Channel::given(name, opening, used)
 }

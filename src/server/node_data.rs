@@ -36,7 +36,8 @@ impl Server {
         // The node's allocations decide which variables it may have.
         let mut allocations = store.watch_node(node);
         let follows_variables = followed.iter().any(|(subject, _)| subject.is_of_variables());
-        self.catch_up_on_variables(node, &followed).await?;
+        // Boxed, so that its memory is free while the request waits.
+        Box::pin(self.catch_up_on_variables(node, &followed)).await?;
         let deadline = tokio::time::Instant::now() + POLL;
         loop {
             services.mark_unchanged();

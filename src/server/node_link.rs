@@ -78,7 +78,8 @@ impl NodeLink for LocalLink {
 
     fn assignments(&self, node: NodeId, after: u64) -> BoxFuture<'_, Result<AssignmentBatch, LinkError>> {
         async move {
-            self.catch_up(after).await?;
+            // Boxed, so that its memory is free while the request waits.
+            Box::pin(self.catch_up(after)).await?;
             let store = self.0.store();
             let mut changed = store.watch_node(node);
             let deadline = Instant::now() + POLL;

@@ -31,20 +31,22 @@ pub struct ClusterService {
 
 impl Handler for ClusterService {
     fn handle(self: Arc<Self>, caller: Caller, request: Request<Incoming>) -> BoxFuture<'static, Response<Body>> {
-        async move {
-            let path = request.uri().path();
-            if path == JOIN {
-                return pannier_rpc::respond(request, SMALL, |join| self.membership.join(caller, join)).await;
-            }
-            let Some(identity) = caller.identity else {
-                return pannier_rpc::rejection(&RpcError::Forbidden("a certificate of this cluster is needed: join first".to_owned()));
-            };
-            if !self.membership.server.store().load().security().admits(&identity) {
-                return pannier_rpc::rejection(&RpcError::Forbidden("this member was revoked".to_owned()));
-            }
-            self.handle_member(caller, identity, request).await
+        let forbidden = |reason: &str| std::future::ready(pannier_rpc::rejection(&RpcError::Forbidden(reason.to_owned()))).boxed();
+        let path = request.uri().path();
+        if path == JOIN {
+            return async move { pannier_rpc::respond(request, SMALL, |join| self.membership.join(caller, join)).await }.boxed();
         }
-        .boxed()
+        let Some(identity) = caller.identity else {
+            return forbidden("a certificate of this cluster is needed: join first");
+        };
+        if !self.membership.server.store().load().security().admits(&identity) {
+            return forbidden("this member was revoked");
+        }
+        // Every node has such requests open at all times. Their future must not have the size of the largest other request.
+        if path.starts_with(NODE_PREFIX) {
+            return async move { self.link.handle(identity, request).await }.boxed();
+        }
+        self.handle_member(caller, identity, request).boxed()
     }
 }
 
@@ -56,9 +58,6 @@ impl ClusterService {
                 Some(node) => self.attach(node, request),
                 None => pannier_rpc::rejection(&RpcError::Forbidden("only nodes attach".to_owned())),
             };
-        }
-        if path.starts_with(NODE_PREFIX) {
-            return self.link.handle(identity, request).await;
         }
         if path.starts_with(API_PREFIX) {
             return self.front.serve_member(identity, caller.address.ip(), request).await;
@@ -81,13 +80,9 @@ impl ClusterService {
         let (response, upgrading) = pannier_rpc::tunnel_of(request);
         // The upgrade completes or fails as soon as the response is sent.
         pannier_util::task::detach(async move {
-            let attached = match upgrading.await {
-                Ok(stream) => pannier_rpc::tunnel_channel(stream, format!("node {node}")).await.map_err(|error| error.to_string()),
-                Err(error) => Err(error.to_string()),
-            };
-            match attached {
-                Ok(channel) => self.tunnels.insert(node, channel),
-                Err(error) => tracing::debug!(%node, error, "a node could not attach"),
+            match upgrading.await {
+                Ok(stream) => self.tunnels.insert(node, pannier_rpc::tunnel_channel(stream, format!("node {node}"))),
+                Err(error) => tracing::debug!(%node, %error, "a node could not attach"),
             }
         });
         response
