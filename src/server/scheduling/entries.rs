@@ -35,6 +35,13 @@ pub struct Entry {
     pub is_last_of_several: bool,
 }
 
+impl Entry {
+    /// Number of allocations that it places, stops or changes.
+    pub fn rows(&self) -> u64 {
+        Load::of(&self.plan).rows as u64
+    }
+}
+
 /// Fits the plans of one decision into entries. There is one plan per job, in order. A plan for which `is_whole` returns `true` is an
 /// entry by itself, however large it is. If it exceeds the limit of the log, the job cannot be placed.
 pub fn into_entries(plans: Vec<(JobKey, Plan)>, limits: Limits, is_whole: impl Fn(&Plan) -> bool) -> Vec<Entry> {

@@ -4,6 +4,7 @@
 //! log entries. This module only waits: for the feed, for commits, and for time. There is no queue that could lose work, because a
 //! new leader finds all of it in the state.
 
+mod burst;
 mod entries;
 mod pending;
 mod plan_pipeline;

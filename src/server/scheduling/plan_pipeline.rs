@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use super::burst::{self, Burst};
 use super::entries::{self, Entry, Limits};
 use super::pending::Pending;
 use crate::View;
@@ -52,6 +53,7 @@ pub struct PlanPipeline {
     ready: VecDeque<Decision>,
     /// Entries that were proposed and not answered, in the order of the log.
     in_flight: Vec<InFlight>,
+    burst: Burst,
     limits: Limits,
 }
 
@@ -66,6 +68,7 @@ struct Ready {
     entry: Entry,
     /// The jobs that conditions of its jobs refer to.
     referenced: BTreeSet<JobKey>,
+    is_large: bool,
 }
 
 struct InFlight {
@@ -80,11 +83,12 @@ struct InFlight {
 impl PlanPipeline {
     pub fn new(state: &State, limits: Limits) -> Self {
         let pending = Pending::from_state(state);
-        Self { scheduler: Scheduler::new(), pending, ready: VecDeque::new(), in_flight: Vec::new(), limits }
+        Self { scheduler: Scheduler::new(), pending, ready: VecDeque::new(), in_flight: Vec::new(), burst: Burst::default(), limits }
     }
 
     pub fn note(&mut self, publication: &Publication) {
         self.pending.note(publication);
+        self.burst.note(publication);
     }
 
     /// To be called when the feed was interrupted. Starts over from the state.
@@ -93,9 +97,11 @@ impl PlanPipeline {
         self.pending = Pending::from_state(state);
     }
 
-    /// When to run the next step, unless a change arrives before. While no decision may be made, time alone changes nothing.
+    /// When to run the next step, unless a change arrives before. While no decision may be made, no evaluation falls due.
     pub fn next_wait(&self, state: &State) -> Option<Timestamp> {
-        if self.may_decide(state) { self.pending.next_wait() } else { None }
+        let evaluations = self.pending.next_wait().filter(|_| self.may_decide(state));
+        let entries = self.burst.delays_until().filter(|_| !self.ready.is_empty());
+        evaluations.into_iter().chain(entries).min()
     }
 
     /// Whether to make another decision now. While a decision waits behind another one, new evaluations are collected: deciding
@@ -117,11 +123,11 @@ impl PlanPipeline {
         if self.in_flight.is_empty() && self.ready.is_empty() {
             self.pending.forget_old_changes();
         }
-        Step { decided, proposals: self.propose() }
+        Step { decided, proposals: self.propose(now) }
     }
 
     fn decide(&mut self, state: &State, seed: u128, now: Timestamp) -> usize {
-        let Self { scheduler, pending, ready, in_flight, limits } = self;
+        let Self { scheduler, pending, ready, in_flight, limits, .. } = self;
         let parts = || ready.iter().flat_map(|decision| &decision.parts);
         let held: BTreeSet<&JobKey> =
             in_flight.iter().map(|entry| &entry.jobs).chain(parts().map(|ready| &ready.entry.jobs)).flatten().collect();
@@ -144,7 +150,8 @@ impl PlanPipeline {
             .map(|(ordinal, entry)| {
                 let referenced =
                     entry.jobs.iter().filter_map(|key| state.job(key)).flat_map(|job| neighbours::referenced_by(job)).collect();
-                Ready { ticket: derive_u128(seed ^ TICKET_STREAM, ordinal).max(1), entry, referenced }
+                let is_large = entry.rows() >= burst::LARGE;
+                Ready { ticket: derive_u128(seed ^ TICKET_STREAM, ordinal).max(1), entry, referenced, is_large }
             })
             .collect();
         for part in &parts {
@@ -157,17 +164,21 @@ impl PlanPipeline {
     }
 
     /// Takes entries from the decisions in turn.
-    fn propose(&mut self) -> Vec<Proposal> {
+    fn propose(&mut self, now: Timestamp) -> Vec<Proposal> {
+        self.burst.advance(now);
         let mut proposals = Vec::new();
         let mut passed_over = 0;
         while self.in_flight.len() < DEPTH && passed_over < self.ready.len() {
             let Some(mut decision) = self.ready.pop_front() else { break };
             match decision.parts.pop_front() {
-                Some(next) if self.is_premature(&next) => {
+                Some(next) if self.is_premature(&next) || (next.is_large && self.burst.delays_until().is_some()) => {
                     decision.parts.push_front(next);
                     passed_over += 1;
                 }
-                Some(Ready { ticket, entry: Entry { plan, jobs, .. }, referenced }) => {
+                Some(Ready { ticket, entry: Entry { plan, jobs, .. }, referenced, is_large }) => {
+                    if is_large {
+                        self.burst.record_entry(now);
+                    }
                     self.in_flight.push(InFlight { ticket, jobs, referenced, is_applied: false });
                     proposals.push(Proposal { ticket, plan });
                     decision.has_begun = true;

@@ -1,5 +1,6 @@
 //! Tests the loop without its I/O: a state, a pipeline, and a log whose entries are applied when a test says so.
 
+mod bursts;
 mod properties;
 mod together;
 
