@@ -2,17 +2,19 @@
 //! JSON line per result to standard output, and the progress with the remaining time to standard error.
 //!
 //! ```text
-//! scripts/bench-control-plane [CASE...] [--allocations N] [--nodes N] [--servers N] [--rounds N] [--seconds N]
+//! scripts/bench-control-plane [CASE...] [--allocations N] [--nodes N] [--servers N] [--rounds N] [--seconds N] [--tunnels]
 //!   replay     jobs of 1,000 instances each: the time from the first submission until every instance is acknowledged as running, and the
-//!              memory per allocation; then the time from a SIGKILL until the restarted server responds
+//!              memory before the replay, per node and per allocation; then the time from a SIGKILL until the restarted server responds
 //!   failover   the time from a SIGKILL of the leader of three servers until the next accepted write, for --rounds rounds
 //!   idle       bytes written and CPU time of three idle servers with ten nodes
 //!   node-death the time from the silence of a node until all its allocations are acknowledged as running on other nodes, with the
 //!              shortest heartbeat settings (a ttl and grace of 1 s)
+//!   --tunnels  each node also opens the tunnel for requests of its server
 //! ```
 
 #![allow(clippy::panic, reason = "this is how a measurement that cannot be made ends")]
 
+mod jobs;
 mod nodes;
 mod servers;
 
@@ -22,7 +24,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
-use nodes::Fleet;
+use jobs::{job, job_of};
+use nodes::{Fleet, Tunnels};
 use pannier::util::progress::bar;
 use serde_json::{Value, json};
 use servers::{Server, cluster, cpu_seconds};
@@ -42,6 +45,7 @@ struct Options {
     servers: usize,
     rounds: usize,
     seconds: u64,
+    tunnels: Tunnels,
 }
 
 fn main() {
@@ -60,7 +64,8 @@ fn main() {
 }
 
 fn options() -> Options {
-    let mut options = Options { cases: Vec::new(), allocations: 100_000, nodes: 500, servers: 1, rounds: 30, seconds: 60 };
+    let mut options =
+        Options { cases: Vec::new(), allocations: 100_000, nodes: 500, servers: 1, rounds: 30, seconds: 60, tunnels: Tunnels::None };
     // `cargo bench` adds the argument `--bench`.
     let mut arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
     while let Some(argument) = arguments.next() {
@@ -72,6 +77,7 @@ fn options() -> Options {
             "--servers" => options.servers = number() as usize,
             "--rounds" => options.rounds = number() as usize,
             "--seconds" => options.seconds = number(),
+            "--tunnels" => options.tunnels = Tunnels::Open,
             case => options.cases.push(case.to_owned()),
         }
     }
@@ -83,8 +89,10 @@ fn options() -> Options {
 
 async fn replay(options: &Options, root: &Path) {
     let mut servers = cluster(root, options.servers, &[]).await;
-    let fleet = fleet(&servers, options.nodes, root).await;
+    let resident_without_nodes = servers[0].resident();
+    let fleet = fleet(&servers, options.nodes, options.tunnels, root).await;
     let resident_before = servers[0].resident();
+    let per_node = (resident_before.saturating_sub(resident_without_nodes) * 1024) as f64 / options.nodes as f64;
     let cpu_before = cpu_of_each(&servers);
     let jobs = options.allocations.div_ceil(PER_JOB);
     let started = Instant::now();
@@ -122,7 +130,8 @@ async fn replay(options: &Options, root: &Path) {
     report(json!({
         "bench": "control-plane", "case": "replay", "servers": options.servers, "nodes": options.nodes, "allocations": options.allocations,
         "seconds": seconds, "submitted_after": submitted, "reports": fleet.reports.load(Ordering::Relaxed), "allocations_per_second": options.allocations as f64 / seconds,
-        "server_cpu_seconds": cpu[1..], "nodes_cpu_seconds": cpu[0], "server_rss_kb": resident, "bytes_per_allocation": per_allocation,
+        "server_cpu_seconds": cpu[1..], "nodes_cpu_seconds": cpu[0], "server_rss_without_nodes_kb": resident_without_nodes,
+        "server_rss_before_replay_kb": resident_before, "bytes_per_node": per_node, "server_rss_kb": resident, "bytes_per_allocation": per_allocation,
     }));
     if options.servers == 1 {
         drop(fleet);
@@ -139,10 +148,10 @@ async fn replay(options: &Options, root: &Path) {
 }
 
 /// Starts simulated nodes, and waits until all are registered.
-async fn fleet(servers: &[Server], nodes: usize, root: &Path) -> Fleet {
+async fn fleet(servers: &[Server], nodes: usize, tunnels: Tunnels, root: &Path) -> Fleet {
     let token = servers[0].join_token("client", 2 * nodes);
     let addresses = servers.iter().map(|server| server.rpc.clone()).collect();
-    let fleet = Fleet::start(nodes, addresses, &token, &root.join("key")).await;
+    let fleet = Fleet::start(nodes, tunnels, addresses, &token, &root.join("key")).await;
     progress("nodes registered", nodes as u64, || fleet.registered.load(Ordering::Relaxed)).await;
     fleet
 }
@@ -193,7 +202,7 @@ async fn node_death(options: &Options, root: &Path) {
     std::fs::write(&config, "server {\n  min_heartbeat_ttl = \"1s\"\n  heartbeat_grace = \"1s\"\n}\n").expect("a file");
     let servers = cluster(root, options.servers, &["-config", &config.to_string_lossy()]).await;
     let nodes = options.nodes.min(50);
-    let fleet = fleet(&servers, nodes, root).await;
+    let fleet = fleet(&servers, nodes, options.tunnels, root).await;
     let count = nodes as u64 * 20;
     // No node can run more than 30 of them. So each node has many allocations, and the other nodes have enough capacity for them.
     let large = job_of("death", count, 40_000 / 30);
@@ -219,7 +228,7 @@ async fn node_death(options: &Options, root: &Path) {
 
 async fn idle(options: &Options, root: &Path) {
     let servers = cluster(root, 3, &[]).await;
-    let fleet = fleet(&servers, IDLE_NODES, root).await;
+    let fleet = fleet(&servers, IDLE_NODES, options.tunnels, root).await;
     let window = Duration::from_secs(options.seconds);
     // Waits for background work after the cluster was formed.
     tokio::time::sleep(Duration::from_secs(10)).await;
@@ -233,16 +242,6 @@ async fn idle(options: &Options, root: &Path) {
             "cpu_percent": (server.cpu_seconds() - cpu) * 100.0 / window.as_secs_f64(), "rss_kb": server.resident(),
         }));
     }
-}
-
-fn job(id: &str, count: u64) -> Value {
-    job_of(id, count, 20)
-}
-
-fn job_of(id: &str, count: u64, cpu: u64) -> Value {
-    let task = json!({"Name": "t", "Driver": "mock_driver", "Config": {"run_for": "1000h"}, "Resources": {"CPU": cpu, "MemoryMB": 32}});
-    let group = json!({"Name": "g", "Count": count, "Tasks": [task]});
-    json!({"Job": {"ID": id, "Name": id, "Type": "service", "Datacenters": ["*"], "TaskGroups": [group]}})
 }
 
 fn show(what: &str, count: u64, all: u64, started: Instant) {

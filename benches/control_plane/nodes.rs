@@ -27,6 +27,13 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of nodes that join in parallel.
 const JOINING: usize = 16;
 
+/// Whether each node also opens the tunnel for requests of its server, as a real node does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Tunnels {
+    Open,
+    None,
+}
+
 /// All simulated nodes. They end when this is dropped.
 pub struct Fleet {
     /// Allocations whose `running` status a server has acknowledged.
@@ -42,7 +49,7 @@ pub struct Fleet {
 impl Fleet {
     /// Starts nodes that connect to `servers` (`host:port`). The token must allow more uses than there are nodes, since responses may be
     /// lost.
-    pub async fn start(count: usize, servers: Vec<String>, token: &str, key_file: &std::path::Path) -> Self {
+    pub async fn start(count: usize, tunnels: Tunnels, servers: Vec<String>, token: &str, key_file: &std::path::Path) -> Self {
         let token: JoinTokenText = token.parse().expect("a join token");
         let [running, registered, reports] = [(); 3].map(|()| Arc::new(AtomicU64::new(0)));
         let (mut tasks, mut nodes) = (JoinSet::new(), Vec::new());
@@ -65,6 +72,10 @@ impl Fleet {
                         tokio::time::sleep(RETRY).await;
                     }
                     link
+                };
+                let _tunnel = match tunnels {
+                    Tunnels::Open => Some(link.channel().tunnel().await.expect("a tunnel")),
+                    Tunnels::None => None,
                 };
                 registered.fetch_add(1, Ordering::Relaxed);
                 tokio::join!(beat(&link, id), work(&link, id, &running, &reports));
@@ -125,7 +136,7 @@ fn node(id: NodeId, number: usize) -> Node {
         drain: None,
         status_updated_at: Timestamp::now(),
         events: Vec::new(),
-        follows_heartbeat_interval: false,
+        follows_heartbeat_interval: true,
         is_suspect: false,
         create_index: 0,
         modify_index: 0,
@@ -136,7 +147,7 @@ async fn beat(link: &RemoteLink, id: NodeId) {
     let mut pause = RETRY;
     loop {
         tokio::time::sleep(pause).await;
-        pause = link.heartbeat(id).await.map_or(RETRY, |reply| reply.ttl / 2);
+        pause = link.heartbeat(id).await.map_or(RETRY, |reply| reply.period());
     }
 }
 
