@@ -91,7 +91,7 @@ pub async fn tokens(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[]).await?;
     let now = Timestamp::now();
     let mut tokens: Vec<&ApiToken> =
-        view.state.security().api_tokens.values().filter(|token| token.is_valid(now) && !token.is_logout()).collect();
+        view.state.unfiltered().security().api_tokens.values().filter(|token| token.is_valid(now) && !token.is_logout()).collect();
     tokens.sort_by_key(|token| (token.create_index, token.id));
     call.plain(&tokens.into_iter().map(shown).collect::<Vec<_>>())
 }
@@ -100,14 +100,14 @@ pub async fn token(call: Call) -> HandlerResult {
     let id: TokenId = call.id("ACL token not found")?;
     let view = call.view_of_tables(&[]).await?;
     let now = Timestamp::now();
-    let found = view.state.security().api_tokens.values().find(|token| token.id == id && token.is_valid(now));
+    let found = view.state.unfiltered().security().api_tokens.values().find(|token| token.id == id && token.is_valid(now));
     call.plain(&shown(found.ok_or_else(|| ApiError::not_found("ACL token not found"))?))
 }
 
 /// The token of the request itself.
 pub async fn own_token(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[]).await?;
-    let (security, now) = (view.state.security(), Timestamp::now());
+    let (security, now) = (view.state.unfiltered().security(), Timestamp::now());
     let unknown = || ApiError::new(axum::http::StatusCode::FORBIDDEN, "ACL token not found");
     let digest = call.token.ok_or_else(unknown)?;
     match security.api_tokens.get(&digest).filter(|token| token.is_valid(now)) {

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use super::ApiError;
 use super::call::{Call, HandlerResult};
-use super::convert::allocation::{self, StubFields};
+use super::convert::allocation::StubFields;
 use super::convert::optional_id;
+use super::filter::Filter;
 use super::handles::StopAllocation;
-use super::page::{self, CreatedKey, IdKey, Page, PageKey};
-use super::query::ListQuery;
+use super::page::{self, Page};
+use super::query::{ListQuery, Namespace};
 use super::types::allocation::AllocationStopResponse;
+use super::{ApiError, VisibleState};
 use pannier_model::{AllocId, Allocation};
 use pannier_state::{State, Table};
 
@@ -21,28 +22,20 @@ pub async fn list(call: Call) -> HandlerResult {
     let namespace = call.query.namespace();
     let fields = StubFields { resources: call.query.flag("resources", false)?, task_states: call.query.flag("task_states", true)? };
     let view = call.view_of_tables(&[Table::Allocations]).await?;
-    call.rendered(&view, move |state| {
-        let rows = state.allocations().filter(|row| namespace.includes(&row.job.key.namespace));
-        let page = if list.prefix.is_empty() {
-            paginate(state, rows.map(|row| (CreatedKey(row.create_index, row.id), row)).collect(), &list)?
-        } else {
-            let matching = rows.filter(|row| row.id.to_string().starts_with(&list.prefix));
-            paginate(state, matching.map(|row| (IdKey(row.id), row)).collect(), &list)?
-        };
-        let stubs = page.rows.into_iter().map(|row| allocation::stub_in(state, row, fields)).collect();
-        Ok(Page { rows: stubs, next_token: page.next_token })
-    })
-    .await
+    call.rendered(&view, move |state| Ok(select(state, &namespace, &list)?.map(|row| state.allocation_stub(row, fields)))).await
 }
 
-fn paginate<'a, Key: PageKey>(
-    state: &State,
-    rows: Vec<(Key, &'a Arc<Allocation>)>,
-    list: &ListQuery,
-) -> Result<Page<&'a Arc<Allocation>>, ApiError> {
-    page::paginate(rows, list, |row| {
-        list.keeps(|filter| serde_json::to_value(allocation::full_in(state, row, filter.mentions("Job"))).unwrap_or_default())
-    })
+/// By creation; with a prefix, by id.
+pub fn select<'a>(state: &'a VisibleState, namespace: &Namespace, list: &ListQuery) -> Result<Page<&'a Arc<Allocation>>, ApiError> {
+    let keep = |row: &&Arc<Allocation>| {
+        let json = |filter: &Filter| serde_json::to_value(state.allocation_in_full(row, filter.mentions("Job"))).unwrap_or_default();
+        Ok(namespace.includes(&row.job.key.namespace) && list.keeps(json)?)
+    };
+    if list.prefix.is_empty() {
+        return page::seek(page::all_keys(), |range| state.allocations_by_creation(range), |row| (row.create_index, row.id), list, keep);
+    }
+    let numbers = page::ids_with_prefix(&list.prefix, |number| number);
+    page::seek(page::all_keys(), |range| state.allocations_by_id(range, numbers), |row| row.id, list, keep)
 }
 
 pub async fn read(call: Call) -> HandlerResult {
@@ -50,7 +43,7 @@ pub async fn read(call: Call) -> HandlerResult {
     let index_of = |state: &State| state.allocation(id).map_or_else(|| state.table_index(Table::Allocations), |row| row.modify_index);
     let view = call.view(&[Table::Allocations], index_of).await?;
     let row = view.state.allocation(id).ok_or_else(|| ApiError::not_found(NOT_FOUND))?;
-    call.found(&view, &allocation::full_in(&view.state, row, true))
+    call.found(&view, &view.state.allocation_in_full(row, true))
 }
 
 pub async fn stop(call: Call) -> HandlerResult {

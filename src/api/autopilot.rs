@@ -11,7 +11,7 @@ use pannier_state::Rejection;
 
 pub async fn read(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[]).await?;
-    call.plain(&AutopilotConfiguration::from(view.state.autopilot()))
+    call.plain(&AutopilotConfiguration::from(view.state.unfiltered().autopilot()))
 }
 
 /// With `cas=N`, only if N is the settings' modify index. The response says whether they were changed.

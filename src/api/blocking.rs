@@ -57,7 +57,7 @@ impl Call {
 }
 
 /// The index of the last change of any of the tables.
-pub fn newest(state: &State, tables: &[Table]) -> u64 {
+fn newest(state: &State, tables: &[Table]) -> u64 {
     tables.iter().map(|table| state.table_index(*table)).max().unwrap_or(1)
 }
 

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use super::ApiError;
 use super::call::{Call, HandlerResult};
-use super::convert::allocation::{self, StubFields};
+use super::convert::allocation::StubFields;
 use super::handles::{DeploymentChange, FailDeployment, PauseDeployment, PromoteDeployment, SetAllocationHealth};
-use super::page::{self, CreatedKey, IdKey, Page, PageKey};
-use super::query::ListQuery;
+use super::page::{self, Page};
+use super::query::{ListQuery, Namespace};
 use super::types::deployment::{
     Deployment, DeploymentAllocHealthRequest, DeploymentPauseRequest, DeploymentPromoteRequest, DeploymentUpdateResponse,
 };
+use super::{ApiError, VisibleState};
 use pannier_model::{AllocId, DeploymentId};
 use pannier_state::{State, Table};
 
@@ -20,24 +20,23 @@ pub async fn list(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     let namespace = call.query.namespace();
     let view = call.view_of_tables(&[Table::Deployments]).await?;
-    call.rendered(&view, move |state| {
-        let rows = state.deployments().filter(|row| namespace.includes(&row.job.key.namespace));
-        let page = if list.prefix.is_empty() {
-            paginate(rows.map(|row| (CreatedKey(row.create_index, row.id), row)).collect(), &list)?
-        } else {
-            let matching = rows.filter(|row| row.id.to_string().starts_with(&list.prefix));
-            paginate(matching.map(|row| (IdKey(row.id), row)).collect(), &list)?
-        };
-        Ok(Page { rows: page.rows.into_iter().map(|row| Deployment::from(&**row)).collect(), next_token: page.next_token })
-    })
-    .await
+    call.rendered(&view, move |state| Ok(select(state, &namespace, &list)?.map(|row| Deployment::from(&**row)))).await
 }
 
-fn paginate<'a, Key: PageKey>(
-    rows: Vec<(Key, &'a Arc<pannier_model::Deployment>)>,
+/// By creation; with a prefix, by id.
+pub fn select<'a>(
+    state: &'a VisibleState,
+    namespace: &Namespace,
     list: &ListQuery,
 ) -> Result<Page<&'a Arc<pannier_model::Deployment>>, ApiError> {
-    page::paginate(rows, list, |row| list.keeps(|_| serde_json::to_value(Deployment::from(&***row)).unwrap_or_default()))
+    let keep = |row: &&Arc<pannier_model::Deployment>| {
+        Ok(namespace.includes(&row.job.key.namespace)
+            && list.keeps(|_| serde_json::to_value(Deployment::from(&***row)).unwrap_or_default())?)
+    };
+    if list.prefix.is_empty() {
+        return page::seek(page::all_keys(), |range| state.deployments_by_creation(range), |row| (row.create_index, row.id), list, keep);
+    }
+    page::seek(page::ids_with_prefix(&list.prefix, DeploymentId), |range| state.deployments_by_id(range), |row| row.id, list, keep)
 }
 
 pub async fn read(call: Call) -> HandlerResult {
@@ -55,7 +54,7 @@ pub async fn allocations(call: Call) -> HandlerResult {
     call.rendered(&view, move |state| {
         let fields = StubFields { resources: false, task_states: true };
         let rows = state.allocations_of_job(&job).filter(|row| row.deployment == Some(id));
-        Ok(Page { rows: rows.map(|row| allocation::stub_in(state, row, fields)).collect(), next_token: None })
+        Ok(Page { rows: rows.map(|row| state.allocation_stub(row, fields)).collect(), next_token: None })
     })
     .await
 }

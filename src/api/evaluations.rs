@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use super::ApiError;
 use super::call::{Call, HandlerResult};
-use super::convert::allocation::{self, StubFields};
+use super::convert::allocation::StubFields;
 use super::filter::Filter;
 use super::handles::DeleteEvaluations;
-use super::page::{self, CreatedKey, IdKey, Page, PageKey};
+use super::page::{self, Page};
 use super::query::{ListQuery, Namespace};
 use super::types::evaluation::{EvalCount, EvalDeleteRequest, Evaluation, EvaluationStub};
 use crate::VisibleState;
@@ -18,13 +18,17 @@ use pannier_state::{State, Table};
 const NOT_FOUND: &str = "eval not found";
 
 /// The requested evaluations.
-struct EvaluationQuery {
+pub struct EvaluationQuery {
     namespace: Namespace,
     status: String,
     job: String,
 }
 
 impl EvaluationQuery {
+    pub fn all() -> Self {
+        Self { namespace: Namespace::All, status: String::new(), job: String::new() }
+    }
+
     fn of(call: &Call, list: &ListQuery) -> Result<Self, ApiError> {
         let text = |name| call.query.get(name).unwrap_or_default().to_owned();
         let wanted = Self { namespace: call.query.namespace(), status: text("status"), job: text("job") };
@@ -45,11 +49,7 @@ pub async fn list(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     let wanted = EvaluationQuery::of(&call, &list)?;
     let view = call.view_of_tables(&[Table::Evaluations]).await?;
-    call.rendered(&view, move |state| {
-        let page = select(state, &wanted, &list)?;
-        Ok(Page { rows: page.rows.into_iter().map(|row| Evaluation::from(&**row)).collect(), next_token: page.next_token })
-    })
-    .await
+    call.rendered(&view, move |state| Ok(select(state, &wanted, &list)?.map(|row| Evaluation::from(&**row)))).await
 }
 
 pub async fn count(call: Call) -> HandlerResult {
@@ -74,9 +74,8 @@ pub async fn delete(call: Call) -> HandlerResult {
             let filter =
                 Filter::parse(filter).map_err(|error| ApiError::bad_request(format!("failed to read filter expression: {error}")))?;
             let list = ListQuery { filter: Some(filter), ..ListQuery::default() };
-            let wanted = EvaluationQuery { namespace: Namespace::All, status: String::new(), job: String::new() };
             let state = call.visible(call.api.server.store().load());
-            select(&state, &wanted, &list)?.rows.into_iter().map(|row| row.id).collect()
+            select(&state, &EvaluationQuery::all(), &list)?.rows.into_iter().map(|row| row.id).collect()
         }
         _ => return Err(ApiError::bad_request("evals cannot be deleted by both ID and filter")),
     };
@@ -85,24 +84,19 @@ pub async fn delete(call: Call) -> HandlerResult {
     call.written(index, &EvalCount { count })
 }
 
-fn select<'a>(
+/// By creation; with a prefix, by id.
+pub fn select<'a>(
     state: &'a VisibleState,
     wanted: &EvaluationQuery,
     list: &ListQuery,
 ) -> Result<Page<&'a Arc<pannier_model::Evaluation>>, ApiError> {
-    let rows = state.evaluations().filter(|row| wanted.includes(row));
+    let keep = |row: &&Arc<pannier_model::Evaluation>| {
+        Ok(wanted.includes(row) && list.keeps(|_| serde_json::to_value(Evaluation::from(&***row)).unwrap_or_default())?)
+    };
     if list.prefix.is_empty() {
-        return paginate(rows.map(|row| (CreatedKey(row.create_index, row.id), row)).collect(), list);
+        return page::seek(page::all_keys(), |range| state.evaluations_by_creation(range), |row| (row.create_index, row.id), list, keep);
     }
-    let matching = rows.filter(|row| row.id.to_string().starts_with(&list.prefix));
-    paginate(matching.map(|row| (IdKey(row.id), row)).collect(), list)
-}
-
-fn paginate<'a, Key: PageKey>(
-    rows: Vec<(Key, &'a Arc<pannier_model::Evaluation>)>,
-    list: &ListQuery,
-) -> Result<Page<&'a Arc<pannier_model::Evaluation>>, ApiError> {
-    page::paginate(rows, list, |row| list.keeps(|_| serde_json::to_value(Evaluation::from(&***row)).unwrap_or_default()))
+    page::seek(page::ids_with_prefix(&list.prefix, EvalId), |range| state.evaluations_by_id(range), |row| row.id, list, keep)
 }
 
 /// `related=true` adds the evaluations before and after this one.
@@ -120,7 +114,7 @@ pub async fn read(call: Call) -> HandlerResult {
 }
 
 /// All evaluations that are connected by their next, previous and blocked evaluations.
-fn related(state: &State, row: &pannier_model::Evaluation) -> Vec<EvaluationStub> {
+fn related(state: &VisibleState, row: &pannier_model::Evaluation) -> Vec<EvaluationStub> {
     let mut met = BTreeSet::from([row.id]);
     let mut open = vec![row.id];
     let mut stubs = Vec::new();
@@ -142,7 +136,7 @@ pub async fn allocations(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[Table::Allocations]).await?;
     call.rendered(&view, move |state| {
         let fields = StubFields { resources: false, task_states: true };
-        let rows = state.allocations_of_evaluation(id).map(|row| allocation::stub_in(state, row, fields)).collect();
+        let rows = state.allocations_of_evaluation(id).map(|row| state.allocation_stub(row, fields)).collect();
         Ok(Page { rows, next_token: None })
     })
     .await

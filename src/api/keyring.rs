@@ -9,7 +9,7 @@ use pannier_state::Table;
 
 pub async fn list(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[Table::Variables]).await?;
-    call.found(&view, &variable::root_keys(&view.state))
+    call.found(&view, &variable::root_keys(view.state.unfiltered()))
 }
 
 pub async fn rotate(call: Call) -> HandlerResult {

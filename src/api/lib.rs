@@ -67,7 +67,6 @@ mod visible_state;
 mod tests;
 
 pub use context::ApiContext;
-pub use convert::condition::of as job_condition;
 pub use denial::MISSING_CAPABILITY_HEADER;
 pub use error::ApiError;
 pub use jobs::actions::as_command as action_as_command;

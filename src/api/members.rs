@@ -36,7 +36,7 @@ pub async fn create_join_token(call: Call) -> HandlerResult {
 /// Lists the tokens without their secrets, which are not stored.
 pub async fn join_tokens(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[]).await?;
-    let tokens: Vec<JoinTokenInfo> = view.state.security().join_tokens.values().map(info).collect();
+    let tokens: Vec<JoinTokenInfo> = view.state.unfiltered().security().join_tokens.values().map(info).collect();
     call.plain(&tokens)
 }
 

@@ -1,15 +1,14 @@
 //! Nodes: lists, one node, and operations on it.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::ApiError;
 use super::call::{Call, HandlerResult, View};
-use super::convert::allocation;
-use super::convert::node::{self, StubFields};
+use super::convert::node::StubFields;
 use super::handles::{Drain, DrainNode, EvaluateNode, NodeChange, PurgeNode, SetNodeEligibility};
-use super::page::{self, IdKey, Page};
-use super::types::node::{DrainSpec, Node, NodeDrainRequest, NodeEligibilityRequest, NodeUpdateResponse};
+use super::page::{self, Page};
+use super::query::ListQuery;
+use super::types::node::{DrainSpec, Node, NodeDrainRequest, NodeEligibilityRequest, NodeListStub, NodeUpdateResponse};
 use crate::VisibleState;
 use pannier_model::{Eligibility, NodeId};
 use pannier_state::Table;
@@ -24,26 +23,22 @@ pub async fn list(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     let fields = StubFields { resources: call.query.flag("resources", false)?, os: call.query.flag("os", false)? };
     let view = call.view_of_tables(&[Table::Nodes]).await?;
-    call.rendered(&view, move |state| {
-        let page = page::paginate(rows(state, &list.prefix, |_| true), &list, |node| list.keeps(|_| full_json(node)))?;
-        Ok(Page { rows: page.rows.into_iter().map(|row| node::stub(state, row, fields)).collect(), next_token: page.next_token })
-    })
-    .await
+    call.rendered(&view, move |state| stubs(state, &list, fields, |_| true)).await
 }
 
-/// A page of the nodes whose id begins with `prefix`.
-pub fn rows<'a>(
-    state: &'a VisibleState,
-    prefix: &str,
+/// The requested page of the nodes for which `wanted` is true.
+pub fn stubs(
+    state: &VisibleState,
+    list: &ListQuery,
+    fields: StubFields,
     wanted: impl Fn(&pannier_model::Node) -> bool,
-) -> Vec<(IdKey<NodeId>, &'a Arc<pannier_model::Node>)> {
-    let matching = state.nodes().filter(|node| (prefix.is_empty() || node.id.to_string().starts_with(prefix)) && wanted(node));
-    matching.map(|node| (IdKey(node.id), node)).collect()
-}
-
-/// The object that filters apply to.
-pub fn full_json(node: &pannier_model::Node) -> serde_json::Value {
-    serde_json::to_value(Node::from(node)).unwrap_or_default()
+) -> Result<Page<NodeListStub>, ApiError> {
+    let matching = state.nodes().filter(|node| (list.prefix.is_empty() || node.id.to_string().starts_with(&list.prefix)) && wanted(node));
+    let rows = matching.map(|node| (node.id, &**node)).collect();
+    let page = page::paginate(rows, list, |node: &&pannier_model::Node| {
+        list.keeps(|_| serde_json::to_value(Node::from(*node)).unwrap_or_default())
+    })?;
+    Ok(page.map(|node| state.node_stub(node, fields)))
 }
 
 pub async fn read(call: Call) -> HandlerResult {
@@ -65,9 +60,9 @@ pub async fn allocations(call: Call) -> HandlerResult {
     let id: Option<NodeId> = call.parameter().parse().ok();
     let view = call.view_of_tables(&[Table::Allocations]).await?;
     call.rendered(&view, move |state| {
-        let mut rows: Vec<_> = id.into_iter().flat_map(|id| state.allocations_on_node(id)).collect();
+        let mut rows: Vec<_> = id.into_iter().flat_map(|id| state.readable_allocations_on_node(id)).collect();
         rows.sort_unstable_by_key(|row| row.id);
-        let rows = rows.into_iter().map(|row| allocation::full_in(state, row, with_jobs)).collect();
+        let rows = rows.into_iter().map(|row| state.allocation_in_full(row, with_jobs)).collect();
         Ok(Page { rows, next_token: None })
     })
     .await

@@ -26,7 +26,7 @@ pub async fn read_scheduler(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[Table::SchedulerConfig]).await?;
     let status = call.api.server.status();
     let response = SchedulerConfigurationResponse {
-        scheduler_config: Some(view.state.scheduler_config().into()),
+        scheduler_config: Some(view.state.unfiltered().scheduler_config().into()),
         index: view.index,
         known_leader: status.leader.is_some(),
         last_contact: status.last_contact_ms,

@@ -6,6 +6,7 @@ use super::ApiError;
 use super::call::{Call, HandlerResult};
 use super::types::scale::{ScalingPolicy, ScalingPolicyListStub};
 use crate::VisibleState;
+use pannier_auth::Capability;
 use pannier_jobspec::json::passthrough;
 use pannier_model::{Job, JobKey, PolicyId, Scaling, TaskGroup};
 use pannier_state::Table;
@@ -18,7 +19,7 @@ pub async fn list(call: Call) -> HandlerResult {
     let namespace = call.query.namespace();
     let (job, kind) = (call.query.get("job"), call.query.get("type"));
     let view = call.view_of_tables(&[Table::Jobs]).await?;
-    let mut rows: Vec<ScalingPolicyListStub> = policies(&view.state)
+    let mut rows: Vec<ScalingPolicyListStub> = policies(&view.state, Capability::ListScalingPolicies)
         .filter(|(row, _, _)| namespace.includes(&row.key.namespace) && job.is_none_or(|job| *row.key.id == *job))
         .map(|(job, group, scaling)| stub(job, group, scaling))
         .filter(|row| kind.is_none_or(|kind| row.r#type == kind))
@@ -31,8 +32,9 @@ pub async fn read(call: Call) -> HandlerResult {
     const NOT_FOUND: &str = "policy not found";
     let id: PolicyId = call.id(NOT_FOUND)?;
     let view = call.view_of_tables(&[Table::Jobs]).await?;
-    let (job, group, scaling) =
-        policies(&view.state).find(|(job, group, _)| id_of(&job.key, &group.name) == id).ok_or_else(|| ApiError::not_found(NOT_FOUND))?;
+    let (job, group, scaling) = policies(&view.state, Capability::ReadScalingPolicy)
+        .find(|(job, group, _)| id_of(&job.key, &group.name) == id)
+        .ok_or_else(|| ApiError::not_found(NOT_FOUND))?;
     let policy = ScalingPolicy {
         stub: stub(job, group, scaling),
         namespace: job.key.namespace.to_string(),
@@ -43,9 +45,9 @@ pub async fn read(call: Call) -> HandlerResult {
     call.found(&view, &policy)
 }
 
-/// The policies of all jobs that are not stopped.
-fn policies(state: &VisibleState) -> impl Iterator<Item = (&Job, &TaskGroup, &Scaling)> {
-    let running = state.jobs().map(|job| &**job).filter(|job| !job.stop);
+/// The policies of the jobs that are not stopped, and for which the caller has `capability`.
+fn policies(state: &VisibleState, capability: Capability) -> impl Iterator<Item = (&Job, &TaskGroup, &Scaling)> {
+    let running = state.jobs_for(capability).map(|job| &**job).filter(|job| !job.stop);
     running.flat_map(|job| job.groups.iter().filter_map(move |group| Some((job, group, group.scaling.as_ref()?))))
 }
 

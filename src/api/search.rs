@@ -7,7 +7,8 @@ use super::call::{Call, HandlerResult};
 use super::query::Namespace;
 use super::types::search::{SearchRequest, SearchResponse};
 use crate::VisibleState;
-use crate::objects::{namespaces, node_pools};
+use crate::objects::namespaces;
+use crate::types::node::NodePool;
 use pannier_state::Table;
 
 /// Largest number of matches in a context.
@@ -47,8 +48,8 @@ fn matches(state: &VisibleState, context: &str, prefix: &str, namespace: &Namesp
         "allocs" => first(state.allocations().filter(|row| namespace.includes(&row.job.key.namespace)).map(|row| row.id), prefix),
         "deployment" => first(state.deployments().filter(|row| namespace.includes(&row.job.key.namespace)).map(|row| row.id), prefix),
         "nodes" => nodes(state, prefix),
-        "node_pools" => first(node_pools::names(state).into_iter(), prefix),
-        "namespaces" => first(namespaces::names(state), prefix),
+        "node_pools" => first(state.objects::<NodePool>().into_keys(), prefix),
+        "namespaces" => first(namespaces::names(state).into_iter(), prefix),
         // pannier has no such objects.
         _ => (Vec::new(), false),
     }

@@ -8,6 +8,7 @@ use super::query::Namespace;
 use super::types::search_fuzzy::{FuzzyMatch, FuzzySearchRequest, FuzzySearchResponse};
 use crate::VisibleState;
 use crate::objects::namespaces;
+use pannier_auth::Capability;
 use pannier_model::{ConfigValue, Job, Task};
 use pannier_state::Table;
 
@@ -48,7 +49,10 @@ struct FuzzyMatches {
 impl FuzzyMatches {
     fn search_state(&mut self, state: &VisibleState, namespace: &Namespace) {
         for job in state.jobs().filter(|job| namespace.includes(&job.key.namespace)) {
-            self.search_job(job);
+            self.add_if_match("jobs", &job.name, || vec![job.key.namespace.to_string(), job.key.id.to_string()]);
+        }
+        for job in state.jobs_for(Capability::ReadJob).filter(|job| namespace.includes(&job.key.namespace)) {
+            self.search_inside(job);
         }
         // There can be a million allocations, and their names have to be created.
         let allocations = state.allocations().filter(|row| self.is_wanted("allocs") && namespace.includes(&row.job.key.namespace));
@@ -59,13 +63,12 @@ impl FuzzyMatches {
             self.add_if_match("nodes", &node.name, || vec![node.id.to_string()]);
         }
         for name in namespaces::names(state) {
-            self.add_if_match("namespaces", name, Vec::new);
+            self.add_if_match("namespaces", &name, Vec::new);
         }
     }
 
-    fn search_job(&mut self, job: &Job) {
+    fn search_inside(&mut self, job: &Job) {
         let in_job = [job.key.namespace.to_string(), job.key.id.to_string()];
-        self.add_if_match("jobs", &job.name, || in_job.to_vec());
         for group in &job.groups {
             self.add_if_match("groups", &group.name, || in_job.to_vec());
             let in_group = [in_job.as_slice(), &[group.name.to_string()]].concat();

@@ -6,8 +6,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::ApiError;
 use super::call::{Call, HandlerResult};
-use super::convert::service::{registration, registrations_of};
-use super::page::{self, IdKey, Page};
+use super::page::{self, Page};
 use super::query::Namespace;
 use super::types::service::{ServiceListStub, ServiceRegistration, ServiceStub};
 use crate::VisibleState;
@@ -48,12 +47,12 @@ pub async fn read(call: Call) -> HandlerResult {
             Namespace::One(namespace) => Some(&**namespace),
         };
         let found = state.service_instances(&name, one).filter(|found| wanted.includes(found.instance.status));
-        let mut rows: Vec<ServiceRegistration> = found.map(|found| registration(state, found)).collect();
+        let mut rows: Vec<ServiceRegistration> = found.map(|found| state.registration(found)).collect();
         if let Some(choice) = &choice {
             choice.paginate(&mut rows);
             return Ok(Page { rows, next_token: None });
         }
-        let rows = rows.into_iter().map(|row| (IdKey(row.id.clone()), row)).collect();
+        let rows = rows.into_iter().map(|row| (row.id.clone(), row)).collect();
         page::paginate(rows, &list, |row| list.keeps(|_| serde_json::json!(row)))
     })
     .await
@@ -65,7 +64,7 @@ pub async fn delete(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[Table::Services]).await?;
     let names: Vec<String> = view.state.service_names().map(|(name, _)| name.to_string()).collect();
     let mut all = names.iter().flat_map(|name| view.state.service_instances(name, None));
-    match all.find(|found| registration(&view.state, *found).id == id) {
+    match all.find(|found| view.state.registration(*found).id == id) {
         None => Err(ApiError::not_found("service registration not found")),
         Some(FoundInstance { allocation, .. }) => {
             call.require(Capability::DeleteServiceRegistration, Resource::Job(&allocation.job.key))?;
@@ -84,7 +83,7 @@ pub async fn of_job(call: Call) -> HandlerResult {
         return Err(ApiError::not_found("job not found"));
     }
     call.rendered(&view, move |state| {
-        let rows = state.allocations_of_job(&key).flat_map(|row| registrations_of(state, row)).collect();
+        let rows = state.allocations_of_job(&key).flat_map(|row| state.registrations_of(row)).collect();
         Ok(Page { rows, next_token: None })
     })
     .await
@@ -94,7 +93,7 @@ pub async fn of_allocation(call: Call) -> HandlerResult {
     let id: AllocId = call.id("alloc not found")?;
     let view = call.view_of_tables(&[Table::Services]).await?;
     let row = view.state.allocation(id).ok_or_else(|| ApiError::not_found("alloc not found"))?;
-    call.found(&view, &registrations_of(&view.state, row))
+    call.found(&view, &view.state.registrations_of(row))
 }
 
 /// The requested instances.

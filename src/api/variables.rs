@@ -10,7 +10,7 @@ use super::ApiError;
 use super::call::{Call, HandlerResult};
 use super::convert::variable;
 use super::handles::{ChangeVariable, ServerError};
-use super::page::{self, NamedKey, Page};
+use super::page::{self, Page};
 use super::types::variable::{Variable, VariableLock, VariableMetadata};
 use crate::objects::namespaces;
 use pannier_auth::{Capability, Resource, authorize};
@@ -30,7 +30,7 @@ pub async fn list(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[Table::Variables]).await?;
     call.rendered(&view, move |state| {
         let rows = state.variables(&list.prefix).filter(|row| namespace.includes(&row.key.namespace));
-        let rows = rows.map(|row| (NamedKey(JobKey::new(row.key.namespace.clone(), row.key.path.clone())), VariableMetadata::from(&**row)));
+        let rows = rows.map(|row| (JobKey::new(row.key.namespace.clone(), row.key.path.clone()), VariableMetadata::from(&**row)));
         let page: Page<_> = page::paginate(rows.collect(), &list, |row| list.keeps(|_| json!(row)))?;
         Ok(page)
     })
@@ -44,8 +44,9 @@ pub async fn read(call: Call) -> HandlerResult {
         row.map_or_else(|| state.table_index(Table::Variables), |row| row.modify_index)
     };
     let view = call.view(&[Table::Variables], index_of).await?;
-    let found = present(&call, &view.state, &key)?.ok_or_else(|| ApiError::not_found("variable not found"))?;
-    call.found(&view, &found)
+    let row = view.state.variable(&key).ok_or_else(|| ApiError::not_found("variable not found"))?;
+    let items = call.api.server.variable_items(view.state.unfiltered(), row)?;
+    call.found(&view, &variable::full(row, items, Timestamp::now()))
 }
 
 /// Writes the variable in the body, or changes its lock according to the query.

@@ -70,6 +70,7 @@ impl State {
         if before.is_some() != after.is_some() {
             self.index_by_job(row, after.is_some());
         }
+        self.creation_order.index_allocation(before, after);
         self.count_usage(before, after);
         self.index_services(before, after);
     }

@@ -121,6 +121,7 @@ pub fn encode_rows(state: &State) -> impl Iterator<Item = Result<Vec<u8>, CodecE
         requests_by_index,
         // Derived: `insert` computes these from the rows.
         children: _,
+        child_counts: _,
         dispatch_tokens: _,
         allocations_by_job: _,
         allocations_by_node: _,
@@ -128,6 +129,7 @@ pub fn encode_rows(state: &State) -> impl Iterator<Item = Result<Vec<u8>, CodecE
         evaluations_by_job: _,
         open_evaluations: _,
         deployments_by_job: _,
+        creation_order: _,
         requests: _,
         texts: _,
         services: _,
@@ -271,6 +273,7 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, row: Row) -> Result<
                 version: Row::VERSION,
                 reason: format!("job {key} has no specification {index}"),
             })?;
+            state.count_child(None, Some(&job));
             if let Some(parent) = job.parent() {
                 state.children.insert((parent, job.key.clone()));
             }
@@ -301,6 +304,7 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, row: Row) -> Result<
         Row::Evaluation(mut row) => {
             state.share_evaluation(Arc::make_mut(&mut row));
             state.evaluations_by_job.insert((row.job.clone(), row.id));
+            state.creation_order.evaluations.insert((row.create_index, row.id));
             if !row.is_terminal() {
                 state.open_evaluations.insert(row.id);
             }
@@ -308,6 +312,7 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, row: Row) -> Result<
         }
         Row::Deployment(row) => {
             state.deployments_by_job.insert((row.job.key.clone(), row.id));
+            state.creation_order.deployments.insert((row.create_index, row.id));
             state.deployments.insert(row.id, row);
         }
         Row::Request(index, id) => {

@@ -1,9 +1,9 @@
-//! Counts of a job's allocations per group, as `/v1/job/:id/summary` shows them.
+//! Counts of a job's allocations per group, as `/v1/job/:id/summary` shows them, and of its children.
 
 use std::collections::BTreeMap;
 
 use super::State;
-use pannier_model::{AllocClientStatus, EvalStatus, JobKey, Text};
+use pannier_model::{AllocClientStatus, EvalStatus, Job, JobKey, JobStatus, Text};
 
 /// Number of instances of one group by status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,7 +17,36 @@ pub struct GroupSummary {
     pub unknown: u32,
 }
 
+/// Number of the jobs that one job has launched, by status.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ChildCounts {
+    pub pending: u32,
+    pub running: u32,
+    pub dead: u32,
+}
+
 impl State {
+    pub fn child_counts(&self, parent: &JobKey) -> ChildCounts {
+        self.child_counts.get(parent).copied().unwrap_or_default()
+    }
+
+    /// To be called when a job was inserted, replaced or removed.
+    pub(super) fn count_child(&mut self, before: Option<&Job>, after: Option<&Job>) {
+        for (job, step) in [(before, -1), (after, 1)] {
+            let Some((parent, status)) = job.and_then(|job| Some((job.parent()?, job.status))) else { continue };
+            let counts = self.child_counts.entry(parent.clone()).or_default();
+            let count = match status {
+                JobStatus::Pending => &mut counts.pending,
+                JobStatus::Running => &mut counts.running,
+                JobStatus::Dead => &mut counts.dead,
+            };
+            *count = count.saturating_add_signed(step);
+            if *counts == ChildCounts::default() {
+                self.child_counts.remove(&parent);
+            }
+        }
+    }
+
     /// The summary of each group of the job. Groups without allocations are included with zeros.
     pub fn summary(&self, key: &JobKey) -> BTreeMap<Text, GroupSummary> {
         let mut groups: BTreeMap<Text, GroupSummary> = BTreeMap::new();

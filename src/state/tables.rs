@@ -7,8 +7,10 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::objects::{Objects, Table};
+use super::ranges::CreationOrder;
 use super::restore::StagedRestore;
 use super::services::Services;
+use super::summary::ChildCounts;
 use super::text_interner::TextInterner;
 use pannier_model::autopilot::AutopilotConfig;
 use pannier_model::fit::Usage;
@@ -48,6 +50,8 @@ pub struct State {
     pub(super) submissions: OrdMap<(JobKey, u64), Arc<Submission>>,
     /// Parent and child, for jobs that a periodic or parameterized job launched.
     pub(super) children: OrdSet<(JobKey, JobKey)>,
+    /// By parent. A parent can have so many children that lists cannot count them.
+    pub(super) child_counts: OrdMap<JobKey, ChildCounts>,
     /// The time up to which the launches of each periodic job are settled: launched, skipped, or due before the job was registered.
     pub(super) launches: OrdMap<JobKey, Timestamp>,
     /// Children of parameterized jobs by the idempotency token of their dispatch.
@@ -75,6 +79,7 @@ pub struct State {
     pub(super) open_evaluations: OrdSet<EvalId>,
     pub(super) deployments: OrdMap<DeploymentId, Arc<Deployment>>,
     pub(super) deployments_by_job: OrdSet<(JobKey, DeploymentId)>,
+    pub(super) creation_order: CreationOrder,
     pub(super) scheduler_config: SchedulerConfig,
     pub(super) objects: Objects,
     pub(super) variables: OrdMap<VariableKey, Arc<Variable>>,

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use crate::components;
 use crate::page_context::PageContext;
-use pannier_auth::Capability;
+use pannier_auth::{Capability, Resource};
 
 pub struct Action<'a> {
     /// Part of the URL that the form is sent to; see [`crate::actions`].
@@ -18,14 +18,15 @@ pub struct Action<'a> {
     pub hidden: &'a [(&'a str, &'a str)],
     /// Input fields.
     pub inputs: Option<Markup>,
-    pub needs: Capability,
+    /// The capability, and the object that the viewer must have it for.
+    pub needs: (Capability, Resource<'a>),
 }
 
 impl Action<'_> {
     /// Empty if the viewer lacks the capability.
     pub fn render(&self, context: &PageContext) -> Markup {
         html! {
-            @if context.may(self.needs) {
+            @if context.state.allows(self.needs.0, self.needs.1) {
                 details class="action" id={ (self.name) " " (self.target) } {
                     summary { (self.label) }
                     form method="post" action={ "/ui/do/" (self.name) } {

@@ -22,6 +22,8 @@ mod terminal;
 mod test_states;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod visibility_tests;
 
 use std::time::Duration;
 

@@ -15,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::restarts::Restart;
 use pannier_api::{Remote, VisibleState};
-use pannier_auth::{Capability, Principal, Resource, authorize};
+use pannier_auth::Principal;
 use pannier_model::JobKey;
 use pannier_state::Store;
 use pannier_util::clock::Timestamp;
@@ -64,10 +64,6 @@ impl Viewer {
 
     pub(crate) fn of(extensions: &Extensions) -> Self {
         extensions.get().cloned().unwrap_or_else(|| Self::without_token(Principal::Anonymous))
-    }
-
-    pub(crate) fn may(&self, capability: Capability) -> bool {
-        authorize(&self.principal, capability, Resource::Cluster)
     }
 }
 
@@ -169,11 +165,6 @@ impl PageContext {
         let token = self.viewer.token.as_deref().unwrap_or_default();
         let digest = Sha256::new().chain_update(self.site.form_key).chain_update(token).finalize();
         hex::encode(&digest[..16])
-    }
-
-    /// Whether the viewer has this capability.
-    pub fn may(&self, capability: Capability) -> bool {
-        self.viewer.may(capability)
     }
 
     /// The restart of a job that is in progress, or has just ended.

@@ -12,6 +12,7 @@ use crate::actions::refused;
 use crate::components::{self, encoded_segment};
 use crate::form::Form;
 use crate::page_context::{PageContext, RequestError};
+use crate::pages::allocation;
 use crate::{assets, layout};
 use pannier_api::exec_socket;
 use pannier_api::types::exec::{ExecOutputFrame, ExecStream};
@@ -42,7 +43,7 @@ pub fn action(context: &PageContext, row: &Allocation) -> Markup {
         command: format!("pannier alloc exec -it {} {SHELL}", row.id.short()),
         hidden: &[("allocation", &id)],
         inputs: Some(inputs),
-        needs: Capability::AllocExec,
+        needs: (Capability::AllocExec, allocation::resource(row)),
     };
     html! { @if !running.is_empty() { (action.render(context)) } }
 }

@@ -9,7 +9,7 @@ use pannier_model::task_event::EventBody;
 use pannier_model::variable::{SealedItems, VariableChange, VariableKey};
 use pannier_model::{
     AllocClientStatus, AllocationUpdate, Deployment, DeploymentGroup, DeploymentId, DeploymentStatus, EvalId, EvalStatus, EvalTrigger,
-    Evaluation, JobType, NodeId, TaskEvent, TaskRunState, TaskState, TaskStates, Text, fixtures,
+    Evaluation, Job, JobKey, JobType, NodeId, TaskEvent, TaskRunState, TaskState, TaskStates, Text, fixtures,
 };
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
@@ -24,7 +24,15 @@ pub fn small(name: &str) -> State {
     (node.name, node.datacenter, node.class, node.version) = (text.clone(), text.clone(), text.clone(), text.clone());
     node.attributes.insert(text.clone(), text.clone());
     state.must(Command::RegisterNode { node: Box::new(node), evaluations: Vec::new(), at });
-    let mut job = fixtures::job(name, JobType::Service, 2);
+    add_job(&mut state, &JobKey::new("default", name), 0);
+    add_variable(&mut state, "default", name);
+    state
+}
+
+/// The job of [`small`], on node 1. `number` makes its ids unique.
+pub fn add_job(state: &mut State, key: &JobKey, number: u128) {
+    let (text, at) = (key.id.clone(), Timestamp(1));
+    let mut job = Job { key: key.clone(), ..fixtures::job(&text, JobType::Service, 2) };
     (job.groups[0].name, job.groups[0].tasks[0].name) = (text.clone(), text.clone());
     let job = state.register(job, at);
 
@@ -37,12 +45,12 @@ pub fn small(name: &str) -> State {
         status: EvalStatus::Blocked,
         status_description: text.clone(),
         failed_groups: [(text.clone(), Arc::new(metrics))].into(),
-        ..Evaluation::pending(EvalId(7), job.key.clone(), JobType::Service, 50, EvalTrigger::QueuedAllocs, at)
+        ..Evaluation::pending(EvalId(7 + number), job.key.clone(), JobType::Service, 50, EvalTrigger::QueuedAllocs, at)
     };
     let group =
         DeploymentGroup { desired_canaries: 1, desired_total: 2, placed: 2, healthy: 1, unhealthy: 1, ..DeploymentGroup::default() };
     let deployment = Deployment {
-        id: DeploymentId(5),
+        id: DeploymentId(5 + number),
         job: job.reference(),
         job_create_index: job.create_index,
         groups: [(text.clone(), group)].into(),
@@ -53,12 +61,12 @@ pub fn small(name: &str) -> State {
         create_time: at,
         modify_time: at,
     };
-    let mut plan = fixtures::placing(&job, NodeId(1), 0, 2, 100);
+    let mut plan = fixtures::placing(&job, NodeId(1), 0, 2, 100 + number);
     plan.evaluations.push(blocked);
     plan.new_deployments.push(deployment);
     state.execute(plan);
 
-    let ids: Vec<_> = state.allocations().map(|row| row.id).collect();
+    let ids: Vec<_> = state.allocations_of_job(key).map(|row| row.id).collect();
     for (id, client_status) in ids.into_iter().zip([AllocClientStatus::Running, AllocClientStatus::Failed]) {
         let body = Arc::new(EventBody { kind: text.clone(), message: text.clone(), details: Default::default(), fails_task: false });
         let task = TaskState { state: TaskRunState::Running, events: vec![TaskEvent { time: at, body }], ..TaskState::default() };
@@ -73,13 +81,15 @@ pub fn small(name: &str) -> State {
         };
         state.must(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at });
     }
+}
+
+pub fn add_variable(state: &mut State, namespace: &str, path: &str) {
     let items = SealedItems { key: KeyId(1), bytes: vec![1] };
     state.must(Command::ChangeVariable {
-        key: VariableKey { namespace: "default".into(), path: text },
+        key: VariableKey { namespace: namespace.into(), path: path.into() },
         change: Box::new(VariableChange::Write { items, check_index: None, lock: None }),
-        at,
+        at: Timestamp(1),
     });
-    state
 }
 
 fn service(name: &Text) -> ServiceInstance {

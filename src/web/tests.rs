@@ -27,7 +27,7 @@ const HOSTILE: &str = "\"'><script>alert(1)</script>";
 const MAX_PAGE_SIZE: usize = 40_000;
 
 /// Requests of the API as `METHOD target body`.
-type ReceivedRequests = Arc<Mutex<Vec<String>>>;
+pub type ReceivedRequests = Arc<Mutex<Vec<String>>>;
 
 /// A fake API that records requests and changes nothing. It refuses those that would need a real server.
 fn recording_api(asked: &ReceivedRequests) -> ApiHandler {
@@ -54,7 +54,7 @@ fn recording_api(asked: &ReceivedRequests) -> ApiHandler {
     })
 }
 
-fn site(state: State, asked: &ReceivedRequests) -> Arc<Site> {
+pub fn site(state: State, asked: &ReceivedRequests) -> Arc<Site> {
     Site::new(Store::new(state), recording_api(asked), Arc::new(|| Duration::ZERO), [1; 32])
 }
 

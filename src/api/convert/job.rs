@@ -8,7 +8,7 @@ use crate::types::job::{
     DesiredUpdates, JobChildrenSummary, JobDeregisterResponse, JobListStub, JobRegisterResponse, JobSubmission, JobSummary,
     TaskGroupSummary,
 };
-use pannier_model::{Job, JobStatus, Text};
+use pannier_model::{Job, Text};
 use pannier_scheduler::ChangeCounts;
 use pannier_state::summary::GroupSummary;
 use pannier_state::{State, Submission};
@@ -53,15 +53,8 @@ pub fn summary(state: &State, job: &Job) -> JobSummary {
 }
 
 fn children(state: &State, parent: &Job) -> JobChildrenSummary {
-    let mut counts = JobChildrenSummary::default();
-    for child in state.children(&parent.key) {
-        match child.status {
-            JobStatus::Pending => counts.pending += 1,
-            JobStatus::Running => counts.running += 1,
-            JobStatus::Dead => counts.dead += 1,
-        }
-    }
-    counts
+    let counts = state.child_counts(&parent.key);
+    JobChildrenSummary { pending: counts.pending.into(), running: counts.running.into(), dead: counts.dead.into() }
 }
 
 impl From<&GroupSummary> for TaskGroupSummary {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::http::Uri;
 use serde::Deserialize;
 
-use super::{existing_job, index_of_job};
+use super::{existing_job, index_of_job, job_not_found};
 use crate::ApiError;
 use crate::call::{Call, HandlerResult};
 use crate::client::ApiRequest;
@@ -56,7 +56,7 @@ pub struct Run {
 
 /// The command for a request. Without `allocID`, it runs in any running allocation that has the task.
 pub fn chosen(state: &State, key: &JobKey, query: &Query) -> Result<Run, ApiError> {
-    let job = existing_job(state, key)?;
+    let job = state.job(key).ok_or_else(job_not_found)?;
     let running = state.allocations_of_job(key).filter(|row| row.client_status == AllocClientStatus::Running && !row.is_server_terminal());
     let instance = |row: &Arc<Allocation>| Instance {
         alloc: row.id,

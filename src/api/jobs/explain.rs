@@ -8,6 +8,10 @@ pub async fn explain(call: Call) -> HandlerResult {
     if !call.query.stale()? {
         call.api.server.read_barrier(false).await?;
     }
-    let explanation = call.api.server.explain_job(key).await?;
-    call.plain(&JobExplanation::from(&explanation))
+    let mut explanation = JobExplanation::from(&call.api.server.explain_job(key).await?);
+    let state = call.visible(call.api.server.store().load());
+    for placed in explanation.groups.iter_mut().flat_map(|group| &mut group.placed) {
+        state.remove_hidden_allocations(&mut placed.preempted_allocations);
+    }
+    call.plain(&explanation)
 }

@@ -1,8 +1,10 @@
 //! `GET /v1/jobs`.
 
 use crate::call::{Call, HandlerResult};
-use crate::page::{self, NamedKey, Page};
-use crate::{convert, job_json};
+use crate::page::{self, Page};
+use crate::query::{ListQuery, Namespace};
+use crate::types::job::JobListStub;
+use crate::{ApiError, VisibleState};
 use pannier_model::Job;
 use pannier_state::Table;
 
@@ -15,11 +17,19 @@ pub async fn list(call: Call) -> HandlerResult {
     let namespace = call.query.namespace();
     let with_meta = call.query.flag("meta", false)?;
     let view = call.view_of_tables(&TABLES).await?;
-    call.rendered(&view, move |state| {
-        let wanted = |job: &Job| namespace.includes(&job.key.namespace) && job.key.id.starts_with(&list.prefix);
-        let rows = state.jobs().filter(|job| wanted(job)).map(|job| (NamedKey(job.key.clone()), job)).collect();
-        let page = page::paginate(rows, &list, |job| list.keeps(|_| job_json::to_value(job)))?;
-        Ok(Page { rows: page.rows.into_iter().map(|job| convert::job::stub(state, job, with_meta)).collect(), next_token: page.next_token })
-    })
-    .await
+    call.rendered(&view, move |state| stubs(state, &namespace, &list, with_meta, |_| true)).await
+}
+
+/// The requested page of the jobs for which `wanted` is true.
+pub fn stubs(
+    state: &VisibleState,
+    namespace: &Namespace,
+    list: &ListQuery,
+    with_meta: bool,
+    wanted: impl Fn(&Job) -> bool,
+) -> Result<Page<JobListStub>, ApiError> {
+    let within = page::jobs_with_prefix(namespace, &list.prefix);
+    let keep = |job: &&Job| Ok(job.key.id.starts_with(&list.prefix) && wanted(job) && list.keeps(|_| state.job_for_filter(job))?);
+    let page = page::seek(within, |range| state.jobs_by_key(range).map(|job| &**job), |job| job.key.clone(), list, keep)?;
+    Ok(page.map(|job| state.job_stub(job, with_meta)))
 }

@@ -16,7 +16,7 @@ pub mod versions;
 
 use std::sync::Arc;
 
-use super::ApiError;
+use super::{ApiError, VisibleState};
 use pannier_model::{Job, JobKey};
 use pannier_state::{State, Table};
 
@@ -25,6 +25,10 @@ fn index_of_job(state: &State, key: &JobKey) -> u64 {
     state.job(key).map_or_else(|| state.table_index(Table::Jobs), |job| job.modify_index)
 }
 
-fn existing_job<'a>(state: &'a State, key: &JobKey) -> Result<&'a Arc<Job>, ApiError> {
-    state.job(key).ok_or_else(|| ApiError::not_found("job not found"))
+fn existing_job<'a>(state: &'a VisibleState, key: &JobKey) -> Result<&'a Arc<Job>, ApiError> {
+    state.job(key).ok_or_else(job_not_found)
+}
+
+fn job_not_found() -> ApiError {
+    ApiError::not_found("job not found")
 }

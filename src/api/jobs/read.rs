@@ -1,31 +1,28 @@
 //! One job with its allocations, evaluations and deployments.
 
-use super::tags::with_tag;
 use super::{existing_job, index_of_job};
-use crate::blocking::newest;
+use crate::VisibleState;
 use crate::call::{Call, HandlerResult};
-use crate::convert;
-use crate::convert::allocation::{self, StubFields};
+use crate::convert::allocation::StubFields;
 use crate::page::Page;
 use crate::types::deployment::Deployment;
 use crate::types::evaluation::Evaluation;
-use pannier_model::{Job, JobKey};
-use pannier_state::{State, Table};
+use pannier_model::JobKey;
+use pannier_state::Table;
 
 pub async fn read(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let view = call.view(&[Table::Jobs], |state| index_of_job(state, &key)).await?;
     let job = existing_job(&view.state, &key)?;
-    call.found(&view, &with_tag(&view.state, job))
+    call.found(&view, &view.state.job_in_full(job))
 }
 
 pub async fn summary(call: Call) -> HandlerResult {
     let key = call.job_key()?;
-    let tables = super::list::TABLES;
-    let view = call.view_of_tables(&tables).await?;
+    let view = call.view_of_tables(&super::list::TABLES).await?;
     let job = existing_job(&view.state, &key)?;
-    let mut summary = convert::job::summary(&view.state, job);
-    summary.modify_index = newest(&view.state, &tables);
+    let mut summary = view.state.job_summary(job);
+    summary.modify_index = view.index;
     call.found(&view, &summary)
 }
 
@@ -37,7 +34,7 @@ pub async fn allocations(call: Call) -> HandlerResult {
     call.rendered(&view, move |state| {
         let rows = state.allocations_of_job(&key).filter(|row| all || is_of_current(state, &key, row.job.modify_index));
         let fields = StubFields { resources: false, task_states: true };
-        let mut stubs: Vec<_> = rows.map(|row| allocation::stub_in(state, row, fields)).collect();
+        let mut stubs: Vec<_> = rows.map(|row| state.allocation_stub(row, fields)).collect();
         stubs.sort_unstable_by(|a, b| (a.create_index, &a.id).cmp(&(b.create_index, &b.id)));
         Ok(Page { rows: stubs, next_token: None })
     })
@@ -73,12 +70,12 @@ pub async fn deployments(call: Call) -> HandlerResult {
 pub async fn latest_deployment(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let view = call.view_of_tables(&[Table::Deployments]).await?;
-    let latest = view.state.deployments_of_job(&key).max_by_key(|row| row.create_index);
+    let latest = view.state.latest_deployment(&key);
     let latest = latest.filter(|row| is_of_current(&view.state, &key, row.job.modify_index));
     call.found(&view, &latest.map(|row| Deployment::from(&**row)))
 }
 
 /// Whether a specification that was registered at `index` belongs to the current job, and not to a purged one with the same id.
-fn is_of_current(state: &State, key: &JobKey, index: u64) -> bool {
-    state.job(key).is_none_or(|job: &std::sync::Arc<Job>| index >= job.create_index)
+fn is_of_current(state: &VisibleState, key: &JobKey, index: u64) -> bool {
+    state.job(key).is_none_or(|job| index >= job.create_index)
 }

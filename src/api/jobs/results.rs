@@ -2,7 +2,7 @@
 
 use crate::call::{Call, HandlerResult};
 use crate::convert::time_or_never;
-use crate::page::{self, NamedKey};
+use crate::page;
 use crate::types::job::{JobCondition, JobProblem};
 use crate::types::job_result::{JobResult, TaskResult};
 use crate::types::status::{ConditionStatus, ProblemKind};
@@ -14,9 +14,12 @@ pub async fn list(call: Call) -> HandlerResult {
     let namespace = call.query.namespace();
     let view = call.view_of_tables(&[Table::Jobs]).await?;
     call.rendered(&view, move |state| {
-        let rows = state.job_results().filter(|row| namespace.includes(&row.key.namespace) && row.key.id.starts_with(&list.prefix));
-        let rows = rows.map(|row| (NamedKey(row.key.clone()), JobResult::from(&**row))).collect();
-        page::paginate(rows, &list, |row| list.keeps(|_| serde_json::to_value(row).unwrap_or_default()))
+        let within = page::jobs_with_prefix(&namespace, &list.prefix);
+        let keep = |row: &&job_result::JobResult| {
+            Ok(row.key.id.starts_with(&list.prefix) && list.keeps(|_| serde_json::to_value(JobResult::from(*row)).unwrap_or_default())?)
+        };
+        let page = page::seek(within, |range| state.job_results_by_key(range).map(|row| &**row), |row| row.key.clone(), &list, keep)?;
+        Ok(page.map(JobResult::from))
     })
     .await
 }

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::existing_job;
+use super::job_not_found;
 use crate::ApiError;
 use crate::call::{Call, HandlerResult};
 use crate::handles::ScaleJob;
 use crate::types::job::JobRegisterResponse;
 use crate::types::scale::{ScaleRequest, ScaleStatus, ScalingEvent, TaskGroupScaleStatus};
+use pannier_auth::Capability;
 use pannier_jobspec::MAX_NESTING;
 use pannier_jobspec::json::passthrough;
 use pannier_model::{AllocClientStatus, ConfigValue, Job, scaling};
@@ -19,14 +20,16 @@ const MAX_EVENT: usize = 64 << 10;
 pub async fn status(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let view = call.view_of_tables(&[Table::Jobs, Table::Allocations]).await?;
-    let job = existing_job(&view.state, &key)?;
+    let job = view.state.job_for(Capability::ReadJobScaling, &key).ok_or_else(job_not_found)?;
+    // The capability includes the counts of allocations, but not the allocations.
+    let state = view.state.unfiltered();
     let status = ScaleStatus {
         job_id: key.id.to_string(),
         namespace: key.namespace.to_string(),
         job_create_index: job.create_index,
         job_modify_index: job.job_modify_index,
         job_stopped: job.stop,
-        task_groups: with_events(groups(&view.state, job), &view.state, job),
+        task_groups: with_events(groups(state, job), state, job),
     };
     call.found(&view, &status)
 }

@@ -1,11 +1,12 @@
 //! `/v1/jobs/statuses`: jobs with the states of their allocations. The last changed job is first.
 
 use crate::call::{Call, HandlerResult};
-use crate::page::{self, Page};
+use crate::page;
 use crate::types::job_state::{AllocationState, JobState, JobStatusesRequest, LatestDeployment};
-use crate::{convert, job_json};
+use crate::{VisibleState, convert};
+use pannier_auth::Capability;
 use pannier_model::{Job, JobKey};
-use pannier_state::{State, Table};
+use pannier_state::Table;
 
 const TABLES: [Table; 3] = [Table::Jobs, Table::Allocations, Table::Deployments];
 
@@ -22,7 +23,7 @@ pub async fn statuses(call: Call) -> HandlerResult {
                 let keys = named
                     .iter()
                     .map(|job| JobKey::new(if job.namespace.is_empty() { "default" } else { job.namespace.as_str() }, job.id.as_str()));
-                keys.filter_map(|key| state.job(&key)).map(|job| (job.modify_index, job)).collect()
+                keys.filter_map(|key| state.job_for(Capability::ListJobs, &key)).map(|job| (job.modify_index, job)).collect()
             }
             _ => {
                 let wanted = |job: &Job| {
@@ -33,13 +34,13 @@ pub async fn statuses(call: Call) -> HandlerResult {
                 state.jobs().filter(|job| wanted(job)).map(|job| (job.modify_index, job)).collect()
             }
         };
-        let page = page::paginate(rows, &list, |job| list.keeps(|_| job_json::to_value(job)))?;
-        Ok(Page { rows: page.rows.into_iter().map(|job| job_state(state, job)).collect(), next_token: page.next_token })
+        let page = page::paginate(rows, &list, |job| list.keeps(|_| state.job_for_filter(job)))?;
+        Ok(page.map(|job| job_state(state, job)))
     })
     .await
 }
 
-fn job_state(state: &State, job: &Job) -> JobState {
+fn job_state(state: &VisibleState, job: &Job) -> JobState {
     let allocations = state.allocations_of_job(&job.key).map(|row| AllocationState {
         id: row.id.to_string(),
         group: row.group.to_string(),
@@ -71,8 +72,8 @@ fn job_state(state: &State, job: &Job) -> JobState {
     }
 }
 
-fn latest_deployment(state: &State, job: &Job) -> Option<LatestDeployment> {
-    let latest = state.deployments_of_job(&job.key).max_by_key(|row| row.create_index)?;
+fn latest_deployment(state: &VisibleState, job: &Job) -> Option<LatestDeployment> {
+    let latest = state.latest_deployment(&job.key)?;
     let awaiting = |group: &pannier_model::DeploymentGroup| group.desired_canaries > 0 && !group.promoted;
     Some(LatestDeployment {
         id: latest.id.to_string(),

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::tags::with_tag;
 use super::{existing_job, index_of_job};
 use crate::call::{Call, HandlerResult};
 use crate::handles::RevertJob;
@@ -18,7 +17,7 @@ pub async fn versions(call: Call) -> HandlerResult {
     let view = call.view(&[Table::Jobs], |state| index_of_job(state, &key)).await?;
     existing_job(&view.state, &key)?;
     let known = view.state.job_versions(&key);
-    let versions: Vec<Value> = known.iter().map(|job| with_tag(&view.state, job)).collect();
+    let versions: Vec<Value> = known.iter().map(|job| view.state.job_in_full(job)).collect();
     // Newest first. Each difference is to the next version in the list.
     let one = |version: Option<u64>, tag: Option<&str>| {
         let by_tag = tag.map(|tag| view.state.tagged_version(&key, tag));
@@ -75,7 +74,7 @@ pub async fn submission(call: Call) -> HandlerResult {
             versions.into_iter().find(|job| job.version == version).ok_or_else(|| ApiError::not_found("job source not found"))?
         }
     };
-    let submission = view.state.submission(&job.reference()).ok_or_else(|| ApiError::not_found("job source not found"))?;
+    let submission = view.state.submission(&job).ok_or_else(|| ApiError::not_found("job source not found"))?;
     call.found(&view, &JobSubmission::from(&**submission))
 }
 

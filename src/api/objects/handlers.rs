@@ -1,28 +1,19 @@
 //! The handlers that all stored objects share.
 
-use std::collections::BTreeMap;
-
 use serde_json::json;
 
 use super::ApiObject;
-use crate::ApiError;
 use crate::call::{Call, HandlerResult};
 use crate::handles::ServerError;
-use crate::page::{self, IdKey};
-use pannier_state::State;
+use crate::{ApiError, VisibleState, page};
 use pannier_state::objects::{Object, Write};
 
 pub async fn list<T: ApiObject>(call: Call) -> HandlerResult {
     let list = call.query.list()?;
     let view = call.view_of_tables(T::TABLES).await?;
     call.rendered(&view, move |state| {
-        let stored = state.objects::<T::Stored>().map(|stored| T::from_stored(stored));
-        let matching = T::implicit(state).into_iter().chain(stored).filter(|object| object.name().starts_with(&list.prefix));
-        let mut by_name = BTreeMap::new();
-        for object in matching {
-            by_name.insert(IdKey(object.name().to_owned()), object);
-        }
-        page::paginate(by_name.into_iter().collect(), &list, |object| list.keeps(|_| json!(object)))
+        let rows = state.objects::<T>().into_iter().filter(|(name, _)| name.starts_with(&list.prefix)).collect();
+        page::paginate(rows, &list, |object| list.keeps(|_| json!(object)))
     })
     .await
 }
@@ -52,10 +43,8 @@ pub async fn delete<T: ApiObject>(call: Call) -> HandlerResult {
 }
 
 /// The stored or implicit object with this name.
-pub fn find<T: ApiObject>(state: &State, name: &str) -> Result<T, ApiError> {
-    let stored = state.named::<T::Stored>(name).map(|stored| T::from_stored(stored));
-    let found = stored.or_else(|| T::implicit(state).into_iter().find(|object| object.name() == name));
-    found.ok_or_else(|| ServerError::Rejected(T::Stored::not_found(&name.into())).into())
+pub fn find<T: ApiObject>(state: &VisibleState, name: &str) -> Result<T, ApiError> {
+    state.object(name).ok_or_else(|| ServerError::Rejected(T::Stored::not_found(&name.into())).into())
 }
 
 async fn submit<T: ApiObject>(call: &Call, write: Write<T::Stored>) -> HandlerResult {

@@ -1,9 +1,10 @@
 //! Namespaces: `default`, which always exists, and those that users create.
 
 use super::{ApiObject, handlers};
-use crate::ApiError;
 use crate::routes::routes;
 use crate::types::namespace::{Namespace, NamespaceCapabilities, NamespaceNodePools};
+use crate::{ApiError, VisibleState};
+use pannier_auth::{Capability, Resource};
 use pannier_model::namespace::{self, DEFAULT};
 use pannier_model::{Job, Text};
 use pannier_state::State;
@@ -23,9 +24,15 @@ const MAX_DESCRIPTION_LENGTH: usize = 256;
 impl ApiObject for Namespace {
     type Stored = namespace::Namespace;
 
+    const LIST: Capability = Capability::NamespaceList;
+    const READ: Capability = Capability::NamespaceRead;
     const LIST_PATH: &[&str] = &["namespaces"];
     const PATH: &[&str] = &["namespace"];
     const HAS_CHECK_AND_SET: bool = false;
+
+    fn resource(name: &str) -> Resource<'_> {
+        Resource::Namespace(name)
+    }
 
     fn name(&self) -> &str {
         &self.name
@@ -102,10 +109,11 @@ impl From<NamespaceCapabilities> for namespace::Capabilities {
     }
 }
 
-/// All names. `default` is the first.
-pub fn names(state: &State) -> impl Iterator<Item = &str> {
-    let others = state.objects::<namespace::Namespace>().map(|row| &*row.name).filter(|name| *name != DEFAULT);
-    std::iter::once(DEFAULT).chain(others)
+/// The names that the caller may list. `default` is the first.
+pub fn names(state: &VisibleState) -> Vec<String> {
+    let mut names: Vec<String> = state.objects::<Namespace>().into_keys().collect();
+    names.sort_by_key(|name| name != DEFAULT);
+    names
 }
 
 /// Returns an error if the namespace does not exist. `what` names the new object in the error.

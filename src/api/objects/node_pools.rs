@@ -5,15 +5,14 @@ use std::time::Duration;
 
 use super::{ApiObject, handlers};
 use crate::call::{Call, HandlerResult};
-use crate::convert::node::{self, StubFields};
+use crate::convert::node::StubFields;
 use crate::convert::scheduler::{algorithm_from, algorithm_name};
-use crate::page::{NamedKey, Page};
 use crate::routes::routes;
 use crate::types::node::{NodePool, NodePoolSchedulerConfiguration};
-use crate::{ApiError, convert, job_json, jobs, nodes, page};
+use crate::{ApiError, convert, jobs, nodes};
 use pannier_auth::{Capability, Resource};
+use pannier_model::Text;
 use pannier_model::node_pool::{self, ALL, BUILT_IN, DEFAULT, PoolScheduler};
-use pannier_model::{Job, Text};
 use pannier_state::{State, Table};
 
 routes! {
@@ -33,12 +32,18 @@ const MAX_DESCRIPTION_LENGTH: usize = 256;
 impl ApiObject for NodePool {
     type Stored = node_pool::NodePool;
 
+    const LIST: Capability = Capability::NodePoolList;
+    const READ: Capability = Capability::NodePoolRead;
     const LIST_PATH: &[&str] = &["node", "pools"];
     const PATH: &[&str] = &["node", "pool"];
     const WRITE_PATH: &[&str] = Self::LIST_PATH;
     const EVENTS: Option<(&str, Capability)> = Some(("NodePool", Capability::NodePoolRead));
     const HAS_CHECK_AND_SET: bool = false;
     const TABLES: &[Table] = &[Table::Nodes, Table::NodePools];
+
+    fn resource(name: &str) -> Resource<'_> {
+        Resource::NodePool(name)
+    }
 
     fn name(&self) -> &str {
         &self.name
@@ -88,10 +93,6 @@ impl ApiObject for NodePool {
         })
     }
 
-    fn resource(name: &str) -> Resource<'_> {
-        Resource::NodePool(name)
-    }
-
     fn implicit(state: &State) -> Vec<Self> {
         let pool = |name: Text| {
             let description = match &*name {
@@ -106,7 +107,7 @@ impl ApiObject for NodePool {
 }
 
 /// The names of all pools, including those that only nodes name.
-pub fn names(state: &State) -> BTreeSet<Text> {
+fn names(state: &State) -> BTreeSet<Text> {
     let named = state.nodes().map(|node| node.pool.clone()).filter(|name| !name.is_empty());
     named.chain(state.objects::<node_pool::NodePool>().map(|pool| pool.name.clone())).chain(BUILT_IN.map(Text::from)).collect()
 }
@@ -117,12 +118,7 @@ async fn nodes(call: Call) -> HandlerResult {
     let fields = StubFields { resources: call.query.flag("resources", false)?, os: call.query.flag("os", false)? };
     let view = call.view_of_tables(NodePool::TABLES).await?;
     handlers::find::<NodePool>(&view.state, &name)?;
-    call.rendered(&view, move |state| {
-        let rows = nodes::rows(state, &list.prefix, |node| name == ALL || *node.pool == *name);
-        let page = page::paginate(rows, &list, |node| list.keeps(|_| nodes::full_json(node)))?;
-        Ok(Page { rows: page.rows.into_iter().map(|row| node::stub(state, row, fields)).collect(), next_token: page.next_token })
-    })
-    .await
+    call.rendered(&view, move |state| nodes::stubs(state, &list, fields, |node| name == ALL || *node.pool == *name)).await
 }
 
 async fn jobs(call: Call) -> HandlerResult {
@@ -136,11 +132,5 @@ async fn jobs(call: Call) -> HandlerResult {
     let [first, second, third] = jobs::list::TABLES;
     let view = call.view_of_tables(&[first, second, third, Table::Nodes, Table::NodePools]).await?;
     handlers::find::<NodePool>(&view.state, &name)?;
-    call.rendered(&view, move |state| {
-        let wanted = |job: &Job| namespace.includes(&job.key.namespace) && *job.node_pool == *name;
-        let rows = state.jobs().filter(|job| wanted(job)).map(|job| (NamedKey(job.key.clone()), job)).collect();
-        let page = page::paginate(rows, &list, |job| list.keeps(|_| job_json::to_value(job)))?;
-        Ok(Page { rows: page.rows.into_iter().map(|job| convert::job::stub(state, job, with_meta)).collect(), next_token: page.next_token })
-    })
-    .await
+    call.rendered(&view, move |state| jobs::list::stubs(state, &namespace, &list, with_meta, |job| *job.node_pool == *name)).await
 }

@@ -17,6 +17,12 @@ use pannier_state::{Change, State, Table};
 pub trait ApiObject: Serialize + DeserializeOwned + Send + 'static {
     type Stored: Listed<Key = Text>;
 
+    /// The capability to find an object in lists and searches. It is checked for each object's [`Self::resource`].
+    const LIST: Capability;
+
+    /// The capability to read an object by its name.
+    const READ: Capability;
+
     /// The segments after `/v1/` of the list.
     const LIST_PATH: &[&str];
 
@@ -35,6 +41,9 @@ pub trait ApiObject: Serialize + DeserializeOwned + Send + 'static {
     /// The tables that blocking queries wait for.
     const TABLES: &[Table] = &[Self::Stored::TABLE];
 
+    /// The object with this name, for [`pannier_auth::authorize()`].
+    fn resource(name: &str) -> Resource<'_>;
+
     fn name(&self) -> &str;
 
     fn set_name(&mut self, name: String);
@@ -47,11 +56,6 @@ pub trait ApiObject: Serialize + DeserializeOwned + Send + 'static {
     /// Objects that exist without being stored, such as built-in ones. A stored object replaces the one with its name.
     fn implicit(_state: &State) -> Vec<Self> {
         Vec::new()
-    }
-
-    /// The resource for which a caller needs a capability. The default suits types that policies do not select by name.
-    fn resource(_name: &str) -> Resource<'_> {
-        Resource::Cluster
     }
 
     /// The name of the type in messages.

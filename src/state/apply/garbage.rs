@@ -33,6 +33,7 @@ impl Transaction<'_> {
             }
             self.state.evaluations.remove(id);
             self.state.evaluations_by_job.remove(&(row.job.clone(), *id));
+            self.state.creation_order.evaluations.remove(&(row.create_index, *id));
             self.changes.push(Change::Evaluation { before: Some(row), after: None });
         }
         for id in &collected.deployments {
@@ -42,6 +43,7 @@ impl Transaction<'_> {
             }
             self.state.deployments.remove(id);
             self.state.deployments_by_job.remove(&(row.job.key.clone(), *id));
+            self.state.creation_order.deployments.remove(&(row.create_index, *id));
             self.changes.push(Change::Deployment { before: Some(row), after: None });
         }
         for key in &collected.jobs {

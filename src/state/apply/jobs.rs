@@ -116,6 +116,7 @@ impl Transaction<'_> {
     pub(super) fn remove_job(&mut self, key: &JobKey) {
         if let Some(before) = self.state.jobs.remove(key) {
             self.forget_family(&before);
+            self.state.count_child(Some(&before), None);
             self.state.scaling_events.remove(key);
             self.changes.push(Change::Job { key: key.clone(), before: Some(before), after: None, registered: true });
             self.forget_old_specifications(key);

@@ -242,6 +242,7 @@ impl Transaction<'_> {
         let key = job.key.clone();
         self.state.specifications.insert((key.clone(), job.job_modify_index), Arc::clone(&job));
         let before = self.state.jobs.insert(key.clone(), Arc::clone(&job));
+        self.state.count_child(before.as_deref(), Some(&job));
         if registered {
             self.track_family(before.as_deref(), &job);
         }
@@ -291,6 +292,9 @@ impl Transaction<'_> {
         let row = Arc::new(row);
         self.state.evaluations.insert(row.id, Arc::clone(&row));
         self.state.evaluations_by_job.insert((row.job.clone(), row.id));
+        if before.is_none() {
+            self.state.creation_order.evaluations.insert((create_index, row.id));
+        }
         if row.is_terminal() {
             self.state.open_evaluations.remove(&row.id);
         } else {

@@ -2,6 +2,7 @@
 //! agree with a simple model without indexes.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::Unbounded;
 use std::sync::Arc;
 
 use proptest::prelude::*;
@@ -13,8 +14,8 @@ use pannier_model::job::Periodic;
 use pannier_model::plan::Stop;
 use pannier_model::signing_key::{KeyId, Seed, SigningKey};
 use pannier_model::{
-    AllocClientStatus, AllocDesiredStatus, AllocId, AllocationUpdate, Eligibility, EvalId, EvalTrigger, Evaluation, Job, JobKey, JobType,
-    NodeId, NodeStatus, Plan, fixtures,
+    AllocClientStatus, AllocDesiredStatus, AllocId, AllocationUpdate, Eligibility, EvalId, EvalTrigger, Evaluation, Job, JobKey, JobStatus,
+    JobType, NodeId, NodeStatus, Plan, fixtures,
 };
 use pannier_util::clock::Timestamp;
 
@@ -196,7 +197,18 @@ fn check(state: &State, registered: &BTreeMap<JobKey, Job>) {
         let children: Vec<&JobKey> =
             state.jobs().filter(|child| child.parent().as_ref() == Some(&job.key)).map(|child| &child.key).collect();
         assert_eq!(state.children(&job.key).map(|child| &child.key).collect::<Vec<_>>(), children);
+        let counts = state.child_counts(&job.key);
+        for (status, count) in [(JobStatus::Pending, counts.pending), (JobStatus::Running, counts.running), (JobStatus::Dead, counts.dead)]
+        {
+            assert_eq!(state.children(&job.key).filter(|child| child.status == status).count(), count as usize);
+        }
     }
+    let mut allocations: Vec<_> = state.allocations().collect();
+    allocations.sort_by_key(|row| (row.create_index, row.id));
+    assert!(state.allocations_by_creation((Unbounded, Unbounded)).eq(allocations));
+    let mut evaluations: Vec<_> = state.evaluations().collect();
+    evaluations.sort_by_key(|row| (row.create_index, row.id));
+    assert!(state.evaluations_by_creation((Unbounded, Unbounded)).eq(evaluations));
     let periodic: Vec<&JobKey> = state.jobs().filter(|job| job.periodic.is_some() && !job.stop).map(|job| &job.key).collect();
     assert_eq!(state.periodic_jobs().map(|(job, _)| &job.key).collect::<Vec<_>>(), periodic);
     for node in state.nodes() {

@@ -6,7 +6,7 @@ use super::{allocation_details, files, logs};
 use crate::action::{Action, field};
 use crate::page_context::PageContext;
 use crate::{components, layout, terminal};
-use pannier_auth::Capability;
+use pannier_auth::{Capability, Resource};
 use pannier_model::{Allocation, TaskState};
 
 pub async fn render(context: &PageContext, id: &str) -> Option<Markup> {
@@ -58,6 +58,10 @@ fn output_address(row: &Allocation) -> String {
     format!("{}/logs?allocation={}", components::job_address(&row.job.key), row.id)
 }
 
+pub fn resource(row: &Allocation) -> Resource<'_> {
+    Resource::Allocation { id: row.id, job: Some(&row.job.key) }
+}
+
 fn actions(context: &PageContext, row: &Allocation) -> Markup {
     let id = row.id.to_string();
     let short = row.id.short();
@@ -71,7 +75,7 @@ fn actions(context: &PageContext, row: &Allocation) -> Markup {
             command,
             hidden: &[("allocation", &id)],
             inputs,
-            needs: Capability::AllocLifecycle,
+            needs: (Capability::AllocLifecycle, resource(row)),
         }
         .render(context)
     };
@@ -93,7 +97,7 @@ fn actions(context: &PageContext, row: &Allocation) -> Markup {
                 (action("signal-allocation", "Signal…", "Sends a signal to the tasks.", "signal -s SIGHUP", Some(signal)))
                 (terminal::action(context, row))
             }
-            @if context.may(Capability::ReadFs) { a class="button" href=(files::address(row.id, "")) { "Files" } }
+            @if context.state.allows(Capability::ReadFs, resource(row)) { a class="button" href=(files::address(row.id, "")) { "Files" } }
             a class="button" href=(output_address(row)) { "Output by time" }
             a class="button" href={ (components::job_address(&row.job.key)) "/logs" } data-key="l" { "Output of all instances" }
         }

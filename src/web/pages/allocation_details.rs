@@ -8,10 +8,10 @@ use serde::de::DeserializeOwned;
 
 use crate::components;
 use crate::page_context::PageContext;
+use pannier_api::VisibleState;
 use pannier_api::types::check::CheckResult;
 use pannier_api::types::stats::AllocResourceUsage;
 use pannier_model::{AllocClientStatus, Allocation};
-use pannier_state::State;
 
 /// A node that does not answer must not hold up the page.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -68,7 +68,7 @@ pub async fn checks(context: &PageContext, row: &Allocation) -> Markup {
 }
 
 /// The nodes that the scheduler excluded, and the scores of the best ones.
-pub fn placement(state: &State, row: &Allocation) -> Markup {
+pub fn placement(state: &VisibleState, row: &Allocation) -> Markup {
     let metrics = &row.metrics;
     html! {
         details id="placement" {

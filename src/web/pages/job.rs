@@ -11,10 +11,9 @@ use crate::order::Order;
 use crate::page_context::PageContext;
 use crate::restarts::Restart;
 use crate::{Search, components, layout};
-use pannier_api::job_condition;
+use pannier_api::VisibleState;
 use pannier_model::plan::PlacementMetrics;
 use pannier_model::{Allocation, Deployment, EvalStatus, Job, JobKey, Text};
-use pannier_state::State;
 
 const MAX_LAUNCHES: usize = 20;
 
@@ -28,7 +27,7 @@ pub fn key_of(name: &str) -> JobKey {
 pub fn render(context: &PageContext, name: &str, search: &Search) -> Option<Markup> {
     let state = &context.state;
     let job = state.job(&key_of(name))?;
-    let condition = job_condition(state, job);
+    let condition = state.job_condition(job);
     let mut rows: Vec<&Arc<Allocation>> =
         state.allocations_of_job(&job.key).filter(|row| row.job.modify_index >= job.create_index).collect();
     // Instances that should run come first. Within each part, the newest come first.
@@ -115,7 +114,7 @@ fn reason(row: &Allocation) -> String {
 }
 
 /// Why instances of the job cannot be placed, and which changes would help.
-fn unplaced(state: &State, job: &Job) -> Markup {
+fn unplaced(state: &VisibleState, job: &Job) -> Markup {
     let blocked = state.evaluations_of_job(&job.key).filter(|evaluation| evaluation.status == EvalStatus::Blocked);
     let evaluation = blocked.max_by_key(|evaluation| evaluation.create_index);
     let groups: Vec<(&Text, &Arc<PlacementMetrics>)> = evaluation.into_iter().flat_map(|evaluation| &evaluation.failed_groups).collect();
@@ -184,7 +183,7 @@ fn progress_of(restart: &Restart) -> Markup {
 }
 
 /// The jobs that a periodic or parameterized job has launched.
-fn children(state: &State, job: &Job) -> Markup {
+fn children(state: &VisibleState, job: &Job) -> Markup {
     let mut launched: Vec<_> = state.children(&job.key).collect();
     launched.sort_unstable_by_key(|child| std::cmp::Reverse(child.create_index));
     html! {
@@ -194,7 +193,7 @@ fn children(state: &State, job: &Job) -> Markup {
                 thead { tr { th { "Job" } th { "State" } th { "Launched" } } }
                 tbody {
                     @for child in launched.iter().take(MAX_LAUNCHES) {
-                        tr { td { (components::job(&child.key)) } td { (components::state(job_condition(state, child).status.as_str())) } td { (components::time(child.submit_time)) } }
+                        tr { td { (components::job(&child.key)) } td { (components::state(state.job_condition(child).status.as_str())) } td { (components::time(child.submit_time)) } }
                     }
                 }
             }
@@ -203,7 +202,7 @@ fn children(state: &State, job: &Job) -> Markup {
 }
 
 /// The job's evaluations, newest first.
-fn evaluations(state: &State, job: &Job) -> Markup {
+fn evaluations(state: &VisibleState, job: &Job) -> Markup {
     let mut rows: Vec<_> = state.evaluations_of_job(&job.key).collect();
     rows.sort_unstable_by_key(|row| std::cmp::Reverse(row.create_index));
     html! {

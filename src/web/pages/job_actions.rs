@@ -7,7 +7,7 @@ use crate::components::{self, job_arguments};
 use crate::page_context::PageContext;
 use pannier_api::types::job::JobCondition;
 use pannier_api::types::status::ProblemKind;
-use pannier_auth::Capability;
+use pannier_auth::{Capability, Resource};
 use pannier_model::{Deployment, DeploymentGroup, Job, JobType};
 use pannier_util::shell::quoted;
 
@@ -15,7 +15,7 @@ pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Mar
     let (namespace, id) = (&*job.key.namespace, &*job.key.id);
     let hidden = [("namespace", namespace), ("job", id)];
     let arguments = job_arguments(&job.key);
-    let action = |name, label, effect: String, command: &str| Action {
+    let action = |name, capability, label, effect: String, command: &str| Action {
         name,
         target: id,
         label,
@@ -23,7 +23,7 @@ pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Mar
         command: format!("pannier job {command} {arguments}"),
         hidden: &hidden,
         inputs: None,
-        needs: Capability::SubmitJob,
+        needs: (capability, Resource::Job(&job.key)),
     };
     let instances = |count: u32| if count == 1 { "1 instance".to_owned() } else { format!("{count} instances") };
     let is_troubled = condition
@@ -33,30 +33,31 @@ pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Mar
     html! {
         div class="actions" {
             @if job.stop {
-                (action("start-job", "Start…", "Runs the job again as it was before it was stopped.".to_owned(), "start").render(context))
-                (action("purge-job", "Purge…", "Deletes the job with its versions and its history. This cannot be undone.".to_owned(), "stop -purge").render(context))
+                (action("start-job", Capability::RegisterJob, "Start…", "Runs the job again as it was before it was stopped.".to_owned(), "start").render(context))
+                (action("purge-job", Capability::PurgeJob, "Purge…", "Deletes the job with its versions and its history. This cannot be undone.".to_owned(), "stop -purge").render(context))
             } @else {
-                @if job.job_type.is_batch() && condition.finished_at != 0 {
-                    (action("start-job", "Run again…", "Runs the job once more, without changes.".to_owned(), "start").render(context))
+                // The job is stopped first.
+                @if job.job_type.is_batch() && condition.finished_at != 0 && context.state.allows(Capability::DeregisterJob, Resource::Job(&job.key)) {
+                    (action("start-job", Capability::RegisterJob, "Run again…", "Runs the job once more, without changes.".to_owned(), "start").render(context))
                 }
                 @if job.is_template() {
                     @if job.periodic.is_some() {
-                        (action("launch-job", "Launch now…", "Launches the job once, in addition to its schedule.".to_owned(), "periodic force").render(context))
+                        (action("launch-job", Capability::ForcePeriodicJob, "Launch now…", "Launches the job once, in addition to its schedule.".to_owned(), "periodic force").render(context))
                     }
                 } @else {
                     @if condition.running > 0 {
-                        (action("restart-job", "Restart…", format!("Restarts {} in place, one at a time.", instances(condition.running)), "restart").render(context))
+                        (action("restart-job", Capability::AllocLifecycle, "Restart…", format!("Restarts {} in place, one at a time.", instances(condition.running)), "restart").render(context))
                     }
                     @if is_troubled {
-                        (action("retry-job", "Reschedule now…", "Replaces failed instances immediately, without the delay of the reschedule policy.".to_owned(), "eval -force-reschedule").render(context))
+                        (action("retry-job", Capability::EvaluateJob, "Reschedule now…", "Replaces failed instances immediately, without the delay of the reschedule policy.".to_owned(), "eval -force-reschedule").render(context))
                     }
                     @if matches!(job.job_type, JobType::Service | JobType::Batch) {
                         @for group in &job.groups { (scale(context, job, &group.name, group.count)) }
                     }
                 }
-                (action("stop-job", "Stop…", format!("Stops {}. The job stays in the list and can be started again.", instances(condition.running)), "stop").render(context))
+                (action("stop-job", Capability::DeregisterJob, "Stop…", format!("Stops {}. The job stays in the list and can be started again.", instances(condition.running)), "stop").render(context))
             }
-            @if context.may(Capability::SubmitJob) {
+            @if context.state.allows(Capability::RegisterJob, Resource::Job(&job.key)) {
                 a class="button" href={ "/ui/jobs/run?from=" (components::encoded_segment(&format!("{id}@{namespace}"))) } { "Edit" }
             }
             a class="button" href={ (components::job_address(&job.key)) "/versions" } { "Versions" }
@@ -81,7 +82,7 @@ fn scale(context: &PageContext, job: &Job, group: &str, count: u32) -> Markup {
         command: format!("pannier job scale {} {} COUNT", job_arguments(&job.key), quoted(group)),
         hidden: &[("namespace", &*job.key.namespace), ("job", &*job.key.id), ("group", group)],
         inputs: Some(field("Instances", &input)),
-        needs: Capability::SubmitJob,
+        needs: (Capability::ScaleJob, Resource::Job(&job.key)),
     };
     action.render(context)
 }
@@ -92,10 +93,10 @@ pub fn of_deployment(context: &PageContext, deployment: &Deployment) -> Markup {
     }
     let id = deployment.id.to_string();
     let short = deployment.id.short();
-    let action = |name, label, effect: String| {
+    let action = |name, capability, label, effect: String| {
+        let needs = (capability, Resource::Job(&deployment.job.key));
         let command = format!("pannier deployment {name} {short}");
-        Action { name, target: &id, label, effect, command, hidden: &[("deployment", &id)], inputs: None, needs: Capability::SubmitJob }
-            .render(context)
+        Action { name, target: &id, label, effect, command, hidden: &[("deployment", &id)], inputs: None, needs }.render(context)
     };
     let replaced: u32 = deployment.groups.values().map(|group| group.desired_total.saturating_sub(group.desired_canaries)).sum();
     let promotes = format!("Keeps the canaries, and replaces {replaced} more instances with version {}.", deployment.job.version);
@@ -107,8 +108,8 @@ pub fn of_deployment(context: &PageContext, deployment: &Deployment) -> Markup {
     };
     html! {
         div class="actions" {
-            @if is_ready(deployment) { (action("promote", "Promote…", promotes)) }
-            (action("fail", "Fail…", fails.to_owned()))
+            @if is_ready(deployment) { (action("promote", Capability::PromoteDeployment, "Promote…", promotes)) }
+            (action("fail", Capability::FailDeployment, "Fail…", fails.to_owned()))
         }
     }
 }

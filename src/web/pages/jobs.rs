@@ -1,5 +1,6 @@
 //! The list of jobs with their states.
 
+use std::cell::OnceCell;
 use std::cmp::Ordering;
 
 use maud::{Markup, html};
@@ -9,27 +10,36 @@ use crate::components::Severity;
 use crate::order::Order;
 use crate::page_context::PageContext;
 use crate::{Search, components, layout};
-use pannier_api::job_condition;
+use pannier_api::VisibleState;
 use pannier_api::types::job::JobCondition;
-use pannier_auth::Capability;
 use pannier_model::Job;
 
-type Row<'a> = (&'a Job, JobCondition);
+/// The condition is the costly part. It is only computed for rows that are shown, or that are filtered or sorted by it.
+struct Row<'a> {
+    job: &'a Job,
+    condition: OnceCell<Box<JobCondition>>,
+}
+
+impl Row<'_> {
+    fn condition(&self, state: &VisibleState) -> &JobCondition {
+        self.condition.get_or_init(|| Box::new(state.job_condition(self.job)))
+    }
+}
 
 /// `search.q` is a part of the name, `search.status` a state of [`JobCondition`]. Both may be empty.
 pub fn render(context: &PageContext, search: &Search) -> Markup {
     let state = &context.state;
     let (part, status) = (search.q.as_str(), search.status.as_str());
     let named = state.jobs().filter(|job| job.key.id.contains(part) || job.name.contains(part));
-    let rows = named.map(|job| (&**job, job_condition(state, job)));
-    let mut rows: Vec<Row<'_>> = rows.filter(|(_, condition)| status.is_empty() || condition.status.as_str() == status).collect();
+    let rows = named.map(|job| Row { job, condition: OnceCell::new() });
+    let mut rows: Vec<Row<'_>> = rows.filter(|row| status.is_empty() || row.condition(state).status.as_str() == status).collect();
     let order = Order::new("/ui/jobs", &[("q", part), ("status", status)], &search.sort);
-    order.arrange(&mut rows, compare);
+    order.arrange(&mut rows, |column, one, other| compare(state, column, one, other));
     let (shown, parts) = order.part(&rows, search.page);
     let is_filtered = !part.is_empty() || !status.is_empty();
     let content = html! {
         h1 { "Jobs" }
-        @if rows.is_empty() && !is_filtered { (overview::first_job()) }
+        @if rows.is_empty() && !is_filtered { (overview::first_job(context)) }
         @else { (filter(context, part, status)) }
         @if !status.is_empty() { p { "Filter: " (components::state(status)) } }
         @if shown.is_empty() && is_filtered { p { "No job matches." } }
@@ -45,7 +55,8 @@ pub fn render(context: &PageContext, search: &Search) -> Markup {
                     }
                 }
                 tbody {
-                    @for (job, condition) in shown {
+                    @for row in shown {
+                        @let (job, condition) = (row.job, row.condition(state));
                         tr id={ (job.key.id) "@" (job.key.namespace) } {
                             td { (components::job(&job.key)) }
                             td { (components::state(condition.status.as_str())) }
@@ -65,7 +76,7 @@ pub fn render(context: &PageContext, search: &Search) -> Markup {
 fn filter(context: &PageContext, part: &str, status: &str) -> Markup {
     html! {
         form class="filter" action="/ui/jobs" {
-            @if context.may(Capability::SubmitJob) { a class="button" href="/ui/jobs/run" { "Run a job" } }
+            (overview::run_button(context))
             input type="search" name="q" value=(part) aria-label="Part of the name";
             @if !status.is_empty() { input type="hidden" name="status" value=(status); }
             button { "Find" }
@@ -75,16 +86,16 @@ fn filter(context: &PageContext, part: &str, status: &str) -> Markup {
 }
 
 /// States are ordered by severity.
-fn compare(column: &str, one: &Row<'_>, other: &Row<'_>) -> Ordering {
+fn compare(state: &VisibleState, column: &str, one: &Row<'_>, other: &Row<'_>) -> Ordering {
     match column {
-        "job" => one.0.key.id.cmp(&other.0.key.id),
+        "job" => one.job.key.id.cmp(&other.job.key.id),
         "state" => {
-            let rank = |row: &Row<'_>| (Severity::of(row.1.status.as_str()), row.1.status.to_string());
+            let rank = |row: &Row<'_>| (Severity::of(row.condition(state).status.as_str()), row.condition(state).status.to_string());
             rank(one).cmp(&rank(other))
         }
-        "running" => one.1.running.cmp(&other.1.running),
-        "type" => one.0.job_type.name().cmp(other.0.job_type.name()),
-        "submitted" => one.0.submit_time.cmp(&other.0.submit_time),
+        "running" => one.condition(state).running.cmp(&other.condition(state).running),
+        "type" => one.job.job_type.name().cmp(other.job.job_type.name()),
+        "submitted" => one.job.submit_time.cmp(&other.job.submit_time),
         _ => Ordering::Equal,
     }
 }

@@ -7,7 +7,6 @@ use maud::{Markup, html};
 use crate::components;
 use pannier_api::VisibleState;
 use pannier_model::{Allocation, Node};
-use pannier_state::State;
 
 /// Only the newest are shown.
 const MAX_SHOWN: usize = 100;
@@ -44,9 +43,9 @@ pub fn render(state: &VisibleState, node: &Node) -> Markup {
 }
 
 /// The last in the chain of replacements.
-fn successor<'a>(state: &'a State, row: &Allocation) -> Option<&'a Arc<Allocation>> {
-    let mut next = state.allocation(row.history.next?)?;
-    while let Some(newer) = next.history.next.and_then(|id| state.allocation(id)) {
+fn successor<'a>(state: &'a VisibleState, row: &Allocation) -> Option<&'a Arc<Allocation>> {
+    let mut next = state.listed_allocation(row.history.next?)?;
+    while let Some(newer) = next.history.next.and_then(|id| state.listed_allocation(id)) {
         next = newer;
     }
     Some(next)

@@ -6,23 +6,25 @@ use super::{migrations, nodes};
 use crate::action::{Action, field};
 use crate::page_context::PageContext;
 use crate::{components, layout};
-use pannier_auth::Capability;
+use pannier_auth::{Capability, Resource};
 use pannier_model::{Eligibility, Node};
 
 pub fn render(context: &PageContext, id: &str) -> Option<Markup> {
     let state = &context.state;
     let node = state.node(id.parse().ok()?)?;
     let live: Vec<_> = state.allocations_on_node(node.id).filter(|row| !row.is_terminal()).collect();
+    // Hidden instances count, too: the node must not be shut down while they run.
+    let remaining = state.load_of(node).instances;
     let content = html! {
         h1 { (node.name) " " (nodes::status(node)) }
         p class="facts" { "Datacenter " (node.datacenter) ", pool " (node.pool) ", version " (node.version) ", " span class="id" { (node.id) } }
         @if let Some(drain) = &node.drain {
             p role="status" {
-                @if live.is_empty() { "The drain is complete: the node can be shut down." } @else { (live.len()) @if live.len() == 1 { " instance is" } @else { " instances are" } " still running." }
+                @if remaining == 0 { "The drain is complete: the node can be shut down." } @else { (remaining) @if remaining == 1 { " instance is" } @else { " instances are" } " still running." }
                 @if let Some(force_at) = drain.force_at { " Remaining instances are stopped at " time datetime=(force_at.rfc3339()) data-plain { (force_at.rfc3339()) } "." }
             }
-        } @else if live.is_empty() && !node.is_placeable() { p role="status" { "Nothing is running here, and nothing new is placed: the node can be shut down." } }
-        (actions(context, node, live.len()))
+        } @else if remaining == 0 && !node.is_placeable() { p role="status" { "Nothing is running here, and nothing new is placed: the node can be shut down." } }
+        (actions(context, node, remaining))
         table {
             tbody { tr { th { "CPU" } td { (nodes::cpu(state, node)) } } tr { th { "Memory" } td { (nodes::memory(state, node)) } } }
         }
@@ -69,7 +71,17 @@ fn actions(context: &PageContext, node: &Node, live: usize) -> Markup {
     let short = node.id.short();
     let action = |name, label, effect: String, command: &str, inputs| {
         let command = format!("pannier node {command} {short}");
-        Action { name, target: &id, label, effect, command, hidden: &[("node", &id)], inputs, needs: Capability::NodeWrite }.render(context)
+        Action {
+            name,
+            target: &id,
+            label,
+            effect,
+            command,
+            hidden: &[("node", &id)],
+            inputs,
+            needs: (Capability::NodeWrite, Resource::Node(node.id)),
+        }
+        .render(context)
     };
     let drained =
         format!("Moves the instances ({live}) to other nodes, as the migrate blocks of their jobs say, and places nothing new here.");

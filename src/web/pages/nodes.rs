@@ -9,7 +9,6 @@ use crate::page_context::PageContext;
 use crate::{Search, components, layout};
 use pannier_api::VisibleState;
 use pannier_model::{Node, NodeStatus};
-use pannier_state::State;
 
 /// `search.q` is a part of the name.
 pub fn render(context: &PageContext, search: &Search) -> Markup {
@@ -51,7 +50,7 @@ pub fn render(context: &PageContext, search: &Search) -> Markup {
 }
 
 /// CPU and memory are ordered by the amount in use.
-fn compare(state: &State, column: &str, one: &Node, other: &Node) -> Ordering {
+fn compare(state: &VisibleState, column: &str, one: &Node, other: &Node) -> Ordering {
     match column {
         "node" => one.name.cmp(&other.name),
         "state" => (one.status == NodeStatus::Ready, one.is_placeable()).cmp(&(other.status == NodeStatus::Ready, other.is_placeable())),
@@ -87,18 +86,18 @@ pub fn status(node: &Node) -> Markup {
     })
 }
 
-fn used_cpu(state: &State, node: &Node) -> u64 {
-    state.usage_of(node.id).map_or(0, |usage| usage.requested.cpu.0)
+fn used_cpu(state: &VisibleState, node: &Node) -> u64 {
+    state.usage_of(node).map_or(0, |usage| usage.requested.cpu.0)
 }
 
-fn used_memory(state: &State, node: &Node) -> u64 {
-    state.usage_of(node.id).map_or(0, |usage| usage.requested.memory.0)
+fn used_memory(state: &VisibleState, node: &Node) -> u64 {
+    state.usage_of(node).map_or(0, |usage| usage.requested.memory.0)
 }
 
-pub fn cpu(state: &State, node: &Node) -> Markup {
+pub fn cpu(state: &VisibleState, node: &Node) -> Markup {
     components::share(used_cpu(state, node), node.resources.cpu.0.saturating_sub(node.resources.reserved_cpu.0), "MHz")
 }
 
-pub fn memory(state: &State, node: &Node) -> Markup {
+pub fn memory(state: &VisibleState, node: &Node) -> Markup {
     components::share(used_memory(state, node), node.resources.memory.0.saturating_sub(node.resources.reserved_memory.0), "MiB")
 }

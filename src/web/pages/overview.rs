@@ -7,9 +7,9 @@ use maud::{Markup, html};
 use super::{job_actions, problems};
 use crate::page_context::PageContext;
 use crate::{components, layout};
-use pannier_api::job_condition;
 use pannier_api::types::job::JobCondition;
 use pannier_api::types::status::ConditionStatus;
+use pannier_auth::{Capability, Resource};
 use pannier_model::{Deployment, Job, Node, NodeStatus};
 
 /// More jobs with problems than this are only counted.
@@ -17,7 +17,7 @@ const MAX_SHOWN: usize = 20;
 
 pub fn render(context: &PageContext) -> Markup {
     let state = &context.state;
-    let jobs: Vec<(&Job, JobCondition)> = state.jobs().map(|job| (&**job, job_condition(state, job))).collect();
+    let jobs: Vec<(&Job, JobCondition)> = state.jobs().map(|job| (&**job, state.job_condition(job))).collect();
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     jobs.iter().for_each(|(_, condition)| *counts.entry(condition.status.as_str()).or_default() += 1);
     let troubled: Vec<_> =
@@ -32,7 +32,7 @@ pub fn render(context: &PageContext) -> Markup {
             @let total = state.nodes().count();
             a href="/ui/clients" { (total) @if total == 1 { " node" } @else { " nodes" } }
         }
-        @if jobs.is_empty() { (first_job()) }
+        @if jobs.is_empty() { (first_job(context)) }
         @else if is_calm { p { "No problems, and no deployment waits for promotion." } }
         @for (job, condition) in troubled.iter().take(MAX_SHOWN) {
             section { h2 { (components::job(&job.key)) " " (components::state(condition.status.as_str())) } (problems::render(condition)) }
@@ -55,9 +55,13 @@ pub fn render(context: &PageContext) -> Markup {
     layout::page(context, "Overview", "/ui/", &content)
 }
 
-pub fn first_job() -> Markup {
+pub fn run_button(context: &PageContext) -> Markup {
+    html! { @if context.state.allows(Capability::RegisterJob, Resource::Any) { a class="button" href="/ui/jobs/run" { "Run a job" } } }
+}
+
+pub fn first_job(context: &PageContext) -> Markup {
     html! {
-        p { "There are no jobs yet. " a class="button" href="/ui/jobs/run" { "Run a job" } }
+        p { "There are no jobs yet. " (run_button(context)) }
         p { "In a terminal:" }
         (components::command("pannier job init && pannier job run example.nomad.hcl"))
     }

@@ -39,7 +39,7 @@ const EXAMPLE: &str = r#"job "hello" {
 
 /// `from` is the job to edit. If it is empty, the form contains an example.
 pub fn empty(context: &PageContext, from: &str) -> Markup {
-    let kept = context.state.job(&job::key_of(from)).and_then(|job| context.state.submission(&job.reference()));
+    let kept = context.state.job(&job::key_of(from)).and_then(|job| context.state.submission(job));
     let (source, variables) = match (kept, from) {
         (Some(kept), _) => (kept.source.to_string(), variables_of(&kept.variable_flags, &kept.variables)),
         (None, "") => (EXAMPLE.to_owned(), String::new()),

@@ -7,7 +7,7 @@ use crate::action::{Action, field, token_field};
 use crate::page_context::{PageContext, RequestError};
 use crate::{components, layout};
 use pannier_api::types::operator::AutopilotHealth;
-use pannier_auth::Capability;
+use pannier_auth::{Capability, Resource};
 
 pub async fn render(context: &PageContext) -> Markup {
     let health = health(context).await;
@@ -35,7 +35,7 @@ pub async fn render(context: &PageContext) -> Markup {
                 command: "pannier system gc".to_owned(),
                 hidden: &[],
                 inputs: None,
-                needs: Capability::OperatorWrite,
+                needs: (Capability::OperatorWrite, Resource::Cluster),
             }.render(context))
         }
     };
@@ -90,7 +90,7 @@ fn join(context: &PageContext, role: &'static str, label: &str, effect: &str) ->
         command: format!("pannier token join create -role {role} -uses 1"),
         hidden: &[("role", role)],
         inputs: Some(html! { (field("Machines", &uses)) (token_field(context)) }),
-        needs: Capability::OperatorWrite,
+        needs: (Capability::OperatorWrite, Resource::Cluster),
     };
     action.render(context)
 }

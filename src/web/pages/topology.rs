@@ -8,8 +8,8 @@ use super::{job, nodes};
 use crate::page_context::PageContext;
 use crate::{components, layout};
 use pannier_api::VisibleState;
+use pannier_auth::Capability;
 use pannier_model::{JobKey, Node, NodeId, NodeStatus};
-use pannier_state::State;
 
 /// Up to this many nodes, each has its name and bars with its jobs.
 const MAX_DETAILED: usize = 60;
@@ -24,7 +24,7 @@ const MAX_SHOWN: usize = 10_000;
 /// `name` is the job to mark, or empty.
 pub fn render(context: &PageContext, name: &str) -> Markup {
     let state = &context.state;
-    let selected = state.job(&job::key_of(name.trim())).map(|job| &job.key);
+    let selected = state.job_for(Capability::ListJobs, &job::key_of(name.trim())).map(|job| &job.key);
     let instances = selected.into_iter().flat_map(|key| state.allocations_of_job(key)).filter(|row| !row.is_terminal());
     let marked: BTreeSet<NodeId> = instances.map(|row| row.node_id).collect();
     let mut nodes: Vec<&Node> = state.nodes().map(|node| &**node).collect();
@@ -65,19 +65,18 @@ fn details(state: &VisibleState, node: &Node, selected: Option<&JobKey>) -> Mark
         *cpu.entry(&row.job.key).or_default() += row.requested.cpu.0;
         *memory.entry(&row.job.key).or_default() += row.requested.memory.0;
     }
-    let resources = &node.resources;
+    let (load, resources) = (state.load_of(node), &node.resources);
     html! {
         div id=(node.id) {
             a href={ "/ui/clients/" (node.id) } { (node.name) } " " (nodes::status(node))
-            (bar(cpu, resources.cpu.0.saturating_sub(resources.reserved_cpu.0), "MHz", selected))
-            (bar(memory, resources.memory.0.saturating_sub(resources.reserved_memory.0), "MiB", selected))
+            (bar(cpu, load.cpu, resources.cpu.0.saturating_sub(resources.reserved_cpu.0), "MHz", selected))
+            (bar(memory, load.memory, resources.memory.0.saturating_sub(resources.reserved_memory.0), "MiB", selected))
         }
     }
 }
 
-/// One resource of a node, with a segment for each job: first the selected one, then the largest.
-fn bar(jobs: BTreeMap<&JobKey, u64>, total: u64, unit: &str, selected: Option<&JobKey>) -> Markup {
-    let used: u64 = jobs.values().sum();
+/// One resource of a node, with a segment for each job: first the selected one, then the largest. `used` includes hidden jobs.
+fn bar(jobs: BTreeMap<&JobKey, u64>, used: u64, total: u64, unit: &str, selected: Option<&JobKey>) -> Markup {
     let mut jobs: Vec<_> = jobs.into_iter().collect();
     jobs.sort_by_key(|(key, amount)| (Some(*key) != selected, std::cmp::Reverse(*amount)));
     let segments = jobs.into_iter().take(MAX_SEGMENTS).scan(0, |end, (key, amount)| {
@@ -99,7 +98,7 @@ fn bar(jobs: BTreeMap<&JobKey, u64>, total: u64, unit: &str, selected: Option<&J
     }
 }
 
-fn cell(state: &State, node: &Node, at: usize, marked: &BTreeSet<NodeId>) -> Markup {
+fn cell(state: &VisibleState, node: &Node, at: usize, marked: &BTreeSet<NodeId>) -> Markup {
     let percent = fullness(state, node);
     html! {
         a href={ "/ui/clients/" (node.id) } {
@@ -111,7 +110,7 @@ fn cell(state: &State, node: &Node, at: usize, marked: &BTreeSet<NodeId>) -> Mar
 }
 
 /// All cells of a colour as one path. Relative moves compress much better than absolute ones.
-fn cells(state: &State, nodes: &[&Node], marked: &BTreeSet<NodeId>) -> Markup {
+fn cells(state: &VisibleState, nodes: &[&Node], marked: &BTreeSet<NodeId>) -> Markup {
     #[derive(Default)]
     struct Path {
         last: (i64, i64),
@@ -128,8 +127,8 @@ fn cells(state: &State, nodes: &[&Node], marked: &BTreeSet<NodeId>) -> Markup {
 }
 
 /// The used share of the scarcest resource in percent.
-fn fullness(state: &State, node: &Node) -> u64 {
-    let (cpu, memory) = state.usage_of(node.id).map_or((0, 0), |usage| (usage.requested.cpu.0, usage.requested.memory.0));
+fn fullness(state: &VisibleState, node: &Node) -> u64 {
+    let (cpu, memory) = state.usage_of(node).map_or((0, 0), |usage| (usage.requested.cpu.0, usage.requested.memory.0));
     let resources = &node.resources;
     let part = |used: u64, total: u64, reserved: u64| (used * 100).checked_div(total.saturating_sub(reserved)).unwrap_or(100).min(100);
     part(cpu, resources.cpu.0, resources.reserved_cpu.0).max(part(memory, resources.memory.0, resources.reserved_memory.0))

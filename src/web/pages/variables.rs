@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use crate::action::{Action, token_field};
 use crate::page_context::PageContext;
 use crate::{components, layout};
-use pannier_auth::Capability;
+use pannier_auth::{Capability, Principal, Resource};
 use pannier_util::shell::quoted;
 
 const MAX_SHOWN: usize = 200;
@@ -38,6 +38,7 @@ pub fn render(context: &PageContext) -> Markup {
 
 fn show(context: &PageContext, namespace: &str, path: &str) -> Markup {
     let arguments = if namespace == "default" { String::new() } else { format!("-namespace {} ", quoted(namespace)) };
+    let read = (Capability::VariablesRead, Resource::Variable { namespace, path });
     let action = Action {
         name: "show-variable",
         target: path,
@@ -46,8 +47,12 @@ fn show(context: &PageContext, namespace: &str, path: &str) -> Markup {
         command: format!("pannier var get {arguments}{}", quoted(path)),
         hidden: &[("namespace", namespace), ("path", path)],
         inputs: Some(token_field(context)),
-        // Not `VariablesRead`: users on this machine lack it, and enter a token in the form.
-        needs: Capability::OperatorWrite,
+        // Users on this machine may not read variables. They enter a token in the form.
+        needs: if matches!(context.viewer.principal, Principal::Loopback(_)) {
+            (Capability::OperatorWrite, Resource::Cluster)
+        } else {
+            read
+        },
     };
     action.render(context)
 }

@@ -10,7 +10,7 @@ use crate::{Search, components, layout};
 use pannier_api::types::diff::JobDiff;
 use pannier_api::types::job::JobVersionsResponse;
 use pannier_api::types::status::DiffType;
-use pannier_auth::Capability;
+use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
 use pannier_util::clock::Timestamp;
 
@@ -41,7 +41,7 @@ pub async fn render(context: &PageContext, name: &str, search: &Search) -> Resul
                         command: format!("pannier job revert {} {number}", job_arguments(&key)),
                         hidden: &[("namespace", &*key.namespace), ("job", &*key.id), ("version", &number.to_string())],
                         inputs: None,
-                        needs: Capability::SubmitJob,
+                        needs: (Capability::RevertJob, Resource::Job(&key)),
                     }.render(context))
                 }
             }

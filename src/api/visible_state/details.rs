@@ -1,0 +1,99 @@
+//! Describes a row that the view has returned. The results are computed from the whole state, but name no row that is hidden.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::VisibleState;
+use crate::convert::{self, allocation, node};
+use crate::types::allocation::{self as api, AllocationListStub};
+use crate::types::job::{JobCondition, JobListStub, JobSummary};
+use crate::types::node::NodeListStub;
+use crate::types::service::ServiceRegistration;
+use crate::{job_json, jobs};
+use pannier_model::fit::Usage;
+use pannier_model::{Allocation, Job, Node};
+use pannier_state::FoundInstance;
+
+/// The allocations on a node that are not terminal, including hidden ones.
+#[derive(Default)]
+pub struct NodeLoad {
+    pub instances: usize,
+    /// Requested, in MHz.
+    pub cpu: u64,
+    /// Requested, in MiB.
+    pub memory: u64,
+}
+
+impl VisibleState {
+    pub(crate) fn job_stub(&self, job: &Job, with_meta: bool) -> JobListStub {
+        convert::job::stub(&self.state, job, with_meta)
+    }
+
+    pub(crate) fn job_summary(&self, job: &Job) -> JobSummary {
+        convert::job::summary(&self.state, job)
+    }
+
+    pub fn job_condition(&self, job: &Job) -> JobCondition {
+        convert::condition::of(&self.state, job)
+    }
+
+    /// The specification, with the name of its version.
+    pub(crate) fn job_in_full(&self, job: &Job) -> Value {
+        jobs::tags::with_tag(&self.state, job)
+    }
+
+    /// The object that a filter is applied to. A job that may only be listed has no groups and no payload there: a series of filters
+    /// could spell out their secrets.
+    pub(crate) fn job_for_filter(&self, job: &Job) -> Value {
+        if self.lists_details_of(&job.key) {
+            return job_json::to_value(job);
+        }
+        job_json::to_value(&Job { groups: Default::default(), payload: Default::default(), other: Default::default(), ..job.clone() })
+    }
+
+    pub(crate) fn allocation_stub(&self, row: &Allocation, fields: allocation::StubFields) -> AllocationListStub {
+        let mut stub = allocation::stub_in(&self.state, row, fields);
+        self.remove_hidden_allocations(&mut stub.preempted_allocations);
+        stub
+    }
+
+    /// With `with_job`, it has the job's specification if the principal may see that.
+    pub(crate) fn allocation_in_full(&self, row: &Allocation, with_job: bool) -> api::Allocation {
+        let mut full = allocation::full_in(&self.state, row, with_job && self.lists_details_of(&row.job.key));
+        self.remove_hidden_allocations(&mut full.preempted_allocations);
+        full
+    }
+
+    /// Keeps the ids of allocations that no longer exist.
+    pub(crate) fn remove_hidden_allocations(&self, ids: &mut Vec<String>) {
+        ids.retain(|id| id.parse().ok().and_then(|id| self.state.allocation(id)).is_none_or(|row| self.lists_allocation(row)));
+    }
+
+    pub(crate) fn registration(&self, found: FoundInstance<'_>) -> ServiceRegistration {
+        convert::service::registration(&self.state, found)
+    }
+
+    pub(crate) fn registrations_of(&self, row: &Arc<Allocation>) -> Vec<ServiceRegistration> {
+        convert::service::registrations_of(&self.state, row)
+    }
+
+    pub(crate) fn node_stub(&self, row: &Node, fields: node::StubFields) -> NodeListStub {
+        node::stub(&self.state, row, fields)
+    }
+
+    /// The resources that all allocations together hold on the node.
+    pub fn usage_of(&self, row: &Node) -> Option<&Arc<Usage>> {
+        self.state.usage_of(row.id)
+    }
+
+    pub fn load_of(&self, row: &Node) -> NodeLoad {
+        let mut load = NodeLoad::default();
+        for live in self.state.allocations_on_node(row.id).filter(|allocation| !allocation.is_terminal()) {
+            load.instances += 1;
+            load.cpu += live.requested.cpu.0;
+            load.memory += live.requested.memory.0;
+        }
+        load
+    }
+}

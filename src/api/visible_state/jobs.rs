@@ -1,0 +1,182 @@
+//! Selects jobs and the rows that belong to them.
+//!
+//! `ListJobs` shows that a job and its allocations exist, and how they are doing. Everything else needs `ReadJob`. A row that was only
+//! listed is shown as a stub, never with its specification.
+
+use std::sync::Arc;
+
+use super::VisibleState;
+use pannier_auth::{Capability, Principal, Resource};
+use pannier_model::job_result::JobResult;
+use pannier_model::{AllocId, Allocation, Deployment, DeploymentId, EvalId, Evaluation, Job, JobKey, NodeId, Text};
+use pannier_state::{FoundInstance, KeyRange, Submission};
+
+impl VisibleState {
+    fn lists_job(&self, key: &JobKey) -> bool {
+        self.allows(Capability::ListJobs, Resource::Job(key))
+    }
+
+    /// Whether the principal may see the specification of the job.
+    fn reads_job(&self, key: &JobKey) -> bool {
+        self.allows(Capability::ReadJob, Resource::Job(key))
+    }
+
+    /// Whether lists have the job's evaluations and deployments, and filters see its specification. Root on a node reads only the jobs
+    /// on its node, but its lists are complete.
+    pub(super) fn lists_details_of(&self, key: &JobKey) -> bool {
+        self.reads_job(key) || matches!(self.principal, Principal::RootOfNode(_))
+    }
+
+    pub(super) fn lists_allocation(&self, row: &Allocation) -> bool {
+        self.lists_job(&row.job.key)
+    }
+
+    fn reads_allocation(&self, row: &Allocation) -> bool {
+        self.allows(Capability::ReadJob, Resource::Allocation { id: row.id, job: Some(&row.job.key) })
+    }
+
+    /// A job that the principal may read.
+    pub fn job(&self, key: &JobKey) -> Option<&Arc<Job>> {
+        self.job_for(Capability::ReadJob, key)
+    }
+
+    /// A job for which the principal has `capability`.
+    pub fn job_for(&self, capability: Capability, key: &JobKey) -> Option<&Arc<Job>> {
+        self.state.job(key).filter(|_| self.allows(capability, Resource::Job(key)))
+    }
+
+    /// The jobs that the principal may list.
+    pub fn jobs(&self) -> impl Iterator<Item = &Arc<Job>> {
+        self.jobs_for(Capability::ListJobs)
+    }
+
+    /// The jobs for which the principal has `capability`.
+    pub fn jobs_for(&self, capability: Capability) -> impl Iterator<Item = &Arc<Job>> {
+        self.state.jobs().filter(move |row| self.allows(capability, Resource::Job(&row.key)))
+    }
+
+    pub fn jobs_by_key(&self, range: KeyRange<JobKey>) -> impl DoubleEndedIterator<Item = &Arc<Job>> {
+        self.state.jobs_by_key(range).filter(|row| self.lists_job(&row.key))
+    }
+
+    pub fn children(&self, parent: &JobKey) -> impl Iterator<Item = &Arc<Job>> {
+        self.state.children(parent).filter(|row| self.lists_job(&row.key))
+    }
+
+    /// Newest first.
+    pub fn job_versions(&self, key: &JobKey) -> Vec<Arc<Job>> {
+        if self.reads_job(key) { self.state.job_versions(key) } else { Vec::new() }
+    }
+
+    pub fn tagged_version(&self, key: &JobKey, name: &str) -> Option<Arc<Job>> {
+        self.state.tagged_version(key, name).filter(|_| self.reads_job(key))
+    }
+
+    /// The source text of this version of a job.
+    pub fn submission(&self, job: &Job) -> Option<&Arc<Submission>> {
+        self.state.submission(&job.reference()).filter(|_| self.reads_job(&job.key))
+    }
+
+    pub fn job_results_by_key(&self, range: KeyRange<JobKey>) -> impl DoubleEndedIterator<Item = &Arc<JobResult>> {
+        self.state.job_results_by_key(range).filter(|row| self.reads_job(&row.key))
+    }
+
+    /// An allocation that the principal may read.
+    pub fn allocation(&self, id: AllocId) -> Option<&Arc<Allocation>> {
+        self.state.allocation(id).filter(|row| self.reads_allocation(row))
+    }
+
+    /// An allocation that the principal may list.
+    pub fn listed_allocation(&self, id: AllocId) -> Option<&Arc<Allocation>> {
+        self.state.allocation(id).filter(|row| self.lists_allocation(row))
+    }
+
+    pub fn allocations(&self) -> impl Iterator<Item = &Arc<Allocation>> {
+        self.state.allocations().filter(|row| self.lists_allocation(row))
+    }
+
+    pub fn allocations_by_creation(&self, range: KeyRange<(u64, AllocId)>) -> impl DoubleEndedIterator<Item = &Arc<Allocation>> {
+        self.state.allocations_by_creation(range).filter(|row| self.lists_allocation(row))
+    }
+
+    /// See [`pannier_state::State::allocations_by_id`].
+    pub fn allocations_by_id(
+        &self,
+        range: KeyRange<AllocId>,
+        numbers: KeyRange<u128>,
+    ) -> impl DoubleEndedIterator<Item = &Arc<Allocation>> {
+        self.state.allocations_by_id(range, numbers).filter(|row| self.lists_allocation(row))
+    }
+
+    pub fn allocations_of_job(&self, key: &JobKey) -> impl Iterator<Item = &Arc<Allocation>> {
+        self.state.allocations_of_job(key).filter(|row| self.lists_allocation(row))
+    }
+
+    pub fn allocations_of_evaluation(&self, eval: EvalId) -> impl Iterator<Item = &Arc<Allocation>> {
+        self.state.allocations_of_evaluation(eval).filter(|row| self.reads_job(&row.job.key))
+    }
+
+    pub fn allocations_on_node(&self, node: NodeId) -> impl Iterator<Item = &Arc<Allocation>> {
+        self.state.allocations_on_node(node).filter(|row| self.lists_allocation(row))
+    }
+
+    /// The allocations on a node that the principal may read. Root on that node also reads those that were placed while its query waited.
+    pub fn readable_allocations_on_node(&self, node: NodeId) -> impl Iterator<Item = &Arc<Allocation>> {
+        let is_own_node = matches!(&self.principal, Principal::RootOfNode(scope) if scope.node == node);
+        self.state.allocations_on_node(node).filter(move |row| is_own_node || self.reads_allocation(row))
+    }
+
+    pub fn evaluation(&self, id: EvalId) -> Option<&Arc<Evaluation>> {
+        self.state.evaluation(id).filter(|row| self.reads_job(&row.job))
+    }
+
+    pub fn evaluations(&self) -> impl Iterator<Item = &Arc<Evaluation>> {
+        self.state.evaluations().filter(|row| self.lists_details_of(&row.job))
+    }
+
+    pub fn evaluations_by_creation(&self, range: KeyRange<(u64, EvalId)>) -> impl DoubleEndedIterator<Item = &Arc<Evaluation>> {
+        self.state.evaluations_by_creation(range).filter(|row| self.lists_details_of(&row.job))
+    }
+
+    pub fn evaluations_by_id(&self, range: KeyRange<EvalId>) -> impl DoubleEndedIterator<Item = &Arc<Evaluation>> {
+        self.state.evaluations_by_id(range).filter(|row| self.lists_details_of(&row.job))
+    }
+
+    pub fn evaluations_of_job(&self, key: &JobKey) -> impl Iterator<Item = &Arc<Evaluation>> {
+        self.state.evaluations_of_job(key).filter(|row| self.lists_details_of(&row.job))
+    }
+
+    pub fn deployment(&self, id: DeploymentId) -> Option<&Arc<Deployment>> {
+        self.state.deployment(id).filter(|row| self.reads_job(&row.job.key))
+    }
+
+    pub fn deployments(&self) -> impl Iterator<Item = &Arc<Deployment>> {
+        self.state.deployments().filter(|row| self.lists_details_of(&row.job.key))
+    }
+
+    pub fn deployments_by_creation(&self, range: KeyRange<(u64, DeploymentId)>) -> impl DoubleEndedIterator<Item = &Arc<Deployment>> {
+        self.state.deployments_by_creation(range).filter(|row| self.lists_details_of(&row.job.key))
+    }
+
+    pub fn deployments_by_id(&self, range: KeyRange<DeploymentId>) -> impl DoubleEndedIterator<Item = &Arc<Deployment>> {
+        self.state.deployments_by_id(range).filter(|row| self.lists_details_of(&row.job.key))
+    }
+
+    pub fn deployments_of_job(&self, key: &JobKey) -> impl Iterator<Item = &Arc<Deployment>> {
+        self.state.deployments_of_job(key).filter(|row| self.lists_details_of(&row.job.key))
+    }
+
+    pub fn latest_deployment(&self, key: &JobKey) -> Option<&Arc<Deployment>> {
+        self.state.latest_deployment(key).filter(|_| self.lists_details_of(key))
+    }
+
+    /// Names and namespaces of the services with a visible instance.
+    pub fn service_names(&self) -> impl Iterator<Item = (&Text, &Text)> {
+        self.state.service_names().filter(|&(name, namespace)| self.service_instances(name, Some(namespace)).next().is_some())
+    }
+
+    pub fn service_instances<'a>(&'a self, name: &'a str, namespace: Option<&'a str>) -> impl Iterator<Item = FoundInstance<'a>> {
+        let found = self.state.service_instances(name, namespace);
+        found.filter(|found| self.allows(Capability::ReadServices, Resource::Job(&found.allocation.job.key)))
+    }
+}

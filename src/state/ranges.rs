@@ -1,0 +1,108 @@
+//! Parts of tables in the orders that lists have. Finding the start of a part takes logarithmic time, so the cost of a page does not
+//! depend on the size of its table.
+
+use std::ops::{Bound, RangeBounds as _};
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+
+use super::State;
+use pannier_model::job_result::JobResult;
+use pannier_model::{AllocId, Allocation, Deployment, DeploymentId, EvalId, Evaluation, Job, JobKey};
+
+/// The lower and the upper bound of keys.
+pub type KeyRange<Key> = (Bound<Key>, Bound<Key>);
+
+/// Indexes by `create_index`. No snapshot contains them.
+#[derive(Clone, Default, PartialEq)]
+pub(super) struct CreationOrder {
+    /// The number of allocations in each block. The ids of one plan are consecutive, so up to 256 allocations share an entry.
+    allocations: OrdMap<(u64, Block), u32>,
+    pub evaluations: OrdSet<(u64, EvalId)>,
+    pub deployments: OrdSet<(u64, DeploymentId)>,
+}
+
+/// Neighbouring ids of allocations: those whose second halves differ only in the last byte.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Block(u64);
+
+impl Block {
+    fn of(id: AllocId) -> Self {
+        Self((id.0 as u64) >> 8)
+    }
+
+    fn ids(self) -> std::ops::RangeInclusive<AllocId> {
+        let first = u128::from(self.0 << 8);
+        AllocId(first)..=AllocId((u128::MAX << 64) | first | 0xff)
+    }
+}
+
+impl CreationOrder {
+    /// To be called when an allocation was inserted, replaced or removed.
+    pub(super) fn index_allocation(&mut self, before: Option<&Allocation>, after: Option<&Allocation>) {
+        let [before, after] = [before, after].map(|row| row.map(|row| (row.create_index, Block::of(row.id))));
+        if before != after {
+            before.into_iter().for_each(|key| self.count(key, false));
+            after.into_iter().for_each(|key| self.count(key, true));
+        }
+    }
+
+    fn count(&mut self, key: (u64, Block), comes: bool) {
+        match self.allocations.get_mut(&key) {
+            Some(count) if comes => *count += 1,
+            None if comes => _ = self.allocations.insert(key, 1),
+            Some(count) if *count > 1 => *count -= 1,
+            _ => _ = self.allocations.remove(&key),
+        }
+    }
+}
+
+impl State {
+    pub fn jobs_by_key(&self, range: KeyRange<JobKey>) -> impl DoubleEndedIterator<Item = &Arc<Job>> {
+        self.jobs.range(range).map(|(_, row)| row)
+    }
+
+    pub fn job_results_by_key(&self, range: KeyRange<JobKey>) -> impl DoubleEndedIterator<Item = &Arc<JobResult>> {
+        self.job_results.range(range).map(|(_, row)| row)
+    }
+
+    /// By `create_index`, then by id.
+    pub fn allocations_by_creation(&self, range: KeyRange<(u64, AllocId)>) -> impl DoubleEndedIterator<Item = &Arc<Allocation>> {
+        let block_of = |bound: Bound<(u64, AllocId)>| match bound {
+            Bound::Included((index, id)) | Bound::Excluded((index, id)) => Bound::Included((index, Block::of(id))),
+            Bound::Unbounded => Bound::Unbounded,
+        };
+        self.creation_order.allocations.range((block_of(range.0), block_of(range.1))).flat_map(move |(&(index, block), _)| {
+            let rows = self.allocations.range(block.ids()).map(|(_, row)| row);
+            rows.filter(move |row| row.create_index == index && range.contains(&(index, row.id)))
+        })
+    }
+
+    /// The allocations in `range` whose ids, as numbers, are in `numbers`. Ids are not ordered as numbers, so this compares all ids that it
+    /// passes.
+    pub fn allocations_by_id(
+        &self,
+        range: KeyRange<AllocId>,
+        numbers: KeyRange<u128>,
+    ) -> impl DoubleEndedIterator<Item = &Arc<Allocation>> {
+        self.allocations.range(range).filter(move |(id, _)| numbers.contains(&{ id.0 })).map(|(_, row)| row)
+    }
+
+    /// By `create_index`, then by id.
+    pub fn evaluations_by_creation(&self, range: KeyRange<(u64, EvalId)>) -> impl DoubleEndedIterator<Item = &Arc<Evaluation>> {
+        self.creation_order.evaluations.range(range).filter_map(|(_, id)| self.evaluations.get(id))
+    }
+
+    pub fn evaluations_by_id(&self, range: KeyRange<EvalId>) -> impl DoubleEndedIterator<Item = &Arc<Evaluation>> {
+        self.evaluations.range(range).map(|(_, row)| row)
+    }
+
+    /// By `create_index`, then by id.
+    pub fn deployments_by_creation(&self, range: KeyRange<(u64, DeploymentId)>) -> impl DoubleEndedIterator<Item = &Arc<Deployment>> {
+        self.creation_order.deployments.range(range).filter_map(|(_, id)| self.deployments.get(id))
+    }
+
+    pub fn deployments_by_id(&self, range: KeyRange<DeploymentId>) -> impl DoubleEndedIterator<Item = &Arc<Deployment>> {
+        self.deployments.range(range).map(|(_, row)| row)
+    }
+}
