@@ -1,9 +1,11 @@
 //! Measures the resources that this machine and its tasks use. CPU usage is computed from the difference between two samples. Samples are
-//! kept, so that a request need not wait for a second one.
+//! kept, so that a request need not wait for a second one. They are only taken while somebody asks for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use tokio::time::Instant;
 
 use pannier_model::{AllocClientStatus, AllocId, Text};
 use pannier_node::stats::HostStats;
@@ -14,11 +16,13 @@ use pannier_util::metrics::Registry;
 
 /// Time between two rounds of measurements.
 const INTERVAL: Duration = Duration::from_secs(10);
+/// Rounds take samples for this long after a request.
+const SAMPLING_TIME: Duration = Duration::from_secs(300);
 /// Limit of allocations in one round, so that a node with thousands of them does not measure all the time.
 const ROUND: usize = 200;
 /// Minimum time between two samples that are compared. A shorter one gives inaccurate results.
 const MIN_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// How long the first request for a new allocation waits for a second sample.
+/// How long a request without an earlier sample waits for a second sample.
 const FIRST_SAMPLE_DELAY: Duration = Duration::from_millis(100);
 
 type AllocStats = BTreeMap<Text, TaskStats>;
@@ -35,6 +39,7 @@ struct SamplePair<T> {
 struct Samples {
     host: Option<SamplePair<HostStats>>,
     allocations: BTreeMap<AllocId, SamplePair<AllocStats>>,
+    last_request: Option<Instant>,
 }
 
 /// Measures the usage of a node, and keeps the samples.
@@ -55,6 +60,11 @@ impl Usage {
     }
 
     pub async fn host(&self) -> Result<Window<HostStats>, NodeError> {
+        self.samples().last_request = Some(Instant::now());
+        self.measure_host().await
+    }
+
+    async fn measure_host(&self) -> Result<Window<HostStats>, NodeError> {
         let first = self.node.host_stats()?;
         let known = self.samples().host.clone();
         let (before, now) = match known {
@@ -69,6 +79,7 @@ impl Usage {
     }
 
     pub async fn allocation(&self, id: AllocId) -> Result<Window<AllocStats>, NodeError> {
+        self.samples().last_request = Some(Instant::now());
         let first = self.node.alloc_stats(id).await?;
         let at = Timestamp::now();
         let known = self.samples().allocations.get(&id).cloned();
@@ -106,25 +117,43 @@ impl Usage {
             }
             running = still;
             self.samples().allocations.retain(|id, _| running.contains(id));
-            // Errors are ignored: the next round tries again.
-            let _ = self.host().await;
-            let after = running.range(from..).copied();
-            let round: Vec<AllocId> = after.chain(running.range(..from).copied()).take(ROUND).collect();
-            for id in &round {
-                if let Ok(stats) = self.node.alloc_stats(*id).await {
-                    let mut samples = self.samples();
-                    let mut kept = samples.allocations.remove(id);
-                    keep(&mut kept, &stats, &stats, Timestamp::now());
-                    samples.allocations.extend(kept.map(|kept| (*id, kept)));
-                }
+            if self.samples().keep_if_wanted(Instant::now()) {
+                from = self.measure_round(&running, from).await;
             }
-            from = round.last().map_or(AllocId(0), |id| AllocId(id.0.saturating_add(1)));
             tokio::time::sleep(INTERVAL).await;
         }
     }
 
+    /// Measures the machine, and some allocations, beginning at `from`. Returns where the next round begins.
+    async fn measure_round(&self, running: &BTreeSet<AllocId>, from: AllocId) -> AllocId {
+        // Errors are ignored: the next round tries again.
+        let _ = self.measure_host().await;
+        let after = running.range(from..).copied();
+        let round: Vec<AllocId> = after.chain(running.range(..from).copied()).take(ROUND).collect();
+        for id in &round {
+            if let Ok(stats) = self.node.alloc_stats(*id).await {
+                let mut samples = self.samples();
+                let mut kept = samples.allocations.remove(id);
+                keep(&mut kept, &stats, &stats, Timestamp::now());
+                samples.allocations.extend(kept.map(|kept| (*id, kept)));
+            }
+        }
+        round.last().map_or(AllocId(0), |id| AllocId(id.0.saturating_add(1)))
+    }
+
     fn samples(&self) -> MutexGuard<'_, Samples> {
         self.samples.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Samples {
+    /// Whether there was a request recently. If not, the samples are dropped: a later request must not be compared with an old one.
+    fn keep_if_wanted(&mut self, now: Instant) -> bool {
+        let is_wanted = self.last_request.is_some_and(|at| now - at < SAMPLING_TIME);
+        if !is_wanted {
+            *self = Self::default();
+        }
+        is_wanted
     }
 }
 
@@ -149,6 +178,17 @@ fn keep<T: Clone>(kept: &mut Option<SamplePair<T>>, before: &T, now: &T, at: Tim
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn samples_are_only_kept_for_a_while_after_a_request() {
+        let now = Instant::now();
+        let mut samples = Samples::default();
+        assert!(!samples.keep_if_wanted(now));
+        samples.last_request = Some(now);
+        samples.allocations.insert(AllocId(1), SamplePair { before: AllocStats::new(), last: AllocStats::new(), at: Timestamp(0) });
+        assert_eq!((samples.keep_if_wanted(now + INTERVAL), samples.allocations.len()), (true, 1));
+        assert_eq!((samples.keep_if_wanted(now + SAMPLING_TIME), samples.allocations.len()), (false, 0));
+    }
 
     #[test]
     fn samples_are_compared_with_one_that_is_apart() {
