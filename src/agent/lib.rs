@@ -19,6 +19,7 @@ mod dns;
 pub mod doctor;
 mod driver_check;
 mod http;
+mod idle;
 mod leave;
 mod local_agent;
 mod log_file;

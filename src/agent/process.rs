@@ -249,6 +249,7 @@ impl Parts {
                 raft.confirm_upgrade();
             }
         };
+        self.tasks.spawn(super::idle::release_program_pages());
         let trial = upgrade.trial(ready);
         let mut outcome = tokio::select! {
             biased;

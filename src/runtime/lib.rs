@@ -11,6 +11,7 @@ pub mod launch;
 pub mod launcher;
 pub mod log_times;
 pub mod machine;
+pub mod program_pages;
 pub mod shim;
 pub mod umask;
 pub mod user;

@@ -26,7 +26,6 @@ mod inherited;
 mod isolation;
 pub mod log_files;
 pub mod oci;
-mod pages;
 pub mod pidfd;
 pub mod plan;
 pub mod protocol;

@@ -10,6 +10,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 
+use super::complain;
 use super::fifo::LogStream;
 use super::pidfd::ExitStatus;
 use super::plan::PLAN_FILE;
@@ -17,9 +18,8 @@ use super::protocol::{Command, Response, SOCKET};
 use super::record::{self, EXIT_FILE};
 use super::server::Server;
 use super::task::Task;
-use super::{complain, pages};
 use crate::driver::ExitRecord;
-use crate::machine;
+use crate::{machine, program_pages};
 use pannier_util::clock::Timestamp;
 
 /// The time limit for the exit status of an adopted task. Its new parent, PID 1, must reap it first.
@@ -96,7 +96,7 @@ impl Supervisor {
             }
             let timeout = if is_at_rest && self.exit.is_none() { PollTimeout::NONE } else { PollTimeout::from(AT_REST_MS) };
             if !self.has_events(&signals, timeout)? && !is_at_rest {
-                pages::release_code();
+                program_pages::release();
                 is_at_rest = true;
             }
             self.copy_logs();
