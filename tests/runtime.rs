@@ -559,16 +559,10 @@ async fn the_sweep_takes_what_nobody_knows_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_shim_is_small_and_holds_none_of_the_agents_files() {
+async fn a_shim_holds_none_of_the_agents_files() {
     let bench = Bench::new();
     let task = bench.launcher().launch(&bench.shell("small", "ls -l /proc/self/fd | wc -l; exec sleep 300")).await.unwrap();
     let shim = bench.state("small").shim_pid;
-    let rollup = fs::read_to_string(format!("/proc/{shim}/smaps_rollup")).unwrap();
-    let kilobytes =
-        |name: &str| -> u64 { rollup.lines().find_map(|line| line.strip_prefix(name)?.trim().strip_suffix(" kB")?.parse().ok()).unwrap() };
-    // What one more shim costs: the binary's own pages are in the page cache once, whoever runs it. An unoptimised build has twice the
-    // relocated data of the one that is shipped, whose figure `scripts/bench-footprint` prints.
-    assert!(kilobytes("Pss_Anon:") <= 1536, "{rollup}");
     for fd in fs::read_dir(format!("/proc/{shim}/fd")).unwrap() {
         let target = fs::read_link(fd.unwrap().path()).unwrap();
         assert!(!target.to_string_lossy().starts_with("pipe:"), "{target:?}");

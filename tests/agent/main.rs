@@ -14,6 +14,7 @@ mod examples;
 mod faults;
 mod first_job;
 mod hosts;
+mod idle;
 mod input_files;
 mod launches;
 mod live;

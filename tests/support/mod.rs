@@ -10,6 +10,7 @@ pub mod containers;
 pub mod crash;
 pub mod faults;
 pub mod firewalls;
+pub mod footprint;
 pub mod hosts;
 pub mod hub;
 pub mod leftovers;
