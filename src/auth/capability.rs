@@ -86,7 +86,7 @@ capabilities! {
     StatusRead "status-read" List Everybody,
     MetricsRead "metrics-read" Read Everybody,
 
-    /// List jobs and their allocations, evaluations and deployments, without specifications.
+    /// List jobs and their allocations, without specifications.
     ListJobs "list-jobs" List Job,
     ParseJob "parse-job" Read Job,
     ReadJob "read-job" Read Job,

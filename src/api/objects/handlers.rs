@@ -35,6 +35,7 @@ pub async fn write<T: ApiObject>(call: Call) -> HandlerResult {
             return Err(ApiError::bad_request(format!("{}{rest} name does not match request path", first.to_uppercase())));
         }
     }
+    call.require(T::WRITE, T::resource(object.name()))?;
     submit::<T>(&call, Write::put(object.into_stored()?)).await
 }
 

@@ -26,6 +26,7 @@ impl ApiObject for Namespace {
 
     const LIST: Capability = Capability::NamespaceList;
     const READ: Capability = Capability::NamespaceRead;
+    const WRITE: Capability = Capability::NamespaceWrite;
     const LIST_PATH: &[&str] = &["namespaces"];
     const PATH: &[&str] = &["namespace"];
     const HAS_CHECK_AND_SET: bool = false;

@@ -17,7 +17,7 @@ use pannier_state::{State, Table};
 
 routes! {
     Get "/v1/node/pools" NodePoolList(Any) Server [blocking list] -> Vec<NodePool> = handlers::list::<NodePool> => "List node pools";
-    Put "/v1/node/pools" NodePoolWrite Leader (NodePool) handlers::write::<NodePool> => "Create or update a node pool";
+    Put "/v1/node/pools" NodePoolWrite(Any) Leader (NodePool) handlers::write::<NodePool> => "Create or update a node pool";
     Get "/v1/node/pool/{name}" NodePoolRead(NodePool) Server [blocking] -> NodePool = handlers::read::<NodePool> => "Read a node pool";
     Put "/v1/node/pool/{name}" NodePoolWrite(NodePool) Leader (NodePool) handlers::write::<NodePool> => "Create or update a node pool";
     Delete "/v1/node/pool/{name}" NodePoolDelete(NodePool) Leader handlers::delete::<NodePool> => "Delete a node pool without nodes and jobs";
@@ -34,6 +34,7 @@ impl ApiObject for NodePool {
 
     const LIST: Capability = Capability::NodePoolList;
     const READ: Capability = Capability::NodePoolRead;
+    const WRITE: Capability = Capability::NodePoolWrite;
     const LIST_PATH: &[&str] = &["node", "pools"];
     const PATH: &[&str] = &["node", "pool"];
     const WRITE_PATH: &[&str] = Self::LIST_PATH;

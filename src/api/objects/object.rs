@@ -23,6 +23,9 @@ pub trait ApiObject: Serialize + DeserializeOwned + Send + 'static {
     /// The capability to read an object by its name.
     const READ: Capability;
 
+    /// The capability to create or replace an object. It is checked for the name in the body.
+    const WRITE: Capability;
+
     /// The segments after `/v1/` of the list.
     const LIST_PATH: &[&str];
 

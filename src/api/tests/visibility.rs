@@ -170,10 +170,13 @@ async fn a_filter_sees_the_tasks_only_of_jobs_that_its_caller_may_read() {
     let (world, jobs) = marked_rows::world();
     let route = routes::all().find(|route| route.template == "/v1/jobs" && route.verb == Verb::Get).unwrap();
     let filter = super::escape(r#"any TaskGroups as group { group.Name == "web" }"#);
-    for (capability, is_found) in [("list-jobs", false), ("read-job", true)] {
-        let principal = Principal::with_rules(&format!(r#"namespace "*" {{ capabilities = ["{capability}"] }}"#)).unwrap();
-        let text = response_to(&world, route, principal, &format!("namespace=*&filter={filter}"), "", "").await.unwrap();
-        assert_eq!(text.contains(&*jobs[0].key.id), is_found, "{capability}");
+    let holder = |capability| Principal::with_rules(&format!(r#"namespace "*" {{ capabilities = ["{capability}"] }}"#)).unwrap();
+    let other_node = NodeScope { node: NodeId(9), jobs: [].into(), allocations: [].into(), predecessors: [].into() };
+    for (principal, is_found) in
+        [(holder("list-jobs"), false), (Principal::RootOfNode(other_node.into()), false), (holder("read-job"), true)]
+    {
+        let text = response_to(&world, route, principal.clone(), &format!("namespace=*&filter={filter}"), "", "").await.unwrap();
+        assert_eq!(text.contains(&*jobs[0].key.id), is_found, "{principal:?}");
     }
 }
 

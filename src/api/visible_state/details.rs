@@ -46,7 +46,7 @@ impl VisibleState {
     /// The object that a filter is applied to. A job that may only be listed has no groups and no payload there: a series of filters
     /// could spell out their secrets.
     pub(crate) fn job_for_filter(&self, job: &Job) -> Value {
-        if self.lists_details_of(&job.key) {
+        if self.reads_job(&job.key) {
             return job_json::to_value(job);
         }
         job_json::to_value(&Job { groups: Default::default(), payload: Default::default(), other: Default::default(), ..job.clone() })
@@ -60,7 +60,7 @@ impl VisibleState {
 
     /// With `with_job`, it has the job's specification if the principal may see that.
     pub(crate) fn allocation_in_full(&self, row: &Allocation, with_job: bool) -> api::Allocation {
-        let mut full = allocation::full_in(&self.state, row, with_job && self.lists_details_of(&row.job.key));
+        let mut full = allocation::full_in(&self.state, row, with_job && self.reads_allocation(row));
         self.remove_hidden_allocations(&mut full.preempted_allocations);
         full
     }

@@ -17,13 +17,13 @@ impl VisibleState {
     }
 
     /// Whether the principal may see the specification of the job.
-    fn reads_job(&self, key: &JobKey) -> bool {
+    pub(super) fn reads_job(&self, key: &JobKey) -> bool {
         self.allows(Capability::ReadJob, Resource::Job(key))
     }
 
-    /// Whether lists have the job's evaluations and deployments, and filters see its specification. Root on a node reads only the jobs
-    /// on its node, but its lists are complete.
-    pub(super) fn lists_details_of(&self, key: &JobKey) -> bool {
+    /// Whether lists have the job's evaluations and deployments. Root on a node reads only the jobs on its node, but its lists are
+    /// complete.
+    fn lists_details_of(&self, key: &JobKey) -> bool {
         self.reads_job(key) || matches!(self.principal, Principal::RootOfNode(_))
     }
 
@@ -31,8 +31,10 @@ impl VisibleState {
         self.lists_job(&row.job.key)
     }
 
-    fn reads_allocation(&self, row: &Allocation) -> bool {
-        self.allows(Capability::ReadJob, Resource::Allocation { id: row.id, job: Some(&row.job.key) })
+    /// Root on a node also reads the allocations that were placed there while its query waited.
+    pub(super) fn reads_allocation(&self, row: &Allocation) -> bool {
+        matches!(&self.principal, Principal::RootOfNode(scope) if scope.node == row.node_id)
+            || self.allows(Capability::ReadJob, Resource::Allocation { id: row.id, job: Some(&row.job.key) })
     }
 
     /// A job that the principal may read.
@@ -120,10 +122,9 @@ impl VisibleState {
         self.state.allocations_on_node(node).filter(|row| self.lists_allocation(row))
     }
 
-    /// The allocations on a node that the principal may read. Root on that node also reads those that were placed while its query waited.
+    /// The allocations on a node that the principal may read.
     pub fn readable_allocations_on_node(&self, node: NodeId) -> impl Iterator<Item = &Arc<Allocation>> {
-        let is_own_node = matches!(&self.principal, Principal::RootOfNode(scope) if scope.node == node);
-        self.state.allocations_on_node(node).filter(move |row| is_own_node || self.reads_allocation(row))
+        self.state.allocations_on_node(node).filter(|row| self.reads_allocation(row))
     }
 
     pub fn evaluation(&self, id: EvalId) -> Option<&Arc<Evaluation>> {
