@@ -144,6 +144,13 @@ impl ClusterHandle for LocalCluster {
             let token = Secret::generate();
             self.server.change_security(SecurityChange::SetOperatorToken(token.digest())).await?;
             tracing::info!("the operator's token was replaced");
+            // A request that is sent again is applied once, with the secret of the first attempt.
+            if self.server.store().load().security().operator_token != token.digest() {
+                return Err(ServerError::Internal(
+                    "the operator's token was replaced, but the response with the new one was lost: repeat the command as root on a server"
+                        .to_owned(),
+                ));
+            }
             Ok(token.reveal())
         }
         .boxed()

@@ -14,7 +14,7 @@ use super::{ApiError, VisibleState};
 use pannier_model::{AllocId, Allocation};
 use pannier_state::{State, Table};
 
-const NOT_FOUND: &str = "alloc not found";
+pub(crate) const NOT_FOUND: &str = "alloc not found";
 
 /// `resources` (default false) and `task_states` (default true) add these parts to each row.
 pub async fn list(call: Call) -> HandlerResult {

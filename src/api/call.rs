@@ -35,9 +35,6 @@ pub struct Call {
     pub query: Query,
     /// The caller. It has the capability of the route.
     pub principal: Principal,
-    /// The address from which the request reached the first server or this agent. `None` for Unix sockets, for the agents' own requests,
-    /// and on a node for requests that a server has forwarded.
-    pub source: Option<IpAddr>,
     /// The hash of the request's API token. This server may not know the token yet.
     pub token: Option<Digest>,
     /// The variables of the path, decoded, in their order.
@@ -49,7 +46,8 @@ pub struct Call {
     pub warnings: Warnings,
 }
 
-/// The extension of a request that becomes [`Call::source`].
+/// An extension of a request: the address that it came from, also if a server has forwarded it. For a request that a node has
+/// forwarded, this is the address of the node.
 #[derive(Clone, Copy)]
 pub struct Source(pub IpAddr);
 

@@ -8,12 +8,16 @@ use pannier_auth::{Capability, Resource};
 /// Names the capability and the resource: `read-job for job "web" in namespace "default"`.
 pub const MISSING_CAPABILITY_HEADER: HeaderName = HeaderName::from_static("x-pannier-missing-capability");
 
+/// The caller chooses the names in the header. An agent drops a connection on which a response has too large headers.
+const MAX_RESOURCE_CHARACTERS: usize = 400;
+
 impl ApiError {
     pub fn denied(capability: Capability, resource: Resource<'_>) -> Self {
         Self::denied_for(capability, &describe(resource))
     }
 
     pub(crate) fn denied_for(capability: Capability, resource: &str) -> Self {
+        let resource: String = resource.chars().take(MAX_RESOURCE_CHARACTERS).collect();
         let missing_capability = Some(format!("{} for {resource}", capability.name()));
         Self { missing_capability, ..Self::new(StatusCode::FORBIDDEN, PERMISSION_DENIED) }
     }

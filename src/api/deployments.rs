@@ -14,7 +14,7 @@ use super::{ApiError, VisibleState};
 use pannier_model::{AllocId, DeploymentId};
 use pannier_state::{State, Table};
 
-const NOT_FOUND: &str = "deployment not found";
+pub(crate) const NOT_FOUND: &str = "deployment not found";
 
 pub async fn list(call: Call) -> HandlerResult {
     let list = call.query.list()?;

@@ -15,7 +15,7 @@ use crate::VisibleState;
 use pannier_model::EvalId;
 use pannier_state::{State, Table};
 
-const NOT_FOUND: &str = "eval not found";
+pub(crate) const NOT_FOUND: &str = "eval not found";
 
 /// The requested evaluations.
 pub struct EvaluationQuery {

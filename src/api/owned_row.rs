@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::scaling;
+use crate::{allocations, deployments, evaluations, scaling};
 use pannier_model::{AllocId, DeploymentId, EvalId, JobKey, PolicyId};
 use pannier_state::State;
 
@@ -33,10 +33,10 @@ impl OwnedRow {
     /// The text that the handlers send for an unknown id.
     pub fn not_found(self) -> &'static str {
         match self {
-            Self::Allocation(_) => "alloc not found",
-            Self::Evaluation(_) => "eval not found",
-            Self::Deployment(_) => "deployment not found",
-            Self::ScalingPolicy(_) => "policy not found",
+            Self::Allocation(_) => allocations::NOT_FOUND,
+            Self::Evaluation(_) => evaluations::NOT_FOUND,
+            Self::Deployment(_) => deployments::NOT_FOUND,
+            Self::ScalingPolicy(_) => scaling::NOT_FOUND,
         }
     }
 }

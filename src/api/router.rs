@@ -63,9 +63,10 @@ async fn log_request(request: Request, next: Next) -> Response {
     }
     let method = request.method().clone();
     let path = request.uri().path().to_owned();
+    let source = request.extensions().get::<Source>().map(|source| tracing::field::display(source.0));
     let begin = Instant::now();
     let response = next.run(request).await;
-    tracing::debug!(%method, path, status = response.status().as_u16(), milliseconds = begin.elapsed().as_millis(), "request");
+    tracing::debug!(%method, path, source, status = response.status().as_u16(), milliseconds = begin.elapsed().as_millis(), "request");
     response
 }
 
@@ -100,7 +101,6 @@ async fn run(context: ApiContext, request: Request) -> HandlerResult {
         return Err(target.denial());
     }
     target.check_owner(&principal, context.server.store(), async { context.server.read_barrier(false).await }).await?;
-    let source = request.extensions().get::<Source>().map(|source| source.0);
     let parameters = found.variables.iter().map(|text| percent::decode(text, false)).collect::<Result<_, _>>()?;
     let query = Query::parse(request.uri().query())?;
     let region = context.agent.description().region;
@@ -116,7 +116,7 @@ async fn run(context: ApiContext, request: Request) -> HandlerResult {
     };
     let warnings = Warnings::default();
     let stream = Mutex::new(stream);
-    let call = Call { api: context, method, principal, source, token, query, parameters, body, stream, warnings: warnings.clone() };
+    let call = Call { api: context, method, principal, token, query, parameters, body, stream, warnings: warnings.clone() };
     match (route.handler)(call).await {
         Ok(mut response) => {
             for sentence in odd {

@@ -11,6 +11,8 @@ use pannier_jobspec::json::passthrough;
 use pannier_model::{Job, JobKey, PolicyId, Scaling, TaskGroup};
 use pannier_state::Table;
 
+pub(crate) const NOT_FOUND: &str = "policy not found";
+
 /// The only type of policies for groups.
 const HORIZONTAL: &str = "horizontal";
 
@@ -29,7 +31,6 @@ pub async fn list(call: Call) -> HandlerResult {
 }
 
 pub async fn read(call: Call) -> HandlerResult {
-    const NOT_FOUND: &str = "policy not found";
     let id: PolicyId = call.id(NOT_FOUND)?;
     let view = call.view_of_tables(&[Table::Jobs]).await?;
     let (job, group, scaling) = policies(&view.state, Capability::ReadScalingPolicy)

@@ -22,7 +22,7 @@ use crate::remote_check::{self, Question, Verdict};
 use crate::response::text;
 use pannier_api::call::Source;
 use pannier_api::routes::ServedBy;
-use pannier_api::{ApiError, DATA_DIR_HEADER, PERMISSION_DENIED, Remote, Target};
+use pannier_api::{ApiError, DATA_DIR_HEADER, MISSING_CAPABILITY_HEADER, PERMISSION_DENIED, Remote, Target};
 use pannier_auth::Principal;
 use pannier_model::NodeId;
 use pannier_util::clock::Timestamp;
@@ -121,7 +121,8 @@ impl AccessControl {
             return Ok(holder);
         }
         // An API token is a limit, even an invalid one. A workload's token only adds rights.
-        let is_limit = matches!(token, Token::Invalid | Token::Valid(Principal::Token(_))) && self.protection != Protection::Off;
+        let is_limit = matches!(token, Token::Invalid | Token::Valid(Principal::Token(_) | Principal::Client(_)))
+            && self.protection != Protection::Off;
         let mut denial = if !is_standalone && is_local(request) { Denial::ForbiddenLocally } else { Denial::Forbidden };
         if let Some(rights) = self.protection.without_token(request).filter(|_| !is_limit) {
             let mut principal = rights.anybody;
@@ -194,7 +195,13 @@ impl AccessControl {
         }
         let Role::Client { link } = &self.forwarder.role else { return Err(denial) };
         let question = Question::about(request);
-        let principal = match remote_check::ask(link, &question, request.headers()).boxed().await {
+        let Some(verdict) = remote_check::ask(link, &question, request.headers()).boxed().await else {
+            // Nobody knows whether a capability is missing. The status stays 403, so that root's commands try the socket.
+            let mut response = self.response_to(denial, target);
+            response.headers_mut().remove(MISSING_CAPABILITY_HEADER);
+            return Err(Denial::Response(Box::new(response)));
+        };
+        let principal = match verdict {
             Verdict::Level(access) => Principal::Token(access),
             Verdict::Allowed => Principal::Approved(target.capability()),
             Verdict::NotFound(message) => return Err(Denial::Response(Box::new(text(StatusCode::NOT_FOUND, message)))),

@@ -50,18 +50,15 @@ impl Question {
     }
 }
 
-/// On a node. The request is denied if no server can decide.
-pub async fn ask(link: &RemoteLink, question: &Question, headers: &HeaderMap) -> Verdict {
+/// On a node. `None` if no server can decide.
+pub async fn ask(link: &RemoteLink, question: &Question, headers: &HeaderMap) -> Option<Verdict> {
     let body = Body::from(serde_json::to_vec(question).unwrap_or_default());
-    let verdict = match ask_servers(link, with_token(Method::PUT, AUTHORIZE, headers, body)).await {
-        // A server of an earlier release does not know the path.
-        Some(response) if matches!(response.status(), StatusCode::FORBIDDEN | StatusCode::NOT_FOUND) => {
-            built_in_access(link, headers).await.map(Verdict::Level)
-        }
-        Some(response) => json(response).await,
-        None => None,
-    };
-    verdict.unwrap_or(Verdict::Denied)
+    let response = ask_servers(link, with_token(Method::PUT, AUTHORIZE, headers, body)).await?;
+    // A server of an earlier release does not know the path.
+    if matches!(response.status(), StatusCode::FORBIDDEN | StatusCode::NOT_FOUND) {
+        return built_in_access(link, headers).await.map(Verdict::Level);
+    }
+    json(response).await
 }
 
 /// On a server.

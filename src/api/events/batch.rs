@@ -36,7 +36,7 @@ impl Batch {
         jobs.dedup_by_key(|job| Arc::as_ptr(job));
         let specifications =
             jobs.into_iter().map(|job| Specification { address: Arc::as_ptr(job).addr(), bytes: footprint::of(&**job) }).collect();
-        let own_bytes = size_of::<Self>() + events.iter().map(Event::bytes).sum::<usize>();
+        let own_bytes = size_of::<Self>() + estimate_bytes(&events);
         Some(Self { index: changes.index, events, own_bytes, specifications })
     }
 
@@ -44,6 +44,20 @@ impl Batch {
     pub fn bytes(&self) -> usize {
         self.own_bytes + self.specifications.iter().map(|job| job.bytes).sum::<usize>()
     }
+}
+
+/// An entry may change thousands of similar allocations. Measuring each would take as long as applying the entry.
+fn estimate_bytes(events: &[Event]) -> usize {
+    const SAMPLE_INTERVAL: usize = 32;
+    let is_allocation = |event: &&Event| matches!(event, Event::Allocation { .. });
+    let mut sampled = 0;
+    let allocations = events.iter().filter(is_allocation).enumerate().map(|(position, event)| {
+        if position % SAMPLE_INTERVAL == 0 {
+            sampled = event.bytes();
+        }
+        sampled
+    });
+    allocations.chain(events.iter().filter(|event| !is_allocation(event)).map(Event::bytes)).sum()
 }
 
 /// A batch that followers are reading. They share the JSON of its events, which is freed when the last of them is done.

@@ -80,7 +80,11 @@ fn of_jobs(state: &State) -> Gauges {
     }
     let mut gauges = Gauges::new();
     for ((job, group), counts) in totals {
-        let labels = [("job", &*job.id), ("namespace", &*job.namespace), ("task_group", &*group)];
+        let mut labels = vec![("job", &*job.id), ("namespace", &*job.namespace), ("task_group", &*group)];
+        // Dashboards select runs by this label.
+        if state.job(&job).is_none_or(|parent| parent.is_template()) {
+            labels.push(("parent_id", &*job.id));
+        }
         for (status, count) in STATUSES.into_iter().zip(counts) {
             gauges.insert(MetricKey::new(&format!("nomad.nomad.job_summary.{status}"), &labels), count);
         }

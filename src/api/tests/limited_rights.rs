@@ -166,3 +166,18 @@ async fn a_node_pool_is_checked_by_its_name() {
     assert_eq!(put("/v1/node/pool/edge", "core").await.status, StatusCode::BAD_REQUEST);
     assert_eq!(put("/v1/node/pool/core", "core").await.status, StatusCode::FORBIDDEN);
 }
+
+#[tokio::test]
+async fn a_long_name_is_cut_in_the_header() {
+    let reply = get(&World::new(), SHOP, &format!("/v1/job/{}", "%7F".repeat(3_500))).await;
+    assert_eq!(reply.status, StatusCode::FORBIDDEN);
+    assert!(reply.header(MISSING_CAPABILITY_HEADER.as_str()).unwrap().len() < 500);
+}
+
+#[tokio::test]
+async fn a_node_pool_is_checked_for_the_name_in_the_body() {
+    let (world, rules) = (World::new(), r#"node_pool "gpu-*" { policy = "write" }"#);
+    let write = |name: &str| send(&world, rules, Method::PUT, "/v1/node/pools", json!({"Name": name}));
+    assert_eq!(write("gpu-a").await.status, StatusCode::OK);
+    assert_denied(&write("edge").await, r#"node-pool-write for node pool "edge""#);
+}

@@ -16,7 +16,8 @@ fn launch(world: &World, parent: &str, suffix: &str, seed: u128) {
 async fn runs_are_counted_on_their_parent() {
     let world = World::new();
     world.node(1);
-    world.register(fixtures::job("report", JobType::Batch, 1));
+    let parameterized = pannier_model::job::Parameterized { payload: "optional".into(), meta_required: vec![], meta_optional: vec![] };
+    world.register(Job { parameterized: Some(parameterized), ..fixtures::job("report", JobType::Batch, 1) });
     let sizes = async || {
         let lines = world.get("/v1/metrics?format=prometheus").await.text.lines().count();
         (lines, world.get("/v1/metrics").await.json()["Gauges"].as_array().unwrap().len())
@@ -27,7 +28,8 @@ async fn runs_are_counted_on_their_parent() {
     launch(&world, "report/dispatch-2", "periodic-1", 300);
     assert_eq!(sizes().await, with_one_run);
     let text = world.get("/v1/metrics?format=prometheus").await.text;
-    assert!(text.contains("nomad_nomad_job_summary_starting{job=\"report\",namespace=\"default\",task_group=\"web\"} 3\n"), "{text}");
+    let series = r#"nomad_nomad_job_summary_starting{job="report",namespace="default",parent_id="report",task_group="web"} 3"#;
+    assert!(text.lines().any(|line| line == series), "{text}");
 }
 
 #[tokio::test(start_paused = true)]

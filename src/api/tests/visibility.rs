@@ -26,7 +26,6 @@ async fn response_to(world: &World, route: &Route, principal: Principal, query: 
         method: Method::GET,
         query: Query::parse(Some(query)).unwrap(),
         principal,
-        source: None,
         token: None,
         parameters: vec![parameter.to_owned()],
         body: body.to_owned().into(),
