@@ -28,7 +28,7 @@ async fn runs_are_counted_on_their_parent() {
     launch(&world, "report/dispatch-2", "periodic-1", 300);
     assert_eq!(sizes().await, with_one_run);
     let text = world.get("/v1/metrics?format=prometheus").await.text;
-    let series = r#"nomad_nomad_job_summary_starting{job="report",namespace="default",parent_id="report",task_group="web"} 3"#;
+    let series = r#"nomad_nomad_job_summary_starting{job="report",namespace="default",task_group="web",parent_id="report"} 3"#;
     assert!(text.lines().any(|line| line == series), "{text}");
 }
 
