@@ -47,21 +47,26 @@ pub async fn gathered(body: Body) -> Result<Bytes, RpcError> {
 }
 
 /// Decodes a request of at most `limit` bytes, passes it to `work`, and encodes the response.
-pub async fn respond<Q, A, F>(request: Request<impl Inbound>, limit: usize, work: impl FnOnce(Q) -> F) -> Response<Body>
+///
+/// `work` may wait for a minute, on thousands of connections. So nothing of the request is kept meanwhile: its bytes are part of the
+/// connection's read buffer, and the arguments of an `async fn` take space until it ends.
+pub fn respond<Q, A, F>(request: Request<impl Inbound>, limit: usize, work: impl FnOnce(Q) -> F) -> impl Future<Output = Response<Body>>
 where
     Q: Serialize + DeserializeOwned,
     A: Serialize + DeserializeOwned,
     F: Future<Output = Result<A, RpcError>>,
 {
     let level = level_of_caller(&request);
-    let answered = async {
-        let bytes = whole(request.into_body(), limit).await?;
-        let message: Message<Q> = decode(&bytes)?;
-        encode(&Message(work(message.0).await?), level)
-    };
-    match answered.await {
-        Ok(bytes) => Response::new(full(bytes)),
-        Err(error) => rejection(&error),
+    let reading = Box::pin(whole(request.into_body(), limit));
+    async move {
+        let answered = async move {
+            let Message(message) = decode::<Q>(&reading.await?)?;
+            encode(&Message(work(message).await?), level)
+        };
+        match answered.await {
+            Ok(bytes) => Response::new(full(bytes)),
+            Err(error) => rejection(&error),
+        }
     }
 }
 

@@ -154,7 +154,8 @@ impl LocalLink {
                         Err(error) => Err(error),
                     })
                 };
-                pannier_rpc::respond(request, MAX_MESSAGE_SIZE, register).await
+                // Boxed, because a `Node` is large and the requests that wait would otherwise have its size, too.
+                Box::pin(pannier_rpc::respond(request, MAX_MESSAGE_SIZE, register)).await
             }
             path::HEARTBEAT => {
                 let heartbeat = |node: NodeId| async move {
