@@ -20,6 +20,7 @@ mod launches;
 mod live;
 mod loopback;
 mod main_path;
+mod many_nodes;
 mod names;
 mod old_kernels;
 mod persistent;
