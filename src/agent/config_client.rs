@@ -12,7 +12,7 @@ use super::config_address;
 use super::config_server::{ServerJoin, Servers};
 use pannier_artifacts::ArtifactOptions;
 use pannier_network::{MTU_RANGE, NetworkConfig};
-use pannier_node::{NodeConfig, OfflineCacheOptions};
+use pannier_node::{GarbageOptions, NodeConfig, OfflineCacheOptions};
 use pannier_util::settings;
 
 settings! {
@@ -49,6 +49,16 @@ settings! {
         pub offline_cache: OfflineCacheOptions = OfflineCacheOptions::default();
         /// Whether to stop allocations that exceed `ephemeral_disk`.
         pub enforce_ephemeral_disk: bool = false;
+        /// Number of ended allocations whose files are kept.
+        pub gc_max_allocs: usize = GarbageOptions::default().max_ended;
+        /// Disk usage in % above which these files are deleted.
+        pub gc_disk_usage_threshold: Option<f64> = None, from check_percentage;
+        /// Inode usage in % above which these files are deleted.
+        pub gc_inode_usage_threshold: Option<f64> = None, from check_percentage;
+        /// How often these two thresholds are checked.
+        pub gc_interval: Duration = GarbageOptions::default().interval;
+        /// Number of allocations that are deleted at a time.
+        pub gc_parallel_destroys: u16 = GarbageOptions::default().parallel_removals;
         /// Maximum `kill_timeout` of a task.
         pub max_kill_timeout: Duration = NodeConfig::DEFAULT_MAX_KILL_TIMEOUT;
         /// Parent cgroup of all tasks.
@@ -173,6 +183,18 @@ fn parse_interface(text: String) -> Result<Option<String>, String> {
 }
 
 impl ClientSection {
+    /// A value of 0 means the default.
+    pub fn garbage(&self) -> GarbageOptions {
+        let default = GarbageOptions::default();
+        GarbageOptions {
+            max_ended: if self.gc_max_allocs == 0 { default.max_ended } else { self.gc_max_allocs },
+            max_disk_usage: self.gc_disk_usage_threshold,
+            max_inode_usage: self.gc_inode_usage_threshold,
+            interval: if self.gc_interval.is_zero() { default.interval } else { self.gc_interval },
+            parallel_removals: if self.gc_parallel_destroys == 0 { default.parallel_removals } else { self.gc_parallel_destroys },
+        }
+    }
+
     /// The settings for the networks of allocations. Reads the machine's routes if no subnet is set.
     pub fn network(&self, data_dir: &Path) -> NetworkConfig {
         let config = NetworkConfig {
@@ -186,6 +208,14 @@ impl ClientSection {
             ..NodeConfig::new(data_dir.to_owned()).bridge
         };
         NetworkConfig { subnet: self.bridge_network_subnet.unwrap_or_else(|| config.default_subnet()), ..config }
+    }
+}
+
+fn check_percentage(value: f64) -> Result<Option<f64>, String> {
+    if (0.0..=100.0).contains(&value) {
+        Ok(Some(value).filter(|value| *value > 0.0))
+    } else {
+        Err(format!("{value} is not between 0 and 100"))
     }
 }
 

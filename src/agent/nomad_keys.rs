@@ -88,11 +88,6 @@ const UNUSED: &[(&str, &[&str])] = &[
             "disk_free_mb",
             "drain_on_shutdown",
             "fingerprint",
-            "gc_disk_usage_threshold",
-            "gc_inode_usage_threshold",
-            "gc_interval",
-            "gc_max_allocs",
-            "gc_parallel_destroys",
             "gc_volumes_on_node_gc",
             "host_volume_plugin_dir",
             "host_volumes_dir",
@@ -276,8 +271,8 @@ mod tests {
     #[test]
     fn unused_keys_are_removed_and_named() {
         let mut file =
-            json!({"telemetry": {"x": "y"}, "server": {"raft_protocol": 3, "enabled": true}, "client": {"gc_interval": "1m"}, "odd": 1});
-        assert_eq!(remove_unused(&mut file), ["telemetry", "server.raft_protocol", "client.gc_interval"]);
+            json!({"telemetry": {"x": "y"}, "server": {"raft_protocol": 3, "enabled": true}, "client": {"disk_free_mb": 1}, "odd": 1});
+        assert_eq!(remove_unused(&mut file), ["telemetry", "server.raft_protocol", "client.disk_free_mb"]);
         assert_eq!(file, json!({"server": {"enabled": true}, "client": {}, "odd": 1}));
         let mut file = json!({"vault": {"address": "https://vault.example"}, "UI": {}, "region": null});
         assert!(remove_unused(&mut file)[0].contains("no Vault is asked yet"));

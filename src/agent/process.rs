@@ -413,6 +413,7 @@ fn node_config(config: &AgentConfig, data_dir: &Path, address: SocketAddr) -> No
         max_kill_timeout: section.max_kill_timeout,
         artifacts: section.artifact.clone(),
         offline_cache: section.offline_cache.clone(),
+        garbage: section.garbage(),
         enforce_ephemeral_disk: section.enforce_ephemeral_disk,
         cgroup_parent: section.cgroup_parent.as_str().into(),
         ..defaults

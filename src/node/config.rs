@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use ipnet::IpNet;
 
 use crate::devices::CDI_DIRS;
+use crate::garbage::GarbageOptions;
 use crate::offline_cache::OfflineCacheOptions;
 use pannier_artifacts::ArtifactOptions;
 use pannier_model::node::DEFAULT_HTTP_PORT;
@@ -52,6 +53,7 @@ pub struct NodeConfig {
     pub network_services: Option<Arc<dyn NetworkServices>>,
     pub artifacts: ArtifactOptions,
     pub offline_cache: OfflineCacheOptions,
+    pub garbage: GarbageOptions,
     /// Whether to end allocations that use more disk space than their group's `ephemeral_disk`.
     pub enforce_ephemeral_disk: bool,
     /// The cgroup, relative to the cgroup mounts, below which tasks run.
@@ -119,6 +121,7 @@ impl NodeConfig {
             max_kill_timeout: Self::DEFAULT_MAX_KILL_TIMEOUT,
             artifacts: ArtifactOptions::default(),
             offline_cache: OfflineCacheOptions::default(),
+            garbage: GarbageOptions::default(),
             enforce_ephemeral_disk: false,
             cgroup_parent: Self::DEFAULT_CGROUP_PARENT.into(),
         }

@@ -14,8 +14,8 @@ use nix::sys::statvfs::statvfs;
 
 use super::alloc_dir::AllocDir;
 use super::alloc_runner::AllocMessage;
+use super::runners::Runners;
 use super::shared::Shared;
-use super::supervisor::Runners;
 use pannier_isolation::disk_quota::Project;
 use pannier_model::MebiBytes;
 

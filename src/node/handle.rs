@@ -16,9 +16,9 @@ use super::files::AllocFiles;
 use super::log_reader::{LogReader, LogRequest};
 use super::node_meta::{self, Changes};
 use super::remote_disk::{self, OtherNodes};
+use super::runners::Runners;
 use super::shared::Shared;
 use super::stats::{self, HostStats};
-use super::supervisor::Runners;
 use super::task_api::TaskApi;
 use pannier_model::{AllocId, MegaHertz, NodeId, TaskRunState, TaskState, Text};
 use pannier_runtime::driver::TaskStats;
@@ -80,11 +80,11 @@ impl NodeHandle {
 
     /// Allocations that this node has, also those that are over and not collected yet.
     pub fn allocations(&self) -> Vec<AllocView> {
-        self.runners.all().into_iter().map(|(_, handle)| handle.view()).collect()
+        self.runners.ids().into_iter().filter_map(|id| self.runners.view(id)).collect()
     }
 
     pub fn allocation(&self, alloc: AllocId) -> Option<AllocView> {
-        self.runners.get(alloc).map(|handle| handle.view())
+        self.runners.view(alloc)
     }
 
     pub fn task_states(&self, alloc: AllocId) -> Option<BTreeMap<Text, TaskState>> {
@@ -93,9 +93,10 @@ impl NodeHandle {
 
     /// What an allocation that has ended leaves to its successor elsewhere, as a tar archive to be read.
     pub async fn data(&self, alloc: AllocId) -> Result<File, NodeError> {
-        let mut runner = self.runner(alloc)?;
-        tokio::time::timeout(DATA_POLL_TIMEOUT, runner.over()).await.map_err(|_| NodeError::StillRuns(alloc))?;
-        let dirs = AllocDir::new(&self.shared.config.alloc_root(), alloc);
+        let dirs = self.dirs(alloc)?;
+        if let Some(mut runner) = self.runners.get(alloc) {
+            tokio::time::timeout(DATA_POLL_TIMEOUT, runner.over()).await.map_err(|_| NodeError::StillRuns(alloc))?;
+        }
         remote_disk::archive(&dirs).map_err(|source| NodeError::Directory { path: dirs.root().to_owned(), source })
     }
 
@@ -119,14 +120,15 @@ impl NodeHandle {
         if let Some(id) = alloc.filter(|id| self.allocation(*id).is_some_and(|view| !is_over(&view))) {
             return Err(NodeError::StillRuns(id));
         }
-        // What the servers do not know to have ended, they would assign again.
-        if tokio::time::timeout(FINAL_REPORT_TIMEOUT, self.shared.reports.flushed()).await.is_err() {
-            return Ok(());
-        }
-        let ended = self.runners.all().into_iter().filter(|(id, runner)| alloc.is_none_or(|alloc| alloc == *id) && is_over(&runner.view()));
-        for (_, runner) in ended {
-            runner.send(AllocMessage::Forget);
-        }
+        let ids = alloc.map_or_else(|| self.runners.ids(), |id| BTreeSet::from([id]));
+        let remove = async {
+            for id in ids.into_iter().filter(|id| self.allocation(*id).is_some_and(|view| is_over(&view))) {
+                // What the servers do not know to have ended, they would assign again.
+                self.shared.reports.confirmed(id).await;
+                self.runners.remove_early(id);
+            }
+        };
+        let _ = tokio::time::timeout(FINAL_REPORT_TIMEOUT, remove).await;
         Ok(())
     }
 
@@ -144,7 +146,7 @@ impl NodeHandle {
     /// Restarts one running task, or all of them; with `all` those that have ended, too. Returns when that has begun.
     pub async fn restart_task(&self, alloc: AllocId, task: Option<String>, all: bool) -> Result<(), NodeError> {
         let (reply, response) = oneshot::channel();
-        self.runner(alloc)?.send(AllocMessage::Restart { task, all, reply });
+        self.send(alloc, AllocMessage::Restart { task, all, reply })?;
         response.await.unwrap_or(Err(NodeError::UnknownAllocation(alloc)))
     }
 
@@ -152,51 +154,52 @@ impl NodeHandle {
     pub async fn signal_task(&self, alloc: AllocId, task: Option<String>, signal: &str) -> Result<(), NodeError> {
         let parsed = signal::parse(signal).ok_or_else(|| NodeError::BadSignal(signal.to_owned()))?;
         let (reply, response) = oneshot::channel();
-        self.runner(alloc)?.send(AllocMessage::Signal { task, signal: parsed.as_str().to_owned(), reply });
+        self.send(alloc, AllocMessage::Signal { task, signal: parsed.as_str().to_owned(), reply })?;
         response.await.unwrap_or(Err(NodeError::UnknownAllocation(alloc)))
     }
 
     /// Runs a command inside a running task, which needs no name when it is the only one.
     pub async fn exec(&self, alloc: AllocId, task: Option<String>, request: ExecRequest) -> Result<ExecSession, NodeError> {
         let (reply, response) = oneshot::channel();
-        self.runner(alloc)?.send(AllocMessage::Handle { task, reply });
+        self.send(alloc, AllocMessage::Handle { task, reply })?;
         let task = response.await.map_err(|_| NodeError::UnknownAllocation(alloc))??;
         Ok(task.exec(request).await?)
     }
 
     /// The directory of an allocation that this node has.
     pub fn alloc_dir(&self, alloc: AllocId) -> Option<PathBuf> {
-        self.runners.get(alloc).map(|_| AllocDir::new(&self.shared.config.alloc_root(), alloc).root().to_owned())
+        self.dirs(alloc).ok().map(|dirs| dirs.root().to_owned())
     }
 
     /// Access to its files for people.
     pub fn files(&self, alloc: AllocId) -> Result<AllocFiles, NodeError> {
-        self.runner(alloc)?;
-        Ok(AllocFiles::new(AllocDir::new(&self.shared.config.alloc_root(), alloc).root().to_owned()))
+        Ok(AllocFiles::new(self.dirs(alloc)?.root().to_owned()))
     }
 
     /// Reads the logs of a task. A reader that follows ends when the task is dead and all was read.
     pub fn logs(&self, alloc: AllocId, request: LogRequest) -> Result<LogReader, NodeError> {
-        let runner = self.runner(alloc)?;
+        let view = self.allocation(alloc).ok_or(NodeError::UnknownAllocation(alloc))?;
         let task: Text = request.task.as_str().into();
-        if !runner.view().task_states.contains_key(&task) {
+        if !view.task_states.contains_key(&task) {
             return Err(NodeError::UnknownTask { alloc, task: request.task });
         }
-        let still_writes = move || runner.view().task_states.get(&task).is_some_and(|state| state.state != TaskRunState::Dead);
+        let runner = self.runners.get(alloc);
+        let is_alive = move |view: AllocView| view.task_states.get(&task).is_some_and(|state| state.state != TaskRunState::Dead);
+        let still_writes = move || runner.as_ref().is_some_and(|runner| is_alive(runner.view()));
         Ok(LogReader::new(self.files(alloc)?, request, Box::new(still_writes)))
     }
 
     /// Usage of each running task.
     pub async fn alloc_stats(&self, alloc: AllocId) -> Result<BTreeMap<Text, TaskStats>, NodeError> {
         let (reply, response) = oneshot::channel();
-        self.runner(alloc)?.send(AllocMessage::Stats { reply });
+        self.send(alloc, AllocMessage::Stats { reply })?;
         response.await.map_err(|_| NodeError::UnknownAllocation(alloc))
     }
 
     /// What the checks of its services found, and that of a task's image.
     pub async fn alloc_checks(&self, alloc: AllocId) -> Result<Vec<CheckView>, NodeError> {
         let (reply, response) = oneshot::channel();
-        self.runner(alloc)?.send(AllocMessage::Checks { reply });
+        self.send(alloc, AllocMessage::Checks { reply })?;
         response.await.map_err(|_| NodeError::UnknownAllocation(alloc))
     }
 
@@ -292,7 +295,12 @@ impl NodeHandle {
         self.end().await;
     }
 
-    fn runner(&self, alloc: AllocId) -> Result<AllocRunnerHandle, NodeError> {
-        self.runners.get(alloc).ok_or(NodeError::UnknownAllocation(alloc))
+    fn send(&self, alloc: AllocId, message: AllocMessage) -> Result<(), NodeError> {
+        self.runners.send(alloc, message).map(drop).ok_or(NodeError::UnknownAllocation(alloc))
+    }
+
+    fn dirs(&self, alloc: AllocId) -> Result<AllocDir, NodeError> {
+        let dirs = self.runners.contains(alloc).then(|| AllocDir::new(&self.shared.config.alloc_root(), alloc));
+        dirs.ok_or(NodeError::UnknownAllocation(alloc))
     }
 }

@@ -12,8 +12,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::identity::write_durably;
+use super::runners::Runners;
 use super::shared::Shared;
-use super::supervisor::Runners;
 use pannier_rpc::Assignment;
 use pannier_util::clock::Timestamp;
 

@@ -10,8 +10,8 @@ use nix::time::{ClockId, clock_gettime};
 
 use super::admission::Occupants;
 use super::alloc_runner::{AllocMessage, AllocView};
+use super::runners::Runners;
 use super::shared::{CONTACT_TIMEOUT, Shared};
-use super::supervisor::Runners;
 use super::task_runner::event;
 use pannier_model::policy::DisconnectStrategy;
 use pannier_model::{AllocId, JobType, TaskRunState, TaskState};

@@ -36,6 +36,13 @@ pub fn reconcile(known: &BTreeSet<AllocId>, batch: &AssignmentBatch) -> Vec<Acti
     actions
 }
 
+/// Whether the batch may name an allocation as unfinished that this node has run and removed. A state from before the node's last report
+/// does that, and the allocation must not run again. `after` is the index of the request: the node has seen all older allocations.
+pub fn may_repeat_removed(known: &BTreeSet<AllocId>, batch: &AssignmentBatch, after: u64) -> bool {
+    let mut rows = batch.assignments.iter().map(|assignment| &assignment.allocation);
+    rows.any(|row| !known.contains(&row.id) && !row.is_client_terminal() && (after == 0 || row.create_index <= after))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,6 @@
 //! Reports the status of allocations to the servers, in batches. A report is repeated until the servers have stored it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub struct Reports {
     changed: Notify,
     /// Woken after each confirmed batch.
     confirmed: Notify,
-    in_flight: Mutex<usize>,
+    in_flight: Mutex<BTreeSet<AllocId>>,
     is_frozen: AtomicBool,
 }
 
@@ -45,7 +45,23 @@ impl Reports {
     pub async fn flushed(&self) {
         loop {
             let confirmed = self.confirmed.notified();
-            if self.pending().is_empty() && *self.in_flight() == 0 {
+            if self.pending().is_empty() && self.in_flight().is_empty() {
+                return;
+            }
+            confirmed.await;
+        }
+    }
+
+    /// Resolves when the servers have confirmed all that was pushed for one allocation. Never resolves after [`Self::freeze`].
+    pub async fn confirmed(&self, id: AllocId) {
+        loop {
+            let confirmed = self.confirmed.notified();
+            let is_open = {
+                // Held for both lookups: a report moves between the two collections only under this lock.
+                let pending = self.pending();
+                pending.contains_key(&id) || self.in_flight().contains(&id)
+            };
+            if !is_open && !self.is_frozen.load(Ordering::Relaxed) {
                 return;
             }
             confirmed.await;
@@ -64,7 +80,7 @@ impl Reports {
             match link.update_allocations(node, batch.values().cloned().collect()).await {
                 Ok(()) => {
                     backoff.reset();
-                    *self.in_flight() = 0;
+                    self.in_flight().clear();
                     self.confirmed.notify_waiters();
                 }
                 Err(error) => {
@@ -82,14 +98,14 @@ impl Reports {
 
     fn take(&self) -> BTreeMap<AllocId, AllocationUpdate> {
         let mut pending = self.pending();
-        *self.in_flight() = pending.len();
+        *self.in_flight() = pending.keys().copied().collect();
         std::mem::take(&mut *pending)
     }
 
     /// What was pushed meanwhile is newer.
     fn put_back(&self, batch: BTreeMap<AllocId, AllocationUpdate>) {
         let mut pending = self.pending();
-        *self.in_flight() = 0;
+        self.in_flight().clear();
         for (id, update) in batch {
             pending.entry(id).or_insert(update);
         }
@@ -100,7 +116,7 @@ impl Reports {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn in_flight(&self) -> MutexGuard<'_, usize> {
+    fn in_flight(&self) -> MutexGuard<'_, BTreeSet<AllocId>> {
         self.in_flight.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

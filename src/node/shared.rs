@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 use super::alloc_network::AllocNetworks;
 use super::config::NodeConfig;
@@ -40,6 +40,8 @@ pub struct Shared {
     pub task_api: TaskApis,
     pub journal: Journal,
     pub reports: Reports,
+    /// Limits how many allocations' directories are removed at once.
+    pub removal_permits: Semaphore,
     pub agent_env: BTreeMap<String, String>,
     pub started_at: Timestamp,
     /// Notified when facts of this machine have changed that the servers should know.

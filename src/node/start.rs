@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 
 use super::alloc_dir::{self, AllocDir};
 use super::alloc_network::AllocNetworks;
@@ -16,15 +16,17 @@ use super::disk_watch;
 use super::error::NodeError;
 use super::fingerprint;
 use super::followed_data::FollowedData;
+use super::garbage;
 use super::handle::NodeHandle;
 use super::identity;
 use super::journal::Journal;
 use super::last_contact::{self, LastContact};
 use super::registration::Registration;
 use super::reporter::Reports;
+use super::runners::Runners;
 use super::secrets_dir;
 use super::shared::Shared;
-use super::supervisor::{Runners, Supervisor};
+use super::supervisor::Supervisor;
 use super::task_runtime::Runtime;
 use pannier_artifacts::{Fetcher, place};
 use pannier_model::AllocId;
@@ -79,6 +81,7 @@ impl Node {
             task_api: Default::default(),
             journal,
             reports: Reports::default(),
+            removal_permits: Semaphore::new(config.garbage.parallel_removals.into()),
             agent_env: std::env::vars_os()
                 .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
                 .collect(),
@@ -104,7 +107,7 @@ impl Node {
         let networks: Vec<NetworkRequest> = restored.iter().flat_map(|(runner, _)| runner.networks()).collect();
         shared.networks.repair(&networks).await;
 
-        let runners = Arc::new(Runners::default());
+        let runners = Runners::new(Arc::clone(&shared));
         for (runner, handle) in restored {
             runners.spawn(runner, handle);
         }
@@ -128,6 +131,7 @@ impl Node {
             OwnedTask::spawn(Arc::clone(&shared.followed).run(id, Arc::clone(&link))),
             OwnedTask::spawn(async move { reporting.reports.run(id, link, &forgotten).await }),
             OwnedTask::spawn(async move { watching.networks.watch(&watching.facts_changed).await }),
+            OwnedTask::spawn(garbage::run(Arc::clone(&shared), Arc::clone(&runners))),
             OwnedTask::spawn(disk_watch::watch(Arc::clone(&shared), Arc::clone(&runners))),
         ];
         Ok(NodeHandle::new(shared, runners, following, loops, registered_receiver))

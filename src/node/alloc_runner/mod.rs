@@ -18,4 +18,4 @@ mod turn_requests;
 
 pub use checks::CheckView;
 pub use handle::{AllocMessage, AllocRunnerHandle, AllocView};
-pub use runner::AllocRunner;
+pub use runner::{AllocRunner, EndedAllocation, RunnerExit};

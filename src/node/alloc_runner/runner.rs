@@ -5,6 +5,7 @@
 //! are released, and the servers get a report. So after a crash at any point, the journal knows of every task that was launched. If the
 //! journal cannot be written, the servers get the report all the same.
 
+mod ended;
 mod messages;
 mod restore;
 
@@ -17,6 +18,7 @@ use futures_util::future::pending;
 use tokio::sync::{OnceCell, mpsc, watch};
 use tokio::task::JoinSet;
 
+pub use self::ended::EndedAllocation;
 use super::checks::Checks;
 use super::coordinator::{Coordinator, Decision};
 use super::handle::{AllocMessage, AllocView};
@@ -46,6 +48,15 @@ const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Delay before a failed write to the journal is repeated. Until then, no task starts.
 const JOURNAL_RETRY: Duration = Duration::from_secs(1);
+
+/// Why [`AllocRunner::run`] has returned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RunnerExit {
+    /// The allocation has ended, and the runner has nothing to do until the next message.
+    Idle,
+    /// The allocation was removed, or the runner was detached.
+    Done,
+}
 
 /// Owns one allocation on this node.
 pub struct AllocRunner {
@@ -89,8 +100,8 @@ impl AllocRunner {
         self.assignment.allocation.id
     }
 
-    /// Runs until the allocation is forgotten or detached.
-    pub async fn run(mut self) {
+    /// Can be called again after [`RunnerExit::Idle`].
+    pub async fn run(&mut self) -> RunnerExit {
         loop {
             // All waiting messages share one write to the journal.
             while let Ok(message) = self.messages.try_recv() {
@@ -101,7 +112,10 @@ impl AllocRunner {
             }
             self.settle().await;
             if self.forget && self.is_over() && self.remove().await {
-                return;
+                return RunnerExit::Done;
+            }
+            if self.is_idle() {
+                return RunnerExit::Idle;
             }
             let alarm = self.next_deadline();
             let message = tokio::select! {
@@ -119,11 +133,12 @@ impl AllocRunner {
     }
 
     /// Cancels preparations, and waits for launches in progress. The next agent finds their tasks by the run directories.
-    async fn detach(mut self) {
+    async fn detach(&mut self) -> RunnerExit {
         for slot in self.tasks.slots.values_mut() {
             slot.cancel = None;
         }
         while self.launches.join_next().await.is_some() {}
+        RunnerExit::Done
     }
 
     pub(super) fn group(&self) -> Option<&TaskGroup> {
@@ -339,7 +354,9 @@ impl AllocRunner {
     async fn remove(&mut self) -> bool {
         while self.work.join_next().await.is_some() {}
         let dirs = self.dirs.clone();
+        let permit = self.shared.removal_permits.acquire().await;
         let removed = tokio::task::spawn_blocking(move || ephemeral_disk::remove(&dirs)).await;
+        drop(permit);
         if let Ok(Err(error)) = removed {
             tracing::warn!(alloc = %self.id(), %error, "cannot remove the allocation's directories; they are left behind");
         }

@@ -15,6 +15,7 @@ use pannier_rpc::{Assignment, AssignmentBatch, HeartbeatReply, LinkError, NodeLi
 /// Servers whose responses the test determines.
 pub struct FakeServers {
     slice: watch::Sender<AssignmentBatch>,
+    stale: Mutex<Option<Vec<Assignment>>>,
     pub updates: watch::Sender<BTreeMap<AllocId, AllocationUpdate>>,
     pub registrations: watch::Sender<u32>,
     pub known: Mutex<bool>,
@@ -37,6 +38,7 @@ impl FakeServers {
         let empty = AssignmentBatch { index: 1, complete: true, assignments: Vec::new() };
         Arc::new(Self {
             slice: watch::Sender::new(empty),
+            stale: Mutex::default(),
             updates: watch::Sender::default(),
             registrations: watch::Sender::new(0),
             known: Mutex::new(false),
@@ -61,6 +63,12 @@ impl FakeServers {
             slice.index += 1;
             slice.assignments = assignments.to_vec();
         });
+    }
+
+    /// Like [`Self::assign`], but a node that waits gets `stale` first, as from a server that lags behind.
+    pub fn assign_after_stale(&self, stale: &[Assignment], current: &[Assignment]) {
+        *self.stale.lock().unwrap() = Some(stale.to_vec());
+        self.assign(current);
     }
 
     /// Forgets the node and its assignments. The index stays the same, so a waiting node is not notified.
@@ -113,7 +121,8 @@ impl NodeLink for FakeServers {
             self.reach()?;
             let mut slice = self.slice.subscribe();
             let batch = slice.wait_for(|slice| slice.index > after).await.unwrap().clone();
-            Ok(batch)
+            let stale = self.stale.lock().unwrap().take();
+            Ok(AssignmentBatch { assignments: stale.unwrap_or(batch.assignments), ..batch })
         }
         .boxed()
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::config::NodeConfig;
 use crate::error::NodeError;
 use crate::files::FilesError;
+use crate::garbage::GarbageOptions;
 use crate::handle::NodeHandle;
 use crate::log_reader::{LogOrigin, LogRequest, LogStream};
 use crate::start::Node;
@@ -22,6 +23,7 @@ use pannier_runtime::driver::StartError;
 mod checks;
 mod crashes;
 mod files;
+mod garbage;
 mod life;
 mod offline;
 mod rolling_restarts;
@@ -45,7 +47,11 @@ impl Machine {
     }
 
     async fn boot(&self) -> NodeHandle {
-        let config = NodeConfig::new(self.dir.path().to_owned());
+        self.boot_with(GarbageOptions::default()).await
+    }
+
+    async fn boot_with(&self, garbage: GarbageOptions) -> NodeHandle {
+        let config = NodeConfig { garbage, ..NodeConfig::new(self.dir.path().to_owned()) };
         Node::start(config, self.servers.clone(), self.runtime.clone(), Arc::default()).await.unwrap()
     }
 

@@ -10,7 +10,7 @@ use crate::error::NodeError;
 use crate::task_runner::launch::LaunchOutcome;
 use crate::task_runner::{KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine, TaskPolicy};
 use crate::templates::ChangeAction;
-use pannier_model::{AllocationUpdate, Job, LifecycleHook, MebiBytes, StopReason, Task, TaskGroup, Text, event_kind};
+use pannier_model::{Allocation, AllocationUpdate, Job, LifecycleHook, MebiBytes, StopReason, Task, TaskGroup, Text, event_kind};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::{LaunchEvent, TaskHandle};
 
@@ -65,13 +65,7 @@ impl AllocRunner {
     }
 
     fn assign(&mut self, assignment: Assignment) {
-        let theirs = &assignment.allocation;
-        let differs = |ours: &AllocationUpdate| {
-            ours.client_status != theirs.client_status
-                || (ours.health.is_some() && theirs.health().is_none())
-                || ours.endpoints != *theirs.endpoints
-        };
-        if self.last_report.as_ref().is_some_and(differs) {
+        if self.last_report.as_ref().is_some_and(|report| is_unknown_to_servers(report, &assignment.allocation)) {
             // The servers have other data, for example after an older state was restored. They get a report even if nothing changed here.
             self.last_report = None;
         }
@@ -220,4 +214,9 @@ impl AllocRunner {
         }
         Ok(())
     }
+}
+
+/// Whether the servers' row lacks something that the node has reported.
+pub(super) fn is_unknown_to_servers(report: &AllocationUpdate, row: &Allocation) -> bool {
+    report.client_status != row.client_status || (report.health.is_some() && row.health().is_none()) || report.endpoints != *row.endpoints
 }

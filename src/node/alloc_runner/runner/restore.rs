@@ -80,7 +80,7 @@ impl AllocRunner {
         (runner, handle)
     }
 
-    fn build(shared: Arc<Shared>, entry: JournalledAllocation) -> (Self, AllocRunnerHandle) {
+    pub(super) fn build(shared: Arc<Shared>, entry: JournalledAllocation) -> (Self, AllocRunnerHandle) {
         let JournalledAllocation { assignment, mut tasks } = entry;
         let now = shared.now();
         let (sender, messages) = mpsc::unbounded_channel();

@@ -1,0 +1,76 @@
+//! Removes the files of ended allocations before the servers collect them: the oldest first, when there are too many or the disk is too
+//! full. The servers keep their status and exit codes.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use nix::sys::statvfs::statvfs;
+
+use super::runners::Runners;
+use super::shared::Shared;
+
+/// Nomad's settings `gc_*` of a client.
+#[derive(Clone, Debug)]
+pub struct GarbageOptions {
+    /// How many ended allocations are kept, in addition to those with a sticky disk.
+    pub max_ended: usize,
+    /// Per cent of the disk's space. `None`: no limit.
+    pub max_disk_usage: Option<f64>,
+    /// Per cent of the disk's inodes. `None`: no limit.
+    pub max_inode_usage: Option<f64>,
+    /// Time between two checks of the disk.
+    pub interval: Duration,
+    /// At least 1.
+    pub parallel_removals: u16,
+}
+
+/// Nomad keeps 50 allocations, and none on a disk that is 80 % full. Logs are then often gone before anybody has read them.
+impl Default for GarbageOptions {
+    fn default() -> Self {
+        Self { max_ended: 1000, max_disk_usage: None, max_inode_usage: None, interval: Duration::from_secs(60), parallel_removals: 2 }
+    }
+}
+
+impl GarbageOptions {
+    fn is_too_full(&self, path: &Path) -> bool {
+        let exceeds =
+            |limit: Option<f64>, used: u64, free: u64| limit.is_some_and(|limit| used as f64 * 100.0 > limit * (used + free) as f64);
+        statvfs(path).is_ok_and(|disk| {
+            exceeds(self.max_disk_usage, disk.blocks().saturating_sub(disk.blocks_free()), disk.blocks_available())
+                || exceeds(self.max_inode_usage, disk.files().saturating_sub(disk.files_free()), disk.files_available())
+        })
+    }
+}
+
+/// Never returns.
+pub async fn run(shared: Arc<Shared>, runners: Arc<Runners>) {
+    tokio::join!(limit_number(&shared, &runners), limit_disk_usage(&shared, &runners));
+}
+
+async fn limit_number(shared: &Shared, runners: &Arc<Runners>) {
+    loop {
+        runners.retired.notified().await;
+        while let Some(id) = runners.oldest_removable(shared.config.garbage.max_ended) {
+            shared.reports.confirmed(id).await;
+            runners.remove_early(id);
+        }
+    }
+}
+
+async fn limit_disk_usage(shared: &Shared, runners: &Arc<Runners>) {
+    let (options, root) = (&shared.config.garbage, shared.config.alloc_root());
+    if options.max_disk_usage.is_none() && options.max_inode_usage.is_none() {
+        return;
+    }
+    loop {
+        tokio::time::sleep(options.interval).await;
+        while let Some(id) = runners.oldest_removable(0).filter(|_| options.is_too_full(&root)) {
+            shared.reports.confirmed(id).await;
+            tracing::info!(alloc = %id, "removing an ended allocation: the disk is fuller than the client's gc thresholds allow");
+            if let Some(runner) = runners.remove_early(id) {
+                runner.ended().await;
+            }
+        }
+    }
+}

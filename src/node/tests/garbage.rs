@@ -1,0 +1,84 @@
+//! What a node keeps of ended allocations, and for how long.
+
+use super::*;
+use pannier_model::JobType;
+
+fn batch_job(id: &str) -> Job {
+    Job { job_type: JobType::Batch, ..testing::service_job(id) }
+}
+
+/// Runs a job to its end beside the allocations in `assigned`, and adds its completed row there.
+async fn run(machine: &Machine, assigned: &mut Vec<Assignment>, job: Job) -> Assignment {
+    let mut fresh = testing::assignment_of(job);
+    Arc::make_mut(&mut fresh.allocation).create_index = 1;
+    machine.servers.assign(&[assigned.as_slice(), std::slice::from_ref(&fresh)].concat());
+    machine.runtime.running("task").await.exit(0);
+    machine.reported(&fresh, AllocClientStatus::Complete).await;
+    let mut completed = fresh.clone();
+    Arc::make_mut(&mut completed.allocation).client_status = AllocClientStatus::Complete;
+    assigned.push(completed);
+    fresh
+}
+
+async fn removed(node: &NodeHandle, assignment: &Assignment) {
+    let gone = async {
+        while node.allocation(assignment.allocation.id).is_some() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, gone).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_oldest_are_removed_unless_their_disk_is_sticky() {
+    let machine = Machine::new();
+    let node = machine.boot_with(GarbageOptions { max_ended: 1, ..GarbageOptions::default() }).await;
+    let mut assigned = Vec::new();
+    let mut job = batch_job("sticky");
+    job.groups[0].ephemeral_disk.sticky = true;
+    let sticky = run(&machine, &mut assigned, job).await;
+    let old = run(&machine, &mut assigned, batch_job("old")).await;
+    let directory = node.alloc_dir(old.allocation.id).unwrap();
+    let new = run(&machine, &mut assigned, batch_job("new")).await;
+    removed(&node, &old).await;
+    assert!(!directory.exists());
+    for kept in [&sticky, &new] {
+        let id = kept.allocation.id;
+        assert!(node.alloc_dir(id).unwrap().is_dir());
+        assert_eq!(node.allocation(id).unwrap().client_status, AllocClientStatus::Complete);
+        assert!(matches!(node.restart_task(id, None, false).await, Err(NodeError::NothingRuns(_))));
+    }
+    node.shutdown(false).await;
+}
+
+#[tokio::test]
+async fn a_stale_server_does_not_start_a_removed_allocation_again() {
+    let machine = Machine::new();
+    let options = GarbageOptions { max_disk_usage: Some(0.0), interval: Duration::from_millis(10), ..GarbageOptions::default() };
+    let node = machine.boot_with(options).await;
+    let mut assigned = Vec::new();
+    let done = run(&machine, &mut assigned, batch_job("done")).await;
+    removed(&node, &done).await;
+
+    let mut job = testing::service_job("web");
+    job.groups[0].tasks[0].name = "web".into();
+    let web = testing::assignment_of(job);
+    assigned.push(web.clone());
+    machine.servers.assign_after_stale(&[done, web.clone()], &assigned);
+    machine.reported(&web, AllocClientStatus::Running).await;
+    assert_eq!(machine.runtime.launched(), ["task", "web"]);
+    assert_eq!(node.allocations().len(), 1);
+    node.shutdown(true).await;
+}
+
+#[tokio::test]
+async fn servers_that_have_lost_the_end_get_it_again() {
+    let machine = Machine::new();
+    let node = machine.boot().await;
+    let done = run(&machine, &mut Vec::new(), batch_job("done")).await;
+    let first = machine.servers.updates.send_replace(Default::default());
+    machine.servers.assign(std::slice::from_ref(&done));
+    assert_eq!(machine.reported(&done, AllocClientStatus::Complete).await.task_states, first[&done.allocation.id].task_states);
+    assert_eq!(machine.runtime.launched().len(), 1);
+    node.shutdown(false).await;
+}
