@@ -12,6 +12,8 @@ pub enum KnownError {
     NoPathToNode,
     /// The job has changed since the index that the request named.
     JobIndexConflict,
+    /// A node does not have the allocation.
+    UnknownAllocation,
 }
 
 pub const NO_LEADER: &str = "No cluster leader";
@@ -24,6 +26,9 @@ pub const NO_SERVER: &str = "no server can be reached";
 /// The beginning of the text of [`pannier_state::Rejection::JobIndexConflict`].
 const JOB_INDEX_CONFLICT: &str = "Enforcing job modify index";
 
+/// The beginning of a text that goes on with the id.
+const UNKNOWN_ALLOCATION: &str = "Unknown allocation";
+
 impl KnownError {
     /// The error that a response with this body reports.
     pub fn of(text: &str) -> Option<Self> {
@@ -33,6 +38,7 @@ impl KnownError {
             NO_PATH_TO_NODE => Some(Self::NoPathToNode),
             text if text.starts_with(JOB_INDEX_CONFLICT) => Some(Self::JobIndexConflict),
             text if text.starts_with(NO_SERVER) => Some(Self::NoServer),
+            text if text.starts_with(UNKNOWN_ALLOCATION) => Some(Self::UnknownAllocation),
             _ => None,
         }
     }

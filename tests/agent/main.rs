@@ -12,6 +12,7 @@ mod doctor;
 mod downloads;
 mod examples;
 mod faults;
+mod finished_runs;
 mod first_job;
 mod hosts;
 mod idle;

@@ -1,0 +1,111 @@
+//! Tests what finished runs cost an agent in memory and on disk. Memory is the allocator's count of live bytes.
+
+use std::fs;
+
+use crate::support::TestAgent;
+
+const KEPT: usize = 10;
+const RUNS: usize = 200;
+
+/// The budget for a finished run is 4 kB of resident memory. This leaves a part of it for the allocator's unused space.
+const MAX_BYTES_PER_RUN: usize = 3_500;
+
+/// After `system gc`, a run's result stays for an hour, and the id of its request until newer ones replace it.
+const MAX_BYTES_PER_RESULT: usize = 900;
+
+const JOB: &str = r#"
+job "echo" {
+  type = "batch"
+  parameterized {}
+  group "echo" {
+    task "echo" {
+      driver = "raw_exec"
+      config {
+        command = "/bin/echo"
+        args    = ["hello"]
+      }
+    }
+  }
+}
+"#;
+
+/// Everything that has a limit gets a small one, so that a few runs reach it.
+fn start() -> TestAgent {
+    let mut agent = TestAgent::new(&[]);
+    let path = agent.dir.path().join("agent.hcl");
+    fs::write(&path, format!("client {{\n gc_max_allocs = {KEPT}\n}}\nserver {{\n event_buffer_size = 10\n}}\n")).unwrap();
+    agent.add_arguments(&["-config", path.to_str().unwrap()]);
+    // Free blocks in the threads' caches would count as live.
+    agent.env.push(("_RJEM_MALLOC_CONF".to_owned(), "tcache:false".to_owned()));
+    agent.launch();
+    agent.run_job(JOB);
+    agent
+}
+
+/// Dispatches runs in small batches, so that queues do not grow, and waits for their success.
+fn dispatch(agent: &TestAgent, count: usize) {
+    const BATCH: usize = 40;
+    let path = agent.dir.path().join("runs.txt");
+    fs::write(&path, "{}\n".repeat(BATCH)).unwrap();
+    for _ in 0..count / BATCH {
+        agent.cli_ok(&["job", "dispatch", "-wait", "-batch", path.to_str().unwrap(), "echo"]);
+    }
+}
+
+fn live_bytes(agent: &TestAgent) -> usize {
+    let metrics = agent.get("/v1/metrics");
+    let gauge = metrics["Gauges"].as_array().unwrap().iter().find(|gauge| gauge["Name"] == "nomad.runtime.alloc_bytes");
+    gauge.unwrap()["Value"].as_f64().unwrap() as usize
+}
+
+fn directories(agent: &TestAgent) -> Vec<String> {
+    fs::read_dir(agent.data_dir().join("alloc")).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+}
+
+/// Waits until the live bytes have grown by at most `limit` for each run.
+fn wait_for_growth(agent: &TestAgent, start: usize, limit: usize) {
+    let mut per_run = 0;
+    let is_met = crate::support::comes_true(|| {
+        per_run = live_bytes(agent).saturating_sub(start) / RUNS;
+        per_run <= limit
+    });
+    assert!(is_met, "{per_run} bytes per run; the limit is {limit}");
+}
+
+#[test]
+fn memory_per_run_is_small_and_is_freed_by_the_garbage_collection() {
+    let agent = start();
+    let start = live_bytes(&agent);
+    dispatch(&agent, RUNS);
+    wait_for_growth(&agent, start, MAX_BYTES_PER_RUN);
+
+    agent.cli_ok(&["system", "gc"]);
+    agent.wait("no directories", || directories(&agent).is_empty());
+    wait_for_growth(&agent, start, MAX_BYTES_PER_RESULT);
+    assert_eq!(agent.get("/v1/jobs/results?prefix=echo/").as_array().unwrap().len(), RUNS);
+}
+
+#[test]
+fn only_the_newest_runs_keep_their_files_also_after_a_restart() {
+    let mut agent = start();
+    dispatch(&agent, 40);
+    agent.wait("the limit", || directories(&agent).len() == KEPT);
+    agent.kill_agent();
+    agent.launch();
+    agent.cli_ok(&["job", "dispatch", "-wait", "echo"]);
+    agent.wait("the limit", || directories(&agent).len() == KEPT);
+
+    let mut rows = agent.get("/v1/allocations").as_array().cloned().unwrap();
+    assert_eq!(rows.iter().filter(|row| row["ClientStatus"] == "complete").count(), 41, "the servers keep every run");
+    rows.sort_by_key(|row| row["CreateIndex"].as_u64());
+    let ids: Vec<&str> = rows.iter().map(|row| row["ID"].as_str().unwrap()).collect();
+    let kept = directories(&agent);
+    assert!(kept.iter().any(|id| id == ids[40]));
+    for id in &kept {
+        assert_eq!(agent.cli_ok(&["alloc", "logs", id]), "hello\n");
+    }
+    let removed = ids.iter().find(|id| !kept.iter().any(|kept| kept == *id)).unwrap();
+    assert!(agent.cli_ok(&["alloc", "status", removed]).contains("Exit Code: 0"));
+    let error = String::from_utf8(agent.cli(&["alloc", "logs", removed]).stderr).unwrap();
+    assert!(error.contains("gc_max_allocs"), "{error}");
+}
