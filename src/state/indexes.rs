@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use imbl::OrdSet;
-
 use super::State;
+use super::allocation_ids::AllocationIds;
 use pannier_model::allocation::Common;
 use pannier_model::fit::Usage;
 use pannier_model::{Allocation, NodeId};
@@ -77,11 +76,10 @@ impl State {
 
     fn index_by_job(&mut self, row: &Allocation, comes: bool) {
         match self.allocations_by_job.get_mut(&row.job.key) {
-            Some(of_job) if comes => _ = of_job.insert(row.id),
-            None if comes => _ = self.allocations_by_job.insert(row.job.key.clone(), OrdSet::unit(row.id)),
+            Some(of_job) if comes => of_job.insert(row.id),
+            None if comes => _ = self.allocations_by_job.insert(row.job.key.clone(), AllocationIds::One(row.id)),
             Some(of_job) => {
-                of_job.remove(&row.id);
-                if of_job.is_empty() {
+                if of_job.remove(row.id) {
                     self.allocations_by_job.remove(&row.job.key);
                 }
             }

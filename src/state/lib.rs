@@ -4,6 +4,7 @@
 //! Only [`State::apply`] makes a new state, from a [`Command`] that a quorum has committed. It reports what has changed as [`Changes`].
 //! Blocking queries, the event stream, the scheduler and the connections of nodes all listen to this feed (see [`store::Store`]).
 
+mod allocation_ids;
 mod apply;
 pub mod changes;
 pub mod command;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use super::allocation_ids::AllocationIds;
 use super::objects::{Objects, Table};
 use super::ranges::CreationOrder;
 use super::restore::StagedRestore;
@@ -66,7 +67,7 @@ pub struct State {
     pub(super) nodes: OrdMap<NodeId, Arc<Node>>,
     pub(super) allocations: OrdMap<AllocId, Arc<Allocation>>,
     /// Sets within a map, so that a million entries do not each hold the key of their job or node.
-    pub(super) allocations_by_job: OrdMap<JobKey, OrdSet<AllocId>>,
+    pub(super) allocations_by_job: OrdMap<JobKey, AllocationIds>,
     /// With `alloc_modify_index`, so that changes for a node are found without looking at everything that it runs.
     pub(super) allocations_by_node: OrdMap<NodeId, OrdSet<(u64, AllocId)>>,
     /// The resources that allocations hold on each registered node.
@@ -240,7 +241,7 @@ impl State {
 
     /// Allocations of the job with this name, including those of an earlier job with the same name.
     pub fn allocations_of_job(&self, key: &JobKey) -> impl Iterator<Item = &Arc<Allocation>> {
-        self.allocations_by_job.get(key).into_iter().flatten().filter_map(|id| self.allocations.get(id))
+        self.allocations_by_job.get(key).into_iter().flat_map(AllocationIds::iter).filter_map(|id| self.allocations.get(id))
     }
 
     /// Sorted by the index of the last change that the node must act on.
