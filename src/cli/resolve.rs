@@ -9,6 +9,7 @@ use pannier_api::client::{Client, ClientError};
 const UUID_LENGTH: usize = 36;
 const MIN_PREFIX_LENGTH: usize = 2;
 const MAX_LISTED_MATCHES: usize = 20;
+const FIRST_JOBS: usize = 5;
 
 /// Returns the only candidate, or the one whose id is exactly `prefix`.
 ///
@@ -43,7 +44,10 @@ pub struct JobTarget {
 /// # Errors
 /// As [`pick`], or when the agent cannot be asked.
 pub async fn job(session: &Session, prefix: &str) -> anyhow::Result<JobTarget> {
-    let mut jobs = session.client.list_jobs(prefix).await?;
+    // The id of a parameterized job is also the beginning of the ids of all its runs. Within a namespace it comes before them.
+    let page = session.client.first_jobs(prefix, FIRST_JOBS).await?;
+    let is_exact = session.client.namespace() != Some("*") && page.value.first().is_some_and(|job| job.id == prefix);
+    let mut jobs = if is_exact || page.next_token.is_empty() { page.value } else { session.client.list_jobs(prefix).await? };
     let ids: Vec<String> = jobs.iter().map(|job| job.id.clone()).collect();
     let id = pick("job", prefix, &ids)?;
     jobs.retain(|job| job.id == id);

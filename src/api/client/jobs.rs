@@ -3,7 +3,7 @@
 use hyper::Method;
 use serde_json::Value;
 
-use super::{ApiRequest, Client, ClientError, Rows};
+use super::{ApiRequest, Client, ClientError, Indexed, Rows};
 use crate::types::allocation::AllocationListStub;
 use crate::types::deployment::Deployment;
 use crate::types::evaluation::Evaluation;
@@ -32,6 +32,11 @@ pub struct StopOptions {
 impl Client {
     pub async fn list_jobs(&self, rows: impl Into<Rows<'_>>) -> Result<Vec<JobListStub>, ClientError> {
         self.fetch_list(ApiRequest::get(&["jobs"]).rows(&rows.into())).await
+    }
+
+    /// The first page of [`Self::list_jobs`].
+    pub async fn first_jobs(&self, prefix: &str, count: usize) -> Result<Indexed<Vec<JobListStub>>, ClientError> {
+        self.fetch_indexed_list(ApiRequest::get(&["jobs"]).rows(&prefix.into()).query("per_page", count.to_string())).await
     }
 
     pub async fn job(&self, id: &str) -> Result<JobDocument, ClientError> {

@@ -29,7 +29,15 @@ pub fn heading(job: &JobFields) -> &'static str {
 /// # Errors
 /// When the agent cannot be asked.
 pub async fn list(client: &Client, parent: &str) -> Result<Vec<JobListStub>, ClientError> {
-    let mut children = client.list_jobs(format!("{parent}/").as_str()).await?;
+    list_with_prefix(client, parent, &format!("{parent}/")).await
+}
+
+/// As [`list`], for the children whose ids begin with `prefix`.
+///
+/// # Errors
+/// When the agent cannot be asked.
+pub async fn list_with_prefix(client: &Client, parent: &str, prefix: &str) -> Result<Vec<JobListStub>, ClientError> {
+    let mut children = client.list_jobs(prefix).await?;
     children.retain(|job| job.parent_id == parent);
     children.sort_by(|a, b| (b.create_index, &b.id).cmp(&(a.create_index, &a.id)));
     Ok(children)

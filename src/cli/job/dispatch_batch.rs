@@ -131,22 +131,28 @@ struct Results {
 
 impl Results {
     async fn until_ended(&mut self, client: &Client, job: &str) -> Result<(), ClientError> {
-        let prefix = format!("{job}/");
-        loop {
+        while !self.open.is_empty() {
+            let prefix = self.open_prefix();
             let started = Instant::now();
-            let mut runs = retry(|| children::list(client, job)).await?;
+            let mut runs = retry(|| children::list_with_prefix(client, job, &prefix)).await?;
             if runs.iter().filter(|run| self.open.contains(&run.id)).count() < self.open.len() {
                 runs.extend(retry(|| client.job_results(&prefix)).await?.into_iter().map(collected_run));
             }
             self.record(runs);
-            if self.open.is_empty() {
-                return Ok(());
+            if !self.open.is_empty() {
+                tokio::time::sleep(POLL_INTERVAL.max(started.elapsed() * PAUSE_PER_POLL)).await;
             }
-            tokio::time::sleep(POLL_INTERVAL.max(started.elapsed() * PAUSE_PER_POLL)).await;
         }
+        Ok(())
     }
 
-    /// `runs` are all runs of the job that still exist or have a result.
+    /// The beginning that the ids of the open runs have in common. Ids contain the time, so it excludes most older runs.
+    fn open_prefix(&self) -> String {
+        let (Some(first), Some(last)) = (self.open.first(), self.open.last()) else { return String::new() };
+        first.chars().zip(last.chars()).take_while(|(a, b)| a == b).map(|(a, _)| a).collect()
+    }
+
+    /// `runs` include all open runs that still exist or have a result.
     fn record(&mut self, runs: Vec<JobListStub>) {
         let mut unseen = std::mem::take(&mut self.open);
         for run in runs.into_iter().filter(|run| unseen.remove(&run.id)) {
@@ -200,6 +206,12 @@ mod tests {
         results.record(vec![run("d", "complete")]);
         assert_eq!((results.open.len(), results.failed.len(), results.failed[0].id.as_str()), (0, 1, "a"));
         assert_eq!([results.complete.join(" "), results.unknown.join(" ")], ["b d", "c"]);
+    }
+
+    #[test]
+    fn only_runs_with_ids_like_the_open_ones_are_listed() {
+        let open = ["echo/dispatch-1698-ab", "echo/dispatch-1699-01", "echo/dispatch-1699-ff"].map(str::to_owned).into();
+        assert_eq!(Results { open, ..Results::default() }.open_prefix(), "echo/dispatch-169");
     }
 
     #[test]
