@@ -93,7 +93,7 @@ async fn stays_small_and_quiet() {
     for wanted in [
         "stats_dump_period_sec=0",
         "stats_persist_period_sec=0",
-        "write_buffer_size=4194304",
+        "write_buffer_size=1048576",
         "keep_log_file_num=2",
         "max_log_file_size=1048576",
     ] {
