@@ -10,6 +10,8 @@ use super::plan::PlacementMetrics;
 use super::{DeploymentId, EvalId, JobKey, JobType, NodeId, Text};
 use pannier_util::clock::Timestamp;
 
+pub type FailedGroups = CopyOnWrite<BTreeMap<Text, Arc<PlacementMetrics>>>;
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Evaluation {
     pub id: EvalId,
@@ -28,7 +30,7 @@ pub struct Evaluation {
     pub previous: Option<EvalId>,
     pub blocked: Option<EvalId>,
     /// Why groups could not be placed, by group.
-    pub failed_groups: BTreeMap<Text, Arc<PlacementMetrics>>,
+    pub failed_groups: FailedGroups,
     /// Instances still waiting for a place, by group.
     pub queued: CopyOnWrite<BTreeMap<Text, u32>>,
     pub snapshot_index: u64,
@@ -56,7 +58,7 @@ impl Evaluation {
             next: None,
             previous: None,
             blocked: None,
-            failed_groups: BTreeMap::new(),
+            failed_groups: CopyOnWrite::default(),
             queued: CopyOnWrite::default(),
             snapshot_index: 0,
             create_index: 0,

@@ -196,7 +196,7 @@ impl DecisionWriter<'_> {
         let mut primary = self.ended(&self.due.primary, EvalStatus::Complete, &description);
         primary.deployment_id = decision.deployment.or_else(|| self.rolled_out()).or(primary.deployment_id);
         primary.queued = decision.queued.clone().into();
-        primary.failed_groups = decision.reported_failures();
+        primary.failed_groups = decision.reported_failures().into();
         primary.blocked = blocked_id;
         primary.next = self.next.or(primary.next);
         plan.evaluations.push(primary);
@@ -230,7 +230,7 @@ impl DecisionWriter<'_> {
         let (priority, job_modify_index) = self.current_priority(kept);
         let is_as_urgent = (kept.priority, kept.job_modify_index) == (priority, job_modify_index);
         // The short wait for an old instance is not worth a write.
-        let has_same_failures = decision.waits_for_own_instances || kept.failed_groups == decision.failed;
+        let has_same_failures = decision.waits_for_own_instances || *kept.failed_groups == decision.failed;
         if *kept.queued == decision.queued && has_same_failures && is_as_urgent {
             return None;
         }
@@ -238,7 +238,7 @@ impl DecisionWriter<'_> {
             priority,
             job_modify_index,
             queued: decision.queued.clone().into(),
-            failed_groups: decision.reported_failures(),
+            failed_groups: decision.reported_failures().into(),
             snapshot_index: self.view.index(),
             modify_time: self.now,
             ..kept.clone()
@@ -250,7 +250,7 @@ impl DecisionWriter<'_> {
             status: EvalStatus::Blocked,
             status_description: "waits for capacity to place the remaining allocations".into(),
             queued: decision.queued.clone().into(),
-            failed_groups: decision.reported_failures(),
+            failed_groups: decision.reported_failures().into(),
             snapshot_index: self.view.index(),
             ..self.successor(EvalTrigger::QueuedAllocs)
         }

@@ -29,6 +29,7 @@ impl State {
     pub(super) fn share_evaluation(&mut self, row: &mut Evaluation) {
         row.job = self.shared_key(&row.job);
         row.status_description = self.texts.share(&row.status_description);
+        row.failed_groups = self.texts.share_failures(&row.failed_groups);
         row.queued = self.texts.share_counts(&row.queued);
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use pannier_model::copy_on_write::CopyOnWrite;
+use pannier_model::evaluation::FailedGroups;
 use pannier_model::{TaskStates, Text};
 
 /// The table is cleared when it has more texts than this. The limit is needed because nodes decide how many different texts there are.
@@ -18,6 +19,9 @@ const MAX_LENGTH: usize = 96;
 /// The same limit for maps of counts.
 const MAX_COUNTS: usize = 256;
 
+/// The same limit for failed placements, which are compared one by one.
+const MAX_FAILURES: usize = 32;
+
 type Counts = BTreeMap<Text, u32>;
 
 /// Determines only which equal texts share memory, so it is not part of the state's value.
@@ -26,6 +30,7 @@ pub(super) struct TextInterner {
     known: OrdSet<Text>,
     empty: Option<Text>,
     counts: OrdMap<Counts, CopyOnWrite<Counts>>,
+    failures: Arc<Vec<FailedGroups>>,
 }
 
 impl PartialEq for TextInterner {
@@ -74,6 +79,22 @@ impl TextInterner {
         }
         self.counts.insert(Counts::clone(counts), counts.clone());
         counts.clone()
+    }
+
+    /// The shared copy of the reasons for a failed placement. All runs that wait for a full node have the same ones.
+    pub(super) fn share_failures(&mut self, failures: &FailedGroups) -> FailedGroups {
+        if failures.is_empty() {
+            return failures.clone();
+        }
+        if let Some(known) = self.failures.iter().find(|known| *known == failures) {
+            return known.clone();
+        }
+        let known = Arc::make_mut(&mut self.failures);
+        if known.len() >= MAX_FAILURES {
+            known.clear();
+        }
+        known.push(failures.clone());
+        failures.clone()
     }
 
     pub(super) fn share_states(&mut self, reported: &TaskStates) -> TaskStates {

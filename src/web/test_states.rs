@@ -44,7 +44,7 @@ pub fn add_job(state: &mut State, key: &JobKey, number: u128) {
     let blocked = Evaluation {
         status: EvalStatus::Blocked,
         status_description: text.clone(),
-        failed_groups: [(text.clone(), Arc::new(metrics))].into(),
+        failed_groups: std::collections::BTreeMap::from([(text.clone(), Arc::new(metrics))]).into(),
         ..Evaluation::pending(EvalId(7 + number), job.key.clone(), JobType::Service, 50, EvalTrigger::QueuedAllocs, at)
     };
     let group =

@@ -58,7 +58,7 @@ fn blocked(job: &Job, run: &DryRun) -> Option<Evaluation> {
     let evaluation = pannier_model::Evaluation {
         status: EvalStatus::Blocked,
         status_description: "created to place remaining allocations".into(),
-        failed_groups: run.failed.clone(),
+        failed_groups: run.failed.clone().into(),
         ..pannier_model::Evaluation::pending(id, job.key.clone(), job.job_type, job.priority, EvalTrigger::QueuedAllocs, Timestamp::now())
     };
     Some((&evaluation).into())

@@ -145,7 +145,8 @@ fn instances_without_a_place_are_counted_until_they_have_one() {
         Evaluation { status: EvalStatus::Blocked, queued: std::collections::BTreeMap::from([(group.clone(), 2)]).into(), ..pending };
     state.execute(Plan { evaluations: vec![behind_old_instances.clone()], ..Plan::default() });
     assert_eq!((at(&state, 1).health, at(&state, 1).problems), (JobHealth::Starting, Vec::new()));
-    let blocked = Evaluation { failed_groups: [(group, Default::default())].into(), ..behind_old_instances };
+    let blocked =
+        Evaluation { failed_groups: std::collections::BTreeMap::from([(group, Default::default())]).into(), ..behind_old_instances };
     state.execute(Plan { evaluations: vec![blocked.clone()], ..Plan::default() });
     let condition = at(&state, 1);
     assert_eq!((condition.health, condition.wanted, condition.problems[0].count), (JobHealth::Unplaced, 2, 2));
