@@ -104,9 +104,8 @@ impl Usage {
         let mut running: BTreeSet<AllocId> = BTreeSet::new();
         let mut from = AllocId(0);
         loop {
-            let views = self.node.allocations();
             let mut still = BTreeSet::new();
-            for view in &views {
+            for view in self.node.allocations() {
                 let id = view.assignment.allocation.id;
                 match view.client_status {
                     AllocClientStatus::Complete if running.contains(&id) => metrics.counter("nomad.client.allocs.complete", &[]).add(1),

@@ -39,7 +39,7 @@ job "echo" {
 fn start() -> TestAgent {
     let mut agent = TestAgent::new(&[]);
     let path = agent.dir.path().join("agent.hcl");
-    fs::write(&path, format!("log_level = \"error\"\nclient {{\n gc_max_allocs = {KEPT}\n}}\nserver {{\n event_buffer_size = 10\n}}\n"))
+    fs::write(&path, format!("log_level = \"error\"\nclient {{\n gc_max_allocs = {KEPT}\n}}\nserver {{\n event_buffer_size = 1\n}}\n"))
         .unwrap();
     agent.add_arguments(&["-config", path.to_str().unwrap()]);
     // Free blocks in the threads' caches would count as live.
@@ -88,6 +88,8 @@ fn memory_per_run_is_small_and_is_freed_by_the_garbage_collection() {
 
     agent.cli_ok(&["system", "gc"]);
     agent.wait("no directories", || directories(&agent).is_empty());
+    // The events of the collection keep its rows until the next change replaces them.
+    agent.cli_ok(&["job", "stop", "-detach", "echo"]);
     wait_for_growth(&agent, start, MAX_BYTES_PER_RESULT);
     assert_eq!(agent.get("/v1/jobs/results?prefix=echo/").as_array().unwrap().len(), RUNS);
 }
