@@ -145,6 +145,7 @@ impl LocalLink {
         // A forwarded request is not forwarded again. Otherwise it could circulate while leadership changes.
         let passed_on = caller.is_server();
         let here = move |link: &Self| if passed_on && !link.0.raft().is_leader() { Err(LinkError::NoLeader) } else { Ok(()) };
+        // The large futures are boxed. Otherwise the requests that wait for a minute would have their size.
         match request.uri().path() {
             path::REGISTER => {
                 let register = |node: Node| async move {
@@ -154,7 +155,6 @@ impl LocalLink {
                         Err(error) => Err(error),
                     })
                 };
-                // Boxed, because a `Node` is large and the requests that wait would otherwise have its size, too.
                 Box::pin(pannier_rpc::respond(request, MAX_MESSAGE_SIZE, register)).await
             }
             path::HEARTBEAT => {
@@ -166,7 +166,7 @@ impl LocalLink {
                         Err(error) => Err(error),
                     })
                 };
-                pannier_rpc::respond(request, 1024, heartbeat).await
+                Box::pin(pannier_rpc::respond(request, 1024, heartbeat)).await
             }
             path::ASSIGNMENTS => {
                 let level = pannier_rpc::level_of_caller(&request);
