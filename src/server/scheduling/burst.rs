@@ -12,7 +12,7 @@ use pannier_util::clock::Timestamp;
 /// A job with this many instances is large, and so is an entry with this many rows. Applying them takes milliseconds.
 pub const LARGE: u64 = 500;
 
-/// Large jobs that arrive within this time of each other are a burst. During a burst, one large entry is proposed in this time.
+/// Large jobs that arrive within this time of each other are a burst. During a burst, this time passes between two large entries.
 pub const INTERVAL: Duration = Duration::from_millis(200);
 
 /// The recent large jobs and entries.
@@ -20,6 +20,8 @@ pub const INTERVAL: Duration = Duration::from_millis(200);
 pub struct Burst {
     /// Number of large jobs that were registered since the last [`Self::advance`].
     arrived: usize,
+    /// Whether a large entry was in flight at the last call. That time does not count: registrations wait behind the entry.
+    is_applying: bool,
     /// Each of these times is forgotten after [`INTERVAL`].
     last_job: Option<Timestamp>,
     last_job_of_burst: Option<Timestamp>,
@@ -33,8 +35,13 @@ impl Burst {
         self.arrived += publication.changes.iter().flat_map(|entry| &entry.changes).filter(is_large_job).count();
     }
 
-    pub fn advance(&mut self, now: Timestamp) {
+    /// `is_applying`: whether a large entry is in flight.
+    pub fn advance(&mut self, now: Timestamp, is_applying: bool) {
+        let was_applying = std::mem::replace(&mut self.is_applying, is_applying);
         for time in [&mut self.last_job, &mut self.last_job_of_burst, &mut self.last_entry] {
+            if was_applying {
+                *time = time.and(Some(now));
+            }
             // A time in the future means that the clock was set back.
             time.take_if(|at| !(*at..*at + INTERVAL).contains(&now));
         }
@@ -48,6 +55,7 @@ impl Burst {
     /// Records that a large entry is proposed.
     pub fn record_entry(&mut self, now: Timestamp) {
         self.last_entry = Some(now);
+        self.is_applying = true;
     }
 
     /// The time until which large entries have to wait; `None` if they need not.

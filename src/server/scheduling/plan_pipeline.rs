@@ -78,6 +78,7 @@ struct InFlight {
     referenced: BTreeSet<JobKey>,
     /// The state contains the entry, only the response is missing.
     is_applied: bool,
+    is_large: bool,
 }
 
 impl PlanPipeline {
@@ -165,7 +166,7 @@ impl PlanPipeline {
 
     /// Takes entries from the decisions in turn.
     fn propose(&mut self, now: Timestamp) -> Vec<Proposal> {
-        self.burst.advance(now);
+        self.burst.advance(now, self.in_flight.iter().any(|entry| entry.is_large));
         let mut proposals = Vec::new();
         let mut passed_over = 0;
         while self.in_flight.len() < DEPTH && passed_over < self.ready.len() {
@@ -179,7 +180,7 @@ impl PlanPipeline {
                     if is_large {
                         self.burst.record_entry(now);
                     }
-                    self.in_flight.push(InFlight { ticket, jobs, referenced, is_applied: false });
+                    self.in_flight.push(InFlight { ticket, jobs, referenced, is_applied: false, is_large });
                     proposals.push(Proposal { ticket, plan });
                     decision.has_begun = true;
                     passed_over = 0;

@@ -53,6 +53,19 @@ fn large_entries_are_spaced_while_large_jobs_arrive() {
 }
 
 #[test]
+fn the_pause_begins_when_a_slow_entry_is_applied() {
+    let mut cluster = cluster();
+    for id in ["a", "b"] {
+        cluster.register(job(id, 600, 1));
+    }
+    let step = cluster.pipeline.step(&cluster.state, 1, START);
+    cluster.log.extend(step.proposals);
+    let applied = START + INTERVAL * 5;
+    settle_at(&mut cluster, applied);
+    assert_eq!((cluster.state.allocations().count(), cluster.pipeline.next_wait(&cluster.state)), (600, Some(applied + INTERVAL)));
+}
+
+#[test]
 fn a_clock_that_is_set_back_ends_the_wait() {
     let mut cluster = cluster();
     for id in ["a", "b"] {
