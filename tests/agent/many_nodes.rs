@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 use self::nodes::{Fleet, Tunnels};
 use crate::support::comes_true;
 
-/// 32 kB of these are fixed buffers of HTTP/2 and TLS. Less than half of those is ever written to, and so resident.
+/// 32 kB of these are fixed buffers of HTTP/2 and TLS. Only the pages of them that were written to are resident.
 const MAX_BYTES_PER_NODE: u64 = 70_000;
 const MAX_BYTES_PER_ALLOCATION: u64 = 1_400;
 
