@@ -16,9 +16,9 @@ use pannier_util::heap::Allocator;
 static ALLOCATOR: Jemalloc = Jemalloc;
 
 /// One arena has fewer holes than four per processor, and threads have caches before it. What is free goes back to the system within a second.
-/// Settings in `_RJEM_MALLOC_CONF` count more.
+/// Transparent huge pages would add megabytes to each shim on machines that always use them. Settings in `_RJEM_MALLOC_CONF` count more.
 #[unsafe(export_name = "_rjem_malloc_conf")]
-pub static SETTINGS: &[u8; 47] = b"narenas:1,dirty_decay_ms:1000,muzzy_decay_ms:0\0";
+pub static SETTINGS: &[u8; 57] = b"narenas:1,thp:never,dirty_decay_ms:1000,muzzy_decay_ms:0\0";
 
 /// For [`pannier_util::heap::set_allocator`].
 pub const FUNCTIONS: Allocator = Allocator { allocated_bytes, release };

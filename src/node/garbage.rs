@@ -7,8 +7,12 @@ use std::time::Duration;
 
 use nix::sys::statvfs::statvfs;
 
+use super::alloc_dir::AllocDir;
 use super::runners::Runners;
 use super::shared::Shared;
+
+/// Time between two checks whether a directory is gone.
+const REMOVAL_POLL: Duration = Duration::from_millis(50);
 
 /// Nomad's settings `gc_*` of a client.
 #[derive(Clone, Debug)]
@@ -69,7 +73,9 @@ async fn limit_disk_usage(shared: &Shared, runners: &Arc<Runners>) {
             shared.reports.confirmed(id).await;
             tracing::info!(alloc = %id, "removing an ended allocation: the disk is fuller than the client's gc thresholds allow");
             if let Some(runner) = runners.remove_early(id) {
-                runner.ended().await;
+                // On a full disk the runner lives on until the journal can be written, which may need more removals.
+                let directory = AllocDir::new(&root, id);
+                while directory.root().exists() && tokio::time::timeout(REMOVAL_POLL, runner.ended()).await.is_err() {}
             }
         }
     }

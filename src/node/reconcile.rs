@@ -40,7 +40,7 @@ pub fn reconcile(known: &BTreeSet<AllocId>, batch: &AssignmentBatch) -> Vec<Acti
 /// does that, and the allocation must not run again. `after` is the index of the request: the node has seen all older allocations.
 pub fn may_repeat_removed(known: &BTreeSet<AllocId>, batch: &AssignmentBatch, after: u64) -> bool {
     let mut rows = batch.assignments.iter().map(|assignment| &assignment.allocation);
-    rows.any(|row| !known.contains(&row.id) && !row.is_client_terminal() && (after == 0 || row.create_index <= after))
+    rows.any(|row| !known.contains(&row.id) && !row.is_client_terminal() && row.create_index <= after)
 }
 
 #[cfg(test)]

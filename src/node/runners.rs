@@ -34,8 +34,12 @@ struct Table {
     ended: BTreeMap<AllocId, Box<EndedAllocation>>,
     /// The ended allocations without a sticky disk, by the time of their end.
     removable: BTreeSet<(Timestamp, AllocId)>,
+    /// Allocations whose files a successor takes over. Its version of the job decides this, so their own disk need not be sticky.
+    inherited: BTreeSet<AllocId>,
     /// See [`Runners::early_removals`].
     early_removals: u64,
+    /// See [`Runners::record_removals`].
+    recorded_removals: Option<BTreeSet<AllocId>>,
 }
 
 impl Runners {
@@ -66,7 +70,7 @@ impl Runners {
         let mut table = self.table();
         let Some(ended) = runner.to_ended() else { return false };
         let id = runner.id();
-        if !ended.has_sticky_disk() {
+        if !ended.has_sticky_disk() && !table.inherited.contains(&id) {
             table.removable.insert((ended.ended_at, id));
         }
         table.handles.remove(&id);
@@ -142,8 +146,34 @@ impl Runners {
 
     /// Begins to remove an allocation that the servers still know. They must have confirmed its end.
     pub fn remove_early(self: &Arc<Self>, id: AllocId) -> Option<AllocRunnerHandle> {
-        self.table().early_removals += 1;
+        let mut table = self.table();
+        table.early_removals += 1;
+        if let Some(recorded) = &mut table.recorded_removals {
+            recorded.insert(id);
+        }
+        drop(table);
         self.send(id, AllocMessage::Forget)
+    }
+
+    /// Begins a new record of the ids that [`Self::remove_early`] is called with.
+    pub fn record_removals(&self) {
+        self.table().recorded_removals = Some(BTreeSet::new());
+    }
+
+    /// Ends the record, and returns it.
+    pub fn take_removals(&self) -> BTreeSet<AllocId> {
+        self.table().recorded_removals.take().unwrap_or_default()
+    }
+
+    /// Leaves the removal of an allocation to the servers.
+    fn keep_for_successor(&self, id: AllocId) {
+        let mut table = self.table();
+        if let Some(ended_at) = table.ended.get(&id).map(|ended| ended.ended_at) {
+            table.removable.remove(&(ended_at, id));
+        } else if !table.handles.contains_key(&id) {
+            return;
+        }
+        table.inherited.insert(id);
     }
 
     /// Counts the calls of [`Self::remove_early`]. The number rises before the allocation becomes unknown.
@@ -156,7 +186,8 @@ impl Runners {
     pub fn admit(self: &Arc<Self>, node: Arc<Node>, occupants: &Occupants, allocation: &Arc<Allocation>, handle: AllocRunnerHandle) {
         let in_the_way = occupants.in_the_way_of(&node, allocation);
         let view = handle.view();
-        let predecessor = ephemeral_disk::predecessor(&view.assignment).and_then(|id| self.get(id));
+        let predecessor =
+            ephemeral_disk::predecessor(&view.assignment).inspect(|id| self.keep_for_successor(*id)).and_then(|id| self.get(id));
         if view.has_started() || (in_the_way.is_empty() && predecessor.is_none()) {
             handle.send(AllocMessage::MayStart);
             return;
@@ -212,7 +243,9 @@ impl Drop for Entry {
             tracing::error!(alloc = %self.id, "the allocation's runner panicked; its tasks are left as they are");
         }
         if !self.is_retired {
-            self.runners.table().handles.remove(&self.id);
+            let mut table = self.runners.table();
+            table.handles.remove(&self.id);
+            table.inherited.remove(&self.id);
         }
     }
 }

@@ -63,6 +63,7 @@ impl Supervisor {
                 index = 0;
             }
             if index == 0 {
+                self.runners.record_removals();
                 confirmed_removals = self.runners.early_removals();
             }
             let asked = tokio::select! {
@@ -73,11 +74,14 @@ impl Supervisor {
                 },
             };
             match asked {
-                Ok(batch) => {
+                Ok(mut batch) => {
                     backoff.reset();
                     last_contact::store_for(&self.shared, &batch.assignments).await;
                     let known = self.known(&batch);
-                    if self.runners.early_removals() != confirmed_removals && may_repeat_removed(&known, &batch, index) {
+                    if index == 0 {
+                        let removed = self.runners.take_removals();
+                        batch.assignments.retain(|row| known.contains(&row.allocation.id) || !removed.contains(&row.allocation.id));
+                    } else if self.runners.early_removals() != confirmed_removals && may_repeat_removed(&known, &batch, index) {
                         index = 0;
                         continue;
                     }

@@ -52,6 +52,28 @@ async fn the_oldest_are_removed_unless_their_disk_is_sticky() {
 }
 
 #[tokio::test]
+async fn an_allocation_stays_if_only_its_successor_is_sticky() {
+    let machine = Machine::new();
+    let node = machine.boot_with(GarbageOptions { max_ended: 1, ..GarbageOptions::default() }).await;
+    let mut assigned = Vec::new();
+    let predecessor = run(&machine, &mut assigned, batch_job("db")).await;
+    let mut job = testing::service_job("db");
+    job.groups[0].ephemeral_disk.sticky = true;
+    job.groups[0].tasks[0].name = "db".into();
+    let mut successor = testing::assignment_of(job);
+    Arc::make_mut(&mut successor.allocation).history.previous = Some(predecessor.allocation.id);
+    assigned.push(successor.clone());
+    machine.servers.assign(&assigned);
+    machine.reported(&successor, AllocClientStatus::Running).await;
+
+    let old = run(&machine, &mut assigned, batch_job("old")).await;
+    run(&machine, &mut assigned, batch_job("new")).await;
+    removed(&node, &old).await;
+    assert!(node.allocation(predecessor.allocation.id).is_some());
+    node.shutdown(true).await;
+}
+
+#[tokio::test]
 async fn a_stale_server_does_not_start_a_removed_allocation_again() {
     let machine = Machine::new();
     let options = GarbageOptions { max_disk_usage: Some(0.0), interval: Duration::from_millis(10), ..GarbageOptions::default() };

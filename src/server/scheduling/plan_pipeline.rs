@@ -158,8 +158,11 @@ impl PlanPipeline {
         for part in &parts {
             scheduler.expect(&view, part.ticket, &part.entry.plan);
         }
-        if !parts.is_empty() {
-            ready.push_front(Decision { parts, has_begun: false });
+        // A small decision goes first. A large one must not overtake those that wait for their turn in a burst.
+        match parts.front().map(|first| first.is_large) {
+            Some(false) => ready.push_front(Decision { parts, has_begun: false }),
+            Some(true) => ready.push_back(Decision { parts, has_begun: false }),
+            None => {}
         }
         evaluations.len()
     }

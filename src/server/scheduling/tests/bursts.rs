@@ -48,6 +48,7 @@ fn large_entries_are_spaced_while_large_jobs_arrive() {
     assert_eq!(submit("small", 3, START).0, 603, "a small job does not wait");
     assert_eq!(submit("c", 600, START + INTERVAL / 2).0, 603);
     assert_eq!(submit("d", 600, START + INTERVAL).0, 1_203, "one entry in each interval");
+    assert_eq!(cluster.running(&JobKey::new("default", "b")), 600, "the job that has waited longest goes first");
     settle_at(&mut cluster, START + INTERVAL * 2);
     assert_eq!(placed(&cluster), 2_403, "the burst is over");
 }
