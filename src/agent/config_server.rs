@@ -39,7 +39,7 @@ settings! {
         pub batch_eval_gc_threshold: Duration = GarbageConfig::default().batch_eval_threshold;
         /// How long finished jobs are kept.
         pub job_gc_threshold: Duration = GarbageConfig::default().job_threshold;
-        /// How often the leader deletes expired objects.
+        /// How often the leader deletes expired objects. 0 means the default.
         pub job_gc_interval: Duration = GarbageConfig::default().interval;
         /// How long nodes that are down are kept.
         pub node_gc_threshold: Duration = GarbageConfig::default().node_threshold;

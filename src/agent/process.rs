@@ -364,7 +364,7 @@ pub fn server_config(config: &AgentConfig, seal_keys: Vec<Arc<SealKey>>, metrics
             ..HeartbeatConfig::default()
         },
         garbage: GarbageConfig {
-            interval: section.job_gc_interval,
+            interval: if section.job_gc_interval.is_zero() { GarbageConfig::default().interval } else { section.job_gc_interval },
             eval_threshold: section.eval_gc_threshold,
             batch_eval_threshold: section.batch_eval_gc_threshold,
             job_threshold: section.job_gc_threshold,

@@ -79,7 +79,8 @@ impl State {
             Some(of_job) if comes => of_job.insert(row.id),
             None if comes => _ = self.allocations_by_job.insert(row.job.key.clone(), AllocationIds::One(row.id)),
             Some(of_job) => {
-                if of_job.remove(row.id) {
+                let was_last = of_job.remove(row.id);
+                if was_last {
                     self.allocations_by_job.remove(&row.job.key);
                 }
             }

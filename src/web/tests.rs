@@ -276,6 +276,8 @@ async fn a_viewer_is_offered_what_the_token_allows() {
         let ask = |path: &str| Request::get(path).extension(viewer.clone()).body(Body::empty()).unwrap();
         let (_, page) = send(&site, ask("/ui/jobs/web@default")).await;
         assert_eq!(page.contains("/ui/do/stop-job"), job, "{access:?}");
+        let (_, page) = send(&site, ask("/ui/jobs/web@default/logs")).await;
+        assert_eq!(page.contains("You may not read the output"), !job, "{access:?}");
         let (_, page) = send(&site, ask("/ui/clients/00000000-0000-0000-0000-000000000001")).await;
         assert_eq!(page.contains("/ui/do/drain-node"), node, "{access:?}");
     }

@@ -35,13 +35,13 @@ job "echo" {
 }
 "#;
 
-/// Everything that has a limit gets a small one, so that a few runs reach it.
+/// Everything that has a limit gets a small one, so that a few runs reach it. An interval of 0 means the default.
 fn start() -> TestAgent {
     let mut agent = TestAgent::new(&[]);
     let path = agent.dir.path().join("agent.hcl");
-    fs::write(&path, format!("log_level = \"error\"\nclient {{\n gc_max_allocs = {KEPT}\n}}\nserver {{\n event_buffer_size = 1\n}}\n"))
-        .unwrap();
-    agent.add_arguments(&["-config", path.to_str().unwrap()]);
+    fs::write(&path, format!("log_level = \"error\"\nclient {{\n gc_max_allocs = {KEPT}\n}}\nserver {{\n event_buffer_size = 1\n job_gc_interval = \"0s\"\n}}\n"))
+        .expect("the configuration is written");
+    agent.add_arguments(&["-config", &path.to_string_lossy()]);
     // Free blocks in the threads' caches would count as live.
     agent.env.push(("_RJEM_MALLOC_CONF".to_owned(), "tcache:false".to_owned()));
     agent.launch();
@@ -53,20 +53,21 @@ fn start() -> TestAgent {
 fn dispatch(agent: &TestAgent, count: usize) {
     const BATCH: usize = 20;
     let path = agent.dir.path().join("runs.txt");
-    fs::write(&path, "{}\n".repeat(BATCH)).unwrap();
+    fs::write(&path, "{}\n".repeat(BATCH)).expect("the input is written");
     for _ in 0..count / BATCH {
-        agent.cli_ok(&["job", "dispatch", "-wait", "-batch", path.to_str().unwrap(), "echo"]);
+        agent.cli_ok(&["job", "dispatch", "-wait", "-batch", &path.to_string_lossy(), "echo"]);
     }
 }
 
 fn live_bytes(agent: &TestAgent) -> usize {
     let metrics = agent.get("/v1/metrics");
-    let gauge = metrics["Gauges"].as_array().unwrap().iter().find(|gauge| gauge["Name"] == "nomad.runtime.alloc_bytes");
-    gauge.unwrap()["Value"].as_f64().unwrap() as usize
+    let gauge = metrics["Gauges"].as_array().into_iter().flatten().find(|gauge| gauge["Name"] == "nomad.runtime.alloc_bytes");
+    gauge.and_then(|gauge| gauge["Value"].as_f64()).expect("the agent reports its heap") as usize
 }
 
 fn directories(agent: &TestAgent) -> Vec<String> {
-    fs::read_dir(agent.data_dir().join("alloc")).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+    let entries = fs::read_dir(agent.data_dir().join("alloc")).expect("the directory exists");
+    entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
 }
 
 /// Waits until the live bytes have grown by at most `limit` for each run.

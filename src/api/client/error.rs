@@ -95,8 +95,8 @@ impl ClientError {
 fn way_out(message: &str) -> &'static str {
     match KnownError::of(message) {
         Some(KnownError::PermissionDenied) => {
-            "; the operator's token (in server/operator-token on the server that founded the cluster) goes into NOMAD_TOKEN or -token, \
-             or run this as root on a server. A token of `pannier acl token create -policy submit` is enough to run jobs"
+            "; `pannier acl token self` shows whether your token is valid, and what it allows. The operator's token (in \
+             server/operator-token on the server that founded the cluster) goes into NOMAD_TOKEN or -token, or run this as root on a server"
         }
         Some(KnownError::NoPathToNode) => {
             "; the node's agent does not run, or does not reach the servers: `pannier node status` lists the nodes"

@@ -11,6 +11,7 @@ use crate::components::{self, encoded_segment, job_arguments};
 use crate::layout;
 use crate::log_window::{self, Line, Position, Query, Source};
 use crate::page_context::PageContext;
+use pannier_auth::{Capability, Resource};
 use pannier_model::{Allocation, TaskRunState};
 use pannier_util::clock::Timestamp;
 
@@ -35,6 +36,13 @@ pub struct Filter {
 pub async fn render(context: &PageContext, name: &str, filter: &Filter) -> Option<Markup> {
     let state = &context.state;
     let job = state.job(&job::key_of(name))?;
+    if !state.allows(Capability::ReadLogs, Resource::Job(&job.key)) {
+        let content = html! {
+            h1 { "Output of " (components::job(&job.key)) }
+            p class="attention" { "You may not read the output of this job. That needs a token with the policy " code { "submit" } "." }
+        };
+        return Some(layout::still(context, &format!("Output of {}", job.key.id), "/ui/jobs", &content));
+    }
     let at = time_of(&filter.at, Timestamp::now());
     let mut rows: Vec<_> = state.allocations_of_job(&job.key).filter(|row| row.job.modify_index >= job.create_index).collect();
     rows.retain(|row| filter.allocation.is_empty() || row.id.to_string() == filter.allocation);
