@@ -17,6 +17,8 @@ const TABLE: &[(&str, &[&str])] = &[
     ("download", &["util"]),
     ("images", &["util", "download"]),
     ("artifacts", &["util", "model", "download", "images"]),
+    ("backup", &["util", "download"]),
+    ("volumes", &["util", "model"]),
     ("ingress", &["util"]),
     ("installer", &["util", "config"]),
     ("isolation", &["util"]),

@@ -1,0 +1,1 @@
+//! Encrypted backups in the format of restic, in a directory or in S3.

@@ -1,0 +1,1 @@
+//! The data of volumes on a node: directories, plugins and copies.
