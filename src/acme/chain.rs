@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use instant_acme::CertificateIdentifier;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::certificate::X509Certificate;
@@ -11,7 +12,6 @@ use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::parse_x509_certificate;
 use x509_parser::time::ASN1Time;
 
-use crate::account::encode;
 use crate::{CertifiedKey, names};
 use pannier_util::clock::Timestamp;
 
@@ -67,14 +67,14 @@ pub fn check(pair: &CertifiedKey, host: &str, now: Timestamp) -> Result<CheckedC
 }
 
 /// The name of the first certificate in requests about its renewal (RFC 9773, 4.1).
-pub(crate) fn renewal_id(chain: &str) -> Option<String> {
+pub(crate) fn renewal_id(chain: &str) -> Option<CertificateIdentifier<'static>> {
     let der = CertificateDer::from_pem_slice(chain.as_bytes()).ok()?;
     let (_, leaf) = parse_x509_certificate(&der).ok()?;
     let authority = leaf.extensions().iter().find_map(|extension| match extension.parsed_extension() {
         ParsedExtension::AuthorityKeyIdentifier(authority) => authority.key_identifier.as_ref(),
         _ => None,
     })?;
-    Some(format!("{}.{}", encode(authority.0), encode(leaf.raw_serial())))
+    Some(CertificateIdentifier::new(authority.0.into(), leaf.raw_serial().into()))
 }
 
 fn certified_names(leaf: &X509Certificate<'_>) -> Vec<String> {
@@ -140,6 +140,6 @@ mod tests {
         params.use_authority_key_identifier_extension = true;
         params.serial_number = Some(vec![0x87, 0x65, 0x43, 0x21].into());
         let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
-        assert_eq!(renewal_id(&certificate.pem()).unwrap(), "aYhba4dGQEHhs3uEe6CuLN4ByNQ.AIdlQyE");
+        assert_eq!(renewal_id(&certificate.pem()).unwrap().to_string(), "aYhba4dGQEHhs3uEe6CuLN4ByNQ.AIdlQyE");
     }
 }

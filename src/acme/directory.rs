@@ -1,14 +1,14 @@
 //! The connection to a CA, and the requests that need no account.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
+use instant_acme::Problem;
 use reqwest::header::{HeaderMap, RETRY_AFTER};
-use reqwest::{Client, RequestBuilder, Url};
+use reqwest::{Client, RequestBuilder, StatusCode, Url};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
-use crate::error::Problem;
+use crate::error::refusal;
 use crate::{AcmeError, Settings, chain};
 use pannier_download::ClientOptions;
 use pannier_util::clock::Timestamp;
@@ -19,24 +19,17 @@ const MAX_RESPONSE: usize = 1 << 20;
 /// A CA that has answered.
 pub struct Directory {
     pub(crate) http: Client,
-    pub(crate) urls: Urls,
+    pub(crate) url: String,
+    renewal_info: Option<String>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Urls {
-    pub(crate) new_nonce: String,
-    pub(crate) new_account: String,
-    pub(crate) new_order: String,
-    pub(crate) renewal_info: Option<String>,
-    #[serde(default)]
-    pub(crate) meta: Meta,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Meta {
-    pub(crate) profiles: BTreeMap<String, IgnoredAny>,
+struct Urls {
+    /// Tells a directory from other JSON.
+    #[serde(rename = "newOrder")]
+    _new_order: IgnoredAny,
+    renewal_info: Option<String>,
 }
 
 /// When the CA wants a certificate to be renewed (RFC 9773). It moves the window before it revokes certificates.
@@ -49,8 +42,8 @@ pub struct RenewalWindow {
 
 /// A whole response.
 pub(crate) struct Response {
-    status: u16,
-    headers: HeaderMap,
+    pub(crate) status: StatusCode,
+    pub(crate) headers: HeaderMap,
     pub(crate) body: Vec<u8>,
 }
 
@@ -63,16 +56,16 @@ impl Directory {
         let options = ClientOptions { ca: settings.ca_file.clone(), proxies: !is_local, insecure: false, inactivity: REQUEST_TIMEOUT };
         let http = pannier_download::client(&options).map_err(|error| AcmeError::Cluster(format!("`certificates.ca_file`: {error}")))?;
         let response = Response::of(http.get(&settings.directory)).await?;
-        let urls = match response.status {
+        let urls: Urls = match response.status.as_u16() {
             429 | 500.. => response.success()?.json()?,
             _ => response.json().map_err(|_| AcmeError::Unreachable(format!("{} is no ACME directory", settings.directory)))?,
         };
-        Ok(Self { http, urls })
+        Ok(Self { http, url: settings.directory.clone(), renewal_info: urls.renewal_info })
     }
 
     /// `None` if the CA does not publish windows.
     pub async fn renewal_window(&self, chain: &str) -> Result<Option<RenewalWindow>, AcmeError> {
-        let (Some(url), Some(id)) = (&self.urls.renewal_info, chain::renewal_id(chain)) else { return Ok(None) };
+        let (Some(url), Some(id)) = (&self.renewal_info, chain::renewal_id(chain)) else { return Ok(None) };
         let response = Response::of(self.http.get(format!("{}/{id}", url.trim_end_matches('/')))).await?.success()?;
         let info: serde_json::Value = response.json()?;
         let time = |name: &str| info["suggestedWindow"][name].as_str().and_then(Timestamp::from_rfc3339);
@@ -93,24 +86,21 @@ impl Response {
                 return Err(AcmeError::Unexpected("it is too large".to_owned()));
             }
         }
-        Ok(Self { status: response.status().as_u16(), headers: std::mem::take(response.headers_mut()), body })
+        Ok(Self { status: response.status(), headers: std::mem::take(response.headers_mut()), body })
     }
 
-    /// Turns an unsuccessful response into an error. A proxy in front of the CA may send one without a problem document.
-    pub(crate) fn success(self) -> Result<Self, AcmeError> {
-        if (200..300).contains(&self.status) {
-            return Ok(self);
-        }
-        Err(self.json::<Problem>().unwrap_or_default().refusal(self.status, self.retry_after()))
+    /// The error of an unsuccessful response. A proxy in front of the CA may send one without a problem document.
+    pub(crate) fn refusal(&self) -> Option<AcmeError> {
+        let problem = || self.json().unwrap_or(Problem { r#type: None, detail: None, status: None, subproblems: Vec::new() });
+        (!self.status.is_success()).then(|| refusal(&problem(), self.status.as_u16(), self.retry_after()))
     }
 
-    pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, AcmeError> {
+    fn success(self) -> Result<Self, AcmeError> {
+        self.refusal().map_or(Ok(self), Err)
+    }
+
+    fn json<T: DeserializeOwned>(&self) -> Result<T, AcmeError> {
         serde_json::from_slice(&self.body).map_err(|error| AcmeError::Unexpected(error.to_string()))
-    }
-
-    pub(crate) fn header(&self, name: &str) -> Result<String, AcmeError> {
-        let value = self.headers.get(name).and_then(|value| value.to_str().ok());
-        value.map(str::to_owned).ok_or_else(|| AcmeError::Unexpected(format!("the header {name} is missing")))
     }
 
     pub(crate) fn retry_after(&self) -> Option<Duration> {

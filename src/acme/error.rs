@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
+use instant_acme::Problem;
 
 use pannier_download::DownloadError;
 use pannier_model::certificate::ChallengeType;
@@ -33,16 +33,6 @@ pub enum AcmeError {
     Cluster(String),
 }
 
-/// An error document of the CA (RFC 8555, 6.7).
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Problem {
-    #[serde(rename = "type")]
-    urn: String,
-    detail: String,
-    subproblems: Vec<Problem>,
-}
-
 impl AcmeError {
     /// Whether the order is still open, so that the next attempt can continue it.
     pub fn leaves_order_open(&self) -> bool {
@@ -53,7 +43,7 @@ impl AcmeError {
         self.is_of_kind("accountDoesNotExist")
     }
 
-    /// ACME has no type of error for this, so only the text tells it from other refusals. The key cannot be registered again.
+    /// ACME has no type of error for this, so only the text tells it from other refusals.
     pub fn is_deactivated_account(&self) -> bool {
         let Self::Refused { status: 401 | 403, detail, .. } = self else { return false };
         let detail = detail.to_ascii_lowercase();
@@ -69,33 +59,32 @@ impl AcmeError {
     }
 }
 
-impl Problem {
-    fn kind(&self) -> &str {
-        self.urn.rsplit(':').next().unwrap_or_default()
-    }
+fn kind(problem: &Problem) -> &str {
+    problem.r#type.as_deref().and_then(|urn| urn.rsplit(':').next()).unwrap_or_default()
+}
 
-    /// The CA quotes responses of foreign servers, so control characters are removed.
-    fn text(&self) -> String {
-        let details: Vec<&str> = std::iter::once(self).chain(&self.subproblems).map(|problem| problem.detail.trim()).collect();
-        details.join(": ").trim_end_matches('.').chars().map(|c| if c.is_control() { ' ' } else { c }).take(MAX_DETAIL).collect()
-    }
+/// The CA quotes responses of foreign servers, so control characters are removed.
+fn text(problem: &Problem) -> String {
+    let details = std::iter::once(&problem.detail).chain(problem.subproblems.iter().map(|problem| &problem.detail));
+    let details: Vec<&str> = details.flatten().map(|detail| detail.trim()).collect();
+    details.join(": ").trim_end_matches('.').chars().map(|c| if c.is_control() { ' ' } else { c }).take(MAX_DETAIL).collect()
+}
 
-    pub(crate) fn refusal(&self, status: u16, retry_after: Option<Duration>) -> AcmeError {
-        let detail = Some(self.text()).filter(|text| !text.is_empty()).unwrap_or_else(|| format!("status {status}"));
-        AcmeError::Refused { status, kind: self.kind().to_owned(), detail, retry_after }
-    }
+pub(crate) fn refusal(problem: &Problem, status: u16, retry_after: Option<Duration>) -> AcmeError {
+    let detail = Some(text(problem)).filter(|text| !text.is_empty()).unwrap_or_else(|| format!("status {status}"));
+    AcmeError::Refused { status, kind: kind(problem).to_owned(), detail, retry_after }
+}
 
-    pub(crate) fn failed_validation(&self, challenge: ChallengeType) -> AcmeError {
-        let port = if challenge == ChallengeType::Http { 80 } else { 443 };
-        let advice = match (self.kind(), challenge) {
-            ("caa", _) => "a CAA record of the domain forbids this CA: add the CA to it".to_owned(),
-            (_, ChallengeType::Dns) => "the CA did not find the record: check that the public zone gets it, or set `dns.delay`".to_owned(),
-            ("dns", _) => "the name has no public address: add an A or AAAA record for a node with the ingress".to_owned(),
-            ("connection", _) => format!("the CA cannot connect: point the name to a node with the ingress, and open port {port}"),
-            _ => "the name does not point to this cluster: change its A and AAAA records to a node with the ingress".to_owned(),
-        };
-        AcmeError::Validation(format!("{advice} ({}: {})", challenge.name(), self.text()))
-    }
+pub(crate) fn failed_validation(problem: &Problem, challenge: ChallengeType) -> AcmeError {
+    let port = if challenge == ChallengeType::Http { 80 } else { 443 };
+    let advice = match (kind(problem), challenge) {
+        ("caa", _) => "a CAA record of the domain forbids this CA: add the CA to it".to_owned(),
+        (_, ChallengeType::Dns) => "the CA did not find the record: check that the public zone gets it, or set `dns.delay`".to_owned(),
+        ("dns", _) => "the name has no public address: add an A or AAAA record for a node with the ingress".to_owned(),
+        ("connection", _) => format!("the CA cannot connect: point the name to a node with the ingress, and open port {port}"),
+        _ => "the name does not point to this cluster: change its A and AAAA records to a node with the ingress".to_owned(),
+    };
+    AcmeError::Validation(format!("{advice} ({}: {})", challenge.name(), text(problem)))
 }
 
 fn way_out(kind: &str) -> &'static str {
@@ -124,6 +113,16 @@ impl From<DownloadError> for AcmeError {
             DownloadError::Certificate(text) => Self::Untrusted(cause(text)),
             DownloadError::Unreachable(text) | DownloadError::Interrupted(text) => Self::Unreachable(cause(text)),
             error => Self::Unreachable(error.to_string()),
+        }
+    }
+}
+
+impl From<instant_acme::Error> for AcmeError {
+    fn from(error: instant_acme::Error) -> Self {
+        match error {
+            instant_acme::Error::Api(problem) => refusal(&problem, 400, None),
+            instant_acme::Error::Other(error) => error.downcast().map_or_else(|other| Self::Unexpected(other.to_string()), |own| *own),
+            error => Self::Unexpected(error.to_string()),
         }
     }
 }

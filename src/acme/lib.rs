@@ -2,7 +2,8 @@
 //!
 //! | module | what |
 //! |---|---|
-//! | `directory`, `account`, `order` | the ACME protocol (RFC 8555), with renewal information (RFC 9773) and profiles |
+//! | `directory`, `account`, `order` | the ACME protocol (RFC 8555) with `instant-acme`; renewal information (RFC 9773); profiles |
+//! | `transport` | its HTTP requests, and their retries |
 //! | `dns` | the TXT record of the challenge `dns-01` |
 //! | `private_root` | the root for names that no public CA accepts |
 //! | `keys`, `chain` | keys, signing requests and the certificate of `tls-alpn-01`; reads and checks certificates |
@@ -21,6 +22,7 @@ pub mod schedule;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod transport;
 
 pub use account::Account;
 pub use directory::{Directory, RenewalWindow};

@@ -1,15 +1,13 @@
 //! The steps of an order for one host. Each step starts from the status that the CA reports, so it can be repeated after a crash.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
-use serde::Deserialize;
-use serde_json::json;
+use instant_acme::{AuthorizationStatus, ChallengeStatus, Error, Identifier, NewOrder, Order, OrderStatus, Problem};
 use tokio::time::Instant;
 use tracing::debug;
 
-use crate::account::encode;
-use crate::error::Problem;
+use crate::error::{failed_validation, refusal};
+use crate::transport::with_retries;
 use crate::{Account, AcmeError, chain, keys};
 use pannier_model::certificate::{ChallengeResponse, ChallengeType};
 use pannier_util::backoff::Backoff;
@@ -25,182 +23,158 @@ pub struct PlacedOrder {
     pub response: Option<ChallengeResponse>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Status {
-    Pending,
-    Ready,
-    Processing,
-    Valid,
-    /// Invalid, expired, revoked or deactivated.
-    #[serde(other)]
-    Failed,
-}
-
-#[derive(Deserialize)]
-struct Order {
-    status: Status,
-    #[serde(default)]
-    authorizations: Vec<String>,
-    #[serde(default)]
-    finalize: String,
-    certificate: Option<String>,
-    error: Option<Problem>,
-}
-
-#[derive(Deserialize)]
-struct Authorization {
-    status: Status,
-    #[serde(default)]
-    challenges: Vec<Challenge>,
-}
-
-#[derive(Deserialize)]
-struct Challenge {
-    #[serde(rename = "type")]
-    name: String,
-    url: String,
-    status: Status,
-    /// Some newer types of challenges have none.
-    #[serde(default)]
-    token: String,
-    error: Option<Problem>,
-}
-
-impl Account<'_> {
+impl Account {
     /// Places an order, and picks the first of `challenges` that the CA offers. `replaced` is the chain that this CA issued before.
     pub async fn place_order(
-        &mut self,
+        &self,
         host: &str,
         challenges: &[ChallengeType],
         profile: Option<&str>,
         replaced: Option<&str>,
     ) -> Result<PlacedOrder, AcmeError> {
-        let urls = &self.directory.urls;
-        let kind = if host.parse::<IpAddr>().is_ok() { "ip" } else { "dns" };
-        let mut payload = json!({"identifiers": [{"type": kind, "value": host}]});
-        if let Some(profile) = profile {
-            // A CA without profiles would ignore the field.
-            if !urls.meta.profiles.contains_key(profile) {
-                let offered: Vec<_> = urls.meta.profiles.keys().collect();
-                return Err(AcmeError::Unexpected(format!("it has the profiles {offered:?}: correct `certificates.profile`")));
-            }
-            payload["profile"] = json!(profile);
+        // A CA without profiles would ignore the field.
+        let offered: Vec<&str> = self.client.profiles().map(|profile| profile.name).collect();
+        if profile.is_some_and(|profile| !offered.contains(&profile)) {
+            return Err(AcmeError::Unexpected(format!("it has the profiles {offered:?}: correct `certificates.profile`")));
         }
-        let mut response = None;
+        let identifiers = [host.parse().map_or_else(|_| Identifier::Dns(host.to_owned()), Identifier::Ip)];
         // Let's Encrypt exempts replacements from its rate limits.
-        if let Some(id) = replaced.filter(|_| urls.renewal_info.is_some()).and_then(chain::renewal_id) {
-            let mut replacing = payload.clone();
-            replacing["replaces"] = json!(id);
-            match self.post(&urls.new_order, Some(&replacing)).await {
+        let mut replaces = replaced.and_then(chain::renewal_id);
+        let mut order = loop {
+            let mut new = NewOrder::new(&identifiers);
+            if let Some(profile) = profile {
+                new = new.profile(profile);
+            }
+            if let Some(id) = replaces.clone() {
+                new = new.replaces(id);
+            }
+            match with_retries!(self.client.new_order(&new)) {
                 // CAs refuse the field with many types of errors: after a failed order, or for a certificate of another account.
-                Err(error @ AcmeError::Refused { status: ..429 | 500, .. }) => debug!(host, %error, "the order cannot be a replacement"),
-                result => response = Some(result?),
+                Err(error @ (AcmeError::Refused { status: ..429 | 500, .. } | AcmeError::Unexpected(_))) if replaces.is_some() => {
+                    debug!(host, %error, "the order cannot be a replacement");
+                    replaces = None;
+                }
+                result => break result?,
             }
-        }
-        let response = match response {
-            Some(response) => response,
-            None => self.post(&urls.new_order, Some(&payload)).await?,
         };
-        let (url, order): (_, Order) = (response.header("location")?, response.json()?);
-        let authorization = self.authorization(&order).await?.filter(|authorization| authorization.status == Status::Pending);
-        for &challenge in challenges {
-            let Some(authorization) = &authorization else { return Ok(PlacedOrder { url, challenge, response: None }) };
-            if let Some(Challenge { token, .. }) = authorization.challenge(challenge) {
-                let response = ChallengeResponse { token: token.as_str().into(), key_authorization: self.key_authorization(token).into() };
-                return Ok(PlacedOrder { url, challenge, response: Some(response) });
-            }
-        }
-        Err(AcmeError::Unexpected("it offers none of the challenges in `certificates.challenges` for this host".to_owned()))
+        let (challenge, response) = with_retries!(pick(&mut order, challenges))?;
+        Ok(PlacedOrder { url: order.url().to_owned(), challenge, response })
     }
 
     /// Whether the CA still waits for the response to a challenge.
-    pub async fn needs_response(&mut self, url: &str) -> Result<bool, AcmeError> {
-        Ok(self.post(url, None).await?.json::<Order>()?.status == Status::Pending)
+    pub async fn needs_response(&self, url: &str) -> Result<bool, AcmeError> {
+        Ok(self.order(url).await?.state().status == OrderStatus::Pending)
     }
 
     /// Tells the CA that the response is in place, and waits for its verdict.
-    pub async fn validate(&mut self, url: &str, challenge: ChallengeType) -> Result<(), AcmeError> {
-        let order: Order = self.post(url, None).await?.json()?;
-        let authorization = self.authorization(&order).await?.filter(|authorization| authorization.status == Status::Pending);
-        if let Some(open) = authorization.as_ref().and_then(|authorization| authorization.challenge(challenge))
-            && matches!(open.status, Status::Pending | Status::Processing)
-        {
-            match self.post(&open.url, Some(&json!({}))).await {
-                // A repeated request asks for another validation (RFC 8555, 8.2). CAs that validate only once may refuse it.
-                Err(error @ AcmeError::Refused { .. }) if open.status == Status::Processing => {
-                    debug!(%error, "the validation is not repeated");
-                }
-                result => drop(result?),
-            }
-        }
-        self.poll(url, Status::Pending, challenge).await.map(drop)
+    pub async fn validate(&self, url: &str, challenge: ChallengeType) -> Result<(), AcmeError> {
+        let mut order = self.order(url).await?;
+        with_retries!(request_validation(&mut order, challenge))?;
+        self.poll(url, OrderStatus::Pending, challenge).await.map(drop)
     }
 
     /// Has the validated order signed for `key`. Returns the chain in PEM.
-    pub async fn finalize(&mut self, url: &str, challenge: ChallengeType, host: &str, key: &str) -> Result<String, AcmeError> {
-        let order = self.poll(url, Status::Pending, challenge).await?;
-        if order.status == Status::Ready {
-            let request = json!({"csr": encode(keys::signing_request(host, key)?)});
-            match self.post(&order.finalize, Some(&request)).await {
+    pub async fn finalize(&self, url: &str, challenge: ChallengeType, host: &str, key: &str) -> Result<String, AcmeError> {
+        let mut order = self.poll(url, OrderStatus::Pending, challenge).await?;
+        if order.state().status == OrderStatus::Ready {
+            let request = keys::signing_request(host, key)?;
+            match with_retries!(order.finalize_csr(&request)) {
                 // The former leader's request arrived meanwhile.
                 Err(error) if error.is_of_kind("orderNotReady") => {}
-                result => drop(result?),
+                result => result?,
             }
         }
-        let order = self.poll(url, Status::Processing, challenge).await?;
-        let certificate = order.certificate.ok_or_else(|| AcmeError::Unexpected("the order has no certificate".to_owned()))?;
-        Ok(String::from_utf8_lossy(&self.post(&certificate, None).await?.body).into_owned())
+        let mut order = self.poll(url, OrderStatus::Processing, challenge).await?;
+        with_retries!(order.certificate())?.ok_or_else(|| AcmeError::Unexpected("the order has no certificate".to_owned()))
     }
 
-    /// An order for one host has one authorization, or none if the CA trusts the account.
-    async fn authorization(&mut self, order: &Order) -> Result<Option<Authorization>, AcmeError> {
-        let Some(url) = order.authorizations.first() else { return Ok(None) };
-        self.post(url, None).await?.json().map(Some)
+    async fn order(&self, url: &str) -> Result<Order, AcmeError> {
+        with_retries!(self.client.order(url.to_owned()))
     }
 
     /// Reads the order until it has left `status`. A failed order is an error.
-    async fn poll(&mut self, url: &str, status: Status, challenge: ChallengeType) -> Result<Order, AcmeError> {
+    async fn poll(&self, url: &str, status: OrderStatus, challenge: ChallengeType) -> Result<Order, AcmeError> {
         let deadline = Instant::now() + POLL_TIMEOUT;
         let mut backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
         loop {
-            let response = self.post(url, None).await?;
-            let order: Order = response.json()?;
-            if order.status == Status::Failed {
-                return Err(self.failure(&order, challenge).await);
+            let mut order = self.order(url).await?;
+            let current = order.state().status;
+            let delay = backoff.next_delay().max(self.transport.retry_after());
+            if current == OrderStatus::Invalid || (current == status && delay > deadline.saturating_duration_since(Instant::now())) {
+                return Err(failure(&mut order, challenge).await);
             }
-            if order.status != status {
+            if current != status {
                 return Ok(order);
-            }
-            let delay = backoff.next_delay().max(response.retry_after().unwrap_or_default());
-            if delay > deadline.saturating_duration_since(Instant::now()) {
-                // A CA that repeats validations leaves the order pending after a failed one (RFC 8555, 8.2).
-                let failed = if status == Status::Pending { self.failed_validation(&order, challenge).await } else { None };
-                return Err(failed.unwrap_or(AcmeError::Slow));
             }
             tokio::time::sleep(delay).await;
         }
     }
+}
 
-    /// Let's Encrypt gives the reason only in the challenge, not in the order.
-    async fn failure(&mut self, order: &Order, challenge: ChallengeType) -> AcmeError {
-        match (self.failed_validation(order, challenge).await, &order.error) {
-            (Some(error), _) => error,
-            (None, Some(problem)) => problem.refusal(400, None),
-            (None, None) => AcmeError::Unexpected("the order has expired or failed".to_owned()),
+/// An order for one host has one authorization, or none if the CA trusts the account.
+async fn pick(order: &mut Order, challenges: &[ChallengeType]) -> Result<(ChallengeType, Option<ChallengeResponse>), AcmeError> {
+    for &wanted in challenges {
+        let mut authorizations = order.authorizations();
+        let pending = authorizations.next().await.transpose()?.filter(|found| found.status == AuthorizationStatus::Pending);
+        let Some(mut authorization) = pending else { return Ok((wanted, None)) };
+        if let Some(challenge) = authorization.challenge(protocol_type(wanted)) {
+            let key_authorization = challenge.key_authorization().as_str().into();
+            return Ok((wanted, Some(ChallengeResponse { token: challenge.token.as_str().into(), key_authorization })));
         }
     }
+    Err(AcmeError::Unexpected("it offers none of the challenges in `certificates.challenges` for this host".to_owned()))
+}
 
-    /// The error of the challenge, unless a later validation has succeeded.
-    async fn failed_validation(&mut self, order: &Order, challenge: ChallengeType) -> Option<AcmeError> {
-        let authorization = self.authorization(order).await.ok()??;
-        let tried = authorization.challenge(challenge).filter(|tried| tried.status != Status::Valid)?;
-        Some(tried.error.as_ref()?.failed_validation(challenge))
+async fn request_validation(order: &mut Order, wanted: ChallengeType) -> Result<(), AcmeError> {
+    let mut authorizations = order.authorizations();
+    let pending = authorizations.next().await.transpose()?.filter(|found| found.status == AuthorizationStatus::Pending);
+    let Some(mut authorization) = pending else { return Ok(()) };
+    let Some(mut challenge) = authorization.challenge(protocol_type(wanted)) else { return Ok(()) };
+    let status = challenge.status;
+    if !matches!(status, ChallengeStatus::Pending | ChallengeStatus::Processing) {
+        return Ok(());
+    }
+    let Err(error) = challenge.set_ready().await else { return Ok(()) };
+    // A failed validation is read from the order afterwards.
+    let is_verdict = matches!(error, Error::Api(_));
+    match AcmeError::from(error) {
+        error if error.is_of_kind("badNonce") => Err(error),
+        // A repeated request asks for another validation (RFC 8555, 8.2). CAs that validate only once may refuse it.
+        error @ AcmeError::Refused { .. } if is_verdict || status == ChallengeStatus::Processing => {
+            debug!(%error, "the request for a validation had no success");
+            Ok(())
+        }
+        error => Err(error),
     }
 }
 
-impl Authorization {
-    fn challenge(&self, wanted: ChallengeType) -> Option<&Challenge> {
-        self.challenges.iter().find(|challenge| challenge.name == wanted.name())
+/// Why an order has failed or does not finish. Let's Encrypt gives the reason only in the challenge, and a CA that repeats validations
+/// leaves the order pending after a failed one (RFC 8555, 8.2).
+async fn failure(order: &mut Order, challenge: ChallengeType) -> AcmeError {
+    if let Ok(Some(problem)) = with_retries!(problem_of(order, challenge)) {
+        return failed_validation(&problem, challenge);
+    }
+    match order.state() {
+        state if state.status != OrderStatus::Invalid => AcmeError::Slow,
+        state => match &state.error {
+            Some(problem) => refusal(problem, 400, None),
+            None => AcmeError::Unexpected("the order has expired or failed".to_owned()),
+        },
+    }
+}
+
+/// The error of the challenge, unless a later validation has succeeded.
+async fn problem_of(order: &mut Order, wanted: ChallengeType) -> Result<Option<Problem>, Error> {
+    let mut authorizations = order.authorizations();
+    let Some(authorization) = authorizations.next().await.transpose()? else { return Ok(None) };
+    let tried = authorization.challenges.iter().find(|challenge| challenge.r#type == protocol_type(wanted));
+    Ok(tried.filter(|tried| tried.status != ChallengeStatus::Valid).and_then(|tried| tried.error.clone()))
+}
+
+fn protocol_type(challenge: ChallengeType) -> instant_acme::ChallengeType {
+    match challenge {
+        ChallengeType::Http => instant_acme::ChallengeType::Http01,
+        ChallengeType::TlsAlpn => instant_acme::ChallengeType::TlsAlpn01,
+        ChallengeType::Dns => instant_acme::ChallengeType::Dns01,
     }
 }

@@ -54,17 +54,24 @@ fn chain() -> String {
     private_root::issue(&private_root::tests::root(), "shop.internal", Timestamp::now()).unwrap().chain
 }
 
+async fn account(directory: &Directory) -> Account {
+    Account::open(directory, &generate_key().unwrap(), "account").await.unwrap()
+}
+
+fn order(status: &str, authorizations: &[&str], request: &Value) -> Value {
+    json!({"status": status, "authorizations": authorizations, "finalize": "BASE/finalize", "replaces": request["replaces"]})
+}
+
 async fn place(directory: &Directory, profile: Option<&str>, replaced: Option<&str>) -> Result<String, AcmeError> {
-    let mut account = Account::new(directory, &generate_key().unwrap(), "account").unwrap();
-    Ok(account.place_order("shop.example.org", &[ChallengeType::Http], profile, replaced).await?.url)
+    Ok(account(directory).await.place_order("shop.example.org", &[ChallengeType::Http], profile, replaced).await?.url)
 }
 
 #[tokio::test]
 async fn an_order_names_its_profile_and_is_repeated_if_it_cannot_be_a_replacement() {
     let (directory, _ca) = scripted_ca(|_, payload| match (payload["replaces"].is_string(), payload["profile"] == "shortlived") {
-        (true, true) => (201, "location: replacement\r\n", json!({"status": "ready"})),
+        (true, true) => (201, "location: replacement\r\n", order("ready", &[], payload)),
         (true, false) => (409, "", json!({"type": "urn:ietf:params:acme:error:alreadyReplaced"})),
-        (false, _) => (201, "location: new\r\n", json!({"status": "ready"})),
+        (false, _) => (201, "location: new\r\n", order("ready", &[], payload)),
     })
     .await;
     assert_eq!(place(&directory, Some("shortlived"), Some(&chain())).await.unwrap(), "replacement");
@@ -86,12 +93,16 @@ async fn a_rate_limit_sets_the_time_of_the_next_order() {
 async fn a_failed_validation_is_requested_again_and_reported_while_the_order_is_pending() {
     static REQUESTS: AtomicUsize = AtomicUsize::new(0);
     let (directory, _ca) = scripted_ca(|path, _| match path {
-        "/order" => (200, "retry-after: 86400\r\n", json!({"status": "pending", "authorizations": ["BASE/authorization"]})),
+        "/order" => (200, "retry-after: 86400\r\n", order("pending", &["BASE/authorization"], &Value::Null)),
         "/authorization" => {
             let error = json!({"type": "urn:ietf:params:acme:error:connection", "detail": "timeout"});
             let failed = json!({"type": "http-01", "url": "BASE/challenge", "status": "processing", "error": error});
             let running = json!({"type": "dns-01", "url": "BASE/challenge", "status": "processing"});
-            (200, "", json!({"status": "pending", "challenges": [failed, running]}))
+            (
+                200,
+                "",
+                json!({"identifier": {"type": "dns", "value": "shop.example.org"}, "status": "pending", "challenges": [failed, running]}),
+            )
         }
         _ => {
             REQUESTS.fetch_add(1, Ordering::Relaxed);
@@ -99,10 +110,10 @@ async fn a_failed_validation_is_requested_again_and_reported_while_the_order_is_
         }
     })
     .await;
-    let mut account = Account::new(&directory, &generate_key().unwrap(), "account").unwrap();
-    let error = account.validate(&directory.urls.new_order, ChallengeType::Http).await.unwrap_err();
+    let (account, url) = (account(&directory).await, &directory.url.replace("directory", "order"));
+    let error = account.validate(url, ChallengeType::Http).await.unwrap_err();
     assert!(matches!(&error, AcmeError::Validation(text) if text.contains("open port 80 (http-01: timeout)")), "{error}");
-    assert_eq!(account.validate(&directory.urls.new_order, ChallengeType::Dns).await, Err(AcmeError::Slow));
+    assert_eq!(account.validate(url, ChallengeType::Dns).await, Err(AcmeError::Slow));
     assert_eq!(REQUESTS.load(Ordering::Relaxed), 2);
 }
 
@@ -111,12 +122,12 @@ async fn an_order_survives_a_late_replica_and_an_internal_error() {
     static READS: AtomicUsize = AtomicUsize::new(0);
     let (directory, _ca) = scripted_ca(|_, _| match READS.fetch_add(1, Ordering::Relaxed) {
         0 => (404, "", Value::Null),
-        1 => (200, "", json!({"status": "pending"})),
+        1 => (200, "", order("pending", &[], &Value::Null)),
         2 => (500, "", Value::Null),
         _ => (404, "", Value::Null),
     })
     .await;
-    let (mut account, url) = (Account::new(&directory, &generate_key().unwrap(), "account").unwrap(), &directory.urls.new_order);
+    let (account, url) = (account(&directory).await, &directory.url.replace("directory", "order"));
     assert_eq!(account.needs_response(url).await, Ok(true));
     assert!(account.needs_response(url).await.unwrap_err().leaves_order_open());
     assert!(!account.needs_response(url).await.unwrap_err().leaves_order_open(), "the order is really gone");

@@ -7,10 +7,12 @@ mod update;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::digest::{SHA256, digest};
 use tokio::time::Instant;
 
 use self::lookup::Resolver;
-use crate::account::encoded_digest;
 use crate::settings::DnsSettings;
 use crate::{AcmeError, names};
 use pannier_util::backoff::Backoff;
@@ -44,7 +46,7 @@ impl<'a> Record<'a> {
     pub async fn locate(settings: &'a DnsSettings, host: &str, key_authorization: &str) -> Result<Self, AcmeError> {
         let resolver = Resolver::new(&settings.resolvers);
         let name = resolver.follow_aliases(format!("_acme-challenge.{}", names::base(host))).await?;
-        Ok(Self { settings, resolver, name, value: encoded_digest(key_authorization) })
+        Ok(Self { settings, resolver, name, value: URL_SAFE_NO_PAD.encode(digest(&SHA256, key_authorization.as_bytes())) })
     }
 
     /// Adds the record, and waits until all authoritative servers have it. A CA that finds no record does not look again.

@@ -95,16 +95,16 @@ impl HostTask {
         if row.issued.as_ref().is_some_and(|issued| issued.source == self.source && issued.renew_at > Some(Timestamp::now())) {
             return Ok(());
         }
-        let mut account = self.account(account_key).await?;
+        let account = self.account(account_key).await?;
         let all = possible_challenges(&self.host, self.settings(), self.server.has_live_ingress());
         let mut open = row.order.clone().filter(|order| all.contains(&order.challenge));
         let (mut remaining, mut failures) = (&all[..], Vec::new());
         while !remaining.is_empty() {
             let (order, is_resumed) = match open.take() {
                 Some(order) => (order, true),
-                None => (self.place(&mut account, remaining).await?, false),
+                None => (self.place(&account, remaining).await?, false),
             };
-            match self.complete(&mut account, &order).await {
+            match self.complete(&account, &order).await {
                 Err(AcmeError::Validation(message)) => failures.push(message),
                 // The failed validations count against the CA's rate limit, so their longer back-off applies.
                 Err(error @ AcmeError::Dns(_)) if !failures.is_empty() => failures.push(error.to_string()),
@@ -123,7 +123,7 @@ impl HostTask {
         Err(AcmeError::Validation(failures.join("; ")))
     }
 
-    async fn place(&self, account: &mut Account<'_>, challenges: &[ChallengeType]) -> Result<CertificateOrder, AcmeError> {
+    async fn place(&self, account: &Account, challenges: &[ChallengeType]) -> Result<CertificateOrder, AcmeError> {
         let row = self.row()?;
         let replaced = row.issued.as_ref().filter(|issued| issued.source == self.source).map(|issued| &*issued.chain);
         let key = self.server.seal_private_key(KeyOwner::Host(&self.host), &pannier_acme::generate_key()?).await.map_err(unstored)?;
@@ -134,7 +134,7 @@ impl HostTask {
         Ok(order)
     }
 
-    async fn complete(&self, account: &mut Account<'_>, order: &CertificateOrder) -> Result<(), AcmeError> {
+    async fn complete(&self, account: &Account, order: &CertificateOrder) -> Result<(), AcmeError> {
         self.prove_control(account, order).await?;
         let owner = KeyOwner::Host(&self.host);
         let key = self.server.open_private_key(&self.server.store().load(), owner, &order.key);
@@ -149,7 +149,7 @@ impl HostTask {
         Ok(())
     }
 
-    async fn prove_control(&self, account: &mut Account<'_>, order: &CertificateOrder) -> Result<(), AcmeError> {
+    async fn prove_control(&self, account: &Account, order: &CertificateOrder) -> Result<(), AcmeError> {
         let Some(response) = &order.response else { return Ok(()) };
         if order.challenge != ChallengeType::Dns {
             // The name may point to another node than the silent ones, so the CA is asked anyway.
@@ -175,54 +175,45 @@ impl HostTask {
         result
     }
 
-    /// The cluster's account. Its key is stored before the registration, because a key for external account binding may work only once.
-    async fn account(&self, used_key: &mut String) -> Result<Account<'_>, AcmeError> {
+    /// The cluster's account. It is created if there is none.
+    async fn account(&self, used_key: &mut String) -> Result<Account, AcmeError> {
         let directory = self.directory().await?;
-        let _alone = self.connection.registration.lock().await;
+        let alone = self.connection.registration.lock().await;
         let (state, id) = (self.server.store().load(), self.issuer_id());
         let stored = state.object::<CertificateIssuer>(&id);
-        let opened = stored.and_then(|row| Some((row, self.server.open_private_key(&state, KeyOwner::Issuer(&id), &row.key)?)));
-        let (mut row, key) = match opened {
-            Some((row, key)) => (CertificateIssuer::clone(row), key),
-            None => {
-                let key = pannier_acme::generate_key()?;
-                let sealed = self.server.seal_private_key(KeyOwner::Issuer(&id), &key).await.map_err(unstored)?;
-                let modify_index = stored.map_or(0, |row| row.modify_index);
-                let row = CertificateIssuer { id, identity: "".into(), key: sealed, domains: Vec::new(), create_index: 0, modify_index };
-                (CertificateIssuer { modify_index: self.store_issuer(row.clone()).await?, ..row }, key)
-            }
-        };
-        let mut account = Account::new(directory, &key, &row.identity)?;
-        *used_key = key;
-        if row.identity.is_empty() {
-            row.identity = account.register(self.settings()).await?.into();
-            info!(account = %row.identity, "an account at the CA was created");
-            self.store_issuer(row).await?;
+        if let Some(row) = stored.filter(|row| !row.identity.is_empty())
+            && let Some(key) = self.server.open_private_key(&state, KeyOwner::Issuer(&id), &row.key)
+        {
+            drop(alone);
+            *used_key = key;
+            return Account::open(directory, used_key, &row.identity).await;
         }
+        let (account, key) = Account::create(directory, self.settings()).await?;
+        let sealed = self.server.seal_private_key(KeyOwner::Issuer(&id), &key).await.map_err(unstored)?;
+        let (identity, modify_index) = (account.url().into(), stored.map_or(0, |row| row.modify_index));
+        self.store_issuer(CertificateIssuer { id, identity, key: sealed, domains: Vec::new(), create_index: 0, modify_index }).await?;
+        info!(account = account.url(), "an account at the CA was created");
+        *used_key = key;
         Ok(account)
     }
 
-    /// Makes the next attempt register again, unless another task has replaced `refused_key`. Only a deactivated account needs a new key.
+    /// Makes the next attempt create an account, unless another task has replaced `refused_key`.
     async fn forget_account(&self, refused_key: &str, error: &AcmeError) -> Result<(), AcmeError> {
         let alone = self.connection.registration.lock().await;
         let (state, id) = (self.server.store().load(), self.issuer_id());
         if let Some(stored) = state.object::<CertificateIssuer>(&id)
             && self.server.open_private_key(&state, KeyOwner::Issuer(&id), &stored.key).is_some_and(|key| key == refused_key)
         {
-            let mut row = CertificateIssuer { identity: "".into(), ..CertificateIssuer::clone(stored) };
-            if error.is_deactivated_account() {
-                warn!(account = %stored.identity, "the account at the CA is deactivated: a new one is created");
-                row.key = self.server.seal_private_key(KeyOwner::Issuer(&id), &pannier_acme::generate_key()?).await.map_err(unstored)?;
-            }
-            self.store_issuer(row).await?;
+            warn!(account = %stored.identity, %error, "the account at the CA cannot be used: a new one is created");
+            self.store_issuer(CertificateIssuer { identity: "".into(), ..CertificateIssuer::clone(stored) }).await?;
         }
         drop(alone);
         self.update(&|row| row.order = None).await
     }
 
-    async fn store_issuer(&self, row: CertificateIssuer) -> Result<u64, AcmeError> {
+    async fn store_issuer(&self, row: CertificateIssuer) -> Result<(), AcmeError> {
         let check_index = Some(row.modify_index);
-        Ok(self.server.propose(Write::put(row).if_index(check_index).into()).await.map_err(unstored)?.index)
+        self.server.propose(Write::put(row).if_index(check_index).into()).await.map(drop).map_err(unstored)
     }
 
     async fn directory(&self) -> Result<&Directory, AcmeError> {

@@ -1,0 +1,92 @@
+//! The HTTP requests of `instant-acme`, sent with the client of `pannier_download`.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::BodyExt as _;
+use hyper::Request;
+use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
+use reqwest::Client;
+
+use crate::AcmeError;
+use crate::directory::Response;
+
+/// Turns refusals into an [`AcmeError`], because the library's errors lack the status and `Retry-After`.
+#[derive(Clone)]
+pub(crate) struct Transport {
+    http: Client,
+    /// `Retry-After` of the last response, in seconds.
+    retry_after: Arc<AtomicU64>,
+}
+
+impl Transport {
+    pub(crate) fn new(http: Client) -> Self {
+        Self { http, retry_after: Arc::default() }
+    }
+
+    pub(crate) fn retry_after(&self) -> Duration {
+        Duration::from_secs(self.retry_after.load(Ordering::Relaxed))
+    }
+
+    async fn send(self, request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse, AcmeError> {
+        let (head, body) = request.into_parts();
+        let Ok(body) = body.collect().await;
+        let response =
+            Response::of(self.http.request(head.method, head.uri.to_string()).headers(head.headers).body(body.to_bytes())).await?;
+        self.retry_after.store(response.retry_after().unwrap_or_default().as_secs(), Ordering::Relaxed);
+        // The library sends the request again with the nonce of this response.
+        if let Some(refusal) = response.refusal().filter(|refusal| !refusal.is_of_kind("badNonce")) {
+            return Err(refusal);
+        }
+        let (mut parts, ()) = hyper::Response::new(()).into_parts();
+        (parts.status, parts.headers) = (response.status, response.headers);
+        Ok(BytesResponse { parts, body: Box::new(Bytes::from(response.body)) })
+    }
+}
+
+impl HttpClient for Transport {
+    fn request(&self, request: Request<BodyWrapper<Bytes>>) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
+        let response = self.clone().send(request);
+        Box::pin(async { response.await.map_err(|error| Error::Other(Box::new(error))) })
+    }
+}
+
+/// Counts the failures of one request that are worth another attempt.
+#[derive(Default)]
+pub(crate) struct Retries {
+    rejected_nonces: usize,
+    not_found: usize,
+}
+
+impl Retries {
+    pub(crate) async fn allow(&mut self, error: &AcmeError) -> bool {
+        match error {
+            // A CA may reject any nonce, for example after a restart of one of its servers. The library tries only three.
+            error if error.is_of_kind("badNonce") && self.rejected_nonces < 10 => self.rejected_nonces += 1,
+            // Let's Encrypt reads from replicas, which may not have a new order, authorization or certificate yet.
+            AcmeError::Refused { status: 404, .. } if self.not_found < 3 => {
+                self.not_found += 1;
+                tokio::time::sleep(Duration::from_millis(1500)).await;
+            }
+            _ => return false,
+        }
+        true
+    }
+}
+
+/// Awaits a request, and makes it again while [`Retries`] allows that.
+macro_rules! with_retries {
+    ($request:expr) => {{
+        let mut retries = $crate::transport::Retries::default();
+        loop {
+            match $request.await.map_err($crate::AcmeError::from) {
+                Err(error) if retries.allow(&error).await => {}
+                result => break result,
+            }
+        }
+    }};
+}
+pub(crate) use with_retries;
