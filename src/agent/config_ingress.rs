@@ -38,6 +38,8 @@ settings! {
         pub listener: BTreeMap<String, NamedListener> = BTreeMap::new();
         /// On servers: IDs of the only nodes that get routes and keys.
         pub allowed_nodes: Option<Vec<NodeId>> = None, from parse_nodes;
+        /// On servers: hosts under which the ingress serves the API and the web interface.
+        pub api_hosts: Vec<String> = Vec::new(), from parse_hosts;
         /// On servers: whether tags of Traefik and fabio become routes.
         pub tags: bool = false;
         /// On servers: what the entry points in such tags stand for.
@@ -80,6 +82,14 @@ pub fn network(text: &str) -> Option<IpNet> {
 
 fn parse_networks(texts: Vec<String>) -> Result<Vec<IpNet>, String> {
     texts.iter().map(|text| network(text).ok_or_else(|| format!("{text:?} is not an address, or a network such as 10.0.0.0/8"))).collect()
+}
+
+fn parse_hosts(texts: Vec<String>) -> Result<Vec<String>, String> {
+    let is_label = |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    if let Some(text) = texts.iter().find(|text| text.len() > 253 || !text.split('.').all(is_label)) {
+        return Err(format!("{text:?} is not a host name such as pannier.example.org, without scheme, port and wildcard"));
+    }
+    Ok(texts.iter().map(|text| text.to_ascii_lowercase()).collect::<BTreeSet<_>>().into_iter().collect())
 }
 
 fn parse_nodes(texts: Vec<String>) -> Result<Option<Vec<NodeId>>, String> {
@@ -165,6 +175,10 @@ impl AgentConfig {
         // An entry point for internal routes must not be public by mistake.
         for (name, _) in section.entry_point.iter().filter(|(_, entry)| entry.listener.is_none()) {
             problems.push(format!("ingress.entry_point {name:?} needs a `listener`, such as {PUBLIC_LISTENER:?}"));
+        }
+        if !section.api_hosts.is_empty() && !self.is_clustered() {
+            let problem = "ingress.api_hosts needs tokens, and an agent that runs alone has none: add `acl { enabled = true }`";
+            problems.push(problem.to_owned());
         }
         if !section.enabled {
             return problems;

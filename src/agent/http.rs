@@ -5,16 +5,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::cluster_handle::LocalCluster;
 use crate::config::AgentConfig;
 use crate::driver_check;
+use crate::ingress;
 use crate::local_agent::LocalAgent;
 use crate::no_server::NoServer;
 use crate::process::Parts;
 use crate::server_handle::LocalServer;
-use pannier_api::{ApiContext, Guard};
+use pannier_api::{ApiContext, Guard, ServeConfig};
 use pannier_front::{AuditLog, Auditor, Forwarder, Front, FrontConfig, LocalView, Protection, Role, TlsGuard, Tunnels};
 use pannier_rpc::RemoteLink;
 use pannier_server::Server;
@@ -66,6 +67,9 @@ pub fn start(
         None => front.root_router(),
     };
     parts.serve_local_api(data_dir, root_router, front.task_router());
+    if config.ingress.enabled {
+        serve_ingress(parts, data_dir, backend, &front);
+    }
     let address = listeners.first().and_then(|listener| listener.local_addr().ok());
     let router = front.network_router();
     for listener in listeners {
@@ -73,6 +77,17 @@ pub fn start(
     }
     info!(address = address.map(tracing::field::display), node = parts.node_id().map(tracing::field::display), "the HTTP API answers");
     front
+}
+
+/// Takes the proxy's requests for `ingress.api_hosts`. Only the servers know that setting, so every ingress node listens.
+fn serve_ingress(parts: &mut Parts, data_dir: &Path, backend: Backend, front: &Arc<Front>) {
+    match (pannier_ingress::bind_api(&ingress::directory(data_dir)), backend) {
+        (Err(error), _) => warn!(%error, "the ingress of this node cannot serve the API"),
+        (Ok(listener), Backend::Client { link, tls }) => _ = parts.tasks.spawn(pannier_front::relay_ingress(listener, link, tls)),
+        (Ok(listener), _) => {
+            parts.serving.spawn(pannier_api::serve_unix(listener, front.ingress_router(), ServeConfig::default(), parts.stopped()));
+        }
+    }
 }
 
 /// The parts of the agent that the API's handlers use.

@@ -393,6 +393,7 @@ pub fn server_config(config: &AgentConfig, seal_keys: Vec<Arc<SealKey>>, metrics
         certificates: config.certificates.clone(),
         job_max_count: section.job_max_count,
         ingress_nodes: config.ingress.allowed_nodes.clone(),
+        api_hosts: config.ingress.api_hosts.iter().map(|host| host.as_str().into()).collect(),
         seal_keys,
         oidc_issuer: section.oidc_issuer.clone(),
         datacenter: config.datacenter.as_str().into(),

@@ -74,7 +74,11 @@ impl ServerHandle for LocalServer {
     }
 
     fn problems(&self, job: &Job) -> Vec<String> {
-        driver_check::problems(&self.drivers, job).into_iter().chain(self.server.too_many(job)).collect()
+        driver_check::problems(&self.drivers, job)
+            .into_iter()
+            .chain(self.server.too_many(job))
+            .chain(self.server.claimed_api_hosts(job))
+            .collect()
     }
 
     fn execute<'a>(&'a self, operation: Operation<'a>) -> PendingResult<'a, ()> {
@@ -109,6 +113,10 @@ impl ServerHandle for LocalServer {
 
     fn ingress_problems(&self) -> Vec<(String, String)> {
         self.server.ingress_problems()
+    }
+
+    fn api_hosts(&self) -> &[Text] {
+        &self.server.config().api_hosts
     }
 
     fn tag_entry_points(&self) -> Option<&EntryPoints> {

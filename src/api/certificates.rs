@@ -3,6 +3,7 @@
 use super::ApiError;
 use super::call::{Call, HandlerResult, done};
 use super::types::certificate::PrivateRoot;
+use pannier_model::Text;
 use pannier_model::certificate::{Certificate, CertificateIssuer, IssuerId};
 use pannier_state::objects::Write;
 use pannier_state::{State, Table};
@@ -32,16 +33,21 @@ pub async fn retry(call: Call) -> HandlerResult {
     Ok(done())
 }
 
-/// The labels name a job with the host, so that only those who may list it see the series.
-pub(crate) fn gauges(state: &State, now: Timestamp) -> Vec<(MetricKey, f64)> {
+/// The labels name a job with the host, so that only those who may list it see the series. The hosts of the API have no job.
+pub(crate) fn gauges(state: &State, api_hosts: &[Text], now: Timestamp) -> Vec<(MetricKey, f64)> {
     let mut gauges = Vec::new();
+    let mut add = |host: &str, labels: &[(&str, &str)]| {
+        let status = state.certificate_status(host, now);
+        let left = status.expires_at.map_or(0, |at| at.since(now).as_secs());
+        gauges.push((MetricKey::new("nomad.certificate.expiry_seconds", labels), left as f64));
+        gauges.push((MetricKey::new("nomad.certificate.failed", labels), f64::from(u8::from(status.error.is_some()))));
+    };
+    for host in api_hosts {
+        add(host, &[("host", &**host)]);
+    }
     for job in state.routed_jobs() {
         for host in job.ingresses().flat_map(|routed| routed.ingress.certified_hosts()) {
-            let status = state.certificate_status(host, now);
-            let labels = [("host", &**host), ("namespace", &*job.key.namespace), ("job", &*job.key.id)];
-            let left = status.expires_at.map_or(0, |at| at.since(now).as_secs());
-            gauges.push((MetricKey::new("nomad.certificate.expiry_seconds", &labels), left as f64));
-            gauges.push((MetricKey::new("nomad.certificate.failed", &labels), f64::from(u8::from(status.error.is_some()))));
+            add(host, &[("host", &**host), ("namespace", &*job.key.namespace), ("job", &*job.key.id)]);
         }
     }
     gauges

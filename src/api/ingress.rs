@@ -14,9 +14,11 @@ pub async fn list(call: Call) -> HandlerResult {
     let id = call.query.get("job").filter(|id| !id.is_empty()).map(str::to_owned);
     let view = call.view_of_tables(&[Table::Jobs, Table::Services]).await?;
     let problems = call.api.server.ingress_problems();
+    let api_hosts = if id.is_none() { call.api.server.api_hosts().to_vec() } else { Vec::new() };
     call.rendered(&view, move |state| {
         let is_wanted = |job: &Job| namespace.includes(&job.key.namespace) && id.as_ref().is_none_or(|id| **id == *job.key.id);
-        let mut rows = state.ingress_routes(&is_wanted);
+        let mut rows = state.api_routes(&api_hosts);
+        rows.extend(state.ingress_routes(&is_wanted));
         for row in &mut rows {
             row.problems.extend(problems.iter().filter(|(route, _)| *route == row.id).map(|(_, reason)| reason.clone()));
         }

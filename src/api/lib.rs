@@ -81,7 +81,7 @@ pub use job_json::names_node_pool;
 pub use jobs::actions::as_command as action_as_command;
 pub use known_error::{KnownError, NO_LEADER, NO_PATH_TO_NODE, NO_SERVER, PERMISSION_DENIED};
 pub use router::{router, token_of};
-pub use serve::{Caller, Guard, Remote, ServeConfig, Stream, serve, serve_guarded};
+pub use serve::{Caller, Guard, Remote, ServeConfig, Stream, serve, serve_guarded, serve_stream};
 pub use serve_unix::{DATA_DIR_HEADER, ROOT_SOCKET, serve_unix};
 pub use target::{MAX_BODY, Target};
 pub use visible_state::VisibleState;

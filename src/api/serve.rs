@@ -82,6 +82,14 @@ pub enum Caller {
 pub struct Remote {
     pub address: SocketAddr,
     pub caller: Shared<BoxFuture<'static, Caller>>,
+    /// The request came through the ingress, and `address` is that of its client. Even a loopback address then proves nothing.
+    pub is_of_ingress: bool,
+}
+
+impl Remote {
+    pub fn of_ingress(client: IpAddr) -> Self {
+        Self { address: SocketAddr::new(client, 0), caller: std::future::ready(Caller::Task).boxed().shared(), is_of_ingress: true }
+    }
 }
 
 /// Serves `router` until `shutdown` resolves. Running requests can then finish within the drain time-out.
@@ -116,7 +124,8 @@ pub async fn serve_guarded(
         let header_read_timeout = config.header_read_timeout;
         if let Some(guard) = &guard {
             let caller = guard.caller(&stream, remote).shared();
-            let service = TowerToHyperService::new(router.clone().layer(Extension(Remote { address: remote, caller })));
+            let service =
+                TowerToHyperService::new(router.clone().layer(Extension(Remote { address: remote, caller, is_of_ingress: false })));
             let (admitted, builder, watcher) = (guard.admit(stream, remote), builder.clone(), graceful.watcher());
             tasks.spawn(async move {
                 let _admission = admission;
@@ -146,6 +155,16 @@ pub async fn serve_guarded(
         tracing::info!("connections that were still open at the end of the drain timeout are closed");
     }
     tasks.shutdown().await;
+}
+
+/// Serves one connection that is open already.
+pub async fn serve_stream(stream: Box<dyn Stream>, router: axum::Router) {
+    let config = ServeConfig::default();
+    let stream = TokioIo::new(FirstRequest::new(stream, config.header_read_timeout));
+    let connection = http(&config).serve_connection_with_upgrades(stream, TowerToHyperService::new(router)).into_owned();
+    if let Err(error) = connection.await {
+        tracing::debug!(%error, "connection ended");
+    }
 }
 
 /// The HTTP settings of all connections.

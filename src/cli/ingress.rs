@@ -69,6 +69,7 @@ fn table(routes: &[IngressRoute]) -> Table {
     let mut table = Table::new(["Address", "Service", "Instances", "Certificate", "Expires"]);
     for route in routes {
         let instances = match route.instances.iter().filter(|instance| instance.canary).count() {
+            _ if route.is_of_api() => "the agents".to_owned(),
             _ if route.asleep => "asleep".to_owned(),
             0 => route.instances.len().to_string(),
             canaries => format!("{} ({canaries} canary)", route.instances.len()),

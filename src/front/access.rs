@@ -155,8 +155,9 @@ impl AccessControl {
 
     /// The reference is mutable only because a request cannot be shared between threads.
     async fn admit_network(&self, target: &Target, request: &mut Request<Body>) -> Result<Principal, Denial> {
-        let is_standalone = self.protection.is_standalone();
-        let ignores_tokens = is_standalone || self.protection == Protection::Off;
+        let protection = self.protection.of_request(request);
+        let is_standalone = protection.is_standalone();
+        let ignores_tokens = is_standalone || protection == Protection::Off;
         let token = if ignores_tokens { Token::Missing } else { self.token(target, request.headers()).await };
         if is_standalone {
             self.check_browser(request)?;
@@ -168,7 +169,7 @@ impl AccessControl {
         // An API token is a limit, even an invalid one. A workload's token only adds rights.
         let is_limit = matches!(token, Token::Invalid | Token::Valid(Principal::Token(_) | Principal::Client(_)));
         let mut denial = if !is_standalone && is_local(request) { Denial::ForbiddenLocally } else { Denial::Forbidden };
-        if let Some(rights) = self.protection.without_token(request).filter(|_| !is_limit) {
+        if let Some(rights) = protection.without_token(request).filter(|_| !is_limit) {
             let mut principal = rights.anybody;
             // In a cluster, a task is told nothing special about a route that users may not use either.
             if !target.allows(&principal)

@@ -8,6 +8,7 @@ pub const RECORD_TOKEN_USE: &str = "/internal/token-use";
 pub const AUTHORIZE: &str = "/internal/authorize";
 pub const AUDIT_COPY: &str = "/internal/audit-copy";
 pub const AUDIT_SEARCH: &str = "/internal/audit-search";
+pub const INGRESS_CONNECTION: &str = "/internal/ingress-connection";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InternalRoute {
@@ -21,15 +22,18 @@ pub enum InternalRoute {
     AuditCopy,
     /// A server reads its audit log for another one.
     AuditSearch,
+    /// A server serves a connection of a node's proxy.
+    IngressConnection,
 }
 
 /// Each path with the members that may use it.
-const ROUTES: [(&str, Role, InternalRoute); 5] = [
+const ROUTES: [(&str, Role, InternalRoute); 6] = [
     (RECORD_LOGOUT, Role::Server, InternalRoute::RecordLogout),
     (AUTHORIZE, Role::Client, InternalRoute::Authorize),
     (AUDIT_COPY, Role::Client, InternalRoute::AuditCopy),
     (AUDIT_SEARCH, Role::Server, InternalRoute::AuditSearch),
     (RECORD_TOKEN_USE, Role::Server, InternalRoute::RecordTokenUse),
+    (INGRESS_CONNECTION, Role::Client, InternalRoute::IngressConnection),
 ];
 
 impl InternalRoute {

@@ -3,6 +3,7 @@
 //! | module | step |
 //! |---|---|
 //! | `tls_guard`, `callers` | accepts a TCP connection, and tells the tasks of this machine from its users |
+//! | `ingress` | takes the connections of the ingress's proxy, whose requests always need a token |
 //! | `protection`, `authentication` | finds the principals that the connection and the token prove |
 //! | `audit` | records changes, reads of secrets and denied requests |
 //! | `access` | selects the principal that [`pannier_auth::authorize()`] admits, or rejects the request |
@@ -21,6 +22,7 @@ mod browser_guard;
 mod callers;
 mod cluster_creation;
 mod forwarding;
+mod ingress;
 mod internal_routes;
 mod local_user;
 mod local_view;
@@ -49,6 +51,7 @@ pub use self::callers::{Callers, is_of_task};
 use self::forwarding::wire;
 pub use self::forwarding::wire::API_PREFIX;
 pub use self::forwarding::{Forwarder, Role, Tunnels};
+pub use self::ingress::relay_ingress;
 use self::internal_routes::InternalRoute;
 pub use self::local_view::LocalView;
 pub use self::protection::Protection;
@@ -127,7 +130,12 @@ impl Front {
     }
 
     /// On a server: serves a request that another member has forwarded over mTLS.
-    pub async fn serve_member(&self, member: Identity, address: IpAddr, request: Request<Incoming>) -> Response<pannier_rpc::Body> {
+    pub async fn serve_member(
+        self: &Arc<Self>,
+        member: Identity,
+        address: IpAddr,
+        request: Request<Incoming>,
+    ) -> Response<pannier_rpc::Body> {
         let Some(mut request) = wire::from_wire(request) else {
             return pannier_rpc::rejection(&RpcError::Protocol("bad path".to_owned()));
         };
@@ -155,6 +163,7 @@ impl Front {
                 self.access.forwarder.auditor.serve_copy(NodeId(member.id), address, request).boxed().await
             }
             Some((_, InternalRoute::AuditSearch)) => self.access.forwarder.auditor.serve_search(request).boxed().await,
+            Some((server, InternalRoute::IngressConnection)) => self.serve_relayed(server, NodeId(member.id), request),
             None => self.access.serve_audited(origin, request).await,
         };
         wire::to_wire(response)

@@ -35,6 +35,11 @@ impl Protection {
         matches!(self, Self::Development | Self::Standalone { .. })
     }
 
+    /// Requests through the ingress need a token, however the agent protects its listeners.
+    pub(crate) fn of_request(self, request: &Request<Body>) -> Self {
+        if request.extensions().get::<Remote>().is_some_and(|remote| remote.is_of_ingress) { Self::Tokens } else { self }
+    }
+
     /// `None` if the request needs a token.
     pub(crate) fn without_token(self, request: &Request<Body>) -> Option<ConnectionRights> {
         let for_all = |anybody| Some(ConnectionRights { anybody, user: None });
@@ -63,7 +68,7 @@ impl ConnectionRights {
 }
 
 pub(crate) fn is_from_loopback(request: &Request<Body>) -> bool {
-    request.extensions().get::<Remote>().is_some_and(|remote| is_loopback(remote.address))
+    request.extensions().get::<Remote>().is_some_and(|remote| !remote.is_of_ingress && is_loopback(remote.address))
 }
 
 /// Whether the request comes from this machine, and not from a proxy here that forwards it for somebody else.

@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 
+use crate::api_socket;
 use crate::messages::{self, Request};
 use pannier_util::{crash, unix_socket};
 
@@ -49,6 +50,7 @@ impl Child {
     /// The control socket is the standard input of the process, and the directory is its working directory.
     pub fn spawn(path: &Path) -> io::Result<Self> {
         let directory = Arc::new(File::open(path)?);
+        api_socket::create_directory(path)?;
         let listener = unix_socket::bind(path, &*directory, NEW_SOCKET, 0o600)?;
         // This path works even after an upgrade has replaced the program.
         let mut command = Command::new("/proc/self/exe");

@@ -12,6 +12,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
+use crate::api_socket;
 use crate::child::Child;
 use crate::error::{Error, Problem};
 use crate::messages::{Configuration, Description, ListenerOptions, Request};
@@ -267,6 +268,7 @@ impl Shared {
 pub async fn stop_former(directory: &Path) {
     let Ok(children) = Child::find(directory) else { return };
     let _ = fs::remove_file(directory.join(TABLE_FILE));
+    let _ = fs::remove_dir_all(directory.join(api_socket::DIRECTORY));
     let mut running = Vec::new();
     for child in &children {
         running.push(child.ask::<()>(&Request::Stop, &[]).await.is_ok());
@@ -286,7 +288,7 @@ async fn set_access_log(child: &Child, state: &State) -> io::Result<()> {
     child.ask::<()>(&Request::SetAccessLog, state.access_log.as_ref().map(File::as_fd).as_slice()).await.map(drop)
 }
 
-fn create_private(directory: &Path) -> io::Result<()> {
+pub(crate) fn create_private(directory: &Path) -> io::Result<()> {
     directory.parent().map_or(Ok(()), fs::create_dir_all)?;
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     fs::set_permissions(directory, Permissions::from_mode(0o700))

@@ -8,6 +8,7 @@
 //! The proxy is a process of its own for two reasons: it keeps its connections while the agent restarts, and the code that reads bytes
 //! from the internet is apart from root and Raft. [`Ingress`] starts, adopts and replaces it. [`table`] describes what it serves.
 
+mod api_socket;
 mod child;
 mod control;
 mod error;
@@ -22,6 +23,7 @@ pub mod table;
 #[cfg(test)]
 mod tests;
 
+pub use api_socket::bind_api;
 pub use control::{Ingress, stop_former};
 pub use error::{Error, Problem, Subject};
 pub use process::{INGRESS_MODE, ingress_main};

@@ -18,6 +18,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, interval, sleep};
 
+use crate::api_socket;
 use crate::messages::{self, Description, Request};
 use crate::proxy::{Limits, Ports, Proxy, Workers};
 use pannier_util::task::TaskSet;
@@ -58,7 +59,7 @@ fn start() -> io::Result<()> {
     let control = std::os::unix::net::UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
     control.local_addr()?;
     let directory = File::open(".")?;
-    std::env::set_current_dir("/")?;
+    std::env::set_current_dir(api_socket::DIRECTORY)?;
     open_files::raise();
     drop_oom_protection();
     drop_privileges()?;

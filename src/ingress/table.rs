@@ -129,6 +129,8 @@ pub enum Protocol {
     Https,
     /// HTTP/2 without TLS, as for gRPC.
     H2c,
+    /// HTTP/1.1 to the socket of [`crate::bind_api`]. The address of the instance is not used.
+    Agent,
     /// Connections to the HTTPS port are passed on unopened, by the name in their handshake.
     Passthrough,
     /// `listen` is a port on the address of the listener.

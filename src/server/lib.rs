@@ -86,6 +86,8 @@ pub struct ServerConfig {
     pub job_max_count: u64,
     /// The only nodes that get the route table. `None`: all nodes with the ingress on.
     pub ingress_nodes: Option<Vec<NodeId>>,
+    /// The hosts under which the ingress serves the API, in lower case.
+    pub api_hosts: Vec<Text>,
     /// Keys that unseal the encryption keys of variables. The first one also seals new keys; the others are from before the server joined
     /// its cluster. Without any key, variables cannot be stored.
     pub seal_keys: Vec<Arc<SealKey>>,

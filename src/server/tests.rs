@@ -38,6 +38,7 @@ impl Lone {
             certificates: Default::default(),
             job_max_count: 0,
             ingress_nodes: None,
+            api_hosts: Vec::new(),
             seal_keys,
             oidc_issuer: None,
             datacenter: "dc1".into(),

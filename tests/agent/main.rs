@@ -2,6 +2,7 @@
 
 mod access;
 mod acl;
+mod api_hosts;
 mod audit;
 mod bad_input;
 mod certificates;

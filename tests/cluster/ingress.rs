@@ -3,6 +3,7 @@
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::support::api_host::{self, ApiHost};
 use crate::support::cluster::Cluster;
 use crate::support::comes_true;
 use crate::support::site::{plain, request, serves, site};
@@ -56,4 +57,22 @@ fn an_update_and_a_node_drain_lose_no_request_and_the_table_outlasts_the_servers
     cluster.start("c1");
     cluster.wait("the agent to answer", |cluster| cluster.agent("c1").try_get("/v1/agent/health").is_some());
     assert!(cluster.agent("c1").inside(|| serves(80, HOST, "two")));
+}
+
+#[test]
+fn a_node_without_a_server_serves_the_api_and_the_pages_under_their_host() {
+    let Some(mut cluster) = Cluster::new("api-host", &["s1", "c1"]) else { return };
+    cluster.configure(&format!("ingress {{ api_hosts = [\"{}\"] }}", api_host::HOST));
+    cluster.bootstrap("s1");
+    cluster.configure("ingress { enabled = true }");
+    cluster.join_clients(&["c1"]);
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("shop.hcl");
+    fs::write(&path, site("shop", "one", &plain(HOST), "")).expect("the job is written");
+    cluster.cli("s1", &["job", "run", path.to_str().expect("UTF-8")]);
+    assert!(comes_true(|| cluster.agent("c1").inside(|| serves(80, HOST, "one"))));
+
+    let (root, header) = (cluster.cli("s1", &["ingress", "root"]), cluster.token_header());
+    let token = header.trim_start_matches("X-Nomad-Token: ");
+    ApiHost { port: 443, root: &root, token, command: &|program| cluster.agent("c1").within(program) }.check("shop");
 }

@@ -5,6 +5,7 @@
 #![allow(clippy::panic, reason = "this is how a test fails")]
 
 pub mod acme;
+pub mod api_host;
 pub mod browser;
 pub mod cluster;
 pub mod containers;

@@ -21,6 +21,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         body = os.environ["VERSION"].encode()
         self.wfile.write(b"HTTP/1.1 200 OK\r\ncontent-length: %d\r\n\r\n%s" % (len(body), body))
     do_POST = do_GET
+print("starting", flush=True)
 time.sleep(0.2)
 http.server.ThreadingHTTPServer(("", int(os.environ["NOMAD_PORT_http"])), Handler).serve_forever()
 "#;

@@ -1,7 +1,7 @@
 //! Converts the servers' route table to the one for this node's proxy.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use crate::config_ingress::network;
 use pannier_ingress::RefusedPorts;
@@ -9,6 +9,7 @@ use pannier_ingress::table::{self, Confidential, Table};
 use pannier_model::ingress::{Protocol, Sticky};
 use pannier_model::{AllocId, NodeId, Text};
 use pannier_rpc::ingress::{Certificate, Challenge, Instance, Route, RouteTable};
+use pannier_server::ingress::API_ROUTE;
 
 /// What this node must know about itself to send no request to its own services.
 #[derive(Clone, Copy)]
@@ -39,11 +40,17 @@ pub fn table(table: &RouteTable, own: OwnNode<'_>, refused: &[RefusedPorts]) -> 
         }
         Challenge::TlsAlpn01(response) => table::Challenge::TlsAlpn01(certificate(response)),
     };
+    let routes = table.routes.iter().filter_map(|of_servers| route(of_servers, own));
     Table {
-        routes: table.routes.iter().filter_map(|of_servers| route(of_servers, own)).collect(),
+        routes: routes.map(|route| if route.id == API_ROUTE { to_agent(route) } else { route }).collect(),
         certificates: table.certificates.iter().map(certificate).collect(),
         challenges: table.challenges.iter().map(challenge).collect(),
     }
+}
+
+fn to_agent(route: table::Route) -> table::Route {
+    let agent = table::Instance { id: "agent".to_owned(), address: (Ipv4Addr::UNSPECIFIED, 0).into(), is_canary: false };
+    table::Route { protocol: table::Protocol::Agent, instances: vec![agent], ..route }
 }
 
 /// The allocation in the ID of an instance.

@@ -49,6 +49,9 @@ impl LocalIngress {
     /// `None` if the ingress is off. A proxy that an earlier agent has left is then stopped.
     pub async fn start(config: &AgentConfig, data_dir: &Path, cgroup: Option<PathBuf>) -> Result<Option<Arc<Self>>, AgentError> {
         let section = &config.ingress;
+        if !section.api_hosts.is_empty() && !config.server.enabled {
+            warn!("ingress.api_hosts has no effect on an agent without a server: set it on all servers");
+        }
         if !section.enabled || config.dev {
             pannier_ingress::stop_former(&directory(data_dir)).await;
         }

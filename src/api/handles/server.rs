@@ -67,6 +67,11 @@ pub trait ServerHandle: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// The hosts under which the ingress serves the API.
+    fn api_hosts(&self) -> &[Text] {
+        &[]
+    }
+
     /// `None`: the tags of Traefik and fabio do not become routes.
     fn tag_entry_points(&self) -> Option<&EntryPoints> {
         None

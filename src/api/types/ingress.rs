@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The ID and the service of the route to the API itself. It has no job.
+pub const API_ROUTE: &str = "api";
+
 /// One element of `GET /v1/ingress/routes`: one host or port of an `ingress` block.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -61,6 +64,10 @@ pub struct IngressCertificate {
 }
 
 impl IngressRoute {
+    pub fn is_of_api(&self) -> bool {
+        self.id == API_ROUTE
+    }
+
     /// The problems of the route, and the error of its certificate.
     pub fn errors(&self) -> impl Iterator<Item = &String> {
         self.problems.iter().chain(self.certificate.iter().map(|certificate| &certificate.error).filter(|error| !error.is_empty()))

@@ -4,10 +4,11 @@ use std::net::Ipv6Addr;
 
 use super::VisibleState;
 use crate::ingress::no_listener;
-use crate::types::ingress::{IngressCertificate, IngressInstance, IngressRoute};
-use pannier_model::ingress::{Ingress, Protocol, RoutedService};
+use crate::types::ingress::{API_ROUTE, IngressCertificate, IngressInstance, IngressRoute};
+use pannier_auth::{Capability, Resource};
+use pannier_model::ingress::{Ingress, Protocol};
 use pannier_model::route_tags::ANY_HOST;
-use pannier_model::{Job, Node};
+use pannier_model::{Job, Node, Text};
 use pannier_state::RoutedInstance;
 use pannier_util::clock::Timestamp;
 
@@ -38,7 +39,7 @@ impl VisibleState {
                     service_name: routed.service.name.to_string(),
                     asleep: routed.group.is_asleep(),
                     instances: self.state.routed_instances(&job.key, routed).into_iter().map(instance).collect(),
-                    problems: self.route_problems(&nodes, job, routed),
+                    problems: self.route_problems(&nodes, job, block),
                     ..IngressRoute::default()
                 };
                 if block.hosts.is_empty() {
@@ -57,15 +58,29 @@ impl VisibleState {
         rows
     }
 
-    fn route_problems(&self, nodes: &[&Node], job: &Job, routed: RoutedService<'_>) -> Vec<String> {
-        let (block, mut problems) = (routed.ingress, Vec::new());
-        let is_tls = uses_tls_port(block);
-        if !nodes.iter().any(|node| node.has_listener(&block.listener)) {
-            problems.push(no_listener(!nodes.is_empty(), &block.listener));
-        } else if !block.hosts.is_empty() && nodes.iter().all(|node| node.listener_address(&block.listener, is_tls).is_none()) {
-            let setting = if is_tls { "https_port" } else { "http_port" };
-            problems.push(format!("the listener {:?} has no `{setting}` on any node: set one, or change `tls`", block.listener));
+    /// One row without a job for each host of the API.
+    pub fn api_routes(&self, hosts: &[Text]) -> Vec<IngressRoute> {
+        if hosts.is_empty() || !self.allows(Capability::AgentRead, Resource::Cluster) {
+            return Vec::new();
         }
+        let nodes: Vec<&Node> = self.state.ingress_nodes().map(|node| &**node).collect();
+        let block = Ingress { hosts: hosts.to_vec(), ..Ingress::default() };
+        let row = |host: &Text| IngressRoute {
+            id: API_ROUTE.to_owned(),
+            address: url(&block, host, nodes.first().copied()),
+            host: host.to_string(),
+            protocol: block.protocol.name().to_owned(),
+            listener: block.listener.to_string(),
+            service_name: API_ROUTE.to_owned(),
+            certificate: Some(self.certificate_of(host)),
+            problems: listener_problem(&nodes, &block).into_iter().collect(),
+            ..IngressRoute::default()
+        };
+        hosts.iter().map(row).collect()
+    }
+
+    fn route_problems(&self, nodes: &[&Node], job: &Job, block: &Ingress) -> Vec<String> {
+        let mut problems: Vec<String> = listener_problem(nodes, block).into_iter().collect();
         let lacks_instances = |name: &str| self.state.published_instances(name, &job.key.namespace).next().is_none();
         if let Some(auth) = block.forward_auth.as_ref().filter(|auth| lacks_instances(&auth.service)) {
             problems.push(format!("no request is admitted until the service {:?} of `forward_auth` has a healthy instance", auth.service));
@@ -83,6 +98,16 @@ impl VisibleState {
             retry_at: status.retry_at.map(Timestamp::rfc3339),
         }
     }
+}
+
+fn listener_problem(nodes: &[&Node], block: &Ingress) -> Option<String> {
+    if !nodes.iter().any(|node| node.has_listener(&block.listener)) {
+        return Some(no_listener(!nodes.is_empty(), &block.listener));
+    }
+    let is_tls = uses_tls_port(block);
+    let setting = if is_tls { "https_port" } else { "http_port" };
+    let lacks_port = !block.hosts.is_empty() && nodes.iter().all(|node| node.listener_address(&block.listener, is_tls).is_none());
+    lacks_port.then(|| format!("the listener {:?} has no `{setting}` on any node: set one, or change `tls`", block.listener))
 }
 
 fn uses_tls_port(block: &Ingress) -> bool {

@@ -56,7 +56,7 @@ impl WebAccess {
     }
 
     pub async fn serve(&self, request: Request<Body>) -> Response<Body> {
-        let protection = self.access.protection;
+        let protection = self.access.protection.of_request(&request);
         // Browsers do not send tokens in headers. Such a request has the same rights as for the API.
         let token = pannier_api::token_of(request.headers()).filter(|_| !protection.is_standalone()).map(str::to_owned);
         let needs_no_login = protection.without_token(&request).filter(|_| token.is_none() && protection != Protection::TokensEverywhere);

@@ -121,7 +121,7 @@ impl ForwardAuth {
         let by_name = options.addresses.is_none().then(|| Target::Name(name, url.port_u16().unwrap_or(default_port)));
         Some(Self {
             balancer: Balancer::of(by_name.into_iter()),
-            transport: Transport { is_http2: false, tls },
+            transport: Transport { tls, ..Transport::default() },
             host: authority.parse().ok()?,
             path: url.query().map_or_else(|| url.path().to_owned(), |query| format!("{}?{query}", url.path())).parse().ok()?,
             copied,

@@ -13,7 +13,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
@@ -23,6 +23,7 @@ use super::connection::Stream;
 use super::serve::BUFFER;
 use super::workers::PerWorker;
 use super::{Limits, balance, lock, ports};
+use crate::api_socket;
 use crate::statistics::Responses;
 use pannier_util::task::{self, OwnedTask};
 
@@ -49,6 +50,7 @@ pub enum Target {
 #[derive(Default)]
 pub struct Transport {
     pub is_http2: bool,
+    pub is_to_agent: bool,
     pub tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
 }
 
@@ -239,6 +241,9 @@ impl Instance {
         is_last: bool,
     ) -> io::Result<Stream> {
         let connect = async {
+            if route.is_to_agent {
+                return Ok(Box::new(UnixStream::connect(api_socket::NAME).await?) as Stream);
+            }
             let mut stream = match &self.target {
                 Target::Address(address) => TcpStream::connect(address).await?,
                 Target::Name(host, port) => TcpStream::connect((host.as_str(), *port)).await?,

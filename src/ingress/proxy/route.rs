@@ -98,6 +98,7 @@ impl Route {
         self.rewrite = options.tagged.as_ref().map(Rewrite::new).transpose()?.flatten();
         normal.ok_or("`path` has a malformed escape; write a percent sign as %25")?;
         self.transport.is_http2 = options.protocol == Protocol::H2c;
+        self.transport.is_to_agent = options.protocol == Protocol::Agent;
         if options.protocol == Protocol::Https {
             let name = options.hosts.iter().find_map(|host| ServerName::try_from(host.clone()).ok());
             let name = name.unwrap_or_else(|| IpAddr::from([0; 4]).into());

@@ -86,7 +86,7 @@ impl Controller for Certificates {
         let due_at = self.due_at.map(|due_at| due_at.min(Timestamp::now() + MAX_SLEEP));
         loop {
             let is_due = tokio::select! {
-                () = changed(&mut self.jobs) => wanted_certificates(&server.store().load()) != self.wanted,
+                () = changed(&mut self.jobs) => wanted_certificates(&server.store().load(), &server.config) != self.wanted,
                 () = changed(&mut self.nodes), if has_hosts => server.has_live_ingress() != self.has_ingress,
                 () = changed(&mut self.variables), if has_variables => true,
                 () = changed(&mut self.rows) => true,
@@ -109,7 +109,7 @@ impl Controller for Certificates {
 impl Certificates {
     async fn take_steps(&mut self, server: &Arc<Server>) -> Result<(), ServerError> {
         let (state, now) = (server.store().load(), Timestamp::now());
-        (self.wanted, self.due_at) = (wanted_certificates(&state), None);
+        (self.wanted, self.due_at) = (wanted_certificates(&state, &server.config), None);
         self.has_ingress = !self.wanted.is_empty() && server.has_live_ingress();
         self.window_checks.retain(|host, _| state.object::<Certificate>(host).is_some());
         if state.object::<CertificateIssuer>(&IssuerId::Private).is_some() {

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use super::api_hosts::no_job;
+use crate::ServerConfig;
+use pannier_acme::names;
 use pannier_model::ingress::TlsMode;
 use pannier_model::{JobKey, Text};
 use pannier_state::State;
@@ -18,8 +21,12 @@ pub struct WantedCertificate {
 }
 
 /// Each host once, sorted. The result changes only with `Table::Jobs`.
-pub fn wanted_certificates(state: &State) -> Vec<WantedCertificate> {
+pub fn wanted_certificates(state: &State, config: &ServerConfig) -> Vec<WantedCertificate> {
     let mut wanted = BTreeMap::new();
+    for host in &config.api_hosts {
+        let tls = if names::may_sign_privately(host, &config.certificates.private_names) { TlsMode::Private } else { TlsMode::Auto };
+        wanted.insert(host, WantedCertificate { host: host.clone(), tls, job: no_job() });
+    }
     for job in state.routed_jobs() {
         for block in job.ingresses().map(|routed| routed.ingress) {
             for host in block.certified_hosts() {

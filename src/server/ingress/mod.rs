@@ -1,5 +1,6 @@
 //! The servers' part of the ingress (see `rpc::ingress`): `publisher` derives the route table, `reports` follows what the nodes do with it.
 
+mod api_hosts;
 mod canaries;
 mod demand;
 mod hosts;
@@ -7,6 +8,7 @@ mod publisher;
 mod reports;
 mod scaler;
 
+pub use api_hosts::API_ROUTE;
 pub(crate) use canaries::CanaryWatcher;
 pub use hosts::{WantedCertificate, wanted_certificates};
 pub(crate) use publisher::{Publisher, publish};

@@ -131,7 +131,7 @@ impl Server {
     }
 
     /// The table has private keys. So a node gets it only if operators can see that it is an ingress, and if the servers allow it.
-    pub(super) fn check_ingress(&self, node: NodeId) -> Result<(), LinkError> {
+    pub fn check_ingress(&self, node: NodeId) -> Result<(), LinkError> {
         match self.store().load().node(node).filter(|row| row.has_ingress()) {
             None => Err(LinkError::UnknownNode),
             Some(row) if self.allows_ingress(row) => Ok(()),
@@ -148,6 +148,7 @@ impl Server {
         for job in state.routed_jobs() {
             table.routes.extend(job.routes().into_iter().map(|(id, routed)| route(state, job, id, routed)));
         }
+        self.add_api_route(&mut table.routes);
         let served = self.served_certificates(state);
         table.certificates = served.certificates.into_iter().map(certificate).collect();
         for challenge in served.http_challenges {

@@ -100,6 +100,11 @@ impl Server {
         let state = self.store().load();
         let reports = self.ingress_reports.0.borrow();
         let mut problems = Vec::new();
+        for job in state.routed_jobs().filter(|_| !self.config.api_hosts.is_empty()) {
+            for (route, routed) in job.routes() {
+                problems.extend(self.api_host_problems(routed.ingress).into_iter().map(|problem| (route.clone(), problem)));
+            }
+        }
         for node in state.ingress_nodes() {
             if !self.allows_ingress(node) {
                 let reason = format!("the node {} gets no routes: add its ID to `ingress.allowed_nodes` on the servers", node.name);

@@ -37,10 +37,11 @@ fn row(route: &IngressRoute) -> Markup {
             td {
                 @if can_be_opened { a href=(route.address) rel="noreferrer" { (route.address) } } @else { (route.address) }
             }
-            td { (components::job(&JobKey::new(route.namespace.as_str(), route.job_id.as_str()))) }
+            td { @if !route.is_of_api() { (components::job(&JobKey::new(route.namespace.as_str(), route.job_id.as_str()))) } }
             td { (route.service_name) }
             td {
-                @if route.instances.is_empty() { (components::state(if route.asleep { "asleep" } else { "none" })) }
+                @if route.is_of_api() { "the agents" }
+                @else if route.instances.is_empty() { (components::state(if route.asleep { "asleep" } else { "none" })) }
                 @for instance in route.instances.iter().take(MAX_SHOWN) {
                     @if let Ok(id) = instance.alloc_id.parse() { (components::allocation(id)) }
                     @if instance.canary { " (canary)" }
