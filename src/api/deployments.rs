@@ -88,7 +88,9 @@ pub async fn set_weight(call: Call) -> HandlerResult {
     let request: DeploymentWeightRequest = call.json()?;
     let weight = request.weight.and_then(|weight| u8::try_from(weight).ok()).filter(|weight| *weight <= 100);
     let weight = weight.ok_or_else(|| ApiError::bad_request("`Weight` must be a percentage: 0 to 100"))?;
-    let command = Command::SetCanaryWeight { deployment: call.id(NOT_FOUND)?, weight, at: Timestamp::now() };
+    let deployment = call.id(NOT_FOUND)?;
+    crate::ingress::check_split(&call.api.server.store().load(), deployment)?;
+    let command = Command::SetCanaryWeight { deployment, weight, at: Timestamp::now() };
     let index = call.api.server.submit(command).await?;
     changed(&call, &DeploymentChange { eval_id: None, index, reverted_to: None })
 }

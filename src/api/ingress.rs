@@ -6,7 +6,8 @@ use super::ApiError;
 use super::call::{Call, HandlerResult};
 use super::page::Page;
 use pannier_auth::{Capability, Resource, authorize};
-use pannier_model::Job;
+use pannier_model::route_tags::Audience;
+use pannier_model::{DeploymentGroup, DeploymentId, Job, TaskGroup};
 use pannier_state::{State, Table};
 
 pub async fn list(call: Call) -> HandlerResult {
@@ -35,7 +36,39 @@ pub fn check(call: &Call, state: &State, job: &Job) -> Result<Vec<String>, ApiEr
     let listeners: BTreeSet<&str> = job.ingresses().map(|routed| &*routed.ingress.listener).collect();
     let missing = listeners.into_iter().filter(|name| !state.ingress_nodes().any(|node| node.has_listener(name)));
     let reasons: BTreeSet<String> = missing.map(|name| no_listener(state.ingress_nodes().next().is_some(), name)).collect();
-    Ok(reasons.into_iter().map(|reason| format!("ingress: {reason}")).collect())
+    Ok(reasons.into_iter().map(|reason| format!("ingress: {reason}")).chain(skipped_canaries(state, job)).collect())
+}
+
+/// A warning for each sleeping group with canaries: they only run beside old instances.
+fn skipped_canaries(state: &State, job: &Job) -> Vec<String> {
+    let is_replaced = |current: &Job| current.scales_on_requests() && !current.stop && !current.same_specification(job);
+    let Some(current) = state.job(&job.key).filter(|current| is_replaced(current)) else { return Vec::new() };
+    let with_canaries = job.groups.iter().filter(|group| group.update.as_ref().is_some_and(|update| update.canary > 0));
+    let sleeping = with_canaries.filter(|group| current.group(&group.name).is_some_and(TaskGroup::is_asleep));
+    let warning = |group: &TaskGroup| {
+        format!(
+            "the group {:?} is asleep, so this version gets all requests at once, without canaries and their error limit; to have \
+             canaries, wake the group with a request before an update, or set `min = 1`",
+            &*group.name
+        )
+    };
+    sleeping.map(warning).collect()
+}
+
+/// Refuses a weight that would have no effect, because `canary_tags` keep the canaries apart on all their routes.
+pub fn check_split(state: &State, deployment: DeploymentId) -> Result<(), ApiError> {
+    let Some(deployment) = state.deployment(deployment).filter(|row| row.status.is_active()) else { return Ok(()) };
+    let Some(job) = state.specification(&deployment.job) else { return Ok(()) };
+    let waits = |group: &TaskGroup| deployment.groups.get(&group.name).is_some_and(DeploymentGroup::awaits_promotion);
+    let mut routes = job.ingresses().filter(|routed| waits(routed.group)).peekable();
+    if routes.peek().is_some() && routes.all(|routed| routed.ingress.tagged.as_ref().is_some_and(|tagged| tagged.audience != Audience::All))
+    {
+        return Err(ApiError::bad_request(
+            "the canaries only get the routes of their `canary_tags`, so a weight has no effect: remove `canary_tags`, or give the \
+             service an `ingress` block",
+        ));
+    }
+    Ok(())
 }
 
 /// Why no node serves a listener.

@@ -74,7 +74,7 @@ impl StatusArgs {
                 if json {
                     print_json(&deployment)?;
                 } else {
-                    print(&job::status::render_deployment(&deployment, verbose, session.style))?;
+                    print(&crate::deployment::render::render_deployment(&deployment, verbose, session.style))?;
                 }
                 Ok(Exit::Ok)
             }

@@ -45,7 +45,7 @@ pub struct RouteLoad {
     pub canaries: Vec<Responses>,
 }
 
-/// Counted since the instance was added to the route.
+/// Counted since the instance was first added to the route.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Responses {
     pub instance: String,

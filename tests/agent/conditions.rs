@@ -157,6 +157,11 @@ fn a_failed_update_ends_with_what_is_left_and_what_helps() {
         assert!(said.contains(text) || status.contains(text), "{text}: {said}\n{status}");
     }
     assert!(said.contains("pannier job revert shop 0"), "{said}");
+    let again = agent.cli_ok(&["job", "run", &broken]);
+    assert!(
+        again.contains("unchanged, and the deployment of version 1 failed") && again.contains("`pannier job revert shop 0`"),
+        "{again}"
+    );
 }
 
 #[test]

@@ -27,11 +27,19 @@ fn a_job_sleeps_and_wakes_without_a_version_a_deployment_or_a_failed_request() {
     let said = submit(&agent, &["run"], &job);
     assert!(said.contains("successful"), "{said}");
     agent.wait_count("shop", "complete", 1);
-    for command in [&["job", "status"][..], &["job", "status", "shop"], &["ingress", "list"]] {
+    for command in [&["job", "status"][..], &["job", "status", "shop"], &["job", "explain", "shop"], &["ingress", "list"]] {
         let text = agent.cli_ok(command);
         assert!(text.contains("asleep"), "{text}");
     }
     assert!(agent.try_request("GET", "/ui/jobs", "").unwrap().1.contains("asleep"));
+    let status = agent.cli_ok(&["job", "status", "shop"]);
+    assert!(status.contains("= running\nCondition     = asleep"), "{status}");
+    let page = agent.try_request("GET", "/ui/jobs/shop@default", "").unwrap().1;
+    assert!(page.contains(&format!("http://{HOST}:{http}")) && page.contains("The next request starts an instance"), "{page}");
+    let said = submit(&agent, &["run"], &job);
+    assert!(said.contains("unchanged and asleep") && !said.contains("job restart"), "{said}");
+    let block = &agent.get("/v1/job/shop")["TaskGroups"][0]["Services"][0]["Ingresses"][0];
+    assert_eq!(block["DrainTimeout"], 300_000_000_000_u64);
 
     agent.cli_ok(&["system", "gc"]);
     agent.wait("the allocation to be collected", || agent.allocations("shop").is_empty());
@@ -50,8 +58,9 @@ fn a_job_sleeps_and_wakes_without_a_version_a_deployment_or_a_failed_request() {
     assert!(events.contains("a request waits") && events.contains("no request for 1s"), "{events}");
 
     agent.wait("the job to sleep", || count(&agent) == 0);
-    let said = submit(&agent, &["run"], &scaled("two", "idle = \"1s\""));
-    assert!(said.contains("successful"), "{said}");
+    let with_canary = scaled("two", "idle = \"1s\"").replace("update {", "update {\ncanary = 1");
+    let (planned, said) = (submit(&agent, &["plan"], &with_canary), submit(&agent, &["run"], &with_canary));
+    assert!(planned.contains("without canaries") && said.contains("without canaries") && said.contains("successful"), "{planned}{said}");
     assert_eq!(agent.get("/v1/job/shop")["Stable"], true);
 }
 

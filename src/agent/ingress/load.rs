@@ -19,7 +19,7 @@ impl LocalIngress {
         loop {
             let is_needed = tables.borrow_and_update().as_ref().is_some_and(|(_, table)| table.routes.iter().any(is_measured));
             if !is_needed {
-                publish(Vec::new(), reports);
+                publish(Vec::new(), false, reports);
                 if tables.changed().await.is_err() {
                     return;
                 }
@@ -29,8 +29,10 @@ impl LocalIngress {
                 Some(proxy) => proxy.loads().await,
                 None => None,
             };
+            let is_awake = |route: &Route| route.scales && !route.instances.is_empty();
+            let has_awake_route = tables.borrow().as_ref().is_some_and(|(_, table)| table.routes.iter().any(is_awake));
             match loads {
-                Some(loads) => publish(loads, reports),
+                Some(loads) => publish(loads, has_awake_route, reports),
                 None => sleep(RETRY).await,
             }
         }
@@ -42,7 +44,7 @@ fn is_measured(route: &Route) -> bool {
     route.scales || (has_limit && route.instances.iter().any(|instance| instance.is_canary))
 }
 
-fn publish(measured: Vec<pannier_ingress::RouteLoad>, reports: &watch::Sender<IngressReport>) {
+fn publish(measured: Vec<pannier_ingress::RouteLoad>, has_awake_route: bool, reports: &watch::Sender<IngressReport>) {
     let (mut loads, mut canaries) = (Vec::new(), Vec::new());
     for load in measured {
         canaries.extend(load.canaries.iter().filter_map(|seen| {
@@ -54,8 +56,8 @@ fn publish(measured: Vec<pannier_ingress::RouteLoad>, reports: &watch::Sender<In
         }
     }
     reports.send_if_modified(|report| {
-        // The leader believes a load only for some seconds.
-        let is_due = report.loads != loads || report.canaries != canaries || loads.iter().any(|load| load.in_flight > 0);
+        // The leader believes a load only for some seconds. It stops no instance while the report is older.
+        let is_due = report.loads != loads || report.canaries != canaries || loads.iter().any(|load| has_awake_route || load.in_flight > 0);
         (report.loads, report.canaries) = (loads, canaries);
         is_due
     });

@@ -106,7 +106,20 @@ pub struct JobVersions {
     pub diffs: Vec<JobDiff>,
 }
 
+fn items<'a>(object: &'a Value, field: &str) -> &'a [Value] {
+    object[field].as_array().map_or(&[], Vec::as_slice)
+}
+
 impl JobDocument {
+    /// The weight in the `canary` blocks of a group's routes, if they agree.
+    pub fn canary_weight(&self, group: &str) -> Option<u8> {
+        let group = items(&self.json, "TaskGroups").iter().find(|other| other["Name"] == group)?;
+        let services = items(group, "Tasks").iter().chain([group]).flat_map(|owner| items(owner, "Services"));
+        let mut weights = services.flat_map(|service| items(service, "Ingresses")).filter_map(|block| block["Canary"]["Weight"].as_u64());
+        let first = weights.next()?;
+        u8::try_from(first).ok().filter(|_| weights.all(|weight| weight == first))
+    }
+
     /// Whether a service of a group or task has an `ingress` block.
     pub fn has_ingress(&self) -> bool {
         Self::json_has_ingress(&self.json)
@@ -114,9 +127,6 @@ impl JobDocument {
 
     /// The same for a job that is not submitted yet.
     pub fn json_has_ingress(job: &Value) -> bool {
-        fn items<'a>(object: &'a Value, field: &str) -> &'a [Value] {
-            object[field].as_array().map_or(&[], Vec::as_slice)
-        }
         let mut owners = items(job, "TaskGroups").iter().flat_map(|group| items(group, "Tasks").iter().chain([group]));
         let has_routes = |service: &Value| {
             let mut tags = items(service, "Tags").iter().chain(items(service, "CanaryTags")).filter_map(Value::as_str);

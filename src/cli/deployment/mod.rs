@@ -2,6 +2,7 @@
 
 mod change;
 mod list;
+pub mod render;
 mod status;
 mod weight;
 

@@ -3,10 +3,10 @@
 use clap::Args;
 
 use super::deployment_table;
+use super::render::{add_weights_of_job, render_deployment};
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::job::allocs::allocation_table;
-use crate::job::status::render_deployment;
 use crate::output::{print, print_json, show};
 use crate::table::section;
 use crate::{follow, resolve};
@@ -52,10 +52,15 @@ impl StatusArgs {
         if self.monitor {
             return follow::deployment(&session, &id, self.verbose).await;
         }
-        let deployment = resolve::or_missing("deployment", &id, session.client.deployment(&id).await)?;
+        let mut deployment = resolve::or_missing("deployment", &id, session.client.deployment(&id).await)?;
         if self.json {
             print_json(&deployment)?;
             return Ok(Exit::Ok);
+        }
+        if !deployment.status.is_terminal()
+            && let Ok(job) = session.client.in_namespace(&deployment.namespace).job(&deployment.job_id).await
+        {
+            add_weights_of_job(&mut deployment, &job);
         }
         let allocations = session.client.deployment_allocations(&id).await?;
         let mut text = format!("{}\n", render_deployment(&deployment, self.verbose, session.style));

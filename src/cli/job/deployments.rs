@@ -2,9 +2,9 @@
 
 use clap::Args;
 
-use super::status::render_deployment;
 use crate::connection::Connection;
 use crate::deployment::deployment_table;
+use crate::deployment::render::render_deployment;
 use crate::exit::{Exit, Outcome};
 use crate::output::{print, print_json, show};
 use crate::resolve;

@@ -17,7 +17,7 @@ use crate::{resolve, task_errors};
 use pannier_api::types::allocation::AllocationListStub;
 use pannier_api::types::explain::{GroupExplanation, JobExplanation, PlacedAllocation};
 use pannier_api::types::job::JobCondition;
-use pannier_api::types::status::{ClientStatus, Eligibility, JobType, NodeStatus};
+use pannier_api::types::status::{ClientStatus, ConditionStatus, Eligibility, JobType, NodeStatus};
 
 /// Explain why each instance of a job runs on its node, and what would help those that cannot be placed
 #[derive(Args)]
@@ -126,6 +126,7 @@ fn verdict(job: &JobExplanation, condition: &JobCondition, ended: &[&AllocationL
     let queued: u32 = job.groups.iter().map(|group| group.queued).sum();
     match (placed, queued) {
         _ if job.idle => "stopped, or a template for other jobs: nothing is to be placed".to_owned(),
+        (0, 0) if condition.status == ConditionStatus::Asleep => condition::sentence(condition),
         (0, 0) if ended.is_empty() => "nothing is placed, and nothing waits".to_owned(),
         (0, 0) => {
             let mut counts: BTreeMap<&str, usize> = BTreeMap::new();

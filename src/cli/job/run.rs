@@ -13,7 +13,7 @@ use pannier_api::KnownError;
 use pannier_api::client::ClientError;
 use pannier_api::types::job::JobRegisterRequest;
 use pannier_api::types::job_fields::JobDocument;
-use pannier_api::types::status::ConditionStatus;
+use pannier_api::types::status::{ConditionStatus, ProblemKind};
 use pannier_util::clock::Timestamp;
 
 /// Submit a job, new or changed, and follow it until it is deployed
@@ -155,7 +155,13 @@ async fn print_unchanged(session: &Session, input: &JobspecInput, evaluation: &s
     }
     // An older agent does not report a condition.
     let condition = session.client.job_summary(id).await?.condition.unwrap_or_default();
+    if let Some(failure) = condition.problems.iter().find(|problem| problem.kind == ProblemKind::Deployment) {
+        let back = failure.commands.first().cloned().unwrap_or_else(|| format!("pannier job stop {id}"));
+        let advice = format!("To try again, change the job, or run `{back}` and then submit it again");
+        return Ok(print(&format!("Job {id:?} is unchanged, and {}\n{advice}", failure.message))?);
+    }
     let text = match condition.status {
+        ConditionStatus::Asleep => format!("Job {id:?} is unchanged and asleep: the next request starts an instance"),
         ConditionStatus::Complete | ConditionStatus::Failed if condition.finished_at != 0 => {
             let why = condition.problems.first().map(|problem| format!(" ({})", problem.message)).unwrap_or_default();
             format!("Job {id:?} is unchanged and has already ended{why}; `pannier job start {id}` runs it again")

@@ -7,6 +7,7 @@ use super::allocs::allocation_table;
 use super::children;
 use crate::condition::{self, Problems};
 use crate::connection::{Connection, Session};
+use crate::deployment::render::{add_weights_of_job, render_deployment};
 use crate::exit::{Exit, Outcome};
 use crate::local_view::Scope;
 use crate::output::{print, print_json};
@@ -18,9 +19,10 @@ use pannier_api::types::allocation::AllocationListStub;
 use pannier_api::types::deployment::Deployment;
 use pannier_api::types::evaluation::Evaluation;
 use pannier_api::types::ingress::IngressRoute;
-use pannier_api::types::job::{JobListStub, JobSummary};
+use pannier_api::types::job::{JobCondition, JobListStub, JobSummary};
 use pannier_api::types::job_fields::{JobDocument, JobFields};
 use pannier_api::types::status::{ConditionStatus, EvalStatus, MemberStatus, NodeStatus};
+use pannier_model::actor::ActorKind;
 use pannier_util::clock::Timestamp;
 
 /// Maximum number of jobs, and of nodes, whose problems are shown above the job list.
@@ -68,6 +70,8 @@ struct JobReport {
     evaluations: Vec<Evaluation>,
     allocations: Vec<AllocationListStub>,
     deployment: Option<Deployment>,
+    /// Which version the current one has replaced automatically, and why. Empty for other versions.
+    rollback: String,
     /// What a periodic or parameterized job launched.
     children: Vec<JobListStub>,
     routes: Vec<IngressRoute>,
@@ -111,6 +115,7 @@ impl StatusArgs {
             evaluations: client.job_evaluations(&id).await?,
             allocations: client.job_allocations(&id, self.all_allocs).await?,
             deployment: client.latest_deployment(&id).await?,
+            rollback: String::new(),
             problems: Problems::none(),
         };
         if self.json {
@@ -122,16 +127,22 @@ impl StatusArgs {
             if let (Some(condition), false) = (&report.summary.condition, self.short) {
                 report.problems = Problems::of(&client, condition).await;
             }
+            if let Some(deployment) = &mut report.deployment {
+                add_weights_of_job(deployment, &report.job);
+            }
+            if report.job.submitter.as_ref().is_some_and(|submitter| submitter.kind == ActorKind::AutoRevert.name()) {
+                // A node's local view may lack them.
+                let deployments = client.job_deployments(&id, false).await.unwrap_or_default();
+                report.rollback = rollback(report.job.version.saturating_sub(1), &deployments);
+            }
             print(&self.render(&report, session.style, Timestamp::now()))?;
         }
         Ok(Exit::Ok)
     }
 
     fn render(&self, report: &JobReport, style: Style, now: Timestamp) -> String {
-        let mut facts = job_facts(&report.job, now);
-        if let Some(condition) = report.summary.condition.as_ref().filter(|condition| condition.status != ConditionStatus::Template) {
-            facts.add("Condition", condition::sentence(condition));
-        }
+        let mut facts = job_facts(&report.job, report.summary.condition.as_ref(), now);
+        facts.add_some("Rollback", &report.rollback);
         let mut text = format!("{}\n", facts.render(style));
         if self.short {
             return text;
@@ -258,7 +269,13 @@ fn status(job: &JobListStub) -> Cell {
     }
 }
 
-fn job_facts(job: &JobFields, now: Timestamp) -> Pairs {
+fn rollback(version: u64, deployments: &[Deployment]) -> String {
+    let failed = deployments.iter().find(|deployment| deployment.job_version == version);
+    let why = failed.map(|deployment| format!(": {}", deployment.status_description)).unwrap_or_default();
+    format!("version {version} was rolled back{why}")
+}
+
+fn job_facts(job: &JobFields, condition: Option<&JobCondition>, now: Timestamp) -> Pairs {
     let mut facts = Pairs::default();
     facts.add("ID", &job.id);
     facts.add("Name", &job.name);
@@ -272,6 +289,9 @@ fn job_facts(job: &JobFields, now: Timestamp) -> Pairs {
     facts.add("Namespace", &job.namespace);
     facts.add("Node Pool", &job.node_pool);
     facts.add("Status", if job.stop { format!("{} (stopped)", job.status).into() } else { Cell::status(&job.status) });
+    if let Some(condition) = condition.filter(|condition| condition.status != ConditionStatus::Template) {
+        facts.add("Condition", condition::sentence(condition));
+    }
     facts.add_some("Status Description", &job.status_description);
     facts.add("Periodic", job.periodic.is_some());
     if let Some(next) = children::next_launch(job, now) {
@@ -314,37 +334,6 @@ pub fn evaluation_table(evaluations: &[Evaluation], verbose: bool) -> Table {
     table
 }
 
-pub fn render_deployment(deployment: &Deployment, verbose: bool, style: Style) -> String {
-    let deployed = section(style, "Deployed", &deployed_table(deployment).render(style));
-    format!("{}\n{}", deployment_facts(deployment, verbose).render(style), deployed.trim_end())
-}
-
-fn deployment_facts(deployment: &Deployment, verbose: bool) -> Pairs {
-    let mut facts = Pairs::default();
-    facts.add("ID", if verbose { deployment.id.as_str() } else { short(&deployment.id) });
-    facts.add("Status", Cell::status(&deployment.status));
-    facts.add("Description", &deployment.status_description);
-    facts
-}
-
-fn deployed_table(deployment: &Deployment) -> Table {
-    let mut table = Table::new(["Task Group", "Promoted", "Desired", "Canaries", "Placed", "Healthy", "Unhealthy", "Progress Deadline"]);
-    for (name, state) in &deployment.task_groups {
-        let promoted = if state.desired_canaries == 0 { "N/A".into() } else { Cell::from(state.promoted) };
-        table.row([
-            name.into(),
-            promoted,
-            state.desired_total.into(),
-            state.desired_canaries.into(),
-            state.placed_allocs.into(),
-            state.healthy_allocs.into(),
-            state.unhealthy_allocs.into(),
-            time::at_text(state.require_progress_by.as_deref()).into(),
-        ]);
-    }
-    table
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -366,6 +355,7 @@ mod tests {
             allocations: Vec::new(),
             children: Vec::new(),
             routes: Vec::new(),
+            rollback: String::new(),
             problems: Problems::none(),
             deployment: Some(serde_json::from_value(json!({"ID": "d1d1d1d1-5", "Status": "running", "TaskGroups": {"front": {"DesiredTotal": 3}}})).unwrap()),
         }

@@ -16,6 +16,9 @@ use crate::statistics::RouteLoad;
 use crate::table;
 use pannier_util::random::split_mix;
 
+/// How many withdrawn canaries a route remembers.
+const MAX_ABSENT: usize = 32;
+
 #[derive(Default)]
 pub struct Balancer {
     members: ArcSwap<Members>,
@@ -29,6 +32,8 @@ struct Members {
     /// Empty unless canaries have a weight of their own.
     canaries: Vec<Arc<Instance>>,
     canary_percent: u8,
+    /// Withdrawn canaries, the newest first. One whose check fails for a while must return with its errors.
+    absent: Vec<Arc<Instance>>,
 }
 
 /// What a request says about its instance.
@@ -49,7 +54,10 @@ impl Balancer {
     pub fn update(&self, instances: &[table::Instance], canary_percent: Option<u8>) {
         let before = self.instances();
         let mut former: HashMap<_, _> = before.iter().map(|instance| ((instance.id.as_str(), instance.target.clone()), instance)).collect();
-        let mut members = Members { canary_percent: canary_percent.unwrap_or(0), ..Members::default() };
+        let old = self.members.load_full();
+        let absent = old.canaries.iter().chain(&old.absent).filter(|canary| instances.iter().all(|source| source.id != canary.id));
+        let absent = absent.take(MAX_ABSENT).cloned().collect();
+        let mut members = Members { canary_percent: canary_percent.unwrap_or(0), absent, ..Members::default() };
         for source in instances {
             let target = Target::Address(source.address);
             let instance = former.remove(&(source.id.as_str(), target.clone())).cloned();
@@ -57,7 +65,10 @@ impl Balancer {
                 self.outage.end();
             }
             let list = if source.is_canary && canary_percent.is_some() { &mut members.canaries } else { &mut members.stable };
-            list.push(instance.unwrap_or_else(|| Instance::new(source.id.clone(), target)));
+            list.push(instance.unwrap_or_else(|| match old.absent.iter().find(|canary| canary.id == source.id) {
+                Some(canary) => canary.successor(target),
+                None => Instance::new(source.id.clone(), target),
+            }));
         }
         self.members.store(Arc::new(members));
         self.demand.announce_instances();

@@ -71,8 +71,11 @@ impl Demand {
         true
     }
 
-    /// The response to a request that can wait no longer. `None` for other routes.
-    pub fn refusal(&self) -> Option<Page> {
+    /// The response to a request that can wait no longer. `None` for other routes. Only a removed route expects no instance.
+    pub fn refusal(&self, expects_instance: bool) -> Option<Page> {
+        if self.is_on() && !expects_instance {
+            return Some(Page::new(StatusCode::SERVICE_UNAVAILABLE, "the service was stopped or changed while the request waited"));
+        }
         let page = || Page::new(StatusCode::SERVICE_UNAVAILABLE, "no instance of the service has started yet; try again later");
         self.is_on().then(|| page().with(RETRY_AFTER, HeaderValue::from_static("5")))
     }
@@ -101,6 +104,6 @@ mod tests {
         assert!(!demand.pause(&first_waiter, &mut None).await);
         assert!(demand.pause(&first_waiter, &mut earlier).await);
         demand.turn(true);
-        assert!(demand.refusal().unwrap().into_response().headers().contains_key(RETRY_AFTER));
+        assert!(demand.refusal(true).unwrap().into_response().headers().contains_key(RETRY_AFTER));
     }
 }

@@ -59,9 +59,7 @@ pub struct Instance {
     pub target: Target,
     pub hash: u64,
     in_flight: AtomicU32,
-    /// Requests that the instance has got, and that have ended with a response head or with a failure.
-    responses: AtomicU64,
-    errors: AtomicU64,
+    tally: Arc<Tally>,
     is_withdrawn: AtomicBool,
     /// Whether somebody waits for `changed`.
     is_watched: AtomicBool,
@@ -71,6 +69,13 @@ pub struct Instance {
     /// In milliseconds after `created`. 0: not skipped.
     skipped_until: AtomicU64,
     pools: PerWorker<Mutex<Pool>>,
+}
+
+/// The requests for an instance that have ended with a response head or with a failure.
+#[derive(Default)]
+struct Tally {
+    responses: AtomicU64,
+    errors: AtomicU64,
 }
 
 /// Counts as a request in flight.
@@ -113,13 +118,21 @@ pub struct Http2 {
 
 impl Instance {
     pub fn new(id: String, target: Target) -> Arc<Self> {
+        Self::with_tally(id, target, Arc::default())
+    }
+
+    /// Replaces a withdrawn instance that returns. The counts of its responses continue.
+    pub fn successor(&self, target: Target) -> Arc<Self> {
+        Self::with_tally(self.id.clone(), target, Arc::clone(&self.tally))
+    }
+
+    fn with_tally(id: String, target: Target, tally: Arc<Tally>) -> Arc<Self> {
         Arc::new(Self {
             hash: balance::hash(id.as_bytes()),
             id,
             target,
             in_flight: AtomicU32::new(0),
-            responses: AtomicU64::new(0),
-            errors: AtomicU64::new(0),
+            tally,
             is_withdrawn: AtomicBool::new(false),
             is_watched: AtomicBool::new(false),
             changed: Notify::new(),
@@ -140,15 +153,22 @@ impl Instance {
     }
 
     pub fn count_response(&self, is_error: bool) {
-        self.responses.fetch_add(1, SeqCst);
+        self.tally.responses.fetch_add(1, SeqCst);
         if is_error {
-            self.errors.fetch_add(1, SeqCst);
+            self.tally.errors.fetch_add(1, SeqCst);
+        }
+    }
+
+    /// Counts a connection that the instance has not taken, unless it may still be starting.
+    pub fn count_refusal(&self, limits: &Limits) {
+        if self.tally.responses.load(SeqCst) > 0 || self.created.elapsed() >= limits.start {
+            self.count_response(true);
         }
     }
 
     pub fn responses(&self) -> Responses {
-        let errors = self.errors.load(SeqCst);
-        Responses { instance: self.id.clone(), total: self.responses.load(SeqCst), errors }
+        let errors = self.tally.errors.load(SeqCst);
+        Responses { instance: self.id.clone(), total: self.tally.responses.load(SeqCst), errors }
     }
 
     pub fn withdraw(&self) {

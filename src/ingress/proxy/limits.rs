@@ -24,6 +24,10 @@ pub struct Limits {
     pub last_connect: Duration,
     /// A machine that acknowledges nothing for so long is dead.
     pub acknowledgement: Duration,
+    /// A request that its client gives up counts as an error of the instance if it has waited so long for the response.
+    pub patience: Duration,
+    /// An instance without a check is listed before it listens. For so long, its refusals are no errors until it has responded.
+    pub start: Duration,
 }
 
 impl Limits {
@@ -39,6 +43,8 @@ impl Limits {
             connect: Duration::from_millis(1_500),
             last_connect: Duration::from_secs(10),
             acknowledgement: Duration::from_secs(5),
+            patience: Duration::from_secs(2),
+            start: Duration::from_secs(10),
         }
     }
 }

@@ -37,6 +37,31 @@ pub struct Plan<'a> {
     pub retries: &'a AtomicU64,
 }
 
+/// Counts an error if it is dropped with its request: clients give up on an instance that hangs long before `response_timeout`.
+struct Unanswered<'a> {
+    /// `None`: the request has ended in another way.
+    instance: Option<&'a Instance>,
+    upload: Option<&'a Upload>,
+    sent: Instant,
+    patience: Duration,
+}
+
+impl Unanswered<'_> {
+    fn disarm(mut self) {
+        self.instance = None;
+    }
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        let Some(instance) = self.instance else { return };
+        let (state, since) = self.upload.map_or((UploadState::Complete, self.sent), Upload::state);
+        if matches!(state, UploadState::Complete | UploadState::WaitsForInstance) && since.max(self.sent).elapsed() >= self.patience {
+            instance.count_response(true);
+        }
+    }
+}
+
 pub fn no_instance() -> Page {
     Page::new(StatusCode::SERVICE_UNAVAILABLE, "the service has no healthy instance")
 }
@@ -62,7 +87,8 @@ pub async fn send(plan: &Plan<'_>, mut request: Request<RequestBody>) -> Result<
         let Some((lease, is_last)) = plan.balancer.pick(plan.preference, &tried) else {
             if !Box::pin(plan.balancer.pause(plan.proxy, &mut waits_since)).await {
                 let sent = was_sent.then(|| Page::new(StatusCode::BAD_GATEWAY, NO_RESPONSE));
-                return Err(sent.or_else(|| plan.balancer.demand.refusal()).or(failure).unwrap_or_else(no_instance));
+                let refusal = || plan.balancer.demand.refusal(plan.balancer.outage.expects_instance());
+                return Err(sent.or_else(refusal).or(failure).unwrap_or_else(no_instance));
             }
             (tried, failure) = (Vec::new(), None);
             continue;
@@ -81,6 +107,10 @@ pub async fn send(plan: &Plan<'_>, mut request: Request<RequestBody>) -> Result<
                     connection
                 }
                 Err(error) => {
+                    // A request that waits tries the same instance again and again.
+                    if waits_since.is_none() && !ports::is_shortage(&error) {
+                        lease.count_refusal(&plan.proxy.limits);
+                    }
                     failure = Some(unreachable(plan.proxy, &error));
                     tried.push(Arc::clone(&lease.0));
                     continue;
@@ -88,14 +118,17 @@ pub async fn send(plan: &Plan<'_>, mut request: Request<RequestBody>) -> Result<
             },
         };
         let copy = (is_repeatable && !was_sent).then(|| copy_head(&request));
+        let unanswered = Unanswered { instance: Some(&lease), upload: upload.as_deref(), sent: now, patience: plan.proxy.limits.patience };
         let result = tokio::select! {
             biased;
             result = transmit(&mut connection, request) => result,
             page = time_out(plan, upload.as_deref(), now) => {
+                unanswered.disarm();
                 lease.count_response(page.status.is_server_error());
                 return Err(page);
             }
         };
+        unanswered.disarm();
         let mut error = match result {
             Ok(response) => {
                 lease.count_response(response.status().is_server_error());

@@ -49,6 +49,40 @@ async fn request_that_was_not_sent_goes_to_another_instance() {
 }
 
 #[tokio::test]
+async fn abandoned_and_refused_requests_are_errors_of_a_canary_also_after_its_absence() {
+    let counts = async |ingress: &Fixture| {
+        let canary = ingress.proxy.loads().await.remove(0).canaries.remove(0);
+        (canary.total, canary.errors)
+    };
+    let ((hanging, address), stable) = (manual().await, echo("one").await);
+    let impatient = Limits { patience: Duration::ZERO, start: Duration::MAX, ..limits() };
+    let mut ingress = Fixture::with_limits(impatient, [preferring(address, stable)]).await;
+    let client = open(ingress.http, &request("GET", "a", "/", "")).await;
+    let (mut held, _) = accept(&hanging).await;
+    drop(client);
+    read_all(&mut held).await;
+    ingress.apply(table([route("a", &[stable])])).await;
+    ingress.proxy.wait_until_idle(&address.to_string()).await;
+    ingress.apply(table([preferring(address, stable)])).await;
+    drop(hanging);
+    assert_eq!(responder(&ingress.get("a", "/", "").await), "one");
+    assert_eq!(counts(&ingress).await, (2, 2));
+
+    let starting = Fixture::with_limits(impatient, [preferring(address, stable)]).await;
+    assert_eq!(responder(&starting.get("a", "/", "").await), "one");
+    assert_eq!(counts(&starting).await, (0, 0));
+}
+
+#[tokio::test]
+async fn request_that_waits_for_a_sleeping_service_learns_of_its_stop() {
+    let mut ingress = Fixture::start([Route { scales: true, expects_instance: true, ..route("a", &[]) }]).await;
+    let mut client = open(ingress.http, &request("GET", "a", "/", "")).await;
+    while ingress.proxy.loads().await.is_empty() {}
+    ingress.apply(table([])).await;
+    assert_has(&read_all(&mut client).await, &["503", "was stopped"]);
+}
+
+#[tokio::test]
 async fn request_on_a_silent_pooled_connection_is_repeated() {
     for protocol in [Protocol::Http, Protocol::H2c] {
         // The relay stands for the machine of the first instance.

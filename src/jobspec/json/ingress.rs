@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::from_model::{list as list_to_api, map as map_to_api, text as text_to_api};
 use super::into_model::{Problems, text, text_map, texts};
 use super::nanos::Nanos;
-use super::types::{ApiCanary, ApiForwardAuth, ApiHeaders, ApiIngress, ApiRateLimit, ApiRedirect, ApiSticky};
+use super::types::{ApiCanary, ApiForwardAuth, ApiHeaders, ApiIngress, ApiRateLimit, ApiRedirect, ApiSticky, ApiTaskGroup};
 use pannier_model::Text;
 use pannier_model::ingress::{Canary, ForwardAuth, Ingress, Protocol, RateLimit, Redirect, Sticky, TlsMode};
 
@@ -14,6 +14,19 @@ const DEFAULT_COOKIE: &str = "pannier_instance";
 /// In lower case, with their bytes.
 const SIZE_UNITS: [(&str, u64); 8] =
     [("", 1), ("b", 1), ("kb", 1_000), ("mb", 1_000_000), ("gb", 1_000_000_000), ("kib", 1 << 10), ("mib", 1 << 20), ("gib", 1 << 30)];
+
+/// With `on_requests`, instances stop without an operator's action. That must not cut off a request that may still get its response.
+pub fn default_drain_timeouts(group: &mut ApiTaskGroup) {
+    if group.scaling.as_ref().is_none_or(|scaling| scaling.on_requests.is_none()) {
+        return;
+    }
+    let defaults = Ingress::default();
+    let of_tasks = group.tasks.iter_mut().flatten().flat_map(|task| task.services.iter_mut().flatten());
+    for block in group.services.iter_mut().flatten().chain(of_tasks).flat_map(|service| service.ingresses.iter_mut().flatten()) {
+        let response_timeout = block.response_timeout.map_or(defaults.response_timeout, |nanos| nanos.0);
+        block.drain_timeout.get_or_insert(Nanos(response_timeout.max(defaults.drain_timeout)));
+    }
+}
 
 pub fn to_model(api: ApiIngress, at: &mut Problems<'_>) -> Ingress {
     let defaults = Ingress::default();

@@ -159,7 +159,8 @@ fn priority(asked: Option<i64>, at: &mut Problems<'_>) -> u8 {
     })
 }
 
-fn task_group(api: ApiTaskGroup, at: &mut Problems<'_>) -> TaskGroup {
+fn task_group(mut api: ApiTaskGroup, at: &mut Problems<'_>) -> TaskGroup {
+    super::ingress::default_drain_timeouts(&mut api);
     let mut other = Other::new();
     keep(&mut other, "Consul", api.consul);
     let mut tasks = Vec::new();

@@ -38,6 +38,10 @@ pub fn check(rules: &mut Rules<'_>) {
         }
         let mut at = of_service.inside(&format!("ingress[{index}]"));
         block_rules(&mut at, block);
+        let has_canaries = group.update.as_ref().is_some_and(|update| update.canary > 0);
+        at.warn_if(block.canary.is_some() && !has_canaries, "canary", || {
+            "has no effect, because updates of this group have no canaries: set `canary = 1` in `update`".to_owned()
+        });
         let is_static = block.listen != 0 && group.ports().any(|port| port.static_port == Some(block.listen));
         at.reject_if(is_static, "listen", || {
             format!("{} is also a static port of the group, and a node can open it only once: remove `static`", block.listen)

@@ -17,7 +17,9 @@ pub fn check(rules: &mut Rules<'_>, group: &TaskGroup, scaling: &Scaling) {
     });
     let can_wait = |routed: RoutedService<'_>| routed.ingress.protocol != Protocol::Udp && routed.ingress.redirect.is_none();
     rules.reject_if(!group.ingresses().any(can_wait), "on_requests", || {
-        "counts the requests of the ingress: give a service of this group an `ingress` block that is not for UDP or a redirect".to_owned()
+        "counts the requests of the ingress: give a service of this group an `ingress` block that is not for UDP or a redirect; routes \
+         from tags do not count"
+            .to_owned()
     });
     rules.reject_if(!(1..=MAX_INSTANCES).contains(&u64::from(scaling.max)), "max", || {
         format!("must be between 1 and {MAX_INSTANCES} with `on_requests`")

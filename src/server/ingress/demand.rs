@@ -25,6 +25,8 @@ pub struct Load {
     pub in_flight: u32,
     /// Whether a request has come since the last decision.
     pub has_new_requests: bool,
+    /// An ingress that has had requests for the group is silent. Its proxy may still pass some on.
+    pub is_incomplete: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +61,9 @@ impl Demand {
     /// The new count, if it is another one than `count`.
     pub fn decide(&mut self, scaling: &Scaling, block: OnRequests, count: u32, load: Load, now: Instant) -> Option<(u32, Reason)> {
         self.record(load, now);
+        if load.is_incomplete {
+            self.hold(now);
+        }
         if now.duration_since(self.busy_at) >= block.idle.saturating_add(REPORT_DELAY) {
             self.samples.clear();
             return (count > scaling.min && now >= self.sleeps_from).then_some((scaling.min, Reason::Idle(block.idle)));
@@ -128,7 +133,7 @@ mod tests {
     }
 
     fn during(seconds: std::ops::Range<u64>, in_flight: u32) -> impl Fn(u64) -> Load {
-        move |second| Load { in_flight: if seconds.contains(&second) { in_flight } else { 0 }, has_new_requests: false }
+        move |second| Load { in_flight: if seconds.contains(&second) { in_flight } else { 0 }, ..Load::default() }
     }
 
     #[test]
@@ -139,8 +144,14 @@ mod tests {
 
     #[test]
     fn short_requests_keep_a_group_awake_and_a_late_report_of_them_wakes_nothing() {
-        let short = |second| Load { in_flight: 0, has_new_requests: second < 500 };
+        let short = |second| Load { has_new_requests: second < 500, ..Load::default() };
         assert_eq!((changes(0, 10, 1, 0, short), changes(0, 10, 0, 0, short)), (vec![(511, 0)], vec![]));
+    }
+
+    #[test]
+    fn an_incomplete_load_keeps_the_count() {
+        let silent = |second| Load { is_incomplete: second < 500, ..Load::default() };
+        assert_eq!((changes(0, 100, 4, 0, silent), changes(0, 100, 0, 0, silent)), (vec![(559, 1), (601, 0)], vec![]));
     }
 
     #[test]

@@ -166,6 +166,9 @@ fn route(state: &State, job: &Job, id: String, routed: RoutedService<'_>) -> Rou
     if let Some(weight) = state.canary_weight(job, &routed.group.name) {
         block.canary.get_or_insert_default().weight = weight;
     }
+    let is_for_route = |row: &Allocation| {
+        row.group == routed.group.name && routed.ingress.tagged.as_ref().is_none_or(|tagged| tagged.audience.includes(row.is_canary()))
+    };
     Route {
         id,
         job: job.key.clone(),
@@ -174,7 +177,7 @@ fn route(state: &State, job: &Job, id: String, routed: RoutedService<'_>) -> Rou
         instances: state.routed_instances(&job.key, routed).into_iter().map(instance).collect(),
         scales: routed.group.scales_on_requests(),
         expects_instance: routed.group.scales_on_requests()
-            || state.allocations_of_job(&job.key).any(|row| !row.is_terminal() && row.group == routed.group.name),
+            || state.allocations_of_job(&job.key).any(|row| !row.is_terminal() && is_for_route(row)),
         authorizers: authorizers.map(instance).collect(),
     }
 }

@@ -20,8 +20,11 @@ use pannier_util::clock::Timestamp;
 /// The pause between rounds while a group is above its minimum.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The requests in flight of an older report do not count: its node is gone.
+/// The requests in flight of an older report do not count: its node is silent.
 const REPORT_LIFETIME: Duration = Duration::from_secs(3);
+
+/// The groups of a silent node's routes keep their counts for so long. Then the node counts as gone.
+const SILENCE_LIMIT: Duration = Duration::from_secs(15 * 60);
 
 pub(crate) struct RequestScaler {
     jobs: watch::Receiver<u64>,
@@ -103,12 +106,13 @@ impl RequestScaler {
     fn loads_of_routes(&mut self, now: Instant) -> BTreeMap<String, Load> {
         let (former, mut loads) = (std::mem::take(&mut self.attempts), BTreeMap::<String, Load>::new());
         for (node, received) in self.reports.borrow_and_update().iter() {
-            let is_recent = now.duration_since(received.at) < REPORT_LIFETIME;
+            let age = now.duration_since(received.at);
+            let (is_recent, is_incomplete) = (age < REPORT_LIFETIME, (REPORT_LIFETIME..SILENCE_LIMIT).contains(&age));
             for reported in &received.report.loads {
                 let key = (*node, reported.route.clone());
                 let has_new_requests = former.get(&key) != Some(&reported.attempts);
                 let sum = loads.entry(reported.route.clone()).or_default();
-                *sum = add(*sum, Load { in_flight: if is_recent { reported.in_flight } else { 0 }, has_new_requests });
+                *sum = add(*sum, Load { in_flight: if is_recent { reported.in_flight } else { 0 }, has_new_requests, is_incomplete });
                 self.attempts.insert(key, reported.attempts);
             }
         }
@@ -117,7 +121,11 @@ impl RequestScaler {
 }
 
 fn add(one: Load, other: Load) -> Load {
-    Load { in_flight: one.in_flight.saturating_add(other.in_flight), has_new_requests: one.has_new_requests || other.has_new_requests }
+    Load {
+        in_flight: one.in_flight.saturating_add(other.in_flight),
+        has_new_requests: one.has_new_requests || other.has_new_requests,
+        is_incomplete: one.is_incomplete || other.is_incomplete,
+    }
 }
 
 /// Whether the group must keep its instances. One may need longer than `idle` to start. After a failed deployment they may be the last
@@ -143,4 +151,26 @@ fn set_count(job: &Job, group: &TaskGroup, count: u32, reason: Reason) -> Comman
         create_index: 0,
     });
     Command::SetCount { key: job.key.clone(), group: group.name.clone(), enforce_index: job.job_modify_index, event, evaluation }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pannier_rpc::ingress::{IngressReport, RouteLoad};
+
+    #[test]
+    fn the_load_of_a_route_is_incomplete_while_its_node_is_silent_up_to_a_limit() {
+        let (at, loads) = (Instant::now(), vec![RouteLoad { route: "a".to_owned(), in_flight: 7, attempts: 9 }]);
+        let received = Received { report: IngressReport { loads, ..IngressReport::default() }, at };
+        let mut scaler = RequestScaler {
+            jobs: watch::channel(0).1,
+            reports: watch::channel(BTreeMap::from([(NodeId(1), received)])).1,
+            groups: BTreeMap::new(),
+            attempts: BTreeMap::new(),
+            began: (at, 0),
+            can_shrink: false,
+        };
+        let found = [Duration::ZERO, REPORT_LIFETIME, SILENCE_LIMIT].map(|age| scaler.loads_of_routes(at + age)["a"]);
+        assert_eq!(found.map(|load| (load.in_flight, load.is_incomplete)), [(7, false), (0, true), (0, false)]);
+    }
 }

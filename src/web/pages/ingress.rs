@@ -5,11 +5,11 @@ use maud::{Markup, html};
 use crate::page_context::PageContext;
 use crate::{components, layout};
 use pannier_api::types::ingress::IngressRoute;
-use pannier_model::JobKey;
+use pannier_model::{Job, JobKey};
 
 pub const ADDRESS: &str = "/ui/routes";
 
-/// Largest number of instances that are shown for each route.
+/// Largest number of instances that are shown for each route, and of addresses for a job.
 const MAX_SHOWN: usize = 5;
 
 pub async fn render(context: &PageContext) -> Markup {
@@ -30,13 +30,31 @@ pub async fn render(context: &PageContext) -> Markup {
     layout::page(context, "Routes", ADDRESS, &content)
 }
 
-fn row(route: &IngressRoute) -> Markup {
+/// Where a job is reached.
+pub fn of_job(context: &PageContext, job: &Job) -> Markup {
+    let mut routes = if job.is_routed() { context.state.ingress_routes(&|other| other.key == job.key) } else { Vec::new() };
+    // Disabled routes have no ID.
+    routes.retain(|route| !route.id.is_empty());
+    html! {
+        @if !routes.is_empty() {
+            p class="facts" {
+                @for route in routes.iter().take(MAX_SHOWN) { (address(route)) " " }
+                @if routes.len() > MAX_SHOWN { a href=(ADDRESS) { "and " (routes.len() - MAX_SHOWN) " more" } }
+            }
+            @if job.is_asleep() { p { "The job is asleep. The next request starts an instance." } }
+        }
+    }
+}
+
+fn address(route: &IngressRoute) -> Markup {
     let can_be_opened = route.address.starts_with("http") && !route.host.starts_with('*');
+    html! { @if can_be_opened { a href=(route.address) rel="noreferrer" { (route.address) } } @else { (route.address) } }
+}
+
+fn row(route: &IngressRoute) -> Markup {
     html! {
         tr {
-            td {
-                @if can_be_opened { a href=(route.address) rel="noreferrer" { (route.address) } } @else { (route.address) }
-            }
+            td { (address(route)) }
             td { @if !route.is_of_api() { (components::job(&JobKey::new(route.namespace.as_str(), route.job_id.as_str()))) } }
             td { (route.service_name) }
             td {

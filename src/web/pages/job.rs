@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use maud::{Markup, html};
 
-use super::{job_actions, problems};
+use super::{ingress, job_actions, problems};
 use crate::components::Severity;
 use crate::order::Order;
 use crate::page_context::PageContext;
 use crate::restarts::Restart;
 use crate::{Search, components, layout};
 use pannier_api::VisibleState;
+use pannier_model::actor::ActorKind;
 use pannier_model::plan::PlacementMetrics;
 use pannier_model::{Allocation, Deployment, EvalStatus, Job, JobKey, Text};
 
@@ -42,11 +43,13 @@ pub fn render(context: &PageContext, name: &str, search: &Search) -> Option<Mark
             @if condition.wanted > 0 { (condition.running_without_canaries()) " of " (condition.wanted) " instances" (condition.and_canaries()) " are running. " }
             "Type " (job.job_type.name()) ", version " (job.version) ", priority " (job.priority) ", submitted " (components::time(job.submit_time))
         }
+        (ingress::of_job(context, job))
+        (rollback(state, job))
         @if let Some(restart) = context.restart_of(&job.key) { (progress_of(&restart)) }
         (job_actions::of_job(context, job, &condition))
         (problems::render(&condition))
         (unplaced(state, job))
-        @if let Some(deployment) = state.latest_deployment(&job.key) { (render_deployment(context, deployment)) }
+        @if let Some(deployment) = state.latest_deployment(&job.key) { (render_deployment(context, job, deployment)) }
         h2 { "Instances" }
         @if rows.is_empty() { p { "There are no instances." } }
         @else { (instances(job, &rows, &order, search.page)) }
@@ -139,7 +142,32 @@ fn unplaced(state: &VisibleState, job: &Job) -> Markup {
     }
 }
 
-fn render_deployment(context: &PageContext, deployment: &Deployment) -> Markup {
+/// Which version the current one has replaced automatically, and why.
+fn rollback(state: &VisibleState, job: &Job) -> Markup {
+    let version = job.version.saturating_sub(1);
+    let is_its = |row: &&Arc<Deployment>| row.job.version == version && row.job_create_index == job.create_index;
+    html! {
+        @if job.submitter.as_ref().is_some_and(|submitter| submitter.kind == ActorKind::AutoRevert) {
+            p {
+                "Version " (version) " was rolled back"
+                @if let Some(failed) = state.deployments_of_job(&job.key).find(is_its) { ": " (failed.status_description) }
+                "."
+            }
+        }
+    }
+}
+
+/// The canaries' percentage of a group's requests while it applies: that of the deployment, or the one on which its blocks agree.
+fn canary_weight(job: &Job, deployment: &Deployment, group: &str) -> Option<u8> {
+    let is_current = deployment.status.is_active() && deployment.job == job.reference();
+    deployment.groups.get(group).filter(|group| is_current && group.awaits_promotion())?.canary_weight.or_else(|| {
+        let mut weights = job.group(group)?.ingresses().filter_map(|routed| Some(routed.ingress.canary.as_ref()?.weight));
+        let first = weights.next()?;
+        weights.all(|weight| weight == first).then_some(first)
+    })
+}
+
+fn render_deployment(context: &PageContext, job: &Job, deployment: &Deployment) -> Markup {
     let is_troubled = deployment.groups.values().any(|group| group.unhealthy > 0);
     let status = match deployment.status {
         _ if job_actions::is_ready(deployment) => "waits for promotion",
@@ -150,6 +178,11 @@ fn render_deployment(context: &PageContext, deployment: &Deployment) -> Markup {
         section {
             h2 { "Deployment of version " (deployment.job.version) " " (components::state(status)) }
             p { (deployment.status_description) }
+            @for name in deployment.groups.keys() {
+                @if let Some(weight) = canary_weight(job, deployment, name) {
+                    p { "The canaries of " (name) " get " (weight) "% of the requests." }
+                }
+            }
             table {
                 thead { tr { th { "Group" } th { "Desired" } th { "Placed" } th { "Healthy" } th { "Unhealthy" } th { "Canaries" } } }
                 tbody {
