@@ -133,6 +133,11 @@ impl Download {
         Self { body, lease, connection, is_reusable, is_complete: false, upload, idle_timeout, silent_since: None, timer }
     }
 
+    /// Whether the whole body of the request was read.
+    pub fn is_uploaded(&self) -> bool {
+        self.upload.as_ref().is_none_or(|upload| upload.state().0 == UploadState::Complete)
+    }
+
     pub fn poll_frame(&mut self, context: &mut Context<'_>) -> Polled {
         if let Poll::Ready(next) = Pin::new(&mut self.body).poll_frame(context) {
             self.silent_since = None;
@@ -148,8 +153,7 @@ impl Download {
 
 impl Drop for Download {
     fn drop(&mut self) {
-        let is_uploaded = self.upload.as_ref().is_none_or(|upload| upload.state().0 == UploadState::Complete);
-        let is_reusable = self.is_reusable && is_uploaded && (self.is_complete || self.body.is_end_stream());
+        let is_reusable = self.is_reusable && self.is_uploaded() && (self.is_complete || self.body.is_end_stream());
         if let Some(connection @ Connection::Http1(_)) = self.connection.take().filter(|_| is_reusable) {
             self.lease.keep(connection);
         }

@@ -39,7 +39,8 @@ pub fn handle(client: Arc<Client>, request: Request<Incoming>) -> impl Future<Ou
     let mut exchange = Exchange::begin(client);
     let (mut head, body) = request.into_parts();
     let is_http1 = head.version < Version::HTTP_2;
-    let routed = find_route(&mut exchange, &mut head, body.is_end_stream());
+    let is_empty = body.is_end_stream();
+    let routed = find_route(&mut exchange, &mut head, is_empty);
     let client_side = head.extensions.remove::<OnUpgrade>();
     async move {
         let result = match routed {
@@ -62,7 +63,9 @@ pub fn handle(client: Arc<Client>, request: Request<Incoming>) -> impl Future<Ou
                 ResponseBody::new(Content::Text(bytes::Bytes::new()), None)
             }));
         }
-        if is_http1 && exchange.client.proxy().is_draining() {
+        // hyper closes a connection whose request has not arrived completely. Without a notice, the client's next request would be lost.
+        let is_read = is_empty || matches!(response.body(), Content::Instance(download) if download.is_uploaded());
+        if is_http1 && (!is_read || exchange.client.proxy().is_draining()) {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         Ok(response.map(|content| ResponseBody::new(content, Some(exchange))))

@@ -35,6 +35,27 @@ async fn response_to_head_keeps_its_length_and_its_connection() {
 }
 
 #[tokio::test]
+async fn a_response_before_the_end_of_its_request_announces_the_close() {
+    let (listener, address) = manual().await;
+    let ingress = Fixture::start([route("a", &[address])]).await;
+    let post = |host: &str| format!("POST / HTTP/1.1\r\nhost: {host}\r\ncontent-length: 4\r\n\r\n");
+    let mut client = open(ingress.http, &(post("a") + "body")).await;
+    let (mut server, _) = listener.accept().await.unwrap();
+    read_until(&mut server, "body").await;
+    write(&mut server, "HTTP/1.1 204 No Content\r\n\r\n").await;
+    assert_lacks(&read_until(&mut client, "\r\n\r\n").await, &["close"]);
+
+    let (listener, address) = manual().await;
+    let ingress = Fixture::start([route("a", &[address])]).await;
+    let mut client = open(ingress.http, &post("a")).await;
+    let (mut server, _) = accept(&listener).await;
+    write(&mut server, "HTTP/1.1 204 No Content\r\n\r\n").await;
+    assert_has(&read_until(&mut client, "\r\n\r\n").await, &["204", "connection: close"]);
+    let mut client = open(ingress.http, &post("unknown")).await;
+    assert_has(&read_until(&mut client, "\r\n\r\n").await, &["404", "connection: close"]);
+}
+
+#[tokio::test]
 async fn trailers_of_http1_pass_in_both_directions() {
     let (listener, address) = manual().await;
     let ingress = Fixture::start([route("a", &[address])]).await;
