@@ -33,6 +33,10 @@ pub fn check(call: &Call, state: &State, job: &Job) -> Result<Vec<String>, ApiEr
     if let Some(clash) = state.ingress_clash(job) {
         return Err(ApiError::bad_request(clash.message(authorize(&call.principal, Capability::ListJobs, Resource::Job(&clash.owner)))));
     }
+    if let Some(clash) = state.ingress_takeover(job) {
+        let names_owner = authorize(&call.principal, Capability::ListJobs, Resource::Job(&clash.owner));
+        return Err(ApiError::bad_request(format!("{}; with tags, give one router a `priority`", clash.message(names_owner))));
+    }
     let listeners: BTreeSet<&str> = job.ingresses().map(|routed| &*routed.ingress.listener).collect();
     let missing = listeners.into_iter().filter(|name| !state.ingress_nodes().any(|node| node.has_listener(name)));
     let reasons: BTreeSet<String> = missing.map(|name| no_listener(state.ingress_nodes().next().is_some(), name)).collect();

@@ -80,7 +80,12 @@ fn table(routes: &[IngressRoute]) -> Table {
             Some(found) => Cell::status(&found.status).with_text(&format!("{} ({})", found.status, found.issuer)),
         };
         let expires = time::at_text(route.certificate.as_ref().and_then(|found| found.expires_at.as_deref()));
-        table.row([(&route.address).into(), (&route.service_name).into(), instances.into(), certificate, expires.into()]);
+        let address = if route.is_disabled() {
+            format!("{}{} (disabled)", route.host, route.path).trim_start().to_owned()
+        } else {
+            route.address.clone()
+        };
+        table.row([address.into(), (&route.service_name).into(), instances.into(), certificate, expires.into()]);
     }
     table
 }
@@ -88,7 +93,12 @@ fn table(routes: &[IngressRoute]) -> Table {
 fn with_errors(table: &Table, routes: &[IngressRoute], style: Style) -> String {
     let mut lines = vec![table.render(style)];
     for route in routes {
-        lines.extend(route.errors().map(|error| style.paint(Paint::Bad, &printable(&format!("{}: {error}", route.address)))));
+        let subject = if route.is_disabled() {
+            format!("job {}, service {}, {}", route.job_id, route.service_name, route.address)
+        } else {
+            route.address.clone()
+        };
+        lines.extend(route.errors().map(|error| style.paint(Paint::Bad, &printable(&format!("{subject}: {error}")))));
         if let Some(next) = route.certificate.as_ref().and_then(|found| found.retry_at.as_deref()) {
             lines.push(format!("  The next attempt to get the certificate is at {}", time::at_text(Some(next))));
         }

@@ -99,11 +99,26 @@ impl State {
 
     /// The first reason why the routes of `job` cannot be registered.
     pub fn ingress_clash(&self, job: &Job) -> Option<Clash> {
-        for block in job.ingresses().map(|routed| routed.ingress).filter(|_| !job.stop) {
-            for claim in block.claims() {
+        self.first_clash(job, &|own, other, _| other.ingress.competes_with(own.ingress))
+    }
+
+    /// A new route from tags that differs from that of another job only by a priority that nobody wrote. This is not a part of
+    /// [`Self::ingress_clash`]: servers of all releases must apply a registration alike.
+    pub fn ingress_takeover(&self, job: &Job) -> Option<Clash> {
+        let stored = self.jobs.get(&job.key).filter(|stored| !stored.stop);
+        self.first_clash(job, &|own, other, claim| {
+            let (own, other) = (with_written_priority(own), with_written_priority(other));
+            let is_kept = |old: RoutedService<'_>| old.ingress.claims().contains(claim) && with_written_priority(old).competes_with(&other);
+            own.competes_with(&other) && !stored.is_some_and(|stored| stored.ingresses().any(is_kept))
+        })
+    }
+
+    fn first_clash(&self, job: &Job, compete: &dyn Fn(RoutedService<'_>, RoutedService<'_>, &Claim) -> bool) -> Option<Clash> {
+        for own in job.ingresses().filter(|_| !job.stop) {
+            for claim in own.ingress.claims() {
                 for (taken, owner) in self.routes.overlapping(&claim).into_iter().filter(|(_, owner)| *owner != job.key) {
                     let is_of_other_namespace = owner.namespace != job.key.namespace;
-                    let competes = |other: RoutedService<'_>| other.ingress.competes_with(block) && other.ingress.claims().contains(&claim);
+                    let competes = |other: RoutedService<'_>| other.ingress.claims().contains(&claim) && compete(own, other, &claim);
                     if is_of_other_namespace
                         || (*taken == claim && self.jobs.get(owner).is_some_and(|other| other.ingresses().any(competes)))
                     {
@@ -163,8 +178,24 @@ impl State {
     }
 }
 
+/// The route without its priority, if that is only the length of its rule.
+fn with_written_priority(routed: RoutedService<'_>) -> Ingress {
+    let mut block = routed.ingress.clone();
+    if let Some(tagged) = &mut block.tagged {
+        let mut tags = routed.service.tags.iter().chain(&routed.service.canary_tags).filter_map(|tag| tag.split_once('='));
+        let is_written = tags.any(|(key, value)| {
+            key.trim().to_ascii_lowercase().ends_with(".priority")
+                && (value.contains("${") || value.trim().parse::<u32>() == Ok(tagged.priority))
+        });
+        if !is_written {
+            tagged.priority = 0;
+        }
+    }
+    block
+}
+
 /// The block of `version` that corresponds to `route`, if it belongs to `group`.
-fn own_block<'a>(version: &'a Job, group: &str, route: RoutedService<'_>) -> Option<RoutedService<'a>> {
+pub(super) fn own_block<'a>(version: &'a Job, group: &str, route: RoutedService<'_>) -> Option<RoutedService<'a>> {
     let task = |routed: &RoutedService<'_>| routed.task.map(|task| task.name.clone());
     let has_name = |own: &RoutedService<'_>| own.group.name == route.group.name && own.service.name == route.service.name;
     let is_same =
@@ -174,7 +205,7 @@ fn own_block<'a>(version: &'a Job, group: &str, route: RoutedService<'_>) -> Opt
     version.ingresses().find(is_same).or_else(renamed).filter(|own| *own.group.name == *group)
 }
 
-fn has_same_address(one: &Ingress, other: &Ingress) -> bool {
+pub(super) fn has_same_address(one: &Ingress, other: &Ingress) -> bool {
     let claims = other.claims();
     one.listener == other.listener && one.path == other.path && one.claims().iter().any(|claim| claims.contains(claim))
 }

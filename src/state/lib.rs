@@ -11,6 +11,7 @@ pub mod command;
 pub mod condition;
 mod indexes;
 mod ingress;
+mod ingress_protection;
 mod job_status;
 mod namespace_usage;
 mod node_view;

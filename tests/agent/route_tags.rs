@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::ingress::{configuration, submit};
-use crate::support::site::{request, site};
+use crate::ingress::{configuration, port, submit};
+use crate::support::site::{plain, request, serves, site};
 use crate::support::{TestAgent, free_port};
 
 /// The site answers with the job's ID, the path that it got, and `X-Forwarded-Prefix`.
@@ -50,6 +50,7 @@ fn tags_become_routes_only_where_that_is_on_and_never_expose_what_is_not_underst
     for command in [&["ingress", "list"][..], &["job", "status", "shop"]] {
         let text = agent.cli_ok(command);
         assert!(text.contains(reason) && text.contains("https://secure.test"), "{text}");
+        assert!(text.contains("admin.test (disabled)") && text.contains("job shop, service shop, router admin: "), "{text}");
     }
     let get = |host: &str, path: &str| request(http, "GET", host, path).unwrap_or_default();
     agent.wait("the site to answer", || get("shop.test", "/api/y").1 == "shop /y api");
@@ -58,10 +59,42 @@ fn tags_become_routes_only_where_that_is_on_and_never_expose_what_is_not_underst
     assert_eq!(get("both.test", "/").1, "shop /");
     assert_eq!((get("secure.test", "/").0, get("admin.test", "/").0), (301, 404));
 
+    let rival = ["traefik.enable=true", "traefik.http.routers.r.rule=Host(`both.test`) || Host(`www.both.test`)"];
+    let said = submit(&agent, &["plan"], &job("rival", &rival));
+    assert!(said.contains("serves the host both.test already"), "{said}");
+    let said = submit(&agent, &["plan"], &job("rival", &[rival[0], rival[1], "traefik.http.routers.r.priority=5"]));
+    assert!(!said.contains("already"), "{said}");
+
     agent.put("/v1/namespace/other", &json!({"Name": "other"}));
     submit(&agent, &["run", "-detach", "-namespace", "other"], &job("rest", &["urlprefix-/"]));
     agent.wait("the route without a host", || get("any.test", "/x").1 == "rest /x");
     assert_eq!(get("shop.test", "/x").0, 404, "the host belongs to another namespace");
     let said = submit(&agent, &["plan"], &job("more", &["urlprefix-/more"]));
     assert!(said.contains("belongs to the job \"rest\" of the namespace \"other\""), "{said}");
+}
+
+#[test]
+fn old_instances_keep_the_checks_that_a_new_version_drops() {
+    let agent = TestAgent::start();
+    let http = port(&agent, "http");
+    let deploy = |version: &str, blocks: &str| {
+        let job = site("shop", version, blocks, "").replace("min_healthy_time", "canary = 1\nmin_healthy_time");
+        submit(&agent, &["run", "-detach"], &job)
+    };
+    let status = |host: &str, path: &str| request(http, "GET", host, path).unwrap_or_default().0;
+    let (a, b, lan, next) = (plain("a.test"), plain("b.test"), "allow_from = [\"10.0.0.0/8\"]", "}\ningress {");
+    let restricted = format!("{a}\n{lan}\n{next}\n{b}\n{next}\n{b}\npath = \"/admin\"\n{lan}");
+    deploy("one", &restricted);
+    agent.wait("the first version", || serves(http, "b.test", "one"));
+
+    deploy("two", &format!("{a}\n{next}\n{b}\n{next}\n{}", plain("new.test")));
+    agent.wait("the new routes", || serves(http, "new.test", "one"));
+    assert_eq!([status("a.test", "/"), status("b.test", "/admin"), status("b.test", "/")], [403, 403, 200]);
+    agent.wait("the promotion", || agent.cli(&["job", "promote", "-detach", "shop"]).status.success());
+    agent.wait("the old instance to go", || serves(http, "a.test", "two") && status("b.test", "/admin") == 200);
+
+    deploy("two", &restricted);
+    agent.wait("the check to apply", || status("a.test", "/") == 403);
+    deploy("two", &a);
+    agent.wait("a change in place to remove it", || serves(http, "a.test", "two"));
 }

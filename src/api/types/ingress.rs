@@ -68,6 +68,10 @@ impl IngressRoute {
         self.id == API_ROUTE
     }
 
+    pub fn is_disabled(&self) -> bool {
+        self.id.is_empty()
+    }
+
     /// The problems of the route, and the error of its certificate.
     pub fn errors(&self) -> impl Iterator<Item = &String> {
         self.problems.iter().chain(self.certificate.iter().map(|certificate| &certificate.error).filter(|error| !error.is_empty()))

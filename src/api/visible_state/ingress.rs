@@ -18,14 +18,19 @@ impl VisibleState {
         let nodes: Vec<&Node> = self.state.ingress_nodes().map(|node| &**node).collect();
         let mut rows = Vec::new();
         for job in self.state.routed_jobs().filter(|job| is_wanted(job) && self.reads_job(&job.key)) {
-            rows.extend(job.disabled_routes().map(|(service, disabled)| IngressRoute {
-                address: disabled.name.to_string(),
-                namespace: job.key.namespace.to_string(),
-                job_id: job.key.id.to_string(),
-                service_name: service.name.to_string(),
-                problems: vec![format!("disabled: {}", disabled.reason)],
-                ..IngressRoute::default()
-            }));
+            for (service, disabled) in job.disabled_routes() {
+                let block = service.ingress.iter().find(|block| block.disabled().is_some_and(|own| std::ptr::eq(own, disabled)));
+                rows.push(IngressRoute {
+                    address: disabled.name.to_string(),
+                    host: block.and_then(|block| block.hosts.first()).map(ToString::to_string).unwrap_or_default(),
+                    path: block.map(|block| block.path.to_string()).unwrap_or_default(),
+                    namespace: job.key.namespace.to_string(),
+                    job_id: job.key.id.to_string(),
+                    service_name: service.name.to_string(),
+                    problems: vec![format!("disabled: {}", disabled.reason)],
+                    ..IngressRoute::default()
+                });
+            }
             for (id, routed) in job.routes() {
                 let block = routed.ingress;
                 let node = nodes.iter().copied().find(|node| node.has_listener(&block.listener));

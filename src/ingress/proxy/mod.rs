@@ -61,7 +61,7 @@ const LOAD_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Proxy {
     limits: Limits,
     workers: Workers,
-    router: ArcSwap<Router>,
+    pub(crate) router: ArcSwap<Router>,
     /// The settings of TLS, without a certificate.
     tls: ServerConfig,
     /// Instances of earlier tables that requests may still use.

@@ -147,6 +147,10 @@ impl Route {
         self.prefix == other.prefix && is_exact(self) == is_exact(other)
     }
 
+    pub fn restricts(&self) -> bool {
+        !self.options.allow_from.is_empty() || !self.options.basic_auth.is_empty() || self.options.forward_auth.is_some()
+    }
+
     /// The checks that need only the client's address.
     pub fn admit(&self, address: IpAddr, limits: &Limits) -> Result<(), Page> {
         if self.problem.is_some() {
@@ -203,6 +207,17 @@ impl Group {
         &self.0[0]
     }
 
+    /// The weights of fabio's tags are parts of 10,000. Tags without one have the weight 1, and share the rest.
+    fn weight_of(&self, route: &Route) -> u32 {
+        let weight = route.options.weight.unwrap_or(0);
+        if weight != 1 || route.options.tagged.is_none() {
+            return weight;
+        }
+        let weights = || self.0.iter().filter_map(|route| route.options.weight);
+        let rest = weights().filter(|weight| *weight > 1).fold(10_000, u32::saturating_sub);
+        (rest / weights().filter(|weight| *weight == 1).count().max(1) as u32).max(1)
+    }
+
     /// Chooses by weight among the routes that have a working instance, or can start one. The same `key` gives the same route.
     pub fn choose(&self, key: Option<u64>) -> &Arc<Route> {
         if self.0.len() == 1 {
@@ -210,7 +225,7 @@ impl Group {
         }
         let can_admit = |route: &Route| route.forward_auth.as_ref().is_none_or(|auth| auth.balancer.has_working_instance());
         let can_serve = |route: &Route| can_admit(route) && (route.options.scales || route.balancer.has_working_instance());
-        let weight = |route: &Route| if can_serve(route) { u64::from(route.options.weight.unwrap_or(0)) } else { 0 };
+        let weight = |route: &Route| if can_serve(route) { u64::from(self.weight_of(route)) } else { 0 };
         let total: u64 = self.0.iter().map(|route| weight(route)).sum();
         let (point, mut sum) = (key.unwrap_or_else(random) % total.max(1), 0);
         let chosen = self.0.iter().find(|route| {

@@ -154,6 +154,23 @@ fn owners(table: &Table) -> Hosts<String> {
     owners
 }
 
+impl Site {
+    fn find(&self, matches: &dyn Fn(&Route) -> bool, is_secure: bool) -> Option<&Group> {
+        let first = self.paths.iter().find(|group| matches(group.oldest()))?;
+        let route = first.oldest();
+        if route.options.tagged.is_none() || route.options.tls == is_secure {
+            return Some(first);
+        }
+        if !is_secure {
+            return self.paths.iter().find(|other| other.oldest().has_path_of(route) && !other.oldest().options.tls).or(Some(first));
+        }
+        // A router without TLS keeps a secure request only for a longer path, and never in order to skip all checks.
+        let yields_to = |other: &Route| route.prefix.len() <= other.prefix.len() || (other.restricts() && !route.restricts());
+        let is_for_https = |other: &Route| (other.options.tls || other.options.tagged.is_none()) && matches(other);
+        self.paths.iter().find(|other| is_for_https(other.oldest())).filter(|other| yields_to(other.oldest())).or(Some(first))
+    }
+}
+
 impl Listener {
     fn add(&mut self, route: &Arc<Route>) {
         let options = &route.options;
@@ -183,12 +200,18 @@ impl Listener {
         let owner = self.owners.matching(host).next();
         let matches = |route: &Route| route.matches(path, is_lenient) && owner.is_none_or(|owner| *owner == route.options.owner);
         let mut sites = self.sites.matching(host).take_while(|site| site.passthrough.is_none() || !site.paths.is_empty());
-        let (site, first) = sites.find_map(|site| Some((site, site.paths.iter().find(|group| matches(group.oldest()))?)))?;
+        let first = sites.find_map(|site| site.find(&matches, is_secure))?;
         let route = first.oldest();
-        if route.options.tagged.is_none() || route.options.tls == is_secure {
+        if route.options.tagged.is_none() {
             return Some(first);
         }
-        site.paths.iter().find(|other| other.oldest().has_path_of(route) && other.oldest().options.tls == is_secure).or(Some(first))
+        // A router for more hosts has the lower rank, unless it restricts access and Traefik would prefer it.
+        let overrides = |other: &Route| {
+            let has_priority = other.options.tagged.as_ref().is_some_and(|tagged| tagged.priority as usize > route.rank(host).0);
+            let has_scheme = other.options.tls == route.options.tls || other.prefix.len() > route.prefix.len();
+            other.restricts() && has_priority && has_scheme && matches(other)
+        };
+        sites.find_map(|site| site.find(&overrides, is_secure)).or(Some(first))
     }
 
     pub fn passthrough(&self, host: &str) -> Option<&Group> {

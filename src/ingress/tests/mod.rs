@@ -5,6 +5,7 @@ mod balance;
 mod http;
 mod options;
 mod process;
+mod tags;
 mod tls;
 mod tunnels;
 

@@ -4,23 +4,36 @@ use super::rule::Term;
 use pannier_model::Text;
 use pannier_model::ingress::{Ingress, PUBLIC_LISTENER};
 use pannier_model::route_tags::{ANY_HOST, EntryPoint, EntryPoints, Tagged};
+use pannier_util::suggest;
 
 pub struct Draft {
     /// For messages, such as `router shop`.
     pub name: String,
     /// The requests that it is meant for. All, if its rule is not understood.
     pub scope: Vec<Term>,
-    /// It has options that may restrict access. If it is disabled, no other route may pass its requests to the same port.
+    /// It has options that may restrict access. If it is disabled, no other route may pass its requests to the same group.
     pub may_restrict: bool,
+    /// It is for TCP or UDP, so it concerns only the port of its service.
+    pub is_stream: bool,
     /// It only redirects to HTTPS, which the route with TLS for the same address does by itself.
     pub is_https_redirect: bool,
+    /// Warnings about options that are accepted, but work differently.
+    pub notes: Vec<String>,
     /// The error is the reason why it is disabled.
     pub routes: Result<Vec<Ingress>, String>,
 }
 
 impl Draft {
     pub fn disabled(name: String, reason: String) -> Self {
-        Self { name, scope: vec![Term::default()], may_restrict: false, is_https_redirect: false, routes: Err(reason) }
+        Self {
+            name,
+            scope: vec![Term::default()],
+            may_restrict: false,
+            is_stream: false,
+            is_https_redirect: false,
+            notes: Vec::new(),
+            routes: Err(reason),
+        }
     }
 
     pub fn routes(&self) -> &[Ingress] {
@@ -88,5 +101,13 @@ pub fn number(key: &str, value: &str) -> Result<u32, String> {
 
 /// The value is not quoted: it may be a secret.
 pub fn unsupported(key: &str) -> String {
-    format!("{key:?} is not supported, or not with this value: see `pannier docs ingress-tags`")
+    format!("{key:?} is not supported, or not with this value: remove it, or write an `ingress` block; see `pannier docs ingress-tags`")
+}
+
+/// Like [`unsupported`], but suggests one of `known` if `part` of the key looks mistyped.
+pub fn unknown(key: &str, part: &str, known: &[&str]) -> String {
+    match suggest::did_you_mean(part, known.iter().copied()).filter(|_| !known.contains(&part)) {
+        Some(suggestion) => format!("{key:?} is not supported: {suggestion}"),
+        None => unsupported(key),
+    }
 }

@@ -3,19 +3,42 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::draft::{boolean, list, number, tagged, unsupported};
+use super::draft::{boolean, list, number, tagged, unknown, unsupported};
+use super::redirect::HostRedirect;
 use super::traefik::{Definitions, Options, local_name};
 use super::variables;
 use pannier_model::Text;
-use pannier_model::ingress::{Ingress, RateLimit};
+use pannier_model::ingress::{ForwardAuth, Ingress, RateLimit};
 use pannier_util::go_duration;
 
 /// These limit what one router can copy into its routes. The first also ends a chain that includes itself.
 const MAX_MIDDLEWARES: usize = 32;
 const MAX_BYTES: usize = 16 << 10;
 
+const KINDS: [&str; 15] = [
+    "addprefix",
+    "basicauth",
+    "buffering",
+    "chain",
+    "compress",
+    "forwardauth",
+    "headers",
+    "ipallowlist",
+    "ipwhitelist",
+    "ratelimit",
+    "redirectregex",
+    "redirectscheme",
+    "replacepath",
+    "replacepathregex",
+    "stripprefix",
+];
+
 /// Options of `headers` whose value is that of a response header.
-const HEADER_OPTIONS: [(&str, &str); 6] = [
+const HEADER_OPTIONS: [(&str, &str); 10] = [
+    ("accesscontrolallowheaders", "access-control-allow-headers"),
+    ("accesscontrolallowmethods", "access-control-allow-methods"),
+    ("accesscontrolexposeheaders", "access-control-expose-headers"),
+    ("accesscontrolmaxage", "access-control-max-age"),
     ("customframeoptionsvalue", "x-frame-options"),
     ("custombrowserxssvalue", "x-xss-protection"),
     ("contentsecuritypolicy", "content-security-policy"),
@@ -25,7 +48,8 @@ const HEADER_OPTIONS: [(&str, &str); 6] = [
 ];
 
 /// Options of `headers` that turn a response header on.
-const HEADER_FLAGS: [(&str, &str, &str); 3] = [
+const HEADER_FLAGS: [(&str, &str, &str); 4] = [
+    ("accesscontrolallowcredentials", "access-control-allow-credentials", "true"),
     ("framedeny", "x-frame-options", "DENY"),
     ("contenttypenosniff", "x-content-type-options", "nosniff"),
     ("browserxssfilter", "x-xss-protection", "1; mode=block"),
@@ -40,15 +64,29 @@ pub struct Chain<'a> {
     kinds: BTreeSet<&'a str>,
     count: usize,
     bytes: usize,
+    redirect: Option<HostRedirect>,
+    pub notes: Vec<String>,
 }
 
 impl<'a> Chain<'a> {
     pub fn new(definitions: [&'a Definitions; 2], protocol: &'a str) -> Self {
-        Self { definitions, protocol, kinds: BTreeSet::new(), count: 0, bytes: 0 }
+        Self { definitions, protocol, kinds: BTreeSet::new(), count: 0, bytes: 0, redirect: None, notes: Vec::new() }
     }
 
     pub fn redirects_to_https(&self) -> bool {
         self.kinds.contains("redirectscheme")
+    }
+
+    pub fn has_only_redirect(&self) -> bool {
+        self.kinds.iter().all(|kind| ["chain", "redirectscheme"].contains(kind))
+    }
+
+    /// Applies what depends on the host.
+    pub fn finish(&self, routes: Vec<Ingress>) -> Result<Vec<Ingress>, String> {
+        match &self.redirect {
+            Some(redirect) => redirect.apply(&routes),
+            None => Ok(routes),
+        }
     }
 
     pub fn apply(&mut self, names: &str, route: &mut Ingress) -> Result<(), String> {
@@ -90,7 +128,7 @@ impl<'a> Chain<'a> {
             return Err(format!("{kind:?} cannot follow a middleware with a similar effect: combine the two"));
         }
         if kind == "headers" {
-            return headers(&own, route);
+            return headers(&own, route, &mut self.notes);
         }
         let mut take = |option: &str| own.remove(option).ok_or_else(|| format!("{kind:?} needs a value for {option:?}"));
         let texts = |value: &str| {
@@ -115,7 +153,23 @@ impl<'a> Chain<'a> {
                     let (name, hash) = user.split_once(':').ok_or("\"basicauth\" needs users in the form NAME:HASH")?;
                     route.basic_auth.insert(name.into(), hash.into());
                 }
+                if boolean("removeheader", take("removeheader").unwrap_or("false"))? {
+                    route.request_headers.insert("authorization".into(), "".into());
+                }
                 own.remove("realm");
+            }
+            "forwardauth" => {
+                let (service, path) = service_address(take("address")?).ok_or(
+                    "\"forwardauth\" needs the address of a service in the job's namespace, such as http://login.service.consul/verify",
+                )?;
+                let copy_headers = list(take("authresponseheaders").unwrap_or_default()).map(Text::from).collect();
+                route.forward_auth = Some(ForwardAuth { service: service.into(), path: path.into(), copy_headers });
+                // The agent's `trusted_proxies` decide this.
+                own.remove("trustforwardheader");
+            }
+            "redirectregex" => {
+                let is_permanent = boolean("permanent", take("permanent").unwrap_or("false"))?;
+                self.redirect = Some(HostRedirect::new(take("regex")?, take("replacement")?, is_permanent)?);
             }
             "ratelimit" => {
                 let requests = number("average", take("average")?)?;
@@ -133,13 +187,22 @@ impl<'a> Chain<'a> {
             }
             // Clients accept responses that are not compressed.
             "compress" => own.clear(),
-            _ => return Err(unsupported(kind)),
+            _ => return Err(unknown(kind, kind, &KINDS)),
         }
         own.keys().next().map_or(Ok(()), |option| Err(unsupported(&format!("{kind}.{option}"))))
     }
 }
 
-fn headers(options: &BTreeMap<&str, &str>, route: &mut Ingress) -> Result<(), String> {
+/// The service and the path in `http://NAME:PORT/PATH` or `http://NAME.service.consul:PORT/PATH`. The service's own port is used.
+fn service_address(address: &str) -> Option<(&str, &str)> {
+    let rest = address.strip_prefix("http://")?;
+    let (authority, path) = rest.find('/').map_or((rest, "/"), |slash| rest.split_at(slash));
+    let host = authority.trim_end_matches(|c: char| c.is_ascii_digit()).strip_suffix(':').unwrap_or(authority);
+    let name = host.strip_suffix(".service.consul").unwrap_or(host);
+    (name != "localhost" && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')).then_some((name, path))
+}
+
+fn headers(options: &BTreeMap<&str, &str>, route: &mut Ingress, notes: &mut Vec<String>) -> Result<(), String> {
     let is_on = |key: &str| options.get(key).map_or(Ok(false), |value| boolean(key, value));
     let mut response: BTreeMap<&str, String> = BTreeMap::new();
     for (&key, &value) in options {
@@ -153,7 +216,16 @@ fn headers(options: &BTreeMap<&str, &str>, route: &mut Ingress) -> Result<(), St
             if is_on(key)? {
                 response.entry(name).or_insert_with(|| fixed.to_owned());
             }
-        } else if !["stsseconds", "stsincludesubdomains", "stspreload", "forcestsheader"].contains(&key) {
+        } else if key == "accesscontrolalloworiginlist" || key == "accesscontrolalloworigin" {
+            let origin = list(value).find(|origin| *origin == "*").or_else(|| list(value).next()).unwrap_or_default();
+            response.insert("access-control-allow-origin", origin.to_owned());
+            notes.push("the ingress adds the CORS headers, but the instances must answer OPTIONS requests with a status of 2xx".to_owned());
+            if origin != "*" && list(value).count() > 1 {
+                notes.push(format!("only the first origin, {origin:?}, is allowed: for several, let the instances set the CORS headers"));
+            }
+        } else if key == "accesscontrolalloworiginlistregex" {
+            notes.push(format!("`{key}` has no effect: name one origin, or let the instances set the CORS headers"));
+        } else if !["stsseconds", "stsincludesubdomains", "stspreload", "forcestsheader", "addvaryheader"].contains(&key) {
             return Err(unsupported(&format!("headers.{key}")));
         }
     }

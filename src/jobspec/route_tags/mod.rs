@@ -6,6 +6,7 @@
 mod draft;
 mod fabio;
 mod middleware;
+mod redirect;
 pub mod rule;
 #[cfg(test)]
 mod tests;
@@ -13,10 +14,11 @@ mod traefik;
 mod variables;
 
 use self::draft::{Draft, tagged};
+use self::rule::Term;
 use self::traefik::{Context, Definitions, Tags};
 use self::variables::Variables;
 use crate::validate::ingress::{MAX_HOSTS_AND_PORTS, first_error};
-use pannier_model::ingress::Ingress;
+use pannier_model::ingress::{Ingress, TlsMode};
 use pannier_model::route_tags::{ANY_HOST, Audience, Disabled, EntryPoints, is_route_tag};
 use pannier_model::service::Service;
 use pannier_model::{Job, Port, Text};
@@ -42,10 +44,11 @@ struct Entry<'a> {
     draft: Draft,
 }
 
-/// Adds the routes to the services of a valid job. Returns a warning for each one that is disabled.
+/// Adds the routes to the services of a valid job. Returns a warning for each one that is disabled, or works differently.
 pub fn translate(job: &mut Job, entry_points: &EntryPoints) -> Vec<String> {
     let sources = sources(job);
     let mut entries = drafts(&sources, entry_points);
+    secure_redirected_prefixes(&mut entries);
     check_routes(job, &mut entries);
     resolve_redirects(&mut entries);
     close_detours(&mut entries);
@@ -57,11 +60,15 @@ pub fn translate(job: &mut Job, entry_points: &EntryPoints) -> Vec<String> {
             Some(task) => &mut group.tasks[task].services,
             None => &mut group.services,
         };
+        let short = |text: &str| Text::from(text.chars().take(MAX_MESSAGE).collect::<String>());
+        for note in draft.notes.iter().filter(|_| draft.routes.is_ok()) {
+            warnings.push(format!("ingress: {:?} of the service {:?}: {}", short(&draft.name), source.service, short(note)));
+        }
         let routes = draft.routes.unwrap_or_else(|reason| {
-            let short = |text: &str| Text::from(text.chars().take(MAX_MESSAGE).collect::<String>());
             let (name, reason) = (short(&draft.name), short(&reason));
             warnings.push(format!("ingress: {name:?} of the service {:?} is disabled: {reason}", source.service));
-            let mut route = Ingress::default();
+            let Term { host, path, .. } = draft.scope.first().cloned().unwrap_or_default();
+            let mut route = Ingress { hosts: host.as_deref().map(short).into_iter().collect(), path: short(&path), ..Ingress::default() };
             tagged(&mut route).disabled = Some(Disabled { name, reason });
             vec![route]
         });
@@ -108,7 +115,7 @@ fn sources(job: &Job) -> Vec<Source> {
 }
 
 fn drafts<'a>(sources: &'a [Source], entry_points: &EntryPoints) -> Vec<Entry<'a>> {
-    let of_fabio = |source: &Source| source.tags.iter().filter(|tag| tag.starts_with("urlprefix-")).count();
+    let of_fabio = |source: &Source| source.tags.iter().filter(|tag| tag.starts_with(fabio::PREFIX)).count();
     let count: usize = sources.iter().map(|source| (source.traefik.routers().count() + of_fabio(source)).max(1)).sum();
     if count > MAX_HOSTS_AND_PORTS {
         let draft = Draft::disabled("tags".to_owned(), format!("the tags of the job have more than {MAX_HOSTS_AND_PORTS} routes"));
@@ -150,6 +157,19 @@ fn drafts<'a>(sources: &'a [Source], entry_points: &EntryPoints) -> Vec<Entry<'a
     entries
 }
 
+/// A tag of fabio without a port serves HTTPS, too. So it gets TLS if another tag redirects port 80 of its host.
+fn secure_redirected_prefixes(entries: &mut [Entry<'_>]) {
+    let of_fabio =
+        entries.iter_mut().map(|entry| &mut entry.draft).filter(|draft| draft.name.starts_with(fabio::PREFIX) && !draft.is_stream);
+    let (redirects, others): (Vec<_>, Vec<_>) = of_fabio.partition(|draft| draft.is_https_redirect);
+    let is_redirected = |term: &Term| {
+        term.host.is_some() && redirects.iter().flat_map(|draft| &draft.scope).any(|wide| wide.and(term).as_ref() == Some(term))
+    };
+    for draft in others.into_iter().filter(|draft| draft.scope.iter().all(is_redirected)) {
+        draft.routes.iter_mut().flatten().for_each(|route| route.tls = TlsMode::Auto);
+    }
+}
+
 /// Applies the rules for `ingress` blocks.
 fn check_routes(job: &Job, entries: &mut [Entry<'_>]) {
     let mut accepted: Vec<Ingress> = job.ingresses().map(|routed| routed.ingress.clone()).collect();
@@ -187,6 +207,9 @@ fn route_error(job: &Job, route: &Ingress) -> Option<String> {
             return Some(format!("the regular expression {expression:?} is not valid: {problem}"));
         }
     }
+    if route.path.contains('{') {
+        return Some("a path cannot have a pattern: use PathPrefix with the part before it".to_owned());
+    }
     // Unlike a block, it may have no host, and a final slash.
     let hosts = route.hosts.iter().map(|host| if &**host == ANY_HOST { "any".into() } else { host.clone() }).collect();
     first_error(job, &Ingress { hosts, path: route.path.strip_suffix('/').unwrap_or(&route.path).into(), ..route.clone() })
@@ -195,9 +218,12 @@ fn route_error(job: &Job, route: &Ingress) -> Option<String> {
 /// Removes the routers that redirect to HTTPS where a route with TLS does that, and disables the others.
 fn resolve_redirects(entries: &mut Vec<Entry<'_>>) {
     let secure: Vec<Ingress> = entries.iter().flat_map(|entry| entry.draft.routes()).filter(|route| route.ends_tls()).cloned().collect();
+    let mut served = entries.iter().filter(|entry| !entry.draft.is_https_redirect).flat_map(|entry| entry.draft.routes());
+    let is_all_secure = !secure.is_empty() && served.all(|route| route.ends_tls() || !route.protocol.is_http());
     let is_covered = |route: &Ingress| {
         let has_path = |other: &Ingress| other.listener == route.listener && other.path == route.path;
-        route.hosts.iter().all(|host| secure.iter().any(|other| has_path(other) && other.hosts.contains(host)))
+        let has_host = |host: &Text| secure.iter().any(|other| has_path(other) && other.hosts.contains(host));
+        route.hosts.iter().all(|host| has_host(host) || (&**host == ANY_HOST && is_all_secure))
     };
     entries.retain_mut(|Entry { draft, .. }| {
         if !draft.is_https_redirect || draft.routes.is_err() {
@@ -206,7 +232,11 @@ fn resolve_redirects(entries: &mut Vec<Entry<'_>>) {
         if draft.routes().iter().all(is_covered) {
             return false;
         }
-        draft.routes = Err("it redirects to HTTPS, but the job has no router with `tls` for the same hosts and path".to_owned());
+        draft.routes = Err(if draft.name.starts_with(fabio::PREFIX) {
+            "it redirects to HTTPS, but the job has no other tag for the same host and path: add one without a port".to_owned()
+        } else {
+            "it redirects to HTTPS, but the job has no router with `tls` for the same hosts and path: add one".to_owned()
+        });
         true
     });
 }
@@ -218,9 +248,14 @@ fn close_detours(entries: &mut [Entry<'_>]) {
     while let Some(cause) = missing.pop() {
         for index in 0..entries.len() {
             let (one, other) = (&entries[cause], &entries[index]);
-            let has_same_port = one.source.place.0 == other.source.place.0 && one.source.port == other.source.port;
-            if other.draft.routes.is_ok() && has_same_port && one.draft.overlaps(&other.draft) {
-                let reason = format!("it could get requests for {:?}, which is disabled and may restrict access", one.draft.name);
+            // Two ports of a group can lead to the same program.
+            let is_http = !one.draft.is_stream && !other.draft.is_stream;
+            let has_same_target = one.source.place.0 == other.source.place.0 && (is_http || one.source.port == other.source.port);
+            if other.draft.routes.is_ok() && has_same_target && one.draft.overlaps(&other.draft) {
+                let reason = format!(
+                    "it could get requests for {:?}, which is disabled and may restrict access: correct or remove that one",
+                    one.draft.name
+                );
                 entries[index].draft.routes = Err(reason);
                 missing.extend(is_missing(&entries[index]).then_some(index));
             }

@@ -21,6 +21,15 @@ impl Term {
         Self { path: if path == "/" { String::new() } else { path.to_owned() }, ..Self::default() }
     }
 
+    /// Includes all that the term may match if it has patterns of Traefik's version 2, such as `/users/{id}`.
+    pub fn without_patterns(&self) -> Self {
+        let host = self.host.clone().filter(|host| !host.contains('{'));
+        match self.path.split_once('{') {
+            Some((start, _)) => Self { host, ..Self::prefix(start) },
+            None => Self { host, ..self.clone() },
+        }
+    }
+
     /// The term for the requests that match both. `None` if there are none.
     pub fn and(&self, other: &Self) -> Option<Self> {
         let covers = |wide: &str, host: &str| wide == host || wide.strip_prefix("*.") == Some(host.split_once('.').unwrap_or_default().1);
@@ -130,6 +139,9 @@ impl<'a> Parser<'a> {
                 ("host", false) | ("hostsni", true) => {
                     Term { host: Some(value.trim_end_matches('.').to_ascii_lowercase()), ..Term::default() }
                 }
+                ("hostregexp", false) => host_pattern(value).ok_or(
+                    "HostRegexp works for every host (`.+`) and for any first label (`.+\\.example\\.org`): list other names in Host",
+                )?,
                 ("path" | "pathprefix", false) if !value.starts_with('/') => return Err(format!("the path {value:?} must begin with `/`")),
                 ("path", false) => Term { host: None, path: value.to_owned(), is_exact: true },
                 ("pathprefix", false) => Term::prefix(value),
@@ -150,6 +162,29 @@ impl<'a> Parser<'a> {
         self.rest = rest;
         Ok(value)
     }
+}
+
+/// Reads the patterns of Traefik's versions 2 and 3 for every host, and for any first label.
+fn host_pattern(pattern: &str) -> Option<Term> {
+    let (label, domain) = match pattern.strip_prefix('{') {
+        Some(rest) => {
+            let (variable, domain) = rest.split_once('}')?;
+            (variable.split_once(':').map_or("[^.]+", |(_, label)| label), domain.to_owned())
+        }
+        None => {
+            let whole = pattern.trim_start_matches('^').trim_end_matches('$');
+            let (label, domain) = whole.split_at(whole.find(['+', '*'])? + 1);
+            (label, domain.replace("\\.", "."))
+        }
+    };
+    let is_anything = [".+", ".*"].contains(&label);
+    if domain.is_empty() {
+        return is_anything.then(Term::default);
+    }
+    let class = label.strip_prefix('[').and_then(|rest| rest.strip_suffix("]+"));
+    let is_label = is_anything || class.is_some_and(|class| class == "^." || (class.contains("a-z") && !class.contains(['^', ']'])));
+    let is_domain = domain.starts_with('.') && domain.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c));
+    (is_label && is_domain).then(|| Term { host: Some(format!("*{}", domain.to_ascii_lowercase())), ..Term::default() })
 }
 
 fn limited(terms: Vec<Term>) -> Result<Vec<Term>, String> {

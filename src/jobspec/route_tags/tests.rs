@@ -2,6 +2,7 @@ use super::{rule, translate};
 use crate::{VariableSources, json, parse_hcl};
 use pannier_model::ingress::{Ingress, Sticky};
 use pannier_model::route_tags::{Audience, EntryPoint, EntryPoints};
+use pannier_model::service::Service;
 use pannier_model::{Job, Text};
 
 /// `R.`, `M.` and `S.` stand for the starts of the tags of HTTP routers, middlewares and services.
@@ -77,6 +78,39 @@ fn routers_and_prefixes_become_routes() {
         (&["traefik.udp.routers.a.entrypoints=db"], &["public udp :5432"]),
         (&[RULE, "traefik.enable=false"], &[]),
         (
+            &[
+                RULE,
+                "traefik.consulcatalog.connect=false",
+                "R.a.observability.metrics=false",
+                "S.s.loadbalancer.sticky.cookie.sameSite=lax",
+            ],
+            &["public http a.org:0"],
+        ),
+        (&["R.a.rule=HostRegexp(`{any:.+}`) || HostRegexp(`.+`)"], &["public http *:0"]),
+        (&[r"R.a.rule=HostRegexp(`{sub:[a-z]+}.a.org`) || HostRegexp(`^.+\.b\.org$`)"], &["public http *.a.org,*.b.org:0"]),
+        (
+            &[
+                RULE,
+                "R.a.tls=true",
+                "R.b.rule=HostRegexp(`.+`)",
+                "R.b.service=noop@internal",
+                "R.b.middlewares=up",
+                "M.up.redirectscheme.scheme=https",
+            ],
+            &["public http+tls a.org:0"],
+        ),
+        (
+            &[
+                "traefik.enable=false",
+                "urlprefix-a.org:80/ redirect=301,https://a.org$path",
+                "urlprefix-a.org/",
+                "urlprefix-a.org/x",
+                "urlprefix-b.org:443/",
+                "urlprefix-c.org/",
+            ],
+            &["public http+tls a.org:0", "public http+tls a.org:0/x", "public http+tls b.org:0", "public http c.org:0"],
+        ),
+        (
             &["traefik.enable=false", "urlprefix-/x strip=/x", "urlprefix-a.org/ proto=https", "urlprefix-:81 proto=tcp"],
             &["public http *:0/x", "public https a.org:0", "public tcp :81"],
         ),
@@ -121,7 +155,14 @@ fn what_is_not_understood_serves_nothing_and_warns() {
         (&[], "there is no router"),
         (&[RULE, "R.a.entrypoints=websecure,internal"], "entry point \"internal\""),
         (&[RULE, "R.a.middlewares=auth@file"], "middleware \"auth@file\""),
-        (&[RULE, "R.a.middlewares=m", "M.m.forwardauth.address=http://login"], "\"forwardauth\" is not supported"),
+        (&[RULE, "R.a.middlewares=m", "M.m.forwardauth.address=http://10.0.0.1:80/"], "address of a service"),
+        (&[RULE, "R.a.middlewares=m", "M.m.redirectregex.regex=/old/(.*)", "M.m.redirectregex.replacement=/$1"], "block with `redirect`"),
+        (&[RULE, "R.a.middlewares=m", "M.m.basicauth.users=ann:$apr1$secret"], "htpasswd -nB"),
+        (&["R.a.rule=HostRegexp(`(a|b).+`)"], "list other names in Host"),
+        (&[RULE, "traefik.consulcatalog.connect=true"], "mesh"),
+        (&[RULE, "traefik.enabled=true"], "did you mean `enable`?"),
+        (&["traefik.http.router.a.rule=Host(`a.org`)"], "did you mean `http.routers`?"),
+        (&["traefik.enable=false", "urlprefix-/a stirp=/a"], "did you mean `strip`?"),
         (&[RULE, "R.a.middlewares=m", "M.m.basicauth.users=ann:secret"], "bcrypt"),
         (&[RULE, "R.a.middlewares=m", "M.m.ipallowlist.sourcerange="], "empty list"),
         (&[RULE, "R.a.middlewares=m", "M.m.ipallowlist.sourcerange=::1", "M.m.ipallowlist.ipstrategy.depth=2"], "ipstrategy"),
@@ -153,6 +194,51 @@ fn no_other_route_takes_the_requests_of_a_disabled_login() {
     let (routes, warnings) = enabled(&[RULE, admin[0], admin[1], "R.b.rule=Host(`b.org`)", "urlprefix-/"]);
     assert_eq!(routes.iter().map(summary).collect::<Vec<_>>(), ["public http b.org:0"]);
     assert_eq!(warnings.len(), 3, "{warnings:?}");
+    let cases: &[(&[&str], usize)] = &[
+        (&[RULE, admin[0], "R.admin.service=noop@internal"], 0),
+        (&[RULE, "R.admin.rule=Host(`a.org`) && Path(`/users/{id}/edit`)", admin[1], "urlprefix-a.org/users/1", "urlprefix-a.org/x"], 1),
+        (&[RULE, "R.a.tls=true", "R.b.rule=Method(`GET`)", "R.b.middlewares=up", "M.up.redirectscheme.scheme=https"], 1),
+        (&[RULE, "urlprefix-a.org/a stirp=/a", "urlprefix-b.org:81/ auth=staff", "urlprefix-b.org/"], 1),
+    ];
+    for (tags, served) in cases {
+        assert_eq!(enabled(tags).0.len(), *served, "{tags:?}");
+    }
+    let mut two_ports = job(&["traefik.enable=true", admin[0], admin[1]], &[]);
+    let other = Service { port_label: "other".into(), ..two_ports.groups[0].services[0].clone() };
+    two_ports.groups[0].services[0].tags = vec!["urlprefix-a.org/".into()];
+    two_ports.groups[0].services.push(other);
+    assert!(translated(two_ports).0.is_empty());
+}
+
+#[test]
+fn common_options_are_mapped_or_explained() {
+    let (routes, warnings) = enabled(&[
+        RULE,
+        "R.a.middlewares=login,sso,cors",
+        "M.login.basicauth.users=ann:$2b$04$EGdrhbKUv8Oc9vGiXX0HQOxSg445d458Muh7DAHskb6QbtCvdxcie",
+        "M.login.basicauth.removeHeader=true",
+        "M.sso.forwardauth.address=http://sso.service.consul:9091/verify?to=a",
+        "M.sso.forwardauth.authResponseHeaders=Remote-User",
+        "M.cors.headers.accessControlAllowOriginList=https://b.org",
+        "S.s.loadbalancer.healthcheck.path=/",
+        "S.s.loadbalancer.healthcheck.interval=1s",
+        "urlprefix-b.org/ weight=0.2 host=dst",
+    ]);
+    assert_eq!(warnings.len(), 3, "{warnings:?}");
+    assert!(warnings.iter().zip(["OPTIONS", "`check` blocks", "host=NAME"]).all(|(warning, part)| warning.contains(part)), "{warnings:?}");
+    let auth = routes[0].forward_auth.as_ref().unwrap();
+    assert_eq!((&*auth.service, &*auth.path, auth.copy_headers.len()), ("sso", "/verify?to=a", 1));
+    assert_eq!(&*routes[0].request_headers["authorization"], "");
+    assert_eq!(&*routes[0].response_headers["access-control-allow-origin"], "https://b.org");
+    assert_eq!(routes[1].weight, Some(2000));
+    for (regex, replacement, expected) in [
+        (r"^https?://www\.(.+)", "https://${1}", [None, Some("https://a.org")]),
+        (r"^https?://(?:www\.)?a\.org/(.*)", "https://www.a.org/${1}", [Some("https://www.a.org"), None]),
+    ] {
+        let (regex, replacement) = (format!("M.m.redirectregex.regex={regex}"), format!("M.m.redirectregex.replacement={replacement}"));
+        let (routes, _) = enabled(&["R.a.rule=Host(`a.org`,`www.a.org`)", "R.a.tls=true", "R.a.middlewares=m", &regex, &replacement]);
+        assert_eq!(routes.iter().map(|route| route.redirect.as_ref().map(|redirect| &*redirect.url)).collect::<Vec<_>>(), expected);
+    }
 }
 
 #[test]

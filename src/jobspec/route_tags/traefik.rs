@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::draft::{self, Draft, boolean, list, number, tagged, unsupported};
+use super::draft::{self, Draft, boolean, list, number, tagged, unknown, unsupported};
 use super::middleware::Chain;
 use super::rule::{self, Term};
 use super::variables;
@@ -21,6 +21,11 @@ const SECTIONS: [&str; 8] =
 
 /// Tags that do not concern routes.
 const WITHOUT_EFFECT: [&str; 3] = ["nomad.canary", "consulcatalog.canary", "docker.network"];
+
+const SERVICE_OPTIONS: [&str; 2] = ["loadbalancer.server.port", "loadbalancer.server.scheme"];
+
+/// Options of a router that restrict nothing.
+const PLAIN_OPTIONS: [&str; 7] = ["rule", "rulesyntax", "entrypoints", "service", "priority", "tls", "tls.certresolver"];
 
 /// The `tags` or the `canary_tags` of one service.
 #[derive(Default)]
@@ -57,10 +62,17 @@ impl Tags {
     fn add(&mut self, key: &str, value: &str) -> Result<(), String> {
         if key == "enable" {
             self.is_enabled = Some(boolean("traefik.enable", value)?);
+        } else if key == "consulcatalog.connect" {
+            if boolean("traefik.consulcatalog.connect", value)? {
+                return Err("the ingress does not connect through the mesh: remove traefik.consulcatalog.connect".to_owned());
+            }
         } else if !WITHOUT_EFFECT.contains(&key) {
             let parts =
                 SECTIONS.iter().find_map(|section| Some((*section, key.strip_prefix(*section)?.strip_prefix('.')?.split_once('.')?)));
-            let (section, (name, option)) = parts.ok_or_else(|| unsupported(&format!("traefik.{key}")))?;
+            let (section, (name, option)) = parts.ok_or_else(|| {
+                let start = key.match_indices('.').nth(1).map_or(key, |(end, _)| &key[..end]);
+                unknown(&format!("traefik.{key}"), start, &[&SECTIONS[..], &["enable"]].concat())
+            })?;
             self.definitions.entry((section.to_owned(), name.to_owned())).or_default().insert(option.to_owned(), value.to_owned());
         }
         Ok(())
@@ -94,55 +106,85 @@ impl Tags {
             Some(_) => Err(unsupported("rule")),
             None => Err("the router needs a `rule`".to_owned()),
         };
-        let scope = terms.clone().unwrap_or_else(|_| vec![Term::default()]);
+        let scope = terms.as_ref().map_or_else(|_| vec![Term::default()], |terms| terms.iter().map(Term::without_patterns).collect());
+        let mut route = Ingress { tagged: Some(Tagged::default()), ..Ingress::default() };
         let mut chain = Chain::new([&self.definitions, context.shared], protocol);
-        let routes = terms.and_then(|terms| {
-            let mut route = Ingress { tagged: Some(Tagged::default()), ..Ingress::default() };
-            self.apply_service(protocol, options.get("service"), context, &mut route)?;
-            chain.apply(options.get("middlewares").map_or("", String::as_str), &mut route)?;
-            routes(protocol, options, &terms, route, chain.redirects_to_https(), context.entry_points)
+        let service = self.service(protocol, options.get("service"), context);
+        let is_for_other_service = service.is_err() && options.contains_key("service");
+        let of_service = service.and_then(|found| found.map_or(Ok(Vec::new()), |found| apply_service(found, context, &mut route)));
+        let of_chain = chain.apply(options.get("middlewares").map_or("", String::as_str), &mut route);
+        let routes = routes(protocol, options, terms.as_ref().unwrap_or(&scope), route, chain.redirects_to_https(), context.entry_points);
+        let is_https_redirect = chain.redirects_to_https() && routes.as_ref().is_ok_and(|routes| !routes.iter().any(Ingress::ends_tls));
+        let only_redirects = is_https_redirect && of_chain.is_ok();
+        // Such a router passes nothing to its service, which is often `noop@internal`.
+        let of_service = if only_redirects { Ok(Vec::new()) } else { of_service };
+        let is_harmless_chain = of_chain.is_ok() && chain.has_only_redirect();
+        let is_plain = |key: &str| {
+            PLAIN_OPTIONS.contains(&key)
+                || (key == "middlewares" && is_harmless_chain)
+                || key.starts_with("observability.")
+                || key.starts_with("tls.domains[")
+        };
+        let mut notes = std::mem::take(&mut chain.notes);
+        let routes = terms.and(of_service).and_then(|of_service| {
+            notes.extend(of_service);
+            of_chain.and(routes).and_then(|routes| chain.finish(routes))
         });
-        let is_plain = |key: &str| ["rule", "entrypoints", "service", "priority", "tls", "tls.certresolver"].contains(&key);
         Draft {
             name: format!("router {name}"),
             scope,
-            may_restrict: !options.keys().all(|key| is_plain(key)),
-            is_https_redirect: chain.redirects_to_https() && routes.iter().flatten().all(|route| !route.ends_tls()),
+            may_restrict: !only_redirects && (is_for_other_service || !options.keys().all(|key| is_plain(key))),
+            is_stream: protocol != "http",
+            is_https_redirect,
+            notes,
             routes,
         }
     }
 
-    /// A router leads to the instances that have its tags.
-    fn apply_service(&self, protocol: &str, name: Option<&String>, context: &Context<'_>, route: &mut Ingress) -> Result<(), String> {
+    /// The options of a router's service. A router leads to the instances that have its tags.
+    fn service(&self, protocol: &str, name: Option<&String>, context: &Context<'_>) -> Result<Option<&Options>, String> {
         let section = format!("{protocol}.services");
         let defined: Vec<_> = self.definitions.iter().filter(|(key, _)| key.0 == section).map(|(key, options)| (&key.1, options)).collect();
-        let options = match (name.map(|name| local_name(name)), defined.as_slice()) {
-            (None, []) => return Ok(()),
-            (None, [(_, options)]) => *options,
-            (None, _) => return Err("the tags define several services: give the router a `service`".to_owned()),
-            (Some(name), []) if name.eq_ignore_ascii_case(context.service) => return Ok(()),
+        match (name.map(|name| local_name(name)), defined.as_slice()) {
+            (None, []) => Ok(None),
+            (None, [(_, options)]) => Ok(Some(*options)),
+            (None, _) => Err("the tags define several services: give the router a `service`".to_owned()),
+            (Some(name), []) if name.eq_ignore_ascii_case(context.service) => Ok(None),
             (Some(name), _) => {
                 let found = defined.iter().find(|(other, _)| **other == name);
-                found.ok_or_else(|| format!("{name:?} is another service: put the router into the tags of that one"))?.1
-            }
-        };
-        for (key, value) in options {
-            match (key.strip_prefix("loadbalancer.").unwrap_or_default(), value.to_ascii_lowercase().as_str()) {
-                ("server.scheme", "http") | ("passhostheader", "true") | ("sticky.cookie", "false") => {}
-                ("server.scheme", "https") => route.protocol = Protocol::Https,
-                ("server.scheme", "h2c") => route.protocol = Protocol::H2c,
-                ("server.port", _) if context.port.is_some_and(|port| names_port(value, port)) => {}
-                ("server.port", _) => return Err(format!("`server.port` is {value:?}: set the service's `port` to the name of that port")),
-                ("sticky" | "sticky.cookie", "true") | ("sticky.cookie.secure" | "sticky.cookie.httponly", _) => {
-                    route.sticky.get_or_insert_with(|| Sticky::Cookie("pannier_sticky".into()));
-                }
-                ("sticky.cookie.name", _) => route.sticky = Some(Sticky::Cookie(value.as_str().into())),
-                ("proxyprotocol.version", "2") => route.proxy_protocol = true,
-                _ => return Err(unsupported(key)),
+                Ok(Some(found.ok_or_else(|| format!("{name:?} is another service: put the router into the tags of that one"))?.1))
             }
         }
-        Ok(())
     }
+}
+
+/// Returns warnings.
+fn apply_service(options: &Options, context: &Context<'_>, route: &mut Ingress) -> Result<Vec<String>, String> {
+    let mut notes = Vec::new();
+    for (key, value) in options {
+        match (key.strip_prefix("loadbalancer.").unwrap_or_default(), value.to_ascii_lowercase().as_str()) {
+            ("server.scheme", "http") | ("passhostheader", "true") | ("sticky.cookie", "false") => {}
+            ("server.scheme", "https") => route.protocol = Protocol::Https,
+            ("server.scheme", "h2c") => route.protocol = Protocol::H2c,
+            ("server.port", _) if context.port.is_some_and(|port| names_port(value, port)) => {}
+            ("server.port", _) => return Err(format!("`server.port` is {value:?}: set the service's `port` to the name of that port")),
+            ("sticky" | "sticky.cookie", "true") | ("sticky.cookie.secure" | "sticky.cookie.httponly", _) => {
+                route.sticky.get_or_insert_with(|| Sticky::Cookie("pannier_sticky".into()));
+            }
+            ("sticky.cookie.name", _) => route.sticky = Some(Sticky::Cookie(value.as_str().into())),
+            ("proxyprotocol.version", "2") => route.proxy_protocol = true,
+            ("sticky.cookie.samesite", mode) => {
+                route.sticky.get_or_insert_with(|| Sticky::Cookie("pannier_sticky".into()));
+                notes.extend((mode != "lax").then(|| "`sticky.cookie.samesite` has no effect: the cookie has SameSite=Lax".to_owned()));
+            }
+            (option, _) if option.starts_with("healthcheck.") => {
+                notes.push("`healthcheck` has no effect: the ingress uses the `check` blocks of the service".to_owned());
+            }
+            _ => return Err(unknown(key, key, &SERVICE_OPTIONS)),
+        }
+    }
+    notes.dedup();
+    Ok(notes)
 }
 
 /// A name in lower case, without the provider that reads the tags of jobs.
@@ -176,7 +218,9 @@ fn routes(
             "tls.passthrough" if protocol == "tcp" => is_passthrough = boolean(key, value)?,
             // Each host gets a certificate of its own.
             other if other == "tls.certresolver" || other.starts_with("tls.domains[") => has_tls = true,
-            _ => return Err(unsupported(key)),
+            // Metrics and the access log are settings of the agent.
+            other if other.starts_with("observability.") => {}
+            _ => return Err(unknown(key, key, &[&PLAIN_OPTIONS[..], &["middlewares"]].concat())),
         }
     }
     let default = if has_tls || is_passthrough { "websecure" } else { "web" };

@@ -146,7 +146,7 @@ impl Server {
     fn derive_table(&self, state: &State) -> RouteTable {
         let mut table = RouteTable::default();
         for job in state.routed_jobs() {
-            table.routes.extend(job.routes().into_iter().map(|(id, routed)| route(state, job, id, routed)));
+            table.routes.extend(job.routes().into_iter().flat_map(|(id, routed)| routes(state, job, &id, routed)));
         }
         self.add_api_route(&mut table.routes);
         let served = self.served_certificates(state);
@@ -160,26 +160,32 @@ impl Server {
     }
 }
 
-fn route(state: &State, job: &Job, id: String, routed: RoutedService<'_>) -> Route {
-    let authorizers = routed.ingress.forward_auth.iter().flat_map(|auth| state.published_instances(&auth.service, &job.key.namespace));
-    let mut block = routed.ingress.clone();
-    if let Some(weight) = state.canary_weight(job, &routed.group.name) {
-        block.canary.get_or_insert_default().weight = weight;
-    }
+/// The route of a block, and those that protect instances of earlier versions.
+fn routes(state: &State, job: &Job, id: &str, routed: RoutedService<'_>) -> Vec<Route> {
+    let instances = state.routed_instances(&job.key, routed);
     let is_for_route = |row: &Allocation| {
         row.group == routed.group.name && routed.ingress.tagged.as_ref().is_none_or(|tagged| tagged.audience.includes(row.is_canary()))
     };
-    Route {
-        id,
-        job: job.key.clone(),
-        service: routed.service.name.clone(),
-        block,
-        instances: state.routed_instances(&job.key, routed).into_iter().map(instance).collect(),
-        scales: routed.group.scales_on_requests(),
-        expects_instance: routed.group.scales_on_requests()
-            || state.allocations_of_job(&job.key).any(|row| !row.is_terminal() && is_for_route(row)),
-        authorizers: authorizers.map(instance).collect(),
+    let mut routes = Vec::new();
+    for (index, mut block) in state.protected_blocks(job, routed, &instances).into_iter().enumerate() {
+        let authorizers = block.forward_auth.iter().flat_map(|auth| state.published_instances(&auth.service, &job.key.namespace));
+        let authorizers = authorizers.map(instance).collect();
+        if let Some(weight) = state.canary_weight(job, &routed.group.name) {
+            block.canary.get_or_insert_default().weight = weight;
+        }
+        routes.push(Route {
+            id: if index == 0 { id.to_owned() } else { format!("{id}#earlier-{index}") },
+            job: job.key.clone(),
+            service: routed.service.name.clone(),
+            block,
+            instances: instances.iter().copied().map(instance).collect(),
+            scales: routed.group.scales_on_requests(),
+            expects_instance: routed.group.scales_on_requests()
+                || state.allocations_of_job(&job.key).any(|row| !row.is_terminal() && is_for_route(row)),
+            authorizers,
+        });
     }
+    routes
 }
 
 fn certificate(served: ServedCertificate) -> Certificate {

@@ -25,6 +25,6 @@ fuzz_target!(|text: &str| {
     service.ingress.clear();
     service.tags = text.lines().map(Into::into).collect();
     let warnings = translate(&mut job, &EntryPoints::new());
-    assert_eq!(warnings.len(), job.disabled_routes().count());
+    assert!(warnings.len() >= job.disabled_routes().count());
     assert!(job.ingresses().all(|routed| !routed.ingress.claims().is_empty()));
 });
