@@ -11,6 +11,7 @@ pub mod digest;
 mod error;
 mod part;
 mod response;
+pub mod s3;
 mod trust;
 
 use std::path::Path;

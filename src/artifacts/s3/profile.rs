@@ -5,13 +5,8 @@ use std::env;
 use std::path::PathBuf;
 
 use crate::error::Problem;
+use pannier_download::s3::Credentials;
 use pannier_util::text_file;
-
-pub struct Credentials {
-    pub key: String,
-    pub secret: String,
-    pub token: Option<String>,
-}
 
 pub struct Profile {
     /// `None`: the request is not signed, which is sufficient for public objects.
