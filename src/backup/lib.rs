@@ -1,1 +1,42 @@
 //! Encrypted backups in the format of restic, in a directory or in S3.
+//!
+//! Start at [`Repository`]. Everything blocks: call it from a plain thread, never from async code.
+//!
+//! `rustic_core` turns files into packs, reads blobs, and has the types of the format. These parts are our own:
+//!
+//! | part | reason |
+//! |---|---|
+//! | [`save`] lists and opens the files | `rustic_core` skips unreadable files with a warning, and misses changes within one clock tick |
+//! | [`lock`] | it takes no locks |
+//! | [`key`] | its keys need 128 MiB of memory to open |
+//! | [`restore`], [`verify`] | it panics on damaged packs |
+//! | [`prune`] | it confuses a file and a directory that have the same hash, and then deletes one of them |
+
+mod backend;
+mod error;
+mod key;
+mod lock;
+mod mode;
+mod progress;
+mod prune;
+mod reader;
+mod repository;
+mod restore;
+mod retention;
+mod save;
+mod snapshot;
+mod store;
+mod target;
+#[cfg(test)]
+mod tests;
+mod verify;
+
+pub use error::BackupError;
+pub use progress::Progress;
+pub use prune::Pruned;
+pub use repository::Repository;
+pub use retention::Retention;
+pub use save::{Backup, BackupOptions, Pass};
+pub use snapshot::Snapshot;
+pub use target::{S3Target, Target};
+pub use verify::{Share, Verified};

@@ -1,0 +1,81 @@
+//! The master key of a repository, and the key files that a password opens.
+
+use aes256ctr_poly1305aes::aead::{Aead as _, AeadInPlace as _};
+use aes256ctr_poly1305aes::{Aes256CtrPoly1305Aes, Nonce};
+use rustic_core::repofile::{KeyFile, MasterKey};
+use serde::Serialize;
+
+use crate::error::{BackupError, Result};
+use crate::store::{Kind, Store};
+use pannier_util::random::random_u128;
+
+/// scrypt's N, r and p. They need 32 MiB, and are among the settings that OWASP recommends.
+const COST: (u32, u32, u32) = if cfg!(test) { (1 << 4, 8, 1) } else { (1 << 15, 8, 3) };
+/// The largest N × r that is accepted from a key file: 1 GiB of memory.
+const MAX_BLOCKS: u64 = 1 << 23;
+const NONCE: usize = 16;
+
+#[derive(Clone)]
+pub struct Key(pub MasterKey);
+
+impl Key {
+    /// `None`: no key file has this password.
+    pub fn find(store: &(dyn Store + 'static), password: &str) -> Result<Option<Self>> {
+        let mut damage = None;
+        for (id, _) in store.list(Kind::Key)? {
+            let content = match store.load(Kind::Key, &id) {
+                Err(BackupError::Damaged(_)) => None,
+                content => content?,
+            };
+            let file = content.and_then(|content| serde_json::from_slice::<KeyFile>(&content).ok());
+            let Some(file) = file.filter(|file| file.n.is_power_of_two() && u64::from(file.n) * u64::from(file.r) <= MAX_BLOCKS) else {
+                damage = Some(Kind::Key.damaged(&id, "is not a valid key"));
+                continue;
+            };
+            if let Ok(key) = file.key_from_password(&password) {
+                return Ok(Some(Self::from_parts(key.to_keys())));
+            }
+        }
+        damage.map_or(Ok(None), Err)
+    }
+
+    pub fn create(store: &(dyn Store + 'static), password: &str) -> Result<Self> {
+        let (n, r, p) = COST;
+        let salt = (0..4).flat_map(|_| random_u128().to_le_bytes()).collect();
+        let mut file = KeyFile { hostname: None, username: None, created: None, kdf: "scrypt".to_owned(), n, r, p, data: Vec::new(), salt };
+        let derived = file.kdf_key(&password).map_err(|error| BackupError::Incomplete(error.display_log()))?;
+        let master = MasterKey::new();
+        file.data = Self::from_parts(derived.to_keys()).encrypt(&json(&master));
+        store.save(Kind::Key, json(&file))?;
+        Ok(Self(master))
+    }
+
+    fn from_parts((encrypt, k, r): (Vec<u8>, Vec<u8>, Vec<u8>)) -> Self {
+        let mut key = MasterKey::new();
+        (key.encrypt, key.mac.k, key.mac.r) = (encrypt, k, r);
+        Self(key)
+    }
+
+    fn cipher(&self) -> Aes256CtrPoly1305Aes {
+        let bytes = [&self.0.encrypt[..], &self.0.mac.k[..], &self.0.mac.r[..]].concat();
+        Aes256CtrPoly1305Aes::new(aes256ctr_poly1305aes::Key::from_slice(&bytes))
+    }
+
+    /// Returns the nonce, the cipher text and its MAC.
+    pub fn encrypt(&self, plain: &[u8]) -> Vec<u8> {
+        let nonce = random_u128().to_le_bytes();
+        let mut content = [&nonce[..], plain].concat();
+        let mac = self.cipher().encrypt_in_place_detached(Nonce::from_slice(&nonce), &[], &mut content[NONCE..]);
+        content.extend_from_slice(&mac.expect("only associated data or hundreds of gigabytes are refused"));
+        content
+    }
+
+    pub fn decrypt(&self, content: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, rest) = content.split_at_checked(NONCE)?;
+        self.cipher().decrypt(Nonce::from_slice(nonce), rest).ok()
+    }
+}
+
+pub fn json(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("the types of the format have no maps with other keys than strings")
+}

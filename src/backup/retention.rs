@@ -1,0 +1,69 @@
+//! Decides which backups stay.
+
+use jiff::Timestamp;
+use jiff::tz::Offset;
+use serde::{Deserialize, Serialize};
+
+/// Keeps the `last` backups, and the newest one of each of so many hours, days and so on that have a backup. Periods are in UTC, and
+/// weeks begin on Monday. If all numbers are 0, everything stays.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retention {
+    pub last: u32,
+    pub hourly: u32,
+    pub daily: u32,
+    pub weekly: u32,
+    pub monthly: u32,
+    pub yearly: u32,
+}
+
+impl Retention {
+    /// Whether each backup stays. `times` is ascending. Every rule keeps the newest backup.
+    ///
+    /// Backups from the future stay and do not count: after an error of the clock, they would displace all new ones.
+    pub(crate) fn keeps(&self, times: &[Timestamp], now: Timestamp) -> Vec<bool> {
+        let mut remaining = [self.last, self.hourly, self.daily, self.weekly, self.monthly, self.yearly];
+        let mut previous = [None; 6];
+        let mut keeps: Vec<bool> = times.iter().map(|time| *time > now || *self == Self::default()).collect();
+        for (position, time) in times.iter().enumerate().rev().filter(|(_, time)| **time <= now) {
+            let date = Offset::UTC.to_datetime(*time);
+            let (hour, year) = (time.as_second().div_euclid(3600), i64::from(date.year()));
+            let day = hour.div_euclid(24);
+            // Day 0 is a Thursday.
+            let periods = [position as i64, hour, day, (day + 3).div_euclid(7), year * 12 + i64::from(date.month()), year];
+            for (rule, period) in periods.into_iter().enumerate() {
+                if remaining[rule] > 0 && previous[rule] != Some(period) {
+                    remaining[rule] -= 1;
+                    previous[rule] = Some(period);
+                    keeps[position] = true;
+                }
+            }
+        }
+        keeps
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_rule_keeps_the_newest_backup_of_its_periods() {
+        let times =
+            ["2024-06-01T00:00", "2025-12-28T23:00", "2025-12-29T01:00", "2026-01-01T08:00", "2026-01-01T09:10", "2026-01-01T09:20"];
+        let times: Vec<Timestamp> = times.iter().map(|time| format!("{time}Z").parse().unwrap()).collect();
+        let none = Retention::default();
+        for (retention, now, expected) in [
+            (none, 5, "xxxxxx"),
+            (Retention { last: 2, ..none }, 5, "----xx"),
+            (Retention { hourly: 2, ..none }, 5, "---x-x"),
+            (Retention { daily: 3, ..none }, 5, "-xx--x"),
+            (Retention { weekly: 2, ..none }, 5, "-x---x"),
+            (Retention { monthly: 2, ..none }, 5, "--x--x"),
+            (Retention { last: 2, yearly: 9, ..none }, 5, "x-x-xx"),
+            (Retention { last: 1, ..none }, 3, "---xxx"),
+        ] {
+            let kept: String = retention.keeps(&times, times[now]).into_iter().map(|keeps| if keeps { 'x' } else { '-' }).collect();
+            assert_eq!(kept, expected, "{retention:?}");
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Damaged files, and targets that fail.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering};
+
+use bytes::Bytes;
+
+use super::*;
+use crate::BackupError;
+use crate::error::Result;
+use crate::store::{Kind, Store};
+
+/// Refuses all changes after a number of them. It leaves what a killed process leaves.
+struct Failing {
+    store: Arc<dyn Store>,
+    changes: AtomicI32,
+}
+
+impl Failing {
+    fn repository(fixture: &Fixture, changes: i32) -> Repository {
+        let mut repository = Repository::open(&fixture.target, PASSWORD).unwrap();
+        repository.store = Arc::new(Self { store: repository.store.clone(), changes: AtomicI32::new(changes) });
+        repository
+    }
+
+    fn change(&self) -> Result<()> {
+        if self.changes.fetch_sub(1, Ordering::Relaxed) > 0 { Ok(()) } else { Err(full()) }
+    }
+}
+
+impl Store for Failing {
+    fn files(&self, directory: &str) -> Result<Vec<(String, u64)>> {
+        self.store.files(directory)
+    }
+
+    fn directories(&self) -> Result<Vec<String>> {
+        self.store.directories()
+    }
+
+    fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {
+        self.store.read(path, range)
+    }
+
+    fn write(&self, path: &str, content: Bytes) -> Result<()> {
+        self.change().and_then(|()| self.store.write(path, content))
+    }
+
+    fn remove(&self, path: &str) -> Result<()> {
+        self.change().and_then(|()| self.store.remove(path))
+    }
+}
+
+fn full() -> BackupError {
+    BackupError::Full("the target".to_owned())
+}
+
+fn unlock(fixture: &Fixture) {
+    let _ = fs::remove_dir_all(fixture.path("repository/locks"));
+}
+
+#[test]
+fn backup_that_ends_at_any_step_leaves_no_snapshot() {
+    for changes in 0.. {
+        let fixture = Fixture::new();
+        fixture.write("file", "first");
+        let repository = Failing::repository(&fixture, changes);
+        let result = repository.begin_backup(fixture.options(), &Progress::default()).and_then(|mut backup| {
+            backup.pass()?;
+            fixture.write("file", "second");
+            backup.final_pass()?;
+            backup.commit()
+        });
+        let Err(error) = result else { return assert!(changes >= 8) };
+        assert_eq!((error, fixture.repository.snapshots().unwrap()), (full(), Vec::new()));
+        unlock(&fixture);
+        let snapshot = fixture.back_up();
+        fixture.repository.prune(&LAST, &Progress::default()).unwrap();
+        fixture.assert_restores_source(&snapshot);
+    }
+}
+
+#[test]
+fn prune_that_ends_at_any_step_loses_nothing() {
+    for changes in 0.. {
+        let fixture = Fixture::new();
+        fixture.write("stays", noise(1, 8000));
+        fixture.write("changes", noise(2, 8000));
+        fixture.back_up();
+        fixture.write("changes", "second");
+        let snapshot = fixture.back_up();
+        let result = Failing::repository(&fixture, changes).prune(&LAST, &Progress::default());
+        unlock(&fixture);
+        fixture.repository.verify(ALL, &Progress::default()).unwrap();
+        fixture.repository.prune(&LAST, &Progress::default()).unwrap();
+        fixture.repository.verify(ALL, &Progress::default()).unwrap();
+        fixture.assert_restores_source(&snapshot);
+        assert!(fixture.repository.store.list(Kind::Pack).unwrap().iter().map(|(_, size)| size).sum::<u64>() < 10_000);
+        if result.is_ok() {
+            return assert!(changes >= 7);
+        }
+    }
+}
+
+#[test]
+fn full_target_can_be_restored_from() {
+    let fixture = Fixture::new();
+    fixture.write("file", "content");
+    let snapshot = fixture.back_up();
+    Failing::repository(&fixture, 0).restore(&snapshot.id, &fixture.path("new"), &Progress::default()).unwrap();
+    assert_eq!(describe(&fixture.path("new")), describe(&fixture.source));
+}
+
+#[test]
+fn damage_of_any_file_is_reported() {
+    let fixture = Fixture::new();
+    fixture.write("directory/file", noise(1, 8000));
+    let snapshot = fixture.back_up();
+    let progress = Progress::default();
+    for kind in [Kind::Pack, Kind::Index, Kind::Snapshot] {
+        for (id, _) in fixture.repository.store.list(kind).unwrap() {
+            let path = fixture.path("repository").join(kind.path(&id));
+            let content = fs::read(&path).unwrap();
+            let mut flipped = content.clone();
+            flipped[20] ^= 1;
+            for damaged in [&flipped[..], &content[..40], &[]] {
+                fs::write(&path, damaged).unwrap();
+                let restored = fixture.repository.restore(&snapshot.id, tempfile::tempdir().unwrap().path(), &progress);
+                for error in [restored.unwrap_err(), fixture.repository.verify(ALL, &progress).unwrap_err()] {
+                    assert!(matches!(&error, BackupError::Damaged(text) if text.contains(&kind.path(&id))), "{error}");
+                }
+            }
+            fs::write(&path, content).unwrap();
+        }
+    }
+    let read_bytes = |round, parts| fixture.repository.verify(Share { round, parts }, &progress).unwrap().read_bytes;
+    assert_eq!((7..10).map(|round| read_bytes(round, 3)).sum::<u64>(), read_bytes(0, 1));
+}
+
+#[test]
+fn missing_pack_fails_new_backups_and_keeps_old_ones() {
+    let fixture = Fixture::new();
+    fixture.write("file", "first");
+    fixture.back_up();
+    fixture.write("file", noise(1, 8000));
+    fixture.back_up();
+    let (largest, _) = fixture.repository.store.list(Kind::Pack).unwrap().into_iter().max_by_key(|(_, size)| *size).unwrap();
+    fixture.repository.store.remove(&Kind::Pack.path(&largest)).unwrap();
+
+    let mut backup = fixture.begin();
+    backup.pass().unwrap();
+    assert_eq!(backup.commit(), Err(Kind::Pack.missing(&largest)));
+    assert_eq!(fixture.repository.prune(&LAST, &Progress::default()), Err(Kind::Pack.missing(&largest)));
+    assert_eq!(fixture.repository.snapshots().unwrap().len(), 2);
+}
