@@ -52,6 +52,7 @@ fn check(principal: &Principal, key: &JobKey, Use { privilege, place }: Use) -> 
         Privilege::RouteToStaticPort => (Capability::UseHostNetwork, job, ", or a port without `static` for its route"),
         Privilege::HostVolume { name, read_only: true } => (Capability::MountReadOnly, Resource::HostVolume(name), ""),
         Privilege::HostVolume { name, read_only: false } => (Capability::MountReadWrite, Resource::HostVolume(name), ""),
+        Privilege::CreateVolume => (Capability::HostVolumeCreate, job, ""),
         Privilege::Variable(path) => (Capability::VariablesReadByJob, Resource::Variable { namespace: &key.namespace, path }, ""),
     };
     // A policy grants it with `read`.

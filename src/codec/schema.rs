@@ -35,6 +35,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("Command::SetNodeStatus", "event", 3),
     ("DeploymentGroup", "canary_weight", 6),
     ("DrainStrategy", "meta", 2),
+    ("EvalTrigger", "VolumeUpdate", 7),
     ("HeartbeatReply", "complete", 2),
     ("HeartbeatReply", "interval", 4),
     ("Job", "submitter", 6),
@@ -46,6 +47,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("Node", "is_suspect", 4),
     ("NodePool", "node_identity_ttl", 2),
     ("PlacementMetrics", "quota", 6),
+    ("PlacementMetrics", "left_volumes", 7),
     ("Row", "LaterTables", 2),
     ("Row", "Variable", 2),
     ("Row", "RootKey", 2),
@@ -59,6 +61,10 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("SecurityChange", "RevokeApiToken", 2),
     ("Service", "ingress", 6),
     ("SigningKey", "rsa", 2),
+    ("VolumeRequest", "create", 7),
+    ("VolumeRequest", "capacity", 7),
+    ("VolumeRequest", "plugin", 7),
+    ("VolumeRequest", "parameters", 7),
 ];
 
 pub(crate) static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::new(ADDED));

@@ -119,6 +119,7 @@ pub enum EvalTrigger {
     MaxDisconnectTimeout,
     Reconnect,
     AllocReschedule,
+    VolumeUpdate,
 }
 
 impl EvalTrigger {
@@ -141,6 +142,7 @@ impl EvalTrigger {
             Self::MaxDisconnectTimeout => "max-disconnect-timeout",
             Self::Reconnect => "reconnect",
             Self::AllocReschedule => "alloc-reschedule",
+            Self::VolumeUpdate => "volume-update",
         }
     }
 }

@@ -5,6 +5,7 @@
 pub const CHECK: &str = "Check";
 pub const DOWNLOADING_ARTIFACTS: &str = "Downloading Artifacts";
 pub const DRIVER: &str = "Driver";
+pub const HOST_VOLUME_LEFT: &str = "Host Volume Left";
 pub const KILLED: &str = "Killed";
 pub const KILLING: &str = "Killing";
 pub const LEADER_TASK_DEAD: &str = "Leader Task Dead";
@@ -27,6 +28,7 @@ pub fn is_routine(kind: &str) -> bool {
         || matches!(
             kind,
             DRIVER
+                | HOST_VOLUME_LEFT
                 | KILLED
                 | KILLING
                 | LEADER_TASK_DEAD

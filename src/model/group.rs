@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::on_requests::OnRequests;
 use super::policy::{DisconnectStrategy, MigrateStrategy, ReschedulePolicy, RestartPolicy, UpdateStrategy};
 use super::service::Service;
+use super::volume::{AccessMode, MKDIR_PLUGIN};
 use super::{Affinity, ConfigValue, Constraint, LifecycleHook, MebiBytes, Network, ResourceRequest, Spread, Task, TaskResources, Text};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -127,7 +128,7 @@ impl Default for EphemeralDisk {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeRequest {
     pub name: Text,
     /// `host` or `csi`.
@@ -138,6 +139,55 @@ pub struct VolumeRequest {
     pub per_alloc: bool,
     pub access_mode: Text,
     pub attachment_mode: Text,
+    /// The volume is made where the first instance is placed, unless it exists.
+    #[serde(default)]
+    pub create: bool,
+    /// Of a volume that is made, in bytes; 0: none.
+    #[serde(default)]
+    pub capacity: u64,
+    /// The plugin that makes the volume. `None`: `mkdir`.
+    #[serde(default)]
+    pub plugin: Option<Text>,
+    /// For the plugin.
+    #[serde(default)]
+    pub parameters: BTreeMap<Text, Text>,
+}
+
+impl VolumeRequest {
+    /// The name of the volume that the instance with this index uses. A volume of the job's namespace with this name on the instance's
+    /// node goes before a host volume of the node's configuration. A request with `create` never uses the latter.
+    pub fn source_of(&self, instance: u32) -> Text {
+        if self.per_alloc { format!("{}[{instance}]", self.source).into() } else { self.source.clone() }
+    }
+
+    /// The instance that uses the volume of this name, if each instance has its own.
+    pub fn instance_of(&self, name: &str) -> Option<u32> {
+        name.strip_prefix(&*self.source)?.strip_prefix('[')?.strip_suffix(']')?.parse().ok().filter(|_| self.per_alloc)
+    }
+
+    /// Whether any instance would use the volume of this name.
+    pub fn names(&self, name: &str) -> bool {
+        if self.per_alloc { self.instance_of(name).is_some() } else { *self.source == *name }
+    }
+
+    /// The plugin that makes the volume.
+    pub fn plugin(&self) -> &str {
+        self.plugin.as_deref().unwrap_or(MKDIR_PLUGIN)
+    }
+
+    /// The access mode that the block names, or its default.
+    pub fn access(&self) -> AccessMode {
+        match AccessMode::named(&self.access_mode) {
+            Some(mode) => mode,
+            None if self.read_only => AccessMode::ReaderOnly,
+            None if self.create => AccessMode::SingleWriter,
+            None => AccessMode::Writer,
+        }
+    }
+
+    pub fn writes(&self) -> bool {
+        !self.read_only && self.access() != AccessMode::ReaderOnly
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

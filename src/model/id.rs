@@ -121,6 +121,17 @@ uuid_id! {
     BindingRuleId, derive_u128
 }
 
+uuid_id! {
+    /// A volume that the cluster manages.
+    #[derive(PartialOrd, Ord)]
+    VolumeId, derive_u128
+}
+uuid_id! {
+    /// The claim of an instance on a volume.
+    #[derive(PartialOrd, Ord)]
+    ClaimId, derive_u128
+}
+
 /// A job's name in the cluster. The order (namespace, then id) is that of lists and pages.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct JobKey {

@@ -163,6 +163,24 @@ pub struct PlacementMetrics {
     pub coalesced_failures: u32,
     #[serde(default)]
     pub quota: Option<Arc<QuotaExhausted>>,
+    #[serde(default)]
+    pub left_volumes: Vec<LeftVolume>,
+}
+
+/// An instance wrote to a host volume, and is now placed on another node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeftVolume {
+    pub instance: u32,
+    pub volume: Text,
+    /// The name of the node that has the data.
+    pub node: Text,
+}
+
+impl std::fmt::Display for LeftVolume {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { volume, node, .. } = self;
+        write!(f, "what the instance wrote to host volume {volume:?} stays on {node}; the volume on its new node does not have that data")
+    }
 }
 
 impl PlacementMetrics {

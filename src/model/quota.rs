@@ -24,7 +24,7 @@ pub struct RegionLimit {
     pub total: TaskLimits,
     /// In MiB.
     pub variables: i64,
-    /// In MiB, for volumes that are created through the API.
+    /// In MiB, for the capacities of volumes. Host volumes of a node's configuration do not count.
     pub host_volumes: i64,
     pub node_pools: Vec<(Text, TaskLimits)>,
 }

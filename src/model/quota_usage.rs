@@ -5,7 +5,8 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use super::plan::Placement;
-use super::quota::{Quota, QuotaDimension, QuotaResource};
+use super::quota::{ExceededLimit, Quota, QuotaDimension, QuotaExhausted, QuotaResource};
+use super::volume_access::AddedCapacity;
 use super::{AllocClientStatus, Allocation, AssignedDevice, EvalStatus, Evaluation, Job, ResourceRequest, TaskGroup, Text, fit};
 
 /// Amounts by what was requested. They are wider than any request, so that adding and subtracting are exact. There are no zeros, so that
@@ -56,6 +57,27 @@ pub struct QuotaState {
     pub used: QuotaUsage,
     /// See [`Evaluation::reserves_quota`]. They are not part of `used`.
     pub reservations: Vec<Arc<Evaluation>>,
+}
+
+impl QuotaState {
+    /// Whether the quota has room for new or enlarged volumes.
+    ///
+    /// # Errors
+    /// The reason, for users.
+    pub fn check_volumes(&self, added: AddedCapacity) -> Result<(), String> {
+        let dimension = QuotaDimension::total(QuotaResource::HostVolumes);
+        let Some((_, limit)) = self.quota.limits().into_iter().find(|(limited, _)| *limited == dimension) else { return Ok(()) };
+        if added.is_unlimited {
+            return Err(format!("quota {:?} limits host_volumes, so a volume needs a capacity", self.quota.name));
+        }
+        let added = i128::from(added.total.0) << 20;
+        let needed = self.used.of(&dimension) + added;
+        if added == 0 || needed <= limit {
+            return Ok(());
+        }
+        let limits = vec![ExceededLimit::new(dimension, limit, needed, added)];
+        Err(QuotaExhausted { quota: self.quota.name.clone(), instances: 0, limits }.to_string())
+    }
 }
 
 /// The amounts by which fair shares compare namespaces.

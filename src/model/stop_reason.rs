@@ -19,10 +19,12 @@ pub enum StopReason {
     /// Its deployment is over.
     CanaryOver,
     NodeUnfit,
+    /// Its volume is held for a move, a backup or a restore, or is no longer on its node.
+    VolumeTaken,
 }
 
 impl StopReason {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::NotNeeded,
         Self::NodeLost,
         Self::DisconnectedTooLong,
@@ -32,6 +34,7 @@ impl StopReason {
         Self::Duplicate,
         Self::CanaryOver,
         Self::NodeUnfit,
+        Self::VolumeTaken,
     ];
 
     /// The text for users.
@@ -46,6 +49,7 @@ impl StopReason {
             Self::Duplicate => "alloc stopped since another instance of its name runs",
             Self::CanaryOver => "alloc not needed as its deployment is over",
             Self::NodeUnfit => "alloc stopped since its node no longer fits the job",
+            Self::VolumeTaken => "alloc stopped for an operation on its volume",
         }
     }
 
@@ -61,6 +65,7 @@ impl StopReason {
             Self::Duplicate => "alloc stopped since another instance of its name runs",
             Self::CanaryOver => "alloc not needed as its deployment is over",
             Self::NodeUnfit => "alloc stopped since its node no longer fits the job",
+            Self::VolumeTaken => "alloc stopped for an operation on its volume",
         }
     }
 
@@ -99,6 +104,7 @@ mod tests {
             ("alloc stopped since another instance of its name runs", StopReason::Duplicate),
             ("alloc not needed as its deployment is over", StopReason::CanaryOver),
             ("alloc stopped since its node no longer fits the job", StopReason::NodeUnfit),
+            ("alloc stopped for an operation on its volume", StopReason::VolumeTaken),
         ];
         for (code, reason) in released {
             assert_eq!(reason.code(), code);

@@ -14,10 +14,12 @@ use super::reconcile::{
     self, ChangeCounts, Comparison, Context, GroupChanges, Instance, Placeability, PredecessorAction, StopOrder, WaitingAllocation,
 };
 use super::view::StateView;
+use super::volumes::{self, JobVolumes, VolumeCheck};
 use super::{DueJob, Scheduler};
 use pannier_model::plan::{DeploymentUpdate, Placement, PlacementMetrics};
 use pannier_model::{
-    AllocId, Allocation, Deployment, DeploymentId, DeploymentStatus, EvalId, EvalStatus, Job, JobKey, JobRef, NodeId, TaskGroup, Text,
+    AllocId, Allocation, Deployment, DeploymentId, DeploymentStatus, EvalId, EvalStatus, Job, JobKey, JobRef, JobType, NodeId, StopReason,
+    TaskGroup, Text,
 };
 use pannier_util::clock::Timestamp;
 
@@ -76,7 +78,8 @@ impl Scheduler {
         }
         let current = current.as_ref();
         let reference = job.reference();
-        let context = Context { view, job: &job, reference, now, due: &due_ids, waiting: &waiting, deployment: current };
+        let displaced = &volumes::displaced(view, &allocations);
+        let context = Context { view, job: &job, reference, now, due: &due_ids, waiting: &waiting, deployment: current, displaced };
 
         let mut by_group: BTreeMap<&str, Vec<Arc<Allocation>>> = BTreeMap::new();
         for allocation in &allocations {
@@ -85,12 +88,17 @@ impl Scheduler {
         let mut comparison = Comparison::new(&context);
         let mut reconciled = Vec::with_capacity(job.groups.len());
         for group in &job.groups {
-            let profile = self.profile(&job, group);
+            let profile = self.profile(view, &job, group);
             self.load_neighbours(view, &profile);
             let own = by_group.remove(&*group.name).unwrap_or_default();
             let misplaced = LazyCell::new(|| misplaced(&self.fleet, &self.neighbours, &job, group, &profile, &allocations));
-            let fit = NodeFit { fleet: &self.fleet, profile: &profile, misplaced };
-            let changes = reconcile::reconcile_group(&context, group, &own, &mut comparison, &fit);
+            let has_volumes = matches!(job.job_type, JobType::System | JobType::SysBatch) && volumes::is_managed(view, &job, group);
+            let volumes = has_volumes.then(|| JobVolumes::new(view).check(&job, group, 0, &BTreeSet::new()));
+            let fit = NodeFit { fleet: &self.fleet, profile: &profile, misplaced, volumes };
+            let mut changes = reconcile::reconcile_group(&context, group, &own, &mut comparison, &fit);
+            for stop in changes.stops.iter_mut().filter(|stop| stop.reason == StopReason::Migrating && displaced.contains(&stop.alloc)) {
+                stop.reason = StopReason::VolumeTaken;
+            }
             reconciled.push(Reconciled { group, profile, changes });
         }
         for (name, removed) in by_group {
@@ -107,10 +115,15 @@ impl Scheduler {
             leaving(&allocations, &decision.stops, &reconciled).into_iter().for_each(|row| budget.release(row));
         }
         self.place_all(view, &job, due.primary.id, seed, reconciled, &members, &stopping, &mut budget, &mut decision);
+        volumes::note_left_volumes(view, &job, &allocations, &mut decision.placements);
         decision
     }
 
-    pub(super) fn profile(&mut self, job: &Job, group: &TaskGroup) -> Arc<GroupProfile> {
+    /// The profile of a group with volumes that the cluster manages leaves out all volumes: a [`VolumeCheck`] decides on them.
+    pub(super) fn profile(&mut self, view: &dyn StateView, job: &Job, group: &TaskGroup) -> Arc<GroupProfile> {
+        if volumes::is_managed(view, job, group) {
+            return self.profiles.get(job, &TaskGroup { volumes: BTreeMap::new(), ..group.clone() }, self.fleet.classes());
+        }
         self.profiles.get(job, group, self.fleet.classes())
     }
 
@@ -139,8 +152,10 @@ impl Scheduler {
         let mut live = live_instances(&self.fleet, &reconciled);
         let algorithm = view.algorithm_in(&job.node_pool);
         let preempts = view.config().preempts(job.job_type);
-        let mut conditional_stops = Vec::new();
+        let mut conditional_stops: Vec<StopOrder> = Vec::new();
         let mut lacks_capacity = false;
+        let mut volumes = JobVolumes::new(view);
+        reconciled.iter().filter(|row| !row.group.volumes.is_empty()).for_each(|row| volumes.add_group(row.group, &row.profile));
         for (position, Reconciled { group, profile, changes }) in reconciled.into_iter().enumerate() {
             let deployment = decision.deployment.filter(|_| members.contains(&group.name));
             let GroupChanges { stops, mut in_place, waiting_allocations, places, put_off, capacity, next_set, mut counts, keep, .. } =
@@ -153,7 +168,7 @@ impl Scheduler {
                 let older = spec.and_then(|spec| view.job_spec(&spec));
                 let own = older.as_ref().and_then(|older| Some((&**older, older.group(&group.name)?)));
                 let (job, group) = own.unwrap_or((job, group));
-                let profile = if own.is_some() { self.profile(job, group) } else { Arc::clone(&profile) };
+                let profile = if own.is_some() { self.profile(view, job, group) } else { Arc::clone(&profile) };
                 let reference = job.reference();
                 let salt = (seed as u64) ^ (eval.0 as u64) ^ position as u64 ^ (number as u64) << 32;
                 let deployment = deployment.filter(|_| own.is_none());
@@ -172,11 +187,18 @@ impl Scheduler {
                     algorithm,
                     salt,
                     instance: None,
+                    volumes: None,
                     neighbours: &self.neighbours,
                     stopping,
                 };
                 let preemptor = if preempts { Preemptor::new(view, &self.in_flight, &mut self.residents, job) } else { None };
-                let outcome = group_placement::place_group(&mut self.fleet, &request, places, capacity, &mut live, preemptor, budget);
+                let fleet = &mut self.fleet;
+                let outcome = if volumes::is_managed(view, job, group) {
+                    volumes.stop(stopping.iter().map(|row| row.id).chain(conditional_stops.iter().map(|stop| stop.alloc)));
+                    group_placement::place_with_volumes(fleet, &request, places, capacity, &mut live, preemptor, budget, &mut volumes)
+                } else {
+                    group_placement::place_group(fleet, &request, places, capacity, &mut live, preemptor, budget)
+                };
                 counts.destructive -= outcome.put_off;
                 counts.ignore += outcome.put_off;
                 decision.put_off += outcome.put_off;
@@ -358,6 +380,8 @@ struct NodeFit<'a, F> {
     profile: &'a GroupProfile,
     /// See [`misplaced`]. Computed on first use.
     misplaced: LazyCell<BTreeSet<AllocId>, F>,
+    /// For a system job with volumes that the cluster manages.
+    volumes: Option<VolumeCheck<'a>>,
 }
 
 impl<F: FnOnce() -> BTreeSet<AllocId>> Placeability for NodeFit<'_, F> {
@@ -368,6 +392,7 @@ impl<F: FnOnce() -> BTreeSet<AllocId>> Placeability for NodeFit<'_, F> {
 
     fn eligible_nodes(&self) -> Vec<NodeId> {
         let allowed = self.fleet.placeable().filter(|ord| self.profile.allows(self.fleet, *ord, None));
-        allowed.map(|ord| self.fleet.node(ord).id).collect()
+        let nodes = allowed.map(|ord| self.fleet.node(ord));
+        nodes.filter(|node| self.volumes.as_ref().is_none_or(|volumes| !volumes.excludes(node))).map(|node| node.id).collect()
     }
 }

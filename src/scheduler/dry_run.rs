@@ -6,10 +6,14 @@ use std::sync::Arc;
 use super::decision::Decision;
 use super::reconcile::ChangeCounts;
 use super::{DueJob, Scheduler, StateView, Touched};
-use pannier_model::plan::PlacementMetrics;
+use pannier_model::group::VolumeRequest;
+use pannier_model::plan::{Placement, PlacementMetrics};
 use pannier_model::quota_usage::QuotaState;
 use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
-use pannier_model::{AllocId, Allocation, Deployment, EvalId, EvalTrigger, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text};
+use pannier_model::volume_access::NamedVolumes;
+use pannier_model::{
+    AllocId, Allocation, Deployment, EvalId, EvalTrigger, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text, Volume, VolumeId,
+};
 use pannier_util::clock::Timestamp;
 
 /// The changes that a registration would bring.
@@ -23,14 +27,21 @@ pub struct DryRun {
     pub next_attempt: Option<Timestamp>,
     /// Allocations of other jobs that would be preempted.
     pub evicted: Vec<AllocId>,
+    /// About instances that would leave the data of a host volume behind.
+    pub warnings: Vec<String>,
 }
 
 /// Decides as if `job` were registered now. The indexes of `job` need not be filled in.
 pub fn dry_run(view: &dyn StateView, job: &Job, now: Timestamp) -> DryRun {
     let decision = simulate(view, as_registered(view, job), now);
     let failed = decision.reported_failures();
-    let Decision { change_counts, waiting_allocations, evicted, .. } = decision;
+    let Decision { change_counts, waiting_allocations, evicted, placements, .. } = decision;
+    let mut warnings = Vec::new();
+    for Placement { group, metrics, .. } in &placements {
+        warnings.extend(metrics.left_volumes.iter().map(|left| format!("{group}[{}] moves to another node: {left}", left.instance)));
+    }
     DryRun {
+        warnings,
         groups: change_counts,
         failed,
         evicted: evicted.into_iter().map(|allocation| allocation.id).collect(),
@@ -135,5 +146,25 @@ impl StateView for Overlaid<'_> {
 
     fn evaluations_of_job(&self, key: &JobKey) -> Vec<Arc<Evaluation>> {
         self.view.evaluations_of_job(key)
+    }
+
+    fn has_volumes(&self) -> bool {
+        self.view.has_volumes()
+    }
+
+    fn volumes_for(&self, namespace: &str, request: &VolumeRequest) -> Vec<Arc<Volume>> {
+        self.view.volumes_for(namespace, request)
+    }
+
+    fn volumes_on_node(&self, id: NodeId) -> Vec<Arc<Volume>> {
+        self.view.volumes_on_node(id)
+    }
+
+    fn named_volumes(&self, namespace: &str, name: &Text) -> NamedVolumes {
+        self.view.named_volumes(namespace, name)
+    }
+
+    fn last_backup(&self, volume: VolumeId) -> Option<Timestamp> {
+        self.view.last_backup(volume)
     }
 }

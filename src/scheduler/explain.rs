@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::dry_run::simulate;
-use super::{StateView, preempt};
+use super::{StateView, preempt, volumes};
 use pannier_model::plan::{NodeScore, PlacementMetrics};
 use pannier_model::{Allocation, Job, JobKey, JobType, TaskGroup, Text};
 use pannier_util::clock::Timestamp;
@@ -66,6 +66,12 @@ fn why(view: &dyn StateView, job: &Job, group: &TaskGroup, allocation: &Allocati
     let among = format!("{feasible} node{}", if feasible == 1 { "" } else { "s" });
     if matches!(job.job_type, JobType::System | JobType::SysBatch) {
         return format!("one on each of {among}");
+    }
+    if let Some(left) = metrics.left_volumes.iter().find(|left| left.instance == allocation.index) {
+        return format!("the best of {among}, without its data in host volume {:?} on {}", left.volume, left.node);
+    }
+    if feasible == 1 && volumes::is_managed(view, job, group) {
+        return "where its volume is".to_owned();
     }
     let previous = allocation.history.previous.filter(|_| group.ephemeral_disk.sticky).and_then(|id| view.allocation(id));
     if previous.is_some_and(|previous| previous.node_id == allocation.node_id) {

@@ -8,7 +8,7 @@
 //! 2. `deployment` decides whether the deployment of the job's newest version continues, is promoted, or has failed.
 //! 3. `reconcile` compares what a job asks for with its allocations: what to stop, keep, update, move, start.
 //! 4. `group_placement` turns the instances to start into numbers, lets the packing core (`packing`) pick nodes, and writes runs.
-//!    It places only what the job's `quota` allows.
+//!    It places only what the job's `quota` allows, and only where its `volumes` are or can be made.
 //! 5. `apply_decision` records the outcome of the evaluation: complete, or blocked until there is capacity.
 //!
 //! Jobs see the capacity that earlier jobs of the same plan took. The scheduler does not remember a plan once it is made: the next plan
@@ -34,6 +34,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 mod view;
+mod volumes;
 mod wake;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,7 +42,7 @@ use std::sync::Arc;
 
 use pannier_model::fit::Usage;
 use pannier_model::quota_usage::ShareUsage;
-use pannier_model::{AllocId, EvalStatus, Evaluation, JobKey, Node, NodeId, Plan};
+use pannier_model::{AllocId, EvalStatus, Evaluation, JobKey, MebiBytes, Node, NodeId, Plan};
 use pannier_util::clock::Timestamp;
 
 pub use deployment::{PromotionError, failure, next_deadline, promotable, promotion, resumption};
@@ -50,6 +51,7 @@ pub use explain::{Explanation, GroupExplanation, explain};
 pub use fair_order::FairOrder;
 pub use reconcile::ChangeCounts;
 pub use view::StateView;
+pub use volumes::node_for_volume;
 
 use feasibility::Profiles;
 use in_flight::InFlight;
@@ -138,7 +140,12 @@ impl Scheduler {
             allocations
         };
         // The state keeps this sum. It must be recomputed if plans in flight preempt allocations.
-        let mut usage = if self.in_flight.evicts_any() { Usage::of(node, &allocations()) } else { view.usage_on_node(node) };
+        let recount = || {
+            let mut usage = Usage::of(node, &allocations());
+            usage.requested.disk += view.volumes_on_node(node.id).iter().map(|volume| volume.reserved_disk()).sum::<MebiBytes>();
+            usage
+        };
+        let mut usage = if self.in_flight.evicts_any() { recount() } else { view.usage_on_node(node) };
         self.in_flight.count(node, &mut usage);
         // `allocations` contains no plans in flight. The fleet learns from it what instances usually ask for, and in flight one
         // allocation stands for a whole run of instances.

@@ -46,16 +46,7 @@ pub fn offer(node: &mut Node, volume: &str, read_only: bool) {
 
 /// Asks for a host volume, to write to it.
 pub fn volume(source: &str) -> group::VolumeRequest {
-    group::VolumeRequest {
-        name: source.into(),
-        kind: "host".into(),
-        source: source.into(),
-        read_only: false,
-        sticky: false,
-        per_alloc: false,
-        access_mode: "".into(),
-        attachment_mode: "".into(),
-    }
+    group::VolumeRequest { name: source.into(), kind: "host".into(), source: source.into(), ..Default::default() }
 }
 
 pub fn constraint(left: &str, operand: &str, right: &str) -> Constraint {

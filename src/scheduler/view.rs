@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use pannier_model::fit::Usage;
+use pannier_model::group::VolumeRequest;
 use pannier_model::quota_usage::{QuotaState, ShareUsage};
 use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
-use pannier_model::{AllocId, Allocation, Deployment, Evaluation, Job, JobKey, JobRef, Node, NodeId};
+use pannier_model::volume_access::NamedVolumes;
+use pannier_model::{AllocId, Allocation, Deployment, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text, Volume, VolumeId};
+use pannier_util::clock::Timestamp;
 
 /// A consistent snapshot of the state: all responses of one view belong to the same Raft index.
 pub trait StateView {
@@ -26,7 +29,7 @@ pub trait StateView {
     /// Every allocation of the job that is still recorded, terminal ones included, in a stable order.
     fn allocations_of_job(&self, key: &JobKey) -> Vec<Arc<Allocation>>;
     fn allocations_on_node(&self, id: NodeId) -> Vec<Arc<Allocation>>;
-    /// The resources that allocations hold on a node.
+    /// The resources that allocations and volumes hold on a node.
     fn usage_on_node(&self, node: &Node) -> Usage {
         let mut usage = Usage::default();
         self.allocations_on_node(node.id).iter().filter(|row| row.holds_capacity()).for_each(|row| usage.add(node, row));
@@ -41,4 +44,23 @@ pub trait StateView {
     }
     fn latest_deployment(&self, key: &JobKey) -> Option<Arc<Deployment>>;
     fn evaluations_of_job(&self, key: &JobKey) -> Vec<Arc<Evaluation>>;
+    /// Whether the cluster manages any volume.
+    fn has_volumes(&self) -> bool {
+        false
+    }
+    /// The volumes that any instance could use for this block, deleted ones included.
+    fn volumes_for(&self, _namespace: &str, _request: &VolumeRequest) -> Vec<Arc<Volume>> {
+        Vec::new()
+    }
+    /// Deleted ones included.
+    fn volumes_on_node(&self, _id: NodeId) -> Vec<Arc<Volume>> {
+        Vec::new()
+    }
+    fn named_volumes(&self, _namespace: &str, name: &Text) -> NamedVolumes {
+        NamedVolumes { name: name.clone(), ..NamedVolumes::default() }
+    }
+    /// The time of the newest backup that can be restored.
+    fn last_backup(&self, _volume: VolumeId) -> Option<Timestamp> {
+        None
+    }
 }

@@ -40,7 +40,7 @@ impl Scheduler {
         let may_preempt = view.config().preempts(job.job_type);
         for (name, _) in evaluation.failed_groups.iter().filter(|(_, metrics)| !metrics.lacks_only_quota()) {
             let Some(group) = job.group(name) else { return true };
-            let profile = self.profile(&job, group);
+            let profile = self.profile(view, &job, group);
             let fleet = &self.fleet;
             // With preemption the node needs no free capacity: the allocation that left may have been one that could not be preempted.
             let helps = |ord| {

@@ -30,8 +30,8 @@ struct Step {
     next: Option<Timestamp>,
 }
 
-/// Services are migrated at the rate of their `migrate` block, counted over all draining nodes. Batch jobs stay until the deadline. System
-/// jobs are stopped last.
+/// Services are migrated at the rate of their `migrate` block, counted over all draining nodes. Batch jobs, and services whose volume is
+/// on the node, stay until the deadline. System jobs are stopped last.
 fn step(state: &State, now: Timestamp) -> Step {
     let mut step = Step::default();
     let draining: Vec<&Arc<Node>> = state.nodes().filter(|node| node.drain.is_some()).collect();
@@ -56,6 +56,8 @@ fn step(state: &State, now: Timestamp) -> Step {
         for row in remaining.into_iter().filter(|row| !row.is_server_terminal() && !row.desired_transition.migrate) {
             let may_leave = forced
                 || match job_type(state, row) {
+                    // It could start nowhere else. A move of the volume stops it.
+                    Some(JobType::Service) if state.volume_that_binds(row).is_some() => false,
                     Some(JobType::Service) | None => {
                         let group = (row.job.key.clone(), row.group.clone());
                         paces.entry(group).or_insert_with(|| MigrationLimit::of(state, &draining_ids, row, now)).take()

@@ -367,8 +367,10 @@ fn assignments_since(state: &State, node: NodeId, after: u64) -> AssignmentBatch
     let no_reasons = Arc::default();
     let assignment = |row: &Arc<Allocation>| {
         let mut allocation = Allocation::clone(row);
-        // The placement metrics are most of a row's bytes, and nodes do not use them.
-        allocation.metrics = Arc::clone(&no_reasons);
+        // The placement metrics are most of a row's bytes, and nodes only use them for a rare warning.
+        if row.metrics.left_volumes.is_empty() {
+            allocation.metrics = Arc::clone(&no_reasons);
+        }
         Some(Assignment { allocation: Arc::new(allocation), job: state.specification(&row.job).cloned()? })
     };
     let changed = state.allocations_changed_on_node(node, if complete { 0 } else { after });

@@ -1,6 +1,7 @@
 //! Tests of requests that are repeated because their response was lost. The server has a real log.
 
 mod submission_cost;
+mod volume_placement;
 
 use std::time::Duration;
 

@@ -3,11 +3,15 @@
 use std::sync::Arc;
 
 use pannier_model::fit::Usage;
+use pannier_model::group::VolumeRequest;
 use pannier_model::quota_usage::{QuotaState, ShareUsage};
 use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
-use pannier_model::{AllocId, Allocation, Deployment, Evaluation, Job, JobKey, JobRef, Node, NodeId};
+use pannier_model::volume_access::NamedVolumes;
+use pannier_model::volume_backup::{BackupSubject, Backups};
+use pannier_model::{AllocId, Allocation, Deployment, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text, Volume, VolumeId};
 use pannier_scheduler::StateView;
 use pannier_state::State;
+use pannier_util::clock::Timestamp;
 
 /// One immutable version of the state.
 pub struct View<'a>(pub &'a State);
@@ -75,5 +79,25 @@ impl StateView for View<'_> {
 
     fn evaluations_of_job(&self, key: &JobKey) -> Vec<Arc<Evaluation>> {
         self.0.evaluations_of_job(key).cloned().collect()
+    }
+
+    fn has_volumes(&self) -> bool {
+        self.0.volumes().next().is_some()
+    }
+
+    fn volumes_for(&self, namespace: &str, request: &VolumeRequest) -> Vec<Arc<Volume>> {
+        self.0.volumes_for(namespace, request).cloned().collect()
+    }
+
+    fn volumes_on_node(&self, id: NodeId) -> Vec<Arc<Volume>> {
+        self.0.volumes_of_node(id).cloned().collect()
+    }
+
+    fn named_volumes(&self, namespace: &str, name: &Text) -> NamedVolumes {
+        self.0.named_volumes(namespace, name, None)
+    }
+
+    fn last_backup(&self, volume: VolumeId) -> Option<Timestamp> {
+        Some(self.0.object::<Backups>(&BackupSubject::Volume(volume))?.snapshots.last()?.time)
     }
 }

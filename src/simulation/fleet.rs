@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::network::{Address, Network};
 use super::rng::Rng;
 use pannier_model::allocation::HealthReport;
-use pannier_model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, AllocationUpdate, NodeId, fixtures};
+use pannier_model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, AllocationUpdate, NodeId};
 use pannier_rpc::{Assignment, AssignmentBatch, LinkError, NodeLink, RemoteLink};
 use pannier_util::clock::Timestamp;
 
@@ -114,7 +114,7 @@ async fn send_heartbeats(link: &RemoteLink, number: usize, registered: &Notify) 
     let mut is_known = false;
     loop {
         let response =
-            if is_known { link.heartbeat(node_id(number)).await } else { link.register(fixtures::node(node_id(number).0)).await };
+            if is_known { link.heartbeat(node_id(number)).await } else { link.register(super::volumes::node(node_id(number))).await };
         let pause = match response {
             Ok(reply) => {
                 if !std::mem::replace(&mut is_known, true) {

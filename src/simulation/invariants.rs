@@ -10,6 +10,7 @@ use tokio::sync::broadcast::error::TryRecvError;
 use super::fleet::{Fleet, node_id};
 use super::machine::Machine;
 use super::users::History;
+use super::volumes;
 use pannier_model::fit::Usage;
 use pannier_model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, DeploymentStatus, Job, JobKey, NodeId};
 use pannier_server::Server;
@@ -87,6 +88,7 @@ impl Invariants {
                 Ok(publication) => {
                     self.audited = publication.state.index();
                     audit(&publication)?;
+                    volumes::audit(&publication)?;
                 }
                 Err(TryRecvError::Lagged(missed)) => return Err(format!("{missed} publications were not audited")),
                 Err(TryRecvError::Empty | TryRecvError::Closed) => return Ok(()),
@@ -169,7 +171,8 @@ pub fn unsettled(machines: &[Machine], fleet: &Fleet, history: &History) -> Opti
     if servers.iter().any(|server| server.store().load().index() != state.index()) {
         return Some("the servers are not at the same index".to_owned());
     }
-    if let Some(open) = state.open_evaluations().next() {
+    let waiting = volumes::waiting_jobs(servers[0]);
+    if let Some(open) = state.open_evaluations().find(|row| !waiting.contains(&row.job)) {
         return Some(format!("an evaluation is open: {open:?}"));
     }
     for number in 0..fleet.len() {
@@ -193,7 +196,7 @@ pub fn unsettled(machines: &[Machine], fleet: &Fleet, history: &History) -> Opti
             return Some(format!("{} was stopped and is {:?} still", row.name(), row.client_status));
         }
     }
-    state.jobs().find_map(|job| unfinished(&state, job))
+    state.jobs().filter(|job| !waiting.contains(&job.key)).find_map(|job| unfinished(&state, job))
 }
 
 fn unfinished(state: &State, job: &Job) -> Option<String> {

@@ -25,3 +25,4 @@ mod rng;
 mod tests;
 mod trace;
 mod users;
+mod volumes;

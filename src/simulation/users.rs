@@ -292,6 +292,7 @@ fn job(key: &JobKey, which: usize, count: u32, mark: u64) -> Job {
     if which % 2 == 1 {
         group.disconnect.lost_after = Some(Duration::from_secs(20));
     }
+    super::volumes::add_volume(&mut job, which);
     job
 }
 

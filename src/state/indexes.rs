@@ -102,13 +102,14 @@ impl State {
         if comes { usage.add(node, row) } else { usage.remove(node, row) }
     }
 
-    /// To be called when a node was added or removed, or its resources have changed.
+    /// To be called when a node was added or removed, or its resources or volumes have changed.
     pub(super) fn recount_usage(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get(&id) else {
             self.usage.remove(&id);
             return;
         };
         let mut usage = Usage::default();
+        usage.requested.disk = self.disk_of_volumes(id);
         self.allocations_on_node(id).filter(|row| row.holds_capacity()).for_each(|row| usage.add(node, row));
         self.usage.insert(id, Arc::new(usage));
     }

@@ -43,6 +43,8 @@ impl State {
             used.add_times(&part.used, 1);
             reservations.extend(part.reservations.iter().filter_map(|id| self.evaluations.get(id)).cloned());
         }
+        let volumes = namespaces.iter().flat_map(|name| self.volumes_with_prefix(name, "")).filter(|volume| !volume.is_deleted());
+        used.add(QuotaDimension::total(QuotaResource::HostVolumes), volumes.map(|volume| i128::from(volume.capacity().0) << 20).sum());
         QuotaState { quota: Arc::clone(quota), namespaces, used, reservations }
     }
 

@@ -135,6 +135,7 @@ pub fn encode_rows(state: &State) -> impl Iterator<Item = Result<Vec<u8>, CodecE
         texts: _,
         services: _,
         routes: _,
+        volume_index: _,
     } = state;
     let header = Row::Header {
         index: *index,
@@ -236,6 +237,7 @@ pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
         insert(&mut state, &mut common, pannier_codec::decode(envelope?)?)?;
     }
     state.settle_namespace_usage();
+    state.index_volumes();
     if bytes.is_empty() { Err(CodecError::Truncated { length: 0 }) } else { Ok(state) }
 }
 

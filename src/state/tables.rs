@@ -15,6 +15,7 @@ use super::restore::StagedRestore;
 use super::services::Services;
 use super::summary::ChildCounts;
 use super::text_interner::TextInterner;
+use super::volumes::VolumeIndex;
 use pannier_model::autopilot::AutopilotConfig;
 use pannier_model::fit::Usage;
 use pannier_model::job_result::JobResult;
@@ -72,7 +73,7 @@ pub struct State {
     pub(super) allocations_by_job: OrdMap<JobKey, AllocationIds>,
     /// With `alloc_modify_index`, so that changes for a node are found without looking at everything that it runs.
     pub(super) allocations_by_node: OrdMap<NodeId, OrdSet<(u64, AllocId)>>,
-    /// The resources that allocations hold on each registered node.
+    /// The resources that allocations and volumes hold on each registered node.
     pub(super) usage: OrdMap<NodeId, Arc<Usage>>,
     pub(super) namespace_usage: OrdMap<Text, Arc<NamespaceUsage>>,
     /// Index at which allocations of a node were last garbage-collected. A node with older data gets all of its allocations again.
@@ -100,6 +101,7 @@ pub struct State {
     pub(super) texts: TextInterner,
     pub(super) services: Services,
     pub(super) routes: Routes,
+    pub(super) volume_index: VolumeIndex,
 }
 
 impl State {
@@ -259,7 +261,7 @@ impl State {
         changed.filter_map(|(_, id)| self.allocations.get(id))
     }
 
-    /// The resources that all allocations together hold on a registered node.
+    /// The resources that all allocations and volumes together hold on a registered node.
     pub fn usage_of(&self, node: NodeId) -> Option<&Arc<Usage>> {
         self.usage.get(&node)
     }

@@ -1,4 +1,36 @@
-//! Formats sizes for people.
+//! Reads sizes, and formats them for people.
+
+/// The largest first.
+const UNITS: [(&str, u64); 9] = [
+    ("TiB", 1 << 40),
+    ("TB", 1_000_000_000_000),
+    ("GiB", 1 << 30),
+    ("GB", 1_000_000_000),
+    ("MiB", 1 << 20),
+    ("MB", 1_000_000),
+    ("KiB", 1 << 10),
+    ("kB", 1_000),
+    ("B", 1),
+];
+
+/// Parses a size in bytes, such as `100GB`, `2 GiB` or `500`.
+///
+/// # Errors
+/// A message for users.
+pub fn parse_size(text: &str) -> Result<u64, String> {
+    let trimmed = text.trim();
+    let (number, unit) = trimmed.split_at(trimmed.find(|c: char| !c.is_ascii_digit()).unwrap_or(trimmed.len()));
+    let unit = if unit.is_empty() { "B" } else { unit.trim() };
+    let factor = UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit)).map(|(_, factor)| *factor);
+    let size = number.parse::<u64>().ok().zip(factor).and_then(|(number, factor)| number.checked_mul(factor));
+    size.ok_or_else(|| format!("{text:?} is not a size such as \"100GB\""))
+}
+
+/// Bytes in the largest unit that leaves a whole number. [`parse_size`] reads it back.
+pub fn exact_size(bytes: u64) -> String {
+    let (unit, factor) = UNITS.into_iter().find(|(_, factor)| bytes.is_multiple_of(*factor)).unwrap_or(("B", 1));
+    format!("{}{unit}", bytes / factor)
+}
 
 /// Bytes with one decimal in the largest fitting binary unit.
 pub fn human_size(bytes: u64) -> String {
@@ -18,6 +50,15 @@ pub fn human_size(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn exact_sizes_are_read_back() {
+        for text in ["3GiB", "5GB", "1536MiB", "1B"] {
+            assert_eq!(exact_size(parse_size(text).unwrap()), text);
+        }
+        assert_eq!([" 2 gib", "500"].map(parse_size), [Ok(2 << 30), Ok(500)]);
+        assert!(["", "GB", "1.5GB", "-1", "99999999999TB"].iter().all(|text| parse_size(text).is_err()));
+    }
 
     #[test]
     fn sizes_are_in_the_largest_unit_that_fits() {

@@ -19,6 +19,7 @@ mod strain;
 mod trust;
 mod upkeep;
 mod versions;
+mod volume_placement;
 mod waiting;
 
 #[path = "../support/mod.rs"]

@@ -1,5 +1,7 @@
 //! Allocations, as rows of a list and with all fields.
 
+use std::sync::Arc;
+
 use super::{nanoseconds, optional_id, resources};
 use crate::job_json;
 use crate::types::allocation::{
@@ -7,7 +9,7 @@ use crate::types::allocation::{
     RescheduleEvent, RescheduleTracker,
 };
 use crate::types::task::TaskState;
-use pannier_model::{Job, StopReason};
+use pannier_model::{Job, JobType, StopReason};
 use pannier_state::{State, condition};
 use pannier_util::clock::Timestamp;
 
@@ -100,7 +102,25 @@ pub fn full(allocation: &pannier_model::Allocation, job: Option<&Job>, with_job:
         alloc_modify_index: allocation.alloc_modify_index,
         create_time: allocation.create_time.0,
         modify_time: allocation.modify_time.0,
+        drain_warning: None,
     }
+}
+
+/// What a drain of the allocation's node means for its data. The text follows the name of the allocation.
+pub fn drain_warning(state: &State, allocation: &pannier_model::Allocation) -> Option<String> {
+    let written = state.volume_requests(allocation).find(|request| request.writes());
+    // The instance of a system job is not placed on another node.
+    let may_move = |job: &&Arc<Job>| !allocation.is_terminal() && matches!(job.job_type, JobType::Service | JobType::Batch);
+    state.specification(&allocation.job).filter(may_move)?;
+    if let Some(volume) = state.volume_that_binds(allocation) {
+        let name = &volume.name;
+        return Some(format!(
+            "stays until its volume {name:?} is moved (`-move-volumes`, or `pannier volume move {name} NODE`); \
+             at the deadline it is stopped, and waits for this node"
+        ));
+    }
+    let name = written?.source_of(allocation.index);
+    Some(format!("writes to host volume {name:?}: on another node it starts without that data"))
 }
 
 fn condition(allocation: &pannier_model::Allocation) -> Option<String> {

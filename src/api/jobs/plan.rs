@@ -48,7 +48,7 @@ pub async fn plan(call: Call) -> HandlerResult {
             .filter(|_| job.is_scheduled())
             .and_then(|periodic| periodic.next_launch(Timestamp::now()))
             .map(Timestamp::rfc3339),
-        warnings: parsed.warnings.join("\n"),
+        warnings: [parsed.warnings, run.warnings].concat().join("\n"),
     };
     call.plain(&response)
 }

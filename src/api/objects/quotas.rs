@@ -28,7 +28,7 @@ routes! {
     Get "/v1/quota/usage/{name}" NamespaceRead(Any) Server [blocking] -> QuotaUsage = read_usage => "Read the usage of a quota";
 }
 
-const USAGE_TABLES: &[Table] = &[Table::Quotas, Table::Namespaces, Table::Allocations, Table::Variables];
+const USAGE_TABLES: &[Table] = &[Table::Quotas, Table::Namespaces, Table::Allocations, Table::Variables, Table::Volumes];
 
 /// The most device limits in one place, and the most node pools. The scheduler checks each limit for each job.
 const MAX_ITEMS: usize = 64;

@@ -135,6 +135,9 @@ pub struct Allocation {
     /// Unix time in nanoseconds.
     pub create_time: i64,
     pub modify_time: i64,
+    /// What a drain of its node means for its volumes (pannier's own).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drain_warning: Option<String>,
 }
 
 impl Allocation {

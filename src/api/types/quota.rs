@@ -85,7 +85,7 @@ pub struct QuotaDevice {
 pub struct QuotaStorage {
     #[serde(rename = "VariablesMB", deserialize_with = "null_as_default")]
     pub variables_mb: i64,
-    /// For volumes that are created through the API. There are none, so their usage is 0.
+    /// The capacities of volumes. Host volumes of a node's configuration do not count.
     #[serde(rename = "HostVolumesMB", deserialize_with = "null_as_default")]
     pub host_volumes_mb: i64,
 }

@@ -75,6 +75,7 @@ impl VisibleState {
         let job = self.state.specification(&row.job).map(|job| if with_job { self.specification(job) } else { Cow::Borrowed(&**job) });
         let mut full = allocation::full(row, job.as_deref(), with_job);
         self.remove_hidden_allocations(&mut full.preempted_allocations);
+        full.drain_warning = allocation::drain_warning(&self.state, row);
         full
     }
 

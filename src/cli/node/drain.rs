@@ -88,6 +88,12 @@ impl DrainArgs {
             print(&format!("Node {id:?} is not drained any more"))?;
             return Ok(Exit::Ok);
         }
+        // Before the drain starts, because it may stop an allocation at once. A token that may not read allocations gets no warnings.
+        for row in session.client.node_allocations(&id).await.unwrap_or_default() {
+            if let Some(warning) = row.drain_warning {
+                print(&format!("Warning: {} {warning}", row.name))?;
+            }
+        }
         if self.enable {
             let drain_spec = Some(DrainSpec { deadline: self.deadline_nanos()?, ignore_system_jobs: self.ignore_system });
             let meta = self.message.iter().map(|message| ("message".to_owned(), message.clone())).collect();

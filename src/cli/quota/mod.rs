@@ -8,16 +8,13 @@ use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::local_files;
 use crate::objects::{self, CliObject, DeleteArgs, ListArgs};
-use crate::output::{note, print, print_json, show};
+use crate::output::{print, print_json, show};
 use crate::style::Style;
 use crate::table::{Pairs, Table, section};
 use pannier_api::types::quota::{QuotaSpec, QuotaUsage};
 
 const HCL_EXAMPLE: &str = include_str!("spec.hcl");
 const JSON_EXAMPLE: &str = include_str!("spec.json");
-
-const HOST_VOLUMES: &str = "host_volumes limits volumes that are created through the API, and this version creates none. \
-                            Volumes in the configuration of a node do not count.";
 
 #[derive(Subcommand)]
 pub enum QuotaCommand {
@@ -73,12 +70,6 @@ pub fn render_usage(usage: &QuotaUsage, style: Style) -> String {
     format!("\n{}", section(style, "Quota Limits", &table.render_or("No limits", style)))
 }
 
-fn note_host_volumes(spec: &QuotaSpec) {
-    if spec.limits.iter().filter_map(|limit| limit.region_limit.storage).any(|storage| storage.host_volumes_mb != 0) {
-        note(&format!("Note: {HOST_VOLUMES}"));
-    }
-}
-
 async fn find(session: &Session, prefix: &str) -> anyhow::Result<QuotaSpec> {
     let name = objects::resolve_name::<QuotaSpec>(session, prefix).await?;
     Ok(session.client.object(&name).await?)
@@ -107,7 +98,6 @@ impl ApplyArgs {
         let spec: QuotaSpec = crate::specification::read(&self.file, self.json)?;
         self.connection.open()?.client.write_object(&spec).await?;
         print(&format!("Successfully applied quota specification {:?}!", spec.name))?;
-        note_host_volumes(&spec);
         Ok(Exit::Ok)
     }
 }
@@ -183,7 +173,6 @@ impl StatusArgs {
             names => names.join("\n"),
         };
         show(self.json, &both, || [spec.render(style), render_usage(&usage, style), section(style, "Namespaces", &namespaces)].concat())?;
-        note_host_volumes(&spec);
         Ok(Exit::Ok)
     }
 }

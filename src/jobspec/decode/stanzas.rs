@@ -214,6 +214,10 @@ static VOLUME: Stanza = Stanza::of(&[
     attribute("per_alloc", Bool),
     attribute("access_mode", Text),
     attribute("attachment_mode", Text),
+    attribute("create", Bool),
+    attribute("capacity", Text),
+    renamed("plugin_id", "PluginID", Text),
+    attribute("parameters", TextMap),
 ])
 .requires(&["type"])
 .with(&[one("mount_options", "MountOptions", &MOUNT_OPTIONS)]);

@@ -158,6 +158,10 @@ fn volumes(group: &TaskGroup) -> BTreeMap<String, ApiVolume> {
             access_mode: text(&volume.access_mode),
             attachment_mode: text(&volume.attachment_mode),
             mount_options: give_back(&group.other, &format!("Volumes[{key}].MountOptions")),
+            create: volume.create.then_some(true),
+            capacity: (volume.capacity > 0).then(|| pannier_util::byte_size::exact_size(volume.capacity)),
+            plugin: volume.plugin.as_ref().and_then(text),
+            parameters: map(&volume.parameters),
         };
         (key.to_string(), api)
     };

@@ -171,7 +171,7 @@ fn task_group(mut api: ApiTaskGroup, at: &mut Problems<'_>) -> TaskGroup {
     let mut volumes = BTreeMap::new();
     for (name, request) in api.volumes.unwrap_or_default() {
         keep(&mut other, format!("Volumes[{name}].MountOptions"), request.mount_options.clone());
-        volumes.insert(name.into(), volume(request));
+        volumes.insert(name.as_str().into(), volume(request, &mut at.inside(format!("volume[{name}]"))));
     }
     let mut networks = Vec::new();
     for (index, asked) in api.networks.unwrap_or_default().into_iter().enumerate() {
@@ -220,7 +220,11 @@ fn task_group(mut api: ApiTaskGroup, at: &mut Problems<'_>) -> TaskGroup {
     group
 }
 
-fn volume(api: ApiVolume) -> VolumeRequest {
+fn volume(api: ApiVolume, at: &mut Problems<'_>) -> VolumeRequest {
+    let capacity = api.capacity.as_deref().map_or(Ok(0), pannier_util::byte_size::parse_size).unwrap_or_else(|problem| {
+        at.add("capacity", problem);
+        0
+    });
     VolumeRequest {
         name: text(api.name),
         kind: text(api.r#type),
@@ -230,6 +234,10 @@ fn volume(api: ApiVolume) -> VolumeRequest {
         per_alloc: api.per_alloc.unwrap_or_default(),
         access_mode: text(api.access_mode),
         attachment_mode: text(api.attachment_mode),
+        create: api.create.unwrap_or_default(),
+        capacity,
+        plugin: api.plugin.filter(|plugin| !plugin.is_empty()).map(Text::from),
+        parameters: text_map(api.parameters),
     }
 }
 

@@ -221,6 +221,11 @@ api! {
         access_mode: String,
         attachment_mode: String,
         mount_options: Json,
+        #[serde(skip_serializing_if = "Option::is_none")] create: bool,
+        /// A size such as `10GiB`.
+        #[serde(skip_serializing_if = "Option::is_none")] capacity: String,
+        #[serde(rename = "PluginID", skip_serializing_if = "Option::is_none")] plugin: String,
+        #[serde(skip_serializing_if = "Option::is_none")] parameters: BTreeMap<String, String>,
     }
     ApiNetwork {
         mode: String,

@@ -34,6 +34,8 @@ pub enum Privilege {
         name: Text,
         read_only: bool,
     },
+    /// The job creates a volume. It needs [`Self::HostVolume`] as well, because a volume of the name may exist.
+    CreateVolume,
     /// A variable in the job's namespace. `*` at the end of the path stands for any text.
     Variable(String),
 }
@@ -54,6 +56,9 @@ pub fn of_job(job: &Job) -> Vec<Use> {
             for name in std::iter::once(&*volume.source).chain(without_index(&volume.source)) {
                 let privilege = Privilege::HostVolume { name: name.into(), read_only: volume.read_only };
                 uses.push(Use { privilege, place: format!("group[{}].volume[{label}]", group.name) });
+            }
+            if volume.create {
+                uses.push(Use { privilege: Privilege::CreateVolume, place: format!("group[{}].volume[{label}].create", group.name) });
             }
         }
         for routed in group.ingresses() {

@@ -50,6 +50,12 @@ fn only_a_route_to_a_static_port_is_a_privilege() {
 }
 
 #[test]
+fn a_volume_that_the_job_creates_needs_both_rights() {
+    let found = uses("volume \"v\" {\ntype = \"host\"\nsource = \"db\"\ncreate = true\n}", "docker", "", "");
+    assert!(found.contains("HostVolume { name: \"db\"") && found.contains("CreateVolume group[g].volume[v].create"), "{found}");
+}
+
+#[test]
 fn the_volume_of_one_instance_also_counts_by_its_common_name() {
     let found = uses("volume \"v\" {\ntype = \"host\"\nsource = \"db[0]\"\n}", "docker", "", "");
     assert!(found.contains("\"db[0]\"") && found.contains("\"db\""), "{found}");

@@ -256,6 +256,10 @@ impl Dice {
             per_alloc: self.yes(),
             access_mode: self.text(),
             attachment_mode: self.text(),
+            create: self.yes(),
+            capacity: self.pick(&[0, 1, 3 << 30, 5_000_000_000]),
+            plugin: self.maybe(Self::name),
+            parameters: self.text_map(),
         }
     }
 

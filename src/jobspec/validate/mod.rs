@@ -10,6 +10,7 @@ mod policy;
 mod task;
 mod template_access;
 mod unsupported;
+mod volumes;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;

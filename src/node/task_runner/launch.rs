@@ -132,6 +132,11 @@ impl From<AllocNetworkError> for LaunchFailure {
 /// Starts the task. `cancel` has an effect until the launcher starts it.
 pub async fn launch(request: LaunchRequest, mut cancel: oneshot::Receiver<()>) -> LaunchOutcome {
     let request = Arc::new(request);
+    let allocation = &request.assignment.allocation;
+    for left in allocation.metrics.left_volumes.iter().filter(|left| left.instance == allocation.index && !request.inherited.initialized())
+    {
+        request.events.send_as(pannier_model::event_kind::HOST_VOLUME_LEFT, format!("Warning: {left}"));
+    }
     tokio::select! {
         biased;
         _ = &mut cancel => return LaunchOutcome::Cancelled,

@@ -12,7 +12,7 @@ mod requirements;
 mod unmet_requirement;
 mod volumes;
 
-pub use check::is_unique;
+pub use check::{Check, is_unique};
 pub use devices::DeviceRequirement;
 pub use distinct::{DistinctProperty, distinct_hosts, distinct_properties, misplaced};
 pub use nearby::{Nearby, NearbyCheck};
@@ -20,3 +20,4 @@ pub use profile::{GroupProfile, count_filtered};
 pub use profiles::Profiles;
 pub use requirements::Verdict;
 pub use unmet_requirement::UnmetRequirement;
+pub use volumes::MISSING_VOLUMES;

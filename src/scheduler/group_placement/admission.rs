@@ -12,7 +12,7 @@ pub fn largest_request(fleet: &Fleet, request: &GroupRequest<'_>, budget: &Budge
     if requested.cores == 0 || !budget.is_limited() {
         return requested;
     }
-    let suitable = fleet.placeable().filter(|ord| request.profile.allows(fleet, *ord, request.instance));
+    let suitable = fleet.placeable().filter(|ord| request.allows(fleet, *ord));
     suitable.map(|ord| fleet.effective_request(ord, requested)).max_by_key(|effective| effective.cpu).unwrap_or(requested)
 }
 

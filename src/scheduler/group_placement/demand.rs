@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::{GroupRequest, Interner, Live, cores};
-use crate::feasibility::{DistinctProperty, Nearby, UnmetRequirement, Verdict, distinct_hosts, distinct_properties, is_unique};
+use crate::feasibility::{
+    DistinctProperty, MISSING_VOLUMES, Nearby, UnmetRequirement, Verdict, distinct_hosts, distinct_properties, is_unique,
+};
 use crate::packing::{Candidate, Demand, DistinctAxis, Fleet, NO_VALUE, NodeOrd, PortDemand, SpreadAxis, SpreadGoal};
 use pannier_model::attributes::resolve;
 use pannier_model::{Node, Spread, TaskGroup, Text};
@@ -110,6 +112,10 @@ impl<'a> DemandBuilder<'a> {
         for ord in listed.chain(self.nodes.is_none().then(everywhere).into_iter().flatten()) {
             let class = self.fleet.class(ord);
             if *profile.class_verdict(class) != Verdict::Feasible {
+                continue;
+            }
+            if self.request.volumes.is_some_and(|volumes| !volumes.allows(self.fleet, ord)) {
+                filtered.push((ord, Exclusion::ByNode(MISSING_VOLUMES.into())));
                 continue;
             }
             let mut weight = profile.class_affinity(class);

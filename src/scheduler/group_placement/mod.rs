@@ -4,6 +4,7 @@
 mod admission;
 mod cores;
 mod demand;
+mod managed_volumes;
 mod metrics;
 mod runs;
 mod shortage;
@@ -13,17 +14,19 @@ mod volumes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::feasibility::GroupProfile;
+use super::feasibility::{GroupProfile, UnmetRequirement};
 use super::neighbours::Neighbours;
 use super::packing::{Fleet, NodeOrd, Packer, Pick};
 use super::preempt::{self, Preemptor};
 use super::quota::{Budget, Cost};
 use super::reconcile::{Instance, PredecessorAction, StopOrder};
+use super::volumes::VolumeCheck;
 use pannier_model::plan::{NodeScore, Placement, PlacementMetrics};
 use pannier_model::scheduler_config::SchedulerAlgorithm;
 use pannier_model::{AllocId, Allocation, DeploymentId, EvalId, Job, JobRef, NodeId, ResourceRequest, StopReason, TaskGroup};
 
 use demand::DemandBuilder;
+pub use managed_volumes::place_with_volumes;
 use runs::RunBuilder;
 
 /// Instances that failed on the same nodes share their metrics. At most this many separate metrics are made,
@@ -63,10 +66,30 @@ pub struct GroupRequest<'a> {
     pub salt: u64,
     /// The instance whose volumes a node must have, if each instance has its own. [`place_group`] sets it.
     pub instance: Option<u32>,
+    /// The volumes of the instances, if the cluster manages any of them. [`place_with_volumes`] sets it.
+    pub volumes: Option<&'a VolumeCheck<'a>>,
     /// Where the instances of other jobs are.
     pub neighbours: &'a Neighbours,
     /// Allocations of the job that are being stopped and still hold their resources.
     pub stopping: &'a [&'a Allocation],
+}
+
+impl GroupRequest<'_> {
+    /// Whether the instances may run on this node, capacity aside.
+    fn allows(&self, fleet: &Fleet, ord: NodeOrd) -> bool {
+        self.profile.allows(fleet, ord, self.instance) && self.volumes.is_none_or(|volumes| volumes.allows(fleet, ord))
+    }
+
+    /// Whether nodes of one class can differ for the instances.
+    fn asks_each_node(&self) -> bool {
+        self.profile.requirements.asks_each_node() || self.volumes.is_some()
+    }
+
+    /// What this one node lacks in addition to its class.
+    fn unmet_by_node(&self, fleet: &Fleet, ord: NodeOrd) -> Vec<UnmetRequirement> {
+        let volumes = self.volumes.and_then(|volumes| volumes.unmet(fleet, ord));
+        volumes.into_iter().chain(self.profile.requirements.unmet_by_node(fleet.node(ord), self.instance)).collect()
+    }
 }
 
 /// The result of a group's placement.
@@ -374,7 +397,7 @@ fn could_follow(packer: &Packer<'_>, request: &GroupRequest<'_>, previous: &Allo
     let Some(ord) = fleet.ord(previous.node_id) else {
         return false;
     };
-    let may_stay = !previous.is_client_terminal() && fleet.node(ord).is_placeable() && request.profile.allows(fleet, ord, request.instance);
+    let may_stay = !previous.is_client_terminal() && fleet.node(ord).is_placeable() && request.allows(fleet, ord);
     may_stay && packer.fits_without(ord, previous)
 }
 

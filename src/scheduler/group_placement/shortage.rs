@@ -41,7 +41,7 @@ pub fn analyse(
     for (ord, rejection) in filtered {
         let node = packer.fleet().node(*ord);
         let lacks = match rejection {
-            Exclusion::ByNode(_) => request.profile.requirements.unmet_by_node(node, request.instance).collect(),
+            Exclusion::ByNode(_) => request.unmet_by_node(packer.fleet(), *ord),
             Exclusion::ByNeighbours(lack) => vec![lack.clone()],
         };
         analysis.unmet(node, lacks, 1, u32::from(analysis.has_capacity(*ord)));
@@ -114,10 +114,10 @@ impl Analysis<'_> {
     /// Records what the nodes of infeasible classes lack. All nodes of a class lack the same,
     /// unless some requirements are checked per node.
     fn classes(&mut self) {
-        let GroupRequest { profile, instance, .. } = *self.request;
+        let profile = self.request.profile;
         let (fleet, requirements) = (self.packer.fleet(), &profile.requirements);
         let is_unfit = |class: u32| !matches!(profile.class_verdict(class), Verdict::OtherPool | Verdict::Feasible);
-        if !requirements.asks_each_node() {
+        if !self.request.asks_each_node() {
             let mut large: BTreeMap<u32, u32> = BTreeMap::new();
             for ord in fleet.placeable().filter(|ord| is_unfit(fleet.class(*ord)) && self.has_capacity(*ord)) {
                 *large.entry(fleet.class(ord)).or_default() += 1;
@@ -129,7 +129,7 @@ impl Analysis<'_> {
         }
         for ord in fleet.placeable().filter(|ord| is_unfit(fleet.class(*ord))) {
             let node = fleet.node(ord);
-            let unmet = requirements.unmet(node).into_iter().chain(requirements.unmet_by_node(node, instance));
+            let unmet = requirements.unmet(node).into_iter().chain(self.request.unmet_by_node(fleet, ord));
             self.unmet(node, unmet.collect(), 1, u32::from(self.has_capacity(ord)));
         }
     }
@@ -240,6 +240,7 @@ impl Analysis<'_> {
         Some(match lack {
             UnmetRequirement::Datacenter(name) => format!("add {name} to the job's datacenters: {would_do}"),
             UnmetRequirement::WritableVolume(name) => format!("ask for host volume {name} with read_only: {would_do}"),
+            UnmetRequirement::HostVolume(name) if self.writes_to(name) => self.change_for_data(name, nodes),
             UnmetRequirement::Driver(_)
             | UnmetRequirement::Device(_)
             | UnmetRequirement::HostVolume(_)
@@ -251,6 +252,8 @@ impl Analysis<'_> {
             UnmetRequirement::Exhausted(Dimension::Port(port)) => format!("leave out `static = {port}`: the node then chooses a free port"),
             // `changes` suggests smaller amounts. No change of the job provides more ports or devices.
             UnmetRequirement::Exhausted(_) | UnmetRequirement::NoDynamicPort => return None,
+            // `JobVolumes::explain` adds this advice.
+            UnmetRequirement::ManagedVolume(_) => return None,
             UnmetRequirement::Nearby(text) => match self.required_neighbour(text) {
                 Some(check) => {
                     let near = if nodes == 1 { "the node that lacks".to_owned() } else { format!("one of the {nodes} nodes that lack") };
@@ -264,6 +267,28 @@ impl Analysis<'_> {
         })
     }
 
+    fn writes_to(&self, volume: &str) -> bool {
+        self.request.group.volumes.values().any(|request| request.writes() && request.names(volume))
+    }
+
+    /// A directory of the same name on another node does not have the data, so the advice must not just ask for such a node.
+    fn change_for_data(&self, volume: &Text, nodes: u32) -> String {
+        let fleet = self.packer.fleet();
+        let holder = fleet
+            .unplaceable()
+            .into_iter()
+            .chain(fleet.placeable())
+            .map(|ord| fleet.node(ord))
+            .find(|node| node.host_volumes.contains_key(volume));
+        let others = format!("{nodes} {} nothing else", if nodes == 1 { "lacks" } else { "lack" });
+        match holder {
+            Some(node) => {
+                format!("host volume {volume} on another node, which lacks the data on {} until you copy it ({others})", node.name)
+            }
+            None => format!("`create = true` for a new, empty volume {volume}, or a node with this host volume ({others})"),
+        }
+    }
+
     /// Nodes that are suitable but take no new allocations at the moment.
     fn waiting_nodes(&self) -> Vec<String> {
         let fleet = self.packer.fleet();
@@ -273,7 +298,7 @@ impl Analysis<'_> {
             // A lost node comes back without its allocations, so its whole capacity counts.
             let is_there = node.status == NodeStatus::Ready;
             let has_capacity = if is_there { self.has_capacity(ord) } else { self.capacity(ord, 1) > 0 };
-            if !self.request.profile.allows(fleet, ord, self.request.instance) || !has_capacity {
+            if !self.request.allows(fleet, ord) || !has_capacity {
                 continue;
             }
             let reason = match node.status {
@@ -297,21 +322,23 @@ impl Analysis<'_> {
     }
 
     /// Whether a new node like the existing ones could take the group. It could not if the group needs another job nearby, if a copy
-    /// would share a `distinct_property` value that is used up, or if every node was refused for its own properties.
+    /// would share a `distinct_property` value that is used up, if its volume is on another node, or if every node was refused for its
+    /// own properties.
     fn would_similar_node_help(&self) -> bool {
         let is_refused = self.only.keys().any(|lack| *lack != UnmetRequirement::DistinctHosts);
         let needs_neighbour = self.request.profile.requirements.nearby().iter().any(|check| !check.holds_with(0));
-        !needs_neighbour && !self.is_spread_out && (self.packer.candidates() > 0 || !is_refused)
+        let has_data = self.request.volumes.is_some_and(|volumes| volumes.bound_volumes().next().is_some());
+        !needs_neighbour && !has_data && !self.is_spread_out && (self.packer.candidates() > 0 || !is_refused)
     }
 
     /// How many more nodes the group needs, of the kind that has the most capacity for it.
     fn more_nodes(&self) -> Option<String> {
         let fleet = self.packer.fleet();
-        let asks_each_node = self.request.profile.requirements.asks_each_node();
+        let asks_each_node = self.request.asks_each_node();
         let mut classes = BTreeSet::new();
         // One node of each class is enough, unless nodes are checked one by one.
         let kinds = fleet.placeable().filter(|ord| asks_each_node || classes.insert(fleet.class(*ord)));
-        let feasible = kinds.filter(|ord| self.request.profile.allows(fleet, *ord, self.request.instance));
+        let feasible = kinds.filter(|ord| self.request.allows(fleet, *ord));
         let rated = feasible.map(|ord| (self.capacity(ord, self.queued), ord));
         let (capacity, ord) = rated.max_by_key(|(capacity, ord)| (*capacity, std::cmp::Reverse(*ord)))?;
         if capacity == 0 {

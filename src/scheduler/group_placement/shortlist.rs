@@ -42,6 +42,6 @@ fn asks_for_capacity_only(request: &GroupRequest<'_>) -> bool {
         && group.spreads.is_empty()
         && requirements.affinity_weight() == 0
         && requirements.nearby().is_empty()
-        && !requirements.asks_each_node()
+        && !request.asks_each_node()
         && !constraints.any(|constraint| is_distinct(constraint.operand))
 }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use self::allocation_state::has_started;
 use crate::view::StateView;
-use pannier_model::{Allocation, Deployment, EvalId, Job, JobRef, JobType, Node, NodeId, TaskGroup};
+use pannier_model::{AllocId, Allocation, Deployment, EvalId, Job, JobRef, JobType, Node, NodeId, TaskGroup};
 use pannier_util::clock::Timestamp;
 
 pub use allocation_state::{is_away, waits_for_nodes};
@@ -38,6 +38,8 @@ pub struct Context<'a> {
     pub waiting: &'a BTreeSet<EvalId>,
     /// The deployment of the newest specification: in progress, paused or failed.
     pub deployment: Option<&'a Deployment>,
+    /// Allocations that must stop because a volume is held, or is no longer on their node.
+    pub displaced: &'a BTreeSet<AllocId>,
 }
 
 impl Context<'_> {

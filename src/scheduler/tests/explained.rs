@@ -101,7 +101,7 @@ fn one_thing_that_is_missing_is_named_and_two_are_no_advice() {
             |state| state.edit_node(3, |node| node.drivers.clear()),
             |job| drop(job.groups[0].volumes.insert("v".into(), volume("data"))),
             "big x2: host volume data",
-            &["1 more node with host volume data (2 lack nothing else)"],
+            &["`create = true` for a new, empty volume data, or a node with this host volume (2 lack nothing else)"],
         ),
         (
             "two volumes at once",
@@ -115,7 +115,10 @@ fn one_thing_that_is_missing_is_named_and_two_are_no_advice() {
             |state| state.edit_node(1, |node| offer(node, "data", true)),
             |job| drop(job.groups[0].volumes.insert("v".into(), volume("data"))),
             "big x1: host volume data for writing",
-            &["1 more node with host volume data (2 lack nothing else)", "ask for host volume data with read_only: 1 more node would do"],
+            &[
+                "host volume data on another node, which lacks the data on node-1 until you copy it (2 lack nothing else)",
+                "ask for host volume data with read_only: 1 more node would do",
+            ],
         ),
         (
             "room where the volume is",
@@ -128,7 +131,7 @@ fn one_thing_that_is_missing_is_named_and_two_are_no_advice() {
             &[
                 "ask for at most 92 MiB of memory instead of 100 MiB (1 node is short of nothing else)",
                 "1 more node like node-3",
-                "2 more nodes with host volume data (2 lack nothing else)",
+                "host volume data on another node, which lacks the data on node-3 until you copy it (2 lack nothing else)",
             ],
         ),
         (

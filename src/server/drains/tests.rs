@@ -290,3 +290,21 @@ fn a_drain_that_the_operator_ended_does_not_end_once_more() {
     state.must(end(Eligibility::Ineligible));
     assert!(state.node(node).unwrap().is_placeable());
 }
+
+#[test]
+fn a_service_whose_volume_is_on_the_node_stays_until_the_deadline() {
+    let mut state = draining(JobType::Service, 0, 1, Some(at(100)));
+    let drain = state.node(NodeId(1)).unwrap().drain.clone();
+    let set =
+        |drain, eligibility| Command::SetNodeDrain { node: NodeId(1), drain, eligibility, evaluations: Vec::new(), at: at(2), event: None };
+    state.must(set(None, Eligibility::Eligible));
+    let volume = pannier_model::Volume::new(pannier_model::VolumeId(1), "default".into(), "data".into(), NodeId(1), at(1));
+    state.must(pannier_state::objects::Write::put(volume).into());
+    let mut job = fixtures::job("db", JobType::Service, 1);
+    job.groups[0].volumes.insert("v".into(), pannier_model::group::VolumeRequest { source: "data".into(), ..Default::default() });
+    let job = state.register(job, at(1));
+    state.execute(fixtures::placing(&job, NodeId(1), 0, 1, 8));
+    state.must(set(drain, Eligibility::Ineligible));
+    assert_eq!(step(&state, at(99)), Step { next: Some(at(100)), ..Step::default() });
+    assert_eq!(step(&state, at(100)).leave.len(), 1);
+}

@@ -8,12 +8,13 @@ use crate::View;
 use pannier_model::namespace::Namespace;
 use pannier_model::quota::Quota;
 use pannier_model::quota_usage::ShareUsage;
-use pannier_model::{EvalId, EvalStatus, Evaluation, JobKey, NodeId, neighbours};
+use pannier_model::volume::VolumeClaim;
+use pannier_model::{EvalId, EvalStatus, Evaluation, JobKey, NodeId, Volume, neighbours};
 use pannier_scheduler::{Scheduler, Touched};
 use pannier_state::changes::AllocationChange;
 use pannier_state::objects::ObjectChange;
 use pannier_state::store::Publication;
-use pannier_state::{Change, State};
+use pannier_state::{Change, State, Table};
 use pannier_util::clock::Timestamp;
 
 /// How many evaluations that wait for a quota are decided at a time. Once they have taken what is left, the others need no decision.
@@ -138,6 +139,7 @@ impl Pending {
             }
             Change::SchedulerConfig => self.retry_blocked(index),
             Change::Object { .. } if changes_limits(change) => self.retry_blocked(index),
+            Change::Object { table: Table::Volumes | Table::VolumeClaims, .. } => self.note_volume(change, index),
             Change::Job { before: Some(before), after: Some(after), .. } if before.priority != after.priority => {
                 if after.priority < before.priority {
                     self.less_urgent.insert(after.key.clone());
@@ -146,6 +148,19 @@ impl Pending {
                 }
             }
             Change::Job { .. } | Change::Deployment { .. } | Change::Variable { .. } | Change::Object { .. } => {}
+        }
+    }
+
+    /// The jobs that name a changed volume get an evaluation from the state. Others may wait for its capacity, or for a claim.
+    fn note_volume(&mut self, change: &Change, index: u64) {
+        let mut may_help = change.of_object::<VolumeClaim>().is_some_and(|change| change.after.is_none());
+        if let Some(ObjectChange { before, after }) = change.of_object::<Volume>() {
+            self.touched.nodes.extend(before.iter().chain(&after).map(|volume| volume.node));
+            let place = |volume: &Arc<Volume>| (volume.node, volume.is_deleted());
+            may_help = before.is_some() && before.map(place) != after.map(place);
+        }
+        if may_help {
+            self.retry_blocked(index);
         }
     }
 

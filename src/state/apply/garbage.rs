@@ -54,7 +54,7 @@ impl Transaction<'_> {
         }
         for id in &collected.nodes {
             let is_down = self.state.nodes.get(id).is_some_and(|node| node.status == NodeStatus::Down);
-            if is_down && self.state.allocations_on_node(*id).next().is_none() {
+            if is_down && self.state.allocations_on_node(*id).next().is_none() && self.state.volumes_of_node(*id).next().is_none() {
                 let before = self.state.nodes.remove(id);
                 self.state.collections.remove(id);
                 self.state.recount_usage(*id);

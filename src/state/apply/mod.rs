@@ -16,6 +16,7 @@ mod restore;
 mod security;
 mod variables;
 mod version_tags;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

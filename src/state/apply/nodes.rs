@@ -58,6 +58,14 @@ impl Transaction<'_> {
     }
 
     pub(super) fn purge_node(&mut self, id: NodeId, at: Timestamp) -> Result<(), Rejection> {
+        if let Some(volume) = self.state.volumes_of_node(id).find(|volume| !volume.is_deleted()) {
+            let message = format!(
+                "the node has the data of volume {:?} ({}); move its volumes, restore them on another node, or delete them first",
+                volume.name,
+                volume.id.short()
+            );
+            return Err(Rejection::ObjectCheckFailed(message.into()));
+        }
         self.state.hide_services_on(id);
         let before = self.state.nodes.remove(&id).ok_or(Rejection::NodeNotFound)?;
         self.changes.push(Change::Node { before: Some(before), after: None });

@@ -1,7 +1,7 @@
 //! Plans are checked against the current state and then expanded into rows.
 //!
-//! Safety does not depend on the leader's scheduler. A placement is dropped if its job, its node or the capacity for it is gone. Its
-//! evaluation then goes back to the scheduler instead of being completed.
+//! Safety does not depend on the leader's scheduler. A placement is dropped if its job, its node, its volumes or the capacity for it
+//! are gone. Its evaluation then goes back to the scheduler instead of being completed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use pannier_model::compact::ThinVec;
 use pannier_model::fit::Usage;
 use pannier_model::plan::{InPlaceUpdate, MIN_PRIORITY_GAP, Run, Stop};
 use pannier_model::{
-    AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, EvalId, EvalStatus, Evaluation, JobRef, Node, NodeId, NodeStatus, Plan,
+    AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, EvalId, EvalStatus, Evaluation, Job, JobRef, Node, NodeId, NodeStatus,
+    Plan,
     allocation::{Common, DeploymentHealth, History},
 };
 use pannier_util::clock::Timestamp;
@@ -154,11 +155,13 @@ impl Transaction<'_> {
                 create_index: self.index,
                 create_time: plan.created_at,
             });
+            let has_volumes = |job: &&Job| job.group(&placement.group).is_some_and(|group| self.has_managed_volumes(job, group));
+            let with_volumes = specification.as_deref().filter(has_volumes);
             for run in &placement.runs {
                 for instance in 0..run.count {
                     let id = AllocId::derive(plan.id_seed, ordinal);
                     ordinal += 1;
-                    if !(is_current && self.place(&common, placement.canary, run, instance, id, &mut capacity)) {
+                    if !(is_current && self.place(&common, with_volumes, placement.canary, run, instance, id, &mut capacity)) {
                         dropped.placements += 1;
                         dropped.evaluations.insert(placement.eval_id);
                     }
@@ -168,8 +171,18 @@ impl Transaction<'_> {
         dropped
     }
 
-    /// Writes the row of one instance if its node can take it.
-    fn place(&mut self, common: &Arc<Common>, canary: bool, run: &Run, instance: u32, id: AllocId, capacity: &mut HeldResources) -> bool {
+    /// Writes the row of one instance if its node can take it. `with_volumes`: its specification, if it has volumes that the cluster
+    /// manages.
+    fn place(
+        &mut self,
+        common: &Arc<Common>,
+        with_volumes: Option<&Job>,
+        canary: bool,
+        run: &Run,
+        instance: u32,
+        id: AllocId,
+        capacity: &mut HeldResources,
+    ) -> bool {
         let at = common.create_time;
         let Some(node) = self.state.nodes.get(&run.node).cloned() else { return false };
         if !node.is_placeable() {
@@ -204,8 +217,15 @@ impl Transaction<'_> {
             endpoints: Default::default(),
         };
         let Some(victims) = self.victims(&common.job, run) else { return false };
+        let volumes = match with_volumes.map(|job| self.admit_volumes(job, &allocation, &node)) {
+            Some(None) => return false,
+            admitted => admitted.flatten(),
+        };
         let usage = capacity.of(self, &node);
-        let before = (!victims.is_empty()).then(|| usage.clone());
+        let before = (!victims.is_empty() || volumes.is_some()).then(|| usage.clone());
+        if let Some(volumes) = &volumes {
+            usage.requested.disk += volumes.disk;
+        }
         for victim in victims.iter().filter(|victim| victim.holds_capacity()) {
             usage.remove(&node, victim);
         }
@@ -214,6 +234,9 @@ impl Transaction<'_> {
                 *usage = before;
             }
             return false;
+        }
+        if let Some(volumes) = volumes {
+            self.write_volumes(volumes, &common.job.key);
         }
         for victim in victims {
             self.evict(&victim, id, at);

@@ -16,6 +16,7 @@ mod object;
 mod one_time_token;
 mod quota;
 mod token;
+mod volume;
 mod web_logout;
 mod write;
 
@@ -48,5 +49,7 @@ define::tables! {
     Quotas(quotas: pannier_model::quota::Quota),
     Certificates(certificates: pannier_model::certificate::Certificate),
     CertificateIssuers(certificate_issuers: pannier_model::certificate::CertificateIssuer),
+    Volumes(volumes: pannier_model::volume::Volume),
+    VolumeClaims(volume_claims: pannier_model::volume::VolumeClaim),
     // The order is stored: add new tables at the end.
 }

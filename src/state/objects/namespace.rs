@@ -23,7 +23,7 @@ impl Object for Namespace {
         Err(Rejection::ObjectCheckFailed(format!("quota {quota:?} does not exist; `pannier quota apply` creates one").into()))
     }
 
-    /// Rejected while the namespace has variables, or a job that is not dead.
+    /// Rejected while the namespace has variables, volumes, or a job that is not dead.
     fn check_delete(&self, state: &State) -> Result<(), Rejection> {
         let in_use = |what: &str| Rejection::NamespaceInUse { name: self.name.clone(), what: what.into() };
         if *self.name == *DEFAULT {
@@ -34,6 +34,9 @@ impl Object for Namespace {
         }
         if state.variables("").any(|row| row.key.namespace == self.name) {
             return Err(in_use("variables"));
+        }
+        if state.volumes_with_prefix(&self.name, "").next().is_some() {
+            return Err(in_use("volumes, or deleted volumes that can still be recovered"));
         }
         Ok(())
     }

@@ -1,0 +1,154 @@
+//! Tells users why an instance waits for a volume, and what they can do. No advice leads to an empty volume without saying so.
+
+use std::sync::Arc;
+
+use super::JobVolumes;
+use super::check::{Obstacle, VolumeCheck};
+use crate::packing::Fleet;
+use crate::view::StateView;
+use pannier_model::plan::{Missing, PlacementMetrics};
+use pannier_model::volume::{RECOVERABLE_FOR, VolumeOperation};
+use pannier_model::volume_access::{NamedVolumes, Refusal, VolumeUse};
+use pannier_model::{NodeStatus, Text, Volume};
+
+/// Why an instance waits, whatever the other nodes are like.
+struct Wait {
+    reason: String,
+    ways_out: Vec<String>,
+}
+
+impl JobVolumes<'_> {
+    /// Completes the metrics of an instance that found no place.
+    pub fn explain(&self, fleet: &Fleet, check: &VolumeCheck<'_>, metrics: &mut PlacementMetrics) {
+        let away = check.bound_volumes().find_map(|volume| wait_for_node(self.view, volume));
+        if let Some(Wait { reason, ways_out }) = away.or_else(|| self.wait_on_suitable_node(fleet, check)) {
+            metrics.missing = vec![Missing { class: Text::default(), nodes: 1, what: reason.into() }];
+            metrics.changes = ways_out.into_iter().map(Text::from).collect();
+        } else if let Some(volume) = check.bound_volumes().next() {
+            let (name, node) = (&volume.name, node_name(self.view, volume));
+            let advice = format!("it can only run on {node}, which has volume {name:?}: `pannier volume move {name} NODE` moves that");
+            metrics.changes.push(advice.into());
+        }
+    }
+
+    /// The wait on the first node that has the volumes or could make them, if no such node is free of obstacles.
+    fn wait_on_suitable_node(&self, fleet: &Fleet, check: &VolumeCheck<'_>) -> Option<Wait> {
+        let mut suitable = fleet.placeable().filter(|ord| !check.excludes(fleet.node(*ord))).map(|ord| check.obstacle(fleet, ord));
+        let Some(first) = suitable.next() else {
+            let mut uses = check.uses.iter().filter(|(_, named)| named.live().next().is_none());
+            return uses.find_map(|(wanted, named)| {
+                self.wait(wanted, named, &Refusal::Deleted(Arc::clone(named.volumes.iter().find(|volume| volume.is_recoverable())?)))
+            });
+        };
+        match first.filter(|_| suitable.all(|obstacle| obstacle.is_some()))? {
+            Obstacle::Refused(position, refusal) => self.wait(&check.uses[position].0, &check.uses[position].1, &refusal),
+            Obstacle::Quota(reason) => Some(Wait { reason, ways_out: vec!["change the volume's `capacity`, or the quota".to_owned()] }),
+            Obstacle::Disk(_) | Obstacle::Sharing => None,
+        }
+    }
+
+    fn wait(&self, wanted: &VolumeUse<'_>, named: &NamedVolumes, refusal: &Refusal) -> Option<Wait> {
+        let name = &named.name;
+        let ways_out = match refusal {
+            Refusal::Absent | Refusal::ReadOnly | Refusal::Elsewhere(_) | Refusal::NoPlugin => return None,
+            Refusal::Deleted(volume) => {
+                let (id, until) = (volume.id.short(), (volume.deleted_at? + RECOVERABLE_FOR).rfc3339());
+                let afterwards = if wanted.request.create { "; the job then starts with an empty volume" } else { "" };
+                vec![
+                    format!("get the data back, until {until}: `pannier volume recover {id}`"),
+                    format!("remove the data for good: `pannier volume delete -purge {id}`{afterwards}"),
+                ]
+            }
+            Refusal::Configured(node) => vec![
+                format!("leave out `create`, to use the data on {node}"),
+                "choose another `source`, to start with an empty volume".to_owned(),
+            ],
+            Refusal::Held(_) => vec![format!("wait: the instance starts afterwards; `pannier volume status {name}` shows the progress")],
+            Refusal::Unavailable(volume) if volume.path().is_some() => {
+                let repair = format!("bring the data back on {}", node_name(self.view, volume));
+                [repair].into_iter().chain(restore(self.view, volume, "")).collect()
+            }
+            Refusal::Unavailable(volume) => {
+                vec![format!("remove the cause, then `pannier volume delete {}`: the volume never had data", volume.id.short())]
+            }
+            Refusal::Mode(volume) => {
+                let modes = volume.capabilities.iter().map(|offered| (offered.access_mode.name(), offered.attachment_mode.name()));
+                modes.map(|(access, attachment)| format!("use access_mode = {access:?} and attachment_mode = {attachment:?}")).collect()
+            }
+            Refusal::InUse(writer) => vec![
+                format!("wait until {writer} has ended"),
+                "give all writers access_mode = \"single-node-multi-writer\", if they can share the files".to_owned(),
+            ],
+            Refusal::Claimed(_) => vec![
+                format!("another volume named {name:?} on another node: `pannier volume create`"),
+                "release the claim: `pannier volume claim list`, `pannier volume claim delete ID`".to_owned(),
+            ],
+        };
+        Some(Wait { reason: problem(wanted, name, refusal), ways_out })
+    }
+}
+
+impl VolumeCheck<'_> {
+    /// The volumes for which the instance has no alternative.
+    pub fn bound_volumes(&self) -> impl Iterator<Item = &Arc<Volume>> {
+        self.uses.iter().filter(|(wanted, _)| !wanted.is_per_node()).filter_map(|(wanted, named)| {
+            let only = named.live().next().filter(|_| named.live().nth(1).is_none());
+            named.claimed_by(wanted).or(only).filter(|volume| !volume.is_deleted())
+        })
+    }
+}
+
+/// A refusal as text for users.
+pub fn problem(wanted: &VolumeUse<'_>, name: &str, refusal: &Refusal) -> String {
+    match refusal {
+        Refusal::Absent | Refusal::ReadOnly | Refusal::Elsewhere(_) => format!("volume {name}"),
+        Refusal::NoPlugin => format!("volume plugin {}", wanted.request.plugin()),
+        Refusal::Deleted(_) => format!("volume {name:?} was deleted, and its data can still be recovered"),
+        Refusal::Configured(node) => format!("volume {name:?} is not created, because the configuration of {node} has one of this name"),
+        Refusal::Held(volume) => format!("volume {name:?} is held for a {}", volume.operation.map_or("while", VolumeOperation::name)),
+        Refusal::Unavailable(volume) => {
+            format!("volume {name:?} is unavailable: {}", volume.status.problem().map_or("", |problem| problem))
+        }
+        Refusal::Mode(_) => format!("volume {name:?} does not allow this access mode"),
+        Refusal::InUse(writer) => format!("volume {name:?} allows one writer, and {writer} writes to it"),
+        Refusal::Claimed(instance) => format!("volume {name:?} is claimed by {}[{instance}]", wanted.group),
+    }
+}
+
+/// The wait for the volume's node, if that takes no allocations.
+fn wait_for_node(view: &dyn StateView, volume: &Volume) -> Option<Wait> {
+    let (name, node_name, id) = (&volume.name, node_name(view, volume), volume.node.short());
+    let node = view.node(volume.node);
+    if node.as_ref().is_some_and(|node| node.is_placeable()) {
+        return None;
+    }
+    let moved = format!("move the data: `pannier volume move {name} NODE`");
+    let (condition, ways_out) = match node {
+        // The node of a volume that is being moved away does not matter.
+        Some(node) if node.status == NodeStatus::Ready && volume.operation == Some(VolumeOperation::Move) => {
+            ("is handing it over".to_owned(), vec![format!("wait: `pannier volume status {name}` shows the progress of the move")])
+        }
+        Some(node) if node.status == NodeStatus::Ready && node.drain.is_some() => {
+            ("is being drained".to_owned(), vec![moved, format!("end the drain: `pannier node drain -disable {id}`")])
+        }
+        Some(node) if node.status == NodeStatus::Ready => {
+            ("is ineligible".to_owned(), vec![moved, format!("make it eligible again: `pannier node eligibility -enable {id}`")])
+        }
+        node => {
+            let wait = format!("wait, or bring {node_name} back: the instance then starts with its data");
+            let status = node.map_or("gone", |node| node.status.name());
+            (format!("is {status}"), [wait].into_iter().chain(restore(view, volume, " -node NODE")).collect())
+        }
+    };
+    Some(Wait { reason: format!("volume {name:?} is on {node_name}, which {condition}"), ways_out })
+}
+
+/// The advice to restore the newest backup, if there is one.
+fn restore(view: &dyn StateView, volume: &Volume, flags: &str) -> Option<String> {
+    let (time, name) = (view.last_backup(volume.id)?.rfc3339(), &volume.name);
+    Some(format!("restore the backup of {time}, without what was written since: `pannier volume restore{flags} {name}`"))
+}
+
+fn node_name(view: &dyn StateView, volume: &Volume) -> String {
+    view.node(volume.node).map_or_else(|| format!("node {}", volume.node.short()), |node| node.name.to_string())
+}

@@ -1,0 +1,73 @@
+//! Instances that share a volume run on one node, and the first of them chooses it. That choice has to suit the others, too.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::JobVolumes;
+use crate::feasibility::GroupProfile;
+use crate::packing::{Fleet, NodeOrd};
+use pannier_model::group::VolumeRequest;
+use pannier_model::volume::MKDIR_PLUGIN;
+use pannier_model::{Job, JobType, MebiBytes, NodeId, ResourceRequest, TaskGroup, Text, fit};
+
+/// Where a new volume of a group may be made.
+pub enum Sharing {
+    /// Another volume of the same instances is on this node already.
+    Node(NodeId),
+    /// The node must have room for all instances and volumes, and suit all groups.
+    Room { requested: ResourceRequest, profiles: Vec<Arc<GroupProfile>> },
+}
+
+impl Sharing {
+    /// `None` if the group shares no volume that it makes.
+    pub fn of(volumes: &mut JobVolumes<'_>, job: &Job, group: &TaskGroup) -> Option<Self> {
+        if matches!(job.job_type, JobType::System | JobType::SysBatch) || shared(group).next().is_none() {
+            return None;
+        }
+        let groups = connected(job, group);
+        if groups.iter().map(|group| u64::from(group.count)).sum::<u64>() <= 1 {
+            return None;
+        }
+        let requests: BTreeMap<&Text, &VolumeRequest> =
+            groups.iter().flat_map(|group| shared(group)).map(|request| (&request.source, request)).collect();
+        let mut requested = ResourceRequest::default();
+        for (name, request) in requests {
+            if let Some(volume) = volumes.named(job, name.clone()).live().find(|volume| volume.has_unique_name()) {
+                return Some(Self::Node(volume.node));
+            }
+            requested.disk += MebiBytes(if request.plugin() == MKDIR_PLUGIN { request.capacity.div_ceil(1 << 20) } else { 0 });
+        }
+        let requested = groups.iter().fold(requested, |sum, group| fit::add(sum, fit::times(group.requested(), group.count)));
+        Some(Self::Room { requested, profiles: groups.iter().filter_map(|group| volumes.profiles.get(&group.name)).cloned().collect() })
+    }
+
+    pub fn allows(&self, fleet: &Fleet, ord: NodeOrd) -> bool {
+        match self {
+            Self::Node(node) => fleet.node(ord).id == *node,
+            Self::Room { requested, profiles } => {
+                fleet.has_capacity(ord, fleet.effective_request(ord, *requested))
+                    && profiles.iter().all(|profile| profile.allows(fleet, ord, None))
+            }
+        }
+    }
+}
+
+/// The blocks that make one volume for all instances.
+fn shared(group: &TaskGroup) -> impl Iterator<Item = &VolumeRequest> {
+    group.volumes.values().filter(|request| request.create && !request.per_alloc)
+}
+
+/// The group, and the groups that share a volume with it, directly or through others.
+fn connected<'a>(job: &'a Job, group: &'a TaskGroup) -> Vec<&'a TaskGroup> {
+    let mut groups = vec![group];
+    let mut names: BTreeSet<&Text> = shared(group).map(|request| &request.source).collect();
+    while let Some(next) = job
+        .groups
+        .iter()
+        .find(|other| groups.iter().all(|known| known.name != other.name) && shared(other).any(|request| names.contains(&request.source)))
+    {
+        names.extend(shared(next).map(|request| &request.source));
+        groups.push(next);
+    }
+    groups
+}
