@@ -289,6 +289,13 @@ impl AgentConfig {
             problems.push(format!("data_dir must be an absolute path, not {}", dir.display()));
         }
         // Checked only here: a dead network mount blocks every access to it, and heartbeats must not wait.
+        let directories =
+            [("host_volumes_dir", &self.client.host_volumes_dir), ("host_volume_plugin_dir", &self.client.host_volume_plugin_dir)];
+        for (name, path) in directories {
+            if let Some(path) = path.as_ref().filter(|path| !path.is_absolute()) {
+                problems.push(format!("client.{name} must be absolute, not {}", path.display()));
+            }
+        }
         for (name, volume) in self.client.host_volume.iter().filter(|_| self.client.enabled) {
             let path = volume.path.display();
             if !volume.path.is_absolute() {

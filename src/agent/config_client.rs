@@ -41,6 +41,10 @@ settings! {
         pub host_network: BTreeMap<String, HostNetwork> = BTreeMap::new();
         /// Paths on the node that jobs can mount by name.
         pub host_volume: BTreeMap<String, HostVolume> = BTreeMap::new();
+        /// Directory for the data of volumes; by default `host_volumes` in `data_dir`.
+        pub host_volumes_dir: Option<PathBuf> = None;
+        /// Directory of volume plugins; by default `host_volume_plugins` in `data_dir`.
+        pub host_volume_plugin_dir: Option<PathBuf> = None;
         /// Devices that are not detected, by `vendor/type/model`.
         pub device: BTreeMap<DeviceName, Device> = BTreeMap::new();
         /// CDI directories; by default `/etc/cdi`, `/var/run/cdi`.

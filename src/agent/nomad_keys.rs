@@ -88,8 +88,6 @@ const UNUSED: &[(&str, &[&str])] = &[
             "drain_on_shutdown",
             "fingerprint",
             "gc_volumes_on_node_gc",
-            "host_volume_plugin_dir",
-            "host_volumes_dir",
             "log_file",
             "max_dynamic_port",
             "min_dynamic_port",

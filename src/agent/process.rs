@@ -432,6 +432,8 @@ fn node_config(config: &AgentConfig, data_dir: &Path, address: SocketAddr) -> No
         devices: section.device.iter().map(device_group).collect(),
         cdi_dirs: section.cdi_spec_dirs.clone().unwrap_or_else(|| defaults.cdi_dirs.clone()),
         host_volumes: section.host_volume.iter().map(|(name, volume)| (name.as_str().into(), host_volume(volume))).collect(),
+        volumes_dir: section.host_volumes_dir.clone().unwrap_or_else(|| defaults.volumes_dir.clone()),
+        volume_plugin_dir: section.host_volume_plugin_dir.clone().unwrap_or_else(|| defaults.volume_plugin_dir.clone()),
         cpu_total_compute: section.cpu_total_compute.map(MegaHertz),
         memory_total: section.memory_total_mb.map(MebiBytes),
         disk_total: section.disk_total_mb.map(MebiBytes),

@@ -9,11 +9,12 @@ use pannier_api::handles::{Peer, PendingResult, ServerHandle, ServerStatus};
 use pannier_model::auth_method::AuthMethod;
 use pannier_model::route_tags::EntryPoints;
 use pannier_model::variable::{Items, SealedItems, Variable};
-use pannier_model::{Job, JobKey, Text};
+use pannier_model::volume::Volume;
+use pannier_model::{Job, JobKey, NodeId, Text, VolumeId};
 use pannier_raft::{Consistency, LEADER_WAIT};
 use pannier_runtime::drivers::DriverRegistry;
 use pannier_scheduler::{DryRun, Explanation};
-use pannier_server::Server;
+use pannier_server::{Server, View};
 use pannier_state::requests::{Operation, ServerError};
 use pannier_state::{State, Store};
 
@@ -117,6 +118,14 @@ impl ServerHandle for LocalServer {
 
     fn api_hosts(&self) -> &[Text] {
         &self.server.config().api_hosts
+    }
+
+    fn volume_usage(&self, id: VolumeId) -> Option<u64> {
+        self.server.volume_usage(id)
+    }
+
+    fn node_for_volume(&self, volume: &Volume, node: Option<NodeId>) -> Result<NodeId, String> {
+        pannier_scheduler::node_for_volume(&View(&self.store().load()), volume, node)
     }
 
     fn tag_entry_points(&self) -> Option<&EntryPoints> {

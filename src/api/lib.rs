@@ -69,6 +69,7 @@ pub mod types;
 mod unsupported;
 mod variables;
 mod visible_state;
+mod volumes;
 
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,7 @@ use super::convert::node::StubFields;
 use super::handles::{Drain, DrainNode, EvaluateNode, NodeChange, PurgeNode, SetNodeEligibility};
 use super::page::{self, Page};
 use super::query::ListQuery;
-use super::types::node::{DrainSpec, Node, NodeDrainRequest, NodeEligibilityRequest, NodeListStub, NodeUpdateResponse};
+use super::types::node::{DrainSpec, HostVolumeInfo, Node, NodeDrainRequest, NodeEligibilityRequest, NodeListStub, NodeUpdateResponse};
 use crate::VisibleState;
 use pannier_model::{Eligibility, NodeId};
 use pannier_state::Table;
@@ -45,7 +45,12 @@ pub async fn read(call: Call) -> HandlerResult {
     let id: NodeId = call.id(NOT_FOUND)?;
     let view = view_of_node(&call, id).await?;
     let node = view.state.node(id).ok_or_else(|| ApiError::not_found(NOT_FOUND))?;
-    call.found(&view, &Node::from(&**node))
+    let mut shown = Node::from(&**node);
+    shown.host_volumes.extend(view.state.volumes_of_node(id).map(|volume| {
+        let (name, path) = (volume.name.to_string(), volume.path().map(ToString::to_string).unwrap_or_default());
+        (name.clone(), HostVolumeInfo { name, path, read_only: false, id: volume.id.to_string() })
+    }));
+    call.found(&view, &shown)
 }
 
 async fn view_of_node(call: &Call, id: NodeId) -> Result<View, ApiError> {

@@ -13,10 +13,11 @@ use pannier_state::Table;
 
 /// Largest number of matches in a context.
 const LIMIT: usize = 20;
-const CONTEXTS: [&str; 9] = ["jobs", "evals", "allocs", "nodes", "deployment", "node_pools", "namespaces", "plugins", "volumes"];
+const CONTEXTS: [&str; 10] =
+    ["jobs", "evals", "allocs", "nodes", "deployment", "node_pools", "namespaces", "plugins", "volumes", "host_volumes"];
 /// It is searched only if a request names it: commands that search all contexts for an id cannot show a variable.
 const VARIABLES: &str = "vars";
-const TABLES: [Table; 8] = [
+const TABLES: [Table; 9] = [
     Table::Jobs,
     Table::Evaluations,
     Table::Allocations,
@@ -25,6 +26,7 @@ const TABLES: [Table; 8] = [
     Table::NodePools,
     Table::Namespaces,
     Table::Variables,
+    Table::Volumes,
 ];
 
 pub async fn search(call: Call) -> HandlerResult {
@@ -61,6 +63,7 @@ fn matches(state: &VisibleState, context: &str, prefix: &str, namespace: &Namesp
         "nodes" => nodes(state, prefix),
         "node_pools" => first(state.objects::<NodePool>().into_keys(), prefix),
         "namespaces" => first(namespaces::names(state).into_iter(), prefix),
+        "host_volumes" => volumes(state, prefix, namespace),
         VARIABLES => first(state.variables(prefix).filter(|row| namespace.includes(&row.key.namespace)).map(|row| &row.key.path), prefix),
         // pannier has no such objects.
         _ => (Vec::new(), false),
@@ -74,6 +77,12 @@ fn nodes(state: &VisibleState, prefix: &str) -> (Vec<String>, bool) {
         return by_id;
     }
     first(state.nodes().filter(|node| node.name.starts_with(prefix)).map(|node| node.id), "")
+}
+
+/// Volumes whose id begins with the prefix, or that have this name.
+fn volumes(state: &VisibleState, prefix: &str, namespace: &Namespace) -> (Vec<String>, bool) {
+    let volumes = state.volumes().filter(|row| !row.is_deleted() && namespace.includes(&row.namespace));
+    first(volumes.filter(|row| *row.name == *prefix || row.id.to_string().starts_with(prefix)).map(|row| row.id), "")
 }
 
 /// The first matches, and whether there are more of them.

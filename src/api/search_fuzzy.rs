@@ -15,8 +15,8 @@ use pannier_state::Table;
 /// Largest number of matches in a context.
 const LIMIT: usize = 100;
 const MIN_TEXT_LENGTH: usize = 2;
-const CONTEXTS: [&str; 11] =
-    ["jobs", "groups", "tasks", "services", "images", "commands", "classes", "allocs", "nodes", "namespaces", "vars"];
+const CONTEXTS: [&str; 12] =
+    ["jobs", "groups", "tasks", "services", "images", "commands", "classes", "allocs", "nodes", "namespaces", "vars", "host_volumes"];
 /// Keys of a task's `config`, and the contexts to which their values belong.
 const OF_CONFIG: [(&str, &str); 3] = [("image", "images"), ("command", "commands"), ("class", "classes")];
 
@@ -32,7 +32,8 @@ pub async fn search(call: Call) -> HandlerResult {
         return Err(ApiError::bad_request(format!("fuzzy search query must be at least {MIN_TEXT_LENGTH} characters, got {length}")));
     }
     let namespace = call.query.namespace();
-    let view = call.view_of_tables(&[Table::Jobs, Table::Allocations, Table::Nodes, Table::Namespaces, Table::Variables]).await?;
+    let view =
+        call.view_of_tables(&[Table::Jobs, Table::Allocations, Table::Nodes, Table::Namespaces, Table::Variables, Table::Volumes]).await?;
     let mut found = FuzzyMatches { text: request.text.to_lowercase(), wanted, matches: BTreeMap::new() };
     found.search_state(&view.state, &namespace);
     call.found(&view, &found.respond(view.index))
@@ -65,6 +66,9 @@ impl FuzzyMatches {
         }
         for row in state.variables("").filter(|row| namespace.includes(&row.key.namespace)) {
             self.add_if_match("vars", &row.key.path, || vec![row.key.namespace.to_string(), row.key.path.to_string()]);
+        }
+        for row in state.volumes().filter(|row| !row.is_deleted() && namespace.includes(&row.namespace)) {
+            self.add_if_match("host_volumes", &row.name, || vec![row.namespace.to_string(), row.id.to_string()]);
         }
         for name in namespaces::names(state) {
             self.add_if_match("namespaces", &name, Vec::new);

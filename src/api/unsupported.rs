@@ -24,8 +24,6 @@ enum Reply {
 
 /// The first row that matches decides.
 const PATHS: &[(&str, Reply)] = &[
-    ("/v1/volumes", EmptyList),
-    ("/v1/volumes/claims", EmptyList),
     ("/v1/plugins", EmptyList),
     ("/v1/operator/license", NoContent),
     ("/v1/volume/{..}", NotFound("volume not found")),

@@ -133,6 +133,14 @@ capabilities! {
     /// Read the data that an allocation leaves to its replacement.
     AllocMigrate "alloc-migrate" Submit Management,
 
+    HostVolumeRead "host-volume-read" Read Job,
+    HostVolumeCreate "host-volume-create" Submit Job,
+    /// Make any directory of a node a volume. It includes `HostVolumeCreate`.
+    HostVolumeRegister "host-volume-register" Operate Job,
+    HostVolumeDelete "host-volume-delete" Operate Job,
+    /// Move, back up and restore volumes. It includes the four above.
+    HostVolumeWrite "host-volume-write" Operate Job,
+
     VariablesList "variables-list" Read Variable,
     VariablesRead "variables-read" Everything Variable,
     /// Submit a job that reads the variable. In a policy, `read` includes it.

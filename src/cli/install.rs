@@ -115,7 +115,7 @@ Examples:
   sudo pannier uninstall
   sudo pannier uninstall -purge")]
 pub struct UninstallArgs {
-    /// Also remove the data
+    /// Also remove the data, except that of volumes
     #[arg(long)]
     purge: bool,
     /// Show what would be done, without changing anything

@@ -60,6 +60,7 @@ mod top;
 mod ui;
 mod var;
 mod version;
+mod volume;
 mod wait;
 
 #[cfg(test)]
@@ -154,6 +155,9 @@ enum ClientCommand {
     /// Show the addresses at which jobs are reached from outside, and their certificates
     #[command(subcommand, after_help = "Examples:\n  pannier ingress list")]
     Ingress(ingress::IngressCommand),
+    /// Manage volumes: directories on nodes whose data outlives jobs
+    #[command(subcommand, after_help = "Examples:\n  pannier volume status\n  pannier volume create volume.hcl")]
+    Volume(volume::VolumeCommand),
     /// Show and remove servers of the cluster
     #[command(subcommand, after_help = "Examples:\n  pannier server members")]
     Server(server::ServerCommand),
@@ -286,6 +290,7 @@ impl ClientCommand {
             Self::Token(command) => command.run().await,
             Self::Acl(command) => command.run().await,
             Self::Var(command) => command.run().await,
+            Self::Volume(command) => Box::pin(command.run()).await,
             Self::System(command) => command.run().await,
             Self::Audit(args) => args.run().await,
             Self::Login(args) => args.run().await,

@@ -35,7 +35,7 @@ impl Paint {
                 Self::Waiting
             }
             "failed" | "restarting" | "unhealthy" | "unplaced" | "lost" | "down" | "disconnected" | "ineligible" | "critical"
-            | "expired" => Self::Bad,
+            | "expired" | "unavailable" => Self::Bad,
             _ => Self::Plain,
         }
     }

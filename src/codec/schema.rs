@@ -46,6 +46,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("Node", "follows_heartbeat_interval", 4),
     ("Node", "is_suspect", 4),
     ("NodePool", "node_identity_ttl", 2),
+    ("PackedBatch", "volumes", 7),
     ("PlacementMetrics", "quota", 6),
     ("PlacementMetrics", "left_volumes", 7),
     ("Row", "LaterTables", 2),

@@ -170,7 +170,9 @@ pub async fn uninstall(options: &UninstallOptions) -> Result<String, InstallErro
         }
     }
     let kept = !options.purge && root.path(&data_dir).exists();
+    let volumes = data_dir.join("host_volumes");
     Ok(match (steps.is_empty(), kept) {
+        (false, false) if root.path(&volumes).exists() => format!("Removed. The data of volumes is still in {}.", volumes.display()),
         (true, false) => "pannier is not installed here.".to_owned(),
         (_, false) => "Removed.".to_owned(),
         (_, true) => format!("Removed. The data is still in {}; `-purge` removes it, too.", data_dir.display()),

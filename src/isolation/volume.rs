@@ -1,6 +1,6 @@
 //! Fills new volumes with the image's files at their mount point, as docker does.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io;
 use std::os::fd::BorrowedFd;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, lchown, symlink};
@@ -15,12 +15,51 @@ use crate::mount_api;
 /// Temporary mount point of a volume in the new root. No image contains this name.
 const TEMPORARY_MOUNT: &str = "/.pannier-volume";
 
+/// Directories in the volume: for the files while they are copied, and while they are moved to their places.
+const INCOMPLETE: &str = ".pannier-filling";
+const COMPLETE: &str = ".pannier-filled";
+
 /// Fills the detached volume `tree` with the files below `place` if it is empty. The caller mounts it at its destination afterwards.
 pub(crate) fn fill(tree: BorrowedFd<'_>, place: &Path) -> io::Result<()> {
     let aside = Path::new(TEMPORARY_MOUNT);
     fs::create_dir(aside)?;
     mount_api::attach(tree, aside)?;
-    if fs::read_dir(aside)?.next().is_some() { Ok(()) } else { copy_dir(place, aside) }
+    fill_directory(place, aside)
+}
+
+/// The files get their names only when all are copied, and the next start continues after a kill. So no task sees a part of them.
+fn fill_directory(place: &Path, volume: &Path) -> io::Result<()> {
+    let (incomplete, complete) = (volume.join(INCOMPLETE), volume.join(COMPLETE));
+    let is_dir = |path: &Path| fs::symlink_metadata(path).is_ok_and(|found| found.is_dir());
+    let is_empty = |path: &Path| Ok::<_, io::Error>(fs::read_dir(path)?.next().is_none());
+    let is_interrupted = || is_dir(&incomplete) || is_dir(&complete);
+    // Before the lock: a task may hold it on a volume that is in use.
+    if !is_empty(volume)? && !is_interrupted() {
+        return Ok(());
+    }
+    // The tasks of a group start at the same time.
+    let lock = File::open(volume)?;
+    lock.lock()?;
+    if is_dir(&incomplete) {
+        fs::remove_dir_all(&incomplete)?;
+    }
+    if is_empty(volume)? {
+        fs::create_dir(&incomplete)?;
+        copy_dir(place, &incomplete)?;
+        fs::rename(&incomplete, &complete)?;
+    }
+    if !is_dir(&complete) {
+        return Ok(());
+    }
+    for entry in fs::read_dir(&complete)? {
+        let entry = entry?;
+        let target = volume.join(entry.file_name());
+        if fs::symlink_metadata(&target).is_err() {
+            fs::rename(entry.path(), target)?;
+        }
+    }
+    copy_attributes(place, volume)?;
+    fs::remove_dir_all(&complete)
 }
 
 /// Removes the temporary mount point after the volume was moved away.
@@ -61,6 +100,22 @@ fn copy_attributes(from: &Path, to: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_interrupted_fill_is_completed_and_data_is_left_alone() {
+        for (leftover, expected) in [(INCOMPLETE, "of the image"), (COMPLETE, "left"), (".", "left")] {
+            let dir = tempfile::tempdir().unwrap();
+            let (image, volume) = (dir.path().join("image"), dir.path().join("volume"));
+            fs::create_dir(&image).unwrap();
+            fs::create_dir(&volume).unwrap();
+            fs::create_dir_all(volume.join(leftover)).unwrap();
+            fs::write(image.join("file"), "of the image").unwrap();
+            fs::write(volume.join(leftover).join("file"), "left").unwrap();
+            fill_directory(&image, &volume).unwrap();
+            assert_eq!(fs::read_to_string(volume.join("file")).unwrap(), expected, "{leftover}");
+            assert_eq!(fs::read_dir(&volume).unwrap().count(), 1, "{leftover}");
+        }
+    }
 
     #[test]
     fn copies_keep_links_and_modes() {

@@ -93,6 +93,7 @@ mod tests {
             index: 1,
             complete,
             assignments: assignments.iter().map(|assignment| (*assignment).clone()).collect(),
+            volumes: None,
         };
         let waits = |view: &AllocView, batch: &AssignmentBatch, wanted: &Assignment| {
             Occupants::new(std::iter::once((id, view)), batch, &BTreeSet::new()).in_the_way_of(&node, &wanted.allocation)

@@ -14,8 +14,11 @@ use crate::garbage::GarbageOptions;
 use crate::offline_cache::OfflineCacheOptions;
 use pannier_artifacts::ArtifactOptions;
 use pannier_model::node::DEFAULT_HTTP_PORT;
+use pannier_model::volume::MKDIR_PLUGIN;
 use pannier_model::{DeviceGroup, HostVolume, MebiBytes, MegaHertz, Text};
 use pannier_network::{NetworkConfig, NetworkError};
+use pannier_volumes::Store;
+use pannier_volumes::plugin::Plugins;
 
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
@@ -43,6 +46,9 @@ pub struct NodeConfig {
     /// Directories with CDI specifications of devices. Later directories take precedence.
     pub cdi_dirs: Vec<PathBuf>,
     pub host_volumes: BTreeMap<Text, HostVolume>,
+    /// Holds the data of the volumes that the cluster manages.
+    pub volumes_dir: PathBuf,
+    pub volume_plugin_dir: PathBuf,
     /// Replaces the measured value, like the next two fields.
     pub cpu_total_compute: Option<MegaHertz>,
     pub memory_total: Option<MebiBytes>,
@@ -102,6 +108,8 @@ impl NodeConfig {
         Self {
             bridge: NetworkConfig::new(data_dir.join("client/network")),
             network_services: None,
+            volumes_dir: data_dir.join("host_volumes"),
+            volume_plugin_dir: data_dir.join("host_volume_plugins"),
             data_dir,
             alloc_dir: None,
             name: None,
@@ -138,6 +146,15 @@ impl NodeConfig {
     /// Run directories hold sockets, and the kernel limits a socket's path to 107 bytes. So this path is short.
     pub fn run_root(&self) -> PathBuf {
         self.client_dir().join("run")
+    }
+
+    /// It has a directory of its own, because external plugins name their directories by the ids of volumes, too.
+    pub fn volume_store(&self) -> Store {
+        Store::new(self.volumes_dir.join(MKDIR_PLUGIN))
+    }
+
+    pub fn volume_plugins(&self) -> Plugins {
+        Plugins { directory: self.volume_plugin_dir.clone(), volumes_dir: self.volumes_dir.clone(), node_pool: self.pool.to_string() }
     }
 
     pub fn alloc_root(&self) -> PathBuf {

@@ -50,7 +50,12 @@ mod tests {
     use pannier_model::{AllocClientStatus, AllocDesiredStatus};
 
     fn batch(complete: bool, assignments: &[&Assignment]) -> AssignmentBatch {
-        AssignmentBatch { index: 1, complete, assignments: assignments.iter().map(|assignment| (*assignment).clone()).collect() }
+        AssignmentBatch {
+            index: 1,
+            complete,
+            assignments: assignments.iter().map(|assignment| (*assignment).clone()).collect(),
+            volumes: None,
+        }
     }
 
     fn with(assignment: &Assignment, desired: AllocDesiredStatus, client: AllocClientStatus) -> Assignment {

@@ -17,6 +17,7 @@ use super::remote_disk::OtherNodes;
 use super::reporter::Reports;
 use super::task_api::TaskApis;
 use super::task_runtime::Runtime;
+use super::volumes::NodeVolumes;
 use pannier_artifacts::Fetcher;
 use pannier_model::Node;
 use pannier_rpc::{LinkError, NodeLink};
@@ -39,6 +40,7 @@ pub struct Shared {
     pub other_nodes: OnceLock<Arc<dyn OtherNodes>>,
     pub task_api: TaskApis,
     pub journal: Journal,
+    pub volumes: NodeVolumes,
     pub reports: Reports,
     /// Limits how many allocations' directories are removed at once.
     pub removal_permits: Semaphore,

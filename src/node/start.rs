@@ -28,6 +28,7 @@ use super::secrets_dir;
 use super::shared::Shared;
 use super::supervisor::Supervisor;
 use super::task_runtime::Runtime;
+use super::volumes::{self, NodeVolumes};
 use pannier_artifacts::{Fetcher, place};
 use pannier_model::AllocId;
 use pannier_network::NetworkRequest;
@@ -55,6 +56,7 @@ impl Node {
         let (journal, entries) = Journal::open(config.client_dir().join("journal")).await?;
         let networks = AllocNetworks::new(config.bridge.clone(), config.network_services.clone());
         let mut node = fingerprint::fingerprint(&config, id, &runtime.drivers());
+        volumes::fingerprint(&config, &mut node).await;
         match networks.missing().await {
             None => drop(node.attributes.insert("network.bridge".into(), config.bridge.bridge.as_str().into())),
             Some(reason) => tracing::info!(reason, "allocations cannot have networks of their own on this node"),
@@ -80,6 +82,7 @@ impl Node {
             other_nodes: Default::default(),
             task_api: Default::default(),
             journal,
+            volumes: NodeVolumes::load(&config.client_dir()),
             reports: Reports::default(),
             removal_permits: Semaphore::new(config.garbage.parallel_removals.into()),
             agent_env: std::env::vars_os()
@@ -111,6 +114,7 @@ impl Node {
         for (runner, handle) in restored {
             runners.spawn(runner, handle);
         }
+        shared.volumes.restore_users(&runners);
         let (registered, registered_receiver) = watch::channel(None);
         let forgotten = Arc::new(Notify::new());
         let registration =

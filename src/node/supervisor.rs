@@ -13,6 +13,7 @@ use super::offline_start;
 use super::reconcile::{Action, may_repeat_removed, reconcile};
 use super::runners::Runners;
 use super::shared::Shared;
+use super::volumes;
 use pannier_model::{AllocClientStatus, AllocId, Allocation, AllocationUpdate};
 use pannier_rpc::{AssignmentBatch, LinkError, NodeLink};
 use pannier_util::backoff::Backoff;
@@ -41,7 +42,11 @@ impl Supervisor {
                 () = offline_start::run(&shared, &runners) => {}
             }
         };
-        tokio::join!(self.follow(&has_assignments), start_offline);
+        tokio::select! {
+            biased;
+            _ = async { tokio::join!(self.follow(&has_assignments), start_offline) } => {}
+            () = volumes::run(Arc::clone(&shared), Arc::clone(&runners)) => {}
+        }
     }
 
     async fn follow(mut self, has_assignments: &Notify) {
@@ -77,6 +82,7 @@ impl Supervisor {
                 Ok(mut batch) => {
                     backoff.reset();
                     last_contact::store_for(&self.shared, &batch.assignments).await;
+                    self.shared.volumes.update(&mut batch).await;
                     let known = self.known(&batch);
                     if index == 0 {
                         let removed = self.runners.take_removals();

@@ -27,6 +27,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 mod tunnel;
+pub mod volumes;
 
 pub use body::{Body, Inbound, MAX_MESSAGE, empty, full, level_of_caller, message_response, rejection, rejection_status, respond, whole};
 pub use channel::Channel;

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::ingress::{IngressReport, TableVersion, VersionedTable};
 use super::node_data::{DataBatch, Followed};
 use super::restart_turn::TurnRequest;
+use super::volumes::{VolumeReport, VolumeWork};
 use super::{Message, RpcError, body};
 use pannier_codec::Persisted;
 use pannier_model::workload_identity::TokenName;
@@ -34,6 +35,7 @@ pub mod path {
     pub const ROUTE_TABLE: &str = "/v1/node/route-table";
     pub const INGRESS_REPORT: &str = "/v1/node/ingress-report";
     pub const DRAINED: &str = "/v1/node/drained";
+    pub const VOLUME_REPORT: &str = "/v1/node/volume-report";
 }
 
 /// An allocation that the node has to run, with its job specification.
@@ -58,6 +60,8 @@ pub struct AssignmentBatch {
     /// everything that is not in it, and removes its directories and journal entries.
     pub complete: bool,
     pub assignments: Vec<Assignment>,
+    /// `None`: the work is unchanged, or in a complete batch, there is none.
+    pub volumes: Option<VolumeWork>,
 }
 
 /// An encoded [`AssignmentBatch`]. It contains the specification of a job once, even for many instances.
@@ -69,6 +73,8 @@ pub struct PackedBatch {
     jobs: Vec<Bytes>,
     /// Each allocation, with the position of its job in `jobs`.
     allocations: Vec<(u32, Arc<Allocation>)>,
+    #[serde(default)]
+    volumes: Option<VolumeWork>,
 }
 
 impl PackedBatch {
@@ -87,7 +93,7 @@ impl PackedBatch {
             };
             allocations.push((position, allocation));
         }
-        Ok(Self { index: batch.index, complete: batch.complete, jobs, allocations })
+        Ok(Self { index: batch.index, complete: batch.complete, jobs, allocations, volumes: batch.volumes })
     }
 
     pub fn unpack(self) -> Result<AssignmentBatch, RpcError> {
@@ -97,7 +103,7 @@ impl PackedBatch {
             let job = jobs.get(position as usize).ok_or_else(|| RpcError::Protocol("an allocation came without its job".to_owned()))?;
             assignments.push(Assignment { allocation, job: Arc::clone(job) });
         }
-        Ok(AssignmentBatch { index: self.index, complete: self.complete, assignments })
+        Ok(AssignmentBatch { index: self.index, complete: self.complete, assignments, volumes: self.volumes })
     }
 }
 
@@ -192,6 +198,9 @@ pub trait NodeLink: Send + Sync + 'static {
     /// Returns whether no ingress has requests in flight to the withdrawn instances of an allocation. Waits some seconds for that.
     fn is_drained(&self, node: NodeId, allocation: AllocId) -> BoxFuture<'_, Result<bool, LinkError>>;
 
+    /// Tells the leader about the volumes of this node.
+    fn report_volumes(&self, node: NodeId, report: VolumeReport) -> BoxFuture<'_, Result<(), LinkError>>;
+
     /// Reports the status of allocations. Durable when it returns.
     fn update_allocations(&self, node: NodeId, updates: Vec<AllocationUpdate>) -> BoxFuture<'_, Result<(), LinkError>>;
 }
@@ -209,7 +218,7 @@ mod tests {
         let job = Arc::new(fixtures::job("web", JobType::Service, 9));
         let allocation = |index| Arc::new(fixtures::allocation(&job, index, NodeId(1)));
         let assignments = (0..9).map(|index| Assignment { allocation: allocation(index), job: Arc::clone(&job) }).collect();
-        let batch = AssignmentBatch { index: 7, complete: true, assignments };
+        let batch = AssignmentBatch { index: 7, complete: true, assignments, volumes: None };
         let mut packed = PackedBatch::new(batch.clone(), |job| pack_job(job, LEVEL)).unwrap();
         assert_eq!(packed.jobs.len(), 1);
         assert_eq!(PackedBatch::new(batch.clone(), |job| pack_job(job, LEVEL)).unwrap().unpack(), Ok(batch));
@@ -231,7 +240,7 @@ mod tests {
             at: allocation.create_time,
             endpoints: Default::default(),
         };
-        let batch = AssignmentBatch { index: 7, complete: true, assignments: vec![Assignment { allocation, job }] };
+        let batch = AssignmentBatch { index: 7, complete: true, assignments: vec![Assignment { allocation, job }], volumes: None };
         assert_golden("register", fixtures::node(1));
         assert_golden("heartbeat", node);
         assert_golden(

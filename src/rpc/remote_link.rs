@@ -16,6 +16,7 @@ use super::ingress::{IngressReport, TableVersion, VersionedTable};
 use super::node_data::{DataBatch, Followed};
 use super::node_link::path;
 use super::restart_turn::TurnRequest;
+use super::volumes::VolumeReport;
 use super::{AssignmentBatch, Channel, HeartbeatReply, LinkError, NodeLink, PackedBatch, RpcError, TokenRequest, WorkloadToken};
 use pannier_model::{AllocId, AllocationUpdate, Node, NodeId};
 use pannier_tls::TlsContext;
@@ -266,6 +267,10 @@ impl NodeLink for RemoteLink {
 
     fn is_drained(&self, node: NodeId, allocation: AllocId) -> BoxFuture<'_, Result<bool, LinkError>> {
         self.call(path::DRAINED, (node, allocation), CALL_TIMEOUT).boxed()
+    }
+
+    fn report_volumes(&self, node: NodeId, report: VolumeReport) -> BoxFuture<'_, Result<(), LinkError>> {
+        self.call(path::VOLUME_REPORT, (node, report), CALL_TIMEOUT).boxed()
     }
 
     fn update_allocations(&self, node: NodeId, updates: Vec<AllocationUpdate>) -> BoxFuture<'_, Result<(), LinkError>> {

@@ -217,6 +217,11 @@ pub trait TaskDriver: Send + Sync + 'static {
         FileView::Host
     }
 
+    /// Whether tasks run in a container image. It then fills their new volumes.
+    fn has_image(&self) -> bool {
+        false
+    }
+
     /// Which network the task wants when its group names no mode. `config` is resolved.
     fn network(&self, _config: &ConfigValue) -> Result<TaskNetwork, ConfigProblem> {
         Ok(TaskNetwork::Host)

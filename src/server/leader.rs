@@ -20,6 +20,7 @@ use super::periodic::PeriodicJobs;
 use super::root_keys::RootKeys;
 use super::scheduling::Scheduler;
 use super::suspect_nodes::SuspectNodes;
+use super::volumes::VolumePurger;
 use pannier_model::NodeStatus;
 
 fn start_controllers(server: &Arc<Server>) -> JoinSet<()> {
@@ -31,6 +32,7 @@ fn start_controllers(server: &Arc<Server>) -> JoinSet<()> {
     tasks.spawn(run::<DeploymentWatcher>(Arc::clone(server)));
     tasks.spawn(run::<PeriodicJobs>(Arc::clone(server)));
     tasks.spawn(run::<GarbageCollector>(Arc::clone(server)));
+    tasks.spawn(run::<VolumePurger>(Arc::clone(server)));
     tasks.spawn(run::<SigningKeys>(Arc::clone(server)));
     tasks.spawn(run::<RootKeys>(Arc::clone(server)));
     tasks.spawn(run::<Certificates>(Arc::clone(server)));

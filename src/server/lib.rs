@@ -49,6 +49,7 @@ mod tests;
 mod variable_access;
 mod variables;
 mod view;
+pub mod volumes;
 
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -115,6 +116,7 @@ pub struct Server {
     restart_turns: restart_turns::RestartTurns,
     route_table: ingress::Publisher,
     ingress_reports: ingress::Reports,
+    volume_usage: volumes::VolumeUsage,
     pushes: Mutex<push_limiter::PushLimiter>,
     packed_jobs: Mutex<packed_jobs::PackedJobs>,
     /// Held while an RSA key is created.
@@ -137,6 +139,7 @@ impl Server {
             restart_turns: Default::default(),
             route_table: Default::default(),
             ingress_reports: Default::default(),
+            volume_usage: Default::default(),
             pushes: Mutex::new(push_limiter::PushLimiter::new(tokio::time::Instant::now())),
             packed_jobs: Mutex::default(),
             making_key: Default::default(),

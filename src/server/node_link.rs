@@ -21,6 +21,7 @@ use pannier_rpc::ingress::{IngressReport, TableVersion, VersionedTable};
 use pannier_rpc::node_data::{DataBatch, Followed};
 use pannier_rpc::node_link::path;
 use pannier_rpc::restart_turn::TurnRequest;
+use pannier_rpc::volumes::VolumeReport;
 use pannier_rpc::{
     Assignment, AssignmentBatch, Body, HeartbeatReply, Inbound, LinkError, MAX_MESSAGE, NodeLink, PackedBatch, RpcError, TokenRequest,
     WorkloadToken,
@@ -89,12 +90,12 @@ impl NodeLink for LocalLink {
                 if has_changes(&store.load(), node, after) {
                     // When thousands of nodes have updates, each waits for its turn and then gets everything that came in the meantime.
                     self.0.push_turn().await;
-                    return Ok(assignments_since(&store.load(), node, after));
+                    return Ok(assignments_since(&self.0, &store.load(), node, after));
                 }
                 match tokio::time::timeout_at(deadline, changed.changed()).await {
                     Ok(Ok(())) => {}
                     Ok(Err(_)) => return Err(LinkError::Unreachable("the server is shutting down".to_owned())),
-                    Err(_) => return Ok(assignments_since(&store.load(), node, after)),
+                    Err(_) => return Ok(assignments_since(&self.0, &store.load(), node, after)),
                 }
             }
         }
@@ -149,6 +150,16 @@ impl NodeLink for LocalLink {
                 return self.forward(path::DRAINED, (node, allocation)).await;
             }
             Ok(self.0.is_drained(allocation).await)
+        }
+        .boxed()
+    }
+
+    fn report_volumes(&self, node: NodeId, report: VolumeReport) -> BoxFuture<'_, Result<(), LinkError>> {
+        async move {
+            if !self.0.raft().is_leader() {
+                return self.forward(path::VOLUME_REPORT, (node, report)).await;
+            }
+            self.0.record_volume_report(node, report).await.map_err(link_error)
         }
         .boxed()
     }
@@ -263,6 +274,16 @@ impl LocalLink {
                 };
                 pannier_rpc::respond(request, 1024, drained).await
             }
+            path::VOLUME_REPORT => {
+                let report = |(node, report): (NodeId, VolumeReport)| async move {
+                    may_speak_for(node)?;
+                    Ok(match here(self) {
+                        Ok(()) => self.report_volumes(node, report).await,
+                        Err(error) => Err(error),
+                    })
+                };
+                Box::pin(pannier_rpc::respond(request, MAX_MESSAGE_SIZE, report)).await
+            }
             path::UPDATE => {
                 let update = |(node, updates): (NodeId, Vec<AllocationUpdate>)| async move {
                     may_speak_for(node)?;
@@ -354,15 +375,18 @@ impl LocalLink {
     }
 }
 
-/// Whether [`assignments_since`] would return any assignment.
+/// Whether [`assignments_since`] would return any assignment, or the work on volumes.
 fn has_changes(state: &State, node: NodeId, after: u64) -> bool {
-    after == 0 || state.last_collection(node) > after || state.allocations_changed_on_node(node, after).next().is_some()
+    after == 0
+        || state.last_collection(node) > after
+        || state.volume_work_index() > after
+        || state.allocations_changed_on_node(node, after).next().is_some()
 }
 
 /// The assignments that changed for the node after index `after`. When the node starts or one of its allocations was collected, this is the
 /// complete list, including ended allocations: their files are kept until they are collected. Otherwise it holds what plans and operators
 /// changed, but not the node's own reports.
-fn assignments_since(state: &State, node: NodeId, after: u64) -> AssignmentBatch {
+fn assignments_since(server: &Server, state: &State, node: NodeId, after: u64) -> AssignmentBatch {
     let complete = after == 0 || state.last_collection(node) > after;
     let no_reasons = Arc::default();
     let assignment = |row: &Arc<Allocation>| {
@@ -375,7 +399,8 @@ fn assignments_since(state: &State, node: NodeId, after: u64) -> AssignmentBatch
     };
     let changed = state.allocations_changed_on_node(node, if complete { 0 } else { after });
     let assignments = changed.filter_map(assignment).collect();
-    AssignmentBatch { index: state.index(), complete, assignments }
+    let volumes = (complete || state.volume_work_index() > after).then(|| server.volume_work(state, node));
+    AssignmentBatch { index: state.index(), complete, assignments, volumes: volumes.filter(|work| !(complete && work.is_empty())) }
 }
 
 fn link_error(error: ServerError) -> LinkError {

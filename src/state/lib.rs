@@ -27,6 +27,7 @@ pub mod summary;
 mod tables;
 mod text_interner;
 mod view;
+mod volume_work;
 mod volumes;
 
 #[cfg(any(test, feature = "testing"))]

@@ -98,7 +98,8 @@ impl Store {
             Change::Allocation { before, after, .. } => after.as_ref().or(before.as_ref()).map(|row| row.node_id),
             _ => None,
         });
-        for node in concerned.collect::<BTreeSet<NodeId>>() {
+        let with_volumes = changes.iter().flat_map(|entry| &entry.changes).flat_map(Change::volume_nodes);
+        for node in concerned.chain(with_volumes).collect::<BTreeSet<NodeId>>() {
             // Nobody listens: the node is no longer connected to this server.
             if nodes.get(&node).is_some_and(|sender| sender.send(()).is_err()) {
                 nodes.remove(&node);

@@ -18,4 +18,4 @@ pub fn set_build(build: &'static str) {
 }
 
 /// The release of Nomad that pannier is compatible with. Jobspecs have constraints on it, and clients enable features by it.
-pub const NOMAD_VERSION: &str = "1.9.0";
+pub const NOMAD_VERSION: &str = "1.10.0";

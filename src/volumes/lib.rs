@@ -1,1 +1,16 @@
-//! The data of volumes on a node: directories, plugins and copies.
+//! The data of volumes on one machine. This crate knows nothing of allocations or servers. Its functions block, except those of [`plugin`].
+//!
+//! [`Store`] has the directories of the built-in plugin [`mkdir`]; [`plugin`] calls the programs that provide other volumes.
+
+pub mod copy;
+mod error;
+pub mod identity;
+pub mod mkdir;
+pub mod plugin;
+mod store;
+#[cfg(test)]
+mod tests;
+pub mod usage;
+
+pub use error::VolumeError;
+pub use store::{RETIRED_LIFETIME, RetiredCopy, Store};

@@ -22,8 +22,8 @@ impl Severity {
     pub fn of(status: &str) -> Self {
         match status {
             "running" | "ready" | "successful" | "passing" | "stable" | "ok" | "valid" => Self::Good,
-            "failed" | "lost" | "down" | "restarting" | "unplaced" | "disconnected" | "critical" | "denied" => Self::Bad,
-            "complete" | "asleep" | "stopped" | "template" | "cancelled" | "dead" => Self::Over,
+            "failed" | "lost" | "down" | "restarting" | "unplaced" | "disconnected" | "critical" | "denied" | "unavailable" => Self::Bad,
+            "complete" | "asleep" | "stopped" | "template" | "cancelled" | "dead" | "deleted" => Self::Over,
             _ => Self::Attention,
         }
     }

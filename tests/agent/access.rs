@@ -63,6 +63,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "GET /v1/operator/scheduler/configuration", "GET /v1/operator/keyring/keys", "GET /v1/operator/autopilot/configuration",
         "GET /v1/operator/autopilot/health", "GET /v1/openapi.json",
         "GET /v1/quotas", "GET /v1/quota/{name}", "GET /v1/quota-usages", "GET /v1/quota/usage/{name}",
+        "GET /v1/volumes", "GET /v1/volume/host/{id}", "GET /v1/volumes/claims",
     ]),
     (Submit, &[
         "PUT /v1/jobs", "PUT DELETE /v1/job/{*id}", "PUT /v1/job/{*id}/evaluate", "PUT /v1/job/{*id}/dispatch",
@@ -70,7 +71,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/job/{*id}/plan", "PUT DELETE /v1/job/{*id}/versions/{*name}/tag", "GET PUT /v1/job/{*id}/action", "PUT /v1/job/{*id}/revert",
         "PUT /v1/job/{*id}/stable", "PUT /v1/job/{*id}/scale", "PUT /v1/allocation/{id}/stop", "DELETE /v1/service/{name}/{id}",
         "PUT /v1/deployment/fail/{id}", "PUT /v1/deployment/pause/{id}", "PUT /v1/deployment/promote/{id}",
-        "PUT /v1/deployment/weight/{id}",
+        "PUT /v1/deployment/weight/{id}", "PUT /v1/volume/host/create",
         "PUT /v1/deployment/allocation-health/{id}", "PUT /v1/deployment/unblock/{id}", "GET /v1/client/fs/ls/{alloc}",
         "GET /v1/client/fs/stat/{alloc}", "GET /v1/client/fs/cat/{alloc}", "GET /v1/client/fs/readat/{alloc}",
         "GET /v1/client/fs/stream/{alloc}", "GET /v1/client/fs/logs/{alloc}", "GET /v1/client/fs/search/{alloc}",
@@ -79,6 +80,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
     ]),
     (Operate, &[
         "PUT /v1/ingress/retry/{host}",
+        "PUT /v1/volume/host/register", "DELETE /v1/volume/host/{id}", "PUT /v1/volume/host/{id}/recover", "DELETE /v1/volumes/claim/{id}",
         "PUT /v1/node/{id}/evaluate", "PUT /v1/node/{id}/eligibility", "PUT /v1/node/{id}/drain", "PUT /v1/node/{id}/purge",
         "PUT /v1/node/pools", "PUT DELETE /v1/node/pool/{name}", "DELETE /v1/evaluations", "PUT /v1/namespace",
         "PUT DELETE /v1/namespace/{name}", "PUT /v1/client/images/pull", "PUT /v1/client/images/import", "PUT /v1/client/images/prune",
@@ -111,7 +113,7 @@ const PAGES: &[(Needs, &[&str])] = &[
     (Reading, &[
         "/", "/ui", "/ui/", "/ui/login", "/ui/jobs", "/ui/jobs/run", "/ui/jobs/{*job}", "/ui/allocations/{id}", "/ui/allocations/{id}/fs",
         "/ui/allocations/{id}/download", "/ui/topology", "/ui/docs", "/ui/docs/{name}", "/ui/clients", "/ui/clients/{id}", "/ui/services",
-        "/ui/routes",
+        "/ui/routes", "/ui/volumes", "/ui/volumes/{id}",
         "/ui/events", "/ui/variables", "/ui/servers", "/ui/do/{action}", "/ui/output/{id}", "/ui/terminal/{id}", "/ui/changes",
         "/ui/{*other}", "/ui/administration/namespaces",
     ]),

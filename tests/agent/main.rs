@@ -43,6 +43,7 @@ mod task_directories;
 mod task_files;
 mod var_commands;
 mod variables;
+mod volumes;
 mod waiting;
 
 #[path = "../support/mod.rs"]

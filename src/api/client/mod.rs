@@ -30,6 +30,7 @@ mod stream;
 mod tls;
 mod ui_proxy;
 mod variables;
+mod volumes;
 
 #[cfg(any(test, feature = "testing"))]
 pub mod loopback;
@@ -56,6 +57,7 @@ use super::known_error::{KnownError, NO_LEADER};
 use super::local_view;
 use super::types::agent::AgentMember;
 
+pub use self::volumes::VolumeQuery;
 pub use address::Address;
 pub use error::ClientError;
 pub use exec::{ExecInputs, ExecOutputs};

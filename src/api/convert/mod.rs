@@ -20,6 +20,7 @@ pub mod scheduler;
 pub mod service;
 pub mod task;
 pub mod variable;
+pub mod volume;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

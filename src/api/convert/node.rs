@@ -144,7 +144,7 @@ impl From<&pannier_model::node::DrainStrategy> for DrainMetadata {
 }
 
 fn host_volume(name: &str, volume: &pannier_model::HostVolume) -> HostVolumeInfo {
-    HostVolumeInfo { name: name.to_owned(), path: volume.path.to_string(), read_only: volume.read_only }
+    HostVolumeInfo { name: name.to_owned(), path: volume.path.to_string(), read_only: volume.read_only, id: String::new() }
 }
 
 fn drivers(node: &pannier_model::Node) -> BTreeMap<String, DriverInfo> {

@@ -11,6 +11,7 @@ use crate::types::service::ServiceRegistration;
 use crate::{convert, job_credentials, job_json, types};
 use pannier_auth::{Capability, Principal, Resource, authorize};
 use pannier_model::allocation::Common;
+use pannier_model::volume::Volume;
 use pannier_model::{Allocation, Deployment, DeploymentId, Evaluation, Job, JobKey, Node};
 use pannier_state::State;
 use pannier_state::changes::{AllocationChange, Change};
@@ -23,6 +24,7 @@ pub enum Event {
     Evaluation { row: Arc<Evaluation> },
     Deployment { kind: &'static str, row: Arc<Deployment> },
     Service { kind: &'static str, row: Box<ServiceRegistration>, job: JobKey },
+    Volume { row: Arc<Volume> },
     Object { event: Box<ObjectEvent>, bytes: usize },
 }
 
@@ -73,6 +75,11 @@ impl Event {
                 Self::Deployment { kind, row: newest(before, after)? }
             }
             Change::Object { before, after, .. } => {
+                if let Some(change) = change.of_object::<Volume>() {
+                    // Only the first change of a deleted volume has an event.
+                    let was_deleted = change.before.is_some_and(|before| before.is_deleted());
+                    return change.after.filter(|row| !(was_deleted && row.is_deleted())).map(|row| Self::Volume { row: Arc::clone(row) });
+                }
                 let event = objects::KINDS.iter().find_map(|kind| (kind.event)(change)).or_else(|| crate::acl::events::of(change))?;
                 Self::Object { event: Box::new(event), bytes: footprint::of(after.as_ref().or(before.as_ref())?) }
             }
@@ -88,6 +95,7 @@ impl Event {
             Self::Evaluation { row } => (Capability::ReadJob, Resource::Job(&row.job)),
             Self::Deployment { row, .. } => (Capability::ReadJob, Resource::Job(&row.job.key)),
             Self::Service { job, .. } => (Capability::ReadJob, Resource::Job(job)),
+            Self::Volume { row } => (Capability::HostVolumeRead, Resource::Namespace(&row.namespace)),
             Self::Object { event, .. } => (event.capability, (event.resource)(&event.name)),
         };
         authorize(principal, capability, resource)
@@ -110,6 +118,7 @@ impl Event {
             Self::Evaluation { .. } => "Evaluation",
             Self::Deployment { .. } => "Deployment",
             Self::Service { .. } => "Service",
+            Self::Volume { .. } => "HostVolume",
             Self::Object { event, .. } => event.topic,
         }
     }
@@ -122,6 +131,7 @@ impl Event {
             Self::Evaluation { row } => &row.job,
             Self::Deployment { row, .. } => &row.job.key,
             Self::Service { job, .. } => job,
+            Self::Volume { row } => return Some(&row.namespace),
             Self::Node { .. } | Self::Object { .. } => return None,
         };
         Some(&job.namespace)
@@ -139,6 +149,7 @@ impl Event {
             Self::Evaluation { row } => (row.id.to_string(), with_deployment(&row.job, row.deployment_id)),
             Self::Deployment { row, .. } => (row.id.to_string(), vec![row.job.key.id.to_string()]),
             Self::Service { row, .. } => (row.id.clone(), vec![row.job_id.clone(), row.service_name.clone()]),
+            Self::Volume { row } => (row.id.to_string(), vec![row.name.to_string(), row.plugin.to_string()]),
             Self::Object { event, .. } => (event.name.to_string(), Vec::new()),
         }
     }
@@ -152,6 +163,10 @@ impl Event {
             Self::Evaluation { row } => ("EvaluationUpdated", json!({ "Evaluation": types::evaluation::Evaluation::from(&**row) })),
             Self::Deployment { kind, row } => (kind, json!({ "Deployment": types::deployment::Deployment::from(&**row) })),
             Self::Service { kind, row, .. } => (kind, json!({ "Service": row })),
+            Self::Volume { row } => {
+                let kind = if row.is_deleted() { "HostVolumeDeleted" } else { "HostVolumeRegistered" };
+                (kind, json!({ "Volume": types::volume::HostVolume::from(&**row) }))
+            }
             Self::Object { event, .. } => (&event.kind, (event.payload)()),
         };
         let (key, filter_keys) = self.keys();
@@ -180,6 +195,7 @@ impl Event {
             Self::Evaluation { row } => footprint::of(&**row),
             Self::Deployment { row, .. } => footprint::of(&**row),
             Self::Service { row, .. } => footprint::of(&**row),
+            Self::Volume { row } => footprint::of(&**row),
             Self::Object { bytes, .. } => size_of::<ObjectEvent>() + bytes,
         };
         size_of::<Self>() + row

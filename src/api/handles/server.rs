@@ -8,7 +8,8 @@ use futures_util::future::BoxFuture;
 use pannier_model::auth_method::AuthMethod;
 use pannier_model::route_tags::EntryPoints;
 use pannier_model::variable::{Items, SealedItems, Variable};
-use pannier_model::{Job, JobKey, Text};
+use pannier_model::volume::Volume;
+use pannier_model::{Job, JobKey, NodeId, Text, VolumeId};
 use pannier_scheduler::{DryRun, Explanation};
 use pannier_state::requests::{Operation, Request, Responder, ServerError};
 use pannier_state::{State, Store};
@@ -70,6 +71,16 @@ pub trait ServerHandle: Send + Sync + 'static {
     /// The hosts under which the ingress serves the API.
     fn api_hosts(&self) -> &[Text] {
         &[]
+    }
+
+    /// The bytes that a volume uses. Only the leader knows them.
+    fn volume_usage(&self, id: VolumeId) -> Option<u64> {
+        None
+    }
+
+    /// Selects the node for a new volume, or checks `node`. The error says why none fits.
+    fn node_for_volume(&self, volume: &Volume, node: Option<NodeId>) -> Result<NodeId, String> {
+        Err(ServerError::NoLeader.to_string())
     }
 
     /// `None`: the tags of Traefik and fabio do not become routes.

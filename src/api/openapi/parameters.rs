@@ -38,6 +38,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "choose" string "`N|key`: N of the instances, for the same key the same ones as long as they are there";
     "command" string "The program and its arguments as a list in JSON";
     "consistent" boolean "Have the leader confirm with a quorum that it still leads before it answers";
+    "deleted" boolean "The deleted ones instead of the others";
     "denied" boolean "Only denied requests";
     "diagnostics" boolean "Answer errors as a list of diagnostics in JSON";
     "diff_tag" string "Compare all versions with the one of this name";
@@ -47,7 +48,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "eval_priority" integer "Priority of the evaluation, 1 to 100";
     "filter" string "An expression that rows must fulfil, such as `Status == \"running\"`";
     "follow" boolean "Go on as the file grows";
-    "force" boolean "Without waiting for members that have not heard of the last step";
+    "force" boolean "Without waiting for members that have not heard of the last step. Delete a volume that may be in use on a node that does not answer";
     "format" string "`prometheus` for its text format";
     "global" boolean "Only global tokens";
     "group" string "The group of a job";
@@ -57,6 +58,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "idempotency_token" string "A second request with the same token launches nothing";
     "index" integer "Wait until the answer is newer than this index (X-Nomad-Index of an earlier answer)";
     "job" string "Only those of this job";
+    "job_id" string "Only those of this job";
     "jobs" boolean "Include the job of each allocation (default: true)";
     "full" boolean "Also encrypt anew what is there already";
     "limit" integer "At most this many bytes";
@@ -70,7 +72,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "next_token" string "Where the page begins (X-Nomad-NextToken of the page before)";
     "no_shutdown_delay" boolean "Stop without waiting for `shutdown_delay`";
     "node" string "Id or name of a server or node";
-    "node_id" string "The node that is asked";
+    "node_id" string "The node that is asked; in a list, only those on this node";
     "node_pool" string "The name of a node pool";
     "object" string "Only those whose object begins with this";
     "offset" integer "Begin at this byte";
@@ -79,8 +81,9 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "path" string "A path below the allocation's directory";
     "per_page" integer "At most this many rows";
     "plain" boolean "The bytes themselves instead of frames of JSON";
+    "plugin_id" string "Only those whose plugin begins with this";
     "prefix" string "Only ids that begin with this";
-    "purge" boolean "Forget the job instead of keeping it as stopped";
+    "purge" boolean "Forget the job instead of keeping it as stopped; remove the data of the volume at once";
     "related" boolean "Also the evaluations that came of the same cause";
     "reschedule" boolean "Place another one as after a failure";
     "resources" boolean "Also resources";
@@ -92,14 +95,16 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "stale" boolean "Any server may answer from what it has";
     "status" string "Only those of this status";
     "task" string "The task";
+    "task_group" string "Only those of this group";
     "task_states" boolean "Also the states of tasks (the default)";
     "text" string "What a line must contain, in any letter case";
     "times" boolean "Frames say when they were written";
     "topic" strings "What is followed, `Topic:key` or `Topic`";
     "tty" boolean "Give the command a terminal";
-    "type" string "Which one: `stdout` or `stderr` of logs, `server` or `client` of an agent, `horizontal` of scaling policies";
+    "type" string "Which one: `stdout` or `stderr` of logs, `server` or `client` of an agent, `horizontal` of scaling policies, `host` of volumes";
     "variable" string "The path of a variable";
     "version" integer "A version of the job";
+    "volume_name" string "Only those of volumes with this name";
     "wait" string "How long `index` waits at most, such as `30s`; 5 minutes by default and at most";
 };
 

@@ -54,6 +54,7 @@ mod scaling;
 mod search;
 mod services;
 mod variables;
+mod volumes;
 
 use axum::http::Method;
 use futures_util::future::BoxFuture;
@@ -70,6 +71,7 @@ static NOUNS: &[&[Route]] = &[
     evaluations::ROUTES,
     deployments::ROUTES,
     variables::ROUTES,
+    volumes::ROUTES,
     certificates::ROUTES,
     scaling::ROUTES,
     search::ROUTES,

@@ -84,7 +84,7 @@ async fn lists_of_what_nobody_has_are_empty() {
         assert_eq!((reply.status, reply.text.as_str(), reply.index()), (StatusCode::OK, "[]", 1), "{path}");
     }
     assert_eq!(world.get("/v1/operator/license").await.status, StatusCode::NO_CONTENT);
-    let refused = world.put("/v1/volumes", serde_json::json!({"Volumes": []})).await;
+    let refused = world.put("/v1/volume/csi/data", serde_json::json!({"Volumes": []})).await;
     assert_eq!(refused.status, StatusCode::NOT_IMPLEMENTED, "{}", refused.text);
 }
 

@@ -120,6 +120,11 @@ impl JobDocument {
         u8::try_from(first).ok().filter(|_| weights.all(|weight| weight == first))
     }
 
+    /// Whether a group has a `volume` block.
+    pub fn has_volumes(&self) -> bool {
+        items(&self.json, "TaskGroups").iter().any(|group| group["Volumes"].as_object().is_some_and(|volumes| !volumes.is_empty()))
+    }
+
     /// Whether a service of a group or task has an `ingress` block.
     pub fn has_ingress(&self) -> bool {
         Self::json_has_ingress(&self.json)

@@ -40,6 +40,7 @@ pub mod stats;
 pub mod status;
 pub mod task;
 pub mod variable;
+pub mod volume;
 
 #[cfg(test)]
 mod tests;

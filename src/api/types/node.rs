@@ -201,6 +201,9 @@ pub struct HostVolumeInfo {
     #[serde(deserialize_with = "null_as_default")]
     pub path: String,
     pub read_only: bool,
+    /// Empty for a volume of the node's configuration.
+    #[serde(rename = "ID", deserialize_with = "null_as_default")]
+    pub id: String,
 }
 
 /// A network of the node that ports can be asked on by name.

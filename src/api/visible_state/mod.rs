@@ -7,6 +7,7 @@ mod details;
 mod ingress;
 mod jobs;
 mod quotas;
+mod volumes;
 
 use std::sync::Arc;
 

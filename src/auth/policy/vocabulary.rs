@@ -7,7 +7,7 @@ use crate::capability::{Area, Capabilities};
 const DENY: &str = "deny";
 
 /// Nomad's capabilities of namespaces for features that pannier does not have. They grant nothing.
-const UNUSED: [&str; 15] = [
+const UNUSED: [&str; 10] = [
     "cancel-deployment",
     "csi-list-volume",
     "csi-mount-volume",
@@ -15,17 +15,12 @@ const UNUSED: [&str; 15] = [
     "csi-register-plugin",
     "csi-write-volume",
     "gc-allocation",
-    "host-volume-create",
-    "host-volume-delete",
-    "host-volume-read",
-    "host-volume-register",
-    "host-volume-write",
     "pause-allocation",
     "sentinel-override",
     "submit-recommendation",
 ];
 
-const READ_JOBS: &[Capability] = &[ListJobs, ParseJob, ReadJob, ListScalingPolicies, ReadScalingPolicy];
+const READ_JOBS: &[Capability] = &[ListJobs, ParseJob, ReadJob, ListScalingPolicies, ReadScalingPolicy, HostVolumeRead];
 
 /// A word and what it grants.
 type Word = (&'static str, Vec<Capability>);
@@ -35,7 +30,7 @@ fn policies(kind: Kind) -> Vec<Word> {
     let read_write = |read: &[Capability], write: &[Capability]| vec![("read", read.to_vec()), ("write", [read, write].concat())];
     match kind {
         Kind::Namespace | Kind::Job => {
-            let mut words = read_write(READ_JOBS, &[SubmitJob, DispatchJob, ReadFs, AllocExec, AllocLifecycle]);
+            let mut words = read_write(READ_JOBS, &[SubmitJob, DispatchJob, ReadFs, AllocExec, AllocLifecycle, HostVolumeCreate]);
             words.push(("scale", vec![ListScalingPolicies, ReadScalingPolicy, ScaleJob, ReadJob]));
             words
         }
@@ -98,6 +93,9 @@ fn implied(capability: Capability) -> &'static [Capability] {
         DispatchJob => &[ForcePeriodicJob],
         ReadJob => &[ReadJobScaling, ReadServices],
         ReadFs => &[ReadLogs],
+        HostVolumeCreate | HostVolumeDelete => &[HostVolumeRead],
+        HostVolumeRegister => &[HostVolumeRead, HostVolumeCreate],
+        HostVolumeWrite => &[HostVolumeRead, HostVolumeCreate, HostVolumeRegister, HostVolumeDelete],
         VariablesRead => &[VariablesList, VariablesReadByJob],
         VariablesWrite => &[VariablesList],
         NodePoolRead => &[NodePoolList],

@@ -14,7 +14,8 @@ use crate::output::{print, print_json};
 use crate::progress::short;
 use crate::style::{Paint, Style, printable};
 use crate::table::{Cell, Pairs, Table, section};
-use crate::{failures, ingress, resolve, time};
+use crate::{failures, ingress, resolve, time, volume};
+use pannier_api::client::VolumeQuery;
 use pannier_api::types::allocation::AllocationListStub;
 use pannier_api::types::deployment::Deployment;
 use pannier_api::types::evaluation::Evaluation;
@@ -22,6 +23,7 @@ use pannier_api::types::ingress::IngressRoute;
 use pannier_api::types::job::{JobCondition, JobListStub, JobSummary};
 use pannier_api::types::job_fields::{JobDocument, JobFields};
 use pannier_api::types::status::{ConditionStatus, EvalStatus, MemberStatus, NodeStatus};
+use pannier_api::types::volume::HostVolume;
 use pannier_model::actor::ActorKind;
 use pannier_util::clock::Timestamp;
 
@@ -75,6 +77,7 @@ struct JobReport {
     /// What a periodic or parameterized job launched.
     children: Vec<JobListStub>,
     routes: Vec<IngressRoute>,
+    volumes: Vec<HostVolume>,
     problems: Problems,
 }
 
@@ -110,6 +113,10 @@ impl StatusArgs {
             children: if job.is_template() { children::list(&client, &id).await? } else { Vec::new() },
             // A node's local view has no routes.
             routes: if job.has_ingress() { client.ingress_routes(&id).await.unwrap_or_default() } else { Vec::new() },
+            volumes: match job.has_volumes() {
+                true => client.list_volumes(&VolumeQuery { job: &id, ..VolumeQuery::default() }).await.unwrap_or_default(),
+                false => Vec::new(),
+            },
             job,
             summary: client.job_summary(&id).await?,
             evaluations: client.job_evaluations(&id).await?,
@@ -122,6 +129,7 @@ impl StatusArgs {
             print_json(&json!({
                 "Job": report.job, "Summary": report.summary, "Evaluations": report.evaluations,
                 "Allocations": report.allocations, "LatestDeployment": report.deployment, "Routes": report.routes,
+                "Volumes": report.volumes,
             }))?;
         } else {
             if let (Some(condition), false) = (&report.summary.condition, self.short) {
@@ -160,6 +168,9 @@ impl StatusArgs {
         text.push_str(&section(style, "Summary", &summary_table(&report.summary).render(style)));
         if !report.routes.is_empty() {
             text.push_str(&section(style, "Ingress", &ingress::render(&report.routes, style)));
+        }
+        if !report.volumes.is_empty() {
+            text.push_str(&section(style, "Volumes", &volume::status::table(&report.volumes, self.verbose).render(style)));
         }
         let latest = report.evaluations.iter().max_by_key(|evaluation| evaluation.create_index);
         if self.evals {
@@ -356,6 +367,7 @@ mod tests {
             children: Vec::new(),
             routes: Vec::new(),
             rollback: String::new(),
+            volumes: Vec::new(),
             problems: Problems::none(),
             deployment: Some(serde_json::from_value(json!({"ID": "d1d1d1d1-5", "Status": "running", "TaskGroups": {"front": {"DesiredTotal": 3}}})).unwrap()),
         }

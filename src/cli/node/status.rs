@@ -10,7 +10,8 @@ use crate::output::{print, print_json};
 use crate::progress::short;
 use crate::style::Style;
 use crate::table::{Cell, Pairs, Table, section};
-use crate::{resolve, time};
+use crate::{resolve, time, volume};
+use pannier_api::client::VolumeQuery;
 use pannier_api::types::allocation::Allocation;
 use pannier_api::types::node::Node;
 use pannier_api::types::status::ClientStatus;
@@ -77,6 +78,13 @@ impl StatusArgs {
         }
         let allocations = session.client.node_allocations(&node.id).await?;
         let mut text = self.render(&node, &allocations, session.style, Timestamp::now());
+        if !self.short && node.host_volumes.values().any(|volume| !volume.id.is_empty()) {
+            let query = VolumeQuery { node_id: &node.id, ..VolumeQuery::default() };
+            // The node is shown even if there is no leader to ask.
+            if let Ok(volumes) = session.client.in_namespace("*").list_volumes(&query).await {
+                text.push_str(&section(session.style, "Volumes", &volume::status::table(&volumes, self.verbose).render(session.style)));
+            }
+        }
         if self.stats {
             let host = session.client.host_stats(&node.id).await?;
             text.push_str(&section(session.style, "Host Usage", &usage::facts(&host).render(session.style)));
@@ -102,11 +110,11 @@ impl StatusArgs {
             text.push_str(&section(style, "Node Events", &table.render(style)));
         }
         if self.verbose {
-            if !node.host_volumes.is_empty() {
-                let mut table = Table::new(["Name", "ReadOnly", "Source"]);
-                for (name, volume) in &node.host_volumes {
-                    table.row([name.into(), volume.read_only.into(), (&volume.path).into()]);
-                }
+            let mut table = Table::new(["Name", "ReadOnly", "Source"]);
+            for (name, volume) in node.host_volumes.iter().filter(|(_, volume)| volume.id.is_empty()) {
+                table.row([name.into(), volume.read_only.into(), (&volume.path).into()]);
+            }
+            if !table.is_empty() {
                 text.push_str(&section(style, "Host Volumes", &table.render(style)));
             }
             let attributes: Vec<String> = node.attributes.iter().map(|(name, value)| format!("{name} = {value}")).collect();

@@ -28,7 +28,7 @@ use crate::shared::Shared;
 use crate::task_api;
 use crate::task_user;
 use crate::templates::{Access, Places, Scope, TaskTemplates, TemplateError};
-use crate::volumes;
+use crate::volumes::{self, ClaimedVolumes};
 use crate::workload_tokens::TaskTokens;
 use pannier_model::{Task, TaskGroup};
 use pannier_rpc::Assignment;
@@ -213,6 +213,8 @@ pub(super) struct SetUp {
     pub network: Option<AttachedNetwork>,
     devices: GivenDevices,
     socket: Option<UnixListener>,
+    /// `None` for a task that runs already.
+    volumes: Option<ClaimedVolumes>,
 }
 
 async fn set_up_blocking(request: &Arc<LaunchRequest>, network: Option<AttachedNetwork>) -> Result<SetUp, LaunchFailure> {
@@ -246,6 +248,12 @@ async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPl
     let mut templates = request.templates(&set_up.env, set_up.owner.clone())?;
     set_up.env.extend(templates.render_first(&request.events).await?);
     request.cache().flush().await;
+    let claimed = volumes::claim(&request.shared, &request.assignment, &request.events).await;
+    if let Some(owner) = &set_up.owner {
+        volumes::give_to_user(&claimed, request.group()?, task, owner)
+            .map_err(|problem| LaunchFailure::transient(FailureKind::Setup, problem))?;
+    }
+    set_up.volumes = Some(claimed);
     let mut context = request.context(&set_up)?;
     let driver = request.shared.runtime.driver(&task.driver).ok_or_else(|| invalid(format!("driver {:?} is not known", task.driver)))?;
     let problems = driver.check_config(&context.config);
@@ -317,7 +325,7 @@ impl LaunchRequest {
         for (name, value) in &devices.env {
             env.entry(name.clone()).or_insert_with(|| value.clone());
         }
-        Ok(SetUp { env, user, owner, network, devices, socket: None })
+        Ok(SetUp { env, user, owner, network, devices, socket: None, volumes: None })
     }
 
     /// Creates the socket for the API. An error is only logged, because most tasks do not need the socket.
@@ -354,13 +362,15 @@ impl LaunchRequest {
         let node = shared.node.load();
         let network = network.as_ref();
         let interpolation = Interpolation { env: &self.secrets.beside(env), node: &node, region: &shared.config.region };
+        let has_image = shared.runtime.driver(&task.driver).is_some_and(|driver| driver.has_image());
+        let mounts = |claimed| volumes::mounts(&Interpolation { env, ..interpolation }, group, task, allocation.index, claimed, has_image);
         let sandbox = SandboxContext {
             network_namespace: network.map(|network| network.made.namespace.clone()),
             hostname: network.map(|network| network.plan.hostname.clone()),
             gateway: network.and_then(|network| network.made.interface.as_ref()?.gateway),
             hosts_file: network.map(|network| network.hosts.clone()),
             resolv_conf: network.map(|network| network.resolv_conf.clone()),
-            volumes: volumes::mounts(&Interpolation { env, ..interpolation }, group, task, allocation.index).map_err(invalid)?,
+            volumes: set_up.volumes.as_ref().map(mounts).transpose().map_err(invalid)?.unwrap_or_default(),
             devices: devices.files.clone(),
             device_mounts: devices.mounts.clone(),
             device_links: devices.links.clone(),

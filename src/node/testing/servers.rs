@@ -7,10 +7,12 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, FutureExt};
 use tokio::sync::watch;
 
+use pannier_model::volume::Volume;
 use pannier_model::{AllocId, AllocationUpdate, Node, NodeId};
 use pannier_rpc::ingress::{IngressReport, TableVersion, VersionedTable};
 use pannier_rpc::node_data::{Data, DataBatch, Followed, Subject};
 use pannier_rpc::restart_turn::{TurnRequest, TurnStep};
+use pannier_rpc::volumes::{VolumeReport, VolumeWork};
 use pannier_rpc::{Assignment, AssignmentBatch, HeartbeatReply, LinkError, NodeLink, TokenRequest, WorkloadToken};
 
 /// Servers whose responses the test determines.
@@ -36,7 +38,7 @@ pub struct FakeServers {
 
 impl FakeServers {
     pub fn new() -> Arc<Self> {
-        let empty = AssignmentBatch { index: 1, complete: true, assignments: Vec::new() };
+        let empty = AssignmentBatch { index: 1, complete: true, assignments: Vec::new(), volumes: None };
         Arc::new(Self {
             slice: watch::Sender::new(empty),
             stale: Mutex::default(),
@@ -63,6 +65,14 @@ impl FakeServers {
         self.slice.send_modify(|slice| {
             slice.index += 1;
             slice.assignments = assignments.to_vec();
+        });
+    }
+
+    /// Replaces the volumes of the node by this one.
+    pub fn assign_volume(&self, volume: Volume) {
+        self.slice.send_modify(|slice| {
+            slice.index += 1;
+            slice.volumes = Some(VolumeWork { volumes: vec![Arc::new(volume)], ..VolumeWork::default() });
         });
     }
 
@@ -180,6 +190,10 @@ impl NodeLink for FakeServers {
 
     fn is_drained(&self, _node: NodeId, _allocation: AllocId) -> BoxFuture<'_, Result<bool, LinkError>> {
         async { self.reach().map(|()| true) }.boxed()
+    }
+
+    fn report_volumes(&self, _node: NodeId, _report: VolumeReport) -> BoxFuture<'_, Result<(), LinkError>> {
+        async { self.reach() }.boxed()
     }
 
     fn update_allocations(&self, _node: NodeId, updates: Vec<AllocationUpdate>) -> BoxFuture<'_, Result<(), LinkError>> {

@@ -30,6 +30,7 @@ mod rolling_restarts;
 mod servers;
 mod services;
 mod variables;
+mod volumes;
 
 /// The time limit for events that should happen at once.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -22,7 +22,7 @@ async fn start_reader(machine: &Machine, node: &NodeHandle) -> Assignment {
     web
 }
 
-fn lose_power_and_link(machine: &Machine) {
+pub(super) fn lose_power_and_link(machine: &Machine) {
     machine.runtime.reboot();
     machine.servers.reachable.send_replace(false);
 }
@@ -36,7 +36,7 @@ async fn until(condition: impl Fn() -> bool) {
     tokio::time::timeout(TIMEOUT, holds).await.expect("the condition holds");
 }
 
-async fn wait_event(node: &NodeHandle, assignment: &Assignment, text: &str) {
+pub(super) async fn wait_event(node: &NodeHandle, assignment: &Assignment, text: &str) {
     until(|| node.task_states(assignment.allocation.id).unwrap()["task"].events.iter().any(|event| event.message.contains(text))).await;
 }
 

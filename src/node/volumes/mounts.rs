@@ -2,15 +2,27 @@
 
 use std::path::PathBuf;
 
-use super::interpolate::Interpolation;
+use super::ClaimedVolumes;
+use crate::interpolate::Interpolation;
 use pannier_isolation::plan::{MountKind, MountPlan, Propagation};
+use pannier_model::group::VolumeRequest;
 use pannier_model::{Task, TaskGroup};
+use pannier_runtime::shim::plan::Credentials;
+use pannier_volumes::mkdir;
 
-/// The mounts of a task, in the job's order. `index`: the index of the allocation, for volumes with `per_alloc`.
+/// The mounts of a task, in the job's order. `index`: the index of the allocation, for volumes with `per_alloc`. With `has_image`, the
+/// image fills a claimed volume that is empty.
 ///
 /// # Errors
 /// This node cannot mount a volume; the text says which and why.
-pub fn mounts(interpolation: &Interpolation<'_>, group: &TaskGroup, task: &Task, index: u32) -> Result<Vec<MountPlan>, String> {
+pub fn mounts(
+    interpolation: &Interpolation<'_>,
+    group: &TaskGroup,
+    task: &Task,
+    index: u32,
+    claimed: &ClaimedVolumes,
+    has_image: bool,
+) -> Result<Vec<MountPlan>, String> {
     let mount = |mount: &pannier_model::task::VolumeMount| {
         let name = interpolation.text(&mount.volume);
         let request = group.volumes.get(&*name).ok_or_else(|| format!("the group has no volume {name:?}"))?;
@@ -18,23 +30,36 @@ pub fn mounts(interpolation: &Interpolation<'_>, group: &TaskGroup, task: &Task,
         if destination.contains("${") {
             return Err(format!("the destination {destination:?} of volume {name:?} refers to a variable that the task does not have"));
         }
-        // A volume of type `csi` is the node's host volume of that name: see the scheduler.
-        let source = if request.per_alloc { format!("{}[{index}]", request.source) } else { request.source.to_string() };
-        let Some(volume) = interpolation.node.host_volumes.get(&*source) else {
-            return Err(format!("this node has no host volume {source:?}"));
-        };
         let propagation = match &*interpolation.text(&mount.propagation_mode) {
             "host-to-task" => Propagation::Slave,
             "bidirectional" => Propagation::Shared,
             _ => Propagation::Private,
         };
-        Ok(MountPlan {
-            destination: destination.into(),
-            kind: MountKind::Bind { source: PathBuf::from(&*volume.path), recursive: true, propagation },
-            read_only: mount.read_only || request.read_only || volume.read_only,
-        })
+        let bind = |source: PathBuf| MountKind::Bind { source, recursive: true, propagation };
+        // A volume of type `csi` is the node's host volume of that name: see the scheduler.
+        let source = request.source_of(index);
+        let (kind, read_only) = match (claimed.get(&*name), interpolation.node.host_volumes.get(&source)) {
+            (Some(volume), _) if has_image && volume.takes_defaults => {
+                (MountKind::Plain { source: volume.path.clone(), propagation, copy: true }, !request.writes())
+            }
+            (Some(volume), _) => (bind(volume.path.clone()), !request.writes()),
+            (None, Some(volume)) if !request.create => (bind(PathBuf::from(&*volume.path)), request.read_only || volume.read_only),
+            (None, _) => return Err(format!("this node has no host volume {source:?}")),
+        };
+        Ok(MountPlan { destination: destination.into(), kind, read_only: read_only || mount.read_only })
     };
     task.volume_mounts.iter().map(mount).collect()
+}
+
+/// Makes the new volumes that a task writes to writable for its user on the node.
+pub fn give_to_user(claimed: &ClaimedVolumes, group: &TaskGroup, task: &Task, user: &Credentials) -> Result<(), String> {
+    for (label, volume) in claimed.iter().filter(|(_, volume)| volume.takes_defaults) {
+        let is_mounted = task.volume_mounts.iter().any(|mount| !mount.read_only && (mount.volume == *label || mount.volume.contains("${")));
+        if is_mounted && group.volumes.get(label).is_some_and(VolumeRequest::writes) {
+            mkdir::give_if_new(&volume.path, user.uid, user.gid).map_err(|error| error.to_string())?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -42,11 +67,17 @@ mod tests {
     use super::*;
     use crate::testing;
     use pannier_model::HostVolume;
-    use pannier_model::group::VolumeRequest;
     use pannier_model::task::VolumeMount;
 
     fn mounts(node: &pannier_model::Node, group: &TaskGroup, task: &Task, index: u32) -> Result<Vec<MountPlan>, String> {
-        super::mounts(&Interpolation { env: &Default::default(), node, region: "global" }, group, task, index)
+        super::mounts(
+            &Interpolation { env: &Default::default(), node, region: "global" },
+            group,
+            task,
+            index,
+            &ClaimedVolumes::new(),
+            false,
+        )
     }
 
     #[test]
@@ -54,16 +85,7 @@ mod tests {
         let mut node = testing::node();
         node.host_volumes.insert("data".into(), HostVolume { path: "/srv/data".into(), read_only: false });
         let mut group = testing::service_job("shop").groups.remove(0);
-        let request = VolumeRequest {
-            name: "v".into(),
-            kind: "host".into(),
-            source: "data".into(),
-            read_only: false,
-            sticky: false,
-            per_alloc: false,
-            access_mode: "".into(),
-            attachment_mode: "".into(),
-        };
+        let request = VolumeRequest { name: "v".into(), kind: "host".into(), source: "data".into(), ..VolumeRequest::default() };
         group.volumes.insert("v".into(), request);
         let mount = |propagation: &str| VolumeMount {
             volume: "v".into(),

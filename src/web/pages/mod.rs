@@ -28,6 +28,7 @@ pub mod tokens;
 pub mod topology;
 pub mod variables;
 pub mod versions;
+pub mod volumes;
 
 use std::sync::Arc;
 
@@ -42,13 +43,14 @@ use pannier_auth::{Capability, Resource};
 
 /// The menu: addresses, names, the keys that open the page after `g`, and the capabilities of the pages. The keys are Nomad's where it has
 /// such a page.
-const PLACES: [(&str, &str, &str, Capability); 13] = [
+const PLACES: [(&str, &str, &str, Capability); 14] = [
     ("/ui/", "Overview", "o", ANY_VIEWER),
     ("/ui/jobs", "Jobs", "j", Capability::ReadJob),
     ("/ui/clients", "Nodes", "c", Capability::NodeRead),
     ("/ui/topology", "Topology", "t", Capability::NodeRead),
     ("/ui/services", "Services", "p", Capability::ReadJob),
     (ingress::ADDRESS, "Routes", "i", Capability::ReadJob),
+    (volumes::ADDRESS, "Volumes", "r", Capability::HostVolumeRead),
     ("/ui/events", "Events", "e", Capability::ReadJob),
     ("/ui/variables", "Variables", "v", Capability::VariablesList),
     (namespaces::ADDRESS, "Namespaces", "n", ANY_VIEWER),
@@ -81,7 +83,7 @@ impl Page {
 }
 
 pub fn all() -> Vec<Page> {
-    use Capability::{AclManage, AuditRead, NodeRead, OperatorRead, Public, ReadJob, VariablesList};
+    use Capability::{AclManage, AuditRead, HostVolumeRead, NodeRead, OperatorRead, Public, ReadJob, VariablesList};
     vec![
         Page::new("/", ANY_VIEWER, get(|| async { Redirect::temporary("/ui/") })),
         Page::new("/ui", ANY_VIEWER, get(|| async { Redirect::temporary("/ui/") })),
@@ -146,6 +148,12 @@ pub fn all() -> Vec<Page> {
         ),
         Page::new("/ui/services", ReadJob, get(|context: PageContext| async move { page(services::render(&context)) })),
         Page::new(ingress::ADDRESS, ReadJob, get(|context: PageContext| async move { page(ingress::render(&context).await) })),
+        Page::new(volumes::ADDRESS, HostVolumeRead, get(|context: PageContext| async move { page(volumes::list(&context).await) })),
+        Page::new(
+            "/ui/volumes/{id}",
+            HostVolumeRead,
+            get(|context: PageContext, Path(id): Path<String>| async move { found(&context, volumes::one(&context, &id).await) }),
+        ),
         Page::new("/ui/events", ReadJob, get(|context: PageContext| async move { page(events::render(&context)) })),
         Page::new("/ui/variables", VariablesList, get(|context: PageContext| async move { page(variables::render(&context)) })),
         Page::new("/ui/servers", OperatorRead, get(|context: PageContext| async move { page(servers::render(&context).await) })),

@@ -143,6 +143,10 @@ impl TaskDriver for DockerDriver {
         }
     }
 
+    fn has_image(&self) -> bool {
+        true
+    }
+
     fn file_view(&self) -> FileView {
         FileView::OwnRoot
     }

@@ -1,0 +1,93 @@
+//! The specification of a volume in HCL.
+
+use std::collections::BTreeMap;
+
+use anyhow::{anyhow, bail};
+use serde::Deserialize;
+
+use crate::specification::Specification;
+use pannier_api::types::volume::{HostVolume, HostVolumeCapability, HostVolumeConstraint};
+use pannier_util::byte_size;
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Blocks {
+    r#type: String,
+    id: String,
+    name: String,
+    namespace: String,
+    plugin_id: String,
+    node_id: String,
+    node_pool: String,
+    host_path: String,
+    capacity: String,
+    capacity_min: String,
+    capacity_max: String,
+    capability: Vec<Capability>,
+    constraint: Vec<Constraint>,
+    parameters: BTreeMap<String, String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Capability {
+    access_mode: String,
+    attachment_mode: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct Constraint {
+    attribute: String,
+    operator: String,
+    value: String,
+}
+
+impl Specification for HostVolume {
+    const NOUN: &str = "volume";
+
+    type Hcl = Blocks;
+
+    fn from_blocks(blocks: Blocks) -> anyhow::Result<Self> {
+        if !matches!(blocks.r#type.as_str(), "" | "host") {
+            bail!("type must be \"host\", not {:?}: pannier has no CSI plugins", blocks.r#type);
+        }
+        let size = |name: &str, text: &str| match text {
+            "" => Ok(0),
+            text => byte_size::parse_size(text).map_err(|problem| anyhow!("{name}: {problem}")),
+        };
+        let capability = |Capability { access_mode, attachment_mode }| HostVolumeCapability { access_mode, attachment_mode };
+        let constraint =
+            |Constraint { attribute, operator, value }| HostVolumeConstraint { l_target: attribute, r_target: value, operand: operator };
+        Ok(Self {
+            id: blocks.id,
+            name: blocks.name,
+            namespace: blocks.namespace,
+            plugin_id: blocks.plugin_id,
+            node_id: blocks.node_id,
+            node_pool: blocks.node_pool,
+            host_path: blocks.host_path,
+            capacity_bytes: size("capacity", &blocks.capacity)?,
+            requested_capacity_min_bytes: size("capacity_min", &blocks.capacity_min)?,
+            requested_capacity_max_bytes: size("capacity_max", &blocks.capacity_max)?,
+            requested_capabilities: blocks.capability.into_iter().map(capability).collect(),
+            constraints: blocks.constraint.into_iter().map(constraint).collect(),
+            parameters: blocks.parameters,
+            ..Self::default()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::init::{HCL_EXAMPLE, JSON_EXAMPLE};
+    use super::*;
+    use crate::specification::from_hcl;
+
+    #[test]
+    fn both_examples_describe_the_same_volume() {
+        let volume: HostVolume = from_hcl(HCL_EXAMPLE, "volume.hcl").unwrap();
+        assert_eq!((volume.requested_capacity_min_bytes, volume.requested_capabilities.len()), (1 << 30, 1));
+        assert_eq!(volume, from_hcl(JSON_EXAMPLE, "volume.json").unwrap());
+    }
+}

@@ -1,0 +1,144 @@
+//! The volumes of this node.
+//!
+//! ```text
+//!   assignments --VolumeWork--> [NodeVolumes] --> worker: provision, upkeep, moves, backups --VolumeReport--> leader
+//!                                     ^
+//!                      a task's start waits here for its volumes
+//! ```
+//!
+//! The list of volumes is stored on the node, so that tasks can start without the servers. The worker starts with the first volume.
+
+mod backups;
+mod claim;
+mod context;
+mod mounts;
+mod moves;
+mod provision;
+mod upkeep;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+pub use claim::{ClaimedVolumes, claim};
+pub use context::{Context, WorkReceiver};
+pub use mounts::{give_to_user, mounts};
+
+use crate::config::NodeConfig;
+use crate::runners::Runners;
+use crate::shared::Shared;
+use pannier_codec::Persisted;
+use pannier_model::volume::{MKDIR_PLUGIN, Volume, VolumeStatus, plugin_attribute};
+use pannier_model::{Node, VolumeId};
+use pannier_rpc::AssignmentBatch;
+use pannier_rpc::volumes::VolumeWork;
+use pannier_util::atomic_file::{self, Durability, Mode};
+use pannier_util::blocking;
+use pannier_volumes::mkdir;
+
+const FILE: &str = "host-volumes";
+
+pub struct NodeVolumes {
+    file: PathBuf,
+    known: watch::Sender<Known>,
+    work: watch::Sender<Option<Arc<VolumeWork>>>,
+}
+
+/// One lock protects the volumes and their users, so that no task claims a volume after it is held.
+#[derive(Default)]
+struct Known {
+    volumes: Vec<Arc<Volume>>,
+    /// Whether the servers have sent `volumes` since the node's start.
+    is_confirmed: bool,
+    /// What this run of the agent has found on the disk, with the number of the copy.
+    found: BTreeMap<VolumeId, (u32, VolumeStatus)>,
+    users: Vec<claim::User>,
+    /// Empty until the allocations of the journal are restored.
+    runners: Weak<Runners>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredVolumes(Vec<Arc<Volume>>);
+
+impl Persisted for StoredVolumes {
+    const KIND: u8 = 41;
+    const VERSION: u16 = 1;
+}
+
+impl NodeVolumes {
+    /// Without a readable file, tasks with volumes wait for the servers.
+    pub fn load(client_dir: &Path) -> Self {
+        let file = client_dir.join(FILE);
+        let stored = fs::read(&file).ok().and_then(|bytes| {
+            let read = pannier_codec::decode::<StoredVolumes>(&bytes);
+            read.inspect_err(|error| tracing::warn!(%error, "cannot read the stored list of volumes")).ok()
+        });
+        let known = Known { volumes: stored.map(|stored| stored.0).unwrap_or_default(), ..Known::default() };
+        Self { file, known: watch::Sender::new(known), work: watch::Sender::new(None) }
+    }
+
+    /// Takes the work from a batch. This must happen before the batch's allocations start.
+    pub async fn update(&self, batch: &mut AssignmentBatch) {
+        let Some(work) = batch.volumes.take().or_else(|| batch.complete.then(VolumeWork::default)) else { return };
+        if self.work.borrow().as_deref() == Some(&work) {
+            return;
+        }
+        if self.known.borrow().volumes != work.volumes {
+            let (file, volumes) = (self.file.clone(), StoredVolumes(work.volumes.clone()));
+            let _ = blocking::run(move || store(&file, &volumes)).await;
+        }
+        self.known.send_modify(|known| {
+            known.volumes.clone_from(&work.volumes);
+            known.is_confirmed = true;
+            known.found.retain(|id, _| work.volume(*id).is_some());
+        });
+        self.work.send_replace(Some(Arc::new(work)));
+    }
+
+    fn volume(&self, id: VolumeId) -> Option<Arc<Volume>> {
+        self.known.borrow().volumes.iter().find(|volume| volume.id == id).cloned()
+    }
+}
+
+fn store(file: &Path, volumes: &StoredVolumes) {
+    let encoded = pannier_codec::encode(volumes).map_err(std::io::Error::other);
+    if let Err(error) = encoded.and_then(|bytes| atomic_file::write(file, &bytes, Mode::Private, Durability::Synced)) {
+        // The old list could start a task on a copy that is no longer in use.
+        let _ = fs::remove_file(file);
+        tracing::warn!(%error, "cannot store the list of volumes: after a restart, their tasks wait for the servers");
+    }
+}
+
+/// Adds the versions of the node's plugins to its attributes.
+pub async fn fingerprint(config: &NodeConfig, node: &mut Node) {
+    node.attributes.insert(plugin_attribute(MKDIR_PLUGIN).into(), mkdir::VERSION.into());
+    let plugins = config.volume_plugins();
+    let names = plugins.names();
+    for (name, version) in names.iter().zip(join_all(names.iter().map(|name| plugins.fingerprint(name))).await) {
+        match version {
+            Ok(version) => drop(node.attributes.insert(plugin_attribute(name).into(), version.into())),
+            Err(error) => tracing::warn!(%error, "a volume plugin is not used"),
+        }
+    }
+}
+
+/// The worker. It must be cancelled before the runners are detached: a task without a runner would not count as a user of its volumes.
+pub async fn run(shared: Arc<Shared>, runners: Arc<Runners>) {
+    let store = shared.config.volume_store();
+    let mut work = shared.volumes.work.subscribe();
+    if shared.volumes.known.borrow().volumes.is_empty() && store.volumes().is_empty() {
+        let _ = work.wait_for(|work| work.as_ref().is_some_and(|work| !work.is_empty())).await;
+    }
+    let context = Arc::new(Context { shared, runners, store });
+    tokio::join!(
+        Box::pin(provision::run(Arc::clone(&context))),
+        Box::pin(upkeep::run(Arc::clone(&context))),
+        Box::pin(moves::run(Arc::clone(&context), work.clone())),
+        Box::pin(backups::run(Arc::clone(&context), work)),
+    );
+}

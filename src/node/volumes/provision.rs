@@ -1,0 +1,195 @@
+//! Makes each volume, checks that its data is there, and removes it when the servers order that. Each volume has its own task, because a
+//! plugin may take a minute.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Context;
+use pannier_isolation::disk_quota::Project;
+use pannier_model::volume::{MKDIR_PLUGIN, Volume, VolumeOperation, VolumeStatus};
+use pannier_model::{Text, VolumeId};
+use pannier_rpc::volumes::VolumeReport;
+use pannier_util::blocking;
+use pannier_util::clock::Timestamp;
+use pannier_util::task::OwnedTask;
+use pannier_volumes::{VolumeError, identity, mkdir};
+
+/// How often the data is looked for, and a failed step is repeated.
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+
+const REPORT_RETRY: Duration = Duration::from_secs(2);
+
+/// A volume's path and size.
+type Provided = (PathBuf, u64);
+
+/// What a plugin has been asked for: the least and the largest capacity, and the parameters.
+type PluginRequest = (u64, u64, BTreeMap<Text, Text>);
+
+pub async fn run(context: Arc<Context>) {
+    let mut changes = context.shared.volumes.known.subscribe();
+    let mut tasks: BTreeMap<VolumeId, OwnedTask> = BTreeMap::new();
+    loop {
+        let ids: Vec<VolumeId> = changes.borrow_and_update().volumes.iter().map(|volume| volume.id).collect();
+        tasks.retain(|id, _| ids.contains(id));
+        for id in ids {
+            tasks.entry(id).or_insert_with(|| OwnedTask::spawn(Provisioner { context: Arc::clone(&context), created: None }.follow(id)));
+        }
+        let _ = changes.changed().await;
+    }
+}
+
+struct Provisioner {
+    context: Arc<Context>,
+    /// The last successful call of an external plugin in this run of the agent.
+    created: Option<(PluginRequest, Provided)>,
+}
+
+impl Provisioner {
+    async fn follow(mut self, id: VolumeId) {
+        let context = Arc::clone(&self.context);
+        let volumes = &context.shared.volumes;
+        let mut work = volumes.work.subscribe();
+        loop {
+            let is_confirmed = work.borrow_and_update().is_some();
+            let volume = volumes.volume(id);
+            let report = match &volume {
+                // Only a current order removes data, not a stored one.
+                Some(volume) if volume.operation == Some(VolumeOperation::Purge) && is_confirmed => self.purge(volume).await,
+                Some(volume) if !volume.is_deleted() => self.check(volume, is_confirmed).await,
+                _ => None,
+            };
+            let mut pause = CHECK_INTERVAL;
+            if let Some(report) = report
+                && let Err(error) = context.report(report).await
+            {
+                tracing::debug!(volume = %id, %error, "cannot report on a volume, will try again");
+                pause = REPORT_RETRY;
+            }
+            let changed = async { while work.changed().await.is_ok() && is_confirmed && volumes.volume(id) == volume {} };
+            let _ = tokio::time::timeout(pause, changed).await;
+        }
+    }
+
+    /// Returns a report if the servers have another status.
+    async fn check(&mut self, volume: &Arc<Volume>, is_confirmed: bool) -> Option<VolumeReport> {
+        // Only a current order makes a volume. A restore into a new volume makes it itself.
+        if volume.path().is_none() && (!is_confirmed || volume.operation.is_some()) {
+            return None;
+        }
+        let status = match (self.provide(volume).await, volume.path()) {
+            (Ok((path, size)), _) => VolumeStatus::Ready { path: path.to_string_lossy().into(), size },
+            (Err(error), None) => VolumeStatus::Failed { reason: error.to_string().into() },
+            (Err(error), Some(path)) => {
+                VolumeStatus::Unavailable { path: path.clone(), size: volume.size(), reason: error.to_string().into() }
+            }
+        };
+        let found = (volume.copy, status.clone());
+        let is_news =
+            self.context.shared.volumes.known.send_if_modified(|known| known.found.insert(volume.id, found.clone()) != Some(found));
+        if let Some(reason) = status.problem().filter(|_| is_news) {
+            tracing::warn!(volume = %volume.name, id = %volume.id, %reason, "a volume cannot be used");
+        }
+        (is_confirmed && status != volume.status).then_some(VolumeReport::Status {
+            id: volume.id,
+            modify_index: volume.modify_index,
+            status,
+        })
+    }
+
+    async fn provide(&mut self, volume: &Arc<Volume>) -> Result<Provided, VolumeError> {
+        let (context, own) = (Arc::clone(&self.context), Arc::clone(volume));
+        let (path, size) = match &volume.registered_path {
+            Some(path) => (PathBuf::from(&**path), volume.capacity_min),
+            None if *volume.plugin == *MKDIR_PLUGIN => return on_disk(move || provide_directory(&context, &own)).await,
+            None => self.call_plugin(volume).await?,
+        };
+        let checked = on_disk(move || {
+            identity::check(&path, &identity_record(&context, own.id))?;
+            Ok((real_path(path), size))
+        });
+        // The plugin may be able to mount it again.
+        checked.await.inspect_err(|_| self.created = None)
+    }
+
+    /// The plugin is called once in each run of the agent, because a reboot removes its mounts.
+    async fn call_plugin(&mut self, volume: &Volume) -> Result<Provided, VolumeError> {
+        let request = (volume.capacity_min, volume.capacity_max, volume.parameters.clone());
+        if let Some((_, provided)) = self.created.as_ref().filter(|(earlier, _)| *earlier == request) {
+            return Ok(provided.clone());
+        }
+        self.context.store.make_root()?;
+        let provided = self.context.shared.config.volume_plugins().create(volume).await?;
+        self.created = Some((request, provided.clone()));
+        Ok(provided)
+    }
+
+    async fn purge(&self, volume: &Arc<Volume>) -> Option<VolumeReport> {
+        self.context.until_unused(volume.id).await;
+        let (context, own) = (Arc::clone(&self.context), Arc::clone(volume));
+        let purged = async {
+            let is_external = volume.registered_path.is_none() && *volume.plugin != *MKDIR_PLUGIN;
+            // A plugin cleans up itself when it fails to make a volume.
+            if let Some(path) = volume.path().filter(|_| is_external) {
+                self.context.shared.config.volume_plugins().delete(volume, path).await?;
+            }
+            on_disk(move || {
+                let project = Project::of_directory(&context.store.path(own.id, own.copy));
+                context.store.purge(own.id)?;
+                let _ = project.map(|project| project.forget(context.store.root()));
+                let _ = fs::remove_file(identity_record(&context, own.id));
+                Ok(())
+            })
+            .await
+        };
+        let purged = purged.await.inspect_err(|error| tracing::warn!(id = %volume.id, %error, "cannot remove a deleted volume"));
+        purged.is_ok().then_some(VolumeReport::Purged(volume.id))
+    }
+}
+
+/// A volume of the plugin `mkdir`. It is made only if it has never been ready.
+fn provide_directory(context: &Context, volume: &Volume) -> Result<Provided, VolumeError> {
+    let Context { store, .. } = context;
+    // A restored snapshot may be from before the volume was ready.
+    let has_had_data = || !store.copies(volume.id).is_empty() || store.retired().iter().any(|retired| retired.volume == volume.id);
+    let path = match volume.path().is_some() || volume.copy > 0 || has_had_data() {
+        true => store.existing(volume.id, volume.copy)?,
+        false => mkdir::create(store, volume.id, volume.copy, mkdir::Options::parse(&volume.parameters)?)?,
+    };
+    let size = if volume.capacity_min > 0 { volume.capacity_min } else { volume.capacity_max };
+    let is_unused = context.users(volume.id).is_empty();
+    // The first limit walks through the files, which a task must not replace by links meanwhile.
+    if size > 0 && (is_unused || Project::of_directory(&path).is_some()) {
+        limit(&path, volume, size);
+    }
+    if is_unused && volume.operation.is_none() {
+        for older in store.copies(volume.id).into_iter().filter(|copy| *copy < volume.copy) {
+            if let Err(error) = store.retire(volume.id, older, Timestamp::now()) {
+                tracing::warn!(id = %volume.id, %error, "cannot retire an older copy of a volume");
+            }
+        }
+    }
+    Ok((real_path(path), size))
+}
+
+/// Each copy has its own project, so that a retired one does not count.
+fn limit(path: &Path, volume: &Volume, size: u64) {
+    if let Err(error) = Project::of(volume.id.0 ^ u128::from(volume.copy)).limit(path, size) {
+        tracing::warn!(id = %volume.id, %error, "cannot limit the size of a volume");
+    }
+}
+
+/// The source of a mount must have no links in its path.
+fn real_path(path: PathBuf) -> PathBuf {
+    fs::canonicalize(&path).unwrap_or(path)
+}
+
+fn identity_record(context: &Context, id: VolumeId) -> PathBuf {
+    context.shared.config.client_dir().join("host-volume-identities").join(id.to_string())
+}
+
+async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> Result<T, VolumeError> + Send + 'static) -> Result<T, VolumeError> {
+    blocking::run(work).await.map_err(|source| VolumeError::Io { action: "prepare", path: "the volume".into(), source })?
+}

@@ -1,0 +1,49 @@
+//! What the servers want from a node about volumes, and what the node reports.
+//!
+//! The work comes with the node's assignments, so a node without volumes makes no request for it.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use pannier_model::VolumeId;
+use pannier_model::volume::{Volume, VolumeStatus};
+use pannier_model::volume_backup::{BackupOrder, BackupReport};
+use pannier_model::volume_move::{MoveReport, VolumeMove};
+
+/// Everything that one node has to do. It replaces the previous work.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct VolumeWork {
+    /// The volumes on this node, including deleted ones.
+    pub volumes: Vec<Arc<Volume>>,
+    /// The moves from and to this node.
+    pub moves: Vec<Arc<VolumeMove>>,
+    pub backups: Vec<BackupOrder>,
+}
+
+impl VolumeWork {
+    pub fn is_empty(&self) -> bool {
+        self.volumes.is_empty() && self.moves.is_empty() && self.backups.is_empty()
+    }
+
+    pub fn volume(&self, id: VolumeId) -> Option<&Arc<Volume>> {
+        self.volumes.iter().find(|volume| volume.id == id)
+    }
+}
+
+/// What a node tells the leader. Any report may arrive twice, or late.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum VolumeReport {
+    /// The result of the work on the volume's row with this `modify_index`.
+    Status {
+        id: VolumeId,
+        modify_index: u64,
+        status: VolumeStatus,
+    },
+    /// The data of a deleted volume is removed.
+    Purged(VolumeId),
+    /// The bytes that each volume uses. The leader keeps them in memory.
+    Usage(Vec<(VolumeId, u64)>),
+    Move(MoveReport),
+    Backup(BackupReport),
+}

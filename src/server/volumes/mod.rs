@@ -1,0 +1,63 @@
+//! The server's side of volumes: the work of each node, the nodes' reports, and the end of deleted volumes.
+
+pub mod backups;
+pub mod moves;
+mod purger;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+pub(super) use purger::VolumePurger;
+
+use super::{Server, ServerError};
+use pannier_model::volume::{Volume, VolumeOperation};
+use pannier_model::{NodeId, VolumeId};
+use pannier_rpc::volumes::{VolumeReport, VolumeWork};
+use pannier_state::State;
+use pannier_state::objects::Write;
+use pannier_util::clock::Timestamp;
+
+/// The bytes that volumes use, as their nodes have told this server.
+#[derive(Default)]
+pub(super) struct VolumeUsage(Mutex<BTreeMap<VolumeId, u64>>);
+
+impl Server {
+    /// A node gets its work again when a row changes for which [`pannier_state::Change::volume_nodes`] names it.
+    pub(super) fn volume_work(&self, state: &State, node: NodeId) -> VolumeWork {
+        VolumeWork {
+            volumes: state.volumes_of_node(node).cloned().collect(),
+            moves: moves::work(state, node),
+            backups: backups::work(self, state, node),
+        }
+    }
+
+    /// Runs on the leader. The node repeats a report after an error, so a report that is outdated is dropped without one.
+    pub(super) async fn record_volume_report(self: &Arc<Self>, node: NodeId, report: VolumeReport) -> Result<(), ServerError> {
+        let state = self.store().load();
+        let own = |id: VolumeId| state.volume(id).filter(|volume| volume.node == node);
+        let write = match report {
+            VolumeReport::Move(report) => return moves::record(self, node, report).await,
+            VolumeReport::Backup(report) => return backups::record(self, node, report).await,
+            VolumeReport::Usage(used) => {
+                let mut known = self.volume_usage.0.lock().unwrap_or_else(PoisonError::into_inner);
+                known.extend(used.into_iter().filter(|(id, _)| own(*id).is_some()));
+                return Ok(());
+            }
+            VolumeReport::Status { id, modify_index, status } => {
+                let Some(volume) = own(id).filter(|volume| volume.modify_index == modify_index) else { return Ok(()) };
+                Write::put(Volume { status, modify_time: Timestamp::now(), ..Volume::clone(volume) }).if_index(Some(modify_index))
+            }
+            VolumeReport::Purged(id) => {
+                let Some(volume) = own(id).filter(|volume| volume.operation == Some(VolumeOperation::Purge)) else { return Ok(()) };
+                self.volume_usage.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+                Write::<Volume>::delete(id).if_index(Some(volume.modify_index))
+            }
+        };
+        self.propose(write.into()).await.map(drop)
+    }
+
+    /// The bytes that a volume uses. Only the leader knows them.
+    pub fn volume_usage(&self, id: VolumeId) -> Option<u64> {
+        self.volume_usage.0.lock().unwrap_or_else(PoisonError::into_inner).get(&id).copied()
+    }
+}

@@ -1,0 +1,25 @@
+//! What can go wrong with the data of a volume.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, thiserror::Error)]
+pub enum VolumeError {
+    #[error("the volume's data is missing: there is no directory {}. Mount its disk again, or restore a backup", .0.display())]
+    Missing(PathBuf),
+    #[error("the volume's data is missing: {} is now another directory, and empty. Mount its disk again; to use it as it is, put a file into it", .0.display())]
+    Replaced(PathBuf),
+    #[error("{} exists already", .0.display())]
+    Exists(PathBuf),
+    #[error("cannot {action} {}: {source}", path.display())]
+    Io { action: &'static str, path: PathBuf, source: io::Error },
+    #[error("{0}")]
+    Parameter(String),
+    #[error("the plugin {plugin:?} {problem}")]
+    Plugin { plugin: String, problem: String },
+}
+
+/// For `map_err`: "cannot `action` `path`: ...".
+pub(crate) fn failed<'a>(action: &'static str, path: &'a Path) -> impl FnOnce(io::Error) -> VolumeError + 'a {
+    move |source| VolumeError::Io { action, path: path.to_owned(), source }
+}

@@ -1,0 +1,61 @@
+//! The built-in plugin: a volume is a directory of the [`Store`].
+
+use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
+use std::path::{Path, PathBuf};
+
+use crate::error::{VolumeError, failed};
+use crate::store::{Store, sync};
+use pannier_model::{Text, VolumeId};
+
+/// The version in the attributes of a node.
+pub const VERSION: &str = "0.0.1";
+
+const DEFAULT_MODE: u32 = 0o700;
+
+/// The parameters of a volume.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Options {
+    mode: Option<u32>,
+    uid: Option<u32>,
+    gid: Option<u32>,
+}
+
+impl Options {
+    pub fn parse(parameters: &BTreeMap<Text, Text>) -> Result<Self, VolumeError> {
+        let mut options = Self::default();
+        for (name, value) in parameters {
+            let (field, number, expected) = match &**name {
+                "mode" => (&mut options.mode, u32::from_str_radix(value, 8).ok().filter(|mode| *mode <= 0o7777), "octal, such as \"0755\""),
+                "uid" => (&mut options.uid, value.parse().ok(), "a number"),
+                "gid" => (&mut options.gid, value.parse().ok(), "a number"),
+                _ => return Err(VolumeError::Parameter(format!("mkdir has no parameter {name:?}, only mode, uid and gid"))),
+            };
+            *field = Some(number.ok_or_else(|| VolumeError::Parameter(format!("the parameter {name} must be {expected}, not {value:?}")))?);
+        }
+        Ok(options)
+    }
+}
+
+/// Makes an empty copy. A copy that exists stays as it is.
+pub fn create(store: &Store, id: VolumeId, copy: u32, options: Options) -> Result<PathBuf, VolumeError> {
+    if let Ok(path) = store.existing(id, copy) {
+        return Ok(path);
+    }
+    let staging = store.stage(id, copy)?;
+    chown(&staging, options.uid, options.gid).map_err(failed("change the owner of", &staging))?;
+    let mode = Permissions::from_mode(options.mode.unwrap_or(DEFAULT_MODE));
+    fs::set_permissions(&staging, mode).map_err(failed("change the mode of", &staging))?;
+    sync(&staging)?;
+    store.commit_synced(id, copy)
+}
+
+/// Gives a volume to a user if it is empty and belongs to root.
+pub fn give_if_new(path: &Path, uid: u32, gid: u32) -> Result<(), VolumeError> {
+    let is_of_root = fs::metadata(path).is_ok_and(|found| found.uid() == 0);
+    if is_of_root && crate::identity::is_empty(path) {
+        chown(path, Some(uid), Some(gid)).map_err(failed("change the owner of", path))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,206 @@
+//! The directories of the volumes that pannier itself stores.
+//!
+//! ```text
+//! ROOT/ID/2                  copy 2, complete
+//! ROOT/ID/3.staging          copy 3, while a move or a restore writes it
+//! ROOT/ID/1.retired-SECONDS  copy 1, replaced at this Unix time
+//! ```
+//!
+//! A copy changes its state by one rename, so a crash leaves it in the old state or in the new one. Every call can be repeated, and blocks.
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::error::{VolumeError, failed};
+use pannier_model::VolumeId;
+use pannier_util::clock::Timestamp;
+
+/// How long a retired copy is kept.
+pub const RETIRED_LIFETIME: Duration = Duration::from_secs(24 * 3600);
+
+const STAGING: &str = ".staging";
+const RETIRED: &str = ".retired-";
+
+#[derive(Clone, Debug)]
+pub struct Store {
+    root: PathBuf,
+}
+
+/// A copy that is no longer in use.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RetiredCopy {
+    pub volume: VolumeId,
+    pub copy: u32,
+    pub expires_at: Timestamp,
+    pub path: PathBuf,
+}
+
+impl Store {
+    /// Creates nothing.
+    pub fn new(root: PathBuf) -> Self {
+        Self { root }
+    }
+
+    pub fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// The directory with all copies of a volume. Tasks never see it.
+    pub fn directory(&self, id: VolumeId) -> PathBuf {
+        self.root.join(id.to_string())
+    }
+
+    /// Where a complete copy is, or will be.
+    pub fn path(&self, id: VolumeId, copy: u32) -> PathBuf {
+        self.directory(id).join(copy.to_string())
+    }
+
+    /// The directory of a complete copy.
+    ///
+    /// # Errors
+    /// [`VolumeError::Missing`] if there is none.
+    pub fn existing(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        let path = self.path(id, copy);
+        if is_directory(&path) { Ok(path) } else { Err(VolumeError::Missing(path)) }
+    }
+
+    /// Where a copy is while it is written.
+    pub fn staging_path(&self, id: VolumeId, copy: u32) -> PathBuf {
+        self.directory(id).join(format!("{copy}{STAGING}"))
+    }
+
+    /// Returns the directory in which a new copy is written. It keeps what an earlier attempt has written.
+    ///
+    /// # Errors
+    /// [`VolumeError::Exists`] if this copy is complete already.
+    pub fn stage(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        if let Ok(path) = self.existing(id, copy) {
+            return Err(VolumeError::Exists(path));
+        }
+        let staging = self.staging_path(id, copy);
+        self.make_root()?;
+        make(&self.directory(id))?;
+        make(&staging)?;
+        Ok(staging)
+    }
+
+    /// Removes an incomplete copy, if there is one.
+    pub fn discard_staging(&self, id: VolumeId, copy: u32) -> Result<(), VolumeError> {
+        remove(&self.staging_path(id, copy))?;
+        self.remove_if_empty(id);
+        Ok(())
+    }
+
+    /// Writes a staged copy to the disk, makes it a complete one, and returns its directory. This syncs the whole file system.
+    pub fn commit(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        let staging = self.staging_path(id, copy);
+        if is_directory(&staging) {
+            let synced = File::open(self.directory(id)).and_then(|directory| Ok(nix::unistd::syncfs(directory)?));
+            synced.map_err(failed("write", &staging))?;
+        }
+        self.commit_synced(id, copy)
+    }
+
+    /// As [`Self::commit`], for a copy whose content is on the disk already.
+    pub fn commit_synced(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        let (staging, path) = (self.staging_path(id, copy), self.path(id, copy));
+        match (is_directory(&staging), is_directory(&path)) {
+            (true, false) => fs::rename(&staging, &path).map_err(failed("rename", &staging))?,
+            (true, true) => return Err(VolumeError::Exists(path)),
+            (false, true) => {}
+            (false, false) => return Err(VolumeError::Missing(staging)),
+        }
+        sync(&self.directory(id))?;
+        Ok(path)
+    }
+
+    /// Takes a complete copy out of use, if there is one. It is kept for [`RETIRED_LIFETIME`].
+    pub fn retire(&self, id: VolumeId, copy: u32, now: Timestamp) -> Result<(), VolumeError> {
+        let Ok(path) = self.existing(id, copy) else { return Ok(()) };
+        let name = |seconds| self.directory(id).join(format!("{copy}{RETIRED}{seconds}"));
+        let mut seconds = now.seconds();
+        while name(seconds).exists() {
+            seconds += 1;
+        }
+        fs::rename(&path, name(seconds)).map_err(failed("rename", &path))?;
+        sync(&self.directory(id))
+    }
+
+    /// The numbers of the complete copies of a volume.
+    pub fn copies(&self, id: VolumeId) -> Vec<u32> {
+        names(&self.directory(id)).iter().filter_map(|name| name.parse().ok()).collect()
+    }
+
+    /// The volumes that have a directory.
+    pub fn volumes(&self) -> Vec<VolumeId> {
+        names(&self.root).iter().filter_map(|name| name.parse().ok()).collect()
+    }
+
+    /// The retired copies of all volumes.
+    pub fn retired(&self) -> Vec<RetiredCopy> {
+        let mut found = Vec::new();
+        for volume in self.volumes() {
+            let directory = self.directory(volume);
+            found.extend(names(&directory).iter().filter_map(|name| {
+                let (copy, seconds) = name.split_once(RETIRED)?;
+                let expires_at = Timestamp(seconds.parse::<i64>().ok()?.checked_mul(1_000_000_000)?) + RETIRED_LIFETIME;
+                Some(RetiredCopy { volume, copy: copy.parse().ok()?, expires_at, path: directory.join(name) })
+            }));
+        }
+        found
+    }
+
+    pub fn remove_retired(&self, retired: &RetiredCopy) -> Result<(), VolumeError> {
+        remove(&retired.path)?;
+        self.remove_if_empty(retired.volume);
+        Ok(())
+    }
+
+    /// Removes all copies of a volume.
+    pub fn purge(&self, id: VolumeId) -> Result<(), VolumeError> {
+        remove(&self.directory(id))
+    }
+
+    /// Creates the root and the directories above it.
+    pub fn make_root(&self) -> Result<(), VolumeError> {
+        self.root.parent().map_or(Ok(()), make)?;
+        make(&self.root)
+    }
+
+    fn remove_if_empty(&self, id: VolumeId) {
+        // Fails while the directory has other copies.
+        let _ = fs::remove_dir(self.directory(id));
+    }
+}
+
+fn is_directory(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_ok_and(|found| found.is_dir())
+}
+
+fn names(directory: &Path) -> Vec<String> {
+    fs::read_dir(directory).into_iter().flatten().flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect()
+}
+
+/// Only the agent may enter it: tasks get their volumes as mounts.
+fn make(path: &Path) -> Result<(), VolumeError> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(failed("create", path))?;
+    path.parent().map_or(Ok(()), sync)
+}
+
+pub(crate) fn sync(directory: &Path) -> Result<(), VolumeError> {
+    File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed("write", directory))
+}
+
+/// `remove_dir_all` follows no links.
+fn remove(path: &Path) -> Result<(), VolumeError> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed("remove", path)(error)),
+        _ => Ok(()),
+    }
+}

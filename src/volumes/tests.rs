@@ -1,0 +1,83 @@
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+use crate::mkdir::{self, Options};
+use crate::{RETIRED_LIFETIME, Store, VolumeError, identity, usage};
+use pannier_model::{Text, VolumeId};
+use pannier_util::clock::Timestamp;
+
+const ID: VolumeId = VolumeId(7);
+
+fn options(name: &str, value: &str) -> Result<Options, VolumeError> {
+    Options::parse(&BTreeMap::from([(Text::from(name), Text::from(value))]))
+}
+
+#[test]
+fn a_copy_exists_only_after_its_commit_and_every_step_can_be_repeated() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::new(dir.path().join("volumes"));
+    fs::write(store.stage(ID, 2).unwrap().join("rows"), "1").unwrap();
+    assert!(store.stage(ID, 2).unwrap().join("rows").exists());
+    assert!(matches!(store.existing(ID, 2), Err(VolumeError::Missing(_))));
+    let path = store.commit(ID, 2).unwrap();
+    assert_eq!(store.commit(ID, 2).unwrap(), path);
+    assert!(matches!(store.stage(ID, 2), Err(VolumeError::Exists(_))));
+    assert_eq!(mkdir::create(&store, ID, 2, Options::default()).unwrap(), path);
+    assert_eq!(store.copies(ID), [2]);
+
+    let now = Timestamp(5_000_000_000);
+    store.retire(ID, 2, now).unwrap();
+    store.retire(ID, 2, now).unwrap();
+    assert!(store.copies(ID).is_empty());
+    let [retired] = &store.retired()[..] else { panic!("one retired copy") };
+    assert_eq!((retired.copy, retired.expires_at), (2, now + RETIRED_LIFETIME));
+    assert!(retired.path.join("rows").exists());
+    store.remove_retired(retired).unwrap();
+    assert!(store.volumes().is_empty());
+}
+
+#[test]
+fn links_are_neither_measured_nor_purged() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, outside) = (Store::new(dir.path().join("volumes")), dir.path().join("outside"));
+    fs::create_dir(&outside).unwrap();
+    fs::write(outside.join("large"), vec![1; 4 << 20]).unwrap();
+    let path = mkdir::create(&store, ID, 0, Options::default()).unwrap();
+    symlink(&outside, path.join("link")).unwrap();
+    fs::create_dir(path.join("sub")).unwrap();
+    fs::write(path.join("sub/a"), vec![1; 1 << 20]).unwrap();
+    fs::hard_link(path.join("sub/a"), path.join("b")).unwrap();
+    fs::File::create(path.join("hole")).unwrap().set_len(1 << 30).unwrap();
+    assert_eq!(usage::measure(&path).unwrap() >> 20, 1);
+    store.purge(ID).unwrap();
+    assert!(outside.join("large").exists());
+    assert_eq!(usage::measure(&path), None);
+}
+
+#[test]
+fn parameters_of_mkdir_are_checked() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = mkdir::create(&Store::new(dir.path().to_owned()), ID, 0, options("mode", "0751").unwrap()).unwrap();
+    assert_eq!(fs::metadata(path).unwrap().permissions().mode() & 0o7777, 0o751);
+    for (name, value, expected) in
+        [("mode", "rwx", "octal"), ("mode", "17777", "octal"), ("uid", "web", "a number"), ("owner", "1", "only")]
+    {
+        assert!(options(name, value).unwrap_err().to_string().contains(expected), "{name} = {value}");
+    }
+}
+
+#[test]
+fn another_directory_is_accepted_only_with_data() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, record) = (dir.path().join("data"), dir.path().join("records/7"));
+    assert!(matches!(identity::check(&path, &record), Err(VolumeError::Missing(_))));
+    fs::create_dir(&path).unwrap();
+    identity::check(&path, &record).unwrap();
+    identity::check(&path, &record).unwrap();
+    fs::rename(&path, dir.path().join("unmounted")).unwrap();
+    fs::create_dir_all(path.join("lost+found")).unwrap();
+    assert!(matches!(identity::check(&path, &record), Err(VolumeError::Replaced(_))));
+    fs::write(path.join("rows"), "restored").unwrap();
+    identity::check(&path, &record).unwrap();
+}
