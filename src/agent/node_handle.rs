@@ -23,6 +23,7 @@ use pannier_api::types::check::CheckResult;
 use pannier_api::types::node::NodeMetaResponse;
 use pannier_api::types::stats::{AllocResourceUsage, CpuStats, HostCpuStats, HostDiskStats, HostMemoryStats, HostStats, MemoryStats};
 use pannier_api::types::stats::{ResourceUsage, TaskResourceUsage};
+use pannier_model::volume_move::PassRequest;
 use pannier_model::{AllocClientStatus, AllocId, JobKey, MegaHertz, NodeId, Text};
 use pannier_node::files::{AllocFiles, FilesError};
 use pannier_node::log_reader::{self, LogOrigin, LogReader, LogStream};
@@ -193,8 +194,12 @@ impl NodeApi for LocalNode {
         .boxed()
     }
 
-    fn data(&self, alloc: AllocId) -> PendingResult<'_, ByteStream> {
-        async move { Ok(pieces(self.0.data(alloc).await.map_err(error_of)?, u64::MAX)) }.boxed()
+    fn data(&self, alloc: AllocId, is_for_copier: bool) -> PendingResult<'_, ByteStream> {
+        async move { Ok(pieces(self.0.data(alloc, is_for_copier).await.map_err(error_of)?, u64::MAX)) }.boxed()
+    }
+
+    fn volume_pass(&self, request: PassRequest) -> Result<ByteStream, handles::NodeError> {
+        Ok(pieces(self.0.volume_pass(request).map_err(error_of)?, u64::MAX))
     }
 
     fn follow_file(&self, alloc: AllocId, path: String, origin: Origin, offset: u64, follow: bool) -> PendingResult<'_, FrameStream> {
@@ -347,11 +352,13 @@ pub(super) fn error_of(error: NodeError) -> handles::NodeError {
     match error {
         NodeError::UnknownAllocation(id) => handles::NodeError::UnknownAllocation(id.to_string()),
         NodeError::UnknownTask { task, .. } => handles::NodeError::UnknownTask(task),
+        NodeError::NotMoving(_) => handles::NodeError::FileNotFound(error.to_string()),
         NodeError::TaskNotRunning(_)
         | NodeError::NothingRuns(_)
         | NodeError::NoTaskNamed(_)
         | NodeError::Ending(_)
         | NodeError::StillRuns(_)
+        | NodeError::VolumeInUse(_)
         | NodeError::BadSignal(_)
         | NodeError::Exec(ExecError::NotRunning | ExecError::Unsupported) => handles::NodeError::Invalid(error.to_string()),
         other => handles::NodeError::Internal(other.to_string()),

@@ -41,6 +41,7 @@ enum Object {
     Row(OwnedRow),
     Node(NodeId),
     NodePool(String),
+    MovedVolume(String),
     Variable { namespace: Text, path: String },
 }
 
@@ -204,6 +205,7 @@ impl Object {
             Scope::ScalingPolicy => row(name.parse().ok().map(OwnedRow::ScalingPolicy)),
             Scope::Node => Self::Node(name.parse().ok()?),
             Scope::NodePool => Self::NodePool(name),
+            Scope::MovedVolume => Self::MovedVolume(name),
             Scope::Variable => Self::Variable { namespace: one_namespace()?, path: name },
         })
     }
@@ -218,6 +220,7 @@ impl Object {
             Self::Job(key) => Resource::Job(key),
             Self::Node(id) => Resource::Node(*id),
             Self::NodePool(name) => Resource::NodePool(name),
+            Self::MovedVolume(id) => Resource::HostVolume(id),
             Self::Variable { namespace, path } => Resource::Variable { namespace, path },
         }
     }

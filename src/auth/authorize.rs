@@ -83,6 +83,9 @@ fn has_grant(principal: &Principal, capability: Capability, resource: Resource<'
         (Principal::Node(scope) | Principal::RootOfNode(scope), Capability::AllocMigrate, Resource::Allocation { id, .. }) => {
             scope.predecessors.contains(&id)
         }
+        (Principal::Node(scope) | Principal::RootOfNode(scope), Capability::VolumeMigrate, Resource::HostVolume(id)) => {
+            id.parse().is_ok_and(|id| scope.incoming_volumes.contains(&id))
+        }
         (Principal::RootOfNode(scope), _, _) => capability.level() <= Level::Read && is_on_node(scope, resource),
         _ => false,
     }
@@ -153,6 +156,7 @@ mod tests {
             jobs: [own.clone()].into(),
             allocations: [AllocId(1)].into(),
             predecessors: [AllocId(2)].into(),
+            incoming_volumes: [pannier_model::VolumeId(3)].into(),
         });
         let allocation = |id| Resource::Allocation { id: AllocId(id), job: None };
         let principals = [Principal::Node(Arc::clone(&scope)), Principal::RootOfNode(scope)];
@@ -163,6 +167,8 @@ mod tests {
             (Capability::ReadJob, Resource::Node(NodeId(1)), [false, true]),
             (Capability::AllocMigrate, allocation(2), [true, true]),
             (Capability::AllocMigrate, allocation(1), [false, false]),
+            (Capability::VolumeMigrate, Resource::HostVolume("00000000-0000-0000-0000-000000000003"), [true, true]),
+            (Capability::VolumeMigrate, Resource::HostVolume("00000000-0000-0000-0000-000000000004"), [false, false]),
             (Capability::ReadJob, Resource::Job(&other), [false, false]),
             (Capability::ReadJob, allocation(2), [false, false]),
             (Capability::ReadJob, Resource::Node(NodeId(2)), [false, false]),

@@ -130,6 +130,8 @@ capabilities! {
     UsePrivileged "use-privileged" Submit Job,
     UseHostPaths "use-host-paths" Submit Job,
     UseHostNetwork "use-host-network" Submit Job,
+    /// Read the data of a volume while it moves.
+    VolumeMigrate "volume-migrate" Everything Management,
     /// Read the data that an allocation leaves to its replacement.
     AllocMigrate "alloc-migrate" Submit Management,
 

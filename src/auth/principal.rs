@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::capability::Capability;
 use crate::policy::{Policy, PolicyError, Rights};
 use pannier_model::security::Access;
-use pannier_model::{AllocId, JobKey, NodeId, Text};
+use pannier_model::{AllocId, JobKey, NodeId, Text, VolumeId};
 
 /// The authenticated sender of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -90,4 +90,6 @@ pub struct NodeScope {
     pub allocations: BTreeSet<AllocId>,
     /// The allocations that these replace.
     pub predecessors: BTreeSet<AllocId>,
+    /// The volumes that are being moved to the node.
+    pub incoming_volumes: BTreeSet<VolumeId>,
 }

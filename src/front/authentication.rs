@@ -8,6 +8,7 @@ use pannier_auth::jwt::{self, Audience};
 use pannier_auth::{NodeScope, Principal, Secret, Workload};
 use pannier_model::NodeId;
 use pannier_model::acl::Token;
+use pannier_model::volume_move::VolumeMove;
 use pannier_model::workload_identity::SECRETS_AUDIENCE;
 use pannier_server::identities::OWN_AUDIENCE;
 use pannier_server::{Server, rights};
@@ -71,11 +72,13 @@ fn identity_token(state: &State, token: &str, now: Timestamp) -> Option<Principa
 /// A node, or root on it.
 pub fn node(state: &State, node: NodeId, is_root: bool) -> Principal {
     let rows = || state.allocations_on_node(node);
+    let moves = state.objects::<VolumeMove>().filter(|row| row.is_active() && row.target == node);
     let scope = Arc::new(NodeScope {
         node,
         jobs: rows().map(|row| row.job.key.clone()).collect(),
         allocations: rows().map(|row| row.id).collect(),
         predecessors: rows().filter_map(|row| row.history.previous).collect(),
+        incoming_volumes: moves.flat_map(|row| &row.volumes).map(|moved| moved.id).collect(),
     });
     if is_root { Principal::RootOfNode(scope) } else { Principal::Node(scope) }
 }

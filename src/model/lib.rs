@@ -60,6 +60,7 @@ pub mod version;
 pub mod version_tag;
 pub mod volume;
 pub mod volume_access;
+pub mod volume_move;
 pub mod web_logout;
 pub mod workload_identity;
 

@@ -1,4 +1,4 @@
-//! The tar archive in which the data of an ended allocation goes to another node.
+//! The tar archive in which the data of an ended allocation goes to a node of a release before the copier, or comes from one.
 
 use std::collections::HashMap;
 use std::fs::{self, File, Metadata};

@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use super::journal::JournalError;
-use pannier_model::AllocId;
+use pannier_model::{AllocId, VolumeId};
 use pannier_runtime::exec::ExecError;
 
 #[derive(Debug, thiserror::Error)]
@@ -29,6 +29,10 @@ pub enum NodeError {
     Ending(AllocId),
     #[error("allocation {0} still runs")]
     StillRuns(AllocId),
+    #[error("volume {0} is not being moved from this node")]
+    NotMoving(VolumeId),
+    #[error("volume {0} is still in use")]
+    VolumeInUse(VolumeId),
     #[error("invalid signal {0:?}")]
     BadSignal(String),
     #[error(transparent)]

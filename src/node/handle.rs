@@ -15,11 +15,13 @@ use super::error::NodeError;
 use super::files::AllocFiles;
 use super::log_reader::{LogReader, LogRequest};
 use super::node_meta::{self, Changes};
-use super::remote_disk::{self, OtherNodes};
+use super::remote_disk;
 use super::runners::Runners;
 use super::shared::Shared;
 use super::stats::{self, HostStats};
 use super::task_api::TaskApi;
+use super::transfer::OtherNodes;
+use pannier_model::volume_move::PassRequest;
 use pannier_model::{AllocId, MegaHertz, NodeId, TaskRunState, TaskState, Text};
 use pannier_runtime::driver::TaskStats;
 use pannier_runtime::exec::{ExecRequest, ExecSession};
@@ -91,13 +93,18 @@ impl NodeHandle {
         self.allocation(alloc).map(|view| view.task_states)
     }
 
-    /// What an allocation that has ended leaves to its successor elsewhere, as a tar archive to be read.
-    pub async fn data(&self, alloc: AllocId) -> Result<File, NodeError> {
+    /// What an allocation that has ended leaves to its successor elsewhere: a pass of the copier, or a tar archive.
+    pub async fn data(&self, alloc: AllocId, is_for_copier: bool) -> Result<File, NodeError> {
         let dirs = self.dirs(alloc)?;
         if let Some(mut runner) = self.runners.get(alloc) {
             tokio::time::timeout(DATA_POLL_TIMEOUT, runner.over()).await.map_err(|_| NodeError::StillRuns(alloc))?;
         }
-        remote_disk::archive(&dirs).map_err(|source| NodeError::Directory { path: dirs.root().to_owned(), source })
+        remote_disk::send(&dirs, is_for_copier).map_err(|source| NodeError::Directory { path: dirs.root().to_owned(), source })
+    }
+
+    /// One pass of the copier over a volume that moves away from this node.
+    pub fn volume_pass(&self, request: PassRequest) -> Result<File, NodeError> {
+        super::volumes::send_pass(&self.shared, request)
     }
 
     /// What was changed of its metadata, and what its configuration says.

@@ -57,6 +57,7 @@ pub mod task_runner;
 mod task_runtime;
 mod task_user;
 mod templates;
+mod transfer;
 mod volumes;
 mod workload_tokens;
 
@@ -72,8 +73,8 @@ pub use garbage::GarbageOptions;
 pub use handle::NodeHandle;
 pub use identity::load_or_create as own_id;
 pub use offline_cache::OfflineCacheOptions;
-pub use remote_disk::{DataStream, NoData, OtherNodes};
 pub use secrets_dir::unmount_all as unmount_secrets;
 pub use start::Node;
 pub use task_api::TaskApi;
 pub use task_runtime::Runtime;
+pub use transfer::{DataStream, NoData, OtherNodes};

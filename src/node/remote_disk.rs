@@ -1,45 +1,40 @@
 //! `ephemeral_disk { migrate = true }`: copies the data of a predecessor on another node.
 //!
-//! The successor's node requests the data as an archive through the servers. It unpacks the archive beside the allocation's directory and
+//! The successor's node requests the data through the servers. It receives it beside the allocation's directory and
 //! moves the complete data in, so that a crash at any point leaves nothing half done.
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::OwnedFd;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::StreamExt as _;
-use futures_util::future::BoxFuture;
-use futures_util::stream::BoxStream;
+use futures_util::{StreamExt as _, stream};
 use tokio::io::AsyncWriteExt as _;
 
-use super::alloc_dir::AllocDir;
+use super::alloc_dir::{AllocDir, SHARED};
 use super::disk_archive;
 use super::ephemeral_disk::take_over;
 use super::shared::Shared;
+use super::transfer::{self, DataStream, NoData};
 use pannier_model::AllocId;
 use pannier_rpc::Assignment;
+use pannier_volumes::copy::{self, Pass, Rules};
 
 /// A node that is unreachable for this long counts as lost, with its data. A node that only reconnects to another server is back sooner.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Why an allocation's data is not available.
-#[derive(Debug, thiserror::Error)]
-pub enum NoData {
-    #[error("it still runs")]
-    StillRuns,
-    #[error("{0}")]
-    Unreachable(String),
-}
+const RULES: Rules = Rules { includes: is_inherited, needs_extended_attributes: false };
 
-pub type DataStream = BoxStream<'static, io::Result<Bytes>>;
-
-/// Access to the other nodes.
-pub trait OtherNodes: Send + Sync + 'static {
-    /// The data that an ended allocation leaves to its successor, in the format of [`archive`].
-    fn data_of(&self, alloc: AllocId) -> BoxFuture<'_, Result<DataStream, NoData>>;
+/// `alloc/data` and the `local` directories of the tasks. Neither they nor their parents may be links, because they are renamed later.
+fn is_inherited(path: &Path, is_directory: bool) -> bool {
+    let mut names = path.iter();
+    match (names.next(), names.next(), names.next()) {
+        (Some(first), Some(second), None) => is_directory && second == if first == SHARED { "data" } else { "local" },
+        (_, None, _) => is_directory,
+        _ => true,
+    }
 }
 
 /// Copies the data of `predecessor` into `dirs`, unless the allocation has already begun. Waits for the end of the predecessor.
@@ -50,7 +45,7 @@ pub async fn fetch(shared: &Shared, predecessor: AllocId, assignment: &Assignmen
             return Ok(());
         }
         let stream = ask(shared, predecessor).await?;
-        if let Err(reason) = unpack(shared, stream, &incoming).await {
+        if let Err(reason) = receive(shared, stream, &incoming).await {
             // The disk may be full. If this fails too, the next agent removes the directory.
             let _ = tokio::task::spawn_blocking(move || incoming.partial().remove()).await;
             return Err(reason);
@@ -78,12 +73,28 @@ async fn ask(shared: &Shared, alloc: AllocId) -> Result<DataStream, String> {
     }
 }
 
-async fn unpack(shared: &Shared, mut stream: DataStream, incoming: &AllocDir) -> Result<(), String> {
+async fn receive(shared: &Shared, mut stream: DataStream, incoming: &AllocDir) -> Result<(), String> {
     let partial = incoming.partial();
-    partial.remove().map_err(|error| error.to_string())?;
+    partial.remove().and_then(|()| fs::create_dir_all(partial.root())).map_err(|error| error.to_string())?;
+    let mut start = Vec::new();
+    while start.len() < copy::MAGIC.len() {
+        let piece = stream.next().await.ok_or("the transfer was interrupted")?;
+        start.extend_from_slice(&piece.map_err(|error| format!("cannot receive it: {error}"))?);
+    }
+    let is_pass = start.starts_with(copy::MAGIC);
+    let stream = stream::iter([Ok(Bytes::from(start))]).chain(stream).boxed();
+    if is_pass {
+        transfer::receive(stream, partial.root().to_owned(), RULES, Box::new(|_| {})).await.map_err(|error| error.to_string())?;
+    } else {
+        unpack(shared, stream, partial.root()).await?;
+    }
+    fs::rename(partial.root(), incoming.root()).map_err(|error| error.to_string())
+}
+
+/// Unpacks the tar archive of an earlier release.
+async fn unpack(shared: &Shared, mut stream: DataStream, directory: &Path) -> Result<(), String> {
     let received = async {
-        fs::create_dir_all(partial.root())?;
-        let path = partial.root().join("archive");
+        let path = directory.join("archive");
         let mut file = tokio::fs::File::create(&path).await?;
         while let Some(bytes) = stream.next().await {
             file.write_all(&bytes?).await?;
@@ -96,18 +107,20 @@ async fn unpack(shared: &Shared, mut stream: DataStream, incoming: &AllocDir) ->
         Ok(file)
     };
     let file = received.await.map_err(|error: io::Error| format!("cannot receive it: {error}"))?;
-    shared.artifacts.unpack(file, partial.root()).await?;
-    fs::rename(partial.root(), incoming.root()).map_err(|error| error.to_string())
+    shared.artifacts.unpack(file, directory).await
 }
 
-/// The data that an allocation's tasks have written for their successors, as a readable stream in tar format.
-pub fn archive(dirs: &AllocDir) -> io::Result<File> {
-    let (reading, writing) = io::pipe()?;
+/// The data that an allocation's tasks have written for their successors, as a readable stream. Earlier releases need a tar archive.
+pub fn send(dirs: &AllocDir, is_for_copier: bool) -> io::Result<File> {
     let root = dirs.root().to_owned();
-    tokio::task::spawn_blocking(move || {
-        if let Err(error) = disk_archive::write(&root, &mut io::BufWriter::new(writing)) {
+    transfer::piped(move |output| {
+        let sent = if is_for_copier {
+            copy::send(&root, RULES, Pass::Last, None, output).map(drop).map_err(io::Error::other)
+        } else {
+            disk_archive::write(&root, &mut io::BufWriter::new(output))
+        };
+        if let Err(error) = sent {
             tracing::warn!(path = %root.display(), %error, "cannot copy the data of an allocation to its replacement");
         }
-    });
-    Ok(File::from(OwnedFd::from(reading)))
+    })
 }

@@ -21,6 +21,7 @@ use super::root_keys::RootKeys;
 use super::scheduling::Scheduler;
 use super::suspect_nodes::SuspectNodes;
 use super::volumes::VolumePurger;
+use super::volumes::moves::VolumeMover;
 use pannier_model::NodeStatus;
 
 fn start_controllers(server: &Arc<Server>) -> JoinSet<()> {
@@ -29,6 +30,7 @@ fn start_controllers(server: &Arc<Server>) -> JoinSet<()> {
     tasks.spawn(run::<DownNodes>(Arc::clone(server)));
     tasks.spawn(run::<SuspectNodes>(Arc::clone(server)));
     tasks.spawn(run::<Drainer>(Arc::clone(server)));
+    tasks.spawn(run::<VolumeMover>(Arc::clone(server)));
     tasks.spawn(run::<DeploymentWatcher>(Arc::clone(server)));
     tasks.spawn(run::<PeriodicJobs>(Arc::clone(server)));
     tasks.spawn(run::<GarbageCollector>(Arc::clone(server)));

@@ -43,6 +43,7 @@ impl Server {
                 responder.send(self.drain_node(request.id, request.drain, request.mark_eligible).await?);
             }
             Operation::PurgeNode(request, responder) => responder.send(self.purge_node(request.id).await?),
+            Operation::MoveVolume(request, responder) => responder.send(Box::pin(self.move_volume(*request)).await?),
             Operation::ChangeVariable(request, responder) => responder.send(self.change_variable(request.key, request.change).await?),
             Operation::RotateRootKey(request, responder) => responder.send(self.rotate_root_key(request.full).await?),
             Operation::RemoveRootKey(request, responder) => responder.send(self.remove_root_key(request.id).await?),

@@ -9,10 +9,12 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
+use super::moves::{self, Disks};
 use super::network::{Address, Network};
 use super::rng::Rng;
 use pannier_model::allocation::HealthReport;
-use pannier_model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, AllocationUpdate, NodeId};
+use pannier_model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, AllocationUpdate, NodeId, Text};
+use pannier_rpc::volumes::VolumeWork;
 use pannier_rpc::{Assignment, AssignmentBatch, LinkError, NodeLink, RemoteLink};
 use pannier_util::clock::Timestamp;
 
@@ -27,6 +29,7 @@ pub struct Fleet {
     nodes: Vec<SimulatedNode>,
     network: Network,
     servers: Vec<String>,
+    pub disks: Arc<Mutex<Disks>>,
 }
 
 #[derive(Default)]
@@ -42,11 +45,14 @@ pub struct Tasks {
     instances: BTreeMap<AllocId, Instance>,
     /// How many of a thousand instances fail.
     failing: u64,
+    pub volumes: VolumeWork,
 }
 
 struct Instance {
     allocation: Arc<Allocation>,
     is_batch: bool,
+    /// The names of its volumes.
+    volumes: Vec<Text>,
     status: AllocClientStatus,
     /// The next status, and when it comes.
     next: Option<(Instant, AllocClientStatus)>,
@@ -57,7 +63,7 @@ struct Instance {
 
 impl Fleet {
     pub fn new(count: usize, network: Network, servers: Vec<String>) -> Self {
-        Self { nodes: (0..count).map(|_| SimulatedNode::default()).collect(), network, servers }
+        Self { nodes: (0..count).map(|_| SimulatedNode::default()).collect(), network, servers, disks: Arc::default() }
     }
 
     pub fn len(&self) -> usize {
@@ -75,12 +81,17 @@ impl Fleet {
             return;
         }
         let (network, tasks) = (self.network.clone(), Arc::clone(&node.tasks));
-        let servers = self.servers.clone();
+        let (servers, disks) = (self.servers.clone(), Arc::clone(&self.disks));
+        lock(&disks).nodes.insert(node_id(number), Arc::clone(&tasks));
         let task = runtime.spawn(async move {
             let dial = move |address: &str| network.channel(Address::Node(number), address);
             let link = RemoteLink::through(dial, servers).expect("there are servers");
             let registered = Notify::new();
-            tokio::join!(send_heartbeats(&link, number, &registered), work(&link, node_id(number), &tasks, &registered, Rng::new(seed)));
+            tokio::join!(
+                send_heartbeats(&link, number, &registered),
+                work(&link, node_id(number), &tasks, &registered, Rng::new(seed)),
+                moves::work(&link, node_id(number), &disks, Rng::new(!seed))
+            );
         });
         node.life = Some(task.abort_handle());
     }
@@ -90,6 +101,7 @@ impl Fleet {
         if let Some(life) = self.nodes[number].life.take() {
             life.abort();
             lock(&self.nodes[number].tasks).instances.clear();
+            lock(&self.nodes[number].tasks).volumes = VolumeWork::default();
             self.network.note(format_args!("node-{number} crashes"));
         }
     }
@@ -105,8 +117,8 @@ impl Fleet {
     }
 }
 
-fn lock(tasks: &Mutex<Tasks>) -> MutexGuard<'_, Tasks> {
-    tasks.lock().unwrap_or_else(PoisonError::into_inner)
+pub fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
+    value.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Registers the node and sends its heartbeats.
@@ -167,7 +179,16 @@ async fn work(link: &RemoteLink, id: NodeId, tasks: &Mutex<Tasks>, registered: &
 }
 
 impl Tasks {
+    /// For each instance that uses the volume and has not ended: whether it runs.
+    pub fn users_of<'a>(&'a self, name: &'a Text) -> impl Iterator<Item = bool> {
+        let users = self.instances.values().filter(move |instance| instance.volumes.contains(name) && !instance.status.is_terminal());
+        users.map(|instance| instance.status == AllocClientStatus::Running)
+    }
+
     fn take_in(&mut self, batch: AssignmentBatch, rng: &mut Rng) {
+        if let Some(work) = batch.volumes.or_else(|| batch.complete.then(VolumeWork::default)) {
+            self.volumes = work;
+        }
         if batch.complete {
             let known: Vec<AllocId> = batch.assignments.iter().map(|assignment| assignment.allocation.id).collect();
             self.instances.retain(|id, _| known.contains(id));
@@ -197,6 +218,7 @@ impl Tasks {
                     let status = AllocClientStatus::Pending;
                     let instance = Instance {
                         is_batch: job.job_type.is_batch(),
+                        volumes: job.groups[0].volumes.values().map(|request| request.source_of(allocation.index)).collect(),
                         status,
                         next: Some((soon, next)),
                         healthy_at: None,

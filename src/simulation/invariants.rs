@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::TryRecvError;
 
-use super::fleet::{Fleet, node_id};
+use super::fleet::{Fleet, lock, node_id};
 use super::machine::Machine;
 use super::users::History;
 use super::volumes;
@@ -170,6 +170,9 @@ pub fn unsettled(machines: &[Machine], fleet: &Fleet, history: &History) -> Opti
     let state = servers[0].store().load();
     if servers.iter().any(|server| server.store().load().index() != state.index()) {
         return Some("the servers are not at the same index".to_owned());
+    }
+    if let Some(reason) = lock(&fleet.disks).unsettled(&state) {
+        return Some(reason);
     }
     let waiting = volumes::waiting_jobs(servers[0]);
     if let Some(open) = state.open_evaluations().find(|row| !waiting.contains(&row.job)) {

@@ -19,6 +19,7 @@ mod fault_injector;
 mod fleet;
 mod invariants;
 mod machine;
+mod moves;
 mod network;
 mod os;
 mod rng;

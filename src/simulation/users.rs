@@ -49,6 +49,9 @@ enum Operation {
         node: NodeId,
         begin: bool,
     },
+    MoveVolume {
+        choice: u64,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -217,10 +220,11 @@ impl User {
                 self.history.records().drained.insert(node);
                 (Operation::Drain { node, begin: self.rng.per_mille(500) }, current.clone())
             }
+            66..80 => (Operation::MoveVolume { choice: self.rng.next() }, current.clone()),
             _ => (Operation::Read { key: key.clone(), by_lease: self.rng.per_mille(500) }, current.clone()),
         };
         self.history.records().jobs.entry(key.clone()).or_default().asked = Some(observed.clone());
-        let may_be_refused = matches!(operation, Operation::Drain { .. } | Operation::Scale { .. });
+        let may_be_refused = matches!(operation, Operation::Drain { .. } | Operation::Scale { .. } | Operation::MoveVolume { .. });
         let floor = self.history.records().latest;
         let outcome = self.send_until_answered(operation).await;
         let mut records = self.history.records();
@@ -334,6 +338,7 @@ pub async fn execute(server: Arc<Server>, Request { id, operation }: Request) ->
                 let state = server.store().load();
                 Ok(Outcome::Found { index: state.index(), observed: ObservedJob::in_state(&state, &key) })
             }
+            Operation::MoveVolume { choice } => Ok(Outcome::Done { index: super::moves::order(&server, choice).await? }),
             Operation::Drain { node, begin } => {
                 let drain =
                     begin.then_some(Drain { deadline: Some(Duration::from_secs(20)), ignore_system_jobs: false, meta: Default::default() });

@@ -11,7 +11,8 @@ use super::{Command, Rejection, Submission};
 use pannier_model::actor::Actor;
 use pannier_model::signing_key::KeyId;
 use pannier_model::variable::{VariableKey, VariableRequest};
-use pannier_model::{AllocId, ConfigValue, DeploymentId, Eligibility, EvalId, Job, JobKey, NodeId, Text};
+use pannier_model::volume_move::VolumeMove;
+use pannier_model::{AllocId, ConfigValue, DeploymentId, Eligibility, EvalId, Job, JobKey, NodeId, Text, VolumeId};
 
 /// A write that can be submitted to a server.
 pub trait Request: Send {
@@ -70,6 +71,7 @@ operations! {
     SetNodeEligibility -> NodeChange,
     DrainNode -> NodeChange,
     PurgeNode -> NodeChange,
+    MoveVolume -> VolumeMove,
     ChangeVariable -> u64,
     RotateRootKey -> KeyId,
     RemoveRootKey -> u64,
@@ -259,6 +261,22 @@ pub struct DrainNode {
 #[derive(Clone, Debug)]
 pub struct PurgeNode {
     pub id: NodeId,
+}
+
+/// Starts or cancels the move of a volume to another node.
+#[derive(Clone, Debug)]
+pub struct MoveVolume {
+    pub volume: VolumeId,
+    pub action: MoveAction,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum MoveAction {
+    /// Without a target, the server chooses one.
+    Start(Option<NodeId>),
+    /// Returns the move that would start, and changes nothing.
+    Check(Option<NodeId>),
+    Cancel,
 }
 
 /// Writes, deletes or locks a variable. If nothing has to change, the response is the variable's index.

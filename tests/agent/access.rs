@@ -61,7 +61,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "GET /v1/operator/raft/configuration", "GET /v1/acl/policies", "GET /v1/acl/policy/{name}",
         "GET /v1/acl/explain", "GET /v1/acl/roles", "GET /v1/acl/role/{id}", "GET /v1/acl/role/name/{name}", "GET /v1/acl/token/{id}",
         "GET /v1/operator/scheduler/configuration", "GET /v1/operator/keyring/keys", "GET /v1/operator/autopilot/configuration",
-        "GET /v1/operator/autopilot/health", "GET /v1/openapi.json",
+        "GET /v1/operator/autopilot/health", "GET /v1/openapi.json", "GET /v1/volume/host/{id}/moves",
         "GET /v1/quotas", "GET /v1/quota/{name}", "GET /v1/quota-usages", "GET /v1/quota/usage/{name}",
         "GET /v1/volumes", "GET /v1/volume/host/{id}", "GET /v1/volumes/claims",
     ]),
@@ -79,6 +79,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/client/allocation/{id}/signal",
     ]),
     (Operate, &[
+        "PUT DELETE /v1/volume/host/{id}/move",
         "PUT /v1/ingress/retry/{host}",
         "PUT /v1/volume/host/register", "DELETE /v1/volume/host/{id}", "PUT /v1/volume/host/{id}/recover", "DELETE /v1/volumes/claim/{id}",
         "PUT /v1/node/{id}/evaluate", "PUT /v1/node/{id}/eligibility", "PUT /v1/node/{id}/drain", "PUT /v1/node/{id}/purge",
@@ -100,7 +101,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/acl/auth-method", "PUT DELETE /v1/acl/auth-method/{name}", "PUT /v1/acl/binding-rule", "PUT DELETE /v1/acl/binding-rule/{id}",
     ]),
     (Everything, &[
-        "GET PUT DELETE /v1/var/{*path}", "PUT /v1/agent/program",
+        "GET PUT DELETE /v1/var/{*path}", "PUT /v1/agent/program", "GET /v1/client/volume/{id}/pass",
     ]),
 ];
 

@@ -19,6 +19,7 @@ mod strain;
 mod trust;
 mod upkeep;
 mod versions;
+mod volume_moves;
 mod volume_placement;
 mod waiting;
 

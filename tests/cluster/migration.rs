@@ -39,7 +39,7 @@ fn all_kinds_of_files_move_and_a_failure_is_an_event() {
     let Some(mut cluster) = Cluster::new("move", &["s1", "c1", "c2"]) else { return };
     cluster.bootstrap("s1");
     cluster.join_clients(&["c1", "c2"]);
-    let (_, old) = run_on(&mut cluster, "c1");
+    let (first, old) = run_on(&mut cluster, "c1");
     let fill = || -> std::io::Result<()> {
         fs::create_dir(old.join("db"))?;
         fs::write(old.join("db/rows"), "rows")?;
@@ -64,9 +64,14 @@ fn all_kinds_of_files_move_and_a_failure_is_an_event() {
     assert!(sparse.len() == 1 << 30 && sparse.blocks() < 1024);
     assert!(new.join("pipe").metadata().expect("a pipe").file_type().is_fifo());
 
-    let too_deep = format!("{}/", "d".repeat(200)).repeat(25);
+    // A node of an earlier release does not ask for the copier's format.
+    let url = format!("http://127.0.0.1:4646/v1/client/allocation/{}/snapshot", first["ID"].as_str().expect("an id"));
+    let read = |query: &str| cluster.curl("s1", &["-s", "-H", &cluster.token_header(), &format!("{url}{query}")]);
+    assert!(read("").contains("ustar") && read("?copier=true").starts_with("\0pannier-copy"));
+
+    let too_deep = "d/".repeat(300);
     assert!(Command::new("mkdir").args(["-p", &too_deep]).current_dir(&new).status().expect("mkdir runs").success());
     let (alloc, _) = run_on(&mut cluster, "c1");
     let events = alloc["TaskStates"].to_string();
-    assert!(events.contains("Migration Failed") && events.contains("too long"), "{events}");
+    assert!(events.contains("Migration Failed") && events.contains("levels of directories"), "{events}");
 }

@@ -19,6 +19,7 @@ use pannier::runtime::shim::record::ShimState;
 use pannier::state::command::Request;
 use pannier::state::{State, snapshot};
 use pannier::util::clock::Timestamp;
+use pannier_volumes::copy::{self, Pass, Rules};
 use serde::Serialize;
 
 /// The length of an envelope's header in bytes.
@@ -38,6 +39,7 @@ fn main() -> io::Result<()> {
     seeds.templates()?;
     seeds.dns()?;
     seeds.ingress()?;
+    seeds.volume_copy()?;
     seeds.requests()
 }
 
@@ -123,6 +125,21 @@ impl Seeds {
             rest = next;
         }
         self.write("codec_envelope", "snapshot-rows", &rows)
+    }
+
+    fn volume_copy(&self) -> io::Result<()> {
+        let tree = tempfile::tempdir()?;
+        let path = |name: &str| tree.path().join(name);
+        fs::create_dir(path("a"))?;
+        fs::write(path("a/file"), "content")?;
+        fs::hard_link(path("a/file"), path("b"))?;
+        std::os::unix::fs::symlink("../outside", path("c"))?;
+        let mut stream = Vec::new();
+        let first = copy::send(tree.path(), Rules::EVERYTHING, Pass::Live, None, &mut stream).map_err(io::Error::other)?;
+        fs::File::options().write(true).open(path("b"))?.set_len(1 << 16)?;
+        fs::remove_file(path("c")).and_then(|()| fs::write(path("c"), "file"))?;
+        copy::send(tree.path(), Rules::EVERYTHING, Pass::Last, Some(first), &mut stream).map_err(io::Error::other)?;
+        self.write("volume_copy", "two-passes", stream)
     }
 
     fn ingress(&self) -> io::Result<()> {

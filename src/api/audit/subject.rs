@@ -60,7 +60,7 @@ impl Sensitivity {
         match (route.verb, route.capability) {
             // Nomad's clients use GET for these.
             (Verb::Get, AllocExec | NodeWrite) => Some(Self::Change),
-            (Verb::Get, VariablesRead | SnapshotSave | ReadFs | AllocMigrate) => Some(Self::Read),
+            (Verb::Get, VariablesRead | SnapshotSave | ReadFs | AllocMigrate | VolumeMigrate) => Some(Self::Read),
             (Verb::Get, _) | (_, PlanJob) => None,
             // Searches and checks have a body, but only the leader changes the cluster.
             _ if route.served_by == ServedBy::Server => None,

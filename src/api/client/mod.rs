@@ -30,6 +30,7 @@ mod stream;
 mod tls;
 mod ui_proxy;
 mod variables;
+mod volume_moves;
 mod volumes;
 
 #[cfg(any(test, feature = "testing"))]

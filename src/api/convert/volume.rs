@@ -38,6 +38,7 @@ impl From<&Volume> for HostVolume {
             modify_time: volume.modify_time.0,
             problem: volume.status.problem().map(ToString::to_string).unwrap_or_default(),
             operation: volume.operation.map(VolumeOperation::name).unwrap_or_default().to_owned(),
+            per_node: volume.is_per_node(),
             recoverable_until: volume.deleted_at.filter(|_| !is_purging).map(|at| (at + RECOVERABLE_FOR).rfc3339()),
             ..Self::default()
         }

@@ -11,6 +11,7 @@ use super::{ExecInputs, ExecOutputs, ExecRequest, NodeError, NodeImages};
 use crate::types::check::CheckResult;
 use crate::types::node::NodeMetaResponse;
 use crate::types::stats::{AllocResourceUsage, HostStats};
+use pannier_model::volume_move::PassRequest;
 use pannier_model::{AllocId, Job, JobKey, NodeId, Text};
 use pannier_util::clock::Timestamp;
 use pannier_util::metrics::MetricKey;
@@ -90,9 +91,14 @@ pub trait NodeApi: Send + Sync + 'static {
     /// The bytes from `offset` to the end, at most `limit`.
     fn read_file(&self, alloc: AllocId, path: String, offset: u64, limit: Option<u64>) -> BoxFuture<'_, Result<ByteStream, NodeError>>;
 
-    /// The data of an ended allocation for its replacement on another node, as a tar archive.
-    fn data(&self, alloc: AllocId) -> BoxFuture<'_, Result<ByteStream, NodeError>> {
+    /// The data of an ended allocation for its replacement on another node: a pass of the copier, or a tar archive.
+    fn data(&self, alloc: AllocId, _is_for_copier: bool) -> BoxFuture<'_, Result<ByteStream, NodeError>> {
         Box::pin(std::future::ready(Err(NodeError::UnknownAllocation(alloc.to_string()))))
+    }
+
+    /// One pass of the copier over a volume that moves away from this node.
+    fn volume_pass(&self, _request: PassRequest) -> Result<ByteStream, NodeError> {
+        Err(NodeError::Invalid("this node has no volumes".to_owned()))
     }
 
     /// A file from a position on. With `follow`, also the data that is appended later.

@@ -15,6 +15,7 @@ use super::framing;
 use super::handles::NodeApi;
 use super::types::allocation::{AllocationRestartRequest, AllocationSignalRequest};
 use super::types::node::NodeMetaRequest;
+use pannier_model::volume_move::PassRequest;
 use pannier_model::{AllocId, NodeId};
 
 pub fn unknown_allocation(id: &str) -> ApiError {
@@ -58,7 +59,16 @@ pub async fn allocation_stats(call: Call) -> HandlerResult {
 /// The data of an ended allocation. The node that runs its replacement sends this request.
 pub async fn data(call: Call) -> HandlerResult {
     let (id, node) = node_of_allocation(&call).await?;
-    Ok(framing::bytes(node.data(id).await?))
+    Ok(framing::bytes(node.data(id, call.query.flag("copier", false)?).await?))
+}
+
+/// One pass over a moving volume. The target of the move sends this request.
+pub async fn volume_pass(call: Call) -> HandlerResult {
+    let volume = call.id("volume not found")?;
+    let number = call.query.number("move_number")?.and_then(|number| u32::try_from(number).ok());
+    let number = number.ok_or_else(|| ApiError::bad_request("move_number must be the number of a move"))?;
+    let request = PassRequest { number, volume, base: call.query.number("base")?, is_last: call.query.flag("last", false)? };
+    Ok(framing::bytes(asked_node(&call)?.volume_pass(request)?))
 }
 
 pub async fn checks(call: Call) -> HandlerResult {

@@ -32,6 +32,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "all" boolean "Also what belongs to an earlier job of the same name";
     "allocID" string "The allocation; without it, any running one that has the action";
     "at" string "A time in the output (RFC 3339). `offset` counts from there, backwards with `origin=end`. A search returns the matches around it";
+    "base" integer "The id of the last pass that the receiver has completed";
     "caller" string "Only those of this caller: its kind, its name, or the accessor of its token";
     "capability" string "The name of a capability, such as `submit-job`";
     "cas" integer "Only if the object was last changed at this index";
@@ -39,6 +40,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "command" string "The program and its arguments as a list in JSON";
     "consistent" boolean "Have the leader confirm with a quorum that it still leads before it answers";
     "deleted" boolean "The deleted ones instead of the others";
+    "copier" boolean "In the format of pannier's copier instead of as a tar archive";
     "denied" boolean "Only denied requests";
     "diagnostics" boolean "Answer errors as a list of diagnostics in JSON";
     "diff_tag" string "Compare all versions with the one of this name";
@@ -61,6 +63,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "job_id" string "Only those of this job";
     "jobs" boolean "Include the job of each allocation (default: true)";
     "full" boolean "Also encrypt anew what is there already";
+    "last" boolean "The last pass, which needs the volume to be unused";
     "limit" integer "At most this many bytes";
     "lock-acquire" string "Take the variable's lock";
     "lock-release" string "Give the variable's lock back";
@@ -68,6 +71,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "log_json" boolean "Lines of JSON";
     "log_level" string "The least severe level shown: trace, debug, info, warn or error";
     "meta" boolean "Also the metadata of jobs";
+    "move_number" integer "The number of a move";
     "namespace" string "The namespace; `*` for all of them in lists. `default` when left out";
     "next_token" string "Where the page begins (X-Nomad-NextToken of the page before)";
     "no_shutdown_delay" boolean "Stop without waiting for `shutdown_delay`";

@@ -54,6 +54,7 @@ mod scaling;
 mod search;
 mod services;
 mod variables;
+mod volume_moves;
 mod volumes;
 
 use axum::http::Method;
@@ -72,6 +73,7 @@ static NOUNS: &[&[Route]] = &[
     deployments::ROUTES,
     variables::ROUTES,
     volumes::ROUTES,
+    volume_moves::ROUTES,
     certificates::ROUTES,
     scaling::ROUTES,
     search::ROUTES,
@@ -128,6 +130,8 @@ pub enum Scope {
     ScalingPolicy,
     Node,
     NodePool,
+    /// A volume by its id, for the target of its move.
+    MovedVolume,
     /// In the namespace of the query.
     Variable,
 }

@@ -41,6 +41,7 @@ pub mod status;
 pub mod task;
 pub mod variable;
 pub mod volume;
+pub mod volume_move;
 
 #[cfg(test)]
 mod tests;

@@ -61,6 +61,8 @@ pub struct HostVolume {
     /// The ids of the jobs that name it.
     #[serde(deserialize_with = "null_as_default")]
     pub jobs: Vec<String>,
+    /// A system job has made it for its node, so it cannot be moved.
+    pub per_node: bool,
     /// When the data of a deleted volume is removed.
     pub recoverable_until: Option<String>,
 }

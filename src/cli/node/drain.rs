@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use clap::Args;
 
 use super::OneNode;
@@ -11,6 +11,7 @@ use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::output::print;
 use crate::time;
+use crate::volume::move_all;
 use pannier_api::types::node::{DrainSpec, NodeDrainRequest};
 use pannier_api::types::status::Eligibility;
 use pannier_util::clock::Timestamp;
@@ -30,6 +31,7 @@ Examples:
   pannier node drain -enable 0a1b2c3d
   pannier node drain -enable -deadline 10m -ignore-system -detach 0a1b2c3d
   pannier node drain -enable -m 'new disk' -force -self
+  pannier node drain -enable -move-volumes 0a1b2c3d
   pannier node drain -monitor 0a1b2c3d
   pannier node drain -disable 0a1b2c3d")]
 pub struct DrainArgs {
@@ -53,6 +55,9 @@ pub struct DrainArgs {
     /// Do not stop system jobs
     #[arg(long, requires = "enable")]
     ignore_system: bool,
+    /// First move the node's volumes to other nodes, and wait for that even with -detach
+    #[arg(long, requires = "enable")]
+    move_volumes: bool,
     /// Reason for the drain, shown in the node's status
     #[arg(short = 'm', value_name = "MESSAGE", requires = "enable")]
     message: Option<String>,
@@ -96,6 +101,10 @@ impl DrainArgs {
         }
         if self.enable {
             let drain_spec = Some(DrainSpec { deadline: self.deadline_nanos()?, ignore_system_jobs: self.ignore_system });
+            if self.move_volumes {
+                // Before the drain, so that a job can start here again if its move fails.
+                move_all(&session, &id).await.context("the drain has not started")?;
+            }
             let meta = self.message.iter().map(|message| ("message".to_owned(), message.clone())).collect();
             session.client.drain_node(&id, &NodeDrainRequest { node_id: id.clone(), drain_spec, meta, ..Default::default() }).await?;
             print(&format!("Node {id:?} is being drained"))?;

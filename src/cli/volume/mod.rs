@@ -14,6 +14,8 @@ pub mod status;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 
+pub use move_volume::move_all;
+
 use super::connection::Session;
 use super::exit::Outcome;
 use pannier_api::client::Client;

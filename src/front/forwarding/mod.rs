@@ -11,6 +11,7 @@
 
 pub mod caller;
 mod client;
+mod other_nodes;
 mod program_upload;
 mod sessions;
 mod tunnels;
@@ -23,7 +24,7 @@ use axum::body::Body;
 use axum::http::{HeaderValue, Method, Request, Response, StatusCode};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::time::Instant;
 use tower::ServiceExt as _;
 
@@ -36,9 +37,8 @@ use crate::revocation::Revocation;
 use pannier_api::routes::{ServedBy, Transfer};
 use pannier_api::{NO_PATH_TO_NODE, Target, exec_socket};
 use pannier_auth::Principal;
+use pannier_model::NodeId;
 use pannier_model::security::Identity;
-use pannier_model::{AllocId, NodeId};
-use pannier_node::{DataStream, NoData, OtherNodes};
 use pannier_raft::{Consistency, LEADER_WAIT};
 use pannier_rpc::{Channel, RemoteLink, RpcError};
 use pannier_server::{Server, request_id};
@@ -181,23 +181,6 @@ impl Forwarder {
         let query = request.uri().query().unwrap_or_default();
         let named = query_string::raw_value(query, "node_id").and_then(|id| id.parse().ok());
         named.or_else(|| Some(server.store().load().allocation(Target::of(request).allocation()?)?.node_id))
-    }
-}
-
-impl OtherNodes for Forwarder {
-    fn data_of(&self, alloc: AllocId) -> BoxFuture<'_, Result<DataStream, NoData>> {
-        async move {
-            let mut request = Request::new(Body::empty());
-            *request.uri_mut() =
-                format!("/v1/client/allocation/{alloc}/snapshot").parse().map_err(|error| NoData::Unreachable(format!("{error}")))?;
-            let response = self.serve(Principal::Agent, request).await;
-            match response.status() {
-                StatusCode::OK => Ok(response.into_body().into_data_stream().map_err(std::io::Error::other).boxed()),
-                StatusCode::BAD_REQUEST => Err(NoData::StillRuns),
-                other => Err(NoData::Unreachable(format!("its node does not answer ({other})"))),
-            }
-        }
-        .boxed()
     }
 }
 

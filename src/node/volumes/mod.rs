@@ -28,6 +28,7 @@ use tokio::sync::watch;
 pub use claim::{ClaimedVolumes, claim};
 pub use context::{Context, WorkReceiver};
 pub use mounts::{give_to_user, mounts};
+pub use moves::send_pass;
 
 use crate::config::NodeConfig;
 use crate::runners::Runners;
@@ -47,6 +48,7 @@ pub struct NodeVolumes {
     file: PathBuf,
     known: watch::Sender<Known>,
     work: watch::Sender<Option<Arc<VolumeWork>>>,
+    sent_passes: moves::SentPasses,
 }
 
 /// One lock protects the volumes and their users, so that no task claims a volume after it is held.
@@ -79,7 +81,7 @@ impl NodeVolumes {
             read.inspect_err(|error| tracing::warn!(%error, "cannot read the stored list of volumes")).ok()
         });
         let known = Known { volumes: stored.map(|stored| stored.0).unwrap_or_default(), ..Known::default() };
-        Self { file, known: watch::Sender::new(known), work: watch::Sender::new(None) }
+        Self { file, known: watch::Sender::new(known), work: watch::Sender::new(None), sent_passes: Default::default() }
     }
 
     /// Takes the work from a batch. This must happen before the batch's allocations start.

@@ -17,6 +17,7 @@ mod one_time_token;
 mod quota;
 mod token;
 mod volume;
+mod volume_move;
 mod web_logout;
 mod write;
 
@@ -51,5 +52,6 @@ define::tables! {
     CertificateIssuers(certificate_issuers: pannier_model::certificate::CertificateIssuer),
     Volumes(volumes: pannier_model::volume::Volume),
     VolumeClaims(volume_claims: pannier_model::volume::VolumeClaim),
+    VolumeMoves(volume_moves: pannier_model::volume_move::VolumeMove),
     // The order is stored: add new tables at the end.
 }

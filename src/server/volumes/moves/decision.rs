@@ -1,0 +1,119 @@
+//! The steps of a move, as functions of the state, a report and the time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::start;
+use pannier_model::volume::{Volume, VolumeOperation};
+use pannier_model::volume_move::{MoveEvent, MovePhase, MovedVolume, VolumeMove};
+use pannier_model::{NodeId, NodeStatus};
+use pannier_state::objects::{AnyWrite, Write};
+use pannier_state::{Command, State};
+use pannier_util::clock::Timestamp;
+
+/// A move fails if its target is silent, or its users do not stop, for this long.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
+/// How long an ended move can be seen.
+pub(super) const KEPT_FOR: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The phase that follows from the state alone, if it is a new one.
+pub(super) fn due_phase(state: &State, row: &VolumeMove, now: Timestamp) -> Option<MovePhase> {
+    if !row.is_active() {
+        return None;
+    }
+    if let Some(reason) = obstacle(state, row) {
+        return Some(MovePhase::Failed(reason.into()));
+    }
+    let is_used = || volumes(state, row).any(|volume| !state.volume_users(volume).is_empty());
+    let is_late = now.since(row.updated_at) >= TIMEOUT;
+    let reason = match row.phase {
+        MovePhase::Stopping if !is_used() => return Some(MovePhase::Finishing),
+        MovePhase::Stopping if is_late => "its users did not stop within 10 minutes",
+        MovePhase::Finishing if is_used() => "an allocation has used it during the last pass",
+        _ if is_late => "the target has not reported for 10 minutes",
+        _ => return None,
+    };
+    Some(MovePhase::Failed(reason.into()))
+}
+
+/// The move after a report. `None` if the report is outdated, or not from the node that has to send it.
+pub(super) fn after_report(state: &State, row: &VolumeMove, node: NodeId, event: MoveEvent, now: Timestamp) -> Option<VolumeMove> {
+    if event == MoveEvent::CleanedUp {
+        return (row.node_to_clean() == Some(node)).then(|| VolumeMove { is_cleaned_up: true, ..row.clone() });
+    }
+    if !row.is_active() || node != row.target {
+        return None;
+    }
+    if let Some(phase) = due_phase(state, row, now) {
+        return Some(in_phase(row, phase, now));
+    }
+    let (phase, progress) = match (&row.phase, event) {
+        (_, MoveEvent::Failed(reason)) => (MovePhase::Failed(reason), row.progress),
+        (MovePhase::Copying | MovePhase::Finishing, MoveEvent::Progress(progress)) => (row.phase.clone(), progress),
+        (MovePhase::Copying, MoveEvent::CaughtUp(progress)) => {
+            // The copy may have taken hours. Nothing is stopped for a target that no longer fits.
+            (start::check_again(state, row, now).map_or_else(|reason| MovePhase::Failed(reason.into()), |()| MovePhase::Stopping), progress)
+        }
+        (MovePhase::Finishing, MoveEvent::Complete(progress)) => (MovePhase::Done, progress),
+        _ => return None,
+    };
+    Some(VolumeMove { progress, ..in_phase(row, phase, now) })
+}
+
+pub(super) fn in_phase(row: &VolumeMove, phase: MovePhase, now: Timestamp) -> VolumeMove {
+    let held_at = row.held_at.or((phase == MovePhase::Stopping).then_some(now));
+    VolumeMove { phase, held_at, updated_at: now, ..row.clone() }
+}
+
+/// The one write that stores `next`, and gives its volumes what its phase means for them. It is rejected if a row has changed since `state`.
+pub(super) fn write(state: &State, next: &VolumeMove) -> Command {
+    let before = state.object::<VolumeMove>(&next.number);
+    let mut writes: Vec<AnyWrite> = vec![Write::put(next.clone()).if_index(Some(before.map_or(0, |row| row.modify_index))).into()];
+    if before.is_some_and(|row| row.phase == next.phase) {
+        return Command::WriteObjects { writes };
+    }
+    // A lock that was lost may belong to another operation by now.
+    for volume in volumes(state, next).filter(|volume| before.is_none() || volume.operation == Some(VolumeOperation::Move)) {
+        let (node, copy) = if next.phase == MovePhase::Done { (next.target, next.number) } else { (volume.node, volume.copy) };
+        let operation = next.is_active().then_some(VolumeOperation::Move);
+        let is_held = matches!(next.phase, MovePhase::Stopping | MovePhase::Finishing);
+        let changed = Volume { node, copy, operation, is_held, modify_time: next.updated_at, ..Volume::clone(volume) };
+        writes.push(Write::put(changed).if_index(Some(volume.modify_index)).into());
+    }
+    Command::WriteObjects { writes }
+}
+
+/// A node that has left the cluster never cleans up.
+pub(super) fn is_garbage(state: &State, row: &VolumeMove, now: Timestamp) -> bool {
+    !row.is_active() && now.since(row.updated_at) >= KEPT_FOR && row.node_to_clean().is_none_or(|node| state.node(node).is_none())
+}
+
+/// When the time alone can change what is due for a move.
+pub(super) fn next_check(row: &VolumeMove, now: Timestamp) -> Timestamp {
+    let due = row.updated_at + if row.is_active() { TIMEOUT } else { KEPT_FOR };
+    if due > now { due } else { now + TIMEOUT }
+}
+
+pub(super) fn volumes<'a>(state: &'a State, row: &'a VolumeMove) -> impl Iterator<Item = &'a Arc<Volume>> {
+    row.volumes.iter().filter_map(|moved| state.volume(moved.id))
+}
+
+/// Why an active move cannot go on.
+fn obstacle(state: &State, row: &VolumeMove) -> Option<String> {
+    for id in [row.source, row.target] {
+        match state.node(id) {
+            Some(node) if node.status == NodeStatus::Ready => {}
+            Some(node) => return Some(format!("node {:?} is {}", node.name, node.status.name())),
+            None => return Some(format!("node {} has left the cluster", id.short())),
+        }
+    }
+    let is_intact = |moved: &MovedVolume| {
+        state.volume(moved.id).is_some_and(|volume| {
+            (volume.node, volume.copy, volume.operation) == (row.source, moved.source_copy, Some(VolumeOperation::Move))
+                && volume.is_held == (row.phase != MovePhase::Copying)
+                && !volume.is_deleted()
+        })
+    };
+    row.volumes.iter().find(|moved| !is_intact(moved)).map(|moved| format!("volume {:?} was deleted or changed", moved.name))
+}
