@@ -31,6 +31,7 @@ async fn run() {
     let mut loops = JoinSet::new();
     let config = ServerConfig {
         metrics: std::sync::Arc::default(),
+        backup_staging: Default::default(),
         region: "global".into(),
         name: "bench".into(),
         heartbeats: HeartbeatConfig::default(),

@@ -6,6 +6,7 @@ use pannier::agent::network_services::{NAME_SERVER_MODE, name_server_main};
 use pannier::artifacts::place::{self, Placement};
 use pannier::images::unpack::{self, UnpackArgs};
 use pannier::ingress::{INGRESS_MODE, ingress_main};
+use pannier::model::backup_worker::WORKER_MODE;
 use pannier::network::{PROXY_MODE, proxy_main};
 use pannier::runtime::shim::{self, ShimArgs};
 
@@ -23,6 +24,7 @@ fn main() -> ExitCode {
         [mode, rest @ ..] if mode == PROXY_MODE => return ExitCode::from(proxy_main(rest)),
         [mode, rest @ ..] if mode == NAME_SERVER_MODE => return ExitCode::from(name_server_main(rest)),
         [mode] if mode == INGRESS_MODE => return ExitCode::from(ingress_main()),
+        [mode] if mode == WORKER_MODE => return ExitCode::from(pannier::node::backup_worker::main()),
         _ => {}
     }
     let exit =

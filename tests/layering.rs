@@ -37,7 +37,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("raft", &["util", "model", "codec", "state", "rpc"]),
     ("server", &["util", "model", "codec", "state", "scheduler", "tls", "auth", "raft", "rpc", "acme"]),
     ("runtime", &["util", "model", "images", "isolation"]),
-    ("node", &["util", "model", "codec", "tls", "rpc", "runtime", "isolation", "network", "template", "artifacts", "volumes"]),
+    ("node", &["util", "backup", "model", "codec", "tls", "rpc", "runtime", "isolation", "network", "template", "artifacts", "volumes"]),
     ("api", &["util", "model", "jobspec", "state", "scheduler", "auth", "login"]),
     ("web", &["util", "model", "manual", "jobspec", "state", "auth", "api"]),
     ("front", &["util", "model", "state", "tls", "auth", "rpc", "raft", "server", "network", "runtime", "node", "api", "web"]),

@@ -53,6 +53,8 @@ settings! {
         pub offline_cache: OfflineCacheOptions = OfflineCacheOptions::default();
         /// Whether to stop allocations that exceed `ephemeral_disk`.
         pub enforce_ephemeral_disk: bool = false;
+        /// Directories in which `backup` blocks may store backups.
+        pub backup_dirs: Option<Vec<PathBuf>> = None;
         /// Number of ended allocations whose files are kept.
         pub gc_max_allocs: usize = GarbageOptions::default().max_ended;
         /// Disk usage in % above which these files are deleted.

@@ -89,7 +89,8 @@ async fn start_standalone(config: &AgentConfig, data_dir: &Path, lines: LogLines
     let raft = Raft::open(raft_config).await?;
     let mut parts = Parts::new(config, data_dir)?;
     let seal_key = Arc::new(TrustDirectory::new(data_dir, "server").standalone_seal_key()?);
-    let server = Server::start(raft.clone(), server_config(config, vec![Arc::clone(&seal_key)], &parts.metrics), &mut parts.tasks);
+    let server =
+        Server::start(raft.clone(), server_config(config, data_dir, vec![Arc::clone(&seal_key)], &parts.metrics), &mut parts.tasks);
     parts.raft = Some(raft);
     parts.start_node(config, data_dir, address, Arc::new(LocalLink(Arc::clone(&server)))).await?;
     // Nothing listens at this address, but clients expect a server to have an RPC port.
@@ -371,7 +372,7 @@ pub async fn listen_http(config: &AgentConfig) -> Result<(Vec<TcpListener>, Vec<
     Ok((listeners, addresses))
 }
 
-pub fn server_config(config: &AgentConfig, seal_keys: Vec<Arc<SealKey>>, metrics: &Arc<Registry>) -> ServerConfig {
+pub fn server_config(config: &AgentConfig, data_dir: &Path, seal_keys: Vec<Arc<SealKey>>, metrics: &Arc<Registry>) -> ServerConfig {
     let section = &config.server;
     ServerConfig {
         region: config.region.as_str().into(),
@@ -398,6 +399,7 @@ pub fn server_config(config: &AgentConfig, seal_keys: Vec<Arc<SealKey>>, metrics
         oidc_issuer: section.oidc_issuer.clone(),
         datacenter: config.datacenter.as_str().into(),
         http_port: config.ports.http,
+        backup_staging: data_dir.join("server/backup"),
         metrics: Arc::clone(metrics),
     }
 }
@@ -442,6 +444,7 @@ fn node_config(config: &AgentConfig, data_dir: &Path, address: SocketAddr) -> No
         offline_cache: section.offline_cache.clone(),
         garbage: section.garbage(),
         enforce_ephemeral_disk: section.enforce_ephemeral_disk,
+        backup_dirs: section.backup_dirs.clone().unwrap_or_default(),
         cgroup_parent: section.cgroup_parent.as_str().into(),
         ..defaults
     }

@@ -108,6 +108,11 @@ pub fn unpack(bytes: &[u8]) -> Result<(ArchiveMeta, Vec<u8>), ArchiveError> {
     Ok((meta, state))
 }
 
+/// The index of the last change in an encoded state.
+pub fn index_of(state: &[u8]) -> Result<u64, String> {
+    pannier_state::snapshot::decode(state).map(|state| state.index()).map_err(|error| error.to_string())
+}
+
 /// The number of rows of each kind in an archive.
 pub fn contents(state: &[u8]) -> Result<Vec<(&'static str, usize)>, String> {
     let state = pannier_state::snapshot::decode(state).map_err(|error| error.to_string())?;

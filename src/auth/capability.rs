@@ -173,6 +173,8 @@ capabilities! {
     AgentWrite "agent-write" Operate Agent,
     /// Replace the program that an agent runs.
     AgentUpgrade "agent-upgrade" Everything Management,
+    /// Choose where the state is saved, with the key that opens its variables.
+    ClusterBackup "cluster-backup" Everything Management,
 
     /// Change the members of the Raft group, collect garbage, and delete evaluations.
     ClusterManage "cluster-manage" Operate Management,

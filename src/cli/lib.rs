@@ -9,6 +9,7 @@ mod agent_info;
 mod alloc;
 mod argv;
 mod audit;
+mod backups;
 mod bundle;
 mod certificates;
 mod completion;

@@ -66,6 +66,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("VolumeRequest", "capacity", 7),
     ("VolumeRequest", "plugin", 7),
     ("VolumeRequest", "parameters", 7),
+    ("VolumeRequest", "backup", 7),
 ];
 
 pub(crate) static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::new(ADDED));

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::backup_policy::BackupPolicy;
 use super::on_requests::OnRequests;
 use super::policy::{DisconnectStrategy, MigrateStrategy, ReschedulePolicy, RestartPolicy, UpdateStrategy};
 use super::service::Service;
@@ -151,6 +153,8 @@ pub struct VolumeRequest {
     /// For the plugin.
     #[serde(default)]
     pub parameters: BTreeMap<Text, Text>,
+    #[serde(default)]
+    pub backup: Option<Arc<BackupPolicy>>,
 }
 
 impl VolumeRequest {

@@ -1,10 +1,12 @@
 //! A volume that the cluster manages: a directory on one node that outlives jobs. Nomad calls it a dynamic host volume.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::backup_policy::BackupPolicy;
 use super::{AllocId, ClaimId, Constraint, JobKey, MebiBytes, NodeId, Text, VolumeId};
 use pannier_util::clock::Timestamp;
 
@@ -49,6 +51,8 @@ pub struct Volume {
     pub operation: Option<VolumeOperation>,
     /// No instance may use it: the scheduler stops its users, and places them again when this ends.
     pub is_held: bool,
+    /// The block of its specification. It goes before that of a job.
+    pub backup: Option<Arc<BackupPolicy>>,
     pub create_time: Timestamp,
     /// Every write has to set it: the evaluations that a change causes get this time.
     pub modify_time: Timestamp,
@@ -149,6 +153,7 @@ impl Volume {
             copy: 0,
             operation: None,
             is_held: false,
+            backup: None,
             create_time: now,
             modify_time: now,
             create_index: 0,

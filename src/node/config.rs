@@ -64,6 +64,8 @@ pub struct NodeConfig {
     pub garbage: GarbageOptions,
     /// Whether to end allocations that use more disk space than their group's `ephemeral_disk`.
     pub enforce_ephemeral_disk: bool,
+    /// The directories in which backups may be stored.
+    pub backup_dirs: Vec<PathBuf>,
     /// The cgroup, relative to the cgroup mounts, below which tasks run.
     pub cgroup_parent: Text,
 }
@@ -134,6 +136,7 @@ impl NodeConfig {
             offline_cache: OfflineCacheOptions::default(),
             garbage: GarbageOptions::default(),
             enforce_ephemeral_disk: false,
+            backup_dirs: Vec::new(),
             cgroup_parent: Self::DEFAULT_CGROUP_PARENT.into(),
         }
     }

@@ -16,6 +16,7 @@ pub mod admission;
 mod alloc_dir;
 mod alloc_network;
 pub mod alloc_runner;
+pub mod backup_worker;
 mod beneath;
 pub mod checks;
 mod cni_args;

@@ -11,6 +11,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
+use super::cgroup::CgroupPaths;
 use super::exec::{ExecError, ExecRequest, ExecSession};
 use super::launch::{HealthPlan, LaunchPlan};
 use pannier_isolation::plan::{DevicePlan, LinkPlan, MountPlan};
@@ -280,6 +281,11 @@ pub trait TaskHandle: Send + Sync + 'static {
     /// Runs another command beside the task.
     fn exec(&self, _request: ExecRequest) -> BoxFuture<'_, Result<ExecSession, ExecError>> {
         std::future::ready(Err(ExecError::Unsupported)).boxed()
+    }
+
+    /// The group that has all its processes. `None`: it runs without one.
+    fn cgroup(&self) -> Option<&CgroupPaths> {
+        None
     }
 
     /// The health check that its image brings.

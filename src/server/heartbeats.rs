@@ -131,6 +131,13 @@ impl Heartbeats {
         self.orphans.contains(&node)
     }
 
+    /// Stops waiting for the node if it is an orphan.
+    pub fn expire_orphan(&mut self, node: NodeId, now: Instant) {
+        if self.is_orphan(node) {
+            self.deadlines.entry(node).and_modify(|at| *at = now);
+        }
+    }
+
     /// How long a new leader waits for nodes to contact it.
     pub fn failover_ttl(&self) -> Duration {
         let computed = || self.pace().ttl * 2 + self.config.heartbeat_grace + FIND_LEADER;

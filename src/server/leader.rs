@@ -21,6 +21,7 @@ use super::root_keys::RootKeys;
 use super::scheduling::Scheduler;
 use super::suspect_nodes::SuspectNodes;
 use super::volumes::VolumePurger;
+use super::volumes::backups::{BackupScheduler, ClusterBackup};
 use super::volumes::moves::VolumeMover;
 use pannier_model::NodeStatus;
 
@@ -35,6 +36,8 @@ fn start_controllers(server: &Arc<Server>) -> JoinSet<()> {
     tasks.spawn(run::<PeriodicJobs>(Arc::clone(server)));
     tasks.spawn(run::<GarbageCollector>(Arc::clone(server)));
     tasks.spawn(run::<VolumePurger>(Arc::clone(server)));
+    tasks.spawn(run::<BackupScheduler>(Arc::clone(server)));
+    tasks.spawn(run::<ClusterBackup>(Arc::clone(server)));
     tasks.spawn(run::<SigningKeys>(Arc::clone(server)));
     tasks.spawn(run::<RootKeys>(Arc::clone(server)));
     tasks.spawn(run::<Certificates>(Arc::clone(server)));

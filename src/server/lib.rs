@@ -97,6 +97,8 @@ pub struct ServerConfig {
     pub datacenter: Text,
     /// The port of the HTTP API. It is the same on all servers.
     pub http_port: u16,
+    /// A private directory for the files of a backup of the state. It exists only during one.
+    pub backup_staging: std::path::PathBuf,
     /// The registry for the server's metrics.
     pub metrics: Arc<Registry>,
 }

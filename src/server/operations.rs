@@ -47,6 +47,7 @@ impl Server {
             Operation::ChangeVariable(request, responder) => responder.send(self.change_variable(request.key, request.change).await?),
             Operation::RotateRootKey(request, responder) => responder.send(self.rotate_root_key(request.full).await?),
             Operation::RemoveRootKey(request, responder) => responder.send(self.remove_root_key(request.id).await?),
+            Operation::ChangeBackups(request, responder) => responder.send(Box::pin(self.change_backups(*request)).await?),
             Operation::CollectGarbage(_, responder) => {
                 self.collect_garbage();
                 responder.send(());

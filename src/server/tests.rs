@@ -32,6 +32,7 @@ impl Lone {
         let mut loops = JoinSet::new();
         let config = ServerConfig {
             metrics: Arc::default(),
+            backup_staging: Default::default(),
             region: "global".into(),
             name: "lone".into(),
             heartbeats: Default::default(),

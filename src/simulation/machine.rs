@@ -170,6 +170,7 @@ impl Machine {
             let heartbeats = HeartbeatConfig::default();
             let config = ServerConfig {
                 metrics: Arc::default(),
+                backup_staging: Default::default(),
                 region: "global".into(),
                 name: name.as_str().into(),
                 heartbeats,

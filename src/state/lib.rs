@@ -6,6 +6,7 @@
 
 mod allocation_ids;
 mod apply;
+pub mod backup_requests;
 pub mod changes;
 pub mod command;
 pub mod condition;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::backup_requests::{BackupsChanged, ChangeBackups};
 use super::{Command, Rejection, Submission};
 use pannier_model::actor::Actor;
 use pannier_model::signing_key::KeyId;
@@ -76,6 +77,7 @@ operations! {
     RotateRootKey -> KeyId,
     RemoveRootKey -> u64,
     CollectGarbage -> (),
+    ChangeBackups -> BackupsChanged,
 }
 
 /// Why a request failed. Nothing was changed, unless the variant says otherwise.

@@ -21,6 +21,7 @@ pub mod go_regex;
 pub mod heap;
 #[cfg(target_os = "linux")]
 pub mod interfaces;
+pub mod line_process;
 pub mod log_file;
 pub mod metrics;
 pub mod open_files;

@@ -48,6 +48,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "GET /v1/agent/servers", "GET /v1/status/leader", "GET /v1/status/peers", "GET /v1/regions",
     ]),
     (Reading, &[
+        "GET /v1/volumes/backups", "GET /v1/volume/host/{id}/backups", "GET /v1/operator/backup",
         "PUT /v1/jobs/parse", "PUT /v1/validate/job", "GET /v1/jobs/results", "GET /v1/job/{*id}", "GET /v1/job/{*id}/allocations", "GET /v1/job/{*id}/evaluations",
         "GET /v1/job/{*id}/deployments", "GET /v1/job/{*id}/deployment", "GET /v1/job/{*id}/summary", "GET /v1/job/{*id}/explain",
         "GET /v1/job/{*id}/versions", "GET /v1/job/{*id}/actions", "GET /v1/job/{*id}/submission", "GET /v1/job/{*id}/scale",
@@ -79,6 +80,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/client/allocation/{id}/signal",
     ]),
     (Operate, &[
+        "PUT DELETE /v1/volume/host/{id}/backup", "PUT /v1/volumes/restore",
         "PUT DELETE /v1/volume/host/{id}/move",
         "PUT /v1/ingress/retry/{host}",
         "PUT /v1/volume/host/register", "DELETE /v1/volume/host/{id}", "PUT /v1/volume/host/{id}/recover", "DELETE /v1/volumes/claim/{id}",
@@ -95,12 +97,14 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/quota", "PUT DELETE /v1/quota/{name}",
     ]),
     (Credentials, &[
+        "PUT /v1/operator/backup/run",
         "PUT /v1/operator/join-tokens", "PUT /v1/acl/token", "PUT /v1/acl/token/{id}", "PUT /v1/operator/ca/rotate",
         "PUT DELETE /v1/acl/policy/{name}", "PUT /v1/acl/role", "PUT DELETE /v1/acl/role/{id}",
         "PUT /v1/operator/token/rotate", "GET PUT /v1/operator/snapshot", "GET /v1/audit",
         "PUT /v1/acl/auth-method", "PUT DELETE /v1/acl/auth-method/{name}", "PUT /v1/acl/binding-rule", "PUT DELETE /v1/acl/binding-rule/{id}",
     ]),
     (Everything, &[
+        "PUT DELETE /v1/operator/backup",
         "GET PUT DELETE /v1/var/{*path}", "PUT /v1/agent/program", "GET /v1/client/volume/{id}/pass",
     ]),
 ];

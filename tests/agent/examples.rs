@@ -14,13 +14,14 @@ const NEEDS_MORE: [(&str, usize, &str); 3] =
 
 /// These examples refer to a registry or another host on the internet, which tests must not use. They are only validated here.
 /// `containers.rs` runs the ones with containers, with its own images.
-const NEEDS_INTERNET: [&str; 8] = [
+const NEEDS_INTERNET: [&str; 9] = [
     "bridge-sidecar",
     "cloud-image",
     "container",
     "load-balancer",
     "load-balancer-caddy",
     "load-balancer-nginx",
+    "postgres",
     "virtual-machine",
     "volumes",
 ];

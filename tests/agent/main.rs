@@ -4,6 +4,7 @@ mod access;
 mod acl;
 mod api_hosts;
 mod audit;
+mod backups;
 mod bad_input;
 mod certificates;
 mod clock;

@@ -3,6 +3,7 @@
 //! Needs root, iproute2 and curl; some tests also need nft or VDE. Without them, the tests report that they are skipped.
 
 mod audit;
+mod backups;
 mod certificates;
 mod dead_machines;
 mod faults;

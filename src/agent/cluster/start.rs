@@ -98,7 +98,7 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     let seal_key = Arc::new(seal_key);
     let earlier = directory.earlier_seal_key()?.map(Arc::new);
     let seal_keys = std::iter::once(Arc::clone(&seal_key)).chain(earlier).collect();
-    let server = Server::start(raft.clone(), server_config(config, seal_keys, &parts.metrics), &mut parts.tasks);
+    let server = Server::start(raft.clone(), server_config(config, data_dir, seal_keys, &parts.metrics), &mut parts.tasks);
     let mut new_authority = entry.new_authority;
     if entry.formation == Formation::Alone
         && let Some(authority) = new_authority.take()

@@ -6,6 +6,7 @@ mod acl;
 mod address;
 mod agent;
 mod allocations;
+mod backups;
 mod certificates;
 mod connector;
 mod deployments;

@@ -32,6 +32,7 @@ impl From<&Volume> for HostVolume {
             parameters: strings(&volume.parameters),
             host_path: volume.registered_path.as_ref().or(volume.path()).map(ToString::to_string).unwrap_or_default(),
             state: if volume.is_deleted() { "deleted" } else { volume.status.name() }.to_owned(),
+            backup: volume.backup.as_deref().map(pannier_jobspec::json::backup::to_api),
             create_index: volume.create_index,
             create_time: volume.create_time.0,
             modify_index: volume.modify_index,

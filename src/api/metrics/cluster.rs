@@ -22,6 +22,7 @@ pub fn gauges(api: &ApiContext) -> Gauges {
     if status.is_leader {
         gauges.extend(of_jobs(&state));
         gauges.extend(crate::certificates::gauges(&state, api.server.api_hosts(), Timestamp::now()));
+        gauges.extend(crate::volumes::backups::gauges(&state, Timestamp::now()));
         gauges.extend(of_evaluations(&state, Timestamp::now()));
         let alive = state.nodes().filter(|node| !matches!(node.status, NodeStatus::Down | NodeStatus::Disconnected)).count();
         gauges.insert(MetricKey::new("nomad.nomad.heartbeat.active", &[]), alive as f64);

@@ -9,6 +9,7 @@ pub use crate::types::acl::*;
 pub use crate::types::agent::*;
 pub use crate::types::allocation::*;
 pub use crate::types::audit::AuditPage;
+pub use crate::types::backup::{BackupStarted, BackupStatus, ClusterBackupRequest, RestoreRequest};
 pub use crate::types::certificate::PrivateRoot;
 pub use crate::types::check::CheckResult;
 pub use crate::types::deployment::*;

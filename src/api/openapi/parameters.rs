@@ -50,7 +50,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "eval_priority" integer "Priority of the evaluation, 1 to 100";
     "filter" string "An expression that rows must fulfil, such as `Status == \"running\"`";
     "follow" boolean "Go on as the file grows";
-    "force" boolean "Without waiting for members that have not heard of the last step. Delete a volume that may be in use on a node that does not answer";
+    "force" boolean "Without waiting for members that have not heard of the last step. Delete a volume that may be in use on a node that does not answer. Back up although the repository is missing or has other backups";
     "format" string "`prometheus` for its text format";
     "global" boolean "Only global tokens";
     "group" string "The group of a job";
@@ -107,6 +107,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "tty" boolean "Give the command a terminal";
     "type" string "Which one: `stdout` or `stderr` of logs, `server` or `client` of an agent, `horizontal` of scaling policies, `host` of volumes";
     "variable" string "The path of a variable";
+    "verify" boolean "Also read all saved data back, and check it";
     "version" integer "A version of the job";
     "volume_name" string "Only those of volumes with this name";
     "wait" string "How long `index` waits at most, such as `30s`; 5 minutes by default and at most";

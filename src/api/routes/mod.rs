@@ -39,6 +39,7 @@ pub(crate) use routes;
 mod acl;
 mod agent;
 mod allocations;
+mod backups;
 mod certificates;
 mod deployments;
 mod documents;
@@ -75,6 +76,7 @@ static NOUNS: &[&[Route]] = &[
     volumes::ROUTES,
     volume_moves::ROUTES,
     certificates::ROUTES,
+    backups::ROUTES,
     scaling::ROUTES,
     search::ROUTES,
     events::ROUTES,

@@ -9,6 +9,7 @@ pub mod actor;
 pub mod agent;
 pub mod allocation;
 pub mod audit;
+pub mod backup;
 pub mod certificate;
 pub mod check;
 pub mod deployment;

@@ -41,6 +41,9 @@ pub struct HostVolume {
     /// `pending`, `ready`, `unavailable` or `deleted`.
     #[serde(deserialize_with = "null_as_default")]
     pub state: String,
+    /// The `backup` block of its specification.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<pannier_jobspec::json::types::ApiBackup>,
     pub create_index: u64,
     pub create_time: i64,
     pub modify_index: u64,

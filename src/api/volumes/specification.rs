@@ -74,9 +74,9 @@ pub fn changed_volume(stored: &Volume, wanted: Volume, node: Option<NodeId>) -> 
     if is_shrunk || (stored.capacity_min > 0 && wanted.capacity_min == 0 && wanted.capacity_max == 0) {
         return Err(format!("a volume cannot shrink or lose its capacity: it has {}", human_size(stored.size())));
     }
-    let Volume { constraints, parameters, capacity_min, capacity_max, capabilities, modify_time, .. } = wanted;
+    let Volume { constraints, parameters, capacity_min, capacity_max, capabilities, backup, modify_time, .. } = wanted;
     let status = if has_data { stored.status.clone() } else { VolumeStatus::Pending };
-    Ok(Volume { constraints, parameters, capacity_min, capacity_max, capabilities, status, modify_time, ..stored.clone() })
+    Ok(Volume { constraints, parameters, capacity_min, capacity_max, capabilities, backup, status, modify_time, ..stored.clone() })
 }
 
 fn constraint(given: &HostVolumeConstraint) -> Result<Constraint, String> {

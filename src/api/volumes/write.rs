@@ -54,6 +54,7 @@ async fn write(call: Call, origin: Origin) -> HandlerResult {
 
 fn wanted(call: &Call, state: &State, given: &HostVolume, origin: Origin) -> Result<Volume, ApiError> {
     let mut volume = specification::new_volume(given, origin, Timestamp::now()).map_err(ApiError::bad_request)?;
+    volume.backup = given.backup.clone().map(|block| super::backups::permitted_policy(call, &given.namespace, block)).transpose()?;
     let node = node_named(state, &given.node_id)?;
     if given.id.is_empty() {
         volume.node = call.api.server.node_for_volume(&volume, node).map_err(ApiError::bad_request)?;

@@ -106,6 +106,7 @@ impl RunArgs {
                 let exit = Box::pin(self.wait.until_healthy(&session, &input, &response, self.verbose)).await?;
                 if exit == Exit::Ok && !self.wait.result_json {
                     print_routes(&session, &input).await?;
+                    print_backups(&session, &input).await?;
                 }
                 return Ok(exit);
             }
@@ -127,9 +128,18 @@ impl RunArgs {
         }
         if exit == Exit::Ok {
             print_routes(&session, &input).await?;
+            print_backups(&session, &input).await?;
         }
         Ok(exit)
     }
+}
+
+/// Prints when the job's volumes are saved, and the reminder of a generated password.
+async fn print_backups(session: &Session, input: &JobspecInput) -> anyhow::Result<()> {
+    if input.model.groups.iter().flat_map(|group| group.volumes.values()).any(|volume| volume.backup.is_some()) {
+        print(&crate::backups::overview(&session.client, input.id(), session.style).await)?;
+    }
+    Ok(())
 }
 
 /// Prints where the job is reached, or why it is not. The job runs in any case, so a failed request is only a note.

@@ -97,11 +97,14 @@ impl StatusArgs {
             print_json(&jobs)?;
             return Ok(Exit::Ok);
         }
-        let problems = tokio::join!(server_problems(session), node_problems(session), problems_of(session, &jobs));
-        let problems = <[String; 3]>::from(problems).into_iter().filter(|text| !text.is_empty());
+        let backups = crate::backups::overview(&session.client, "", session.style);
+        let (servers, nodes, of_jobs, backups) =
+            tokio::join!(server_problems(session), node_problems(session), problems_of(session, &jobs), backups);
+        let problems = [servers, nodes, of_jobs].into_iter().filter(|text| !text.is_empty());
         let problems = problems.collect::<Vec<_>>().join("\n");
         let table = job_table(&jobs, session.client.namespace() == Some("*")).render_or("No running jobs", session.style);
         let heading = session.style.bold("Problems");
+        let table = if backups.is_empty() { table } else { format!("{table}\n{backups}") };
         print(&if problems.is_empty() { table } else { format!("{heading}\n{problems}\n\n{table}") })?;
         Ok(Exit::Ok)
     }
@@ -143,7 +146,9 @@ impl StatusArgs {
                 let deployments = client.job_deployments(&id, false).await.unwrap_or_default();
                 report.rollback = rollback(report.job.version.saturating_sub(1), &deployments);
             }
-            print(&self.render(&report, session.style, Timestamp::now()))?;
+            let has_backups = report.job.has_volumes() && !self.short;
+            let backups = if has_backups { crate::backups::overview(&client, &id, session.style).await } else { String::new() };
+            print(&(self.render(&report, session.style, Timestamp::now()) + &backups))?;
         }
         Ok(Exit::Ok)
     }

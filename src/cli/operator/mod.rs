@@ -2,6 +2,7 @@
 
 mod authority;
 mod autopilot;
+mod backup;
 mod debug;
 mod keyring;
 mod metrics;
@@ -52,6 +53,9 @@ pub enum OperatorCommand {
     /// Save and restore the cluster's state
     #[command(subcommand, after_help = "Examples:\n  pannier operator snapshot save backup.snap")]
     Snapshot(snapshot::SnapshotCommand),
+    /// Save the cluster's state on a schedule, to a directory or to S3
+    #[command(subcommand, after_help = "Examples:\n  pannier operator backup enable s3://acme-backups\n  pannier operator backup status")]
+    Backup(backup::BackupCommand),
 }
 
 impl OperatorCommand {
@@ -68,6 +72,7 @@ impl OperatorCommand {
             Self::Root(command) => command.run().await,
             Self::Upgrade(args) => Box::pin(args.run()).await,
             Self::Snapshot(command) => command.run().await,
+            Self::Backup(command) => Box::pin(command.run()).await,
         }
     }
 }

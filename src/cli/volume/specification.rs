@@ -26,6 +26,7 @@ pub struct Blocks {
     capability: Vec<Capability>,
     constraint: Vec<Constraint>,
     parameters: BTreeMap<String, String>,
+    backup: Option<crate::backups::Block>,
 }
 
 #[derive(Deserialize)]
@@ -73,6 +74,7 @@ impl Specification for HostVolume {
             requested_capabilities: blocks.capability.into_iter().map(capability).collect(),
             constraints: blocks.constraint.into_iter().map(constraint).collect(),
             parameters: blocks.parameters,
+            backup: blocks.backup.map(crate::backups::Block::into_api).transpose()?,
             ..Self::default()
         })
     }

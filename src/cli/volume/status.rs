@@ -83,6 +83,9 @@ impl StatusArgs {
             let users = allocation_table(&volume.allocations, self.verbose, Timestamp::now());
             text.push_str(&section(session.style, "Allocations", &users.render_or("No allocation uses the volume", session.style)));
         }
+        if let Some(backups) = client.backups(&volume.id).await.ok().filter(|found| found.policy.is_some() || found.awaits_restore) {
+            text.push_str(&crate::backups::summary(&[backups], session.style));
+        }
         show(self.json, &volume, || text)?;
         Ok(Exit::Ok)
     }

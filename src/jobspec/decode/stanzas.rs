@@ -220,7 +220,26 @@ static VOLUME: Stanza = Stanza::of(&[
     attribute("parameters", TextMap),
 ])
 .requires(&["type"])
-.with(&[one("mount_options", "MountOptions", &MOUNT_OPTIONS)]);
+.with(&[one("mount_options", "MountOptions", &MOUNT_OPTIONS), one("backup", "Backup", &BACKUP)]);
+
+static BACKUP: Stanza = Stanza::of(&[
+    attribute("target", Text),
+    attribute("region", Text),
+    attribute("variable", Text),
+    attribute("cron", Text),
+    attribute("time_zone", Text),
+    attribute("keep_last", Int),
+    attribute("keep_hourly", Int),
+    attribute("keep_daily", Int),
+    attribute("keep_weekly", Int),
+    attribute("keep_monthly", Int),
+    attribute("keep_yearly", Int),
+    attribute("consistency", OneOf(&["freeze", "stop", "live"])),
+    attribute("action", Text),
+    attribute("max_pause", Duration),
+    attribute("verify_interval", Duration),
+])
+.requires(&["target"]);
 
 static MOUNT_OPTIONS: Stanza = Stanza::of(&[renamed("fs_type", "FSType", Text), attribute("mount_flags", Texts)]);
 

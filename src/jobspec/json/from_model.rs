@@ -162,6 +162,7 @@ fn volumes(group: &TaskGroup) -> BTreeMap<String, ApiVolume> {
             capacity: (volume.capacity > 0).then(|| pannier_util::byte_size::exact_size(volume.capacity)),
             plugin: volume.plugin.as_ref().and_then(text),
             parameters: map(&volume.parameters),
+            backup: volume.backup.as_deref().map(super::backup::to_api),
         };
         (key.to_string(), api)
     };

@@ -33,6 +33,10 @@ pub struct Problems<'a> {
 }
 
 impl Problems<'_> {
+    pub fn new<'a>(list: &'a mut Vec<(String, String)>, path: &str) -> Problems<'a> {
+        Problems { list, path: path.to_owned() }
+    }
+
     /// The same collection with a longer path.
     pub fn inside(&mut self, part: impl AsRef<str>) -> Problems<'_> {
         Problems { path: format!("{}.{}", self.path, part.as_ref()), list: self.list }
@@ -238,6 +242,7 @@ fn volume(api: ApiVolume, at: &mut Problems<'_>) -> VolumeRequest {
         capacity,
         plugin: api.plugin.filter(|plugin| !plugin.is_empty()).map(Text::from),
         parameters: text_map(api.parameters),
+        backup: api.backup.map(|block| super::backup::to_model(block, &mut at.inside("backup")).into()),
     }
 }
 

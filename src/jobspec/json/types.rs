@@ -211,6 +211,23 @@ api! {
         concurrency: i64,
         idle: Nanos,
     }
+    ApiBackup {
+        target: String,
+        region: String,
+        variable: String,
+        cron: String,
+        time_zone: String,
+        keep_last: i64,
+        keep_hourly: i64,
+        keep_daily: i64,
+        keep_weekly: i64,
+        keep_monthly: i64,
+        keep_yearly: i64,
+        consistency: String,
+        action: String,
+        max_pause: Nanos,
+        verify_interval: Nanos,
+    }
     ApiVolume {
         name: String,
         r#type: String,
@@ -226,6 +243,7 @@ api! {
         #[serde(skip_serializing_if = "Option::is_none")] capacity: String,
         #[serde(rename = "PluginID", skip_serializing_if = "Option::is_none")] plugin: String,
         #[serde(skip_serializing_if = "Option::is_none")] parameters: BTreeMap<String, String>,
+        #[serde(skip_serializing_if = "Option::is_none")] backup: ApiBackup,
     }
     ApiNetwork {
         mode: String,

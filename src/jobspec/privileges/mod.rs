@@ -61,6 +61,10 @@ pub fn of_job(job: &Job) -> Vec<Use> {
                 uses.push(Use { privilege: Privilege::CreateVolume, place: format!("group[{}].volume[{label}].create", group.name) });
             }
         }
+        for (label, policy) in group.volumes.iter().filter_map(|(label, volume)| Some((label, volume.backup.as_ref()?))) {
+            let place = format!("group[{}].volume[{label}].backup", group.name);
+            uses.push(Use { privilege: Privilege::Variable(policy.variable.to_string()), place });
+        }
         for routed in group.ingresses() {
             let task = routed.task.map(|task| format!(".task[{}]", task.name)).unwrap_or_default();
             let place = |key: &str| format!("group[{}]{task}.service[{}].{key}", group.name, routed.service.name);

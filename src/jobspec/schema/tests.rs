@@ -178,6 +178,9 @@ job "j" {
     }
     volume "v" {
       type = "host"
+      backup {
+        target = "/mnt"
+      }
     }
     scaling {
       max = 1

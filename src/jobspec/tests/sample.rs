@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use pannier_model::backup_policy::{BackupPolicy, BackupTarget, Consistency, Retention};
 use pannier_model::group::{Scaling, VolumeRequest};
 use pannier_model::ingress::{Canary, ForwardAuth, Ingress, Protocol, RateLimit, Redirect, Sticky, TlsMode};
 use pannier_model::job::{Parameterized, Periodic};
@@ -260,6 +261,12 @@ impl Dice {
             capacity: self.pick(&[0, 1, 3 << 30, 5_000_000_000]),
             plugin: self.maybe(Self::name),
             parameters: self.text_map(),
+            backup: self.maybe(|dice| {
+                let policy = BackupPolicy::new(BackupTarget::of(dice.pick(&["/mnt/backups", "s3://acme"])));
+                let retention = Retention { hourly: dice.number(), daily: 0, ..policy.retention };
+                let consistency = dice.pick(&Consistency::NAMES).1;
+                BackupPolicy { retention, consistency, action: dice.text(), max_pause: dice.duration(), ..policy }.into()
+            }),
         }
     }
 

@@ -125,6 +125,7 @@ fn volumes(rules: &mut Rules<'_>, group: &TaskGroup) {
         let canaries = group.update.as_ref().is_some_and(|update| update.canary > 0);
         at.reject_if(volume.per_alloc && canaries, "per_alloc", || "cannot be used with canaries".to_owned());
         super::volumes::check(&mut at, group, volume);
+        super::backup::check(&mut at, group, volume);
     }
 }
 

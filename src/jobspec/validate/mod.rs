@@ -1,7 +1,8 @@
 //! Validates a job. Checks all rules and reports all violations at once, each with the path of the invalid part.
 
 mod advice;
-pub(super) mod containers;
+pub(super) mod backup;
+mod containers;
 mod group;
 pub(super) mod ingress;
 mod on_requests;

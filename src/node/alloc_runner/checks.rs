@@ -99,6 +99,15 @@ impl Checks {
         !services.is_empty() && services.values().all(|has_failed| *has_failed)
     }
 
+    pub fn postpone(&mut self, until: Timestamp) {
+        for check in self.0.values_mut() {
+            if let Some(running_probe) = check.running_probe.take() {
+                running_probe.abort();
+            }
+            check.machine.postpone(until);
+        }
+    }
+
     pub fn deadline(&self) -> Option<Timestamp> {
         self.0.values().filter_map(|check| check.machine.deadline()).min()
     }

@@ -15,6 +15,7 @@ use crate::templates::{ChangeAction, ChangeScript};
 use pannier_model::{AllocClientStatus, MebiBytes, TaskState, Text};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::{ExitRecord, LaunchEvent, TaskHandle, TaskStats};
+use pannier_util::clock::Timestamp;
 
 pub enum AllocMessage {
     /// The newest assignment from the servers.
@@ -60,6 +61,8 @@ pub enum AllocMessage {
     Checks {
         reply: oneshot::Sender<Vec<CheckView>>,
     },
+    /// Cancel the running probes, and begin the next ones at this time. Frozen tasks cannot answer them.
+    PostponeChecks(Timestamp),
     /// The result of a health check.
     Checked {
         key: CheckKey,

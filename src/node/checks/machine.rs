@@ -105,6 +105,11 @@ impl CheckMachine {
         is_due
     }
 
+    /// Sets the time of the next probe. A running one must have been cancelled.
+    pub fn postpone(&mut self, until: Timestamp) {
+        self.next_probe = Some(until);
+    }
+
     /// Takes the result of a probe. Returns whether the status has changed.
     pub fn take(&mut self, found: ServiceStatus, now: Timestamp) -> bool {
         let is_success = matches!(found, ServiceStatus::Passing | ServiceStatus::Warning);

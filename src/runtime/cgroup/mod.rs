@@ -9,6 +9,7 @@
 
 pub mod controller;
 pub mod detect;
+mod freezer;
 pub mod layer;
 pub mod limits;
 pub mod paths;

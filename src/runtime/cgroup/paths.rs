@@ -219,7 +219,7 @@ pub fn enter(group: &Path, pid: u32) -> io::Result<()> {
 }
 
 /// Waits a little on a blocking thread. v1 groups give no event to wait for.
-fn pause(time: Duration) {
+pub(super) fn pause(time: Duration) {
     let timeout = PollTimeout::try_from(time).unwrap_or(PollTimeout::ZERO);
     let _ = poll(&mut [], timeout);
 }

@@ -15,7 +15,7 @@ use super::client::Connection;
 use super::exec::exec;
 use super::remove_traces;
 use super::starter::ShimStarter;
-use crate::cgroup::stats;
+use crate::cgroup::{CgroupPaths, stats};
 use crate::driver::{ExitRecord, OWN_STOP_SIGNAL, SignalError, TaskHandle, TaskStats};
 use crate::exec::{ExecError, ExecRequest, ExecSession};
 use crate::launch::{HealthPlan, LaunchKind, MachinePlan};
@@ -228,6 +228,10 @@ impl TaskHandle for ShimHandle {
             exec(&self.starter, self.run_dir(), request).await
         }
         .boxed()
+    }
+
+    fn cgroup(&self) -> Option<&CgroupPaths> {
+        self.plan.cgroup.as_ref()
     }
 
     fn health_check(&self) -> Option<&HealthPlan> {

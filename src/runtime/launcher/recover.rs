@@ -47,6 +47,10 @@ impl Launcher {
             let _ = std::fs::remove_dir(run_dir);
             return Recovered::Gone;
         };
+        // The agent and its backup worker may have been killed together while the task was frozen.
+        if let Some(cgroup) = &plan.cgroup {
+            cgroup.thaw();
+        }
         let mut backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(2));
         let began = Instant::now();
         while began.elapsed() < TIMEOUT {

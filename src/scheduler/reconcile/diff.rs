@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Context;
+use pannier_model::group::VolumeRequest;
 use pannier_model::{ConfigValue, Job, JobRef, Task, TaskGroup, Text};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,13 +80,18 @@ fn compare(context: &Context<'_>, old: &JobRef, group: &TaskGroup) -> VersionCom
     VersionComparison { difference: Difference::InPlace, restarted }
 }
 
+/// Instances do not depend on the `backup` blocks of their volumes.
+fn without_backups(group: &TaskGroup) -> impl Iterator<Item = (&Text, VolumeRequest)> {
+    group.volumes.iter().map(|(label, request)| (label, VolumeRequest { backup: None, ..request.clone() }))
+}
+
 /// Whether an instance of the old specification could continue under the new one.
 fn runs_alike(old_job: &Job, old: &TaskGroup, new_job: &Job, new: &TaskGroup) -> bool {
     old_job.meta == new_job.meta
         && old_job.payload == new_job.payload
         && old.meta == new.meta
         && old.ephemeral_disk == new.ephemeral_disk
-        && old.volumes == new.volumes
+        && without_backups(old).eq(without_backups(new))
         && old.max_run_duration == new.max_run_duration
         && kept_alike(&old.other, &new.other)
         && old.restart.render_templates == new.restart.render_templates

@@ -7,6 +7,7 @@ mod acl_bootstrap;
 mod acl_policy;
 mod acl_role;
 mod auth_method;
+mod backups;
 mod certificate;
 mod define;
 mod legacy;
@@ -53,5 +54,6 @@ define::tables! {
     Volumes(volumes: pannier_model::volume::Volume),
     VolumeClaims(volume_claims: pannier_model::volume::VolumeClaim),
     VolumeMoves(volume_moves: pannier_model::volume_move::VolumeMove),
+    Backups(backups: pannier_model::volume_backup::Backups),
     // The order is stored: add new tables at the end.
 }

@@ -4,6 +4,7 @@ pub mod access;
 pub mod allocation;
 mod allocation_details;
 mod audit;
+mod backups;
 mod difference;
 pub mod events;
 pub mod files;

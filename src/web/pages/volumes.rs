@@ -81,6 +81,7 @@ pub async fn one(context: &PageContext, id: &str) -> Option<Markup> {
                 tr { th { "Jobs" } td { (jobs(&volume)) } }
             }
         }
+        @if let Some(status) = context.state.backups_of(Some(id)) { (super::backups::section(&status)) }
         h2 { "Instances" }
         @if users.is_empty() { p { "No instance uses the volume." } }
         @else {

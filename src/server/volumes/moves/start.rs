@@ -92,6 +92,8 @@ fn check_movable(state: &State, volume: &Volume) -> Result<(), String> {
         "a system job has made it for its node".to_owned()
     } else if let Some(operation) = volume.operation {
         format!("a {} is running; try again after it", operation.name())
+    } else if volume.is_held {
+        "it waits for a restore".to_owned()
     } else if !matches!(volume.status, VolumeStatus::Ready { .. }) {
         format!("it is {}; see `pannier volume status`", volume.status.name())
     } else if state.node(volume.node).is_none_or(|node| node.status != NodeStatus::Ready) {

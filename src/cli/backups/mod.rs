@@ -1,0 +1,90 @@
+//! What the commands about backups of volumes and of the cluster's state share.
+
+mod block;
+pub mod repository;
+pub mod run;
+
+use std::time::Duration;
+
+use crate::progress::short;
+use crate::style::{Style, printable};
+use crate::table::{Cell, Pairs, Table, section};
+use crate::time;
+use pannier_api::client::Client;
+use pannier_api::types::backup::{Backup, BackupStatus};
+use pannier_util::byte_size::human_size;
+use pannier_util::clock::Timestamp;
+use pannier_util::go_duration;
+
+pub use block::Block;
+
+/// The section `Backups` of a status, for the volumes of one job or, with an empty `job`, for all. Empty if there are none, or they cannot
+/// be read.
+pub async fn overview(client: &Client, job: &str, style: Style) -> String {
+    summary(&client.list_backups(job).await.unwrap_or_default(), style)
+}
+
+pub fn summary(all: &[BackupStatus], style: Style) -> String {
+    if all.is_empty() {
+        return String::new();
+    }
+    let mut table = Table::new(["Volume", "Last Backup", "Next Backup", "Status"]);
+    let mut notes: Vec<String> = Vec::new();
+    for status in all {
+        let name = if status.name.is_empty() { "(cluster state)" } else { &status.name };
+        table.row([name.into(), age(status).into(), time::at(status.next_time).into(), condition(status)]);
+        notes.extend(status.problem().map(|problem| printable(&format!("{name}: {problem}"))));
+        notes.extend(status.password_reminder().filter(|reminder| !notes.contains(reminder)));
+    }
+    section(style, "Backups", &std::iter::once(table.render(style)).chain(notes).collect::<Vec<_>>().join("\n"))
+}
+
+/// The settings and all backups of one volume, or of the cluster's state.
+pub fn details(status: &BackupStatus, verbose: bool, style: Style) -> String {
+    let mut facts = Pairs::default();
+    facts.add_some("Volume", &status.name);
+    facts.add_some("Repository", &status.repository);
+    if let Some(policy) = status.policy.as_ref().filter(|_| status.next_time > 0) {
+        facts.add(
+            "Schedule",
+            format!("{} ({})", policy.cron.as_deref().unwrap_or_default(), policy.time_zone.as_deref().unwrap_or_default()),
+        );
+    }
+    facts.add("Last Backup", age(status));
+    facts.add("Next Backup", time::at(status.next_time));
+    facts.add("Last Verified", time::ago(status.verify_time, Timestamp::now()));
+    facts.add_some("Tasks Paused For", &paused_for(status).unwrap_or_default());
+    facts.add("Status", condition(status));
+    facts.add_some("Problem", &status.problem().unwrap_or_default());
+    let listed = section(style, "Backups", &table(&status.backups, verbose, style));
+    format!("{}\n{listed}{}", facts.render(style), status.password_reminder().map(|reminder| format!("\n{reminder}")).unwrap_or_default())
+}
+
+/// The newest is first.
+pub fn table(backups: &[Backup], verbose: bool, style: Style) -> String {
+    let mut table = Table::new(["ID", "Time", "Files", "Size", "Added"]);
+    for backup in backups.iter().rev() {
+        let id = if verbose { backup.id.as_str() } else { short(&backup.id) };
+        let (size, added) = (human_size(backup.bytes), human_size(backup.added_bytes));
+        table.row([id.into(), time::at(backup.time).into(), backup.files.into(), size.into(), added.into()]);
+    }
+    table.render_or("No backups", style)
+}
+
+fn age(status: &BackupStatus) -> String {
+    status.backups.last().map_or_else(|| "never".to_owned(), |newest| time::ago(newest.time, Timestamp::now()))
+}
+
+fn condition(status: &BackupStatus) -> Cell {
+    match &status.run {
+        Some(run) => Cell::status("pending").with_text(&format!("{} ({})", if run.restore { "restore" } else { "backup" }, run.step)),
+        None if status.problem().is_some() => Cell::status("failed"),
+        None if status.next_time == 0 => "not scheduled".into(),
+        None if status.backups.is_empty() => Cell::status("pending"),
+        None => Cell::status("successful"),
+    }
+}
+
+fn paused_for(status: &BackupStatus) -> Option<String> {
+    (status.paused_for > 0).then(|| go_duration::format(Duration::from_millis(status.paused_for.div_ceil(1_000_000))))
+}

@@ -1,0 +1,49 @@
+//! Suspends all processes of a group, without a signal that they could notice.
+
+use std::fs;
+use std::io;
+use std::time::{Duration, Instant};
+
+use super::paths::{field, pause, write_value};
+use super::{CgroupPaths, Controller};
+
+const V2_FILE: &str = "cgroup.freeze";
+const V1_FILE: &str = "freezer.state";
+
+impl CgroupPaths {
+    /// Asks the kernel to freeze the group. `Unsupported`: it has no freezer, as with cgroup v2 before Linux 5.2.
+    pub fn freeze(&self) -> io::Result<()> {
+        match (self.v2.as_ref().map(|dir| dir.join(V2_FILE)).filter(|file| file.exists()), self.v1.get(&Controller::Freezer)) {
+            (Some(file), _) => write_value(&file, "1"),
+            (None, Some(dir)) => write_value(&dir.join(V1_FILE), "FROZEN"),
+            (None, None) => Err(io::Error::new(io::ErrorKind::Unsupported, "the task's cgroup has no freezer")),
+        }
+    }
+
+    /// Waits until all processes stand still: each first completes its current write. Returns `false` at the deadline. Blocks.
+    pub fn wait_until_frozen(&self, deadline: Instant) -> bool {
+        while !self.is_frozen() {
+            if Instant::now() >= deadline {
+                return false;
+            }
+            pause(Duration::from_millis(1));
+        }
+        true
+    }
+
+    /// Does nothing to a group that is not frozen, or is gone.
+    pub fn thaw(&self) {
+        if let Some(dir) = &self.v2 {
+            let _ = write_value(&dir.join(V2_FILE), "0");
+        }
+        if let Some(dir) = self.v1.get(&Controller::Freezer) {
+            let _ = write_value(&dir.join(V1_FILE), "THAWED");
+        }
+    }
+
+    pub fn is_frozen(&self) -> bool {
+        let events = self.v2.as_ref().and_then(|dir| fs::read_to_string(dir.join("cgroup.events")).ok());
+        let state = self.v1.get(&Controller::Freezer).and_then(|dir| fs::read_to_string(dir.join(V1_FILE)).ok());
+        events.is_some_and(|events| field(&events, "frozen") == Some(1)) || state.is_some_and(|state| state.trim() == "FROZEN")
+    }
+}

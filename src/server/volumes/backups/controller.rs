@@ -1,0 +1,118 @@
+//! Carries out the decisions about backups.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::select_all;
+use tokio::sync::watch;
+
+use super::decision::{self, Step};
+use super::{end, propose, secrets, write};
+use crate::controller::{Controller, OnError, RoundError, changed, until};
+use crate::{Server, ServerError};
+use pannier_model::volume_backup::{BackupOutcome, Backups};
+use pannier_state::objects::Write;
+use pannier_state::{Rejection, State, Table};
+use pannier_util::clock::Timestamp;
+
+/// The wall clock can be changed, so the time is checked at least this often.
+const MAX_SLEEP: Duration = Duration::from_secs(60);
+
+/// Jobs and nodes can change all the time. A round covers the changes of this period.
+const ROUND_PAUSE: Duration = Duration::from_millis(100);
+
+/// The first two are always watched, the last only while a restore waits for allocations.
+const TABLES: [Table; 6] = [Table::Backups, Table::Volumes, Table::Jobs, Table::Nodes, Table::Variables, Table::Allocations];
+
+pub(crate) struct BackupScheduler {
+    tables: [watch::Receiver<u64>; TABLES.len()],
+    /// How many of the tables matter now.
+    watched: usize,
+    next: Option<Timestamp>,
+}
+
+impl Controller for BackupScheduler {
+    const NAME: &'static str = "backups";
+    const ON_ERROR: OnError = OnError::RetryAfter(Duration::from_secs(1));
+
+    fn new(server: &Server) -> Self {
+        Self { tables: TABLES.map(|table| server.store().watch_table(table)), watched: TABLES.len(), next: None }
+    }
+
+    async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
+        self.tables.iter_mut().for_each(watch::Receiver::mark_unchanged);
+        let (state, now) = (server.store().load(), Timestamp::now());
+        let mut decision = decision::decide(&state, now);
+        self.next = decision.next.map(|next| next.min(now + MAX_SLEEP));
+        self.watched = if state.volumes().next().is_none() { 2 } else { TABLES.len() - usize::from(!decision.awaits_users) };
+        if decision.steps.is_empty() {
+            decision.steps.extend(secrets::outdated_rows(server, &state).map(Step::Update));
+        }
+        let mut result = Ok(());
+        for step in decision.steps {
+            match Box::pin(execute(server, &state, step)).await {
+                // The change that caused the conflict starts another round.
+                Ok(()) | Err(ServerError::Rejected(Rejection::ObjectConflict { .. })) => {}
+                Err(error) => result = Err(RoundError::new("cannot record a step of a backup or a restore", error)),
+            }
+        }
+        result
+    }
+
+    async fn wait(&mut self, _: &Server) {
+        let changes = select_all(self.tables[..self.watched].iter_mut().map(|table| Box::pin(changed(table))));
+        tokio::select! {
+            biased;
+            () = until(self.next) => {}
+            _ = changes => if self.watched > 2 {
+                tokio::time::sleep(ROUND_PAUSE).await;
+            },
+        }
+    }
+}
+
+async fn execute(server: &Server, state: &State, step: Step) -> Result<(), ServerError> {
+    match step {
+        Step::Remove(subject) => propose(server, vec![Write::<Backups>::delete(subject).into()]).await,
+        Step::Update(mut row) => {
+            secrets::provide_password(server, state, &mut row).await?;
+            write(server, state, row).await
+        }
+        Step::Begin(row) => begin(server, state, row, false, false, Timestamp::now()).await,
+        Step::Fail(row, reason) => end(server, state, row, BackupOutcome::failed(reason)).await,
+        Step::Switch(row, volume) => {
+            let switched = Backups { run: None, awaits_restore: false, ..row.clone() };
+            match propose(server, decision::writes(state, switched, Some(*volume), Timestamp::now())).await {
+                // The name is taken on the new node, for example. The volume must not stay held.
+                Err(ServerError::Rejected(reason)) if !matches!(reason, Rejection::ObjectConflict { .. }) => {
+                    end(server, state, row, BackupOutcome::failed(reason)).await
+                }
+                other => other,
+            }
+        }
+    }
+}
+
+/// Starts a backup. If it cannot start, that is recorded as its failure.
+pub(super) async fn begin(
+    server: &Server,
+    state: &State,
+    mut row: Backups,
+    verify: bool,
+    force: bool,
+    now: Timestamp,
+) -> Result<(), ServerError> {
+    secrets::provide_password(server, state, &mut row).await?;
+    let volume = decision::volume_of(state, &row);
+    let run = decision::backup_run(&row, volume.map(|volume| volume.node), verify, force, now);
+    let obstacle = volume.zip(run.as_ref()).and_then(|(volume, run)| match volume.status.problem() {
+        _ if !decision::is_up(state, volume.node) => Some("the volume's node is down".to_owned()),
+        Some(problem) => Some(problem.to_string()),
+        None => secrets::check(server, &volume.namespace, &run.policy).err(),
+    });
+    row.run = run;
+    match obstacle {
+        Some(obstacle) => end(server, state, row, BackupOutcome::failed(obstacle)).await,
+        None => write(server, state, row).await,
+    }
+}

@@ -1,0 +1,85 @@
+//! Backups and restores on the server's side.
+//!
+//! A [`Backups`] row holds the run of a volume. It is written together with the volume's lock, so a volume has one operation at a time, and
+//! a new leader finds it. The run is the node's order; the node repeats it from its beginning after a restart.
+
+mod cluster;
+mod controller;
+mod decision;
+mod requests;
+mod secrets;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use tracing::{info, warn};
+
+use crate::{Server, ServerError};
+use pannier_model::NodeId;
+use pannier_model::volume_backup::{BackupOrder, BackupOutcome, BackupReport, BackupStep, BackupSubject, Backups, RunStatus};
+use pannier_state::{Command, State};
+use pannier_util::clock::Timestamp;
+
+pub(crate) use cluster::ClusterBackup;
+pub(crate) use controller::BackupScheduler;
+
+/// The orders of one node.
+pub(super) fn work(server: &Server, state: &State, node: NodeId) -> Vec<BackupOrder> {
+    let order = |row: &Arc<Backups>| {
+        let run = row.run.as_ref().filter(|run| run.node == Some(node) && run.progress.step != BackupStep::Switching)?;
+        let volume = decision::volume_of(state, row)?;
+        // They were there when the run began. Without them, the node reports what is missing.
+        let secrets = secrets::of_volume(server, state, &volume.namespace, &run.policy).map(|found| found.secrets).unwrap_or_default();
+        Some(BackupOrder { volume: volume.id, run: run.clone(), secrets })
+    };
+    state.objects::<Backups>().filter_map(order).collect()
+}
+
+pub(super) async fn record(server: &Server, node: NodeId, report: BackupReport) -> Result<(), ServerError> {
+    record_status(server, BackupSubject::Volume(report.volume), Some(node), report.run, report.status).await
+}
+
+/// Drops the status of a run that has ended.
+async fn record_status(
+    server: &Server,
+    subject: BackupSubject,
+    node: Option<NodeId>,
+    started_at: Timestamp,
+    status: RunStatus,
+) -> Result<(), ServerError> {
+    // A new leader may not have applied the start of the run yet.
+    server.raft().read_barrier(pannier_raft::Consistency::Lease).await?;
+    let state = server.store().load();
+    let Some(mut row) = state.object::<Backups>(&subject).map(|row| Backups::clone(row)) else { return Ok(()) };
+    let Some(run) = row.run.as_mut().filter(|run| (run.started_at, run.node) == (started_at, node)) else { return Ok(()) };
+    match status {
+        _ if run.progress.step == BackupStep::Switching => return Ok(()),
+        RunStatus::Running(progress) if progress == run.progress || progress.step == BackupStep::Switching => return Ok(()),
+        RunStatus::Running(progress) => run.progress = progress,
+        RunStatus::Ended(outcome) => return end(server, &state, row, *outcome).await,
+    }
+    write(server, &state, row).await
+}
+
+async fn end(server: &Server, state: &State, mut row: Backups, outcome: BackupOutcome) -> Result<(), ServerError> {
+    let (repository, error) = (row.repository.clone(), outcome.error.clone());
+    let kind = if row.run.as_ref().is_some_and(|run| run.is_restore()) { "restore" } else { "backup" };
+    row.record(outcome, Timestamp::now());
+    write(server, state, row).await?;
+    match error {
+        Some(error) => warn!(%repository, %error, "a {kind} has failed"),
+        None => info!(%repository, "a {kind} has succeeded"),
+    }
+    Ok(())
+}
+
+/// Writes a changed row of `state`, and the lock of its volume.
+async fn write(server: &Server, state: &State, row: Backups) -> Result<(), ServerError> {
+    let volume = decision::volume_of(state, &row).map(|volume| pannier_model::Volume::clone(volume));
+    propose(server, decision::writes(state, row, volume, Timestamp::now())).await
+}
+
+async fn propose(server: &Server, writes: Vec<pannier_state::objects::AnyWrite>) -> Result<(), ServerError> {
+    server.propose(Command::WriteObjects { writes }).await.map(drop)
+}

@@ -1,0 +1,159 @@
+//! Starts and cancels runs for users.
+
+use std::sync::Arc;
+
+use super::decision::{self, is_up};
+use super::{controller, end, propose, secrets, write};
+use crate::{Server, ServerError, View, request_id};
+use pannier_model::backup_policy::{BackupPolicy, BackupSecrets, CLUSTER_REPOSITORY};
+use pannier_model::volume::MKDIR_PLUGIN;
+use pannier_model::volume_backup::{BackupOutcome, BackupProgress, BackupRun, BackupSubject, BackupTask, Backups};
+use pannier_model::{NodeId, Volume, VolumeId};
+use pannier_state::backup_requests::{BackupsChanged, ChangeBackups, RestoreVolume};
+use pannier_state::{Rejection, State};
+use pannier_util::clock::Timestamp;
+use pannier_util::random::random_u128;
+
+/// The controller and the nodes write the same rows.
+const ATTEMPTS: usize = 5;
+
+impl Server {
+    pub(crate) async fn change_backups(&self, request: ChangeBackups) -> Result<BackupsChanged, ServerError> {
+        let mut attempt = 1;
+        loop {
+            // The response depends on the time, so the writes of a repeated request cannot be taken for those of the first.
+            match request_id::scope(random_u128(), Box::pin(change(self, request.clone()))).await {
+                Err(ServerError::Rejected(Rejection::ObjectConflict { .. })) if attempt < ATTEMPTS => attempt += 1,
+                result => return result,
+            }
+        }
+    }
+}
+
+async fn change(server: &Server, request: ChangeBackups) -> Result<BackupsChanged, ServerError> {
+    server.raft().read_barrier(pannier_raft::Consistency::Lease).await?;
+    let (state, at) = (server.store().load(), Timestamp::now());
+    let row_of = |subject| state.object::<Backups>(&subject).map(|row| Backups::clone(row));
+    let subject = match request {
+        ChangeBackups::Save { subject, verify, force } => {
+            let row = decision::current_row(&state, subject, at).filter(|row| row.policy.is_some()).ok_or_else(|| no_policy(subject))?;
+            check_idle(&row, decision::volume_of(&state, &row).map(|volume| &**volume))?;
+            if row.awaits_restore {
+                return Err(invalid("the volume has no data yet: repeat `pannier volume restore`"));
+            }
+            if decision::volume_of(&state, &row).is_some_and(|volume| volume.path().is_none()) {
+                return Err(invalid("the volume's node has not made it yet"));
+            }
+            controller::begin(server, &state, row, verify, force, at).await?;
+            subject
+        }
+        ChangeBackups::Restore(request) => {
+            secrets::check(server, &request.namespace, &request.policy).map_err(invalid)?;
+            let (row, volume) = restore(server, &state, request, at)?;
+            let (subject, node) = (row.subject, volume.node);
+            propose(server, decision::writes(&state, row, Some(volume), at)).await?;
+            // The user has given up the volume's node, so the switch need not wait for it to join.
+            server.with_heartbeats(|heartbeats| heartbeats.expire_orphan(node, tokio::time::Instant::now()));
+            subject
+        }
+        ChangeBackups::Cancel(volume) => {
+            let subject = BackupSubject::Volume(volume);
+            let row = row_of(subject).filter(|row| row.run.is_some()).ok_or_else(|| invalid("no backup or restore of the volume runs"))?;
+            end(server, &state, row, BackupOutcome::failed("it was cancelled")).await?;
+            subject
+        }
+        ChangeBackups::ScheduleCluster { policy, secrets } => {
+            write(server, &state, schedule_cluster(server, row_of(BackupSubject::Cluster), policy, secrets, at)?).await?;
+            BackupSubject::Cluster
+        }
+    };
+    Ok(BackupsChanged { subject, at })
+}
+
+/// The secrets that the request leaves out stay as they are.
+fn schedule_cluster(
+    server: &Server,
+    row: Option<Backups>,
+    policy: Arc<BackupPolicy>,
+    mut given: BackupSecrets,
+    now: Timestamp,
+) -> Result<Backups, ServerError> {
+    let tag = || format!("cluster:{:032x}", random_u128()).into();
+    let mut row = row.unwrap_or_else(|| Backups::new(BackupSubject::Cluster, CLUSTER_REPOSITORY.into(), tag(), now));
+    let stored = secrets::of_cluster(server, &row).unwrap_or_default();
+    if given.password.is_empty() {
+        given.password.clone_from(&stored.password);
+    }
+    if given.access_key_id.is_empty() && given.secret_access_key.is_empty() {
+        given = BackupSecrets { password: given.password, ..stored };
+    }
+    if given.password.is_empty() {
+        return Err(invalid("a password is required"));
+    }
+    if given.lacks_credentials(&policy.target) {
+        return Err(invalid("a target in S3 needs credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the command"));
+    }
+    row.sealed_secrets = secrets::seal(server, &given)?;
+    // A run with the earlier settings ends.
+    row.run = None;
+    row.schedule(policy, now);
+    Ok(row)
+}
+
+/// The row with the run of a restore, and its volume.
+fn restore(server: &Server, state: &State, request: RestoreVolume, now: Timestamp) -> Result<(Backups, Volume), ServerError> {
+    let RestoreVolume { namespace, replaced, name, node, capacity, policy, repository, snapshot } = request;
+    let mut volume = match replaced {
+        Some(id) => Volume::clone(state.volume(id).ok_or(ServerError::NotFound("volume not found".into()))?),
+        None if state.volume_named(&namespace, &name).is_some() => return Err(invalid(format!("the volume {name:?} exists already"))),
+        None => Volume { capacity_min: capacity, ..Volume::new(VolumeId::random(), namespace, name, NodeId(0), now) },
+    };
+    if *volume.plugin != *MKDIR_PLUGIN {
+        return Err(invalid("only a volume of the plugin mkdir can be replaced: restore into a new volume with -into"));
+    }
+    let node = node_for_copy(server, state, &volume, node).map_err(invalid)?;
+    let stored = state.object::<Backups>(&BackupSubject::Volume(volume.id));
+    let mut row = stored.map_or_else(|| decision::new_row(state, &volume, now), |row| Backups::clone(row));
+    check_idle(&row, Some(&volume))?;
+    if replaced.is_none() {
+        (volume.node, row.awaits_restore) = (node, true);
+    }
+    let task = BackupTask::Restore { snapshot, copy: volume.copy + 1 };
+    row.run = Some(BackupRun { started_at: now, node: Some(node), policy, repository, task, progress: BackupProgress::default() });
+    Ok((row, volume))
+}
+
+/// The nodes of a restored state count as ready for a while, but get no copy before they have joined.
+fn node_for_copy(server: &Server, state: &State, volume: &Volume, asked: Option<NodeId>) -> Result<NodeId, String> {
+    let responds = |node: NodeId| is_up(state, node) && !server.is_orphan(node);
+    if asked.is_none_or(|node| node == volume.node) && responds(volume.node) {
+        return Ok(volume.node);
+    }
+    let choose = |node| pannier_scheduler::node_for_volume(&View(state), volume, node);
+    let best = choose(asked)?;
+    if responds(best) {
+        return Ok(best);
+    }
+    let mut others = state.nodes().filter(|node| asked.is_none() && node.is_placeable() && responds(node.id));
+    let missing = || format!("the node {} has not joined since the state was restored: choose another one with -node", best.short());
+    others.find_map(|node| choose(Some(node.id)).ok()).ok_or_else(missing)
+}
+
+fn check_idle(row: &Backups, volume: Option<&Volume>) -> Result<(), ServerError> {
+    match (volume.and_then(|volume| volume.operation), &row.run) {
+        (Some(operation), _) => Err(invalid(format!("a {} of the volume is in progress: wait for its end", operation.name()))),
+        (None, Some(_)) => Err(invalid("a backup is in progress: wait for its end")),
+        (None, None) => Ok(()),
+    }
+}
+
+fn no_policy(subject: BackupSubject) -> ServerError {
+    invalid(match subject {
+        BackupSubject::Cluster => "the cluster's state has no backups: see `pannier operator backup enable`",
+        BackupSubject::Volume(_) => "the volume has no `backup` block: add one to its job or its specification; see `pannier docs backup`",
+    })
+}
+
+fn invalid(message: impl Into<String>) -> ServerError {
+    ServerError::Invalid(vec![message.into()])
+}

@@ -1,0 +1,142 @@
+//! Tests the decisions about backups.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::decision::{self, Step, decide};
+use pannier_model::backup_policy::{BackupPolicy, BackupTarget};
+use pannier_model::volume::{VolumeOperation, VolumeStatus};
+use pannier_model::volume_backup::{BackupOutcome, BackupStep, BackupSubject, BackupTask, Backups, SavedBackup};
+use pannier_model::{NodeId, Volume, VolumeId};
+use pannier_state::objects::Write;
+use pannier_state::{Command, State};
+use pannier_util::clock::Timestamp;
+
+const ID: VolumeId = VolumeId(1);
+const DAY: u64 = 24 * 60;
+
+fn minute(minutes: u64) -> Timestamp {
+    Timestamp(0) + Duration::from_secs(minutes * 60)
+}
+
+fn add_volume(state: &mut State, id: VolumeId, node: u128) {
+    state.add_node(node, minute(0));
+    let backup = Some(Arc::new(BackupPolicy::new(BackupTarget::of("s3://bucket"))));
+    let status = VolumeStatus::Ready { path: "/data".into(), size: 0 };
+    state.must(Write::put(Volume { backup, status, ..Volume::new(id, "default".into(), "db".into(), NodeId(node), minute(0)) }).into());
+}
+
+fn row(state: &State) -> Backups {
+    Backups::clone(state.object::<Backups>(&BackupSubject::Volume(ID)).unwrap())
+}
+
+fn write(state: &mut State, row: Backups, volume: Option<Volume>) {
+    let volume = volume.or_else(|| decision::volume_of(state, &row).map(|volume| Volume::clone(volume)));
+    let writes = decision::writes(state, row, volume, minute(0));
+    state.must(Command::WriteObjects { writes });
+}
+
+/// Carries out one round. Returns whether a backup began.
+fn round(state: &mut State, now: Timestamp) -> bool {
+    let mut began = false;
+    for step in decide(state, now).steps {
+        match step {
+            Step::Update(row) => write(state, row, None),
+            Step::Begin(row) => {
+                began = true;
+                write(state, Backups { run: decision::backup_run(&row, Some(NodeId(1)), false, false, now), ..row }, None);
+            }
+            Step::Switch(row, volume) => write(state, Backups { run: None, ..row }, Some(*volume)),
+            Step::Fail(_, reason) => end(state, BackupOutcome::failed(reason), now),
+            Step::Remove(subject) => state.must(Write::<Backups>::delete(subject).into()),
+        }
+    }
+    began
+}
+
+fn end(state: &mut State, outcome: BackupOutcome, now: Timestamp) {
+    let mut row = row(state);
+    row.record(outcome, now);
+    write(state, row, None);
+}
+
+fn saved() -> BackupOutcome {
+    let snapshot = SavedBackup { id: "0a".into(), time: minute(0), files: 1, bytes: 1, added_bytes: 1 };
+    BackupOutcome { snapshot: Some(snapshot.clone()), snapshots: Some(vec![snapshot]), ..BackupOutcome::default() }
+}
+
+fn scheduled() -> State {
+    let mut state = State::default();
+    add_volume(&mut state, ID, 1);
+    assert!(!round(&mut state, minute(1)));
+    state
+}
+
+#[test]
+fn missed_times_give_one_backup_and_failures_are_repeated_with_growing_pauses() {
+    let mut state = scheduled();
+    assert_eq!(decide(&state, minute(2)).next, Some(minute(DAY)));
+    let mut now = 5 * DAY + 1;
+    for pause in [1, 2, 4, 8, 16, 32, 60, 60] {
+        assert!(round(&mut state, minute(now)) && !round(&mut state, minute(now)));
+        assert_eq!(state.volume(ID).unwrap().operation, Some(VolumeOperation::Backup));
+        end(&mut state, BackupOutcome::failed("no"), minute(now));
+        assert_eq!((state.volume(ID).unwrap().operation, decide(&state, minute(now)).next), (None, Some(minute(now + pause))));
+        now += pause;
+    }
+    assert!(round(&mut state, minute(now)));
+    end(&mut state, saved(), minute(now));
+    assert_eq!((row(&state).failure, decide(&state, minute(now)).next), (None, Some(minute(6 * DAY))));
+}
+
+#[test]
+fn a_backup_waits_for_a_move() {
+    let mut state = scheduled();
+    for (operation, begins) in [(Some(VolumeOperation::Move), false), (None, true)] {
+        state.must(Write::put(Volume { operation, ..Volume::clone(state.volume(ID).unwrap()) }).into());
+        assert_eq!(round(&mut state, minute(DAY)), begins);
+    }
+}
+
+#[test]
+fn a_run_on_a_lost_node_fails_and_releases_its_volume() {
+    let mut state = scheduled();
+    round(&mut state, minute(DAY));
+    let mut stopping = row(&state);
+    let run = stopping.run.as_mut().unwrap();
+    (run.node, run.progress.step) = (Some(NodeId(9)), BackupStep::Stopping);
+    write(&mut state, stopping, None);
+    assert!(state.volume(ID).unwrap().is_held);
+    round(&mut state, minute(DAY));
+    let volume = state.volume(ID).unwrap();
+    assert_eq!((volume.is_held, volume.operation, &*row(&state).failure.unwrap().message), (false, None, "the node is down"));
+}
+
+#[test]
+fn only_a_complete_restore_changes_the_copy() {
+    for (outcome, expected) in [(BackupOutcome::failed("no"), (NodeId(1), 0)), (saved(), (NodeId(2), 1))] {
+        let mut state = scheduled();
+        state.add_node(2, minute(0));
+        let mut restoring = row(&state);
+        restoring.run = decision::backup_run(&restoring, Some(NodeId(2)), false, false, minute(2));
+        restoring.run.as_mut().unwrap().task = BackupTask::Restore { snapshot: "".into(), copy: 1 };
+        write(&mut state, restoring, None);
+        round(&mut state, minute(3));
+        assert_eq!(state.volume(ID).unwrap().copy, 0);
+        end(&mut state, outcome, minute(3));
+        round(&mut state, minute(3));
+        let volume = state.volume(ID).unwrap();
+        assert_eq!(((volume.node, volume.copy), volume.is_held, volume.operation), (expected, false, None));
+        assert_eq!(row(&state).failure, None, "it is not the failure of a backup");
+    }
+}
+
+#[test]
+fn volumes_of_one_name_get_different_repositories() {
+    let mut state = State::default();
+    add_volume(&mut state, ID, 1);
+    add_volume(&mut state, VolumeId(0xabcd_ef01 << 96), 2);
+    round(&mut state, minute(1));
+    let repositories: Vec<&str> = state.objects::<Backups>().map(|row| &*row.repository).collect();
+    assert_eq!(repositories, ["volumes/default/db", "volumes/default/db@abcdef01"]);
+}

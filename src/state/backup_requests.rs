@@ -1,0 +1,51 @@
+//! The requests about backups.
+
+use std::sync::Arc;
+
+use pannier_model::backup_policy::{BackupPolicy, BackupSecrets};
+use pannier_model::volume_backup::BackupSubject;
+use pannier_model::{NodeId, Text, VolumeId};
+use pannier_util::clock::Timestamp;
+
+#[derive(Clone, Debug)]
+pub enum ChangeBackups {
+    /// Starts a backup. `force` accepts a missing repository, and one with the backups of another volume or cluster.
+    Save {
+        subject: BackupSubject,
+        verify: bool,
+        force: bool,
+    },
+    Restore(RestoreVolume),
+    /// Ends the backup or restore of a volume.
+    Cancel(VolumeId),
+    /// Saves the cluster's state by this policy from now on.
+    ScheduleCluster {
+        policy: Arc<BackupPolicy>,
+        secrets: BackupSecrets,
+    },
+}
+
+#[derive(Clone, Debug)]
+pub struct RestoreVolume {
+    pub namespace: Text,
+    /// The volume whose data is replaced. `None`: a new one is made.
+    pub replaced: Option<VolumeId>,
+    pub name: Text,
+    /// `None`: the volume's node if it is ready, else any.
+    pub node: Option<NodeId>,
+    /// Of a new volume, in bytes; 0: none.
+    pub capacity: u64,
+    /// It names the target and the variable.
+    pub policy: Arc<BackupPolicy>,
+    pub repository: Text,
+    /// The beginning of an id; empty: the newest.
+    pub snapshot: Text,
+}
+
+/// The response to [`ChangeBackups`].
+#[derive(Clone, Copy, Debug)]
+pub struct BackupsChanged {
+    pub subject: BackupSubject,
+    /// The time of the change, which identifies a run that it has started.
+    pub at: Timestamp,
+}

@@ -1,0 +1,107 @@
+//! Follows the manual's recovery: everything comes back from a bucket and one password.
+
+use std::fs;
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
+
+use super::{WRITER, assert_intact, configuration, data, job, refused, status, wait_for_writes};
+use crate::support::containers::can_run;
+use crate::support::{TestAgent, comes_true, crash, free_port, program};
+
+const CREDENTIALS: [&str; 2] = ["access_key_id=key", "secret_access_key=hidden-secret"];
+
+/// `rclone serve s3`.
+struct Bucket {
+    server: Child,
+    url: String,
+    directory: tempfile::TempDir,
+}
+
+impl Bucket {
+    fn start() -> Self {
+        let (directory, address) = (tempfile::tempdir().expect("a directory"), format!("127.0.0.1:{}", free_port()));
+        fs::create_dir(directory.path().join("acme")).expect("a directory");
+        let mut command = Command::new("rclone");
+        command.args(["serve", "s3", "--config", "", "--auth-key", "key,hidden-secret", "--addr", &address]).arg(directory.path());
+        let server = command.stderr(Stdio::null()).spawn().expect("rclone runs");
+        let bucket = Self { server, url: format!("http://{address}/acme"), directory };
+        assert!(comes_true(|| TcpStream::connect(&address).is_ok()));
+        bucket
+    }
+}
+
+impl Drop for Bucket {
+    fn drop(&mut self) {
+        let _ = self.server.kill();
+        let _ = self.server.wait();
+    }
+}
+
+/// Runs a command with the bucket's credentials in its environment. It must succeed.
+fn with_credentials(agent: &TestAgent, arguments: &[&str]) -> String {
+    let environment = [("AWS_ACCESS_KEY_ID", "key"), ("AWS_SECRET_ACCESS_KEY", "hidden-secret"), ("NOMAD_ADDR", &agent.address())];
+    let output = crash::output(Command::new(program()).args(arguments).envs(environment).stdin(Stdio::null()));
+    assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[test]
+fn everything_is_recovered_from_the_bucket_and_one_password() {
+    if !can_run(&["sqlite3", "rclone"]) {
+        return;
+    }
+    let bucket = Bucket::start();
+    let (configuration, job) = (configuration("/nowhere".as_ref()), job(&format!("target = {:?}", bucket.url), WRITER));
+    let old = TestAgent::start_persistent(&configuration);
+    old.cli_ok(&[&["var", "put", "backup"][..], &CREDENTIALS].concat());
+    old.run_job(&job);
+    old.wait_count("shop", "running", 1);
+    wait_for_writes(&old);
+    fs::write(data(&old, "db").join("old"), "").unwrap();
+    old.cli_ok(&["volume", "backup", "db"]);
+    let enabled = with_credentials(&old, &["operator", "backup", "enable", &bucket.url]);
+    let password = enabled.lines().find_map(|line| line.strip_prefix("Password: ")).unwrap().to_owned();
+    old.cli_ok(&["operator", "backup", "run"]);
+    assert!(bucket.directory.path().join("acme/volumes/default/db/config").exists());
+    assert!(!old.log().contains("hidden-secret") && !old.log().contains(&password));
+    let lost_node = old.get("/v1/nodes")[0]["ID"].as_str().unwrap().to_owned();
+    drop(old);
+
+    let mut new = TestAgent::persistent(&configuration, &[]);
+    let path = |name: &str| new.dir.path().join(name).to_str().unwrap().to_owned();
+    let (password_file, recovery) = (path("password.txt"), path("recovery"));
+    fs::write(&password_file, password).unwrap();
+    with_credentials(&new, &["operator", "backup", "fetch", "-password-file", &password_file, &bucket.url, &recovery]);
+    fs::create_dir_all(new.data_dir().join("server/tls")).unwrap();
+    fs::copy(format!("{recovery}/seal.key"), new.data_dir().join("server/tls/alone-seal.key")).unwrap();
+    new.launch();
+    new.cli_ok(&["operator", "snapshot", "restore", &format!("{recovery}/backup.snap")]);
+    new.cli_ok(&["operator", "root", "keyring", "rotate", "-full"]);
+    new.wait("the new node", || new.get("/v1/nodes").as_array().unwrap().len() == 2);
+    new.cli_ok(&["volume", "restore", "-yes", "db"]);
+    new.cli_ok(&["node", "purge", &lost_node]);
+    new.wait_count("shop", "running", 1);
+    assert!(data(&new, "db").join("old").exists());
+    wait_for_writes(&new);
+    new.cli_ok(&["volume", "backup", "db"]);
+    new.wait("the repeated backup of the state", || new.get("/v1/operator/backup")["Run"].is_null());
+    assert_eq!(new.get("/v1/operator/backup")["Error"], "");
+    let password = new.cli_ok(&["var", "get", "-item", "password", "backup/generated"]);
+    drop(new);
+
+    // An empty cluster, with only the volume's password. The job has been started too early, on an empty volume.
+    let empty = TestAgent::start_persistent(&configuration);
+    empty.cli_ok(&[&["var", "put", "backup", &format!("password={}", password.trim())][..], &CREDENTIALS].concat());
+    assert_eq!(empty.cli_ok(&["volume", "backups", "-from", &bucket.url, "db"]).lines().count(), 3);
+    empty.cli_ok(&["volume", "restore", "-from", &bucket.url, "-into", "copy", "db"]);
+    empty.wait("the restored copy", || data(&empty, "copy").join("old").exists());
+    assert_intact(&data(&empty, "copy"));
+    empty.run_job(&job);
+    empty.wait_count("shop", "running", 1);
+    assert!(refused(&empty, &["volume", "backup", "db"]).contains("an earlier volume"));
+    empty.cli_ok(&["volume", "restore", "-yes", "db"]);
+    empty.wait("the restored copy", || data(&empty, "db").join("old").exists());
+    wait_for_writes(&empty);
+    empty.cli_ok(&["volume", "backup", "db"]);
+    assert_eq!(status(&empty)["Backups"].as_array().unwrap().len(), 3);
+}
