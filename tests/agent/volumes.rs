@@ -111,6 +111,15 @@ fn a_new_volume_gets_the_files_and_the_owner_of_the_image() {
 
 #[test]
 fn a_writer_starts_only_after_the_previous_one_has_ended() {
+    writers_take_turns(CREATED);
+}
+
+#[test]
+fn an_instance_never_shares_a_volume_with_its_predecessor() {
+    writers_take_turns(&CREATED.replace("create", "access_mode = \"single-node-multi-writer\"\n create"));
+}
+
+fn writers_take_turns(group: &str) {
     let Some(mut agent) = start() else { return };
     // The first writer ignores the request to stop until the test creates the file `go`.
     let writer = |name: &str| {
@@ -118,7 +127,7 @@ fn a_writer_starts_only_after_the_previous_one_has_ended() {
             "echo start {name} >> /data/log; trap 'until test -e /data/go; do sleep 0.05; done; echo end {name} >> /data/log; exit' INT TERM
              echo up; while true; do sleep 0.05; done"
         );
-        Script { kind: "service", ..EXEC }.job("db", &script).replace("\"100ms\"", "\"30s\"")
+        Script { kind: "service", group, ..EXEC }.job("db", &script).replace("\"100ms\"", "\"30s\"")
     };
     agent.run_job(&writer("a"));
     first_output(&agent, "db");

@@ -35,8 +35,9 @@ fn postgres() -> Option<String> {
 #[test]
 fn postgres_keeps_its_rows_through_restart_update_purge_and_reboot() {
     let Some(bin) = postgres() else { return };
-    let Some(mut cluster) = Cluster::new("rows", &["s1"]) else { return };
+    let Some(mut cluster) = Cluster::new("rows", &["s1", "c1"]) else { return };
     cluster.bootstrap("s1");
+    cluster.join_clients(&["c1"]);
     let file = cluster.agent("s1").data_dir().with_file_name("db.nomad.hcl");
     let run = |cluster: &Cluster, version: u32| {
         let script = format!(
@@ -77,8 +78,8 @@ fn postgres_keeps_its_rows_through_restart_update_purge_and_reboot() {
     });
     run(&cluster, 2);
     assert_eq!(add_row(&mut cluster, 0), "4");
-    cluster.cut_power("s1");
-    cluster.start("s1");
+    cluster.cut_power("c1");
+    cluster.start("c1");
     assert_eq!(add_row(&mut cluster, 0), "5");
 }
 
@@ -118,22 +119,22 @@ fn a_job_waits_for_the_node_with_its_volume() {
 
 #[test]
 fn leaving_a_configured_host_volume_is_reported() {
-    let Some(mut cluster) = Cluster::new("left", &["s1", "c1"]) else { return };
+    let Some(mut cluster) = Cluster::new("left", &["s1", "c1", "c2"]) else { return };
     let directory = tempfile::tempdir().expect("a directory");
     cluster.configure(&format!("client {{\n host_volume \"files\" {{\n path = {:?}\n }}\n}}\n", directory.path()));
     cluster.bootstrap("s1");
-    cluster.join_clients(&["c1"]);
+    cluster.join_clients(&["c1", "c2"]);
     let file = job_file(&cluster, "db", "source = \"files\"", &on("c1"));
     cluster.cli("s1", &["job", "run", "-detach", &file]);
     wait_for_node(&mut cluster, "db");
 
-    let file = job_file(&cluster, "db", "source = \"files\"", &on("s1"));
+    let file = job_file(&cluster, "db", "source = \"files\"", &on("c2"));
     let plan = cluster.agent("s1").within(program()).args(["job", "plan", &file]).output().expect("it runs");
     let plan = String::from_utf8_lossy(&[plan.stdout, plan.stderr].concat()).into_owned();
     assert!(plan.contains("host volume \"files\" stays on c1"), "{plan}");
 
     cluster.cli("s1", &["job", "run", "-detach", &file]);
     cluster.wait("the event", |cluster| cluster.running("db").iter().any(|row| row["TaskStates"].to_string().contains("stays on c1")));
-    let output = cluster.cli("s1", &["node", "drain", "-enable", "-detach", &cluster.node_id("s1")]);
+    let output = cluster.cli("s1", &["node", "drain", "-enable", "-detach", &cluster.node_id("c2")]);
     assert!(output.contains("host volume \"files\""), "{output}");
 }

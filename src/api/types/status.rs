@@ -188,6 +188,7 @@ words! {
         MaxDisconnectTimeout = "max-disconnect-timeout",
         Reconnect = "reconnect",
         AllocReschedule = "alloc-reschedule",
+        VolumeUpdate = "volume-update",
     }
 }
 

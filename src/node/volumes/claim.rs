@@ -85,6 +85,13 @@ pub async fn claim(shared: &Shared, assignment: &Assignment, events: &EventSink)
     }
 }
 
+/// Whether `new` takes the place of `old`. Different programs may share a volume, but two versions of one database must not.
+fn replaces(new: &Assignment, old: &Assignment) -> bool {
+    let (new, old) = (&new.allocation, &old.allocation);
+    let is_same_instance = (&new.job.key, &new.group, new.index) == (&old.job.key, &old.group, old.index);
+    is_same_instance && new.create_index > old.create_index && !new.is_canary() && !old.is_canary()
+}
+
 fn requests(assignment: &Assignment) -> impl Iterator<Item = (&Text, &VolumeRequest)> {
     assignment.job.group(&assignment.allocation.group).into_iter().flat_map(|group| &group.volumes)
 }
@@ -112,7 +119,10 @@ impl Known {
             };
             let path = self.usable_path(volume).map_err(|reason| wait(reason, None))?;
             let user = User::new(volume, assignment, request);
-            let mut others = self.users.iter().filter(|other| user.excludes(other));
+            let mut others = self.users.iter().filter(|other| {
+                let is_predecessor = || self.runner(other.allocation).is_some_and(|runner| replaces(assignment, &runner.view().assignment));
+                user.excludes(other) || (other.volume == user.volume && other.writes && is_predecessor())
+            });
             if let Some((other, runner)) = others.find_map(|other| Some((other.allocation, self.runner(other.allocation)?))) {
                 return Err(wait(&format!("allocation {} still writes to it", other.short()), Some(runner)));
             }

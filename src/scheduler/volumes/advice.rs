@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::JobVolumes;
 use super::check::{Obstacle, VolumeCheck};
+use crate::feasibility::MISSING_VOLUMES;
 use crate::packing::Fleet;
 use crate::view::StateView;
 use pannier_model::plan::{Missing, PlacementMetrics};
@@ -22,7 +23,12 @@ impl JobVolumes<'_> {
     pub fn explain(&self, fleet: &Fleet, check: &VolumeCheck<'_>, metrics: &mut PlacementMetrics) {
         let away = check.bound_volumes().find_map(|volume| wait_for_node(self.view, volume));
         if let Some(Wait { reason, ways_out }) = away.or_else(|| self.wait_on_suitable_node(fleet, check)) {
-            metrics.missing = vec![Missing { class: Text::default(), nodes: 1, what: reason.into() }];
+            let reason = Text::from(reason);
+            // `job run`, `job plan` and Nomad's clients show only these counts.
+            if let Some(nodes) = metrics.constraint_filtered.remove(MISSING_VOLUMES) {
+                metrics.constraint_filtered.insert(reason.clone(), nodes);
+            }
+            metrics.missing = vec![Missing { class: Text::default(), nodes: 1, what: reason }];
             metrics.changes = ways_out.into_iter().map(Text::from).collect();
         } else if let Some(volume) = check.bound_volumes().next() {
             let (name, node) = (&volume.name, node_name(self.view, volume));

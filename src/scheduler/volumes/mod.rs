@@ -142,8 +142,8 @@ impl<'a> JobVolumes<'a> {
     /// Whether the place of one instance never changes where another one of the group may run.
     pub fn are_independent(&mut self, job: &Job, group: &TaskGroup) -> bool {
         group.volumes.values().all(|request| {
-            !(request.per_alloc || request.sticky || request.create)
-                && !self.named(job, request.source.clone()).live().any(|volume| is_exclusive(request, volume))
+            let is_own = request.per_alloc || request.sticky || request.create;
+            !is_own && !self.named(job, request.source.clone()).live().any(|volume| is_exclusive(request, volume))
         })
     }
 
