@@ -45,7 +45,7 @@ impl Supervisor {
         tokio::select! {
             biased;
             _ = async { tokio::join!(self.follow(&has_assignments), start_offline) } => {}
-            () = volumes::run(Arc::clone(&shared), Arc::clone(&runners)) => {}
+            () = volumes::run(Arc::clone(&shared)) => {}
         }
     }
 

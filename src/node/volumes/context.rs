@@ -6,7 +6,6 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::alloc_runner::AllocRunnerHandle;
-use crate::runners::Runners;
 use crate::shared::Shared;
 use pannier_model::{AllocId, NodeId, VolumeId};
 use pannier_rpc::LinkError;
@@ -23,7 +22,6 @@ pub type WorkReceiver = watch::Receiver<Option<Arc<VolumeWork>>>;
 
 pub struct Context {
     pub shared: Arc<Shared>,
-    pub runners: Arc<Runners>,
     pub store: Store,
 }
 

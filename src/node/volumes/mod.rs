@@ -130,13 +130,13 @@ pub async fn fingerprint(config: &NodeConfig, node: &mut Node) {
 }
 
 /// The worker. It must be cancelled before the runners are detached: a task without a runner would not count as a user of its volumes.
-pub async fn run(shared: Arc<Shared>, runners: Arc<Runners>) {
+pub async fn run(shared: Arc<Shared>) {
     let store = shared.config.volume_store();
     let mut work = shared.volumes.work.subscribe();
     if shared.volumes.known.borrow().volumes.is_empty() && store.volumes().is_empty() {
         let _ = work.wait_for(|work| work.as_ref().is_some_and(|work| !work.is_empty())).await;
     }
-    let context = Arc::new(Context { shared, runners, store });
+    let context = Arc::new(Context { shared, store });
     tokio::join!(
         Box::pin(provision::run(Arc::clone(&context))),
         Box::pin(upkeep::run(Arc::clone(&context))),
