@@ -17,7 +17,7 @@ use tracing::{info, warn};
 
 use crate::{Server, ServerError};
 use pannier_model::NodeId;
-use pannier_model::volume_backup::{BackupOrder, BackupOutcome, BackupReport, BackupStep, BackupSubject, Backups, RunStatus};
+use pannier_model::volume_backup::{BackupOrder, BackupOutcome, BackupReport, BackupRun, BackupStep, BackupSubject, Backups, RunStatus};
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
 
@@ -64,7 +64,7 @@ async fn record_status(
 
 async fn end(server: &Server, state: &State, mut row: Backups, outcome: BackupOutcome) -> Result<(), ServerError> {
     let (repository, error) = (row.repository.clone(), outcome.error.clone());
-    let kind = if row.run.as_ref().is_some_and(|run| run.is_restore()) { "restore" } else { "backup" };
+    let kind = if row.run.as_ref().is_some_and(BackupRun::is_restore) { "restore" } else { "backup" };
     row.record(outcome, Timestamp::now());
     write(server, state, row).await?;
     match error {
