@@ -2,7 +2,7 @@
 
 mod advice;
 pub(super) mod backup;
-mod containers;
+pub mod containers;
 mod group;
 pub(super) mod ingress;
 mod on_requests;
