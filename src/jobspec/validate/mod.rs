@@ -1,7 +1,7 @@
 //! Validates a job. Checks all rules and reports all violations at once, each with the path of the invalid part.
 
 mod advice;
-pub(super) mod backup;
+mod backup;
 pub mod containers;
 mod group;
 pub(super) mod ingress;
