@@ -131,15 +131,15 @@ fn writers_take_turns(group: &str) {
     };
     agent.run_job(&writer("a"));
     first_output(&agent, "db");
-    assert!(command(&agent, &["delete", "-yes", "-force", "db"]).unwrap_err().contains("in use"));
+    assert!(command(&agent, &["delete", "-yes", "-force", "db"]).expect_err("a refusal").contains("in use"));
     restart(&mut agent, || {});
     agent.cli_ok(&["job", "stop", "-detach", "-purge", "db"]);
     agent.run_job(&writer("b"));
     let waits = |row: &Value| row["TaskStates"].to_string().contains("still writes to it");
     agent.wait("the second writer to wait", || agent.allocations("db").iter().any(waits));
     let data = path(&agent);
-    fs::write(data.join("go"), "").unwrap();
-    let log = || fs::read_to_string(data.join("log")).unwrap();
+    fs::write(data.join("go"), "").expect("a file");
+    let log = || fs::read_to_string(data.join("log")).expect("the log");
     agent.wait("the second writer", || log().contains("start b"));
     assert_eq!(log(), "start a\nend a\nstart b\n");
 }
