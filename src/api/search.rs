@@ -13,10 +13,10 @@ use pannier_state::Table;
 
 /// Largest number of matches in a context.
 const LIMIT: usize = 20;
-const CONTEXTS: [&str; 10] =
-    ["jobs", "evals", "allocs", "nodes", "deployment", "node_pools", "namespaces", "plugins", "volumes", "host_volumes"];
-/// It is searched only if a request names it: commands that search all contexts for an id cannot show a variable.
+const CONTEXTS: [&str; 9] = ["jobs", "evals", "allocs", "nodes", "deployment", "node_pools", "namespaces", "plugins", "volumes"];
+/// These two are searched only if a request names them: commands that search all contexts for an id cannot show them.
 const VARIABLES: &str = "vars";
+const VOLUMES: &str = "host_volumes";
 const TABLES: [Table; 9] = [
     Table::Jobs,
     Table::Evaluations,
@@ -34,6 +34,7 @@ pub async fn search(call: Call) -> HandlerResult {
     let asked: Vec<&str> = match request.context.as_str() {
         "" | "all" => CONTEXTS.to_vec(),
         VARIABLES => vec![VARIABLES],
+        VOLUMES => vec![VOLUMES],
         one => vec![
             *CONTEXTS
                 .iter()
@@ -63,7 +64,7 @@ fn matches(state: &VisibleState, context: &str, prefix: &str, namespace: &Namesp
         "nodes" => nodes(state, prefix),
         "node_pools" => first(state.objects::<NodePool>().into_keys(), prefix),
         "namespaces" => first(namespaces::names(state).into_iter(), prefix),
-        "host_volumes" => volumes(state, prefix, namespace),
+        VOLUMES => volumes(state, prefix, namespace),
         VARIABLES => first(state.variables(prefix).filter(|row| namespace.includes(&row.key.namespace)).map(|row| &row.key.path), prefix),
         // pannier has no such objects.
         _ => (Vec::new(), false),

@@ -1,4 +1,4 @@
-//! Reads the specifications of namespaces, node pools, quotas and variables: files in HCL, or in the API's JSON.
+//! Reads the specifications of namespaces, node pools, quotas, variables and volumes: files in HCL, or in the API's JSON.
 
 use anyhow::{Context as _, anyhow};
 use serde::de::DeserializeOwned;
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::jobspec_input::{read_source, report};
 use super::output::note;
-use pannier_config::reading;
+use pannier_config::{Diagnostic, reading};
 use pannier_jobspec::json::unknown;
 
 /// An object of the API that can be written in HCL.
@@ -16,6 +16,11 @@ pub trait Specification: DeserializeOwned {
 
     /// The blocks and attributes of its specification in HCL.
     type Hcl: DeserializeOwned;
+
+    /// Parses the text. By default, blocks of the same name are merged.
+    fn parse(source: &str, file: &str) -> Result<Value, Vec<Diagnostic>> {
+        pannier_config::config_from_hcl(source, file)
+    }
 
     fn from_blocks(blocks: Self::Hcl) -> anyhow::Result<Self>;
 }
@@ -44,7 +49,7 @@ pub fn from_json<T: Specification>(source: &str) -> anyhow::Result<T> {
 /// # Errors
 /// When the specification is invalid. Syntax errors name the file and the line.
 pub fn from_hcl<T: Specification>(source: &str, file: &str) -> anyhow::Result<T> {
-    let value = pannier_config::config_from_hcl(source, file).map_err(|problems| report("the specification", &problems))?;
+    let value = T::parse(source, file).map_err(|problems| report("the specification", &problems))?;
     let blocks = reading::read_weakly(&value).map_err(|wrong| anyhow!("{file} cannot be used: {wrong}"))?;
     T::from_blocks(blocks).with_context(|| format!("{file} cannot be used"))
 }

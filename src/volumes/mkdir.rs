@@ -23,6 +23,7 @@ pub struct Options {
 }
 
 impl Options {
+    /// Skips other parameters. The API warns about them.
     pub fn parse(parameters: &BTreeMap<Text, Text>) -> Result<Self, VolumeError> {
         let mut options = Self::default();
         for (name, value) in parameters {
@@ -30,7 +31,10 @@ impl Options {
                 "mode" => (&mut options.mode, u32::from_str_radix(value, 8).ok().filter(|mode| *mode <= 0o7777), "octal, such as \"0755\""),
                 "uid" => (&mut options.uid, value.parse().ok(), "a number"),
                 "gid" => (&mut options.gid, value.parse().ok(), "a number"),
-                _ => return Err(VolumeError::Parameter(format!("mkdir has no parameter {name:?}, only mode, uid and gid"))),
+                _ => {
+                    tracing::warn!(parameter = %name, "the plugin mkdir has no such parameter, only mode, uid and gid");
+                    continue;
+                }
             };
             *field = Some(number.ok_or_else(|| VolumeError::Parameter(format!("the parameter {name} must be {expected}, not {value:?}")))?);
         }

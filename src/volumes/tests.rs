@@ -60,9 +60,7 @@ fn parameters_of_mkdir_are_checked() {
     let dir = tempfile::tempdir().unwrap();
     let path = mkdir::create(&Store::new(dir.path().to_owned()), ID, 0, options("mode", "0751").unwrap()).unwrap();
     assert_eq!(fs::metadata(path).unwrap().permissions().mode() & 0o7777, 0o751);
-    for (name, value, expected) in
-        [("mode", "rwx", "octal"), ("mode", "17777", "octal"), ("uid", "web", "a number"), ("owner", "1", "only")]
-    {
+    for (name, value, expected) in [("mode", "rwx", "octal"), ("mode", "17777", "octal"), ("uid", "web", "a number")] {
         assert!(options(name, value).unwrap_err().to_string().contains(expected), "{name} = {value}");
     }
 }

@@ -189,6 +189,8 @@ fn invalid_volumes_leave_nothing_behind() {
     for list in ["/v1/volumes", "/v1/volumes?deleted=true"] {
         assert_eq!(agent.get(list), serde_json::json!([]));
     }
+    let created = agent.put("/v1/volume/host/create", &serde_json::json!({"Volume": {"Name": "db", "Parameters": {"owner": "1"}}}));
+    assert!(created["Warnings"].as_str().unwrap().contains("has no effect"), "{created}");
 }
 
 #[test]

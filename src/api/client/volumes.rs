@@ -32,18 +32,17 @@ impl Client {
         self.fetch_indexed(ApiRequest::get(&["volume", "host", id]).wait_beyond(after, Duration::from_secs(60))).await
     }
 
-    pub async fn create_volume(&self, volume: HostVolume) -> Result<HostVolume, ClientError> {
+    pub async fn create_volume(&self, volume: HostVolume) -> Result<HostVolumeMessage, ClientError> {
         self.write_volume("create", volume).await
     }
 
-    pub async fn register_volume(&self, volume: HostVolume) -> Result<HostVolume, ClientError> {
+    pub async fn register_volume(&self, volume: HostVolume) -> Result<HostVolumeMessage, ClientError> {
         self.write_volume("register", volume).await
     }
 
-    async fn write_volume(&self, verb: &str, volume: HostVolume) -> Result<HostVolume, ClientError> {
+    async fn write_volume(&self, verb: &str, volume: HostVolume) -> Result<HostVolumeMessage, ClientError> {
         let request = ApiRequest::new(Method::PUT, &["volume", "host", verb]);
-        let response: HostVolumeMessage = self.put(request, &HostVolumeMessage { volume, policy_override: false }).await?;
-        Ok(response.volume)
+        self.put(request, &HostVolumeMessage { volume, ..HostVolumeMessage::default() }).await
     }
 
     pub async fn delete_volume(&self, id: &str, force: bool, purge: bool) -> Result<(), ClientError> {

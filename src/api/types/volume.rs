@@ -102,6 +102,9 @@ pub struct HostVolumeMessage {
     pub volume: HostVolume,
     /// Without effect: it is for the Sentinel policies of Nomad Enterprise.
     pub policy_override: bool,
+    /// In a response.
+    #[serde(deserialize_with = "null_as_default")]
+    pub warnings: String,
 }
 
 /// Binds an instance of a group to a volume.

@@ -30,7 +30,11 @@ fn check_unused(state: &State, volume: &Volume, force: bool) -> Result<(), Strin
     }
     let is_node_ready = state.node(volume.node).is_some_and(|node| node.status == NodeStatus::Ready);
     if let Some(user) = state.volume_users(volume).first().filter(|_| is_node_ready || !force) {
-        let way_out = if is_node_ready { "stop the job first" } else { "its node does not answer; if it will not return, use -force" };
+        let way_out = match (is_node_ready, user.is_terminal()) {
+            (true, true) => "it is stopping; wait for its end".to_owned(),
+            (true, false) => format!("stop the job {} first", user.job.key.id),
+            (false, _) => "its node does not answer; if it will not return, use -force".to_owned(),
+        };
         return Err(format!("the volume is in use by allocation {}: {way_out}", user.id.short()));
     }
     Ok(())

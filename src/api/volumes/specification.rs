@@ -50,6 +50,12 @@ pub fn new_volume(given: &HostVolume, origin: Origin, now: Timestamp) -> Result<
     Ok(Volume { plugin: "".into(), registered_path, capacity_min: given.capacity_bytes.max(min), ..volume })
 }
 
+/// Unknown parameters of `mkdir` are no error: Nomad accepts them, and the example of its Terraform provider has one.
+pub fn warnings(volume: &Volume) -> Vec<String> {
+    let unknown = volume.parameters.keys().filter(|name| *volume.plugin == *MKDIR_PLUGIN && !matches!(&***name, "mode" | "uid" | "gid"));
+    unknown.map(|name| format!("the parameter {name:?} has no effect: mkdir has only mode, uid and gid")).collect()
+}
+
 /// The stored volume with the changes that `wanted` asks for.
 pub fn changed_volume(stored: &Volume, wanted: Volume, node: Option<NodeId>) -> Result<Volume, String> {
     let has_data = stored.path().is_some();

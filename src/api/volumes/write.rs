@@ -36,6 +36,7 @@ async fn write(call: Call, origin: Origin) -> HandlerResult {
     call.require(capability, Resource::Namespace(&given.namespace))?;
     let server = &call.api.server;
     let volume = wanted(&call, &server.store().load(), &given, origin)?;
+    call.warnings.add(specification::warnings(&volume));
     let (id, modify_index) = (volume.id, volume.modify_index);
     let index = server.submit(Command::from(Write::put(volume).if_index(Some(modify_index)))).await?;
     // A request that was repeated for a new leader may have been written before, with another id.
@@ -49,7 +50,7 @@ async fn write(call: Call, origin: Origin) -> HandlerResult {
         return Err(ApiError::bad_request(format!("the node cannot provide the volume: {reason}")));
     }
     let volume = describe(&**server, &call.visible(server.store().load()), &volume);
-    call.written(index, &HostVolumeMessage { volume, policy_override: false })
+    call.written(index, &HostVolumeMessage { volume, ..HostVolumeMessage::default() })
 }
 
 fn wanted(call: &Call, state: &State, given: &HostVolume, origin: Origin) -> Result<Volume, ApiError> {

@@ -80,8 +80,9 @@ impl Common {
             (true, true) => "Registered",
             (true, false) => "Created",
         };
-        let volume = if registers { session.client.register_volume(wanted).await? } else { session.client.create_volume(wanted).await? };
-        let volume = if detach { volume } else { ready(&session, volume).await? };
+        let response = if registers { session.client.register_volume(wanted).await? } else { session.client.create_volume(wanted).await? };
+        response.warnings.lines().for_each(|warning| note(&format!("Warning: {warning}")));
+        let volume = if detach { response.volume } else { ready(&session, response.volume).await? };
         let facts = || status::facts(&volume, self.verbose).render(session.style);
         show(self.json, &volume, || format!("{verb} host volume {} with ID {}\n\n{}", volume.name, volume.id, facts()))?;
         Ok(Exit::Ok)

@@ -4,10 +4,16 @@ use std::collections::BTreeMap;
 
 use anyhow::{anyhow, bail};
 use serde::Deserialize;
+use serde_json::{Map, Value};
 
 use crate::specification::Specification;
 use pannier_api::types::volume::{HostVolume, HostVolumeCapability, HostVolumeConstraint};
-use pannier_util::byte_size;
+use pannier_config::tree::{self, Node};
+use pannier_config::{ConfigText, Diagnostic};
+use pannier_util::{byte_size, text_file};
+
+/// Blocks that may occur several times.
+const REPEATED: [&str; 2] = ["capability", "constraint"];
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -49,6 +55,12 @@ impl Specification for HostVolume {
 
     type Hcl = Blocks;
 
+    fn parse(source: &str, file: &str) -> Result<Value, Vec<Diagnostic>> {
+        let source = text_file::normalize(source);
+        let text = ConfigText::read(&source, file)?;
+        value(text.root(), &source, &text).map_err(|problem| vec![*problem])
+    }
+
     fn from_blocks(blocks: Blocks) -> anyhow::Result<Self> {
         if !matches!(blocks.r#type.as_str(), "" | "host") {
             bail!("type must be \"host\", not {:?}: pannier has no CSI plugins", blocks.r#type);
@@ -80,11 +92,45 @@ impl Specification for HostVolume {
     }
 }
 
+/// Keeps repeated blocks apart. In JSON, any block may be in a list.
+fn value(node: &Node, source: &str, text: &ConfigText) -> Result<Value, Box<Diagnostic>> {
+    let members = match &node.value {
+        tree::Value::Word => return Ok(source.get(node.span.clone()).unwrap_or_default().into()),
+        tree::Value::Text(text) => return Ok(text.as_str().into()),
+        tree::Value::List(_) => return Err(Box::new(text.problem_at(node.span.clone(), "a list cannot be in a list".to_owned()))),
+        tree::Value::Object(members) => members,
+    };
+    let mut object = Map::new();
+    for member in members {
+        let items = match &member.value.value {
+            tree::Value::List(items) => items.as_slice(),
+            _ => std::slice::from_ref(&member.value),
+        };
+        for item in items {
+            let item = value(item, source, text)?;
+            match object.get_mut(&member.key) {
+                Some(Value::Array(earlier)) => earlier.push(item),
+                Some(_) => return Err(Box::new(text.problem_at(member.key_span.clone(), format!("`{}` is given twice", member.key)))),
+                None if REPEATED.contains(&member.key.as_str()) => drop(object.insert(member.key.clone(), Value::Array(vec![item]))),
+                None => drop(object.insert(member.key.clone(), item)),
+            }
+        }
+    }
+    Ok(Value::Object(object))
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::init::{HCL_EXAMPLE, JSON_EXAMPLE};
     use super::*;
     use crate::specification::from_hcl;
+
+    #[test]
+    fn only_capabilities_and_constraints_may_be_repeated() {
+        let read = |source: &str| from_hcl::<HostVolume>(&source.repeat(2), "volume.hcl");
+        assert_eq!(read("constraint {\n attribute = \"a\"\n value = 1\n}\n").unwrap().constraints.len(), 2);
+        assert!(format!("{:#}", read("name = \"a\"\n").unwrap_err()).contains("given twice"));
+    }
 
     #[test]
     fn both_examples_describe_the_same_volume() {

@@ -27,7 +27,7 @@ pub(super) fn lose_power_and_link(machine: &Machine) {
     machine.servers.reachable.send_replace(false);
 }
 
-async fn until(condition: impl Fn() -> bool) {
+pub(super) async fn until(condition: impl Fn() -> bool) {
     let holds = async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(10)).await;

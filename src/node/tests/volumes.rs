@@ -1,4 +1,4 @@
-use super::offline::{lose_power_and_link, wait_event};
+use super::offline::{lose_power_and_link, until, wait_event};
 use super::*;
 use pannier_model::group::VolumeRequest;
 use pannier_model::volume::{Volume, VolumeStatus};
@@ -42,6 +42,7 @@ async fn a_task_waits_while_its_volume_is_held_or_the_copy_in_use_is_missing() {
     let node = machine.boot().await;
     machine.servers.assign_volume(Volume { is_held: true, ..volume.clone() });
     machine.servers.assign(std::slice::from_ref(&db));
+    until(|| node.task_states(db.allocation.id).is_some()).await;
     wait_event(&node, &db, "being moved").await;
     machine.servers.assign_volume(Volume { copy: 1, ..volume.clone() });
     wait_event(&node, &db, "data is missing").await;
