@@ -67,7 +67,7 @@ impl Specification for HostVolume {
         }
         let size = |name: &str, text: &str| match text {
             "" => Ok(0),
-            text => byte_size::parse_size(text).map_err(|problem| anyhow!("{name}: {problem}")),
+            text => bytes(text).ok_or_else(|| anyhow!("{name}: {text:?} is not a size such as \"10GiB\"")),
         };
         let capability = |Capability { access_mode, attachment_mode }| HostVolumeCapability { access_mode, attachment_mode };
         let constraint =
@@ -90,6 +90,14 @@ impl Specification for HostVolume {
             ..Self::default()
         })
     }
+}
+
+/// Nomad's specifications also have fractions and units without `B`, such as `1.5G`.
+fn bytes(text: &str) -> Option<u64> {
+    let (number, unit) = text.split_at(text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len()));
+    let factor = byte_size::parse_size(&format!("1{}B", unit.trim().trim_end_matches(['b', 'B']))).ok()?;
+    let bytes = number.trim().parse::<f64>().ok()? * factor as f64;
+    (0.0..i64::MAX as f64).contains(&bytes).then_some(bytes.round() as u64)
 }
 
 /// Keeps repeated blocks apart. In JSON, any block may be in a list.
@@ -124,6 +132,12 @@ mod tests {
     use super::super::init::{HCL_EXAMPLE, JSON_EXAMPLE};
     use super::*;
     use crate::specification::from_hcl;
+
+    #[test]
+    fn sizes_are_read_as_in_nomad() {
+        assert_eq!(["20G", "1.5 KiB", "2Mi", "7"].map(bytes), [20_000_000_000, 1536, 2 << 20, 7].map(Some));
+        assert_eq!(["-1G", "GiB", "1X", "99999999999TB"].map(bytes), [None; 4]);
+    }
 
     #[test]
     fn only_capabilities_and_constraints_may_be_repeated() {
