@@ -49,6 +49,7 @@ pub use deployment::{PromotionError, failure, next_deadline, promotable, promoti
 pub use dry_run::{DryRun, dry_run};
 pub use explain::{Explanation, GroupExplanation, explain};
 pub use fair_order::FairOrder;
+pub use feasibility::MISSING_VOLUMES;
 pub use reconcile::ChangeCounts;
 pub use view::StateView;
 pub use volumes::node_for_volume;

@@ -93,6 +93,10 @@ impl DrainArgs {
             print(&format!("Node {id:?} is not drained any more"))?;
             return Ok(Exit::Ok);
         }
+        if self.move_volumes {
+            // Before the drain, so that a job can start here again if its move fails.
+            move_all(&session, &id).await.context("the drain has not started")?;
+        }
         // Before the drain starts, because it may stop an allocation at once. A token that may not read allocations gets no warnings.
         for row in session.client.node_allocations(&id).await.unwrap_or_default() {
             if let Some(warning) = row.drain_warning {
@@ -101,10 +105,6 @@ impl DrainArgs {
         }
         if self.enable {
             let drain_spec = Some(DrainSpec { deadline: self.deadline_nanos()?, ignore_system_jobs: self.ignore_system });
-            if self.move_volumes {
-                // Before the drain, so that a job can start here again if its move fails.
-                move_all(&session, &id).await.context("the drain has not started")?;
-            }
             let meta = self.message.iter().map(|message| ("message".to_owned(), message.clone())).collect();
             session.client.drain_node(&id, &NodeDrainRequest { node_id: id.clone(), drain_spec, meta, ..Default::default() }).await?;
             print(&format!("Node {id:?} is being drained"))?;

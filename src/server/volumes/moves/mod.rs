@@ -95,6 +95,7 @@ impl Server {
             return Ok(next);
         }
         let modify_index = self.propose(decision::write(&state, &next)).await?.index;
+        info!(number = next.number, volume = %volume.name, phase = ?next.phase, "the move of a volume has a new phase");
         Ok(VolumeMove { modify_index, ..next })
     }
 }

@@ -10,7 +10,7 @@ use pannier_model::plan::{PlacementMetrics, Plan, Stop};
 use pannier_model::volume::{MKDIR_PLUGIN, Volume, VolumeStatus};
 use pannier_model::volume_move::{MovePhase, MoveProgress, MovedVolume, VolumeMove};
 use pannier_model::{AllocClientStatus, AllocDesiredStatus, Job, JobKey, JobStatus, Node, NodeId, NodeStatus};
-use pannier_scheduler::{dry_run, node_for_volume};
+use pannier_scheduler::{MISSING_VOLUMES, dry_run, node_for_volume};
 use pannier_state::command::Request;
 use pannier_state::objects::Write;
 use pannier_state::{Command, State};
@@ -168,9 +168,8 @@ fn as_if_moved(state: &State, volumes: &[&Arc<Volume>], target: NodeId, now: Tim
 
 fn reasons(metrics: &PlacementMetrics) -> String {
     let exhausted = metrics.dimension_exhausted.keys().map(|dimension| format!("not enough {dimension}"));
-    let mut reasons: Vec<String> = exhausted.collect();
-    if reasons.is_empty() {
-        reasons.extend(metrics.constraint_filtered.keys().map(ToString::to_string));
-    }
-    if reasons.is_empty() { "the job does not allow its datacenter or node pool".to_owned() } else { reasons.join("; ") }
+    // The source lacks the volumes now, so that reason says nothing about the target.
+    let unmet = metrics.constraint_filtered.keys().filter(|reason| ***reason != *MISSING_VOLUMES).map(ToString::to_string);
+    let reasons: Vec<String> = if metrics.dimension_exhausted.is_empty() { unmet.collect() } else { exhausted.collect() };
+    if reasons.is_empty() { "it needs another datacenter, node pool or host volume".to_owned() } else { reasons.join("; ") }
 }
