@@ -168,6 +168,7 @@ async fn work(link: &RemoteLink, id: NodeId, running: &AtomicU64, reports: &Atom
                 health: None,
                 at: Timestamp::now(),
                 endpoints: Default::default(),
+                outputs: Default::default(),
             })
             .collect();
         if !updates.is_empty() {

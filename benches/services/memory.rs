@@ -50,6 +50,7 @@ fn update(state: &mut State, ids: &[AllocId], endpoints: impl Fn(u32) -> Endpoin
             health: None,
             at: Timestamp(2),
             endpoints: endpoints((part * 1_000 + position) as u32),
+            outputs: Default::default(),
         });
         state.must(Command::UpdateAllocations { updates: updates.collect(), evaluations: Vec::new(), at: Timestamp(2) });
     }

@@ -78,6 +78,10 @@ fn group_defaults(
         scaling.min = scaling.min.or(group.count);
     }
 
+    if group.run_once == Some(true) && job_type == JobType::Service {
+        run_once_defaults(group);
+    }
+
     let restart = group.restart_policy.get_or_insert_default();
     let standard = policies::restart_to_api(&RestartPolicy::default_for(job_type));
     fill_restart(restart, &standard);
@@ -121,6 +125,16 @@ fn group_defaults(
     for task in group.tasks.iter_mut().flatten() {
         task_defaults(task, &restart);
     }
+}
+
+/// A step that runs once is not tried again unless its group asks for that, and takes no part in the job's `update`.
+fn run_once_defaults(group: &mut ApiTaskGroup) {
+    group.restart_policy.get_or_insert_default().attempts.get_or_insert(0);
+    let policy = group.reschedule_policy.get_or_insert_default();
+    policy.attempts.get_or_insert(0);
+    let standard = policies::reschedule_to_api(&ReschedulePolicy::default_for(JobType::Batch));
+    fill!(policy, standard, interval, delay, delay_function, max_delay, unlimited);
+    group.update.get_or_insert(ApiUpdate { max_parallel: Some(0), ..ApiUpdate::default() });
 }
 
 fn fill_restart(restart: &mut ApiRestart, source: &ApiRestart) {

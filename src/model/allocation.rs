@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::compact::{BoxedDefault, StaticDefault, ThinVec};
 use super::endpoint::Endpoints;
 use super::plan::PlacementMetrics;
+use super::policy::ReschedulePolicy;
+use super::workflow::Variables;
 use super::{AllocId, AssignedDevice, AssignedPort, DeploymentId, EvalId, JobRef, NodeId, ResourceRequest, TaskEvent, Text};
 use pannier_util::clock::Timestamp;
 
@@ -63,6 +65,9 @@ pub struct Common {
     pub metrics: Arc<PlacementMetrics>,
     pub create_index: u64,
     pub create_time: Timestamp,
+    /// The outputs of earlier steps. `None` if the job has no steps.
+    #[serde(default)]
+    pub inputs: Option<Variables>,
 }
 
 impl Deref for Allocation {
@@ -162,6 +167,24 @@ impl Allocation {
         self.deployment_health.as_ref().is_some_and(|health| health.canary)
     }
 
+    /// Whether this failed allocation may be rescheduled. Counts the attempts in the interval before the failure, not before now. So an
+    /// allocation without attempts left stays so, however late it is evaluated again.
+    pub fn has_attempts_left(&self, policy: &ReschedulePolicy) -> bool {
+        if policy.unlimited {
+            return true;
+        }
+        let failed_at = self.failed_at();
+        let recent = self.history.reschedules.iter().filter(|event| failed_at.since(event.time) < policy.interval).count();
+        recent < policy.attempts as usize
+    }
+
+    /// The latest end of a task, or the last report if no task ended or if the node's clock is ahead. If the node's clock is behind, the
+    /// result is not earlier than the creation of the allocation.
+    pub fn failed_at(&self) -> Timestamp {
+        let ended = self.task_states.values().filter_map(|state| state.finished_at).max();
+        ended.map_or(self.modify_time, |ended| ended.max(self.create_time).min(self.modify_time))
+    }
+
     /// Whether every main task ended with success.
     pub fn ran_successfully(&self) -> bool {
         self.client_status == AllocClientStatus::Complete
@@ -253,6 +276,9 @@ pub struct AllocationUpdate {
     pub at: Timestamp,
     #[serde(default)]
     pub endpoints: Endpoints,
+    /// Of a step that has succeeded.
+    #[serde(default)]
+    pub outputs: Variables,
 }
 
 /// The health of an allocation, as its node reports it. It names the deployment that the allocation was watched for, because

@@ -64,6 +64,8 @@ impl<T: StaticDefault> PartialEq for CopyOnWrite<T> {
     }
 }
 
+impl<T: StaticDefault + Eq> Eq for CopyOnWrite<T> {}
+
 impl<T: StaticDefault + fmt::Debug> fmt::Debug for CopyOnWrite<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.deref().fmt(f)

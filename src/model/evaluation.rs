@@ -120,6 +120,7 @@ pub enum EvalTrigger {
     Reconnect,
     AllocReschedule,
     VolumeUpdate,
+    Step,
 }
 
 impl EvalTrigger {
@@ -143,6 +144,7 @@ impl EvalTrigger {
             Self::Reconnect => "reconnect",
             Self::AllocReschedule => "alloc-reschedule",
             Self::VolumeUpdate => "volume-update",
+            Self::Step => "step",
         }
     }
 }

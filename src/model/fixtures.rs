@@ -64,6 +64,9 @@ pub fn group(name: &str, job_type: JobType, count: u32) -> TaskGroup {
         meta: BTreeMap::new(),
         shutdown_delay: std::time::Duration::ZERO,
         max_run_duration: None,
+        depends_on: Vec::new(),
+        max_running: None,
+        run_once: false,
         scaling: None,
         other: BTreeMap::new(),
     }
@@ -145,6 +148,7 @@ pub fn allocation(job: &Job, index: u32, node: NodeId) -> Allocation {
             metrics: Arc::default(),
             create_index: 20,
             create_time: Timestamp(0),
+            inputs: None,
         }),
         node_id: node,
         node_name: "".into(),

@@ -12,6 +12,7 @@ use super::on_requests::OnRequests;
 use super::policy::{DisconnectStrategy, MigrateStrategy, ReschedulePolicy, RestartPolicy, UpdateStrategy};
 use super::service::Service;
 use super::volume::{AccessMode, MKDIR_PLUGIN};
+use super::workflow::Dependency;
 use super::{Affinity, ConfigValue, Constraint, LifecycleHook, MebiBytes, Network, ResourceRequest, Spread, Task, TaskResources, Text};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -38,6 +39,14 @@ pub struct TaskGroup {
     pub scaling: Option<Scaling>,
     /// Blocks that are kept as plain values (`consul`, ...), by name.
     pub other: BTreeMap<Text, ConfigValue>,
+    #[serde(default)]
+    pub depends_on: Vec<Dependency>,
+    /// At most this many instances run at a time.
+    #[serde(default)]
+    pub max_running: Option<u32>,
+    /// In a service job: the group runs to its end, once for each version.
+    #[serde(default)]
+    pub run_once: bool,
 }
 
 impl TaskGroup {

@@ -161,6 +161,9 @@ pub struct Periodic {
     pub specs: Vec<Text>,
     pub prohibit_overlap: bool,
     pub time_zone: Text,
+    /// At most this many runs at a time. Further ones wait in order.
+    #[serde(default)]
+    pub max_running: Option<u32>,
 }
 
 impl Periodic {
@@ -177,4 +180,7 @@ pub struct Parameterized {
     pub payload: Text,
     pub meta_required: Vec<Text>,
     pub meta_optional: Vec<Text>,
+    /// At most this many runs at a time. Further ones wait in order.
+    #[serde(default)]
+    pub max_running: Option<u32>,
 }

@@ -65,6 +65,7 @@ pub mod volume_access;
 pub mod volume_backup;
 pub mod volume_move;
 pub mod web_logout;
+pub mod workflow;
 pub mod workload_identity;
 
 pub use allocation::{AllocClientStatus, AllocDesiredStatus, Allocation, AllocationUpdate, TaskRunState, TaskState, TaskStates};

@@ -6,6 +6,7 @@ use std::path::Path;
 use super::alloc_dir::AllocDir;
 use super::alloc_network::AttachedNetwork;
 use super::interpolate::Interpolation;
+use super::step_outputs;
 use super::task_runner::secrets::TaskSecrets;
 use pannier_model::{Allocation, AssignedDevice, AssignedPort, Job, MebiBytes, Node, Task, TaskGroup, Text};
 use pannier_util::cpu_list;
@@ -63,6 +64,8 @@ impl EnvironmentSource<'_> {
             let passed_on = self.agent.iter().filter(|(name, _)| !WITHHELD.contains(&name.as_str()));
             env.extend(passed_on.map(|(name, value)| (name.clone(), value.clone())));
         }
+        let inputs = self.allocation.inputs.iter().flatten();
+        env.extend(inputs.map(|(name, value)| (name.to_string(), value.to_string())));
         self.add_directories(&mut env);
         self.add_ids(&mut env);
         self.add_limits(&mut env);
@@ -90,6 +93,10 @@ impl EnvironmentSource<'_> {
         set("NOMAD_ALLOC_DIR", &self.dirs.shared(), "/alloc");
         set("NOMAD_TASK_DIR", &task_dir.join("local"), "/local");
         set("NOMAD_SECRETS_DIR", &task_dir.join("secrets"), "/secrets");
+        if self.allocation.inputs.is_some() && self.job.runs_to_end(self.group) {
+            let file = step_outputs::file_of(&self.task.name);
+            set("PANNIER_OUTPUT", &self.dirs.shared().join(&file), &Path::new("/alloc").join(&file).to_string_lossy());
+        }
     }
 
     fn add_ids(&self, env: &mut BTreeMap<String, String>) {
@@ -335,8 +342,12 @@ mod tests {
     #[test]
     fn an_optional_key_that_was_left_out_is_empty() {
         let env = build(|job, _| {
-            let rules =
-                Parameterized { payload: "optional".into(), meta_required: vec![], meta_optional: vec!["color".into(), "size".into()] };
+            let rules = Parameterized {
+                payload: "optional".into(),
+                meta_required: vec![],
+                meta_optional: vec!["color".into(), "size".into()],
+                max_running: None,
+            };
             job.parameterized = Some(rules);
             job.meta.insert("size".into(), "7".into());
             job.groups[0].tasks[0].env.insert("SEEN".into(), "<${NOMAD_META_color}>${NOMAD_META_SIZE}".into());

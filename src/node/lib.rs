@@ -52,6 +52,7 @@ mod services;
 mod shared;
 mod start;
 pub mod stats;
+mod step_outputs;
 mod supervisor;
 mod task_api;
 pub mod task_runner;

@@ -162,6 +162,7 @@ impl Supervisor {
             health: None,
             at: self.shared.now(),
             endpoints: Default::default(),
+            outputs: Default::default(),
         });
     }
 }

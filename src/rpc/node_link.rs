@@ -239,6 +239,7 @@ mod tests {
             health: Some(HealthReport { deployment: DeploymentId(7), healthy: true }),
             at: allocation.create_time,
             endpoints: Default::default(),
+            outputs: Default::default(),
         };
         let batch = AssignmentBatch { index: 7, complete: true, assignments: vec![Assignment { allocation, job }], volumes: None };
         assert_golden("register", fixtures::node(1));

@@ -13,6 +13,7 @@ use super::quota::Budget;
 use super::reconcile::{
     self, ChangeCounts, Comparison, Context, GroupChanges, Instance, Placeability, PredecessorAction, StopOrder, WaitingAllocation,
 };
+use super::steps;
 use super::view::StateView;
 use super::volumes::{self, JobVolumes, VolumeCheck};
 use super::{DueJob, Scheduler};
@@ -61,11 +62,11 @@ struct Reconciled<'a> {
 
 impl Scheduler {
     pub(super) fn decide(&mut self, view: &dyn StateView, due: &DueJob, seed: u128, now: Timestamp) -> Decision {
-        let allocations = view.allocations_of_job(&due.key);
         let job = match view.job(&due.key) {
             Some(job) if !job.stop && !job.is_template() => job,
-            stopped => return stop_everything(view, &due.key, stopped.as_deref(), &allocations),
+            stopped => return stop_everything(view, &due.key, stopped.as_deref(), &view.allocations_of_job(&due.key)),
         };
+        let (groups, allocations) = steps::to_reconcile(view, &job);
         let due_ids = due.ids();
         let waiting = waiting_evaluations(view, &due.key, &due_ids);
         let deployment::DeploymentState { current, update } = deployment::current_state(view, &job, &allocations, now);
@@ -86,8 +87,8 @@ impl Scheduler {
             by_group.entry(&allocation.group).or_default().push(Arc::clone(allocation));
         }
         let mut comparison = Comparison::new(&context);
-        let mut reconciled = Vec::with_capacity(job.groups.len());
-        for group in &job.groups {
+        let mut reconciled = Vec::with_capacity(groups.len());
+        for (group, step) in groups {
             let profile = self.profile(view, &job, group);
             self.load_neighbours(view, &profile);
             let own = by_group.remove(&*group.name).unwrap_or_default();
@@ -95,7 +96,7 @@ impl Scheduler {
             let has_volumes = matches!(job.job_type, JobType::System | JobType::SysBatch) && volumes::is_managed(view, &job, group);
             let volumes = has_volumes.then(|| JobVolumes::new(view).check(&job, group, 0, &BTreeSet::new()));
             let fit = NodeFit { fleet: &self.fleet, profile: &profile, misplaced, volumes };
-            let mut changes = reconcile::reconcile_group(&context, group, &own, &mut comparison, &fit);
+            let mut changes = reconcile::reconcile_group(&context, group, step.as_deref(), &own, &mut comparison, &fit);
             for stop in changes.stops.iter_mut().filter(|stop| stop.reason == StopReason::Migrating && displaced.contains(&stop.alloc)) {
                 stop.reason = StopReason::VolumeTaken;
             }
@@ -157,7 +158,7 @@ impl Scheduler {
         let mut volumes = JobVolumes::new(view);
         reconciled.iter().filter(|row| !row.group.volumes.is_empty()).for_each(|row| volumes.add_group(row.group, &row.profile));
         for (position, Reconciled { group, profile, changes }) in reconciled.into_iter().enumerate() {
-            let deployment = decision.deployment.filter(|_| members.contains(&group.name));
+            let deployment = decision.deployment.filter(|_| members.contains(&group.name) && !changes.holds_deployment);
             let GroupChanges { stops, mut in_place, waiting_allocations, places, put_off, capacity, next_set, mut counts, keep, .. } =
                 changes;
             let wanted = Instance::number(&places);
@@ -261,7 +262,8 @@ impl Decision {
         if let Some(current) = current {
             self.deployment = Some(current.id);
             let mut members = reconciled.iter().filter(|group| current.groups.contains_key(&group.group.name));
-            if current.status == DeploymentStatus::Running && members.all(|group| !group.changes.unfinished) {
+            let is_held = reconciled.iter().any(|group| group.changes.holds_deployment);
+            if current.status == DeploymentStatus::Running && !is_held && members.all(|group| !group.changes.unfinished) {
                 // Supersedes a promotion decided in the same evaluation, after which nothing is left to do.
                 self.deployment_updates.push(deployment::succeeded(current));
             }

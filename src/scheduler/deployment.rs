@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::reconcile::{RescheduleDecision, is_away, reschedule_decision, waits_for_nodes};
+use super::steps;
 use super::view::StateView;
 use pannier_model::deployment::description;
 use pannier_model::plan::DeploymentUpdate;
@@ -39,11 +40,11 @@ pub fn current_state(view: &dyn StateView, job: &Job, allocations: &[Arc<Allocat
     let update = match latest.status {
         DeploymentStatus::Successful | DeploymentStatus::Cancelled => return DeploymentState::default(),
         DeploymentStatus::Failed | DeploymentStatus::Paused => None,
-        DeploymentStatus::Running => match verdict(view, &latest, job, allocations, now) {
+        DeploymentStatus::Running => steps::failure(view, &latest, job).or_else(|| match verdict(view, &latest, job, allocations, now) {
             Verdict::GoOn => None,
             Verdict::Promote(groups) => Some(promotion(&latest, groups)),
             Verdict::Fail(why) => Some(failure(view, &latest, why)),
-        },
+        }),
     };
     if let Some(update) = &update {
         current.status = update.status;
@@ -87,7 +88,9 @@ fn verdict(view: &dyn StateView, deployment: &Deployment, job: &Job, allocations
     if deadlines(view, deployment, allocations).any(|deadline| deadline <= now) {
         return Verdict::Fail(description::NO_PROGRESS);
     }
-    let waiting: Vec<_> = deployment.groups.iter().filter(|(_, group)| group.awaits_promotion()).collect();
+    let not_started = steps::not_started(view, job);
+    let waiting: Vec<_> =
+        deployment.groups.iter().filter(|(name, group)| group.awaits_promotion() && !not_started.contains(*name)).collect();
     let is_ready = |group: &DeploymentGroup| group.auto_promote && healthy_canaries(view, group) >= group.desired_canaries;
     if !waiting.is_empty() && waiting.iter().all(|(_, group)| is_ready(group)) {
         return Verdict::Promote(waiting.into_iter().map(|(name, _)| name.clone()).collect());
@@ -206,10 +209,13 @@ fn healthy_canaries(view: &dyn StateView, group: &DeploymentGroup) -> u32 {
 
 /// A failed deployment; groups with `auto_revert` take the job back to its newest stable version.
 pub fn failure(view: &dyn StateView, deployment: &Deployment, why: &str) -> DeploymentUpdate {
+    let reverts = deployment.groups.values().any(|group| group.auto_revert);
+    if reverts { rollback(view, deployment, why) } else { ended(deployment, DeploymentStatus::Failed, why) }
+}
+
+/// A failed deployment that takes the job back to its newest stable version, if there is one.
+pub fn rollback(view: &dyn StateView, deployment: &Deployment, why: &str) -> DeploymentUpdate {
     let mut update = ended(deployment, DeploymentStatus::Failed, why);
-    if !deployment.groups.values().any(|group| group.auto_revert) {
-        return update;
-    }
     let versions = view.job_versions(&deployment.job.key);
     let failed = versions.iter().find(|job| job.reference() == deployment.job);
     let stable = versions.iter().find(|job| job.stable && !job.stop && job.version < deployment.job.version);
@@ -268,7 +274,8 @@ pub fn promotable(view: &dyn StateView, deployment: &Deployment, named: Option<&
     if let Some(unknown) = named.into_iter().flatten().find(|name| !deployment.groups.contains_key(name.as_str())) {
         return Err(PromotionError::UnknownGroup(unknown.clone()));
     }
-    let is_meant = |name: &Text| named.is_none_or(|named| named.iter().any(|wanted| **wanted == **name));
+    let not_started = view.job(&deployment.job.key).map(|job| steps::not_started(view, &job)).unwrap_or_default();
+    let is_meant = |name: &Text| named.map_or(!not_started.contains(name), |named| named.iter().any(|wanted| **wanted == **name));
     let waiting = || deployment.groups.iter().filter(|(name, group)| is_meant(name) && group.awaits_promotion());
     let unhealthy: Vec<String> = waiting()
         .map(|(name, group)| (name, healthy_canaries(view, group), group.desired_canaries))

@@ -11,6 +11,7 @@ use pannier_model::plan::{Placement, PlacementMetrics};
 use pannier_model::quota_usage::QuotaState;
 use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
 use pannier_model::volume_access::NamedVolumes;
+use pannier_model::workflow::{StepStatus, StepWork};
 use pannier_model::{
     AllocId, Allocation, Deployment, EvalId, EvalTrigger, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text, Volume, VolumeId,
 };
@@ -146,6 +147,14 @@ impl StateView for Overlaid<'_> {
 
     fn evaluations_of_job(&self, key: &JobKey) -> Vec<Arc<Evaluation>> {
         self.view.evaluations_of_job(key)
+    }
+
+    fn step_work(&self, job: &Job) -> Option<StepWork> {
+        self.view.step_work(job)
+    }
+
+    fn steps(&self, job: &Job) -> Vec<StepStatus> {
+        self.view.steps(job)
     }
 
     fn has_volumes(&self) -> bool {

@@ -126,6 +126,7 @@ fn common_of(placement: &Placement, count: u32) -> Common {
         metrics: Arc::clone(&placement.metrics),
         create_index: 0,
         create_time: Default::default(),
+        inputs: None,
     }
 }
 

@@ -29,6 +29,7 @@ pub mod packing;
 mod preempt;
 mod quota;
 mod reconcile;
+mod steps;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

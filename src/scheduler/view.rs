@@ -7,6 +7,7 @@ use pannier_model::group::VolumeRequest;
 use pannier_model::quota_usage::{QuotaState, ShareUsage};
 use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
 use pannier_model::volume_access::NamedVolumes;
+use pannier_model::workflow::{StepStatus, StepWork};
 use pannier_model::{AllocId, Allocation, Deployment, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text, Volume, VolumeId};
 use pannier_util::clock::Timestamp;
 
@@ -44,6 +45,14 @@ pub trait StateView {
     }
     fn latest_deployment(&self, key: &JobKey) -> Option<Arc<Deployment>>;
     fn evaluations_of_job(&self, key: &JobKey) -> Vec<Arc<Evaluation>>;
+    /// `None` for a job that has no steps, and does not wait for earlier runs.
+    fn step_work(&self, _job: &Job) -> Option<StepWork> {
+        None
+    }
+    /// Empty for a job without steps.
+    fn steps(&self, _job: &Job) -> Vec<StepStatus> {
+        Vec::new()
+    }
     /// Whether the cluster manages any volume.
     fn has_volumes(&self) -> bool {
         false

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{Registered, Server, ServerError, evaluation_of};
 use pannier_model::allocation::DesiredTransition;
-use pannier_model::{AllocClientStatus, AllocId, Allocation, AllocationUpdate, DeploymentId, EvalTrigger, Evaluation, JobKey};
+use pannier_model::{AllocClientStatus, AllocId, Allocation, AllocationUpdate, DeploymentId, EvalTrigger, Evaluation, Job, JobKey};
 use pannier_raft::Consistency;
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
@@ -49,7 +49,7 @@ impl Server {
 /// The evaluations that result from the reports, at most one for each job. A job is evaluated if an instance that it needs has ended or a
 /// lost one has reconnected. It is also evaluated if its deployment has a new health report, or if a stopped instance frees capacity for
 /// another one.
-fn evaluations_after(state: &State, updates: &[AllocationUpdate], now: Timestamp) -> Vec<Evaluation> {
+pub(super) fn evaluations_after(state: &State, updates: &[AllocationUpdate], now: Timestamp) -> Vec<Evaluation> {
     let mut evaluations: BTreeMap<JobKey, Evaluation> = BTreeMap::new();
     for update in updates {
         let Some(allocation) = state.allocation(update.id) else { continue };
@@ -102,7 +102,8 @@ fn trigger(state: &State, allocation: &Arc<Allocation>, update: &AllocationUpdat
     if allocation.is_terminal() {
         return None;
     }
-    let ends_early = || state.job(&allocation.job.key).is_some_and(|job| !job.job_type.is_batch());
+    let runs_once = |job: &Job| job.group(&allocation.group).is_some_and(|group| group.run_once);
+    let ends_early = || state.job(&allocation.job.key).is_some_and(|job| !job.job_type.is_batch() && !runs_once(job));
     match update.client_status {
         AllocClientStatus::Failed | AllocClientStatus::Lost => Some(EvalTrigger::AllocFailure),
         AllocClientStatus::Complete if ends_early() => Some(EvalTrigger::AllocFailure),
@@ -150,6 +151,7 @@ mod tests {
                 health: None,
                 at,
                 endpoints: Default::default(),
+                outputs: Default::default(),
             };
             assert_eq!(evaluations_after(&state, &[update], at).first().map(|evaluation| evaluation.trigger), expected);
         }

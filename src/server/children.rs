@@ -145,8 +145,12 @@ mod tests {
     use pannier_model::{JobType, fixtures};
 
     fn parent(payload: &str) -> Job {
-        let parameterized =
-            Parameterized { payload: payload.into(), meta_required: vec!["input".into()], meta_optional: vec!["colour".into()] };
+        let parameterized = Parameterized {
+            payload: payload.into(),
+            meta_required: vec!["input".into()],
+            meta_optional: vec!["colour".into()],
+            max_running: None,
+        };
         let meta = BTreeMap::from([("colour".into(), "red".into()), ("team".into(), "a".into())]);
         Job { parameterized: Some(parameterized), meta, ..fixtures::job("encode", JobType::Batch, 1) }
     }
@@ -182,7 +186,13 @@ mod tests {
 
     #[test]
     fn the_schedule_launches_what_was_dispatched() {
-        let table = Periodic { enabled: true, specs: vec!["0 3 * * *".into()], prohibit_overlap: false, time_zone: "UTC".into() };
+        let table = Periodic {
+            enabled: true,
+            specs: vec!["0 3 * * *".into()],
+            prohibit_overlap: false,
+            time_zone: "UTC".into(),
+            max_running: None,
+        };
         let parent = Job { periodic: Some(table), ..parent("optional") };
         assert!(parent.is_template() && !parent.is_scheduled());
         let child = dispatched(&parent, &request(0, &["input"]), Timestamp(0), 1).job;

@@ -137,7 +137,9 @@ fn healthy_from(state: &State, row: &Allocation, migrate: &MigrateStrategy) -> O
 }
 
 fn job_type(state: &State, row: &Allocation) -> Option<JobType> {
-    state.specification(&row.job).map(|job| job.job_type)
+    let job = state.specification(&row.job)?;
+    // A step that runs once may finish, like batch work.
+    Some(if job.group(&row.group).is_some_and(|group| group.run_once) { JobType::Batch } else { job.job_type })
 }
 
 fn is_system(state: &State, row: &Allocation) -> bool {

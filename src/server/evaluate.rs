@@ -1,8 +1,10 @@
 //! Evaluates a job again when a user asks for it (`job eval`).
 
+use std::sync::Arc;
+
 use super::{Registered, Server, ServerError, evaluation_of};
 use pannier_model::allocation::DesiredTransition;
-use pannier_model::{AllocClientStatus, EvalId, EvalTrigger, Job, JobKey};
+use pannier_model::{AllocClientStatus, Allocation, EvalId, EvalTrigger, Job, JobKey};
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
 
@@ -27,17 +29,18 @@ fn evaluation(state: &State, job: &Job, force_reschedule: bool, now: Timestamp) 
         return (id, Command::UpsertEvaluations { evaluations: vec![evaluation] });
     }
     let transition = DesiredTransition { force_reschedule: true, ..DesiredTransition::default() };
-    let failed = state
-        .allocations_of_job(&job.key)
-        .filter(|row| row.client_status == AllocClientStatus::Failed && row.history.next.is_none() && !row.is_server_terminal());
-    let transitions = failed.map(|row| (row.id, transition)).collect();
+    let transitions = failed_allocations(state, job).map(|row| (row.id, transition)).collect();
     (id, Command::SetDesiredTransitions { transitions, evaluations: vec![evaluation], at: now })
+}
+
+/// The failed allocations that have no replacement.
+pub(super) fn failed_allocations<'a>(state: &'a State, job: &'a Job) -> impl Iterator<Item = &'a Arc<Allocation>> {
+    let rows = state.allocations_of_job(&job.key);
+    rows.filter(|row| row.client_status == AllocClientStatus::Failed && row.history.next.is_none() && !row.is_server_terminal())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
     use pannier_model::{EvalStatus, JobType, NodeId, fixtures};
 

@@ -56,7 +56,8 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
     let is_older = |time: Timestamp, threshold: Duration| now.since(time) >= threshold;
     let is_dead = |key| state.job(key).is_none_or(|job| job.status == JobStatus::Dead && (job.stop || job.job_type.is_batch()));
     let is_over = |job: &Job| job.status == JobStatus::Dead && (job.stop || (job.job_type.is_batch() && !job.is_template()));
-    for job in state.jobs().filter(|job| is_over(job)) {
+    // The result of a job is needed as long as another one depends on it.
+    for job in state.jobs().filter(|job| is_over(job) && (job.stop || !state.is_awaited(&job.key))) {
         let is_quiet = state.evaluations_of_job(&job.key).all(|row| row.is_terminal() && is_older(row.modify_time, config.job_threshold))
             && state.allocations_of_job(&job.key).all(|row| !row.occupies() && is_older(row.modify_time, config.job_threshold));
         if is_quiet && is_older(job.submit_time, config.job_threshold) {
@@ -71,7 +72,7 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
         let is_batch = job.is_some_and(|job| job.job_type.is_batch());
         let threshold = if is_batch { config.batch_eval_threshold } else { config.eval_threshold };
         let is_wanted = remembered.contains(&row.id);
-        let has_failed = row.client_status == AllocClientStatus::Failed;
+        let has_failed = row.client_status == AllocClientStatus::Failed && !job.is_some_and(|job| state.is_superseded(job, row));
         let may_be_replaced = has_failed && !row.is_server_terminal() && row.history.next.is_none() && !is_dead(&row.job.key);
         let is_over = !is_wanted && !may_be_replaced && is_older(row.modify_time, threshold);
         if is_over || with_its_job(&collected.jobs, &row.job.key) {

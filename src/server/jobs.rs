@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{RegisterJob, Registered, ScaleJob, Server, ServerError, View, check_registration, evaluation_of};
+use super::{RegisterJob, Registered, ScaleJob, Server, ServerError, View, check_registration, evaluation_of, steps};
 use pannier_model::actor::Actor;
 use pannier_model::scaling::ScalingEvent;
 use pannier_model::{Deployment, DeploymentStatus, EvalTrigger, Evaluation, Job, JobKey, TaskGroup, Text};
@@ -192,7 +192,7 @@ impl Server {
         self.register(job, submission, Some(current.job_modify_index), None, EvalTrigger::JobRegister).await
     }
 
-    async fn redeploy(&self, job: &Job, submitter: Option<Arc<Actor>>) -> Result<Registered, ServerError> {
+    pub(super) async fn redeploy(&self, job: &Job, submitter: Option<Arc<Actor>>) -> Result<Registered, ServerError> {
         let submitter = self.storable(submitter).await;
         let now = Timestamp::now();
         let evaluation = self.evaluation_for(job, EvalTrigger::JobRegister, None, now);
@@ -204,7 +204,8 @@ impl Server {
 
     /// Computes what registering `job` would do now. Changes nothing.
     pub fn plan_job(&self, job: &Job) -> DryRun {
-        dry_run(&View(&self.store().load()), job, Timestamp::now())
+        let (state, now) = (self.store().load(), Timestamp::now());
+        if job.has_steps() || state.has_steps(&job.key) { steps::plan(&state, job, now) } else { dry_run(&View(&state), job, now) }
     }
 
     /// Explains why the job's instances are on their nodes, or why they are not placed.

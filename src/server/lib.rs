@@ -36,12 +36,14 @@ mod repeated_request;
 mod reports;
 pub mod request_id;
 mod restart_turns;
+mod retry;
 pub mod rights;
 mod root_keys;
 mod scheduling;
 mod security;
 mod server_metrics;
 mod snapshots;
+mod steps;
 mod suspect_nodes;
 mod suspicion;
 #[cfg(test)]

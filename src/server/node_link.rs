@@ -395,7 +395,7 @@ fn assignments_since(server: &Server, state: &State, node: NodeId, after: u64) -
         if row.metrics.left_volumes.is_empty() {
             allocation.metrics = Arc::clone(&no_reasons);
         }
-        Some(Assignment { allocation: Arc::new(allocation), job: state.specification(&row.job).cloned()? })
+        Some(Assignment { allocation: Arc::new(allocation), job: super::steps::job_for_node(state.specification(&row.job)?, row) })
     };
     let changed = state.allocations_changed_on_node(node, if complete { 0 } else { after });
     let assignments = changed.filter_map(assignment).collect();

@@ -2,7 +2,7 @@
 
 use super::{Server, ServerError};
 use pannier_model::Eligibility;
-use pannier_state::requests::{DeregisterJob, Operation, SetAllocationHealth, StopAllocation};
+use pannier_state::requests::{DeregisterJob, Operation, RetryJob, SetAllocationHealth, StopAllocation};
 
 impl Server {
     /// Executes a request. On success, the write is durable on a quorum, and the responder has the response.
@@ -14,6 +14,11 @@ impl Server {
                 let DeregisterJob { key, purge, no_shutdown_delay, eval_priority, submitter } = *request;
                 responder.send(self.deregister_job(key, purge, no_shutdown_delay, eval_priority, submitter).await?);
             }
+            // The scheduler does not look at the allocations of a step that has failed.
+            Operation::EvaluateJob(request, responder) if request.force_reschedule && self.has_failed_step(&request.key) => {
+                responder.send(Box::pin(self.retry_job(RetryJob { key: request.key, submitter: None })).await?);
+            }
+            Operation::RetryJob(request, responder) => responder.send(Box::pin(self.retry_job(*request)).await?),
             Operation::EvaluateJob(request, responder) => responder.send(self.evaluate_job(request.key, request.force_reschedule).await?),
             Operation::ScaleJob(request, responder) => responder.send(self.scale_job(*request).await?),
             Operation::RevertJob(request, responder) => {

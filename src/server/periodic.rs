@@ -149,7 +149,7 @@ mod tests {
 
     fn periodic(specs: &[&str]) -> Job {
         let specs = specs.iter().map(|spec| (*spec).into()).collect();
-        let periodic = Periodic { enabled: true, specs, prohibit_overlap: false, time_zone: "UTC".into() };
+        let periodic = Periodic { enabled: true, specs, prohibit_overlap: false, time_zone: "UTC".into(), max_running: None };
         Job { periodic: Some(periodic), ..fixtures::job("backup", JobType::Batch, 1) }
     }
 
@@ -192,7 +192,8 @@ mod tests {
     #[test]
     fn a_parameterized_job_is_not_launched_itself() {
         let mut state = State::default();
-        let parameterized = Parameterized { payload: "optional".into(), meta_required: Vec::new(), meta_optional: Vec::new() };
+        let parameterized =
+            Parameterized { payload: "optional".into(), meta_required: Vec::new(), meta_optional: Vec::new(), max_running: None };
         let parent = state.register(Job { parameterized: Some(parameterized), ..periodic(&["*/5 * * * *"]) }, minutes(1));
         assert!(lead(&mut state, minutes(1), minutes(11), MINUTE).is_empty());
         // A leader of the first release launches it. All servers must then have the same result.

@@ -2,6 +2,7 @@
 
 mod submission_cost;
 mod volume_placement;
+mod workflows;
 
 use std::time::Duration;
 
@@ -109,7 +110,8 @@ async fn a_request_sent_again_takes_no_other_jobs_evaluation_away() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dispatch_sent_again_is_answered_with_the_child_that_runs() {
     let lone = Lone::start().await;
-    let parameterized = Parameterized { payload: "optional".into(), meta_required: Vec::new(), meta_optional: Vec::new() };
+    let parameterized =
+        Parameterized { payload: "optional".into(), meta_required: Vec::new(), meta_optional: Vec::new(), max_running: None };
     lone.register(Job { parameterized: Some(parameterized), ..fixtures::job("encode", JobType::Batch, 1) }).await;
     let key = JobKey::new("default", "encode");
     let dispatch = || request_id::scope(7, lone.server.dispatch_job(key.clone(), DispatchInput::default()));
@@ -166,7 +168,8 @@ async fn a_job_that_becomes_a_template_loses_its_instances() {
         }
     };
     wait(1).await;
-    let parameterized = Parameterized { payload: "optional".into(), meta_required: Vec::new(), meta_optional: Vec::new() };
+    let parameterized =
+        Parameterized { payload: "optional".into(), meta_required: Vec::new(), meta_optional: Vec::new(), max_running: None };
     lone.register(Job { parameterized: Some(parameterized), ..job }).await;
     wait(0).await;
 }

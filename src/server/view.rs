@@ -8,6 +8,7 @@ use pannier_model::quota_usage::{QuotaState, ShareUsage};
 use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
 use pannier_model::volume_access::NamedVolumes;
 use pannier_model::volume_backup::{BackupSubject, Backups};
+use pannier_model::workflow::{StepStatus, StepWork};
 use pannier_model::{AllocId, Allocation, Deployment, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text, Volume, VolumeId};
 use pannier_scheduler::StateView;
 use pannier_state::State;
@@ -79,6 +80,14 @@ impl StateView for View<'_> {
 
     fn evaluations_of_job(&self, key: &JobKey) -> Vec<Arc<Evaluation>> {
         self.0.evaluations_of_job(key).cloned().collect()
+    }
+
+    fn step_work(&self, job: &Job) -> Option<StepWork> {
+        self.0.step_work(job)
+    }
+
+    fn steps(&self, job: &Job) -> Vec<StepStatus> {
+        self.0.steps(job)
     }
 
     fn has_volumes(&self) -> bool {

@@ -267,6 +267,7 @@ impl Tasks {
                     health,
                     at: Timestamp::now(),
                     endpoints: Default::default(),
+                    outputs: Default::default(),
                 });
             }
         }

@@ -270,6 +270,11 @@ pub enum Command {
         weight: u8,
         at: Timestamp,
     },
+    /// Repeats the steps of a batch job that have failed or were skipped.
+    RetryJob {
+        key: JobKey,
+        evaluation: Box<Evaluation>,
+    },
 }
 
 impl Command {

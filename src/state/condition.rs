@@ -149,7 +149,11 @@ impl State {
         // Instances of a system job are identified by their nodes.
         let instance_of = |row: &Allocation| (row.group.clone(), if is_everywhere { row.node_id.0 } else { row.index.into() });
         // Allocations of an earlier job with the same name do not count.
-        let rows: Vec<_> = self.allocations_of_job(&job.key).filter(|row| row.job.modify_index >= job.create_index).collect();
+        let has_steps = self.has_steps(&job.key);
+        let counts = |row: &Allocation| row.job.modify_index >= job.create_index && !(has_steps && self.is_superseded(job, row));
+        let rows: Vec<_> = self.allocations_of_job(&job.key).filter(|row| counts(row)).collect();
+        let runs_once =
+            |row: &Allocation| has_steps && !job.job_type.is_batch() && job.group(&row.group).is_some_and(|group| group.run_once);
         let mut newest: BTreeMap<_, u64> = BTreeMap::new();
         for row in &rows {
             let index = newest.entry(instance_of(row)).or_default();
@@ -164,11 +168,14 @@ impl State {
             .map(|evaluation| evaluation.create_time);
         let mut specifications = BTreeSet::new();
         for row in rows.into_iter().filter(|row| !row.is_server_terminal() && !is_replaced(row)) {
-            specifications.insert(row.job.modify_index);
+            if !(row.is_client_terminal() && runs_once(row)) {
+                specifications.insert(row.job.modify_index);
+            }
             *instances.entry(&row.group).or_default() += 1;
             is_over &= row.is_client_terminal();
             condition.finished_at = condition.finished_at.max(row.task_states.values().filter_map(|state| state.finished_at).max());
             match self.instance(job, row, now) {
+                Instance::Runs if runs_once(row) => starting += 1,
                 Instance::Runs => {
                     condition.running += 1;
                     condition.canaries += u32::from(row.is_canary());
@@ -202,6 +209,9 @@ impl State {
         }
         condition.wanted = wanted;
         condition.finished_at = condition.finished_at.filter(|_| is_over);
+        let is_unfinished = self.add_steps(job, &mut condition);
+        starting += u32::from(is_unfinished && (condition.running == 0 || !job.job_type.is_batch()));
+        let wanted = condition.wanted;
         let all_run = condition.problems.is_empty() && condition.running >= wanted;
         let has_recovered = || all_run && specifications.iter().all(|index| self.is_same_as(job, *index));
         let failed_deployment = self.failed_deployment(job).filter(|_| !has_recovered());
@@ -232,9 +242,12 @@ impl State {
             AllocClientStatus::Failed | AllocClientStatus::Lost => {
                 let next_try = row.history.follow_up_eval.and_then(|id| self.evaluation(id)).and_then(|evaluation| evaluation.wait_until);
                 let (task, state) = worst.map_or((&nobody, None), |(task, state)| (task, Some(state)));
-                let cause = state.and_then(cause).unwrap_or_else(|| match &*row.client_description {
-                    "" => row.client_status.name().to_owned(),
-                    description => description.to_owned(),
+                // A step also fails for its outputs, after its tasks have succeeded.
+                let cause = state.filter(|state| state.failed || row.inputs.is_none()).and_then(cause).unwrap_or_else(|| {
+                    match &*row.client_description {
+                        "" => row.client_status.name().to_owned(),
+                        description => description.to_owned(),
+                    }
                 });
                 troubled(ProblemKind::Failed, task, state.map_or(0, |state| state.restarts), cause, next_try)
             }

@@ -6,6 +6,9 @@ use pannier_model::{Job, JobStatus, JobType};
 /// `running` while an allocation is not terminal; templates, system jobs and sleeping jobs are `running` until they are stopped.
 /// `pending` while an evaluation is open, or if nothing has happened yet. `dead` otherwise.
 pub(super) fn of(state: &State, job: &Job) -> JobStatus {
+    if let Some(status) = state.status_by_steps(job) {
+        return status;
+    }
     let allocations = || state.allocations_of_job(&job.key).filter(|row| row.create_index >= job.create_index);
     if allocations().any(|row| !row.is_terminal()) {
         return JobStatus::Running;

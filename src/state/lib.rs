@@ -30,6 +30,7 @@ mod text_interner;
 mod view;
 mod volume_work;
 mod volumes;
+mod workflows;
 
 #[cfg(any(test, feature = "testing"))]
 mod testing;

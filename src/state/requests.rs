@@ -58,6 +58,7 @@ operations! {
     RegisterJob -> Registered,
     DeregisterJob -> Registered,
     EvaluateJob -> Registered,
+    RetryJob -> Registered,
     ScaleJob -> Registered,
     RevertJob -> Registered,
     DispatchJob -> Dispatched,
@@ -173,6 +174,13 @@ pub struct EvaluateJob {
     pub key: JobKey,
     /// Replace failed instances without the delay of their policy.
     pub force_reschedule: bool,
+}
+
+/// Repeats what has failed or was skipped.
+#[derive(Clone, Debug)]
+pub struct RetryJob {
+    pub key: JobKey,
+    pub submitter: Option<Arc<Actor>>,
 }
 
 /// Registers the specification of an earlier version again.

@@ -20,6 +20,7 @@ use pannier_model::security::ClusterSecurity;
 use pannier_model::signing_key::SigningKey;
 use pannier_model::variable::{RootKey, Variable};
 use pannier_model::version_tag::VersionTag;
+use pannier_model::workflow::Step;
 use pannier_model::{Allocation, Deployment, EvalId, Evaluation, Job, JobKey, JobRef, Node, NodeId, ResourceRequest, Text};
 use pannier_util::clock::Timestamp;
 
@@ -73,6 +74,10 @@ enum Row {
     VersionTag(JobKey, u64, Arc<VersionTag>),
     JobResult(Arc<JobResult>),
     Object(AnyObject),
+    /// With the position of its group in the job's newest version.
+    Step(JobKey, u32, Arc<Step>),
+    /// The parent, its limit, and the `create_index` and key of a run that waits.
+    QueuedRun(JobKey, u32, u64, JobKey),
 }
 
 impl Persisted for Row {
@@ -119,6 +124,7 @@ pub fn encode_rows(state: &State) -> impl Iterator<Item = Result<Vec<u8>, CodecE
         staged_restore,
         security,
         requests_by_index,
+        workflows,
         // Derived: `insert` computes these from the rows.
         children: _,
         child_counts: _,
@@ -170,6 +176,12 @@ pub fn encode_rows(state: &State) -> impl Iterator<Item = Result<Vec<u8>, CodecE
         .chain(state.objects::<Namespace>().map(|row| Row::Namespace(Arc::clone(row))))
         .chain(version_tags.iter().map(|((key, index), tag)| Row::VersionTag(key.clone(), *index, Arc::clone(tag))))
         .chain(job_results.values().map(|row| Row::JobResult(Arc::clone(row))))
+        .chain(workflows.by_job.iter().flat_map(|(key, workflow)| {
+            workflow.steps.iter().map(move |(position, step)| Row::Step(key.clone(), *position as u32, Arc::clone(step)))
+        }))
+        .chain(workflows.queues.iter().flat_map(|(parent, queue)| {
+            queue.waiting.iter().map(move |(index, run)| Row::QueuedRun(parent.clone(), queue.limit, *index, run.clone()))
+        }))
         .chain(objects.all().filter(|object| object.table() as usize >= LEVEL_3_TABLES).map(Row::Object))
         .chain(later.iter().any(|index| *index > 0).then(|| Row::LaterTables(later.to_vec())))
         .chain(staged_restore.parts().map(|(restore, part, bytes)| Row::Staged(restore, part, Arc::clone(bytes))))
@@ -206,6 +218,7 @@ impl CommonRows {
             metrics: Arc::default(),
             create_index: 0,
             create_time: Timestamp(0),
+            inputs: None,
         };
         Self { by_value: HashMap::new(), by_address: HashMap::new(), none: Arc::new(none) }
     }
@@ -238,6 +251,7 @@ pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
     }
     state.settle_namespace_usage();
     state.index_volumes();
+    state.index_workflows();
     if bytes.is_empty() { Err(CodecError::Truncated { length: 0 }) } else { Ok(state) }
 }
 
@@ -280,6 +294,7 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, row: Row) -> Result<
             })?;
             state.count_child(None, Some(&job));
             state.routes.index(None, Some(&job));
+            state.workflows.index_job(None, Some(&job));
             if let Some(parent) = job.parent() {
                 state.children.insert((parent, job.key.clone()));
             }
@@ -358,6 +373,14 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, row: Row) -> Result<
         }
         Row::JobResult(row) => {
             state.job_results.insert(row.key.clone(), row);
+        }
+        Row::Step(key, position, step) => {
+            state.workflows.by_job.entry(key).or_default().steps.insert(position as usize, step);
+        }
+        Row::QueuedRun(parent, limit, index, run) => {
+            let queue = state.workflows.queues.entry(parent).or_default();
+            queue.limit = limit;
+            queue.waiting.insert((index, run));
         }
         // A newer release may have more tables.
         Row::LaterTables(later) => state.table_indexes[HEADER_TABLES..].iter_mut().zip(later).for_each(|(index, kept)| *index = kept),

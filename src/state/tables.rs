@@ -16,6 +16,7 @@ use super::services::Services;
 use super::summary::ChildCounts;
 use super::text_interner::TextInterner;
 use super::volumes::VolumeIndex;
+use super::workflows::Workflows;
 use pannier_model::autopilot::AutopilotConfig;
 use pannier_model::fit::Usage;
 use pannier_model::job_result::JobResult;
@@ -102,6 +103,7 @@ pub struct State {
     pub(super) services: Services,
     pub(super) routes: Routes,
     pub(super) volume_index: VolumeIndex,
+    pub(super) workflows: Workflows,
 }
 
 impl State {

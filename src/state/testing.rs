@@ -39,6 +39,7 @@ impl State {
             health: None,
             at,
             endpoints: Default::default(),
+            outputs: Default::default(),
         };
         self.must(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at });
     }

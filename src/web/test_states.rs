@@ -78,6 +78,7 @@ pub fn add_job(state: &mut State, key: &JobKey, number: u128) {
             health: None,
             at,
             endpoints: Endpoints { network: None, services: vec![service(&text)] },
+            outputs: Default::default(),
         };
         state.must(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at });
     }

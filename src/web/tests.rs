@@ -182,6 +182,7 @@ async fn an_instance_that_waits_for_its_restart_does_not_run() {
         health: None,
         at,
         endpoints: Endpoints::default(),
+        outputs: Default::default(),
     };
     state.must(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at });
     for path in [format!("/ui/allocations/{id}"), "/ui/jobs/web@default".to_owned()] {

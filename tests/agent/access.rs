@@ -68,6 +68,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
     ]),
     (Submit, &[
         "PUT /v1/jobs", "PUT DELETE /v1/job/{*id}", "PUT /v1/job/{*id}/evaluate", "PUT /v1/job/{*id}/dispatch",
+        "PUT /v1/job/{*id}/retry",
         "PUT /v1/job/{*id}/dispatch/batch", "PUT /v1/job/{*id}/dispatch/payload", "PUT /v1/job/{*id}/periodic/force",
         "PUT /v1/job/{*id}/plan", "PUT DELETE /v1/job/{*id}/versions/{*name}/tag", "GET PUT /v1/job/{*id}/action", "PUT /v1/job/{*id}/revert",
         "PUT /v1/job/{*id}/stable", "PUT /v1/job/{*id}/scale", "PUT /v1/allocation/{id}/stop", "DELETE /v1/service/{name}/{id}",

@@ -12,6 +12,7 @@ mod conditions;
 mod container_defaults;
 mod containers;
 mod crashes;
+mod depends_on;
 mod deployments;
 mod doctor;
 mod downloads;

@@ -47,6 +47,7 @@ pub fn summary(state: &State, job: &Job) -> JobSummary {
         summary: groups.iter().map(|(name, group)| (name.to_string(), group.into())).collect(),
         children: job.is_template().then(|| children(state, job)),
         condition: Some(super::condition::of(state, job)),
+        steps: Vec::new(),
         create_index: job.create_index,
         modify_index: job.modify_index,
     }

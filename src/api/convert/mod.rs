@@ -18,6 +18,7 @@ pub mod quota;
 pub mod resources;
 pub mod scheduler;
 pub mod service;
+mod step;
 pub mod task;
 pub mod variable;
 pub mod volume;

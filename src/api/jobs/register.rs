@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 
 use crate::call::{Call, HandlerResult};
-use crate::handles::{DeregisterJob, EvaluateJob, RegisterJob};
+use crate::handles::{DeregisterJob, EvaluateJob, RegisterJob, RetryJob};
 use crate::types::job::{JobDeregisterResponse, JobEvaluateRequest, JobRegisterRequest, JobRegisterResponse};
 use crate::{ApiError, audit, job_json};
 use pannier_auth::{Capability, Resource};
@@ -86,6 +86,12 @@ pub async fn evaluate(call: Call) -> HandlerResult {
     let request: JobEvaluateRequest = call.json_or_default()?;
     let key: JobKey = call.job_key()?;
     let registered = call.api.server.submit(EvaluateJob { key, force_reschedule: request.eval_options.force_reschedule }).await?;
+    call.written(registered.index, &JobRegisterResponse::from(&registered))
+}
+
+/// `PUT /v1/job/:id/retry`.
+pub async fn retry(call: Call) -> HandlerResult {
+    let registered = call.api.server.submit(RetryJob { key: call.job_key()?, submitter: call.submitter() }).await?;
     call.written(registered.index, &JobRegisterResponse::from(&registered))
 }
 

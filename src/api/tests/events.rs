@@ -157,6 +157,7 @@ fn report(world: &World, id: AllocId, client_status: AllocClientStatus, descript
         health: None,
         at: Timestamp(1),
         endpoints: Default::default(),
+        outputs: Default::default(),
     };
     world.apply(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at: Timestamp(1) });
 }

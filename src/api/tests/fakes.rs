@@ -91,6 +91,7 @@ impl World {
             health: None,
             at: Timestamp(1),
             endpoints: Default::default(),
+            outputs: Default::default(),
         };
         self.apply(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at: Timestamp(1) });
     }

@@ -112,6 +112,7 @@ fn add_job(world: &World, key: JobKey, number: u128) -> MarkedJob {
         health: None,
         at,
         endpoints: Endpoints { network: None, services: vec![service] },
+        outputs: Default::default(),
     };
     world.apply(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at });
     MarkedJob { key, allocation, evaluation, deployment }

@@ -16,7 +16,8 @@ fn launch(world: &World, parent: &str, suffix: &str, seed: u128) {
 async fn runs_are_counted_on_their_parent() {
     let world = World::new();
     world.node(1);
-    let parameterized = pannier_model::job::Parameterized { payload: "optional".into(), meta_required: vec![], meta_optional: vec![] };
+    let parameterized =
+        pannier_model::job::Parameterized { payload: "optional".into(), meta_required: vec![], meta_optional: vec![], max_running: None };
     world.register(Job { parameterized: Some(parameterized), ..fixtures::job("report", JobType::Batch, 1) });
     let sizes = async || {
         let lines = world.get("/v1/metrics?format=prometheus").await.text.lines().count();

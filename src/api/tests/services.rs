@@ -37,6 +37,7 @@ pub async fn world() -> World {
             health: None,
             at: Timestamp(1),
             endpoints: Endpoints { network: None, services: vec![instance] },
+            outputs: Default::default(),
         }
     });
     world.apply(Command::UpdateAllocations { updates: updates.collect(), evaluations: Vec::new(), at: Timestamp(1) });

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::allocation::{AllocationListStub, AllocationMetric};
 use super::null_as_default;
 use super::status::{ConditionStatus, JobStatus, JobType, ProblemKind};
+use super::step::Step;
 
 /// One row of `GET /v1/jobs`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -59,6 +60,9 @@ pub struct JobSummary {
     pub children: Option<JobChildrenSummary>,
     /// How the job is, and what is wrong with it (pannier's own).
     pub condition: Option<JobCondition>,
+    /// The steps, in the order of the groups (pannier's own). Lists of jobs, and jobs without steps, leave them out.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<Step>,
     pub create_index: u64,
     pub modify_index: u64,
 }

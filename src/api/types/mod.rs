@@ -39,6 +39,7 @@ pub mod search_fuzzy;
 pub mod service;
 pub mod stats;
 pub mod status;
+pub mod step;
 pub mod task;
 pub mod variable;
 pub mod volume;

@@ -189,6 +189,17 @@ words! {
         Reconnect = "reconnect",
         AllocReschedule = "alloc-reschedule",
         VolumeUpdate = "volume-update",
+        Step = "step",
+    }
+}
+
+words! {
+    StepState from pannier_model::workflow::StepState {
+        Waiting = "waiting",
+        Running = "running",
+        Succeeded = "succeeded",
+        Failed = "failed",
+        Skipped = "skipped",
     }
 }
 

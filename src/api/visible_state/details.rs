@@ -11,6 +11,7 @@ use crate::types::allocation::{self as api, AllocationListStub};
 use crate::types::job::{JobCondition, JobListStub, JobSummary};
 use crate::types::node::NodeListStub;
 use crate::types::service::ServiceRegistration;
+use crate::types::step::Step;
 use crate::{job_credentials, job_json, jobs};
 use pannier_model::fit::Usage;
 use pannier_model::{Allocation, Job, Node};
@@ -32,7 +33,12 @@ impl VisibleState {
     }
 
     pub(crate) fn job_summary(&self, job: &Job) -> JobSummary {
-        convert::job::summary(&self.state, job)
+        JobSummary { steps: self.job_steps(job), ..convert::job::summary(&self.state, job) }
+    }
+
+    /// Empty for a job without steps.
+    pub fn job_steps(&self, job: &Job) -> Vec<Step> {
+        self.state.steps(job).into_iter().map(Step::from).collect()
     }
 
     pub fn job_condition(&self, job: &Job) -> JobCondition {

@@ -16,6 +16,7 @@ pub mod periodic;
 pub mod plan;
 pub mod promote;
 pub mod restart;
+pub mod retry;
 pub mod revert;
 pub mod run;
 pub mod scale;
@@ -40,6 +41,7 @@ pub enum JobCommand {
     Stop(stop::StopArgs),
     Start(start::StartArgs),
     Restart(restart::RestartArgs),
+    Retry(retry::RetryArgs),
     Inspect(inspect::InspectArgs),
     History(history::HistoryArgs),
     Validate(validate::ValidateArgs),
@@ -73,6 +75,7 @@ impl JobCommand {
             Self::Stop(args) => args.run().await,
             Self::Start(args) => args.run().await,
             Self::Restart(args) => args.run().await,
+            Self::Retry(args) => args.run().await,
             Self::Inspect(args) => args.run().await,
             Self::History(args) => args.run().await,
             Self::Validate(args) => args.run(check_drivers).await,

@@ -48,6 +48,8 @@ pub static GROUP: Stanza = Stanza::of(&[
     attribute("meta", TextMap),
     attribute("shutdown_delay", Duration),
     attribute("max_run_duration", Duration),
+    attribute("max_running", Int),
+    attribute("run_once", Bool),
     attribute("max_client_disconnect", Duration),
     attribute("stop_after_client_disconnect", Duration),
     attribute("prevent_reschedule_on_lost", Bool),
@@ -66,6 +68,7 @@ pub static GROUP: Stanza = Stanza::of(&[
     many("service", "Services", &SERVICE),
     Child { name: "volume", field: "Volumes", shape: Shape::Keyed, stanza: &VOLUME, refused: None },
     one("scaling", "Scaling", &SCALING),
+    labelled("depends_on", "DependsOn", "Name", &DEPENDS_ON),
     one("consul", "Consul", &CONSUL),
     one("vault", "Vault", &VAULT),
     labelled("task", "Tasks", "Name", &TASK),
@@ -105,6 +108,12 @@ pub static TASK: Stanza = Stanza::of(&[
     labelled("scaling", "ScalingPolicies", "Type", &TASK_SCALING),
     one("csi_plugin", "CSIPluginConfig", &CSI_PLUGIN),
     one("schedule", "Schedule", &SCHEDULE),
+]);
+
+static DEPENDS_ON: Stanza = Stanza::of(&[
+    attribute("condition", OneOf(&["started", "healthy", "succeeded", "failed", "ended"])),
+    attribute("job", Text),
+    attribute("timeout", Duration),
 ]);
 
 static CONSTRAINT: Stanza =
@@ -178,6 +187,7 @@ static PERIODIC: Stanza = Stanza::of(&[
     renamed("cron", "Spec", Text),
     renamed("crons", "Specs", Texts),
     attribute("prohibit_overlap", Bool),
+    attribute("max_running", Int),
     attribute("time_zone", Text),
 ])
 .finished_by(Finish::Periodic);
@@ -186,6 +196,7 @@ static PARAMETERIZED: Stanza = Stanza::of(&[
     attribute("payload", OneOf(&["optional", "required", "forbidden"])),
     attribute("meta_required", Texts),
     attribute("meta_optional", Texts),
+    attribute("max_running", Int),
 ]);
 
 static EPHEMERAL_DISK: Stanza = Stanza::of(&[renamed("size", "SizeMB", Int), attribute("sticky", Bool), attribute("migrate", Bool)]);

@@ -12,7 +12,7 @@ use super::types::{
     ApiOnRequests, ApiParameterized, ApiPeriodic, ApiPort, ApiResources, ApiScaling, ApiTask, ApiTaskGroup, ApiTemplate, ApiUpdate,
     ApiVolume, ApiVolumeMount,
 };
-use super::{policies, services};
+use super::{policies, services, workflow};
 use pannier_model::job::Periodic;
 use pannier_model::task::{Artifact, Template};
 use pannier_model::{DeviceShare, Job, JobType, MebiBytes, Network, NumaRequest, Port, Task, TaskGroup, Text};
@@ -60,6 +60,7 @@ pub fn job(job: &Job) -> ApiJob {
             payload: text(&parameterized.payload),
             meta_required: list(&parameterized.meta_required),
             meta_optional: list(&parameterized.meta_optional),
+            max_running: parameterized.max_running.map(i64::from),
         }),
         dispatched: Some(job.dispatched),
         payload: (!job.payload.is_empty()).then(|| STANDARD.encode(&job.payload)),
@@ -90,6 +91,7 @@ fn periodic(periodic: &Periodic) -> ApiPeriodic {
         spec_type: Some("cron".to_owned()),
         prohibit_overlap: Some(periodic.prohibit_overlap),
         time_zone: text(&periodic.time_zone),
+        max_running: periodic.max_running.map(i64::from),
     }
 }
 
@@ -143,6 +145,9 @@ fn group(group: &TaskGroup, rolls_out: bool) -> ApiTaskGroup {
         max_client_disconnect: None,
         stop_after_client_disconnect: None,
         prevent_reschedule_on_lost: None,
+        depends_on: each(&group.depends_on, workflow::to_api),
+        max_running: group.max_running.map(i64::from),
+        run_once: group.run_once.then_some(true),
     }
 }
 

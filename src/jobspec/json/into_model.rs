@@ -11,7 +11,7 @@ use super::types::{
     ApiArtifact, ApiDevice, ApiJob, ApiLifecycle, ApiNetwork, ApiNuma, ApiPort, ApiResources, ApiTask, ApiTaskGroup, ApiTemplate,
     ApiVolume, ApiVolumeMount,
 };
-use super::{policies, services};
+use super::{policies, services, workflow};
 use crate::drivers;
 use crate::validate::MAX_PRIORITY;
 use pannier_model::group::{Scaling, VolumeRequest};
@@ -132,11 +132,13 @@ pub fn job(api: ApiJob, problems: &mut Vec<(String, String)>) -> Job {
                 .collect(),
             prohibit_overlap: periodic.prohibit_overlap.unwrap_or_default(),
             time_zone: text(periodic.time_zone),
+            max_running: workflow::max_running(periodic.max_running, &mut at.inside("periodic")),
         }),
         parameterized: api.parameterized_job.map(|parameterized| Parameterized {
             payload: text(parameterized.payload),
             meta_required: texts(parameterized.meta_required),
             meta_optional: texts(parameterized.meta_optional),
+            max_running: workflow::max_running(parameterized.max_running, &mut at.inside("parameterized")),
         }),
         dispatched: api.dispatched.unwrap_or_default(),
         payload,
@@ -219,6 +221,9 @@ fn task_group(mut api: ApiTaskGroup, at: &mut Problems<'_>) -> TaskGroup {
             }),
         }),
         other,
+        depends_on: workflow::to_model(api.depends_on, at),
+        max_running: workflow::max_running(api.max_running, at),
+        run_once: api.run_once.unwrap_or_default(),
     };
     group.add_proxy_ports();
     group

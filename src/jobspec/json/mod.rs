@@ -10,6 +10,7 @@ pub(super) mod policies;
 mod services;
 pub mod types;
 pub mod unknown;
+mod workflow;
 
 use serde_json::Value as Json;
 

@@ -125,11 +125,13 @@ api! {
         spec_type: String,
         prohibit_overlap: bool,
         time_zone: String,
+        #[serde(skip_serializing_if = "Option::is_none")] max_running: i64,
     }
     ApiParameterized {
         payload: String,
         meta_required: Vec<String>,
         meta_optional: Vec<String>,
+        #[serde(skip_serializing_if = "Option::is_none")] max_running: i64,
     }
     ApiUpdate {
         stagger: Nanos,
@@ -193,6 +195,16 @@ api! {
         max_client_disconnect: Nanos,
         stop_after_client_disconnect: Nanos,
         prevent_reschedule_on_lost: bool,
+        #[serde(skip_serializing_if = "Option::is_none")] depends_on: Vec<ApiDependency>,
+        #[serde(skip_serializing_if = "Option::is_none")] max_running: i64,
+        #[serde(skip_serializing_if = "Option::is_none")] run_once: bool,
+    }
+    ApiDependency {
+        /// The name of the group.
+        name: String,
+        job: String,
+        condition: String,
+        timeout: Nanos,
     }
     ApiEphemeralDisk {
         #[serde(rename = "SizeMB")] size: i64,

@@ -169,11 +169,13 @@ impl Dice {
                 specs: dice.list(Self::name),
                 prohibit_overlap: dice.yes(),
                 time_zone: dice.name(),
+                max_running: None,
             }),
             parameterized: self.maybe(|dice| Parameterized {
                 payload: dice.name(),
                 meta_required: dice.texts(),
                 meta_optional: dice.texts(),
+                max_running: None,
             }),
             dispatched: self.yes(),
             payload: self.list(|dice| dice.roll(256) as u8),
@@ -236,6 +238,9 @@ impl Dice {
             meta: self.text_map(),
             shutdown_delay: self.duration(),
             max_run_duration: self.maybe(at_least_a_nano),
+            depends_on: Vec::new(),
+            max_running: None,
+            run_once: false,
             scaling: self.maybe(|dice| Scaling {
                 min: dice.number(),
                 max: dice.number(),

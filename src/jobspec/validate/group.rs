@@ -25,7 +25,7 @@ pub fn check(rules: &mut Rules<'_>, group: &TaskGroup) {
     rules.reject_if(group.ephemeral_disk.size < MIN_DISK, "ephemeral_disk.size", || {
         format!("{} is less than {MIN_DISK}", group.ephemeral_disk.size)
     });
-    let too_long = group.max_run_duration.is_some() && !job_type.is_batch();
+    let too_long = group.max_run_duration.is_some() && !rules.job.runs_to_end(group);
     rules.reject_if(too_long, "max_run_duration", || format!("is for batch and sysbatch jobs, this is a {} job", job_type.name()));
     networks(rules, group);
     volumes(rules, group);

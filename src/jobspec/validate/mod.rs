@@ -12,6 +12,7 @@ mod task;
 mod template_access;
 mod unsupported;
 mod volumes;
+mod workflow;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -86,6 +87,7 @@ pub fn validate(job: &Job) -> Vec<Problem> {
     passthrough::job(&mut rules, job);
     plain_values(&mut rules, &job.other);
     groups(&mut rules);
+    workflow::check(&mut rules);
     ingress::check(&mut rules);
     unsupported::warn(&mut rules);
     advice::warn(&mut rules);

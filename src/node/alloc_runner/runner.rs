@@ -34,9 +34,11 @@ use crate::journal::JournalError;
 use crate::network_fields;
 use crate::secrets_dir;
 use crate::shared::Shared;
+use crate::step_outputs;
 use crate::task_runner::event::FailureKind;
 use crate::task_runner::{KillReason, TaskInput};
 use pannier_model::endpoint::ServiceStatus;
+use pannier_model::workflow::outputs::{OutputError, Variables};
 use pannier_model::{AllocClientStatus, AllocId, AllocationUpdate, Task, TaskGroup, TaskState, Text};
 use pannier_network::NetworkRequest;
 use pannier_rpc::Assignment;
@@ -91,6 +93,8 @@ pub struct AllocRunner {
     /// Launches in progress. They are separate from `work` because a stopping agent waits for them.
     pub(super) launches: JoinSet<()>,
     pub(super) last_report: Option<AllocationUpdate>,
+    /// Of a step, once its tasks have succeeded.
+    outputs: Option<Result<Variables, OutputError>>,
     messages: mpsc::UnboundedReceiver<AllocMessage>,
     pub(super) sender: mpsc::UnboundedSender<AllocMessage>,
     view: watch::Sender<AllocView>,
@@ -271,7 +275,19 @@ impl AllocRunner {
         self.coordinator.is_over(|name| views.get(name))
     }
 
+    /// Reads the outputs of a step whose tasks have just succeeded. They are a few kilobytes that were just written.
+    fn read_outputs(&mut self) {
+        let Assignment { allocation, job } = &self.assignment;
+        if allocation.inputs.is_none() || self.outputs.is_some() || self.stop.is_some() || !self.is_over() {
+            return;
+        }
+        let has_failed = self.tasks.slots.values().any(|slot| slot.machine.state().failed);
+        let group = self.group().filter(|group| job.runs_to_end(group) && !has_failed);
+        self.outputs = group.map(|group| step_outputs::read(&self.dirs.shared(), group));
+    }
+
     fn report(&mut self) {
+        self.read_outputs();
         let view = self.publish();
         let (_, description) = self.status(&view.task_states, view.over);
         let update = AllocationUpdate {
@@ -282,15 +298,21 @@ impl AllocRunner {
             health: self.health.as_ref().and_then(HealthWatcher::report),
             at: Timestamp::default(),
             endpoints: self.endpoints(),
+            outputs: self.outputs.clone().and_then(Result::ok).unwrap_or_default(),
         };
         self.publish_instances(&update.endpoints);
         if self.last_report.as_ref() != Some(&update) {
             // Requests may wait for this instance.
             let is_awaited = self.group().is_some_and(TaskGroup::scales_on_requests)
                 && passing_services(&update) > self.last_report.as_ref().map_or(0, passing_services);
+            // Other steps may wait for this one.
+            let progress = |update: &AllocationUpdate| (update.client_status, update.health, passing_services(update));
+            let advances = self.assignment.allocation.inputs.is_some()
+                && update.client_status != AllocClientStatus::Pending
+                && self.last_report.as_ref().map(progress) != Some(progress(&update));
             self.last_report = Some(update.clone());
             self.shared.reports.push(AllocationUpdate { at: self.shared.now(), ..update });
-            if is_awaited {
+            if is_awaited || advances {
                 self.shared.reports.hurry();
             }
         }
@@ -305,6 +327,9 @@ impl AllocRunner {
         }
         if over && self.stop == Some(KillReason::RanTooLong) {
             return (AllocClientStatus::Failed, "Ran for longer than max_run_duration");
+        }
+        if over && let Some(Err(error)) = &self.outputs {
+            return (AllocClientStatus::Failed, error.message());
         }
         status::derive(task_states, over)
     }

@@ -27,7 +27,7 @@ impl TaskPolicy {
     pub fn of(job: &Job, group: &TaskGroup, task: &Task, driver_signal: Option<&str>, max_kill_timeout: Duration) -> Self {
         let restart_on_success = match &task.lifecycle {
             Some(lifecycle) => lifecycle.sidecar,
-            None => !job.job_type.is_batch(),
+            None => !job.runs_to_end(group),
         };
         let kill_signal = if task.kill_signal.is_empty() { driver_signal.unwrap_or(FALLBACK_KILL_SIGNAL) } else { &*task.kill_signal };
         let mut restart = task.restart.clone().unwrap_or_else(|| group.restart.clone());

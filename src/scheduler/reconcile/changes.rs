@@ -37,6 +37,8 @@ pub struct GroupChanges {
     pub waits: bool,
     /// The deployment still has something to do or to wait for in this group.
     pub unfinished: bool,
+    /// The group waits for its conditions, or is a step that has not succeeded. The deployment cannot end, and gets no instances from it.
+    pub holds_deployment: bool,
 }
 
 impl GroupChanges {

@@ -9,16 +9,18 @@ use super::replace::{self, Replacements};
 use super::rollout::Rollout;
 use super::sorted::{Sorted, sort};
 use super::{Comparison, Context, Difference, Placeability, allocation_state, len};
+use pannier_model::workflow::{Gate, Step};
 use pannier_model::{AllocClientStatus, Allocation, NodeStatus, StopReason, TaskGroup};
 
 pub fn reconcile(
     context: &Context<'_>,
     group: &TaskGroup,
+    step: Option<&Step>,
     allocations: &[Arc<Allocation>],
     comparison: &mut Comparison<'_>,
     placeability: &dyn Placeability,
 ) -> GroupChanges {
-    let rollout = Rollout::of(context, group, allocations);
+    let rollout = Rollout::of(context, group, allocations).waiting(step.is_some_and(|step| step.gate != Gate::Open));
     let mut changes = GroupChanges::default();
     let (beside, canaries) = sort_canaries(context, group, allocations, &rollout, comparison, &mut changes);
     let ordinary = allocations.iter().filter(|allocation| !beside || !rollout.is_canary(allocation));
@@ -46,7 +48,9 @@ pub fn reconcile(
 
     let holds_back = rollout.holds_back(outdated.len());
     let mut replacements = Replacements { context, group, allocations, rollout: &rollout, comparison, holds_back, canary: false };
-    replacements.replace(sorted, &mut names, &mut changes);
+    // The missing instances of a step that runs to its end depend on its results.
+    let adds_missing = step.is_none() || !context.job.runs_to_end(group);
+    replacements.replace(sorted, adds_missing, &mut names, &mut changes);
     let wanted = rollout.canaries(outdated.len());
     if beside || wanted > 0 {
         replacements.canary = true;

@@ -10,6 +10,7 @@ mod replace;
 mod reschedule;
 mod rollout;
 mod sorted;
+mod step;
 mod system;
 
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ use std::sync::Arc;
 
 use self::allocation_state::has_started;
 use crate::view::StateView;
+use pannier_model::workflow::Step;
 use pannier_model::{AllocId, Allocation, Deployment, EvalId, Job, JobRef, JobType, Node, NodeId, TaskGroup};
 use pannier_util::clock::Timestamp;
 
@@ -65,13 +67,15 @@ pub trait Placeability {
 pub fn reconcile_group(
     context: &Context<'_>,
     group: &TaskGroup,
+    step: Option<&Step>,
     allocations: &[Arc<Allocation>],
     comparison: &mut Comparison<'_>,
     placeability: &dyn Placeability,
 ) -> GroupChanges {
-    match context.job.job_type {
-        JobType::Service | JobType::Batch => group::reconcile(context, group, allocations, comparison, placeability),
-        JobType::System | JobType::SysBatch => system::reconcile(context, group, allocations, comparison, placeability),
+    match (context.job.job_type, step) {
+        (JobType::System | JobType::SysBatch, _) => system::reconcile(context, group, allocations, comparison, placeability),
+        (_, Some(step)) => step::reconcile(context, group, step, allocations, comparison, placeability),
+        (_, None) => group::reconcile(context, group, None, allocations, comparison, placeability),
     }
 }
 

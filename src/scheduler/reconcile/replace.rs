@@ -23,13 +23,16 @@ pub struct Replacements<'r, 'c> {
 }
 
 impl Replacements<'_, '_> {
-    pub fn replace(&mut self, sorted: Sorted, names: &mut NameIndex, changes: &mut GroupChanges) {
+    pub fn replace(&mut self, sorted: Sorted, adds_missing: bool, names: &mut NameIndex, changes: &mut GroupChanges) {
         let older = self.older_of(&sorted.kept).or_else(|| self.missed());
         // While an older specification continues to run, there are no more instances than it asked for.
         let older_count = older.as_ref().and_then(|older| self.older_group(older));
         let count = older_count.map_or(self.group.count, |count| count.min(self.group.count));
         let mut free = count.saturating_sub(len(&sorted.done) + len(&sorted.kept));
         free = free.saturating_sub(self.take_over(sorted, free, names, changes));
+        if !adds_missing {
+            return;
+        }
         if self.holds_back && older.is_none() && !self.rollout.is_all_there_is() {
             // The newest version must wait or has failed, so it gets no more instances, and there is no older version to use instead.
             free = 0;

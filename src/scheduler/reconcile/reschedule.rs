@@ -23,29 +23,11 @@ pub enum RescheduleDecision {
 }
 
 pub fn reschedule_decision(allocation: &Allocation, policy: &ReschedulePolicy, now: Timestamp) -> RescheduleDecision {
-    if !may_try_again(allocation, policy) {
+    if !allocation.has_attempts_left(policy) {
         return RescheduleDecision::Never;
     }
-    let due = failed_at(allocation) + delay(allocation, policy);
+    let due = allocation.failed_at() + delay(allocation, policy);
     if due <= now + NOW_WINDOW { RescheduleDecision::Now } else { RescheduleDecision::Later(due) }
-}
-
-/// Counts the attempts in the interval before the failure, not before now. So an allocation without attempts left
-/// stays so, however late it is evaluated again.
-fn may_try_again(allocation: &Allocation, policy: &ReschedulePolicy) -> bool {
-    if policy.unlimited {
-        return true;
-    }
-    let failed_at = failed_at(allocation);
-    let recent = allocation.history.reschedules.iter().filter(|event| failed_at.since(event.time) < policy.interval).count();
-    recent < policy.attempts as usize
-}
-
-/// The latest end of a task, or the last report if no task ended or if the node's clock is ahead. If the node's clock is behind, the
-/// result is not earlier than the creation of the allocation.
-fn failed_at(allocation: &Allocation) -> Timestamp {
-    let ended = allocation.task_states.values().filter_map(|state| state.finished_at).max();
-    ended.map_or(allocation.modify_time, |ended| ended.max(allocation.create_time).min(allocation.modify_time))
 }
 
 /// The wait before the next try.
@@ -63,7 +45,7 @@ pub fn delay(allocation: &Allocation, policy: &ReschedulePolicy) -> Duration {
     };
     let capped = if policy.max_delay.is_zero() { grown } else { grown.min(policy.max_delay) };
     // After the delay has reached its maximum, it starts over for an instance that ran longer than that.
-    let lived = failed_at(allocation).since(last.time);
+    let lived = allocation.failed_at().since(last.time);
     if capped == policy.max_delay && lived > capped { policy.delay } else { capped.max(policy.delay) }
 }
 

@@ -18,17 +18,23 @@ pub struct Rollout<'a> {
     is_system: bool,
     /// The newest specification is already rolled out. An instance that missed that, because its node was away, needs no canary.
     is_rolled_out: bool,
+    /// The group's conditions do not hold yet. It is treated as in a paused deployment.
+    is_waiting: bool,
 }
 
 impl<'a> Rollout<'a> {
     pub fn of(context: &Context<'a>, group: &'a TaskGroup, allocations: &[Arc<Allocation>]) -> Self {
-        let takes_steps = !context.job.job_type.is_batch();
+        let takes_steps = !context.job.runs_to_end(group);
         let strategy = group.update.as_ref().filter(|update| takes_steps && update.max_parallel > 0);
         let state = |deployment: &'a Deployment| Some((deployment, deployment.groups.get(&group.name)?));
         let is_system = context.job.job_type == JobType::System;
         let proves = |row: &Arc<Allocation>| row.job == context.reference && row.health() == Some(true) && !row.is_canary();
         let is_rolled_out = strategy.is_some_and(|update| update.canary > 0) && allocations.iter().any(proves);
-        Self { strategy, deployment: context.deployment.and_then(state), is_system, is_rolled_out }
+        Self { strategy, deployment: context.deployment.and_then(state), is_system, is_rolled_out, is_waiting: false }
+    }
+
+    pub fn waiting(self, is_waiting: bool) -> Self {
+        Self { is_waiting, ..self }
     }
 
     fn status(&self) -> Option<DeploymentStatus> {
@@ -36,7 +42,7 @@ impl<'a> Rollout<'a> {
     }
 
     pub fn is_paused(&self) -> bool {
-        self.status() == Some(DeploymentStatus::Paused)
+        self.is_waiting || self.status() == Some(DeploymentStatus::Paused)
     }
 
     pub fn has_failed(&self) -> bool {
@@ -46,7 +52,7 @@ impl<'a> Rollout<'a> {
     /// Whether missing instances get the newest specification although its deployment failed, if no older one is left. This is the case
     /// if the deployment was past its canaries.
     pub fn is_all_there_is(&self) -> bool {
-        self.has_failed() && self.deployment.is_some_and(|(_, state)| !state.awaits_promotion())
+        !self.is_waiting && self.has_failed() && self.deployment.is_some_and(|(_, state)| !state.awaits_promotion())
     }
 
     pub fn owns(&self, allocation: &Allocation) -> bool {
@@ -119,6 +125,7 @@ impl<'a> Rollout<'a> {
     /// How many instances may be replaced now: `max_parallel` less the `unsettled`, none while one is unhealthy.
     pub fn capacity(&self, outdated: usize, unsettled: u32, is_unhealthy: bool) -> usize {
         match self.strategy {
+            _ if self.is_waiting => 0,
             None => usize::MAX,
             Some(_) if is_unhealthy || self.holds_back(outdated) => 0,
             Some(strategy) => strategy.max_parallel.saturating_sub(unsettled) as usize,

@@ -53,6 +53,7 @@ fn report_tasks(state: &mut State, id: AllocId, client_status: AllocClientStatus
         health: None,
         at: now,
         endpoints: Default::default(),
+        outputs: Default::default(),
     };
     state.must(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at: now });
 }
@@ -218,6 +219,7 @@ fn all_of_its_lasting_tasks_have_to_run() {
             health: None,
             at: at(31),
             endpoints: Default::default(),
+            outputs: Default::default(),
         };
         state.must(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at: at(31) });
         assert_eq!(step(&state, at(1_000)), Step::default(), "{name}");
@@ -235,6 +237,7 @@ fn checks_have_to_pass() {
         health: None,
         at: at(31),
         endpoints: Default::default(),
+        outputs: Default::default(),
     };
     for (status, leaves) in [(ServiceStatus::Critical, 0), (ServiceStatus::Pending, 0), (ServiceStatus::Passing, 1)] {
         row.endpoints.services = vec![ServiceInstance {

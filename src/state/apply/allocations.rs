@@ -42,6 +42,9 @@ impl Transaction<'_> {
             if let Some(report) = update.health.filter(|report| row.deployment == Some(report.deployment)) {
                 self.judge(&mut row, report.healthy, at);
             }
+            if !update.outputs.is_empty() && row.ran_successfully() && !current.is_terminal() {
+                self.keep_outputs(&row, &update.outputs);
+            }
             let is_news = row.client_status != current.client_status
                 || row.client_description != current.client_description
                 || row.task_states != current.task_states

@@ -53,6 +53,7 @@ impl Transaction<'_> {
 
     fn register_child(&mut self, child: &Child, at: Timestamp) -> Result<(), Rejection> {
         self.register_job(&child.job, None, None, at)?;
+        self.enqueue(&child.job, self.index);
         self.put_evaluations([&child.evaluation]);
         Ok(())
     }

@@ -147,6 +147,7 @@ impl Transaction<'_> {
         if let Some(before) = self.state.jobs.remove(key) {
             self.forget_family(&before);
             self.state.routes.index(Some(&before), None);
+            self.renew_steps(Some(&before), None);
             self.state.count_child(Some(&before), None);
             self.state.scaling_events.remove(key);
             self.changes.push(Change::Job { key: key.clone(), before: Some(before), after: None, registered: true });

@@ -13,7 +13,9 @@ mod nodes;
 mod objects;
 mod plan;
 mod restore;
+mod runs;
 mod security;
+mod steps;
 mod variables;
 mod version_tags;
 mod volumes;
@@ -55,7 +57,7 @@ impl State {
         let outcome = transaction.execute(&request.command);
         if outcome.is_ok() {
             transaction.settle_deployments();
-            transaction.settle_job_statuses();
+            transaction.settle_workflows();
         }
         let changes = transaction.changes;
         debug_assert!(outcome.is_ok() || changes.is_empty(), "a rejected command leaves nothing half done");
@@ -101,6 +103,7 @@ impl Transaction<'_> {
         match command {
             Command::Noop => {}
             Command::RegisterJob { job, submission, enforce_index, evaluation, at } => {
+                self.check_dependencies(job)?;
                 self.register_job(job, submission.as_ref(), *enforce_index, *at)?;
                 self.put_evaluations(evaluation.as_deref());
             }
@@ -192,6 +195,10 @@ impl Transaction<'_> {
                 self.set_count(key, group, *enforce_index, event)?;
                 self.put_evaluation(evaluation);
             }
+            Command::RetryJob { key, evaluation } => {
+                self.retry_job(key)?;
+                self.put_evaluations([&**evaluation]);
+            }
             Command::AddSigningKey { key } => {
                 // An existing key got a key pair for another algorithm. It keeps its index.
                 let known = self.state.signing_keys.iter().find(|(_, known)| known.id == key.id).map(|(index, _)| *index);
@@ -252,6 +259,7 @@ impl Transaction<'_> {
         if registered {
             self.track_family(before.as_deref(), &job);
             self.state.routes.index(before.as_deref(), Some(&job));
+            self.renew_steps(before.as_deref(), Some(&job));
         }
         self.changes.push(Change::Job { key, before, after: Some(job), registered });
     }

@@ -54,7 +54,9 @@ impl Transaction<'_> {
         }
         let dropped = self.place_all(plan);
         for evaluation in &plan.evaluations {
-            if dropped.evaluations.contains(&evaluation.id) && evaluation.status == EvalStatus::Complete {
+            if let Some(stored) = self.asked_again(evaluation) {
+                self.put_evaluation(&stored);
+            } else if dropped.evaluations.contains(&evaluation.id) && evaluation.status == EvalStatus::Complete {
                 let again = Evaluation { status: EvalStatus::Pending, ..evaluation.clone() };
                 self.put_evaluation(&again);
             } else {
@@ -154,6 +156,7 @@ impl Transaction<'_> {
                 metrics,
                 create_index: self.index,
                 create_time: plan.created_at,
+                inputs: self.state.inputs_of(&placement.job, &placement.group),
             });
             let has_volumes = |job: &&Job| job.group(&placement.group).is_some_and(|group| self.has_managed_volumes(job, group));
             let with_volumes = specification.as_deref().filter(has_volumes);

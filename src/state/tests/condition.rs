@@ -58,6 +58,7 @@ fn report_with(state: &mut State, id: AllocId, client_status: AllocClientStatus,
         health: None::<HealthReport>,
         at: Timestamp(2),
         endpoints: Endpoints { network: None, services: service.into_iter().collect() },
+        outputs: Default::default(),
     };
     state.must(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at: Timestamp(2) });
 }

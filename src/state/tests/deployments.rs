@@ -72,6 +72,7 @@ fn judge(state: &mut State, id: AllocId, deployment: DeploymentId, healthy: bool
         health: Some(HealthReport { deployment, healthy }),
         at,
         endpoints: Default::default(),
+        outputs: Default::default(),
     };
     must(state, Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at });
 }

@@ -176,6 +176,20 @@ fn samples() -> Vec<(&'static str, Command)> {
             },
         ),
         ("set-canary-weight", Command::SetCanaryWeight { deployment: DeploymentId(7), weight: 25, at }),
+        (
+            "retry-job",
+            Command::RetryJob {
+                key: JobKey::new("default", "golden"),
+                evaluation: Box::new(pannier_model::Evaluation::pending(
+                    pannier_model::EvalId(3),
+                    JobKey::new("default", "golden"),
+                    JobType::Batch,
+                    50,
+                    pannier_model::EvalTrigger::AllocReschedule,
+                    at,
+                )),
+            },
+        ),
     ]
 }
 
@@ -207,6 +221,7 @@ fn snapshots_keep_their_bytes() {
         "write-objects",
         "set-count",
         "set-canary-weight",
+        "retry-job",
     ];
     let left_out = ["deregister-job", "change-security", "set-node-status", "purge-node", "collect-garbage", "delete-node-pool", "restore"];
     let apply = |state: &mut State, command| {

@@ -37,6 +37,7 @@ fn report(state: &mut State, id: AllocId, client_status: AllocClientStatus) {
         health: None,
         at: Timestamp(5),
         endpoints: Default::default(),
+        outputs: Default::default(),
     };
     must(state, Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at: Timestamp(5) });
 }

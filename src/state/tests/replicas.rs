@@ -128,6 +128,7 @@ fn command(state: &State, step: &Step, ordinal: u64) -> Option<Command> {
                 health: None,
                 at,
                 endpoints: Default::default(),
+                outputs: Default::default(),
             };
             Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at }
         }
@@ -141,7 +142,13 @@ fn command(state: &State, step: &Step, ordinal: u64) -> Option<Command> {
             },
         },
         Step::Periodic { job } => {
-            let periodic = Periodic { enabled: true, specs: vec!["* * * * *".into()], prohibit_overlap: false, time_zone: "UTC".into() };
+            let periodic = Periodic {
+                enabled: true,
+                specs: vec!["* * * * *".into()],
+                prohibit_overlap: false,
+                time_zone: "UTC".into(),
+                max_running: None,
+            };
             let job = Job { periodic: Some(periodic), ..fixtures::job(&job_key(*job).id, JobType::Batch, 1) };
             Command::RegisterJob { job: Arc::new(job), submission: None, enforce_index: None, evaluation: None, at }
         }

@@ -47,6 +47,7 @@ fn report(state: &mut State, id: AllocId, client_status: AllocClientStatus, serv
         health: None,
         at: AT,
         endpoints,
+        outputs: Default::default(),
     };
     state.must(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at: AT });
 }

@@ -70,7 +70,9 @@ impl FakeServer {
                 let index = self.apply(Command::DeregisterJob { key, purge, evaluation: None, no_shutdown_delay, at, submitter: None })?;
                 responder.send(Registered { eval_id: None, index, job_modify_index: index });
             }
-            Operation::EvaluateJob(_, responder) | Operation::ForcePeriodicJob(_, responder) => responder.send(evaluated),
+            Operation::EvaluateJob(_, responder) | Operation::RetryJob(_, responder) | Operation::ForcePeriodicJob(_, responder) => {
+                responder.send(evaluated)
+            }
             Operation::ScaleJob(request, responder) => responder.send(self.scale_job(*request)?),
             Operation::RevertJob(..) => return Err(ServerError::NotFound("job version not found".into())),
             Operation::DispatchJob(request, responder) => {

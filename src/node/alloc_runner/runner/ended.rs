@@ -10,6 +10,7 @@ use crate::alloc_runner::health::HealthWatcher;
 use crate::journal::JournalledAllocation;
 use crate::shared::Shared;
 use crate::task_runner::{KillReason, TaskRecord};
+use pannier_model::workflow::outputs::{OutputError, Variables};
 use pannier_model::{AllocationUpdate, TaskState, Text};
 use pannier_rpc::Assignment;
 use pannier_util::clock::Timestamp;
@@ -20,6 +21,7 @@ pub struct EndedAllocation {
     report: AllocationUpdate,
     health: Option<HealthWatcher>,
     stop: Option<KillReason>,
+    outputs: Option<Result<Variables, OutputError>>,
     pub ended_at: Timestamp,
 }
 
@@ -52,6 +54,7 @@ impl EndedAllocation {
         runner.last_report = Some(self.report);
         runner.health = self.health;
         runner.stop = self.stop;
+        runner.outputs = self.outputs;
         runner.are_networks_removed = true;
         runner.publish();
         (runner, handle)
@@ -73,6 +76,7 @@ impl AllocRunner {
             report,
             health: self.health.clone(),
             stop: self.stop.clone(),
+            outputs: self.outputs.clone(),
             ended_at: finished_at.unwrap_or(self.assignment.allocation.modify_time),
         })
     }

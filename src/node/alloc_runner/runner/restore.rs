@@ -116,6 +116,7 @@ impl AllocRunner {
             work: JoinSet::new(),
             launches: JoinSet::new(),
             last_report: None,
+            outputs: None,
             messages,
             sender: sender.clone(),
             view,

@@ -80,6 +80,7 @@ impl Cluster {
             health: None,
             at: self.now(),
             endpoints: Default::default(),
+            outputs: Default::default(),
         };
         let mut evaluations = Vec::new();
         if client_status == AllocClientStatus::Failed

@@ -1,0 +1,97 @@
+//! How far a group is, as the conditions of `depends_on` see it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::State;
+use pannier_model::endpoint::ServiceStatus;
+use pannier_model::workflow::{Dependency, Gate, Outcome, Progress};
+use pannier_model::{AllocClientStatus, Allocation, DeploymentStatus, Job, JobType, TaskGroup};
+
+impl State {
+    /// The progress of the groups that `group` depends on, in the order of its blocks.
+    pub(crate) fn awaited_progress(&self, job: &Job, group: &TaskGroup) -> Vec<Progress> {
+        let of = |dependency: &Dependency| {
+            let target = match dependency.other_job(job) {
+                Some(key) => &**self.jobs.get(&key).filter(|other| !other.stop && !other.is_template())?,
+                None => job,
+            };
+            let group = match self.workflows.by_job.get(&target.key) {
+                Some(workflow) => target.groups.get(workflow.graph.position(&dependency.group)?),
+                None => target.group(&dependency.group),
+            };
+            Some(self.progress(target, group?))
+        };
+        group.depends_on.iter().map(|dependency| of(dependency).unwrap_or_default()).collect()
+    }
+
+    pub(crate) fn progress(&self, job: &Job, group: &TaskGroup) -> Progress {
+        let runs_to_end = job.runs_to_end(group);
+        let workflow = self.workflows.by_job.get(&job.key);
+        let Some((workflow, step)) = workflow.and_then(|workflow| Some((workflow, workflow.step_of(&group.name)?))) else {
+            let rows = self.allocations_of_job(&job.key).filter(|row| row.group == group.name && row.create_index >= job.create_index);
+            let rows: Vec<_> = rows.collect();
+            return if runs_to_end { self.progress_of_batch(job, group, &rows) } else { self.progress_of_service(job, group, &rows) };
+        };
+        let outcome = step.outcome(job, group);
+        let mut live = workflow.live_of(self, &group.name).filter(|row| !runs_to_end || row.create_index >= step.since);
+        if runs_to_end {
+            return Progress { runs_to_end, has_started: step.started_at.is_some(), is_healthy: live.any(|row| is_healthy(row)), outcome };
+        }
+        if step.gate != Gate::Open {
+            return Progress { outcome, ..Progress::default() };
+        }
+        self.progress_of_service(job, group, &live.collect::<Vec<_>>())
+    }
+
+    /// All instances must run the newest version. The group has failed if the deployment of that version has failed before that.
+    fn progress_of_service(&self, job: &Job, group: &TaskGroup, rows: &[&Arc<Allocation>]) -> Progress {
+        let live = || rows.iter().filter(|row| !row.is_terminal() && !row.is_canary());
+        let wanted = if job.job_type == JobType::System { live().count().max(1) } else { group.count as usize };
+        let running =
+            || live().filter(|row| row.job.modify_index == job.job_modify_index && row.client_status == AllocClientStatus::Running);
+        let is_healthy = running().filter(|row| is_healthy(row)).count() >= wanted;
+        let deployment = self.latest_deployment(&job.key).filter(|row| row.job.modify_index == job.job_modify_index);
+        let has_failed = !is_healthy && deployment.is_some_and(|row| row.status == DeploymentStatus::Failed);
+        Progress {
+            runs_to_end: false,
+            has_started: running().count() >= wanted,
+            is_healthy,
+            outcome: has_failed.then_some(Outcome::Failed),
+        }
+    }
+
+    /// For a job without steps, which has no stored results. Until its evaluations are complete, an instance may be placed again.
+    fn progress_of_batch(&self, job: &Job, group: &TaskGroup, rows: &[&Arc<Allocation>]) -> Progress {
+        let mut progress = Progress {
+            runs_to_end: true,
+            has_started: rows.iter().any(|row| row.task_states.values().any(|task| task.started_at.is_some())),
+            is_healthy: rows.iter().any(|row| is_healthy(row)),
+            outcome: None,
+        };
+        if rows.iter().any(|row| !row.is_terminal()) || self.evaluations_of_job(&job.key).any(|row| !row.is_terminal()) {
+            return progress;
+        }
+        let is_per_node = job.job_type == JobType::SysBatch;
+        let mut newest: BTreeMap<u128, &Allocation> = BTreeMap::new();
+        for row in rows.iter().filter(|row| is_per_node || row.index < group.count) {
+            let known = newest.entry(if is_per_node { row.node_id.0 } else { row.index.into() }).or_insert(row);
+            if row.create_index > known.create_index {
+                *known = row;
+            }
+        }
+        if newest.len() >= group.count as usize || (is_per_node && !newest.is_empty()) {
+            let has_succeeded = newest.values().all(|row| row.ran_successfully() && !row.is_server_terminal());
+            progress.outcome = Some(if has_succeeded { Outcome::Succeeded } else { Outcome::Failed });
+        }
+        progress
+    }
+}
+
+/// It runs, its checks pass, and its deployment, if it has one, has found it healthy.
+fn is_healthy(row: &Allocation) -> bool {
+    row.client_status == AllocClientStatus::Running
+        && !row.is_server_terminal()
+        && (row.deployment.is_none() || row.health() == Some(true))
+        && row.endpoints.services.iter().all(|service| service.status == ServiceStatus::Passing || service.is_tolerated)
+}

@@ -1,0 +1,114 @@
+//! Tests groups that wait for each other, with real tasks.
+
+use std::path::Path;
+
+use crate::support::TestAgent;
+
+/// `$DIR/trace` gets the group's name at each start.
+fn group(name: &str, blocks: &str, script: &str, dir: &Path) -> String {
+    let script = format!("echo {name} >> $DIR/trace; {script}");
+    format!(
+        r#"
+  group "{name}" {{
+    {blocks}
+    restart {{ attempts = 0 }}
+    reschedule {{
+      attempts  = 0
+      unlimited = false
+    }}
+    task "t" {{
+      driver = "raw_exec"
+      env {{ DIR = {dir:?} }}
+      config {{
+        command = "/bin/sh"
+        args    = ["-c", {script:?}]
+      }}
+      resources {{
+        cpu    = 20
+        memory = 32
+      }}
+    }}
+  }}
+"#
+    )
+}
+
+/// Returns the exit code and the output of `job run -wait`.
+fn run(agent: &TestAgent, dir: &Path, settings: &str, groups: &[String]) -> (Option<i32>, String) {
+    let file = dir.join("job.hcl");
+    std::fs::write(&file, format!("job \"flow\" {{\n{settings}\n{}}}\n", groups.concat())).expect("a file");
+    let output = agent.cli(&["job", "run", "-wait", "-timeout", "60s", file.to_str().expect("a path")]);
+    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+fn trace(dir: &Path) -> String {
+    std::fs::read_to_string(dir.join("trace")).unwrap_or_default().trim().replace('\n', " ")
+}
+
+#[test]
+fn a_batch_job_passes_outputs_on_and_a_retry_after_a_crash_repeats_only_the_failure() {
+    let (mut agent, dir) = (TestAgent::start_persistent(""), tempfile::tempdir().unwrap());
+    let dir = dir.path();
+    let convert = "count = 3\n max_running = 1\n depends_on \"extract\" {}";
+    let groups = [
+        group("extract", "", "echo ROWS=7 > $PANNIER_OUTPUT", dir),
+        group("convert", convert, "mkdir $DIR/lock && rmdir $DIR/lock && test $NOMAD_ALLOC_INDEX != 1 -o -e $DIR/fixed || exit 5", dir),
+        group("load", "depends_on \"convert\" {}", "echo $ROWS >> $DIR/trace", dir),
+        group("alert", "depends_on \"convert\" { condition = \"failed\" }", "true", dir),
+    ];
+    let (code, output) = run(&agent, dir, "type = \"batch\"", &groups);
+    assert_eq!((code, &*trace(dir)), (Some(5), "extract convert convert convert alert"), "{output}");
+    let steps = &agent.get("/v1/job/flow/summary")["Steps"];
+    assert_eq!([0, 1, 2].map(|step| steps[step]["State"].as_str()), ["succeeded", "failed", "skipped"].map(Some), "{steps}");
+
+    agent.kill_agent();
+    agent.launch();
+    std::fs::write(dir.join("fixed"), "").unwrap();
+    agent.cli_ok(&["job", "retry", "-wait", "flow"]);
+    assert_eq!(trace(dir), "extract convert convert convert alert convert load 7");
+    assert!(String::from_utf8_lossy(&agent.cli(&["job", "retry", "flow"]).stderr).contains("nothing to retry"));
+}
+
+#[test]
+fn bad_blocks_and_bad_outputs_are_clear_failures() {
+    let (agent, dir) = (TestAgent::start(), tempfile::tempdir().unwrap());
+    let dir = dir.path();
+    let waits = |name: &str, other: &str| group(name, &format!("depends_on {other:?} {{}}"), "true", dir);
+    for (groups, expected) in [
+        ([waits("a", "b"), waits("b", "a")], "cycle: a -> b -> a"),
+        ([waits("a", "b"), waits("b", "c")], "the job has no group \"c\""),
+        ([group("a", "", "yes A=1 | head -c 16385 > $PANNIER_OUTPUT", dir), waits("b", "a")], "more than 16 KiB"),
+        ([group("a", "", "mkdir $PANNIER_OUTPUT", dir), waits("b", "a")], "must be a regular file"),
+    ] {
+        let (code, output) = run(&agent, dir, "type = \"batch\"", &groups);
+        assert!(code != Some(0) && output.contains(expected), "{output}");
+    }
+    assert_eq!(trace(dir), "a a");
+}
+
+#[test]
+fn a_migration_runs_once_and_its_failure_takes_the_update_back() {
+    let (agent, dir) = (TestAgent::start(), tempfile::tempdir().unwrap());
+    let dir = dir.path();
+    let deploy = |migration: &str, web: &str| {
+        let groups = [
+            group("db", "", "exec sleep 300", dir),
+            group("migrate", "run_once = true\n depends_on \"db\" {}", migration, dir),
+            group("web", "depends_on \"migrate\" {}", web, dir),
+        ];
+        run(&agent, dir, "update { min_healthy_time = \"300ms\" }", &groups)
+    };
+    let (code, output) = deploy("true", "exec sleep 300");
+    assert_eq!((code, &*trace(dir)), (Some(0), "db migrate web"), "{output}");
+    agent.cli_ok(&["system", "gc"]);
+    agent.cli_ok(&["job", "scale", "flow", "web", "2"]);
+    agent.wait("the second instance", || trace(dir) == "db migrate web web");
+
+    let (code, output) = deploy("false", "exec sleep 301");
+    assert!(code != Some(0) && output.contains("migrate"), "{output}");
+    agent.wait("the rollback", || {
+        let deployment = agent.get("/v1/job/flow/deployment");
+        deployment["JobVersion"] == 3 && deployment["Status"] == "successful"
+    });
+    assert_eq!(trace(dir), "db migrate web web migrate");
+}
