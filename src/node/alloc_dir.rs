@@ -76,7 +76,7 @@ impl AllocDir {
 
     /// The allocation that a directory below the root of all allocations belongs to.
     pub fn owner_of(name: &str) -> Option<AllocId> {
-        let id = name.strip_suffix(".incoming").or_else(|| name.strip_suffix(".partial")).unwrap_or(name);
+        let id = [".incoming", ".partial", ".roots"].iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name);
         id.parse().ok()
     }
 
@@ -119,10 +119,12 @@ impl AllocDir {
     /// Removes everything. Idempotent.
     pub fn remove(&self) -> io::Result<()> {
         secrets_dir::unmount(&self.root);
-        match fs::remove_dir_all(&self.root) {
+        // The siblings for data from other nodes have no kept roots.
+        let kept = self.root.extension().is_none().then(|| pannier_runtime::kept_root::directory(&self.root));
+        kept.iter().chain([&self.root]).try_for_each(|directory| match fs::remove_dir_all(directory) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
-        }
+        })
     }
 }
 

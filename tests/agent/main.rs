@@ -14,6 +14,7 @@ mod containers;
 mod crashes;
 mod depends_on;
 mod deployments;
+mod developing;
 mod doctor;
 mod downloads;
 mod examples;

@@ -1,11 +1,14 @@
 //! `alloc ...`: inspect and control allocations.
 
+pub mod channel;
 pub mod checks;
+mod cp;
 mod escape;
 pub mod exec;
 pub mod fs;
 pub mod logs;
 mod merged;
+mod port_forward;
 pub mod restart;
 pub mod signal;
 pub mod status;
@@ -25,6 +28,8 @@ pub enum AllocCommand {
     Exec(exec::ExecArgs),
     Logs(logs::LogsArgs),
     Fs(fs::FsArgs),
+    Cp(cp::CpArgs),
+    PortForward(port_forward::PortForwardArgs),
     Stop(stop::StopArgs),
     Restart(restart::RestartArgs),
     Signal(signal::SignalArgs),
@@ -38,6 +43,8 @@ impl AllocCommand {
             Self::Exec(args) => args.run().await,
             Self::Logs(args) => args.run().await,
             Self::Fs(args) => args.run().await,
+            Self::Cp(args) => Box::pin(args.run()).await,
+            Self::PortForward(args) => Box::pin(args.run()).await,
             Self::Stop(args) => args.run().await,
             Self::Restart(args) => args.run().await,
             Self::Signal(args) => args.run().await,

@@ -147,6 +147,7 @@ const DOCKER: &[Key] = &[
     key("port_map", Map, "Deprecated: ports of the container by label. Use `to` in the group's `port` instead."),
     key("ports", Texts, "Labels of the group's ports to publish for the container."),
     key("privileged", Bool, "Give the container full access to the node. The node must allow it."),
+    key("keep_rootfs", Bool, "Keep the files that the container has written when its task restarts."),
     key("readonly_rootfs", Bool, "Make the container's root file system read-only."),
     key("runtime", Text, "Has no effect: the node's configuration selects the OCI runtime."),
     key("security_opt", Texts, "Security options, such as `no-new-privileges` and `seccomp=unconfined`."),

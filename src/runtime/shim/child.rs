@@ -1,7 +1,8 @@
 //! The child's code between fork and exec.
 //!
 //! Between fork and exec the child only makes system calls, on memory that was prepared before. It neither allocates nor drops anything. It
-//! reports errors through a pipe that closes automatically when the exec succeeds.
+//! reports errors through a pipe that closes automatically when the exec succeeds. A built-in command takes the place of the exec; it
+//! may allocate, because its parent has a single thread.
 #![allow(unsafe_code)] // Raw system calls: glibc's wrappers act on thread data that a raw clone3 leaves stale.
 
 use std::ffi::CString;
@@ -12,6 +13,7 @@ use nix::libc::{self, c_int};
 
 use pannier_isolation::child::{IsolatedChild, report};
 use pannier_isolation::step::Step;
+use pannier_util::builtin::Builtin;
 
 /// The step that failed, sent with the error number. Other values are a [`Step`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +53,8 @@ pub(super) struct ChildPlan {
     pub oom_score_adj: Option<CString>,
     pub work_dir: CString,
     pub program: CString,
+    /// Runs in place of `program`.
+    pub builtin: Option<Builtin>,
     /// Null-terminated arrays of pointers into `_strings`.
     pub argv: Vec<*const libc::c_char>,
     pub envp: Vec<*const libc::c_char>,
@@ -133,6 +137,12 @@ unsafe fn become_task(plan: &ChildPlan, channels: &Channels) -> ! {
         check(report, Stage::WorkDir, libc::chdir(plan.work_dir.as_ptr()) == 0);
         reset_signals();
         libc::umask(plan.umask);
+        if let Some(builtin) = &plan.builtin {
+            // The change of the user may have allowed the task's processes to read this copy of the shim.
+            libc::prctl(libc::PR_SET_DUMPABLE, 0, 0, 0, 0);
+            check(report, Stage::Exec, libc::syscall(libc::SYS_close_range, 3, c_int::MAX, 0) == 0);
+            libc::_exit(super::builtin::main(builtin));
+        }
         // Resets a setting that this program makes for itself in `main.rs`.
         libc::prctl(libc::PR_SET_THP_DISABLE, 0, 0, 0, 0);
         // Closes descriptors that the agent opened without close-on-exec. Needs Linux 5.11. On older kernels, only descriptors with that

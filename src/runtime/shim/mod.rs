@@ -17,6 +17,7 @@
 //! | `exit.json` | how the task ended |
 //! | `shim.log` | errors of the shim itself |
 
+mod builtin;
 mod child;
 pub mod exec;
 mod fifo;

@@ -28,6 +28,7 @@ use pannier_isolation::host_view;
 use pannier_isolation::original_namespaces::OriginalNamespaces;
 use pannier_isolation::sandbox::{Sandbox, find_program};
 use pannier_isolation::step::Step;
+use pannier_util::builtin::Builtin;
 
 /// Why a task was not started.
 #[derive(Debug, thiserror::Error)]
@@ -311,6 +312,7 @@ fn prepare(
         oom_score_adj: process.oom_score_adj.map(|score| CString::new(score.to_string())).transpose()?,
         work_dir: CString::new(process.work_dir.as_os_str().as_bytes())?,
         program: CString::new(program)?,
+        builtin: Builtin::parse(&process.argv),
         argv: pointers(arguments),
         envp: pointers(variables),
         _strings: strings,

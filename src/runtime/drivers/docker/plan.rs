@@ -13,6 +13,7 @@ use super::{command, files, health, mounts, places};
 use crate::cgroup::limits::CPU_PERIOD_US;
 use crate::driver::{SandboxContext, StartError, TaskContext, TaskNetwork};
 use crate::drivers::resources::{cgroup_plan, launch_plan, oom_score_adj};
+use crate::kept_root;
 use crate::launch::{CgroupPlan, LaunchKind, LaunchPlan, ProcessPlan};
 use pannier_images::{Image, ImageConfig};
 use pannier_isolation::Capabilities;
@@ -78,7 +79,7 @@ pub fn build(settings: &Settings, image: &Image, context: &TaskContext, node: &N
         devices.push(places::device(device, node.options).map_err(permanent)?);
     }
     let isolation = IsolationPlan {
-        root: root(settings, image, &context.run_dir).map_err(failed)?,
+        root: root(settings, image, context).map_err(failed)?,
         mounts,
         links: context.sandbox.device_links.iter().cloned().chain([mount_table]).collect(),
         network: network(settings, context)?,
@@ -162,19 +163,26 @@ fn network_files(settings: &Settings, context: &TaskContext, hostname: Option<&s
     Ok(mounts)
 }
 
-/// The root file system. Files that the container writes are removed with the run directory.
-fn root(settings: &Settings, image: &Image, run_dir: &Path) -> io::Result<RootPlan> {
-    let (upper, work) = (run_dir.join("upper"), run_dir.join("work"));
-    fs::create_dir(&upper)?;
+/// The root file system. Files that the container writes are removed with the run directory, unless the task keeps them.
+fn root(settings: &Settings, image: &Image, context: &TaskContext) -> io::Result<RootPlan> {
+    let (upper, work) = (context.run_dir.join(kept_root::UPPER), context.run_dir.join("work"));
+    if !(settings.keeps_root && kept_root::take(context)?) {
+        make_upper(&upper, image)?;
+    }
+    Ok(RootPlan::Layers { lower: image.layers.iter().rev().cloned().collect(), upper, work, read_only: settings.read_only_root })
+}
+
+fn make_upper(upper: &Path, image: &Image) -> io::Result<()> {
+    fs::create_dir(upper)?;
     // Programs detect a container by this file.
     fs::write(upper.join(".dockerenv"), "")?;
     if let Some(top) = image.layers.last() {
         // The root directory of the container gets its attributes from `upper`.
         let top = fs::metadata(top)?;
-        chown(&upper, Some(top.uid()), Some(top.gid()))?;
-        fs::set_permissions(&upper, fs::Permissions::from_mode(top.mode() & 0o7777))?;
+        chown(upper, Some(top.uid()), Some(top.gid()))?;
+        fs::set_permissions(upper, fs::Permissions::from_mode(top.mode() & 0o7777))?;
     }
-    Ok(RootPlan::Layers { lower: image.layers.iter().rev().cloned().collect(), upper, work, read_only: settings.read_only_root })
+    Ok(())
 }
 
 /// As in Docker, `cap_add` takes precedence over `cap_drop`, unless it is `all`.

@@ -37,6 +37,7 @@ pub struct Settings {
     pub mounts: Vec<Mount>,
     pub devices: Vec<DevicePlan>,
     pub read_only_root: bool,
+    pub keeps_root: bool,
     /// Bytes.
     pub shm_size: Option<u64>,
     pub groups: Vec<String>,
@@ -135,6 +136,7 @@ impl Settings {
             mounts: mounts::read(r),
             devices: devices(r),
             read_only_root: r.boolean("readonly_rootfs"),
+            keeps_root: r.boolean("keep_rootfs"),
             shm_size: r.number("shm_size").filter(|size| *size > 0),
             groups: r.texts("group_add"),
             cap_add: capabilities(r, "cap_add"),

@@ -71,6 +71,7 @@ fn every_supported_key_is_accepted() {
         ("port_map", block(&[("db", ConfigValue::Int(6379))])),
         ("ports", texts(&["db"])),
         ("privileged", ConfigValue::Bool(false)),
+        ("keep_rootfs", ConfigValue::Bool(false)),
         ("readonly_rootfs", yes.clone()),
         ("runtime", text("nvidia")),
         ("security_opt", texts(&["no-new-privileges", "apparmor=unconfined", "seccomp=unconfined", "label=type:spc_t", "label:disable"])),

@@ -1,0 +1,43 @@
+//! `keep_rootfs`: passes the files that a container has written from one start of its task to the next.
+//!
+//! While the task runs, they are in its run directory like those of other containers. Between two starts, they are beside the allocation's
+//! directory, where no task, artifact or template can write.
+
+use std::ffi::OsString;
+use std::fs::{self, DirBuilder};
+use std::io::{self, ErrorKind};
+use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use crate::driver::TaskContext;
+
+/// In the run directory: the files that the container has written.
+pub(crate) const UPPER: &str = "upper";
+/// In the run directory: the path to which they move when the task has ended.
+const DESTINATION: &str = "kept-root";
+
+/// The directory for the kept files of all tasks of an allocation. It must be removed with the allocation's directory.
+pub fn directory(alloc_dir: &Path) -> PathBuf {
+    alloc_dir.with_extension("roots")
+}
+
+/// Moves the files of the previous start into the run directory. Returns whether there were any.
+pub(crate) fn take(context: &TaskContext) -> io::Result<bool> {
+    let kept = directory(&context.alloc_dir).join(&context.task);
+    fs::write(context.run_dir.join(DESTINATION), kept.as_os_str().as_bytes())?;
+    match fs::rename(kept, context.run_dir.join(UPPER)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        moved => moved.map(|()| true),
+    }
+}
+
+/// Saves the files of an ended task, if it keeps them.
+pub(crate) fn save(run_dir: &Path) {
+    let Ok(destination) = fs::read(run_dir.join(DESTINATION)) else { return };
+    let destination = PathBuf::from(OsString::from_vec(destination));
+    let made = destination.parent().map_or(Ok(()), |parent| DirBuilder::new().recursive(true).mode(0o700).create(parent));
+    if let Err(error) = made.and_then(|()| fs::rename(run_dir.join(UPPER), &destination)) {
+        tracing::warn!(?destination, %error, "the files of a container cannot be kept for its next start");
+    }
+}
