@@ -19,6 +19,11 @@ pub trait FromYaml: Clone {
 
     /// `pairs` are keys and values in the order of the text. `merged` are the values of the key `<<`.
     fn mapping(pairs: Vec<(Self, Self)>, merged: Vec<Self>, position: Position) -> Result<Self, String>;
+
+    /// Applies a local tag: `reset` for `!reset`.
+    fn tagged(self, _tag: &str) -> Result<Self, String> {
+        Ok(self)
+    }
 }
 
 pub struct Scalar<'a> {
@@ -124,7 +129,13 @@ impl<'a, V: FromYaml> Reader<'a, V> {
 
     fn value(&mut self, event: Event<'a>, position: Position) -> Result<V, YamlError> {
         let error = |problem| YamlError { position, problem };
-        let (anchor, built) = match event {
+        let local_tag = match &event {
+            Event::Scalar(.., Some(tag)) | Event::SequenceStart(_, Some(tag)) | Event::MappingStart(_, Some(tag)) if tag.handle == "!" => {
+                Some(tag.suffix.clone())
+            }
+            _ => None,
+        };
+        let (anchor, mut built) = match event {
             Event::Alias(anchor) => return self.anchors.get(&anchor).cloned().ok_or_else(|| error(Problem::RecursiveAlias)),
             Event::Scalar(text, style, anchor, tag) => {
                 let tag = tag.as_deref().filter(|tag| tag.is_yaml_core_schema()).map(|tag| tag.suffix.as_str());
@@ -140,6 +151,9 @@ impl<'a, V: FromYaml> Reader<'a, V> {
             }
             _ => return Err(error(Problem::Syntax("a value is missing".to_owned()))),
         };
+        if let Some(tag) = local_tag {
+            built = built.and_then(|value| value.tagged(&tag));
+        }
         let value = built.map_err(|message| error(Problem::Rejected(message)))?;
         if anchor > 0 {
             self.anchors.insert(anchor, value.clone());

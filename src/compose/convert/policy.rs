@@ -1,0 +1,247 @@
+//! How many instances run where, with which resources, and what happens when they end or change: `restart` and `deploy`.
+
+use std::time::Duration;
+
+use super::graph::peek;
+use super::{Group, routes};
+use crate::field::{Field, Fields, size};
+use crate::hcl::{Block, Expression};
+
+/// What a service reserves unless the file says so. It may use more.
+const DEFAULT_CPU: i64 = 50;
+const DEFAULT_MEMORY: i64 = 64;
+const MIN_MEMORY: i64 = 10;
+/// MHz for one of Compose's `cpus`. The speed of the node is not known here.
+const CORE: f64 = 1000.0;
+const HEALTHY_DEADLINE: Duration = Duration::from_secs(15 * 60);
+/// The time for pulling an image, and the distance between the two deadlines.
+const MARGIN: Duration = Duration::from_secs(5 * 60);
+/// MiB that a group has for its logs and files by default.
+const DEFAULT_DISK: i64 = 300;
+/// Swarm's facts about a node with pannier's.
+const FACTS: [(&str, &str); 4] = [
+    ("node.hostname", "node.unique.name"),
+    ("node.id", "node.unique.id"),
+    ("node.platform.os", "attr.kernel.name"),
+    ("node.platform.arch", "attr.kernel.arch"),
+];
+
+/// A job with the settings of the top-level `x-pannier`.
+pub fn placement(extension: &Fields<'_>) -> Block {
+    let mut job = Block::new("job");
+    extension.text("node_pool").into_iter().for_each(|pool| job.set("node_pool", pool));
+    extension.get("datacenters").into_iter().for_each(|field| job.set("datacenters", Expression::texts(&field.texts())));
+    extension.text("node").into_iter().for_each(|node| job.push(constraint("node.unique.name", "=", node)));
+    extension.items("constraints").into_iter().for_each(|item| job.push(routes::block("constraint", item)));
+    job
+}
+
+pub fn job_update() -> Block {
+    let block = Block::new("update").with("min_healthy_time", Duration::ZERO);
+    block.with("healthy_deadline", HEALTHY_DEADLINE).with("progress_deadline", HEALTHY_DEADLINE + MARGIN)
+}
+
+fn constraint(fact: &str, operator: &str, value: &str) -> Block {
+    let block = Block::new("constraint").with("attribute", reference(fact));
+    let block = if operator == "=" { block } else { block.with("operator", operator) };
+    block.with("value", value)
+}
+
+fn reference(fact: &str) -> Expression {
+    let is_plain = fact.split('.').all(crate::hcl::is_identifier);
+    if is_plain { Expression::Line(format!("\"${{{fact}}}\"")) } else { format!("${{{fact}}}").as_str().into() }
+}
+
+pub fn convert(service: &Fields<'_>, extension: &Fields<'_>, group: &mut Group<'_>) {
+    let deploy = service.fields("deploy");
+    // `routes` has read them.
+    let _ = deploy.get("labels");
+    let mode = deploy.get("mode").and_then(|mode| mode.choice(&["replicated", "global", "replicated-job"]));
+    if let Some(field) = [deploy.get("replicas"), service.get("scale")].into_iter().flatten().next() {
+        group.count = field.count().unwrap_or(1);
+        if group.count != 1 {
+            group.block.set_at("count", i64::from(group.count), field.place);
+        }
+    }
+    if let Some(field) = deploy.get("mode").filter(|_| group.role.is_global) {
+        field.warn(
+            "a global service is a job of its own, so it and the other services do not know each other's short names",
+            "use published ports",
+        );
+    }
+    deploy.without_effect(&["endpoint_mode"], "a name has the addresses of the containers");
+    deploy.without_effect(&["rollback_config"], "`update_config` also applies when an update goes back");
+    let is_step = extension.get("run_once").and_then(|field| field.flag()).or((mode == Some("replicated-job")).then_some(true));
+    restart(service, &deploy.fields("restart_policy"), is_step, group);
+    resources(service, &deploy.fields("resources"), group);
+    if group.service.runs_once {
+        deploy.without_effect(&["update_config"], "the service runs again when it changes");
+    } else {
+        update(service, &deploy.fields("update_config"), group);
+    }
+    constraints(&deploy.fields("placement"), group);
+    logs_disk(service.parent, group);
+}
+
+fn restart(service: &Fields<'_>, policy: &Fields<'_>, is_step: Option<bool>, group: &mut Group<'_>) {
+    let written = service.get("restart").and_then(|field| match field.text()? {
+        text @ ("" | "no" | "false" | "always" | "unless-stopped" | "on-failure") => Some((text, None)),
+        text => match text.strip_prefix("on-failure:").and_then(|count| count.parse::<u32>().ok()) {
+            Some(count) => Some(("on-failure", Some(count))),
+            None => field.expected("one of \"no\", always, unless-stopped, on-failure and on-failure:N"),
+        },
+    });
+    let condition =
+        policy.get("condition").and_then(|field| field.choice(&["none", "no", "on-failure", "any", "always", "unless-stopped"]));
+    let condition = condition.or(written.map(|(condition, _)| condition));
+    let limit =
+        policy.get("max_attempts").and_then(|field| field.count()).or(written.and_then(|(_, limit)| limit)).filter(|limit| *limit > 0);
+    let delay = policy.get("delay").and_then(|field| field.duration()).unwrap_or(Duration::from_secs(1));
+    policy.without_effect(&["window"], "`update_config.monitor` says how long a new container must stay healthy");
+
+    let is_never = matches!(condition, Some("no" | "none" | "false"));
+    let is_server = !group.exposed.is_empty() || group.role.must_be_healthy || service.get("healthcheck").is_some();
+    let runs_once = group.role.must_end || is_step.unwrap_or(is_never && !is_server && !group.role.is_global);
+    if runs_once {
+        group.service.runs_once = true;
+        group.block.set("run_once", true);
+    }
+    let attempts = match limit {
+        _ if is_never => Some(0),
+        None if runs_once => Some(if condition == Some("on-failure") { 10 } else { 0 }),
+        limit => limit,
+    };
+    let block = Block::new("restart").with("attempts", i64::from(attempts.unwrap_or(10)));
+    let interval = |least: u64| delay.saturating_mul(attempts.unwrap_or(10)).max(Duration::from_secs(least));
+    group.block.push(match attempts {
+        None => block.with("interval", interval(60)).with("delay", delay).with("mode", "delay"),
+        Some(0) => block.with("mode", "fail"),
+        Some(_) => block.with("interval", interval(24 * 3600)).with("delay", delay).with("mode", "fail"),
+    });
+    if attempts.is_some() && !group.role.is_global {
+        group.block.push(Block::new("reschedule").with("attempts", 0_i64).with("unlimited", false));
+    }
+}
+
+fn resources(service: &Fields<'_>, resources: &Fields<'_>, group: &mut Group<'_>) {
+    let (limits, reservations) = (resources.fields("limits"), resources.fields("reservations"));
+    let mebibytes = |fields: [Option<Field<'_>>; 2]| {
+        let bytes = fields.into_iter().flatten().next()?.bytes().filter(|bytes| *bytes > 0)?;
+        Some(((bytes - 1) / (1 << 20) + 1).max(MIN_MEMORY))
+    };
+    let limit = mebibytes([limits.get("memory"), service.get("mem_limit")]);
+    let reserved = mebibytes([reservations.get("memory"), service.get("mem_reservation")]).unwrap_or(DEFAULT_MEMORY);
+    group.config.set("memory_hard_limit", limit.unwrap_or(-1));
+    let cpus = reservations
+        .get("cpus")
+        .and_then(|field| field.node.text()?.parse::<f64>().ok().or_else(|| field.expected("a number such as 0.5")));
+    let cpu = cpus.filter(|cpus| *cpus > 0.0).map_or(DEFAULT_CPU, |cpus| ((cpus * CORE) as i64).max(1));
+    let mut block = Block::new("resources").with("cpu", cpu).with("memory", limit.map_or(reserved, |limit| limit.min(reserved)));
+    if let Some(pids) = [limits.get("pids"), service.get("pids_limit")].into_iter().flatten().next().and_then(|field| field.integer())
+        && pids > 0
+    {
+        group.config.set("pids_limit", pids);
+    }
+    let shares = "a service can use idle processors; `deploy.resources.reservations.cpus` sets its share of busy ones";
+    limits.without_effect(&["cpus"], shares);
+    service.without_effect(
+        &["cpus", "cpu_count", "cpu_percent", "cpu_shares", "cpu_period", "cpu_quota", "cpu_rt_period", "cpu_rt_runtime"],
+        shares,
+    );
+    service.without_effect(&["memswap_limit", "mem_swappiness", "oom_kill_disable"], "`mem_limit` limits the memory");
+    reservations.unsupported(&["generic_resources"], "`devices` reserves a GPU");
+    for request in reservations.items("devices").into_iter().chain(service.items("gpus")) {
+        block.push(gpu(request));
+    }
+    group.task.push(block);
+}
+
+fn gpu(request: Field<'_>) -> Block {
+    let (mut name, mut count) = ("gpu".to_owned(), None);
+    if request.is_map() {
+        let fields = request.fields();
+        fields.text("driver").into_iter().for_each(|vendor| name = format!("{vendor}/gpu"));
+        if fields.texts("capabilities").contains(&"tpu") {
+            fields.unsupported(&["capabilities"], "only GPUs can be reserved");
+        }
+        fields.without_effect(&["device_ids", "options"], "the node chooses the devices");
+        count = fields.get("count").filter(|count| !matches!(count.node.text(), Some("all" | "-1"))).and_then(|count| count.count());
+    }
+    if count.is_none() {
+        request.warn("the service gets one GPU, which no other service can use", "give a `count` for more");
+    }
+    Block::labelled("device", &name).at(request.place).with("count", i64::from(count.unwrap_or(1)))
+}
+
+fn update(service: &Fields<'_>, config: &Fields<'_>, group: &mut Group<'_>) {
+    let mut block = Block::new("update").at(config.parent.place);
+    if let Some(parallel) = config.get("parallelism").and_then(|field| field.count()) {
+        block.set("max_parallel", i64::from(if parallel == 0 { group.count } else { parallel.min(group.count) }.max(1)));
+    }
+    let healthy = ["delay", "monitor"].into_iter().filter_map(|key| config.get(key)?.duration()).max();
+    healthy.into_iter().for_each(|time| block.set("min_healthy_time", time));
+    match config.get("failure_action").and_then(|field| field.choice(&["pause", "rollback", "continue"])) {
+        Some("rollback") => block.set("auto_revert", true),
+        Some("continue") => config.without_effect(&["failure_action"], "an update always ends at a failure"),
+        _ => {}
+    }
+    config.without_effect(&["max_failure_ratio"], "an update ends at its first failure");
+    if config.get("order").and_then(|field| field.choice(&["start-first", "stop-first"])) == Some("start-first") {
+        if group.volumes.is_empty() && group.service.ports.iter().all(|port| port.published.is_none()) && !group.role.is_global {
+            block.set("canary", 1_i64);
+            block.set("auto_promote", true);
+        } else {
+            config.without_effect(&["order"], "the old container must first give up its volumes and fixed ports");
+        }
+    }
+    let needed = service.get("healthcheck").map_or(Duration::ZERO, check_time).saturating_add(healthy.unwrap_or_default());
+    if needed.saturating_add(MARGIN) > HEALTHY_DEADLINE {
+        block.set("healthy_deadline", needed.saturating_add(MARGIN));
+        block.set("progress_deadline", needed.saturating_add(2 * MARGIN));
+    }
+    group.block.push(block);
+}
+
+/// The longest time until a health check gives up, with Docker's defaults.
+fn check_time(check: Field<'_>) -> Duration {
+    let time = |key, default| {
+        peek(check, key).and_then(|field| pannier_util::go_duration::parse(field.node.text()?).ok()).unwrap_or(Duration::from_secs(default))
+    };
+    let retries = peek(check, "retries").and_then(|field| field.node.text()?.parse().ok()).unwrap_or(3);
+    time("interval", 30)
+        .saturating_add(time("timeout", 30))
+        .saturating_mul(retries)
+        .saturating_add(time("start_period", 0))
+        .min(Duration::from_secs(24 * 3600))
+}
+
+fn constraints(placement: &Fields<'_>, group: &mut Group<'_>) {
+    for item in placement.items("constraints") {
+        let text = item.text().unwrap_or_default();
+        let parts =
+            [("!=", "!="), ("==", "="), ("=", "=")].into_iter().find_map(|(written, operator)| Some((text.split_once(written)?, operator)));
+        let Some(((fact, value), operator)) = parts else {
+            item.expected::<()>("a comparison such as `node.labels.disk == ssd`");
+            continue;
+        };
+        let known = FACTS.iter().find(|(name, _)| *name == fact.trim()).map(|(_, ours)| (*ours).to_owned());
+        match known.or_else(|| fact.trim().strip_prefix("node.labels.").map(|label| format!("meta.{label}"))) {
+            Some(fact) => group.block.push(constraint(&fact, operator, value.trim()).at(item.place)),
+            None if fact.trim() == "node.role" => {
+                item.warn("`node.role` has no effect", "name the node with `node` in the top-level `x-pannier`")
+            }
+            None => item.error(format!("nodes have no {}", fact.trim()), "use node.hostname, or node.labels.NAME for a node's `meta`"),
+        }
+    }
+    placement.without_effect(&["preferences", "max_replicas_per_node"], "all services of a project run on one node");
+}
+
+/// A group's disk must have room for its logs.
+fn logs_disk(service: Field<'_>, group: &mut Group<'_>) {
+    let option = |key| peek(peek(peek(service, "logging")?, "options")?, key)?.node.text();
+    let file = option("max-size").and_then(size).map_or(10, |bytes| (bytes >> 20).max(1));
+    let logs = file.saturating_mul(option("max-file").and_then(|count| count.parse().ok()).unwrap_or(10));
+    if logs > DEFAULT_DISK {
+        group.block.push(Block::new("ephemeral_disk").with("size", logs));
+    }
+}

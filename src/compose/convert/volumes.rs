@@ -1,0 +1,127 @@
+//! The volumes of the cluster that a project uses, and who may write to them.
+
+use std::collections::BTreeMap;
+
+use pannier_model::volume::check_name;
+
+use super::{Context, Group, routes};
+use crate::field::Field;
+use crate::hcl::Block;
+use crate::project::Volume;
+use crate::sources::Place;
+
+/// An entry of the top-level `volumes`, or what a mount implies.
+#[derive(Clone, Default)]
+pub struct Declaration<'a> {
+    /// The name in the cluster.
+    pub name: String,
+    pub is_external: bool,
+    /// The directory of the node that `driver_opts` bind.
+    pub directory: Option<&'a str>,
+    pub capacity: Option<&'a str>,
+    pub backup: Option<Block>,
+}
+
+/// One mount of a volume.
+pub struct VolumeUse<'a> {
+    pub label: String,
+    pub declaration: Declaration<'a>,
+    /// The path that the volume replaces, or else empty. Two paths must not get one name.
+    pub origin: String,
+    pub target: String,
+    pub is_read_only: bool,
+    /// Each replica has its own.
+    pub is_anonymous: bool,
+    pub place: Place,
+}
+
+pub fn declare<'a>(field: Field<'a>, project: &str) -> Declaration<'a> {
+    let fields = field.fields();
+    let external = fields.get("external");
+    let old_name = external.filter(Field::is_map).and_then(|external| external.fields().text("name"));
+    let is_external = external.is_some_and(|external| external.is_map() || external.flag() == Some(true));
+    let name = fields.text("name").or(old_name).or(is_external.then_some(field.key));
+    if fields.text("driver").is_some_and(|driver| driver != "local") {
+        fields.unsupported(&["driver"], "create the volume with `pannier volume create` and a plugin, and write `external: true`");
+    }
+    fields.without_effect(&["labels"], "volumes have no labels");
+    let options = fields.entries("driver_opts");
+    let option = |key: &str| options.iter().find(|option| option.key == key).and_then(Field::text).unwrap_or_default();
+    let is_bind = option("o").split(',').any(|flag| matches!(flag, "bind" | "rbind")) && option("device").starts_with('/');
+    if !is_bind && options.iter().any(|option| option.node.text().is_some_and(|text| !text.is_empty())) {
+        fields.unsupported(&["driver_opts"], "mount the file system on the node, and bind its directory with an absolute path");
+    }
+    let extension = fields.fields("x-pannier");
+    let backup = extension.get("backup").map(|backup| match backup.node.text() {
+        Some(target) => Block::new("backup").at(backup.place).with("target", target),
+        None => routes::block("backup", backup),
+    });
+    if is_bind {
+        extension.unsupported(&["backup", "capacity"], "remove `driver_opts`, so that pannier manages the volume");
+    }
+    Declaration {
+        name: name.map_or_else(|| format!("{project}_{}", field.key), str::to_owned),
+        is_external,
+        directory: is_bind.then(|| option("device")),
+        capacity: extension.text("capacity"),
+        backup,
+    }
+}
+
+/// Adds the `volume` and `volume_mount` blocks, now that all users of each volume are known.
+pub fn attach(context: &Context<'_>, groups: &mut [Group<'_>]) -> Vec<Volume> {
+    let mut volumes = Vec::new();
+    // The origin of the first use, whether that is global, and the number of instances that write.
+    let mut users: BTreeMap<String, (String, bool, u32)> = BTreeMap::new();
+    for group in groups.iter() {
+        for (index, used) in group.volumes.iter().enumerate() {
+            let Declaration { name, is_external, .. } = &used.declaration;
+            let (origin, is_global, writers) = users.entry(name.clone()).or_insert_with(|| {
+                volumes.push(Volume { name: name.clone(), is_external: *is_external });
+                (used.origin.clone(), group.role.is_global, 0)
+            });
+            let error = |message: String, help: &str| context.sources.error(used.place, message, help);
+            if let Err(message) = check_name(name) {
+                error(message, "declare a volume with another name");
+            } else if *origin != used.origin {
+                error(format!("two different mounts would use the volume {name:?}"), "declare a named volume for one of them");
+            } else if *is_global != group.role.is_global && !is_external {
+                error(format!("a global service cannot share the volume {name:?} with others"), "give it a volume of its own");
+            }
+            let is_counted = group.volumes[..index].iter().any(|other| other.declaration.name == *name && !other.is_read_only);
+            if !used.is_read_only && !used.is_anonymous && !is_counted {
+                *writers = writers.saturating_add(group.count.max(1));
+            }
+        }
+    }
+    for group in groups {
+        for (index, used) in group.volumes.iter().enumerate() {
+            let declaration = &used.declaration;
+            let is_same = |other: &&VolumeUse<'_>| other.declaration.name == declaration.name;
+            let first = group.volumes[..index].iter().find(is_same);
+            let mut mount = Block::new("volume_mount").at(used.place).with("volume", first.unwrap_or(used).label.as_str());
+            mount.set("destination", used.target.as_str());
+            group.task.push(if used.is_read_only { mount.with("read_only", true) } else { mount });
+            if first.is_some() {
+                continue;
+            }
+            let mut block =
+                Block::labelled("volume", &used.label).at(used.place).with("type", "host").with("source", declaration.name.as_str());
+            if !declaration.is_external {
+                block.set("create", true);
+            }
+            declaration.capacity.into_iter().for_each(|capacity| block.set("capacity", capacity));
+            if group.volumes.iter().filter(is_same).all(|other| other.is_read_only) {
+                block.set("read_only", true);
+            }
+            if used.is_anonymous && group.count > 1 {
+                block.set("per_alloc", true);
+            } else if !declaration.is_external && users.get(&declaration.name).is_some_and(|(_, _, writers)| *writers > 1) {
+                block.set("access_mode", "single-node-multi-writer");
+            }
+            declaration.backup.iter().for_each(|backup| block.push(backup.clone()));
+            group.block.push(block);
+        }
+    }
+    volumes
+}

@@ -1,0 +1,86 @@
+//! Reads `.env` and the files of `env_file`. Problems name a line, but never show it.
+
+use std::path::Path;
+
+use pannier_util::text_file;
+
+use crate::interpolation::{Interpolation, Variables};
+use crate::sources::{Place, Scope, Sources};
+use crate::text::Text;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    Compose,
+    /// Values are taken as they are, with quotes and dollar signs.
+    Raw,
+}
+
+/// Adds the entries of a file to `read`. A reference in it means a variable of `outer`, or else an earlier entry.
+pub fn read(path: &Path, bytes: &[u8], format: Format, outer: &Variables, read: &mut Variables, sources: &Sources) {
+    let file = sources.add(path, "", Scope::default());
+    let text = match text_file::source(bytes) {
+        Ok(text) => text,
+        Err(error) => return sources.error(file, error.to_string(), ""),
+    };
+    let (mut rest, mut next_line) = (text.as_str(), 1);
+    while !rest.is_empty() {
+        let place = Place { line: next_line, column: 1, ..file };
+        let line = rest.split('\n').next().unwrap_or_default();
+        let mut length = line.len();
+        let statement = line.trim_start();
+        let statement = statement.strip_prefix("export").filter(|rest| rest.starts_with([' ', '\t'])).unwrap_or(statement);
+        let (name, written) = statement.split_once(['=', ':']).map_or((statement, None), |(name, value)| (name, Some(value)));
+        let name = name.trim();
+        let is_name = !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "_.-[]".contains(letter));
+        let value = match written {
+            _ if statement.trim().is_empty() || statement.starts_with('#') => None,
+            _ if !is_name => {
+                sources.error(place, "this line does not begin with the name of a variable", "write `NAME=value`, or `#` before a comment");
+                None
+            }
+            None => outer.get(name).map(|text| text.value.clone()),
+            Some(written) if format == Format::Raw => Some(written.to_owned()),
+            Some(written) => {
+                let start = line.len() - written.trim_start().len();
+                let known: &Variables = read;
+                let interpolation = Interpolation { lookup: &|name| outer.get(name).or_else(|| known.get(name)), sources, place };
+                let Some((value, end)) = value(&rest[start..], &interpolation) else {
+                    return sources.error(place, format!("the quote in the value of {name} is not closed"), "close it");
+                };
+                length = start + end;
+                Some(value)
+            }
+        };
+        read.extend(value.map(|value| (name.to_owned(), Text::marked(&value, name, true))));
+        length += usize::from(rest[length..].starts_with('\n'));
+        next_line += rest[..length].matches('\n').count();
+        rest = &rest[length..];
+    }
+}
+
+/// The value at the beginning of `text`, and its length there. A quoted value may have several lines.
+fn value(text: &str, interpolation: &Interpolation<'_>) -> Option<(String, usize)> {
+    let Some(quote) = text.chars().next().filter(|first| matches!(first, '"' | '\'')) else {
+        let line = text.split('\n').next().unwrap_or_default();
+        return Some((interpolation.text(line.split(" #").next().unwrap_or_default().trim_end()).value, line.len()));
+    };
+    let mut value = String::new();
+    let mut letters = text.char_indices().skip(1);
+    loop {
+        match letters.next()? {
+            (at, letter) if letter == quote => {
+                return Some((if quote == '"' { interpolation.text(&value).value } else { value }, at + 1));
+            }
+            (_, '\\') => match (letters.next()?.1, quote) {
+                (next, _) if next == quote => value.push(quote),
+                ('n', '"') => value.push('\n'),
+                ('r', '"') => value.push('\r'),
+                ('t', '"') => value.push('\t'),
+                ('\\', '"') => value.push('\\'),
+                ('$', '"') => value.push_str("$$"),
+                (next, _) => value.extend(['\\', next]),
+            },
+            (_, letter) => value.push(letter),
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Converts Compose files to jobspecs. It reads the files of a project, and has no other effect.
+//!
+//! | step | module |
+//! |---|---|
+//! | files to trees with positions | `sources`, `yaml`, `field` |
+//! | variables | `dotenv`, `interpolation`, `text` |
+//! | overrides, `extends` and `include` | `document`, `merge` |
+//! | each service to a group | `convert` |
+//! | groups to text | `hcl` |
+//!
+//! A project is one job. Each service is a group with one task, and both have the name of the service.
+
+mod convert;
+mod document;
+mod dotenv;
+mod field;
+mod hcl;
+mod interpolation;
+mod merge;
+mod project;
+mod sources;
+mod text;
+mod yaml;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+pub use self::document::{DEFAULT_FILES, is_compose_file};
+pub use self::project::{Build, Jobspec, Port, Project, Service, Variable, Volume, WatchAction, WatchRule};
+pub use pannier_config::{Diagnostic, Severity};
+
+/// Which project is read. The fields are the flags of `docker compose`.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// The working directory. Relative paths of the other fields begin there.
+    pub working_directory: PathBuf,
+    /// `-f`. Without any, `COMPOSE_FILE` applies, or a file of [`DEFAULT_FILES`] here or in a parent directory, with its override.
+    pub files: Vec<PathBuf>,
+    /// The text of the file `-`.
+    pub standard_input: Option<String>,
+    /// `-p`.
+    pub name: Option<String>,
+    /// `--project-directory`; by default the directory of the first file.
+    pub project_directory: Option<PathBuf>,
+    /// `--env-file`; by default `.env` of the project.
+    pub env_files: Vec<PathBuf>,
+    /// `--profile`.
+    pub profiles: Vec<String>,
+    /// Services that the command names. They are active whatever their profiles say.
+    pub services: Vec<String>,
+    /// The variables of the shell.
+    pub environment: BTreeMap<String, String>,
+}
+
+/// The warnings and then the errors of a project. At least one is an error.
+pub type Problems = Vec<Diagnostic>;
+
+/// Reads a project and converts it. Its jobspecs are valid.
+///
+/// # Errors
+/// All problems that can be found in one pass.
+pub fn load(options: &Options) -> Result<Project, Problems> {
+    let sources = sources::Sources::new(&options.working_directory);
+    let project = document::read(options, &sources).map(|document| convert::project(&document, &options.services, &sources));
+    let problems = sources.into_problems();
+    match project {
+        Some(project) if problems.iter().all(|problem| problem.severity == Severity::Warning) => {
+            Ok(Project { warnings: problems, ..project })
+        }
+        _ => Err(problems),
+    }
+}

@@ -1,0 +1,159 @@
+//! A converted project.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use pannier_config::Diagnostic;
+
+use crate::hcl::Block;
+
+/// The result of [`crate::load`].
+#[derive(Clone, Debug)]
+pub struct Project {
+    /// Also the id of its job.
+    pub name: String,
+    /// Absolute.
+    pub directory: PathBuf,
+    /// The active services, in the order of the files.
+    pub services: Vec<Service>,
+    pub volumes: Vec<Volume>,
+    /// They must be stored before the jobs are submitted, in the same namespace.
+    pub variables: Vec<Variable>,
+    pub warnings: Vec<Diagnostic>,
+    pub(crate) jobs: Vec<Block>,
+}
+
+impl Project {
+    /// The job of the project, then `NAME-global` for services with `deploy.mode: global`. A job without services is left out.
+    pub fn jobspecs(&self) -> Vec<Jobspec> {
+        self.jobs.iter().map(|job| Jobspec { id: job.label().to_owned(), text: job.render().0 }).collect()
+    }
+
+    /// The ids of all jobs that a project of this name can have.
+    pub fn job_ids(name: &str) -> [String; 2] {
+        [name.to_owned(), format!("{name}-global")]
+    }
+
+    pub fn service(&self, name: &str) -> Option<&Service> {
+        self.services.iter().find(|service| service.name == name)
+    }
+
+    /// Makes a service run another image, such as the one that was built for it.
+    pub fn set_image(&mut self, service: &str, image: &str) {
+        for known in self.services.iter_mut().filter(|known| known.name == service) {
+            image.clone_into(&mut known.image);
+        }
+        for config in self.jobs.iter_mut().filter_map(|job| job.find_mut(&[("group", service), ("task", service), ("config", "")])) {
+            config.set("image", image);
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Jobspec {
+    pub id: String,
+    /// HCL without input variables and functions.
+    pub text: String,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Service {
+    /// Also the name of its group and of its task.
+    pub name: String,
+    /// The id of its job.
+    pub job: String,
+    /// `PROJECT-SERVICE` if the service only has `build`.
+    pub image: String,
+    pub build: Option<Build>,
+    pub watch: Vec<WatchRule>,
+    pub ports: Vec<Port>,
+    /// Its hosts in `x-pannier`. The routes of Traefik labels are not listed.
+    pub hosts: Vec<String>,
+    /// It runs to its end once per version of the job.
+    pub runs_once: bool,
+}
+
+/// A published port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Port {
+    /// Its label in the group's network.
+    pub label: String,
+    pub address: Option<IpAddr>,
+    /// `None` if the node chooses it.
+    pub published: Option<u16>,
+    pub target: u16,
+    pub is_udp: bool,
+}
+
+/// How an image is built.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Build {
+    /// An absolute path, or a URL.
+    pub context: String,
+    /// Relative to the context.
+    pub dockerfile: Option<String>,
+    pub dockerfile_inline: Option<String>,
+    /// The values may be secret.
+    pub args: Vec<(String, String)>,
+    pub target: Option<String>,
+    /// From `platform` of the service, or the only one of `platforms`.
+    pub platform: Option<String>,
+    /// All other keys, as flags that docker, podman and buildah share, such as `--no-cache` and `--label=a=b`.
+    pub flags: Vec<String>,
+}
+
+impl fmt::Debug for Build {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Build").field("context", &self.context).finish_non_exhaustive()
+    }
+}
+
+/// A rule of `develop.watch`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WatchRule {
+    pub action: WatchAction,
+    /// Absolute.
+    pub path: PathBuf,
+    /// The path in the container. Every action that copies files has one.
+    pub target: Option<String>,
+    /// Patterns, relative to `path`.
+    pub ignore: Vec<String>,
+    pub include: Vec<String>,
+    pub initial_sync: bool,
+    /// The command of [`WatchAction::SyncExec`].
+    pub exec: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WatchAction {
+    Sync,
+    Restart,
+    SyncRestart,
+    SyncExec,
+    Rebuild,
+}
+
+/// A volume of the cluster that the project uses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Volume {
+    /// The name in the cluster, usually `PROJECT_NAME`.
+    pub name: String,
+    /// The project neither creates nor deletes it.
+    pub is_external: bool,
+}
+
+/// The secret values of one service.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Variable {
+    /// `nomad/jobs/JOB/SERVICE`, which only the service's group can read.
+    pub path: String,
+    pub items: BTreeMap<String, String>,
+}
+
+impl fmt::Debug for Variable {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Variable").field("path", &self.path).field("items", &self.items.keys()).finish()
+    }
+}

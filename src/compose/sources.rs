@@ -1,0 +1,242 @@
+//! The files of a project, the limits for reading them, and the problems that were found in them.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::path::{Component, Path, PathBuf};
+use std::rc::Rc;
+
+use pannier_config::diagnostic::{Diagnostic, Position, Report, Severity};
+use pannier_util::byte_size::human_size;
+
+use crate::interpolation::Variables;
+use crate::text::{is_secret_name, spelled_password};
+
+pub const MAX_FILE_BYTES: usize = 1 << 20;
+/// The limit for all that anchors, variables, `extends` and `include` produce.
+const MAX_EXPANDED_BYTES: usize = 32 << 20;
+/// The variable of the shell that names a further directory from which the project may read.
+pub const ROOT_VARIABLE: &str = "PANNIER_COMPOSE_ROOT";
+/// A longer line is not shown with its problem.
+const MAX_SHOWN_LINE: usize = 300;
+
+/// Lines and columns count from 1. Line 0 is the whole file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place {
+    pub file: usize,
+    pub line: usize,
+    pub column: usize,
+}
+
+/// What the values of a file refer to. An included file has its own.
+#[derive(Clone, Default)]
+pub struct Scope {
+    /// Relative paths begin here.
+    pub directory: PathBuf,
+    pub variables: Rc<Variables>,
+}
+
+struct Source {
+    name: String,
+    /// Empty if problems must not show the lines.
+    text: String,
+    scope: Scope,
+}
+
+pub struct Sources {
+    working_directory: PathBuf,
+    /// The directories from which files may be read, without symbolic links.
+    roots: RefCell<Vec<PathBuf>>,
+    files: RefCell<Vec<Source>>,
+    /// Place, message and help. An anchor repeats its problems, so these are sets.
+    errors: RefCell<BTreeSet<(Place, String, String)>>,
+    warnings: RefCell<BTreeSet<(Place, String, String)>>,
+    unset_variables: RefCell<BTreeSet<String>>,
+    spent: Cell<usize>,
+}
+
+impl Sources {
+    pub fn new(working_directory: &Path) -> Self {
+        Self {
+            working_directory: working_directory.to_owned(),
+            roots: RefCell::default(),
+            // For problems of the command line.
+            files: RefCell::new(vec![Source { name: String::new(), text: String::new(), scope: Scope::default() }]),
+            errors: RefCell::default(),
+            warnings: RefCell::default(),
+            unset_variables: RefCell::default(),
+            spent: Cell::new(0),
+        }
+    }
+
+    /// Registers a file. Problems show their lines of `text`.
+    pub fn add(&self, path: &Path, text: &str, scope: Scope) -> Place {
+        let mut files = self.files.borrow_mut();
+        files.push(Source { name: self.name(path), text: text.to_owned(), scope });
+        Place { file: files.len() - 1, line: 0, column: 0 }
+    }
+
+    pub fn name(&self, path: &Path) -> String {
+        path.strip_prefix(&self.working_directory).ok().filter(|rest| *rest != Path::new("")).unwrap_or(path).display().to_string()
+    }
+
+    pub fn scope(&self, place: Place) -> Scope {
+        self.files.borrow()[place.file].scope.clone()
+    }
+
+    pub fn set_scope(&self, place: Place, scope: Scope) {
+        self.files.borrow_mut()[place.file].scope = scope;
+    }
+
+    /// The absolute form of a path that is written at `place`.
+    pub fn resolve(&self, place: Place, path: &str) -> PathBuf {
+        let scope = self.scope(place);
+        match (path.strip_prefix("~/"), scope.variables.get("HOME")) {
+            (Some(rest), Some(home)) => join(Path::new(&home.value), Path::new(rest)),
+            _ => join(&scope.directory, Path::new(path)),
+        }
+    }
+
+    pub fn allow(&self, directory: &Path) {
+        self.roots.borrow_mut().extend(directory.canonicalize());
+    }
+
+    /// Whether the path exists in the project, after all symbolic links.
+    pub fn is_inside(&self, path: &Path) -> bool {
+        path.canonicalize().is_ok_and(|real| self.roots.borrow().iter().any(|root| real.starts_with(root)))
+    }
+
+    /// Reports a path that exists, but not in the project.
+    pub fn check_inside(&self, path: &Path, place: Place) -> Option<()> {
+        if !path.exists() || self.is_inside(path) {
+            return Some(());
+        }
+        let help = format!("move it into the project, or name a directory that contains it in the shell's variable {ROOT_VARIABLE}");
+        self.error(place, format!("{} is outside of the project, or a link that leads there", self.name(path)), help);
+        None
+    }
+
+    /// Reads a file that a file of the project names.
+    pub fn read_inside(&self, path: &Path, place: Place) -> Option<Vec<u8>> {
+        self.check_inside(path, place)?;
+        // Opening a named pipe would wait for ever.
+        if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
+            self.error(place, format!("{} is not a regular file", self.name(path)), "name a file");
+            return None;
+        }
+        self.read(path, place)
+    }
+
+    pub fn read(&self, path: &Path, place: Place) -> Option<Vec<u8>> {
+        let mut bytes = Vec::new();
+        let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes));
+        let name = self.name(path);
+        match read {
+            Ok(length) if length > MAX_FILE_BYTES => {
+                let message = format!("{name} is larger than {}", human_size(MAX_FILE_BYTES as u64));
+                self.error(place, message, "keep large data in an image or in a volume");
+            }
+            // The surcharge limits the number of files.
+            Ok(length) => return self.spend(length + 4096, place).map(|()| bytes),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.error(place, format!("{name} does not exist"), "create it, or correct the path");
+            }
+            Err(error) => self.error(place, format!("cannot read {name}: {error}"), ""),
+        }
+        None
+    }
+
+    /// Counts produced bytes. `None` beyond the limit.
+    pub fn spend(&self, bytes: usize, place: Place) -> Option<()> {
+        let before = self.spent.get();
+        if before <= MAX_EXPANDED_BYTES && before + bytes > MAX_EXPANDED_BYTES {
+            let message = format!("the project expands to more than {}", human_size(MAX_EXPANDED_BYTES as u64));
+            self.error(place, message, "look for variables, anchors or files that repeat each other many times");
+        }
+        self.spent.set(before.saturating_add(bytes));
+        (self.spent.get() <= MAX_EXPANDED_BYTES).then_some(())
+    }
+
+    pub fn error(&self, place: Place, message: impl Into<String>, help: impl Into<String>) {
+        self.report(Severity::Error, place, message.into(), help.into());
+    }
+
+    pub fn warn(&self, place: Place, message: impl Into<String>, help: impl Into<String>) {
+        self.report(Severity::Warning, place, message.into(), help.into());
+    }
+
+    pub fn report(&self, severity: Severity, place: Place, message: String, help: String) {
+        let mut problems = if severity == Severity::Error { &self.errors } else { &self.warnings }.borrow_mut();
+        if problems.len() < Report::MAX_PROBLEMS {
+            problems.insert((place, message, help));
+        }
+    }
+
+    /// Warns once for each name.
+    pub fn warn_unset(&self, place: Place, name: &str) {
+        if self.unset_variables.borrow_mut().insert(name.to_owned()) {
+            let help = "set it in `.env` or in the shell; write `$$` for a dollar sign";
+            self.warn(place, format!("the variable {name} is not set, so it is empty"), help);
+        }
+    }
+
+    pub fn has_errors(&self) -> bool {
+        !self.errors.borrow().is_empty()
+    }
+
+    pub fn has_error_at(&self, place: Place) -> bool {
+        self.errors.borrow().iter().any(|(known, ..)| (known.file, known.line) == (place.file, place.line))
+    }
+
+    /// The warnings and then the errors, each in the order of the files.
+    pub fn into_problems(self) -> Vec<Diagnostic> {
+        let files = self.files.into_inner();
+        let mut list = Vec::new();
+        for (severity, problems) in [(Severity::Warning, self.warnings), (Severity::Error, self.errors)] {
+            for (place, message, help) in problems.into_inner() {
+                let source = &files[place.file];
+                let mut diagnostic = Diagnostic::without_position(severity, "compose", &source.name, message);
+                diagnostic.help = Some(help).filter(|help| !help.is_empty());
+                let line = place.line.checked_sub(1).and_then(|index| source.text.lines().nth(index));
+                match line.filter(|line| line.len() <= MAX_SHOWN_LINE) {
+                    Some(line) => {
+                        let source_line = without_password(line);
+                        diagnostic.position = Some(Position { line: place.line, column: place.column, source_line, skipped: 0, length: 1 });
+                    }
+                    None if place.line > 0 => diagnostic.file = format!("{}:{}", source.name, place.line),
+                    None => {}
+                }
+                // A file that is read twice has two numbers.
+                if !list.contains(&diagnostic) {
+                    list.push(diagnostic);
+                }
+            }
+        }
+        list
+    }
+}
+
+/// Cuts a line of YAML where a password begins.
+fn without_password(line: &str) -> String {
+    let value = line.find([':', '=']).filter(|at| is_secret_name(&line[..*at]) && !line[..*at].contains('$')).map(|at| at + 1);
+    let is_written =
+        |start: &usize| !line[*start..].trim().is_empty() && !line[*start..].trim_start_matches([' ', '"', '\'']).starts_with("${");
+    match value.filter(is_written).or_else(|| spelled_password(line).map(|range| range.start)) {
+        Some(start) => format!("{}...", &line[..start]),
+        None => line.to_owned(),
+    }
+}
+
+/// Joins paths, and removes `.` and `..` without looking at the disk.
+pub fn join(directory: &Path, path: &Path) -> PathBuf {
+    let mut joined = PathBuf::new();
+    for part in directory.join(path).components() {
+        match part {
+            Component::ParentDir => _ = joined.pop(),
+            Component::CurDir => {}
+            other => joined.push(other),
+        }
+    }
+    joined
+}
