@@ -33,6 +33,7 @@ pub(crate) enum Records {
     Alias(String, Vec<IpAddr>),
     Node(NodeRecord),
     Address(IpAddr),
+    Addresses(Vec<IpAddr>),
     /// The node whose address was queried by its reverse name.
     Reverse(NodeRecord),
     Nothing,
@@ -51,6 +52,9 @@ pub(crate) fn answer(query: &Query<'_>, zone: &[String], domain: &str, found: &R
         Records::Node(node) => writer.node(node, seed),
         Records::Address(address) => {
             writer.address(*address);
+        }
+        Records::Addresses(addresses) => {
+            Shuffled::new(addresses.len(), seed).all(|position| writer.address(addresses[position]));
         }
         Records::Reverse(node) => writer.pointer(node, domain),
     }

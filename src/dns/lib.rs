@@ -22,8 +22,10 @@
 //! | `resolver` | asks the catalogue or the name servers |
 //! | `name_servers`, `upstream` | the name servers for everything else, and how they are asked |
 //! | `relay` | a name server in another process, which outlives the resolver |
+//! | `aliases` | the short names of one job, in front of the relay |
 //! | `server` | UDP and TCP |
 
+mod aliases;
 mod answer;
 mod cache;
 mod catalogue;
@@ -38,6 +40,7 @@ mod upstream;
 #[cfg(test)]
 mod tests;
 
+pub use aliases::AliasResponder;
 pub use catalogue::{Catalogue, Host, Lookup, NodeRecord, ServiceAddress, ServiceQuery};
 pub use name_servers::NameServers;
 pub use query::Transport;

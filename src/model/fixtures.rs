@@ -21,6 +21,7 @@ pub fn job(id: &str, job_type: JobType, count: u32) -> Job {
         datacenters: vec!["*".into()],
         node_pool: "default".into(),
         all_at_once: false,
+        same_node: false,
         constraints: Vec::new(),
         affinities: Vec::new(),
         spreads: Vec::new(),

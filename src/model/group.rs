@@ -116,6 +116,10 @@ impl TaskGroup {
         cores.get(range).unwrap_or_default().to_vec()
     }
 
+    pub fn aliases(&self) -> impl Iterator<Item = &Text> {
+        self.networks.iter().flat_map(|network| &network.aliases)
+    }
+
     pub fn task(&self, name: &str) -> Option<&Task> {
         self.tasks.iter().find(|task| &*task.name == name)
     }

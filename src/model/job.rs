@@ -56,6 +56,9 @@ pub struct Job {
     /// Who has caused this version. `None` if the cluster had a server below [`Actor::SINCE`] then.
     #[serde(default)]
     pub submitter: Option<Arc<Actor>>,
+    /// All instances of all groups run on one node.
+    #[serde(default)]
+    pub same_node: bool,
 }
 
 impl Job {

@@ -13,6 +13,9 @@ pub struct Network {
     pub hostname: Option<Text>,
     pub dns: Option<Dns>,
     pub ports: Vec<Port>,
+    /// Short names by which the job's instances on the same node reach this group.
+    #[serde(default)]
+    pub aliases: Vec<Text>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -87,6 +87,17 @@ pub struct NumaNode {
 }
 
 impl NodeResources {
+    /// The address for a port whose `host_network` is the name of a network or an address. `None` if the node has no such network.
+    pub fn address_for(&self, host_network: &str) -> Option<Text> {
+        let address = host_network.parse::<std::net::IpAddr>().ok();
+        if let Some(loopback) = address.filter(std::net::IpAddr::is_loopback) {
+            return Some(loopback.to_string().into());
+        }
+        let is_named =
+            |network: &&NodeNetwork| *network.device == *host_network || (address.is_some() && network.ip.parse().ok() == address);
+        self.networks.iter().find(is_named).map(|network| network.ip.clone())
+    }
+
     /// What may be given to allocations.
     pub fn available(&self) -> ResourceRequest {
         ResourceRequest {

@@ -16,13 +16,16 @@ use crate::netlink::{Redirect, replace_redirects};
 pub struct BridgeNetwork {
     namespace: PathBuf,
     pub address: Ipv4Addr,
+    /// The file with the short names of its job, if that has any.
+    pub aliases: Option<PathBuf>,
 }
 
 impl BridgeNetwork {
     /// `None` if the allocation has no network, or another kind.
     pub fn find(state_dir: &Path, alloc: &str) -> Option<Self> {
         let namespace = Some(namespace_path(state_dir, alloc)).filter(|path| namespace::exists(path))?;
-        Some(Self { namespace, address: Leases::read(state_dir, alloc).ok()?.address })
+        let aliases = Some(crate::aliases::file(state_dir, alloc)).filter(|path| path.exists());
+        Some(Self { namespace, address: Leases::read(state_dir, alloc).ok()?.address, aliases })
     }
 
     /// The allocations that have such a network.

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
+use crate::aliases::{Aliases, Member};
 use crate::error::{Attempt as _, NetworkError};
 use crate::request::PortMapping;
 use pannier_util::atomic_file::{self, Durability, Mode};
@@ -36,6 +37,7 @@ pub struct Leases {
     directory: PathBuf,
     by_alloc: BTreeMap<String, Lease>,
     last: Option<Ipv4Addr>,
+    aliases: Aliases,
 }
 
 impl Leases {
@@ -61,7 +63,8 @@ impl Leases {
             }
         }
         let last = fs::read_to_string(directory.join(LAST)).ok().and_then(|text| text.parse().ok());
-        Ok(Self { directory, by_alloc, last })
+        let aliases = Aliases::load(state_dir, &|alloc| by_alloc.contains_key(alloc))?;
+        Ok(Self { directory, by_alloc, last, aliases })
     }
 
     /// Reads a single lease, for the proxy process.
@@ -95,9 +98,31 @@ impl Leases {
         let (address, guests) = match self.by_alloc.get(alloc) {
             Some(lease) if lease.ports == ports => return Ok(lease.clone()),
             Some(lease) => (lease.address, lease.guests.clone()),
-            None => (self.new_address(subnet)?, BTreeMap::new()),
+            None => (self.aliases.address_of(alloc).map_or_else(|| self.new_address(subnet), Ok)?, BTreeMap::new()),
         };
         self.note(alloc, Lease { address, ports: ports.to_vec(), guests })
+    }
+
+    /// Gives `alloc` the address of its instance, for [`Self::assign`], and returns the names of its job. If another network still has that
+    /// address, `alloc` gets a new one with `may_move`; otherwise the result is `None`.
+    pub fn join(
+        &mut self,
+        alloc: &str,
+        member: &Member,
+        may_move: bool,
+        subnet: Ipv4Net,
+    ) -> Result<Option<Vec<(String, Ipv4Addr)>>, NetworkError> {
+        let known = self.get(alloc).map(|lease| lease.address).or_else(|| self.aliases.address_of(alloc));
+        let address = match (known, self.aliases.reservation(member)) {
+            (Some(address), _) | (None, Some((address, false))) => address,
+            (None, Some(_)) if !may_move => return Ok(None),
+            (None, _) => self.new_address(subnet)?,
+        };
+        for group in self.aliases.join(alloc, member, address) {
+            let address = self.new_address(subnet)?;
+            self.aliases.reserve(&member.job, &group, address);
+        }
+        self.aliases.publish(&member.job).map(Some)
     }
 
     /// Returns the lease of `alloc` and the address of one of its virtual machines, which is assigned first if necessary. `None`: `alloc` has no
@@ -129,11 +154,16 @@ impl Leases {
             _ => {}
         }
         self.by_alloc.remove(alloc);
-        Ok(())
+        self.aliases.leave(alloc)
     }
 
     fn new_address(&mut self, subnet: Ipv4Net) -> Result<Ipv4Addr, NetworkError> {
-        let used = self.by_alloc.values().flat_map(|lease| lease.guests.values().copied().chain([lease.address])).collect();
+        let used = self
+            .by_alloc
+            .values()
+            .flat_map(|lease| lease.guests.values().copied().chain([lease.address]))
+            .chain(self.aliases.addresses())
+            .collect();
         let address = next_address(subnet, self.last, &used).ok_or(NetworkError::AddressesExhausted { subnet: subnet.into() })?;
         let file = self.directory.join(LAST);
         write_atomically(&file, address.to_string().as_bytes()).attempt(|| format!("write {}", file.display()))?;

@@ -19,6 +19,7 @@
 //! |---|---|
 //! | `manager`, `steps` | the steps of each call, and their order |
 //! | `lease` | which allocation has which address and ports |
+//! | `aliases` | short names and lasting addresses for the groups of one job |
 //! | `namespace`, `bridge`, `attach` | namespaces, the bridge, and the veth pairs between them |
 //! | `subnet`, `uplink` | the bridge's subnet and MTU |
 //! | `firewall`, `udp_flows` | nftables rules and published ports; firewalls of other programs |
@@ -32,6 +33,7 @@
 //! | `files` | `resolv.conf` and `hosts` of an allocation |
 //! | `netlink` | requests to the kernel |
 
+mod aliases;
 mod attach;
 mod bridge;
 mod bridge_network;
@@ -61,6 +63,7 @@ mod udp_flows;
 mod uplink;
 mod watch;
 
+pub use aliases::Member;
 pub use bridge_network::BridgeNetwork;
 pub use cni::CniError;
 pub use config::{MTU_RANGE, NetworkConfig};

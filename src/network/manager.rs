@@ -1,12 +1,15 @@
 //! The interface for the node's allocation runners.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 use tokio::task;
 use tokio::time::Instant;
 
+use crate::aliases::Member;
 use crate::cni::Cni;
 use crate::config::NetworkConfig;
 use crate::dhcp;
@@ -20,6 +23,9 @@ use crate::steps::{Node, Repaired};
 use crate::udp_flows;
 use crate::watch::Watch;
 use pannier_util::task::OwnedTask;
+
+/// How often [`NetworkManager::join`] looks whether an address is free.
+const JOIN_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Creates, repairs and removes the networks of a node's allocations. Each node has one manager.
 ///
@@ -96,6 +102,20 @@ impl NetworkManager {
                 reported = problem;
             }
             watch.next(started.elapsed(), result.is_err()).await;
+        }
+    }
+
+    /// Call this before [`Self::create`] for an instance of a job with aliases. Returns the job's names. The instance waits this long for
+    /// the address of its predecessor, and then takes another one.
+    pub async fn join(&self, alloc: &str, member: &Member, patience: Duration) -> Result<Vec<(String, Ipv4Addr)>, NetworkError> {
+        check_alloc(alloc)?;
+        let deadline = Instant::now() + patience;
+        loop {
+            let (alloc, member, may_move) = (alloc.to_owned(), member.clone(), Instant::now() >= deadline);
+            if let Some(names) = self.with_node(move |node| node.join(&alloc, &member, may_move)).await? {
+                return Ok(names);
+            }
+            tokio::time::sleep(JOIN_INTERVAL).await;
         }
     }
 

@@ -1,8 +1,9 @@
 //! The networks of one node. This implements [`NetworkManager`](crate::NetworkManager), one call at a time, in a thread that may block.
 
 use std::collections::BTreeSet;
-use std::net::UdpSocket;
+use std::net::{Ipv4Addr, UdpSocket};
 
+use crate::aliases::Member;
 use crate::attach::{INTERFACE, attach, is_port_name, port_name};
 use crate::bridge;
 use crate::config::NetworkConfig;
@@ -99,6 +100,11 @@ impl Node {
         }
         connected?;
         Ok(AllocNetwork { namespace, interface: Some(self.interface(&lease)) })
+    }
+
+    /// See [`Leases::join`].
+    pub fn join(&mut self, alloc: &str, member: &Member, may_move: bool) -> Result<Option<Vec<(String, Ipv4Addr)>>, NetworkError> {
+        self.leases.join(alloc, member, may_move, self.config.subnet)
     }
 
     /// Connects a virtual machine. Also returns what its DHCP server needs, unless it has one (`is_served`).

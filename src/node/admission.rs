@@ -48,6 +48,10 @@ impl Occupants {
         self.leaving.keys().filter(|id| **id != allocation.id).copied().collect()
     }
 
+    pub fn leaving(&self) -> impl Iterator<Item = &Arc<Allocation>> {
+        self.leaving.values()
+    }
+
     /// Removes an allocation that has ended.
     pub fn ended(&mut self, id: AllocId) {
         self.leaving.remove(&id);

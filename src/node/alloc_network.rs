@@ -7,11 +7,12 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use tokio::sync::Notify;
 
-use super::cni_args;
+use super::{cni_args, network_aliases};
 use crate::config::NetworkServices;
 use pannier_model::network::{self, NetworkMode};
 use pannier_model::node::NETWORK_PROBLEM;
@@ -20,10 +21,14 @@ use pannier_network::{
     AllocNetwork, Dns, Guest, GuestRequest, Mode, NetworkConfig, NetworkError, NetworkManager, NetworkRequest, PortMapping, write_hosts,
     write_resolv_conf,
 };
+use pannier_rpc::Assignment;
 use pannier_runtime::driver::{GuestNetwork, TaskDriver, TaskNetwork};
 
 /// The length of a host name that is made of an allocation's id.
 const HOST_NAME_LENGTH: usize = 12;
+
+/// The network of a predecessor is removed a moment after its end. An instance with aliases waits at most this long for its address.
+const ADDRESS_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Why a task has no network.
 #[derive(Debug, thiserror::Error)]
@@ -211,17 +216,31 @@ impl AllocNetworks {
     }
 
     /// Makes a network, or completes it.
-    pub async fn make(&self, plan: NetworkPlan) -> Result<AttachedNetwork, AllocNetworkError> {
+    pub async fn make(&self, plan: NetworkPlan, assignment: &Assignment) -> Result<AttachedNetwork, AllocNetworkError> {
+        let mut aliases = Vec::new();
+        if let Some(member) = network_aliases::member(assignment).filter(|_| plan.request.mode == Mode::Bridge) {
+            let waits = !assignment.allocation.is_canary() && member.aliases.contains_key(&member.group);
+            aliases = self.manager.join(&plan.request.alloc, &member, if waits { ADDRESS_PATIENCE } else { Duration::ZERO }).await?;
+        }
         let made = self.manager.create(&plan.request).await?;
         let dir = self.files.join(&plan.request.alloc);
         std::fs::create_dir_all(&dir).map_err(|source| AllocNetworkError::Files { path: dir.clone(), source })?;
         let (hosts, resolv_conf) = (dir.join("hosts"), dir.join("resolv.conf"));
-        write_hosts(&hosts, &made, Some(&plan.hostname), &[])?;
         let mut dns = plan.dns.clone();
         if let Some(services) = self.services.as_ref().filter(|_| plan.request.mode == Mode::Bridge) {
             let name_server = services.attach(&plan.request.alloc).await?;
             dns.servers.extend(name_server.filter(|_| plan.dns.servers.is_empty()));
         }
+        if dns.servers != plan.dns.servers && !aliases.is_empty() {
+            // As with Docker, a short name is tried before the search domains.
+            if !dns.options.iter().any(|option| option.starts_with("ndots:")) {
+                dns.options.push("ndots:0".to_owned());
+            }
+            aliases.clear();
+        }
+        // Without pannier's name server, the tasks get the aliases as they are now.
+        let aliases: Vec<(String, IpAddr)> = aliases.into_iter().map(|(name, address)| (name, address.into())).collect();
+        write_hosts(&hosts, &made, Some(&plan.hostname), &aliases)?;
         write_resolv_conf(&resolv_conf, &made, &dns)?;
         Ok(AttachedNetwork { plan, made, hosts, resolv_conf })
     }

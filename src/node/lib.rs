@@ -38,6 +38,7 @@ pub mod interpolate;
 pub mod journal;
 mod last_contact;
 pub mod log_reader;
+mod network_aliases;
 mod network_fields;
 pub mod node_meta;
 mod offline_cache;

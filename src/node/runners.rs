@@ -181,13 +181,15 @@ impl Runners {
         self.table().early_removals
     }
 
-    /// Lets an allocation start: at once, or when ending allocations have freed capacity for it and the predecessor whose data it takes
-    /// over has ended.
+    /// Lets an allocation start: at once, or when ending allocations have freed capacity for it and the predecessor whose data or
+    /// address it takes over has ended.
     pub fn admit(self: &Arc<Self>, node: Arc<Node>, occupants: &Occupants, allocation: &Arc<Allocation>, handle: AllocRunnerHandle) {
         let in_the_way = occupants.in_the_way_of(&node, allocation);
         let view = handle.view();
         let predecessor =
             ephemeral_disk::predecessor(&view.assignment).inspect(|id| self.keep_for_successor(*id)).and_then(|id| self.get(id));
+        let has_address = |old: &&Arc<Allocation>| crate::network_aliases::takes_address(&view.assignment.job, allocation, old);
+        let predecessor = predecessor.or_else(|| self.get(occupants.leaving().find(has_address)?.id));
         if view.has_started() || (in_the_way.is_empty() && predecessor.is_none()) {
             handle.send(AllocMessage::MayStart);
             return;

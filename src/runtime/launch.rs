@@ -99,6 +99,9 @@ pub struct HealthPlan {
     pub start_period: Duration,
     /// Failures in a row.
     pub retries: u32,
+    /// The pause between probes during `start_period`. Only a task's own `healthcheck` has it, which also decides the instance's health.
+    #[serde(default)]
+    pub start_interval: Option<Duration>,
 }
 
 /// Nomad's `mock_driver` options.

@@ -13,6 +13,7 @@ use super::quota::Budget;
 use super::reconcile::{
     self, ChangeCounts, Comparison, Context, GroupChanges, Instance, Placeability, PredecessorAction, StopOrder, WaitingAllocation,
 };
+use super::same_node::SameNode;
 use super::steps;
 use super::view::StateView;
 use super::volumes::{self, JobVolumes, VolumeCheck};
@@ -79,7 +80,9 @@ impl Scheduler {
         }
         let current = current.as_ref();
         let reference = job.reference();
-        let displaced = &volumes::displaced(view, &allocations);
+        let same_node = job.same_node.then(|| self.same_node(view, &job));
+        let taken = volumes::displaced(view, &allocations);
+        let displaced = &same_node.iter().flat_map(|rule| rule.strays(view, &allocations)).chain(taken.iter().copied()).collect();
         let context = Context { view, job: &job, reference, now, due: &due_ids, waiting: &waiting, deployment: current, displaced };
 
         let mut by_group: BTreeMap<&str, Vec<Arc<Allocation>>> = BTreeMap::new();
@@ -97,7 +100,7 @@ impl Scheduler {
             let volumes = has_volumes.then(|| JobVolumes::new(view).check(&job, group, 0, &BTreeSet::new()));
             let fit = NodeFit { fleet: &self.fleet, profile: &profile, misplaced, volumes };
             let mut changes = reconcile::reconcile_group(&context, group, step.as_deref(), &own, &mut comparison, &fit);
-            for stop in changes.stops.iter_mut().filter(|stop| stop.reason == StopReason::Migrating && displaced.contains(&stop.alloc)) {
+            for stop in changes.stops.iter_mut().filter(|stop| stop.reason == StopReason::Migrating && taken.contains(&stop.alloc)) {
                 stop.reason = StopReason::VolumeTaken;
             }
             reconciled.push(Reconciled { group, profile, changes });
@@ -115,7 +118,7 @@ impl Scheduler {
         if budget.is_limited() {
             leaving(&allocations, &decision.stops, &reconciled).into_iter().for_each(|row| budget.release(row));
         }
-        self.place_all(view, &job, due.primary.id, seed, reconciled, &members, &stopping, &mut budget, &mut decision);
+        self.place_all(view, &job, due.primary.id, seed, reconciled, same_node, &members, &stopping, &mut budget, &mut decision);
         volumes::note_left_volumes(view, &job, &allocations, &mut decision.placements);
         decision
     }
@@ -126,6 +129,11 @@ impl Scheduler {
             return self.profiles.get(job, &TaskGroup { volumes: BTreeMap::new(), ..group.clone() }, self.fleet.classes());
         }
         self.profiles.get(job, group, self.fleet.classes())
+    }
+
+    fn same_node(&mut self, view: &dyn StateView, job: &Job) -> SameNode {
+        let profiles = job.groups.iter().filter(|group| group.count > 0).map(|group| self.profile(view, job, group)).collect();
+        SameNode::of(view, &self.fleet, job, &view.allocations_of_job(&job.key), profiles)
     }
 
     fn load_neighbours(&mut self, view: &dyn StateView, profile: &GroupProfile) {
@@ -142,6 +150,7 @@ impl Scheduler {
         eval: EvalId,
         seed: u128,
         reconciled: Vec<Reconciled<'_>>,
+        mut same_node: Option<SameNode>,
         members: &BTreeSet<Text>,
         stopping: &[&Allocation],
         budget: &mut Budget<'_>,
@@ -165,7 +174,11 @@ impl Scheduler {
             let has_canaries = places.iter().any(|place| place.canary && place.only_on.is_none());
             let mut queued = 0;
             admit_in_place(budget, job, group, &mut in_place);
-            for (number, Batch { spec, canary, places }) in batches(places).into_iter().enumerate() {
+            let mut batches = batches(places);
+            if matches!(same_node, Some(SameNode::Open(_))) {
+                split_off_first(&mut batches);
+            }
+            for (number, Batch { spec, canary, places }) in batches.into_iter().enumerate() {
                 let older = spec.and_then(|spec| view.job_spec(&spec));
                 let own = older.as_ref().and_then(|older| Some((&**older, older.group(&group.name)?)));
                 let (job, group) = own.unwrap_or((job, group));
@@ -189,17 +202,25 @@ impl Scheduler {
                     salt,
                     instance: None,
                     volumes: None,
+                    same_node: same_node.as_ref(),
                     neighbours: &self.neighbours,
                     stopping,
                 };
                 let preemptor = if preempts { Preemptor::new(view, &self.in_flight, &mut self.residents, job) } else { None };
                 let fleet = &mut self.fleet;
-                let outcome = if volumes::is_managed(view, job, group) {
+                let has_volumes = volumes::is_managed(view, job, group);
+                let mut outcome = if has_volumes {
                     volumes.stop(stopping.iter().map(|row| row.id).chain(conditional_stops.iter().map(|stop| stop.alloc)));
                     group_placement::place_with_volumes(fleet, &request, places, capacity, &mut live, preemptor, budget, &mut volumes)
                 } else {
                     group_placement::place_group(fleet, &request, places, capacity, &mut live, preemptor, budget)
                 };
+                if let Some((rule, metrics)) = same_node.as_ref().zip(outcome.failed.as_mut()) {
+                    rule.explain(view, has_volumes, Arc::make_mut(metrics));
+                }
+                if let Some((rule, run)) = same_node.as_mut().zip(outcome.placements.iter().flat_map(|row| &row.runs).next()) {
+                    rule.settle(run.node);
+                }
                 counts.destructive -= outcome.put_off;
                 counts.ignore += outcome.put_off;
                 decision.put_off += outcome.put_off;
@@ -359,6 +380,15 @@ fn batches(places: Vec<Instance>) -> Vec<Batch> {
     }
     batches.sort_by_key(|batch| (batch.spec.is_none(), batch.canary));
     batches
+}
+
+/// Gives the first instance a batch of its own, so that its node is known when the others are placed.
+fn split_off_first(batches: &mut Vec<Batch>) {
+    let Some(Batch { spec, canary, places }) = batches.first_mut().filter(|batch| Instance::number(&batch.places) > 1) else { return };
+    let run = places.remove(0);
+    let first = Batch { spec: spec.clone(), canary: *canary, places: run.between(run.index, run.index + 1).into_iter().collect() };
+    places.splice(..0, run.between(run.index + 1, run.index.saturating_add(run.count)));
+    batches.insert(0, first);
 }
 
 /// The instances of all groups that keep their place: `distinct_hosts` and `distinct_property` may apply to the whole job.

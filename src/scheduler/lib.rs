@@ -29,6 +29,7 @@ pub mod packing;
 mod preempt;
 mod quota;
 mod reconcile;
+mod same_node;
 mod steps;
 #[cfg(test)]
 mod testing;

@@ -11,6 +11,7 @@ mod preemption;
 mod properties;
 mod replacements;
 mod roll_out;
+mod same_node;
 mod tight_fleet;
 mod volumes;
 

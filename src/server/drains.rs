@@ -57,7 +57,7 @@ fn step(state: &State, now: Timestamp) -> Step {
             let may_leave = forced
                 || match job_type(state, row) {
                     // It could start nowhere else. A move of the volume stops it.
-                    Some(JobType::Service) if state.volume_that_binds(row).is_some() => false,
+                    Some(JobType::Service) if is_bound(state, row) => false,
                     Some(JobType::Service) | None => {
                         let group = (row.job.key.clone(), row.group.clone());
                         paces.entry(group).or_insert_with(|| MigrationLimit::of(state, &draining_ids, row, now)).take()
@@ -140,6 +140,14 @@ fn job_type(state: &State, row: &Allocation) -> Option<JobType> {
     let job = state.specification(&row.job)?;
     // A step that runs once may finish, like batch work.
     Some(if job.group(&row.group).is_some_and(|group| group.run_once) { JobType::Batch } else { job.job_type })
+}
+
+/// Whether a volume keeps the instance on its node. With `same_node`, the volumes of the job's other instances do, too.
+fn is_bound(state: &State, row: &Allocation) -> bool {
+    let is_binding =
+        |other: &Arc<Allocation>| other.job.key == row.job.key && !other.is_terminal() && state.volume_that_binds(other).is_some();
+    let stays_together = state.job(&row.job.key).is_some_and(|job| job.same_node);
+    state.volume_that_binds(row).is_some() || (stays_together && state.allocations_on_node(row.node_id).any(is_binding))
 }
 
 fn is_system(state: &State, row: &Allocation) -> bool {

@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::dns::Recursors;
-use pannier_dns::{DnsServer, DnsSockets, Relay};
+use pannier_dns::{AliasResponder, DnsServer, DnsSockets, Relay};
 use pannier_network::BridgeNetwork;
 
 /// The first argument that starts the agent's program in this mode.
@@ -115,7 +115,8 @@ impl Process<'_> {
                 let found = BridgeNetwork::find(self.state_dir, &network).ok_or(io::ErrorKind::NotFound)?;
                 let sockets = found.listen(|| DnsSockets::shared(address)).map_err(io::Error::other)?;
                 let mut serving = JoinSet::new();
-                serving.spawn(DnsServer::new(sockets, Arc::clone(&self.relay))?.run());
+                let responder = AliasResponder { file: found.aliases, relay: Arc::clone(&self.relay) };
+                serving.spawn(DnsServer::new(sockets, Arc::new(responder))?.run());
                 self.networks.insert(network, serving);
             }
             Command::Close { network } => drop(self.networks.remove(&network)),

@@ -15,6 +15,7 @@ pub static JOB: Stanza = Stanza::of(&[
     attribute("datacenters", Texts),
     attribute("node_pool", Text),
     attribute("all_at_once", Bool),
+    attribute("same_node", Bool),
     attribute("meta", TextMap),
     attribute("vault_token", Text),
     attribute("consul_token", Text),
@@ -201,10 +202,15 @@ static PARAMETERIZED: Stanza = Stanza::of(&[
 
 static EPHEMERAL_DISK: Stanza = Stanza::of(&[renamed("size", "SizeMB", Int), attribute("sticky", Bool), attribute("migrate", Bool)]);
 
-static NETWORK: Stanza =
-    Stanza::of(&[attribute("mode", Text), attribute("hostname", Text), renamed("mbits", "MBits", Int), attribute("device", Text)])
-        .with(&[one("dns", "DNS", &DNS), one("cni", "CNI", &CNI), labelled("port", "Ports", "Label", &PORT)])
-        .finished_by(Finish::Network);
+static NETWORK: Stanza = Stanza::of(&[
+    attribute("mode", Text),
+    attribute("hostname", Text),
+    attribute("aliases", Texts),
+    renamed("mbits", "MBits", Int),
+    attribute("device", Text),
+])
+.with(&[one("dns", "DNS", &DNS), one("cni", "CNI", &CNI), labelled("port", "Ports", "Label", &PORT)])
+.finished_by(Finish::Network);
 
 static DNS: Stanza = Stanza::of(&[attribute("servers", Texts), attribute("searches", Texts), attribute("options", Texts)]);
 

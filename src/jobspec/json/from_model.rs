@@ -44,6 +44,7 @@ pub fn job(job: &Job) -> ApiJob {
         r#type: Some(job.job_type.name().to_owned()),
         priority: Some(i64::from(job.priority)),
         all_at_once: Some(job.all_at_once),
+        same_node: job.same_node.then_some(true),
         datacenters: list(&job.datacenters),
         node_pool: text(&job.node_pool),
         constraints: each(&job.constraints, policies::constraint_to_api),
@@ -182,6 +183,7 @@ fn network(network: &Network) -> ApiNetwork {
     ApiNetwork {
         mode: Some(network.mode.name()),
         hostname: Some(network.hostname.as_deref().unwrap_or_default().to_owned()),
+        aliases: list(&network.aliases),
         dns: network.dns.as_ref().map(|dns| ApiDns {
             servers: list(&dns.servers),
             searches: list(&dns.searches),

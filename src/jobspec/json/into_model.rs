@@ -116,6 +116,7 @@ pub fn job(api: ApiJob, problems: &mut Vec<(String, String)>) -> Job {
         datacenters: texts(api.datacenters),
         node_pool: text(api.node_pool),
         all_at_once: api.all_at_once.unwrap_or_default(),
+        same_node: api.same_node.unwrap_or_default(),
         constraints: policies::constraints_to_model(api.constraints, &mut at),
         affinities: policies::affinities_to_model(api.affinities, &mut at),
         spreads: policies::spreads_to_model(api.spreads, &mut at),
@@ -277,7 +278,7 @@ fn network(api: ApiNetwork, at: &mut Problems<'_>) -> Network {
     // A reserved port without a number becomes a dynamic one, and is listed with those.
     ports.sort_by_key(|port| port.static_port.is_none());
     let dns = api.dns.map(|dns| Dns { servers: texts(dns.servers), searches: texts(dns.searches), options: texts(dns.options) });
-    Network { mode, hostname: api.hostname.filter(|name| !name.is_empty()).map(Text::from), dns, ports }
+    Network { mode, hostname: api.hostname.filter(|name| !name.is_empty()).map(Text::from), dns, ports, aliases: texts(api.aliases) }
 }
 
 fn port(api: ApiPort, fixed: bool, at: &mut Problems<'_>) -> Port {

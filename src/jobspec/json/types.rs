@@ -65,6 +65,7 @@ api! {
         r#type: String,
         priority: i64,
         all_at_once: bool,
+        #[serde(skip_serializing_if = "Option::is_none")] same_node: bool,
         datacenters: Vec<String>,
         node_pool: String,
         constraints: Vec<ApiConstraint>,
@@ -260,6 +261,7 @@ api! {
     ApiNetwork {
         mode: String,
         hostname: String,
+        #[serde(skip_serializing_if = "Option::is_none")] aliases: Vec<String>,
         #[serde(rename = "DNS")] dns: ApiDns,
         reserved_ports: Vec<ApiPort>,
         dynamic_ports: Vec<ApiPort>,

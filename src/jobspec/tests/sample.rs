@@ -159,6 +159,7 @@ impl Dice {
             datacenters: vec![self.name(), self.text()],
             node_pool: self.name(),
             all_at_once: self.yes(),
+            same_node: self.yes(),
             constraints: self.list(Self::constraint),
             affinities: self.list(Self::affinity),
             spreads: self.list(Self::spread),
@@ -288,6 +289,7 @@ impl Dice {
         Network {
             mode: if self.yes() { NetworkMode::Cni(self.name()) } else { NetworkMode::Bridge },
             hostname: self.maybe(Self::name),
+            aliases: self.texts(),
             dns: self.maybe(|dice| Dns { servers: dice.texts(), searches: dice.texts(), options: dice.texts() }),
             ports,
         }

@@ -8,6 +8,7 @@ pub(super) mod ingress;
 mod on_requests;
 mod passthrough;
 mod policy;
+mod same_node;
 mod task;
 mod template_access;
 mod unsupported;
@@ -92,6 +93,7 @@ pub fn validate(job: &Job) -> Vec<Problem> {
     unsupported::warn(&mut rules);
     advice::warn(&mut rules);
     containers::check(&mut rules);
+    same_node::check(&mut rules);
     problems
 }
 

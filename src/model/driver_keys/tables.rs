@@ -111,6 +111,7 @@ const DOCKER: &[Key] = &[
     key("extra_hosts", Texts, "Lines for /etc/hosts, as `name:address`."),
     key("force_pull", Bool, "Pull the image even if the node already has it."),
     key("group_add", Texts, "Additional groups of the container's user."),
+    key("healthcheck", Blocks(HEALTHCHECK), "Health check that runs in the container and decides the health of the instance."),
     key("healthchecks", Blocks(&[key("disable", Bool, "Do not run the image's own health check.")]), "The image's own health check."),
     key("hostname", Text, "Host name of the container."),
     key("image_pull_timeout", Duration, "Time limit for pulling the image."),
@@ -132,10 +133,10 @@ const DOCKER: &[Key] = &[
         "Settings for the container's output.",
     ),
     key("mac_address", Text, "Not supported: the node assigns addresses."),
-    key("memory_hard_limit", Integer, "Memory limit in MiB, above the reserved `memory`. `memory_max` does the same for all drivers."),
+    key("memory_hard_limit", Integer, "Memory limit in MiB, above the reserved `memory`; -1 for none. See also `memory_max`."),
     key("mount", Blocks(MOUNT), "Directory, volume or tmpfs to mount into the container."),
     key("mounts", Blocks(MOUNT), "Another form of `mount`: a list of maps."),
-    key("network_aliases", Texts, "Not supported. Register a `service` instead."),
+    key("network_aliases", Texts, "Not supported. Use `aliases` of the group's `network`, or a `service`."),
     key("network_mode", Text, "`bridge`, `host`, `none` or `container:TASK`. A group network with a mode takes precedence."),
     key(
         "oom_score_adj",
@@ -214,6 +215,15 @@ const AUTH: &[Key] = &[
     key("password", Text, "Password for the registry. Use a template or variable to keep it out of the job."),
     key("email", Text, "Email address, which some registries require."),
     key("server_address", Text, "Address of the registry, if it differs from the image's."),
+];
+
+const HEALTHCHECK: &[Key] = &[
+    key("test", TextOrTexts, "A shell command, or a list that begins with `CMD`, `CMD-SHELL` or `NONE`; by default the image's."),
+    key("interval", Duration, "Time before the first probe and between two probes; by default the image's, or 30s."),
+    key("timeout", Duration, "Time limit of a probe; by default the image's, or 30s."),
+    key("retries", Integer, "Failures in a row that make the container unhealthy; by default the image's, or 3."),
+    key("start_period", Duration, "Time after the start in which failures do not count."),
+    key("start_interval", Duration, "Time between two probes during `start_period`; by default 5s."),
 ];
 
 const DEVICE: &[Key] = &[

@@ -256,7 +256,8 @@ fn of_image(task: &Text, plan: &HealthPlan) -> CheckSpec {
         timeout: plan.timeout,
         start_period: plan.start_period,
         thresholds,
-        on_update: OnUpdate::Ignore,
+        start_interval: plan.start_interval,
+        on_update: if plan.start_interval.is_some() { OnUpdate::RequireHealthy } else { OnUpdate::Ignore },
         ..CheckSpec::default()
     }
 }

@@ -36,6 +36,7 @@ impl Default for Thresholds {
 pub struct CheckMachine {
     interval: Duration,
     start_period: Duration,
+    start_interval: Option<Duration>,
     thresholds: Thresholds,
     restart: Option<CheckRestart>,
     began: Timestamp,
@@ -57,9 +58,15 @@ pub struct CheckMachine {
 impl CheckMachine {
     /// `status`: the status before the first probe.
     pub fn new(spec: &CheckSpec, status: ServiceStatus, now: Timestamp) -> Self {
+        let first_pause = match spec.start_interval {
+            Some(_) if spec.start_period.is_zero() => spec.interval,
+            Some(start_interval) => start_interval,
+            None => INITIAL_INTERVAL.min(spec.interval / 2),
+        };
         Self {
             interval: spec.interval,
             start_period: spec.start_period,
+            start_interval: spec.start_interval,
             thresholds: spec.thresholds,
             restart: spec.restart.clone().filter(|restart| restart.limit > 0),
             began: now,
@@ -68,7 +75,7 @@ impl CheckMachine {
             successes: 0,
             failures: 0,
             has_passed: false,
-            next_probe: Some(now + INITIAL_INTERVAL.min(spec.interval / 2)),
+            next_probe: Some(now + first_pause),
             pause: INITIAL_INTERVAL,
             regular_probe: None,
             probed_at: now,
@@ -134,6 +141,9 @@ impl CheckMachine {
         self.pause = self.pause.saturating_mul(2);
         let next_probe = (self.probed_at + pause).max(now);
         self.next_probe = Some(start_ends.filter(|_| !is_success).map_or(next_probe, |end| end.min(next_probe)));
+        if let Some(start_interval) = self.start_interval {
+            self.next_probe = Some(now + if start_ends.is_some() && !self.has_passed { start_interval } else { self.interval });
+        }
         let is_awaited = self.regular_probe.is_some() && !(is_success && status == found) && now.since(self.began) < QUICK_PERIOD;
         self.regular_probe = self.next_probe.filter(|_| is_awaited);
         if let Some(regular) = self.regular_probe {
@@ -286,5 +296,26 @@ mod tests {
         assert_eq!(failing(restart(1, false), Warning), (Some(at(20)), Some(at(50))));
         assert_eq!(failing(restart(3, true), Warning), (None, None));
         assert_eq!(failing(restart(0, false), Critical), (None, None), "switched off");
+    }
+
+    #[test]
+    fn dockers_timing_has_no_early_probes() {
+        let second = Duration::from_secs(1);
+        let thresholds = Thresholds { successes_before_passing: 1, failures_before_warning: 2, failures_before_critical: 2 };
+        let probes_until_critical = |start_period| {
+            let spec =
+                CheckSpec { interval: 30 * second, start_period, start_interval: Some(5 * second), thresholds, ..CheckSpec::default() };
+            let mut machine = CheckMachine::new(&spec, ServiceStatus::Pending, Timestamp(0));
+            let mut times = Vec::new();
+            while machine.status() != ServiceStatus::Critical {
+                let now = machine.deadline().unwrap();
+                assert!(machine.begin(now));
+                machine.take(ServiceStatus::Critical, now);
+                times.push(now.since(Timestamp(0)).as_secs());
+            }
+            times
+        };
+        assert_eq!(probes_until_critical(Duration::ZERO), [30, 60]);
+        assert_eq!(probes_until_critical(12 * second), [5, 10, 15, 45]);
     }
 }

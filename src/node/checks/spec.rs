@@ -18,6 +18,8 @@ pub struct CheckSpec {
     pub timeout: Duration,
     /// Failures don't count for this long after the start, unless the check has passed before.
     pub start_period: Duration,
+    /// Selects Docker's timing: probes have this pause during the start period, and `interval` afterwards. No probe comes earlier.
+    pub start_interval: Option<Duration>,
     /// The status before the first probe.
     pub initial: ServiceStatus,
     pub thresholds: Thresholds,
@@ -34,6 +36,7 @@ impl Default for CheckSpec {
             interval: Duration::from_secs(10),
             timeout: Duration::from_secs(2),
             start_period: Duration::ZERO,
+            start_interval: None,
             initial: ServiceStatus::Pending,
             thresholds: Thresholds::default(),
             on_update: OnUpdate::RequireHealthy,
@@ -140,6 +143,7 @@ impl Source<'_> {
             timeout: check.timeout,
             // Consul's first probe may come a whole interval after the start, and jobs rely on the initial status until then.
             start_period: if matches!(&*check.initial_status, "passing" | "warning") { check.interval } else { Duration::ZERO },
+            start_interval: None,
             initial: match &*check.initial_status {
                 "passing" => ServiceStatus::Passing,
                 "warning" => ServiceStatus::Warning,

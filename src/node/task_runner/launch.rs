@@ -195,7 +195,7 @@ async fn connect(request: &LaunchRequest) -> Result<Option<AttachedNetwork>, Lau
     let resolved = network_fields::resolve(shared, assignment, group);
     let task = resolved.task(&task.name).unwrap_or(task);
     let network = match NetworkPlan::of(&assignment.allocation, &resolved, task, driver.as_deref())? {
-        Some(plan) => Some(shared.networks.make(plan).await?),
+        Some(plan) => Some(shared.networks.make(plan, assignment).await?),
         None => None,
     };
     let proxies = || Proxies::start(group, &assignment.allocation, network.as_ref(), &shared.followed);

@@ -143,7 +143,7 @@ impl Requirements {
 
     fn missing_networks(&self, node: &Node) -> impl Iterator<Item = &Text> {
         self.host_networks.iter().filter(|name| {
-            let has = |name: &str| name == "default" || node.resources.networks.iter().any(|network| *network.device == *name);
+            let has = |name: &str| name == "default" || node.resources.address_for(name).is_some();
             !attributes::resolve(node, name).is_some_and(|name| has(&name))
         })
     }

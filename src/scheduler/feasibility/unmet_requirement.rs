@@ -25,6 +25,8 @@ pub enum UnmetRequirement {
     WritableVolume(Text),
     /// What keeps the node from giving the instance a volume that the cluster manages.
     ManagedVolume(Text),
+    /// What keeps the node from running the whole job.
+    SameNode(Text),
     /// The node has not enough left of an amount, a port or devices.
     Exhausted(Dimension),
     NoDynamicPort,
@@ -33,7 +35,11 @@ pub enum UnmetRequirement {
 impl fmt::Display for UnmetRequirement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Constraint(text) | Self::Nearby(text) | Self::DistinctProperty(text) | Self::ManagedVolume(text) => f.write_str(text),
+            Self::Constraint(text)
+            | Self::Nearby(text)
+            | Self::DistinctProperty(text)
+            | Self::ManagedVolume(text)
+            | Self::SameNode(text) => f.write_str(text),
             Self::Datacenter(name) => write!(f, "datacenter {name}"),
             Self::Device(name) => write!(f, "device {name}"),
             Self::DistinctHosts => f.write_str(Operand::DistinctHosts.name()),

@@ -118,6 +118,10 @@ impl<'a> DemandBuilder<'a> {
                 filtered.push((ord, Exclusion::ByNode(MISSING_VOLUMES.into())));
                 continue;
             }
+            if let Some(unmet) = self.request.unmet_for_job(self.fleet, ord) {
+                filtered.push((ord, Exclusion::ByNode(unmet.to_string().into())));
+                continue;
+            }
             let mut weight = profile.class_affinity(class);
             if requirements.asks_each_node() {
                 let node = self.fleet.node(ord);

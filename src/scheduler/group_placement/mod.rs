@@ -20,6 +20,7 @@ use super::packing::{Fleet, NodeOrd, Packer, Pick};
 use super::preempt::{self, Preemptor};
 use super::quota::{Budget, Cost};
 use super::reconcile::{Instance, PredecessorAction, StopOrder};
+use super::same_node::SameNode;
 use super::volumes::VolumeCheck;
 use pannier_model::plan::{NodeScore, Placement, PlacementMetrics};
 use pannier_model::scheduler_config::SchedulerAlgorithm;
@@ -68,6 +69,8 @@ pub struct GroupRequest<'a> {
     pub instance: Option<u32>,
     /// The volumes of the instances, if the cluster manages any of them. [`place_with_volumes`] sets it.
     pub volumes: Option<&'a VolumeCheck<'a>>,
+    /// Set for a job with `same_node`.
+    pub same_node: Option<&'a SameNode>,
     /// Where the instances of other jobs are.
     pub neighbours: &'a Neighbours,
     /// Allocations of the job that are being stopped and still hold their resources.
@@ -77,18 +80,29 @@ pub struct GroupRequest<'a> {
 impl GroupRequest<'_> {
     /// Whether the instances may run on this node, capacity aside.
     fn allows(&self, fleet: &Fleet, ord: NodeOrd) -> bool {
-        self.profile.allows(fleet, ord, self.instance) && self.volumes.is_none_or(|volumes| volumes.allows(fleet, ord))
+        self.profile.allows(fleet, ord, self.instance)
+            && self.volumes.is_none_or(|volumes| volumes.allows(fleet, ord))
+            && self.unmet_for_job(fleet, ord).is_none()
+    }
+
+    /// What keeps a job with `same_node` from this node.
+    fn unmet_for_job(&self, fleet: &Fleet, ord: NodeOrd) -> Option<UnmetRequirement> {
+        self.same_node?.unmet(fleet, ord)
     }
 
     /// Whether nodes of one class can differ for the instances.
     fn asks_each_node(&self) -> bool {
-        self.profile.requirements.asks_each_node() || self.volumes.is_some()
+        self.profile.requirements.asks_each_node() || self.volumes.is_some() || self.same_node.is_some()
     }
 
     /// What this one node lacks in addition to its class.
     fn unmet_by_node(&self, fleet: &Fleet, ord: NodeOrd) -> Vec<UnmetRequirement> {
         let volumes = self.volumes.and_then(|volumes| volumes.unmet(fleet, ord));
-        volumes.into_iter().chain(self.profile.requirements.unmet_by_node(fleet.node(ord), self.instance)).collect()
+        volumes
+            .into_iter()
+            .chain(self.unmet_for_job(fleet, ord))
+            .chain(self.profile.requirements.unmet_by_node(fleet.node(ord), self.instance))
+            .collect()
     }
 }
 

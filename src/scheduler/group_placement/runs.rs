@@ -191,8 +191,7 @@ fn assign_devices(request: &GroupRequest<'_>, node: &Node, picked: &[(usize, Dev
 
 /// The address of the host network that the port names, else of the node's first.
 fn host_ip(node: &Node, port: &Port) -> pannier_model::Text {
-    let networks = &node.resources.networks;
     let name = pannier_model::attributes::resolve(node, &port.host_network);
-    let named = networks.iter().find(|network| Some(&*network.device) == name.as_deref());
-    named.or(networks.first()).map_or_else(|| "".into(), |network| network.ip.clone())
+    let named = name.and_then(|name| node.resources.address_for(&name));
+    named.or_else(|| node.resources.networks.first().map(|network| network.ip.clone())).unwrap_or_default()
 }

@@ -252,8 +252,8 @@ impl Analysis<'_> {
             UnmetRequirement::Exhausted(Dimension::Port(port)) => format!("leave out `static = {port}`: the node then chooses a free port"),
             // `changes` suggests smaller amounts. No change of the job provides more ports or devices.
             UnmetRequirement::Exhausted(_) | UnmetRequirement::NoDynamicPort => return None,
-            // `JobVolumes::explain` adds this advice.
-            UnmetRequirement::ManagedVolume(_) => return None,
+            // `JobVolumes::explain` and `SameNode::explain` add this advice.
+            UnmetRequirement::ManagedVolume(_) | UnmetRequirement::SameNode(_) => return None,
             UnmetRequirement::Nearby(text) => match self.required_neighbour(text) {
                 Some(check) => {
                     let near = if nodes == 1 { "the node that lacks".to_owned() } else { format!("one of the {nodes} nodes that lack") };
@@ -328,7 +328,11 @@ impl Analysis<'_> {
         let is_refused = self.only.keys().any(|lack| *lack != UnmetRequirement::DistinctHosts);
         let needs_neighbour = self.request.profile.requirements.nearby().iter().any(|check| !check.holds_with(0));
         let has_data = self.request.volumes.is_some_and(|volumes| volumes.bound_volumes().next().is_some());
-        !needs_neighbour && !has_data && !self.is_spread_out && (self.packer.candidates() > 0 || !is_refused)
+        !needs_neighbour
+            && !has_data
+            && self.request.same_node.is_none()
+            && !self.is_spread_out
+            && (self.packer.candidates() > 0 || !is_refused)
     }
 
     /// How many more nodes the group needs, of the kind that has the most capacity for it.

@@ -117,7 +117,10 @@ pub fn build(settings: &Settings, image: &Image, context: &TaskContext, node: &N
         stop_signal: stop_signal.as_deref().and_then(signal::number),
         interactive: settings.interactive,
         terminal: settings.terminal,
-        health_check: image.config.health_check.as_ref().filter(|_| settings.has_health_check).and_then(health::plan),
+        health_check: health::of_container(
+            image.config.health_check.as_ref().filter(|_| settings.has_health_check),
+            settings.health_check.as_ref(),
+        ),
         isolation: Some(Box::new(isolation)),
         oci_runtime: node.options.oci_runtime.clone(),
         ..ProcessPlan::default()
@@ -196,6 +199,9 @@ fn capabilities(settings: &Settings, allowed: Capabilities) -> Capabilities {
 fn limit(plan: &mut CgroupPlan, limits: &Limits, default_pids: Option<u64>) {
     if let Some(hard) = limits.memory_hard {
         plan.memory_hard = Some(hard.saturating_mul(MIB).max(plan.memory_soft));
+    }
+    if limits.is_memory_unlimited {
+        plan.memory_hard = None;
     }
     if plan.cores.is_empty() {
         plan.cores.clone_from(&limits.cores);

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::command::TaskCommand;
+use super::health::{self, TaskCheck};
 use super::mounts::{self, Mount};
 use super::reader::{Reader, inner, pairs, scalar};
 use super::{network, unsupported};
@@ -54,6 +55,7 @@ pub struct Settings {
     pub terminal: bool,
     /// Whether to run the health check of the image.
     pub has_health_check: bool,
+    pub health_check: Option<TaskCheck>,
     pub sysctls: BTreeMap<String, String>,
     pub rlimits: Vec<RlimitPlan>,
     pub limits: Limits,
@@ -96,6 +98,7 @@ pub struct Limits {
     pub cores: Vec<u16>,
     /// MiB.
     pub memory_hard: Option<u64>,
+    pub is_memory_unlimited: bool,
     pub pids: Option<u64>,
 }
 
@@ -150,6 +153,7 @@ impl Settings {
             interactive: r.boolean("interactive"),
             terminal: r.boolean("tty"),
             has_health_check: r.pairs("healthchecks").get("disable").is_none_or(|disable| disable != "true"),
+            health_check: health::read(r),
             sysctls: r.pairs("sysctl"),
             rlimits: rlimits(r),
             limits: limits(r),
@@ -279,11 +283,13 @@ fn limits(reader: &mut Reader<'_>) -> Limits {
         reader.refuse("cpu_cfs_period", "must be between 1000 and 1000000 microseconds");
     }
     let cores = reader.text("cpuset_cpus").and_then(|text| reader.parse("cpuset_cpus", &text, parse_cores));
+    let is_memory_unlimited = reader.text("memory_hard_limit").as_deref() == Some("-1");
     Limits {
+        is_memory_unlimited,
         cpu_hard: reader.boolean("cpu_hard_limit"),
         cpu_period,
         cores: cores.unwrap_or_default(),
-        memory_hard: reader.number("memory_hard_limit").filter(|limit| *limit > 0),
+        memory_hard: if is_memory_unlimited { None } else { reader.number("memory_hard_limit").filter(|limit| *limit > 0) },
         pids: reader.number("pids_limit").filter(|limit| *limit > 0),
     }
 }

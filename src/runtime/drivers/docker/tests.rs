@@ -46,6 +46,7 @@ fn every_supported_key_is_accepted() {
         ("extra_hosts", texts(&["db:10.0.0.1", "six:::1", "node=host-gateway", "a b.lan.:10.0.0.2"])),
         ("force_pull", yes.clone()),
         ("group_add", texts(&["audio"])),
+        ("healthcheck", block(&[("test", text("true"))])),
         ("healthchecks", block(&[("disable", yes.clone())])),
         ("hostname", text("web-1.lan")),
         ("image_pull_timeout", text("10m")),

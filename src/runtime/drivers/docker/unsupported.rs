@@ -10,7 +10,7 @@ const REFUSED: [(&str, &[&str], &str); 11] = [
     ("ipv6_address", &[], "addresses are given by the node"),
     ("isolation", &["default", "process"], "this is a choice on Windows only"),
     ("mac_address", &[], "addresses are given by the node"),
-    ("network_aliases", &[], "they are names in networks of docker's; register a service instead"),
+    ("network_aliases", &[], "they are names in networks of docker's; use `aliases` of the group's network, or register a service"),
     // The features of NVIDIA's runtime are provided by the devices that the task reserves.
     ("runtime", &["runc", "nvidia"], "the node's operator chooses the runtime: `oci_runtime` in the configuration of the docker plugin"),
     ("storage_opt", &[], "it is for docker's storage drivers; `ephemeral_disk` says how much a task may write"),

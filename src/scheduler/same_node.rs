@@ -1,0 +1,154 @@
+//! `same_node`: all instances of a job run on one node. The job's volumes choose it, or else its running instances, or else the first
+//! placement.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::feasibility::{GroupProfile, UnmetRequirement};
+use crate::packing::{Fleet, NodeOrd};
+use crate::view::StateView;
+use pannier_model::plan::{Missing, PlacementMetrics};
+use pannier_model::{AllocId, Allocation, Job, NodeId, NodeStatus, ResourceRequest, Text, Volume, fit};
+
+/// Where the instances of the job may be placed.
+pub enum SameNode {
+    /// `volume`: the one that keeps the job there.
+    On { node: NodeId, volume: Option<Text> },
+    /// On any node that suits the whole job.
+    Open(Needs),
+    /// Nowhere, because these volumes are on different nodes.
+    Split(Arc<Volume>, Arc<Volume>),
+}
+
+pub struct Needs {
+    requested: ResourceRequest,
+    static_ports: Vec<u16>,
+    profiles: Vec<Arc<GroupProfile>>,
+    /// The job's allocations that still hold resources. These become free for their replacements.
+    own: Vec<Arc<Allocation>>,
+}
+
+impl SameNode {
+    /// `profiles`: those of the groups that have instances.
+    pub fn of(view: &dyn StateView, fleet: &Fleet, job: &Job, allocations: &[Arc<Allocation>], profiles: Vec<Arc<GroupProfile>>) -> Self {
+        let volumes = bound_volumes(view, job);
+        if let Some(first) = volumes.first() {
+            return match volumes.iter().find(|other| other.node != first.node) {
+                Some(other) => Self::Split(Arc::clone(first), Arc::clone(other)),
+                None => Self::On { node: first.node, volume: Some(first.name.clone()) },
+            };
+        }
+        let can_stay = |id: NodeId| {
+            let is_up = view.node(id).is_some_and(|node| node.status == NodeStatus::Ready && node.drain.is_none());
+            is_up && fleet.ord(id).is_some_and(|ord| profiles.iter().all(|profile| profile.allows(fleet, ord, None)))
+        };
+        // Later steps follow those that have ended, unless an instance runs elsewhere.
+        let mut counts: BTreeMap<NodeId, (u32, u32)> = BTreeMap::new();
+        for row in allocations {
+            if !row.is_terminal() {
+                counts.entry(row.node_id).or_default().0 += 1;
+            } else if row.ran_successfully() && !row.is_server_terminal() && row.job.modify_index == job.job_modify_index {
+                counts.entry(row.node_id).or_default().1 += 1;
+            }
+        }
+        if let Some((node, _)) = counts.into_iter().filter(|(node, _)| can_stay(*node)).max_by_key(|(_, count)| *count) {
+            return Self::On { node, volume: None };
+        }
+        let groups = || job.groups.iter().filter(|group| group.count > 0);
+        Self::Open(Needs {
+            requested: groups().fold(ResourceRequest::default(), |sum, group| fit::add(sum, fit::times(group.requested(), group.count))),
+            static_ports: groups()
+                .flat_map(|group| group.ports())
+                .filter(|port| !port.ignore_collision)
+                .filter_map(|port| port.static_port)
+                .collect(),
+            profiles,
+            own: allocations.iter().filter(|row| row.holds_capacity()).cloned().collect(),
+        })
+    }
+
+    /// The running instances that have to follow the others.
+    pub fn strays(&self, view: &dyn StateView, allocations: &[Arc<Allocation>]) -> BTreeSet<AllocId> {
+        let Self::On { node: home, .. } = self else { return BTreeSet::new() };
+        if !view.node(*home).is_some_and(|node| node.is_placeable()) {
+            return BTreeSet::new();
+        }
+        let is_reachable = |row: &Allocation| view.node(row.node_id).is_some_and(|node| node.status == NodeStatus::Ready);
+        allocations.iter().filter(|row| !row.is_terminal() && row.node_id != *home && is_reachable(row)).map(|row| row.id).collect()
+    }
+
+    /// The first placement decides for all others.
+    pub fn settle(&mut self, node: NodeId) {
+        if matches!(self, Self::Open(_)) {
+            *self = Self::On { node, volume: None };
+        }
+    }
+
+    /// Why the job cannot run on this node.
+    pub fn unmet(&self, fleet: &Fleet, ord: NodeOrd) -> Option<UnmetRequirement> {
+        let text = match self {
+            Self::On { node, .. } if fleet.node(ord).id == *node => return None,
+            Self::On { .. } | Self::Split(..) => "the job is on another node".to_owned(),
+            Self::Open(needs) => needs.lack(fleet, ord)?,
+        };
+        Some(UnmetRequirement::SameNode(format!("same_node: {text}").into()))
+    }
+
+    /// Completes the metrics of instances that found no place. `has_volumes`: their own volumes have explained a wait for the node.
+    pub fn explain(&self, view: &dyn StateView, has_volumes: bool, metrics: &mut PlacementMetrics) {
+        let name = |id: NodeId| view.node(id).map_or_else(|| format!("node {}", id.short()), |node| node.name.to_string());
+        let missing = |what: String| vec![Missing { class: Text::default(), nodes: 1, what: what.into() }];
+        let advice = match self {
+            Self::Open(_) => "all groups must fit on one node (`same_node`): ask for less, free the ports, or add a larger node".to_owned(),
+            Self::Split(one, other) => {
+                let (first, second) = (name(one.node), name(other.node));
+                metrics.missing = missing(format!("same_node: volume {:?} is on {first}, and {:?} is on {second}", one.name, other.name));
+                metrics.changes.clear();
+                format!("bring them together: `pannier volume move {} {first}`", other.name)
+            }
+            Self::On { volume: Some(_), .. } if has_volumes => return,
+            Self::On { node, volume } => {
+                if !view.node(*node).is_some_and(|node| node.is_placeable()) {
+                    metrics.missing = missing(format!("same_node: the job is on {}, which takes no allocations now", name(*node)));
+                    metrics.changes.clear();
+                }
+                match volume {
+                    Some(volume) => format!(
+                        "it can only run on {}, with the job's volume {volume:?}: `pannier volume move {volume} NODE` moves the job",
+                        name(*node)
+                    ),
+                    None => format!(
+                        "it can only run on {}, with the job's other instances: stop and start the job to choose a node again",
+                        name(*node)
+                    ),
+                }
+            }
+        };
+        metrics.changes.push(advice.into());
+    }
+}
+
+impl Needs {
+    fn lack(&self, fleet: &Fleet, ord: NodeOrd) -> Option<String> {
+        if !self.profiles.iter().all(|profile| profile.allows(fleet, ord, None)) {
+            return Some("the requirements of another group".to_owned());
+        }
+        let own = || self.own.iter().filter(|row| row.node_id == fleet.node(ord).id);
+        let is_own = |port: u16| own().any(|row| row.ports.iter().any(|held| held.value == port));
+        if let Some(port) = self.static_ports.iter().find(|port| fleet.usage(ord).ports.contains(*port) && !is_own(**port)) {
+            return Some(format!("port {port} is taken"));
+        }
+        let needed = own().fold(fleet.effective_request(ord, self.requested), |needed, row| fit::subtract(needed, row.requested));
+        fleet.first_exhausted(ord, needed).map(|dimension| format!("{dimension} for all groups"))
+    }
+}
+
+/// The job's volumes that exist on only one node.
+fn bound_volumes(view: &dyn StateView, job: &Job) -> Vec<Arc<Volume>> {
+    let requests = job.groups.iter().filter(|group| group.count > 0).flat_map(|group| group.volumes.values());
+    let only = requests.filter_map(|request| {
+        let named = view.named_volumes(&job.key.namespace, &request.source_of(0));
+        named.live().next().filter(|_| named.live().nth(1).is_none()).cloned()
+    });
+    only.collect()
+}
