@@ -88,7 +88,7 @@ impl Flags {
 
 /// Converts a whole command line, including the program's name. The command before a flag determines its meaning.
 pub fn normalize(root: &Command, argv: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
-    let mut argv = argv.into_iter();
+    let mut argv = with_compose_verb_first(root, argv.into_iter().collect()).into_iter();
     let mut normalized: Vec<OsString> = argv.next().into_iter().collect();
     let mut command = root;
     let mut flags = Flags::of(root);
@@ -135,6 +135,23 @@ pub fn normalize(root: &Command, argv: impl IntoIterator<Item = OsString>) -> Ve
         }
     }
     normalized
+}
+
+/// Docker's users write the flags of a project before the verb, as in `compose -f FILE logs -f`. Moves the verb before them.
+fn with_compose_verb_first(root: &Command, mut argv: Vec<OsString>) -> Vec<OsString> {
+    let compose = root.find_subcommand("compose").filter(|_| argv.get(1).is_some_and(|noun| noun == "compose"));
+    let Some(flags) = compose.and_then(|compose| compose.find_subcommand("up")).map(Flags::of) else { return argv };
+    let (mut position, mut files) = (2, Vec::new());
+    while let Some(flag) = argv.get(position).and_then(|word| word.to_str()).filter(|word| word.starts_with('-')) {
+        let name = flag.split('=').next().unwrap_or_default();
+        files.extend((name == "-f").then(|| (position, flag.replacen("-f", "--file", 1))));
+        position += if flags.rewrite(flag).is_some_and(|(_, value_follows)| value_follows) { 2 } else { 1 };
+    }
+    if position < argv.len() {
+        files.into_iter().for_each(|(position, long)| argv[position] = long.into());
+        argv[2..=position].rotate_right(1);
+    }
+    argv
 }
 
 /// The subcommand with this name. In the old form, `alloc-status` means `alloc status`.

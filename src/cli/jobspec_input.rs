@@ -20,7 +20,7 @@ use pannier_util::shell::quoted;
 use pannier_util::text_file;
 
 /// A longer source is not stored with the job.
-const MAX_SOURCE_BYTES: usize = 1_000_000;
+pub const MAX_SOURCE_BYTES: usize = 1_000_000;
 const ENV_PREFIXES: [&str; 2] = ["NOMAD_VAR_", "PANNIER_VAR_"];
 
 /// The file of a job and its variables.

@@ -13,6 +13,7 @@ mod backups;
 mod bundle;
 mod certificates;
 mod completion;
+mod compose;
 mod condition;
 mod config;
 mod connection;
@@ -129,6 +130,9 @@ enum ClientCommand {
     /// Show and control allocations: logs, files, commands inside tasks
     #[command(subcommand, after_help = "Examples:\n  pannier alloc status 0a1b2c3d\n  pannier alloc logs -f 0a1b2c3d")]
     Alloc(alloc::AllocCommand),
+    /// Run the services of a Compose file
+    #[command(subcommand, after_help = "Examples:\n  pannier compose up -d\n  pannier compose -p shop logs -f web\n  pannier compose down")]
+    Compose(compose::ComposeCommand),
     /// Show the nodes of the cluster, and drain them for maintenance
     #[command(subcommand, after_help = "Examples:\n  pannier node status\n  pannier node status -self")]
     Node(node::NodeCommand),
@@ -278,6 +282,7 @@ impl ClientCommand {
         match self {
             Self::Job(command) => command.run(check_drivers).await,
             Self::Alloc(command) => command.run().await,
+            Self::Compose(command) => Box::pin(command.run()).await,
             Self::Node(command) => command.run().await,
             Self::Image(command) => command.run().await,
             Self::Namespace(command) => command.run().await,

@@ -60,7 +60,7 @@ pub struct ProcessPlan {
     pub terminal: bool,
     /// How to find out whether it is any good, by its image.
     #[serde(default)]
-    pub health_check: Option<HealthPlan>,
+    pub health_check: Option<Box<HealthPlan>>,
     /// Set when the process is a virtual machine's.
     #[serde(default)]
     pub machine: Option<MachinePlan>,

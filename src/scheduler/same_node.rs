@@ -8,7 +8,7 @@ use crate::feasibility::{GroupProfile, UnmetRequirement};
 use crate::packing::{Fleet, NodeOrd};
 use crate::view::StateView;
 use pannier_model::plan::{Missing, PlacementMetrics};
-use pannier_model::{AllocId, Allocation, Job, NodeId, NodeStatus, ResourceRequest, Text, Volume, fit};
+use pannier_model::{AllocId, Allocation, Job, NodeId, NodeStatus, ResourceRequest, TaskGroup, Text, Volume, fit};
 
 /// Where the instances of the job may be placed.
 pub enum SameNode {
@@ -58,7 +58,7 @@ impl SameNode {
         Self::Open(Needs {
             requested: groups().fold(ResourceRequest::default(), |sum, group| fit::add(sum, fit::times(group.requested(), group.count))),
             static_ports: groups()
-                .flat_map(|group| group.ports())
+                .flat_map(TaskGroup::ports)
                 .filter(|port| !port.ignore_collision)
                 .filter_map(|port| port.static_port)
                 .collect(),

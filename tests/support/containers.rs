@@ -44,7 +44,10 @@ pub fn enter_own_network() {
 
 /// Writes an image in the format of `docker save`. `config`: `Entrypoint`, `Cmd`, `User` and similar fields.
 pub fn write_image(path: &Path, name: &str, config: &Value) {
-    let layer = layer();
+    write_image_of(path, name, config, layer());
+}
+
+fn write_image_of(path: &Path, name: &str, config: &Value, layer: Vec<u8>) {
     let digest = |bytes: &[u8]| Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let architecture = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
     let diff_ids = [format!("sha256:{}", digest(&layer))];
@@ -162,9 +165,21 @@ impl Registry {
 
     /// Pushes an image. Returns its full name. See [`write_image`].
     pub fn push(&self, name: &str, config: &Value) -> String {
+        self.push_with(name, config, &[])
+    }
+
+    /// Like [`Self::push`], with these files of the machine in the image.
+    pub fn push_with(&self, name: &str, config: &Value, files: &[PathBuf]) -> String {
+        let mut layer = layer();
+        // An archive ends with two empty blocks.
+        layer.truncate(layer.len() - 1024);
+        let mut layer = tar::Builder::new(layer);
+        for file in files {
+            layer.append_path_with_name(file, file.strip_prefix("/").expect("an absolute path")).expect("a file of the machine");
+        }
         let full = format!("{}/{name}", self.address);
         let archive = self.path("image.tar");
-        write_image(&archive, &full, config);
+        write_image_of(&archive, &full, config, layer.into_inner().expect("the layer is written"));
         let (source, target) = (format!("docker-archive:{}", archive.display()), format!("docker://{full}"));
         let credentials = self.credentials.map(|credentials| format!("--dest-creds={credentials}"));
         let mut command = Command::new("skopeo");

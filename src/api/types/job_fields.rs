@@ -120,6 +120,10 @@ impl JobDocument {
         u8::try_from(first).ok().filter(|_| weights.all(|weight| weight == first))
     }
 
+    pub fn json(&self) -> &Value {
+        &self.json
+    }
+
     /// Whether a group has a `volume` block.
     pub fn has_volumes(&self) -> bool {
         items(&self.json, "TaskGroups").iter().any(|group| group["Volumes"].as_object().is_some_and(|volumes| !volumes.is_empty()))

@@ -56,7 +56,7 @@ impl LogsArgs {
                 (_, true) => vec!["stderr"],
                 _ => vec!["stdout", "stderr"],
             };
-            let selection = Selection { task: self.task.or(self.task_argument), streams, from: self.window.from() };
+            let selection = Selection { task: self.task.or(self.task_argument), streams, from: self.window.from(), prefix: None };
             merged::follow(&resolve::job(&session, &self.allocation).await?, session.style, &selection).await?;
             return Ok(Exit::Ok);
         }

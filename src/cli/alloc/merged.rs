@@ -29,6 +29,8 @@ pub struct Selection {
     pub task: Option<String>,
     pub streams: Vec<&'static str>,
     pub from: From,
+    /// Replaces the usual beginning of a line.
+    pub prefix: Option<fn(&AllocationListStub) -> String>,
 }
 
 /// The output of a task.
@@ -133,15 +135,18 @@ fn spawn_readers(
             for stream in &selection.streams {
                 let source = Source { allocation: row.id.clone(), task: task.clone(), stream };
                 if followed.insert(source.clone()) {
-                    let name = name(row, &source);
-                    // An instance has the same colour in all versions.
-                    let colour = row.name.bytes().fold(0_usize, |sum, byte| sum.wrapping_mul(31).wrapping_add(usize::from(byte)));
-                    readers.spawn(read(client.clone(), source, from, name, colour, sender.clone()));
+                    let name = selection.prefix.map_or_else(|| name(row, &source), |prefix| prefix(row));
+                    readers.spawn(read(client.clone(), source, from, name, colour(row), sender.clone()));
                 }
             }
         }
     }
     followed.len() - before
+}
+
+/// An instance has the same colour in all versions.
+pub fn colour(row: &AllocationListStub) -> usize {
+    row.name.bytes().fold(0_usize, |sum, byte| sum.wrapping_mul(31).wrapping_add(usize::from(byte)))
 }
 
 /// The beginning of a line, such as `web[0] 1a2b3c4d out`. It has the task's name if there are several tasks.

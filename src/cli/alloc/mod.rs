@@ -7,7 +7,7 @@ mod escape;
 pub mod exec;
 pub mod fs;
 pub mod logs;
-mod merged;
+pub mod merged;
 mod port_forward;
 pub mod restart;
 pub mod signal;

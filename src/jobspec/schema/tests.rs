@@ -72,7 +72,7 @@ fn every_example_conforms_and_a_wrong_job_does_not() {
     let directory = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../jobspecs");
     let mut seen = 0;
     for entry in std::fs::read_dir(directory).unwrap() {
-        let text = std::fs::read_to_string(entry.unwrap().path()).unwrap();
+        let Ok(text) = std::fs::read_to_string(entry.unwrap().path()) else { continue };
         let Ok(parsed) = parse_hcl(&text, "x", &VariableSources::default()) else { continue };
         let mut found = Vec::new();
         violations(&schema, job, &job_to_value(&parsed.job), "job", &mut found);

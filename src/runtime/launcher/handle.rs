@@ -236,7 +236,7 @@ impl TaskHandle for ShimHandle {
 
     fn health_check(&self) -> Option<&HealthPlan> {
         match &self.plan.launch.kind {
-            LaunchKind::Process(process) => process.health_check.as_ref(),
+            LaunchKind::Process(process) => process.health_check.as_deref(),
             LaunchKind::Mock(_) => None,
         }
     }

@@ -25,8 +25,7 @@ fn templates_of_real_jobs_parse() {
     let mut templates = 0;
     let mut problems = Vec::new();
     for directory in ["jobspecs", "tests/jobspecs-wild"] {
-        for entry in fs::read_dir(root.join(directory)).unwrap() {
-            let path = entry.unwrap().path();
+        for path in fs::read_dir(root.join(directory)).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_file()) {
             for template in heredocs(&fs::read_to_string(&path).unwrap()) {
                 templates += 1;
                 if let Err(error) = Template::parse(&template, &Options::default()) {

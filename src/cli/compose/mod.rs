@@ -1,0 +1,42 @@
+//! `compose`: runs the services of a Compose file as a job, with the verbs and flags of `docker compose`.
+
+mod deployed;
+mod down;
+mod exec;
+mod flags;
+mod logs;
+mod progress;
+mod ps;
+mod restart;
+mod service_state;
+mod submit;
+mod up;
+pub mod variables;
+
+use clap::Subcommand;
+
+pub use self::flags::ProjectFlags;
+use crate::exit::Outcome;
+
+#[derive(Subcommand)]
+pub enum ComposeCommand {
+    Up(up::UpArgs),
+    Down(down::DownArgs),
+    Ps(ps::PsArgs),
+    Logs(logs::LogsArgs),
+    Exec(exec::ExecArgs),
+    Restart(restart::RestartArgs),
+}
+
+impl ComposeCommand {
+    pub async fn run(self) -> Outcome {
+        match self {
+            Self::Up(args) => Box::pin(args.run()).await,
+            Self::Down(args) => Box::pin(args.run()).await,
+            Self::Ps(args) => Box::pin(args.run()).await,
+            Self::Logs(args) => Box::pin(args.run()).await,
+            Self::Exec(args) => Box::pin(args.run()).await,
+            Self::Restart(args) => Box::pin(args.run()).await,
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! The variables with a project's passwords. Tasks read them when they start, so a changed variable has to replace its service: the task's
+//! `meta` has the variable's modify index. A hash of the values would let readers of the job guess them.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, bail};
+use serde_json::Value;
+
+use super::deployed::items;
+use pannier_api::client::{Client, VariableChanged};
+use pannier_api::types::variable::Variable;
+
+const INDEX_KEY: &str = "compose_variables";
+
+type Items = BTreeMap<String, String>;
+
+/// The variables that one command has stored.
+#[derive(Default)]
+pub struct StoredVariables {
+    /// Modify indexes by path.
+    indexes: BTreeMap<String, u64>,
+    /// The former content of the changed ones.
+    replaced: Vec<(String, Items)>,
+    created: Vec<String>,
+}
+
+impl StoredVariables {
+    /// Writes the variables that differ from the cluster's.
+    ///
+    /// # Errors
+    /// When one cannot be read or written. [`Self::undo`] then restores the others.
+    pub async fn store(&mut self, client: &Client, variables: &[pannier_compose::Variable]) -> anyhow::Result<()> {
+        for pannier_compose::Variable { path, items } in variables {
+            let former = match client.variable(path).await {
+                Err(error) if error.is_not_found() => None,
+                other => Some(other.with_context(|| format!("cannot read the variable {path}"))?),
+            };
+            let index = former.as_ref().map_or(0, |former| former.modify_index);
+            let former = former.map(|former| former.items.unwrap_or_default());
+            if former.as_ref() == Some(items) {
+                self.indexes.insert(path.clone(), index);
+                continue;
+            }
+            self.write(client, path, items.clone(), index).await?;
+            match former {
+                Some(former) => self.replaced.push((path.clone(), former)),
+                None => self.created.push(path.clone()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Restores what [`Self::store`] has changed.
+    pub async fn undo(&mut self, client: &Client) -> anyhow::Result<()> {
+        for (path, former) in std::mem::take(&mut self.replaced) {
+            let index = self.indexes.get(&path).copied().unwrap_or_default();
+            self.write(client, &path, former, index).await?;
+        }
+        for path in std::mem::take(&mut self.created) {
+            client.delete_variable(&path, self.indexes.remove(&path)).await?;
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, client: &Client, path: &str, items: Items, check_index: u64) -> anyhow::Result<()> {
+        let variable = Variable { path: path.to_owned(), items: Some(items), ..Variable::default() };
+        match client.write_variable(&variable, Some(check_index)).await.with_context(|| format!("cannot store the variable {path}"))? {
+            VariableChanged::Done(stored) => self.indexes.insert(path.to_owned(), stored.modify_index),
+            VariableChanged::Conflict(_) => bail!("the variable {path} was changed by someone else at the same time; try again"),
+        };
+        Ok(())
+    }
+
+    /// Writes the modify indexes into the tasks of a job.
+    pub fn mark(&self, job: &mut Value) {
+        let id = job["ID"].clone();
+        for group in job["TaskGroups"].as_array_mut().into_iter().flatten() {
+            let Some(index) = self.indexes.get(&path(&id, group)) else { continue };
+            for task in group["Tasks"].as_array_mut().into_iter().flatten() {
+                task["Meta"][INDEX_KEY] = index.to_string().into();
+            }
+        }
+    }
+}
+
+/// The paths of the variables that were stored for a job.
+pub fn paths(job: &Value) -> Vec<String> {
+    let has_variable = |group: &&Value| items(group, "Tasks").iter().any(|task| task["Meta"][INDEX_KEY].is_string());
+    items(job, "TaskGroups").iter().filter(has_variable).map(|group| path(&job["ID"], group)).collect()
+}
+
+fn path(job_id: &Value, group: &Value) -> String {
+    format!("nomad/jobs/{}/{}", job_id.as_str().unwrap_or_default(), group["Name"].as_str().unwrap_or_default())
+}

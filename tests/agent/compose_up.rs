@@ -1,0 +1,233 @@
+//! Tests `compose up` and the verbs around it, with real containers from a registry on loopback.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use pannier::util::skipped::skipped;
+use serde_json::{Value, json};
+
+use crate::support::TestAgent;
+use crate::support::containers::{Registry, can_run, enter_own_network};
+
+const PROGRAMS: [&str; 4] = ["busybox", "docker-registry", "nft", "skopeo"];
+
+/// Does what the entry point of the official image does.
+const POSTGRES_ENTRYPOINT: &str = r#"
+[ "$1" = postgres ] || exec "$@"
+if [ ! -f $PGDATA/PG_VERSION ]; then
+  echo "$POSTGRES_PASSWORD" > /tmp/password
+  initdb -U postgres --no-sync --no-locale --pwfile /tmp/password || exit 1
+  echo 'host all all all scram-sha-256' >> $PGDATA/pg_hba.conf
+fi
+exec postgres -h 0.0.0.0 -k /tmp
+"#;
+
+/// A web server whose page is the content of the database.
+const APPLICATION: &str = r#"
+busybox mkdir /tmp/cgi-bin
+cat > /tmp/cgi-bin/rows <<'END'
+#!/bin/sh
+echo
+psql -h $ADMINER_DEFAULT_SERVER -U postgres -Atc "select count(*) || ' migrations' from migrations union all select item from orders" 2>&1
+END
+busybox chmod +x /tmp/cgi-bin/rows
+exec httpd -f -p 8080 -h /tmp
+"#;
+
+struct Project {
+    agent: TestAgent,
+    registry: Registry,
+    directory: tempfile::TempDir,
+}
+
+impl Project {
+    fn new() -> Self {
+        enter_own_network();
+        Self { registry: Registry::start(), agent: TestAgent::start(), directory: tempfile::tempdir().expect("a directory") }
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.directory.path().join(name), text).expect("a file of the project");
+    }
+
+    fn run(&self, arguments: &[&str]) -> Output {
+        let file = self.directory.path().to_str().expect("UTF-8");
+        self.agent.cli(&[&["compose", "--project-directory", file], arguments].concat())
+    }
+
+    fn ok(&self, arguments: &[&str]) -> String {
+        let output = self.run(arguments);
+        assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    fn fails(&self, arguments: &[&str]) -> String {
+        let output = self.run(arguments);
+        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    }
+
+    /// The allocation of each running service, found without the file.
+    fn running(&self) -> BTreeMap<String, String> {
+        let rows: Vec<Value> = serde_json::from_str(&self.agent.cli_ok(&["compose", "-p", "shop", "ps", "-json"])).expect("JSON");
+        let text = |value: &Value| value.as_str().expect("a text").to_owned();
+        rows.iter().map(|row| (text(&row["Service"]), text(&row["ID"]))).collect()
+    }
+
+    /// Runs `up`, and returns the services that have a new allocation.
+    fn replaced_by_up(&self) -> Vec<String> {
+        let before = self.running();
+        self.ok(&["up", "--wait"]);
+        self.running().into_iter().filter(|(service, id)| before.get(service) != Some(id)).map(|(service, _)| service).collect()
+    }
+}
+
+fn get(address: &str, path: &str) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect(address)?;
+    write!(stream, "GET {path} HTTP/1.0\r\n\r\n")?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).map(|_| response)
+}
+
+/// The directory of Debian's Postgres programs, and all files that they need.
+fn postgres_files() -> Option<(PathBuf, Vec<PathBuf>)> {
+    let root =
+        fs::read_dir("/usr/lib/postgresql").ok()?.flatten().map(|entry| entry.path()).find(|root| root.join("bin/initdb").exists())?;
+    let programs = ["bin/initdb", "bin/pg_isready", "bin/postgres", "bin/psql", "lib/dict_snowball.so", "lib/plpgsql.so"];
+    let mut files: BTreeSet<PathBuf> = programs.iter().map(|program| root.join(program)).collect();
+    let libraries = Command::new("ldd").args(&files).output().ok()?.stdout;
+    let shared = Path::new("/usr/share/postgresql").join(root.file_name()?);
+    let data = Command::new("find").arg(shared).args(["-type", "f", "-not", "-path", "*/man/*"]).output().ok()?.stdout;
+    let listed = String::from_utf8([libraries, data].concat()).ok()?;
+    files.extend(listed.split_whitespace().filter(|word| word.starts_with('/') && !word.ends_with(':')).map(PathBuf::from));
+    Some((root.join("bin"), files.into_iter().collect()))
+}
+
+#[test]
+fn the_example_migrates_once_and_keeps_its_rows() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let Some((programs, files)) = postgres_files() else { return skipped(format_args!("compose: needs Postgres")) };
+    let project = Project::new();
+    let environment = [format!("PATH=/bin:{}", programs.display()), "PGDATA=/var/lib/postgresql/data/pg".to_owned()];
+    let entrypoint = ["sh", "-c", POSTGRES_ENTRYPOINT, "sh"];
+    let config = json!({"User": "web", "Env": environment, "Entrypoint": entrypoint, "Cmd": ["postgres"], "StopSignal": "SIGINT"});
+    let image = project.registry.push_with("postgres:17", &config, &files);
+    for name in ["compose.yaml", "schema.sql"] {
+        let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("jobspecs/compose").join(name);
+        project.write(name, &fs::read_to_string(example).expect("the example"));
+    }
+    let command = ["sh", "-c", &APPLICATION.replace('$', "$$")];
+    let web = json!({"image": image, "command": command, "stop_signal": "SIGKILL", "environment": {"PGPASSWORD": "${DB_PASSWORD}"}});
+    let db = json!({"image": image, "environment": {"PGDATA": "/data/pg"}, "volumes": ["data:/data"]});
+    let services = json!({"web": web, "migrate": {"image": image}, "db": db}).to_string();
+    project.write("compose.override.yaml", &format!("services: {}\n", services.replace("\"volumes\":", "\"volumes\": !override ")));
+    assert!(project.fails(&["up", "-d"]).contains("put it into .env"));
+    project.write(".env", "DB_PASSWORD='Xk3#9$fq'\n");
+
+    assert!(project.ok(&["up", "-d"]).contains(":8080"));
+    let page_has = |text: &str| {
+        project.agent.wait(text, || get("127.0.0.1:8080", "/cgi-bin/rows").is_ok_and(|page| page.contains(text)));
+    };
+    page_has("1 migrations");
+    assert!(!project.agent.cli_ok(&["job", "inspect", "shop"]).contains("Xk3"));
+    assert!(project.ok(&["logs", "--tail", "1", "migrate"]).contains("migrate-1 | INSERT 0 1"));
+    project.ok(&["exec", "-T", "db", "psql", "-h", "/tmp", "-U", "postgres", "-c", "insert into orders values ('a bicycle')"]);
+    assert_eq!(project.replaced_by_up(), [""; 0]);
+    page_has("1 migrations");
+
+    project.agent.cli_ok(&["compose", "down", "-p", "shop"]);
+    assert!(project.running().is_empty());
+    project.ok(&["up", "-d"]);
+    page_has("a bicycle");
+
+    assert!(project.fails(&["down", "-v"]).contains("--yes"));
+    assert_eq!(project.running().len(), 2);
+    project.ok(&["down", "-v", "--yes"]);
+    assert_eq!((project.agent.get("/v1/vars"), project.agent.get("/v1/jobs")), (json!([]), json!([])));
+    assert!(!project.agent.cli_ok(&["volume", "status"]).contains("shop_data"));
+}
+
+const TWO_SERVICES: &str = r#"
+name: shop
+services:
+  front:
+    image: IMAGE
+    stop_signal: SIGKILL
+    command: [httpd, -f, -p, "80", -h, /srv]
+    ports: ["127.0.0.1:8081:80"]
+    volumes: ["./page:/srv/page:ro"]
+    depends_on: {back: {condition: service_healthy}}
+  back:
+    image: IMAGE
+    stop_signal: SIGKILL
+    command: [sh, -c, "echo starting; echo $$PASSWORD > /tmp/password; exec httpd -f -p 81 -h /tmp"]
+    environment: {PASSWORD: "${PASSWORD}"}
+    healthcheck: {test: "grep good /tmp/password || (echo bad password; exit 1)", interval: 200ms, retries: 5}
+"#;
+
+fn two_services(password: &str) -> Project {
+    let project = Project::new();
+    let image = project.registry.push("busybox:1", &json!({}));
+    project.write("compose.yaml", &TWO_SERVICES.replace("IMAGE", &image));
+    project.write("page", "first\n");
+    project.write(".env", &format!("PASSWORD={password}\n"));
+    project
+}
+
+#[test]
+fn a_change_replaces_only_its_service_which_keeps_its_address() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = two_services("good-1");
+    assert!(project.ok(&["up", "--wait"]).contains("127.0.0.1:8081"));
+    let from_front = |script: &str| project.ok(&["exec", "front", "sh", "-c", script]);
+    let address = || from_front("busybox nslookup -type=a back | grep '^Address: 1' | busybox tail -1");
+    let before = address();
+    assert!(before.starts_with("Address: "), "{before}");
+    assert!(get("192.0.2.1:8081", "/page").is_err());
+
+    project.write(".env", "PASSWORD=good-2\n");
+    assert_eq!(project.replaced_by_up(), ["back"]);
+    assert_eq!((address(), from_front("wget -qO- http://BACK:81/password")), (before, "good-2\n".to_owned()));
+    project.write("page", "second\n");
+    assert_eq!(project.replaced_by_up(), ["front"]);
+    project.agent.wait("the new page", || get("127.0.0.1:8081", "/page").is_ok_and(|page| page.contains("second")));
+
+    project.write(".env", "PASSWORD=wrong\n");
+    let error = project.fails(&["up", "--wait"]);
+    assert!(error.contains("bad password") && error.contains("previous version runs again"), "{error}");
+    assert_eq!(project.ok(&["exec", "back", "cat", "/tmp/password"]), "good-2\n");
+    assert_eq!(project.ok(&["restart", "front"]), "Restarted front-1\n");
+    project.ok(&["down"]);
+}
+
+#[test]
+fn a_failed_start_says_why_and_leaves_nothing() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = two_services("wrong");
+    let error = project.fails(&["up", "-d"]);
+    assert!(error.contains("\"back\" is unhealthy") && error.contains("Its last output:\n  starting"), "{error}");
+    assert!(project.running().is_empty() && project.agent.get("/v1/vars") == json!([]));
+
+    project.write("compose.yaml", &TWO_SERVICES.replace("IMAGE", &format!("{}/missing:1", project.registry.address)));
+    let error = project.fails(&["up", "-d"]);
+    assert!(error.contains("service \"back\"") && error.contains("missing:1"), "{error}");
+    assert!(project.running().is_empty());
+
+    project.agent.run_job(
+        "job \"other\" {\n task \"t\" {\n driver = \"raw_exec\"\n config {\n command = \"/bin/sleep\"\n args = [\"600\"]\n }\n }\n}\n",
+    );
+    for verb in ["up", "down"] {
+        assert!(project.fails(&["-p", "other", verb]).contains("left alone"));
+    }
+    assert_eq!(project.agent.get("/v1/job/other")["Version"], 0);
+}
