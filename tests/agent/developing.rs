@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::support::TestAgent;
 use crate::support::containers::{Registry, can_run, enter_own_network};
-use crate::support::program::program;
+use crate::support::program;
 
 const PROGRAMS: [&str; 3] = ["busybox", "docker-registry", "skopeo"];
 
