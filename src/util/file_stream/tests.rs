@@ -9,6 +9,10 @@ fn stream(root: &Path, write: impl FnOnce(&mut Sender<'_>) -> io::Result<()>) ->
     bytes
 }
 
+fn tree(sender: &mut Sender<'_>) -> io::Result<()> {
+    sender.tree()
+}
+
 #[test]
 fn a_tree_is_copied_and_a_second_copy_changes_only_large_files() {
     let dir = tempfile::tempdir().unwrap();
@@ -20,7 +24,7 @@ fn a_tree_is_copied_and_a_second_copy_changes_only_large_files() {
     }
     fs::set_permissions(from.join("sub/run"), fs::Permissions::from_mode(0o4755)).unwrap();
     symlink("/nowhere", from.join("link")).unwrap();
-    let bytes = stream(&from, |sender| sender.tree());
+    let bytes = stream(&from, tree);
     assert_eq!(receive(&mut &bytes[..], &to, Trust::None).unwrap(), 6);
     assert_eq!(fs::read(to.join("large")).unwrap(), large);
     assert_eq!(fs::metadata(to.join("sub/run")).unwrap().permissions().mode() & 0o7777, 0o755);
@@ -34,7 +38,7 @@ fn an_interrupted_file_leaves_the_earlier_one() {
     let (from, to) = (dir.path().join("from"), dir.path().join("to"));
     fs::write(&from, vec![7; 3 * MAX_PIECE as usize]).unwrap();
     fs::write(&to, "earlier").unwrap();
-    let bytes = stream(&from, |sender| sender.tree());
+    let bytes = stream(&from, tree);
     assert!(receive(&mut &bytes[..bytes.len() - 100], &to, Trust::Full).unwrap_err().to_string().contains("interrupted"));
     assert_eq!((fs::read_to_string(&to).unwrap().as_str(), fs::read_dir(dir.path()).unwrap().count()), ("earlier", 2));
 }
