@@ -10,7 +10,7 @@ use tokio::sync::broadcast::error::TryRecvError;
 use super::fleet::{Fleet, lock, node_id};
 use super::machine::Machine;
 use super::users::History;
-use super::volumes;
+use super::{steps, volumes};
 use pannier_model::fit::Usage;
 use pannier_model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, DeploymentStatus, Job, JobKey, NodeId};
 use pannier_server::Server;
@@ -89,6 +89,7 @@ impl Invariants {
                     self.audited = publication.state.index();
                     audit(&publication)?;
                     volumes::audit(&publication)?;
+                    steps::audit(&publication)?;
                 }
                 Err(TryRecvError::Lagged(missed)) => return Err(format!("{missed} publications were not audited")),
                 Err(TryRecvError::Empty | TryRecvError::Closed) => return Ok(()),

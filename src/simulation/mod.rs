@@ -23,6 +23,7 @@ mod moves;
 mod network;
 mod os;
 mod rng;
+mod steps;
 mod tests;
 mod trace;
 mod users;

@@ -297,6 +297,7 @@ fn job(key: &JobKey, which: usize, count: u32, mark: u64) -> Job {
         group.disconnect.lost_after = Some(Duration::from_secs(20));
     }
     super::volumes::add_volume(&mut job, which);
+    super::steps::add_limit(&mut job);
     job
 }
 

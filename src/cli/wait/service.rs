@@ -135,7 +135,9 @@ impl HealthTimer {
         let (job, defaults) = (&input.as_written, UpdateStrategy::default());
         let mut timer = Self::default();
         // The model keeps no `update` block with `max_parallel = 0`.
-        for group in input.model.groups.iter().filter(|group| group.update.as_ref().is_none_or(|update| update.max_parallel == 0)) {
+        for group in
+            input.model.groups.iter().filter(|group| !group.run_once && group.update.as_ref().is_none_or(|update| update.max_parallel == 0))
+        {
             let written = job.task_groups.iter().flatten().find(|written| written.name.as_deref() == Some(&*group.name));
             let blocks = || written.and_then(|group| group.update.as_ref()).into_iter().chain(&job.update);
             let min_healthy_time = blocks().find_map(|update| update.min_healthy_time).map_or(defaults.min_healthy_time, |time| time.0);

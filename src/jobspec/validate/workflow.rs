@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Rules;
-use pannier_model::workflow::{StepGraph, find_cycle};
+use pannier_model::workflow::{Condition, StepGraph, find_cycle};
 use pannier_model::{JobType, TaskGroup};
 
 pub fn check(rules: &mut Rules<'_>) {
@@ -52,7 +52,7 @@ fn group(rules: &mut Rules<'_>, group: &TaskGroup, graph: &StepGraph) {
             rules.reject_if(dependency.group.is_empty(), &name, || "needs the name of a group as its label".to_owned());
             rules.inside(&name).reject_if(*other == job.key.id, "job", || "names this job; leave it out".to_owned());
         } else if let Some(position) = graph.position(&dependency.group) {
-            let needs_end = dependency.condition.is_some_and(|condition| condition.needs_end());
+            let needs_end = dependency.condition.is_some_and(Condition::needs_end);
             rules.inside(&name).reject_if(needs_end && !job.runs_to_end(&job.groups[position]), "condition", || {
                 format!("group {dependency} keeps running; give it `run_once = true`, or wait until it is \"started\" or \"healthy\"")
             });

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use super::profile::GroupProfile;
-use super::requirements::{affinities, constraints, host_networks};
+use super::requirements::{affinities, constraints, host_networks, needs_steps};
 use crate::packing::Classes;
 use pannier_model::{Affinity, Constraint, DeviceRequest, Job, TaskGroup, Text};
 
@@ -26,6 +26,7 @@ struct Signature {
     /// Source, read-only, per instance.
     volumes: Vec<(Text, bool, bool)>,
     host_networks: BTreeSet<Text>,
+    needs_steps: bool,
 }
 
 /// At most this many profiles are kept. When there are more, all are dropped and built again on demand.
@@ -66,6 +67,7 @@ impl Signature {
             devices: devices.collect(),
             volumes: group.volumes.values().map(|asked| (asked.source.clone(), asked.read_only, asked.per_alloc)).collect(),
             host_networks: host_networks(group),
+            needs_steps: needs_steps(group),
         }
     }
 }

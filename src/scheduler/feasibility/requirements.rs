@@ -7,8 +7,11 @@ use super::devices::DeviceRequirement;
 use super::nearby::NearbyCheck;
 use super::unmet_requirement::UnmetRequirement;
 use super::volumes::{MISSING_VOLUMES, VolumeRequirement};
+use pannier_model::version::{Dialect, VersionRequirements};
 use pannier_model::{Affinity, Constraint, Job, JobKey, NetworkMode, Node, Operand, TaskGroup, Text, attributes, neighbours, node_pool};
 use pannier_util::glob;
+
+const TOO_OLD: &str = "${attr.pannier.version} version >= 0.7.0";
 
 /// What a group's requirements say about a class of nodes, or one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +45,8 @@ pub struct Requirements {
     nearby_affinities: Vec<(NearbyCheck, i64)>,
     /// Sum of the absolute weights of all affinities.
     affinity_weight: i64,
+    /// See [`needs_steps`].
+    needs_steps: bool,
 }
 
 impl Requirements {
@@ -70,6 +75,7 @@ impl Requirements {
             nearby: constraints(job, group).filter_map(|constraint| NearbyCheck::of(job, constraint)).collect(),
             nearby_affinities,
             affinity_weight,
+            needs_steps: needs_steps(group),
         }
     }
 
@@ -95,6 +101,9 @@ impl Requirements {
         if !self.drivers.iter().all(healthy) {
             return Verdict::Filtered("missing drivers".into());
         }
+        if self.needs_steps && predates_steps(node) {
+            return Verdict::Filtered(TOO_OLD.into());
+        }
         let verdict = first_unmet(&self.class_checks, node);
         if verdict == Verdict::Feasible && self.devices.iter().any(|device| device.offers(node).is_empty()) {
             return Verdict::Filtered("missing devices".into());
@@ -113,6 +122,7 @@ impl Requirements {
         unmet.extend(
             self.class_checks.iter().filter(|check| !check.holds_on(node)).map(|check| UnmetRequirement::Constraint(check.text().clone())),
         );
+        unmet.extend((self.needs_steps && predates_steps(node)).then(|| UnmetRequirement::Constraint(TOO_OLD.into())));
         let without = self.devices.iter().filter(|device| device.offers(node).is_empty());
         unmet.extend(without.map(|device| UnmetRequirement::Device(device.name().clone())));
         unmet
@@ -192,6 +202,16 @@ fn bridge(group: &TaskGroup) -> Option<Check> {
     let is_needed = group.networks.iter().any(|network| network.mode == NetworkMode::Bridge);
     let constraint = Constraint { left: "${attr.network.bridge}".into(), operand: Operand::IsSet, right: "".into() };
     is_needed.then(|| Check::from(&constraint))
+}
+
+/// Whether an older node would run the group wrongly: as a service, or without the outputs of earlier steps.
+pub fn needs_steps(group: &TaskGroup) -> bool {
+    group.run_once || !group.depends_on.is_empty()
+}
+
+fn predates_steps(node: &Node) -> bool {
+    let older = VersionRequirements::parse("< 0.7.0", Dialect::Lenient);
+    older.zip(node.attributes.get("pannier.version")).is_some_and(|(older, version)| older.are_met_by(version))
 }
 
 /// The constraints of the job, the group and its tasks.

@@ -6,7 +6,7 @@ use super::Transaction;
 use super::steps::DueJobs;
 use crate::Rejection;
 use crate::workflows::Workflow;
-use pannier_model::workflow::{Step, StepGraph, find_cycle, steps_of_version};
+use pannier_model::workflow::{Condition, Step, StepGraph, find_cycle, steps_of_version};
 use pannier_model::{Job, JobKey, JobStatus, Text};
 
 impl Transaction<'_> {
@@ -114,7 +114,7 @@ impl crate::State {
             let never_ends = target.group(&dependency.group).is_some_and(|group| !target.runs_to_end(group));
             let problem = if target.is_template() {
                 "that job only launches other jobs"
-            } else if never_ends && dependency.condition.is_some_and(|condition| condition.needs_end()) {
+            } else if never_ends && dependency.condition.is_some_and(Condition::needs_end) {
                 "that group keeps running; use the condition \"started\" or \"healthy\""
             } else {
                 continue;

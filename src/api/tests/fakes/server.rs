@@ -71,7 +71,7 @@ impl FakeServer {
                 responder.send(Registered { eval_id: None, index, job_modify_index: index });
             }
             Operation::EvaluateJob(_, responder) | Operation::RetryJob(_, responder) | Operation::ForcePeriodicJob(_, responder) => {
-                responder.send(evaluated)
+                responder.send(evaluated);
             }
             Operation::ScaleJob(request, responder) => responder.send(self.scale_job(*request)?),
             Operation::RevertJob(..) => return Err(ServerError::NotFound("job version not found".into())),

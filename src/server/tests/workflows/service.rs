@@ -90,6 +90,19 @@ fn a_dependency_that_never_gets_healthy_fails_the_job() {
 }
 
 #[test]
+fn a_node_of_an_earlier_release_gets_no_step_that_it_would_run_as_a_service() {
+    let mut world = World::new();
+    for (version, expected) in [("0.6.0", "db[0]"), ("0.7.0", "db[0] migrate[0]")] {
+        let mut node = fixtures::node(1);
+        node.attributes.insert("pannier.version".into(), version.into());
+        world.state.must(Command::RegisterNode { node: Box::new(node), evaluations: Vec::new(), at: world.now });
+        world.run(&shop());
+        world.become_healthy("db[0]");
+        assert_eq!(world.live(), expected);
+    }
+}
+
+#[test]
 fn a_dependency_that_fails_later_stops_nothing() {
     let (mut world, job) = deployed();
     world.fail("db[0]");
