@@ -26,7 +26,7 @@ const ENV_PREFIXES: [&str; 2] = ["NOMAD_VAR_", "PANNIER_VAR_"];
 /// The file of a job and its variables.
 #[derive(Args, Clone)]
 pub struct JobspecArgs {
-    /// The job file, `-` for standard input
+    /// The job file or Compose file, `-` for standard input
     #[arg(value_name = "FILE")]
     pub path: String,
     /// Read the file as a JSON job of the API instead of HCL
@@ -63,6 +63,8 @@ pub struct JobspecInput {
     /// Only what an HCL file says, including the settings that `model` drops. Empty for JSON.
     pub as_written: Box<ApiJob>,
     pub submission: Option<JobSubmission>,
+    /// The variables that the job of a Compose file needs. `None` for other files.
+    pub compose_variables: Option<Vec<pannier_compose::Variable>>,
     /// Messages of the warnings that were printed already.
     printed: Vec<String>,
 }
@@ -90,7 +92,12 @@ impl JobspecInput {
 /// # Errors
 /// When a file cannot be read, a variable is malformed, or the job is invalid. The error lists all problems with their locations.
 pub fn read(args: &JobspecArgs, namespace: Option<&str>) -> anyhow::Result<JobspecInput> {
-    let source = read_source(&args.path, "job file")?;
+    let mut source = read_source(&args.path, "job file")?;
+    let mut compose_variables = None;
+    if !args.json && pannier_compose::is_compose_file(&source) {
+        let (text, variables) = crate::compose::as_job::convert(args, source)?;
+        (source, compose_variables) = (text, Some(variables));
+    }
     let (env, flags) = variables_of(&args.var, std::env::vars())?;
     let files = args.var_file.iter().map(read_variable_file).collect::<anyhow::Result<Vec<_>>>()?;
     let is_json = args.json || is_api_job(&source);
@@ -101,14 +108,12 @@ pub fn read(args: &JobspecArgs, namespace: Option<&str>) -> anyhow::Result<Jobsp
         let variables = VariableSources { env, files, flags, lenient: !args.hcl2_strict };
         pannier_jobspec::parse(&pannier_jobspec::Input { source: &source, file: name, variables: &variables, files: Some(&LocalFiles) })
     };
-    let mut parsed = parsed.map_err(|problems| match other_tool(&source) {
-        Some((tool, page)) => {
-            anyhow!("{:?} is a file for {tool}; `pannier docs {page}` shows how to write the same as a job file", args.path)
-        }
-        None if args.json && !source.trim_start().starts_with('{') => anyhow!(
+    let mut parsed = parsed.map_err(|problems| match is_for_kubernetes(&source) {
+        true => anyhow!("{:?} is a file for Kubernetes; `pannier docs from-kubernetes` shows how to write the same as a job file", args.path),
+        false if args.json && !source.trim_start().starts_with('{') => anyhow!(
             "{name:?} is not JSON, but -json says that the job file is. Leave out -json; `job run -wait -result-json` prints the result as JSON"
         ),
-        None => report("the job file", &problems),
+        false => report("the job file", &problems),
     })?;
     let as_written: Box<ApiJob> = serde_json::from_value(parsed.as_written.clone()).unwrap_or_default();
     let names_namespace = as_written.namespace.is_some() || &*parsed.job.key.namespace != "default";
@@ -125,7 +130,10 @@ pub fn read(args: &JobspecArgs, namespace: Option<&str>) -> anyhow::Result<Jobsp
     let colour = std::io::stderr().is_terminal();
     let mut printed = Vec::new();
     for warning in parsed.warnings.iter().chain(&parsed.unknown_fields).chain(&warnings) {
-        note(&warning.render(colour));
+        // The conversion has printed them, with the lines of the Compose file.
+        if compose_variables.is_none() {
+            note(&warning.render(colour));
+        }
         printed.push(warning.message.clone());
     }
     let mut job = pannier_jobspec::json::job_to_value(&parsed.job);
@@ -137,7 +145,7 @@ pub fn read(args: &JobspecArgs, namespace: Option<&str>) -> anyhow::Result<Jobsp
     let format = if is_json { "json" } else { "hcl2" }.to_owned();
     let KeptVariables { flags: variable_flags, text: variables } = parsed.variables;
     let submission = (source.len() <= MAX_SOURCE_BYTES).then_some(JobSubmission { source, format, variable_flags, variables });
-    Ok(JobspecInput { job, model: parsed.job, as_written, submission, printed })
+    Ok(JobspecInput { job, model: parsed.job, as_written, submission, compose_variables, printed })
 }
 
 /// The job may be wrapped in an object.
@@ -147,17 +155,10 @@ fn json_names_node_pool(source: &str) -> bool {
     names_node_pool(wrapped.map_or(&value, |(_, job)| job))
 }
 
-/// Detects the YAML of Kubernetes or Docker Compose in a text that is no valid job. Returns the tool's name and the manual page about it.
-fn other_tool(source: &str) -> Option<(&'static str, &'static str)> {
-    // A job may have such YAML in a template.
-    if source.lines().map(str::trim_start).any(|line| line.starts_with("job ") && line.contains('{')) {
-        return None;
-    }
-    let begins = |key: &str| source.lines().any(|line| line.starts_with(key));
-    if begins("apiVersion:") {
-        return Some(("Kubernetes", "from-kubernetes"));
-    }
-    begins("services:").then_some(("Docker Compose", "from-docker"))
+/// Detects the YAML of Kubernetes in a text that is no valid job. A job may have such YAML in a template.
+fn is_for_kubernetes(source: &str) -> bool {
+    !source.lines().map(str::trim_start).any(|line| line.starts_with("job ") && line.contains('{'))
+        && source.lines().any(|line| line.starts_with("apiVersion:"))
 }
 
 /// Whether a text is the API's JSON, rather than HCL's JSON form, whose job is under `job`.
@@ -229,8 +230,8 @@ mod tests {
 
     #[test]
     fn yaml_in_a_job_is_not_another_tools_file() {
-        assert_eq!(other_tool("services:\n  job :\n    image: a\n"), Some(("Docker Compose", "from-docker")));
-        assert_eq!(other_tool("job \"a\" {\n  data = <<EOT\napiVersion: 1\nservices:\n"), None);
+        assert!(is_for_kubernetes("apiVersion: v1\nkind: Pod\n"));
+        assert!(!is_for_kubernetes("job \"a\" {\n  data = <<EOT\napiVersion: 1\n"));
     }
 
     #[test]

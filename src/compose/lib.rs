@@ -22,6 +22,9 @@ mod sources;
 mod text;
 mod yaml;
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 

@@ -15,7 +15,7 @@ pub fn normalize(service: &mut Node) {
     for Entry { key, place, node } in service.entries_mut() {
         match (key.as_str(), &node.value) {
             ("build", Value::Text(_)) => {
-                node.value = Value::Map(vec![Entry { key: "context".to_owned(), place: *place, node: node.clone() }])
+                node.value = Value::Map(vec![Entry { key: "context".to_owned(), place: *place, node: node.clone() }]);
             }
             ("build" | "deploy", _) => normalize(node),
             (name, Value::Text(_)) if LISTS.contains(&name) => node.value = Value::List(vec![node.clone()]),

@@ -8,6 +8,7 @@ mod backups;
 mod bad_input;
 mod certificates;
 mod clock;
+mod compose_files;
 mod compose_up;
 mod conditions;
 mod container_defaults;

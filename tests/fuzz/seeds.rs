@@ -37,6 +37,7 @@ fn main() -> io::Result<()> {
     seeds.records()?;
     seeds.shim()?;
     seeds.templates()?;
+    seeds.compose()?;
     seeds.dns()?;
     seeds.ingress()?;
     seeds.volume_copy()?;
@@ -125,6 +126,14 @@ impl Seeds {
             rest = next;
         }
         self.write("codec_envelope", "snapshot-rows", &rows)
+    }
+
+    fn compose(&self) -> io::Result<()> {
+        let manual = fs::read_to_string(self.repository.join("src/manual/compose.md"))?;
+        let example = manual.split("```").find_map(|block| block.strip_prefix("yaml")).unwrap_or_default();
+        self.write("compose", "manual", format!("{example}\0DB_PASSWORD=\"a\\n${{B:-c}}\" # d"))?;
+        let base = "x-a: &a {image: a, ports: ['[::1]:1-2:3-4/udp'], command: a 'b' $$c, volumes: [./d:/d:ro], tmpfs: /t:size=1m}";
+        self.write("compose", "merged", format!("{base}\nservices: {{a: {{<<: *a}}, b: {{extends: a, ports: !reset [], links: [a:c]}}}}"))
     }
 
     fn volume_copy(&self) -> io::Result<()> {

@@ -27,9 +27,18 @@ pub struct ProjectFlags {
     /// Directory at which relative paths begin [default: that of the first file]
     #[arg(long, value_name = "DIRECTORY", help_heading = "Project")]
     project_directory: Option<PathBuf>,
+    /// Standard input, if it has been read already.
+    #[arg(skip)]
+    input: Option<String>,
 }
 
 impl ProjectFlags {
+    /// Selects one file, whose `text` has been read. A pipe cannot be read again.
+    pub fn of_file(path: &str, text: String) -> Self {
+        let file = if std::path::Path::new(path).is_file() { path } else { "-" };
+        Self { files: vec![file.into()], input: Some(text), ..Self::default() }
+    }
+
     /// Reads the project, and prints its warnings.
     ///
     /// # Errors
@@ -62,7 +71,7 @@ impl ProjectFlags {
         let options = Options {
             working_directory: std::env::current_dir().context("cannot find the working directory")?,
             files: self.files.clone(),
-            standard_input: reads_input.then(|| read_source("-", "Compose file")).transpose()?,
+            standard_input: reads_input.then(|| self.input.clone().map_or_else(|| read_source("-", "Compose file"), Ok)).transpose()?,
             name: self.project_name.clone(),
             project_directory: self.project_directory.clone(),
             env_files: self.env_file.clone(),

@@ -1,5 +1,7 @@
 //! `compose`: runs the services of a Compose file as a job, with the verbs and flags of `docker compose`.
 
+pub mod as_job;
+mod convert;
 mod deployed;
 mod down;
 mod exec;
@@ -26,6 +28,8 @@ pub enum ComposeCommand {
     Logs(logs::LogsArgs),
     Exec(exec::ExecArgs),
     Restart(restart::RestartArgs),
+    #[command(alias = "config")]
+    Convert(convert::ConvertArgs),
 }
 
 impl ComposeCommand {
@@ -37,6 +41,7 @@ impl ComposeCommand {
             Self::Logs(args) => Box::pin(args.run()).await,
             Self::Exec(args) => Box::pin(args.run()).await,
             Self::Restart(args) => Box::pin(args.run()).await,
+            Self::Convert(args) => args.run(),
         }
     }
 }

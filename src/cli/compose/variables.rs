@@ -50,6 +50,19 @@ impl StoredVariables {
         Ok(())
     }
 
+    /// Like [`Self::store`], but writes nothing. A variable that would change gets the index 0, so that a plan replaces its service.
+    pub async fn preview(&mut self, client: &Client, variables: &[pannier_compose::Variable]) -> anyhow::Result<()> {
+        for pannier_compose::Variable { path, items } in variables {
+            let index = match client.variable(path).await {
+                Ok(stored) if stored.items.as_ref() == Some(items) => stored.modify_index,
+                Err(error) if !error.is_not_found() => return Err(error).context(format!("cannot read the variable {path}")),
+                _ => 0,
+            };
+            self.indexes.insert(path.clone(), index);
+        }
+        Ok(())
+    }
+
     /// Restores what [`Self::store`] has changed.
     pub async fn undo(&mut self, client: &Client) -> anyhow::Result<()> {
         for (path, former) in std::mem::take(&mut self.replaced) {

@@ -4,6 +4,7 @@ use clap::{ArgAction, Args};
 use serde::Deserialize as _;
 use serde_json::json;
 
+use crate::compose::variables::StoredVariables;
 use crate::connection::{Connection, Session};
 use crate::diff::{self, JobDiff};
 use crate::exit::{Exit, Outcome};
@@ -25,6 +26,7 @@ Exit codes:
 
 Examples:
   pannier job plan web.nomad.hcl
+  pannier job plan compose.yaml
   pannier job plan -diff=false -var image=web:2 web.nomad.hcl
   pannier job plan -json-output web.nomad.hcl")]
 pub struct PlanArgs {
@@ -59,9 +61,14 @@ impl PlanArgs {
 
     async fn plan(self) -> Outcome {
         let Session { client, style } = self.connection.open()?;
-        let input = jobspec_input::read(&self.jobspec, client.namespace())?;
+        let mut input = jobspec_input::read(&self.jobspec, client.namespace())?;
         let client = input.client(&client);
         let id = input.id().to_owned();
+        if let Some(variables) = &input.compose_variables {
+            let mut stored = StoredVariables::default();
+            stored.preview(&client, variables).await?;
+            stored.mark(&mut input.job);
+        }
         // The diff is requested even with `-diff=false`. It shows whether a periodic or parameterized job is new or changed.
         let request = JobPlanRequest { job: input.job.clone(), diff: true, policy_override: self.policy_override, ..Default::default() };
         let mut response = client.plan_job(&id, &request).await?;

@@ -3,6 +3,7 @@
 use clap::Args;
 
 use super::children;
+use crate::compose::as_job;
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::jobspec_input::{self, JobspecArgs, JobspecInput};
@@ -29,6 +30,7 @@ Examples:
   pannier job run web.nomad.hcl
   pannier job run -var image=web:2 -detach web.nomad.hcl
   cat web.json | pannier job run -json -
+  pannier job run compose.yaml
   pannier job run -wait backup.nomad.hcl
   pannier job run -check-index 42 web.nomad.hcl")]
 pub struct RunArgs {
@@ -84,7 +86,7 @@ impl RunArgs {
             eval_priority: self.eval_priority.unwrap_or(0),
             ..Default::default()
         };
-        let response = session.client.register_job(&request).await.map_err(explain_conflict)?;
+        let response = Box::pin(as_job::register(&session.client, &input, request, explain_conflict)).await?;
         let warnings = input.unreported(&response.warnings);
         if !warnings.is_empty() {
             note(&format!("Warnings:\n{warnings}"));

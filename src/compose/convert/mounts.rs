@@ -57,7 +57,7 @@ pub fn convert<'a>(context: &Context<'a>, service: &Fields<'a>, group: &mut Grou
             match option.split_once('=').unwrap_or((option, "")) {
                 ("size", text) => bytes = size(text).or_else(|| item.expected("a path with a size such as `/tmp:size=64m`")),
                 ("mode", text) => {
-                    mode = u32::from_str_radix(text, 8).ok().or_else(|| item.expected("a path with a mode such as `/tmp:mode=1777`"))
+                    mode = u32::from_str_radix(text, 8).ok().or_else(|| item.expected("a path with a mode such as `/tmp:mode=1777`"));
                 }
                 ("" | "rw" | "nosuid" | "nodev", _) => {}
                 (name, _) => item.warn(format!("the option `{name}` has no effect"), "a tmpfs has the options `size` and `mode`"),

@@ -228,7 +228,7 @@ fn constraints(placement: &Fields<'_>, group: &mut Group<'_>) {
         match known.or_else(|| fact.trim().strip_prefix("node.labels.").map(|label| format!("meta.{label}"))) {
             Some(fact) => group.block.push(constraint(&fact, operator, value.trim()).at(item.place)),
             None if fact.trim() == "node.role" => {
-                item.warn("`node.role` has no effect", "name the node with `node` in the top-level `x-pannier`")
+                item.warn("`node.role` has no effect", "name the node with `node` in the top-level `x-pannier`");
             }
             None => item.error(format!("nodes have no {}", fact.trim()), "use node.hostname, or node.labels.NAME for a node's `meta`"),
         }
