@@ -42,7 +42,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("api", &["util", "model", "jobspec", "state", "scheduler", "auth", "login"]),
     ("web", &["util", "model", "manual", "jobspec", "state", "auth", "api"]),
     ("front", &["util", "model", "state", "tls", "auth", "rpc", "raft", "server", "network", "runtime", "node", "api", "web"]),
-    ("cli", &["util", "model", "manual", "installer", "compose", "config", "jobspec", "template", "api"]),
+    ("cli", &["util", "model", "manual", "images", "installer", "compose", "config", "jobspec", "template", "api"]),
     (
         "agent",
         &[

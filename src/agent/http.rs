@@ -59,6 +59,10 @@ pub fn start(
     if !protection.is_standalone() {
         parts.connect_node(Arc::clone(&forwarder) as _);
     }
+    parts.connect_images((!protection.is_standalone()).then(|| Arc::new(crate::image_peers::ImagePeers(Arc::clone(&forwarder))) as Arc<dyn pannier_images::Peers>));
+    if let Role::Standalone { server } | Role::Server { server, .. } = &forwarder.role {
+        parts.tasks.spawn(pannier_front::keep_image_copies(Arc::clone(&forwarder), Arc::clone(server)));
+    }
     let browser_guard = config.http_api_response_headers.clone();
     let front = Front::new(forwarder, FrontConfig { protection, browser_guard, data_dir: data_dir.to_owned(), seal_key });
 

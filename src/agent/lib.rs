@@ -22,6 +22,7 @@ pub mod doctor;
 mod driver_check;
 mod http;
 mod idle;
+mod image_peers;
 mod ingress;
 mod leave;
 mod local_agent;

@@ -2,14 +2,27 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures_util::FutureExt as _;
+use bytes::BytesMut;
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use tokio::io::AsyncReadExt as _;
+use tokio::time::Instant;
 
-use pannier_api::handles::{NodeError, NodeImages};
-use pannier_api::types::images::{ImagePruneResponse, NodeImage};
-use pannier_images::{Image, ImageError, PullPolicy, PullRequest, Reference};
+use pannier_api::handles::{ByteStream, ImageChunk, NodeError, NodeImages};
+use pannier_api::types::images::{ImageCopy, ImageCopyStatus, ImagePruneResponse, NodeImage};
+use pannier_images::{Cause, Chunk, CopyState, Digest, Image, ImageError, PullPolicy, PullRequest, PushedId, Reference};
+use pannier_model::pushed_image::parse_pushed_repository;
 use pannier_runtime::drivers::docker::Images;
+use pannier_util::blocking;
+
+/// How long a response to the leader waits for copies, and how often it looks at them.
+const COPY_WAIT: Duration = Duration::from_secs(1);
+const COPY_POLL: Duration = Duration::from_millis(20);
+
+/// Bytes of a blob that are read at once.
+const PIECE: usize = 256 << 10;
 
 pub struct LocalImages(pub Arc<Images>);
 
@@ -25,6 +38,28 @@ fn node_error(error: ImageError) -> NodeError {
 
 fn parse(name: &str) -> Result<Reference, NodeError> {
     name.parse::<Reference>().map_err(|error| NodeError::Invalid(error.to_string()))
+}
+
+fn parse_digest(text: &str) -> Result<Digest, NodeError> {
+    text.parse::<Digest>().map_err(|error| NodeError::Invalid(error.to_string()))
+}
+
+fn internal(error: impl ToString) -> NodeError {
+    NodeError::Internal(error.to_string())
+}
+
+fn pushed_id(repository: String) -> Result<PushedId, NodeError> {
+    let (namespace, id) = parse_pushed_repository(&repository).unwrap_or_default();
+    let (namespace, digest) = (namespace.to_owned(), parse_digest(id)?);
+    Ok(PushedId { namespace, digest, repository })
+}
+
+fn describe_copy(state: CopyState) -> ImageCopy {
+    match state {
+        CopyState::Copying => ImageCopy::default(),
+        CopyState::Complete(size) => ImageCopy { status: ImageCopyStatus::Complete, size: Some(size), ..ImageCopy::default() },
+        CopyState::Failed(cause) => ImageCopy { status: ImageCopyStatus::Failed, error: cause.to_string(), ..ImageCopy::default() },
+    }
 }
 
 impl LocalImages {
@@ -68,5 +103,57 @@ impl NodeImages for LocalImages {
             Ok(ImagePruneResponse { images: removed.images.len(), layers: removed.layers })
         }
         .boxed()
+    }
+
+    fn missing(&self, namespace: &str, digests: Vec<String>) -> Result<Vec<String>, NodeError> {
+        let mut missing = Vec::new();
+        for digest in digests {
+            if !self.0.blobs().reserve(namespace, parse_digest(&digest)?) {
+                missing.push(digest);
+            }
+        }
+        Ok(missing)
+    }
+
+    fn upload(&self, chunk: ImageChunk) -> PendingResult<'_, ()> {
+        let blobs = Arc::clone(self.0.blobs());
+        let write = move || {
+            let digest = chunk.digest.as_deref().map(parse_digest).transpose()?;
+            let written = blobs.upload(&chunk.namespace, &Chunk { upload: chunk.upload, offset: chunk.offset, bytes: &chunk.bytes, digest });
+            written.map_err(|cause| if matches!(cause, Cause::Invalid(_)) { NodeError::Invalid(cause.to_string()) } else { internal(cause) })
+        };
+        async move { blocking::run(write).await.map_err(internal)? }.boxed()
+    }
+
+    fn hold(&self, repositories: Vec<String>) -> PendingResult<'_, Vec<ImageCopy>> {
+        async move {
+            let images: Arc<[PushedId]> = repositories.into_iter().map(pushed_id).collect::<Result<_, _>>()?;
+            let deadline = Instant::now() + COPY_WAIT;
+            loop {
+                let (blobs, images) = (Arc::clone(self.0.blobs()), Arc::clone(&images));
+                let states = blocking::run(move || blobs.hold(&images)).await.flatten().map_err(internal)?;
+                let has_failed = states.iter().any(|state| matches!(state, CopyState::Failed(_)));
+                if has_failed || Instant::now() >= deadline || !states.iter().any(|state| matches!(state, CopyState::Copying)) {
+                    return Ok(states.into_iter().map(describe_copy).collect());
+                }
+                tokio::time::sleep(COPY_POLL).await;
+            }
+        }
+        .boxed()
+    }
+
+    fn blob(&self, repository: &str, digest: &str) -> Result<ByteStream, NodeError> {
+        let (blobs, digest) = (self.0.blobs(), parse_digest(digest)?);
+        let file = match parse_pushed_repository(repository) {
+            Some((namespace, _)) => blobs.open_pushed(namespace, digest),
+            None => blobs.open_cached(repository, digest),
+        };
+        let file = tokio::fs::File::from_std(file.ok_or_else(|| NodeError::FileNotFound(format!("this node does not have {digest}")))?);
+        let pieces = stream::try_unfold(file, |mut file| async move {
+            let mut piece = BytesMut::with_capacity(PIECE);
+            let count = file.read_buf(&mut piece).await.map_err(internal)?;
+            Ok::<_, NodeError>((count > 0).then(|| (piece.freeze(), file)))
+        });
+        Ok(pieces.boxed())
     }
 }

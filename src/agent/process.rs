@@ -193,6 +193,15 @@ impl Parts {
         }
     }
 
+    /// Lets this agent's node take the parts of images from other nodes, if there can be any.
+    pub fn connect_images(&self, peers: Option<Arc<dyn pannier_images::Peers>>) {
+        let Some(images) = self.runtime.images() else { return };
+        images.0.blobs().resume();
+        if let Some(peers) = peers {
+            images.0.blobs().connect(peers);
+        }
+    }
+
     /// Serves the socket for root, and those of the tasks.
     pub fn serve_local_api(&mut self, data_dir: &Path, for_root: axum::Router, for_tasks: axum::Router) {
         if let Some(listener) = sockets::bind_root(data_dir) {

@@ -37,6 +37,7 @@ pub(crate) fn describe(resource: Resource<'_>) -> String {
         Resource::Node(id) => format!("node {id}"),
         Resource::NodePool(name) => format!("node pool {name:?}"),
         Resource::HostVolume(name) => format!("host volume {name:?}"),
+        Resource::Image(repository) => format!("image {repository:?}"),
         Resource::Variable { namespace, path } => format!("variable {path:?} in namespace {namespace:?}"),
     }
 }

@@ -137,6 +137,7 @@ pub fn from_request(call: &Call, capability: Capability, mut value: Value) -> Re
     if !problems.is_empty() {
         return Err(ApiError::bad_request(problems.join("\n")));
     }
+    crate::images::pin(&state, &mut parsed.job)?;
     parsed.warnings.extend(crate::ingress::check(call, &state, &parsed.job)?);
     Ok(parsed)
 }

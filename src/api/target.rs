@@ -42,6 +42,7 @@ enum Object {
     Node(NodeId),
     NodePool(String),
     MovedVolume(String),
+    Image(String),
     Variable { namespace: Text, path: String },
 }
 
@@ -206,6 +207,7 @@ impl Object {
             Scope::Node => Self::Node(name.parse().ok()?),
             Scope::NodePool => Self::NodePool(name),
             Scope::MovedVolume => Self::MovedVolume(name),
+            Scope::Image => Self::Image(name),
             Scope::Variable => Self::Variable { namespace: one_namespace()?, path: name },
         })
     }
@@ -221,6 +223,7 @@ impl Object {
             Self::Node(id) => Resource::Node(*id),
             Self::NodePool(name) => Resource::NodePool(name),
             Self::MovedVolume(id) => Resource::HostVolume(id),
+            Self::Image(repository) => Resource::Image(repository),
             Self::Variable { namespace, path } => Resource::Variable { namespace, path },
         }
     }

@@ -25,6 +25,8 @@ pub enum Resource<'a> {
     Node(NodeId),
     NodePool(&'a str),
     HostVolume(&'a str),
+    /// The repository of an image.
+    Image(&'a str),
     /// A path that ends with `*` stands for all variables that begin like it.
     Variable {
         namespace: &'a str,
@@ -85,6 +87,9 @@ fn has_grant(principal: &Principal, capability: Capability, resource: Resource<'
         }
         (Principal::Node(scope) | Principal::RootOfNode(scope), Capability::VolumeMigrate, Resource::HostVolume(id)) => {
             id.parse().is_ok_and(|id| scope.incoming_volumes.contains(&id))
+        }
+        (Principal::Node(scope) | Principal::RootOfNode(scope), Capability::ImageCopy, Resource::Image(repository)) => {
+            scope.images.contains(repository)
         }
         (Principal::RootOfNode(scope), _, _) => capability.level() <= Level::Read && is_on_node(scope, resource),
         _ => false,
@@ -157,6 +162,7 @@ mod tests {
             allocations: [AllocId(1)].into(),
             predecessors: [AllocId(2)].into(),
             incoming_volumes: [pannier_model::VolumeId(3)].into(),
+            images: ["lab/own".to_owned()].into(),
         });
         let allocation = |id| Resource::Allocation { id: AllocId(id), job: None };
         let principals = [Principal::Node(Arc::clone(&scope)), Principal::RootOfNode(scope)];
@@ -169,6 +175,9 @@ mod tests {
             (Capability::AllocMigrate, allocation(1), [false, false]),
             (Capability::VolumeMigrate, Resource::HostVolume("00000000-0000-0000-0000-000000000003"), [true, true]),
             (Capability::VolumeMigrate, Resource::HostVolume("00000000-0000-0000-0000-000000000004"), [false, false]),
+            (Capability::ImageCopy, Resource::Image("lab/own"), [true, true]),
+            (Capability::ImageCopy, Resource::Image("lab/other"), [false, false]),
+            (Capability::ImageCopy, Resource::Cluster, [false, false]),
             (Capability::ReadJob, Resource::Job(&other), [false, false]),
             (Capability::ReadJob, allocation(2), [false, false]),
             (Capability::ReadJob, Resource::Node(NodeId(2)), [false, false]),

@@ -135,6 +135,12 @@ capabilities! {
     /// Read the data that an allocation leaves to its replacement.
     AllocMigrate "alloc-migrate" Submit Management,
 
+    ImageList "image-list" Read Job,
+    /// Push and delete the images of a namespace. It includes `ImageList`.
+    ImagePush "image-push" Submit Job,
+    /// Exchange the parts of images between nodes.
+    ImageCopy "image-copy" Everything Management,
+
     HostVolumeRead "host-volume-read" Read Job,
     HostVolumeCreate "host-volume-create" Submit Job,
     /// Make any directory of a node a volume. It includes `HostVolumeCreate`.

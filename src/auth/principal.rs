@@ -92,4 +92,6 @@ pub struct NodeScope {
     pub predecessors: BTreeSet<AllocId>,
     /// The volumes that are being moved to the node.
     pub incoming_volumes: BTreeSet<VolumeId>,
+    /// The repositories of its tasks' images, and of the pushed images that it holds.
+    pub images: BTreeSet<String>,
 }

@@ -136,8 +136,8 @@ enum ClientCommand {
     /// Show the nodes of the cluster, and drain them for maintenance
     #[command(subcommand, after_help = "Examples:\n  pannier node status\n  pannier node status -self")]
     Node(node::NodeCommand),
-    /// Manage the container images of a node
-    #[command(subcommand, after_help = "Examples:\n  pannier image list\n  pannier image import redis.tar")]
+    /// Push container images to the cluster, and manage those of a node
+    #[command(subcommand, after_help = "Examples:\n  pannier image push shop:1\n  pannier image list\n  pannier image import redis.tar")]
     Image(image::ImageCommand),
     /// Manage namespaces, which separate the jobs, services and variables of teams
     #[command(subcommand, after_help = "Examples:\n  pannier namespace list\n  pannier namespace apply team-a")]

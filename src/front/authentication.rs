@@ -1,5 +1,6 @@
 //! Finds the principals that tokens and the certificates of nodes prove.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +9,8 @@ use pannier_auth::jwt::{self, Audience};
 use pannier_auth::{NodeScope, Principal, Secret, Workload};
 use pannier_model::NodeId;
 use pannier_model::acl::Token;
+use pannier_model::Task;
+use pannier_model::pushed_image::{PushedImage, repository_of};
 use pannier_model::volume_move::VolumeMove;
 use pannier_model::workload_identity::SECRETS_AUDIENCE;
 use pannier_server::identities::OWN_AUDIENCE;
@@ -73,7 +76,14 @@ fn identity_token(state: &State, token: &str, now: Timestamp) -> Option<Principa
 pub fn node(state: &State, node: NodeId, is_root: bool) -> Principal {
     let rows = || state.allocations_on_node(node);
     let moves = state.objects::<VolumeMove>().filter(|row| row.is_active() && row.target == node);
+    let held = state.objects::<PushedImage>().filter(|image| image.keepers().any(|holder| holder.node == node));
+    let mut images: BTreeSet<String> = held.map(|image| image.repository()).collect();
+    for row in rows().filter(|row| !row.is_client_terminal()) {
+        let tasks = state.specification(&row.job).and_then(|job| job.group(&row.group)).into_iter().flat_map(|group| &group.tasks);
+        images.extend(tasks.filter_map(Task::image).map(|image| repository_of(&row.job.key.namespace, image)));
+    }
     let scope = Arc::new(NodeScope {
+        images,
         node,
         jobs: rows().map(|row| row.job.key.clone()).collect(),
         allocations: rows().map(|row| row.id).collect(),

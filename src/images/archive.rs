@@ -17,19 +17,19 @@ use crate::store::{Image, LayerId, Shared};
 use crate::unpack::{compression, tar, truncated};
 
 /// The size limit of the JSON documents in an archive, in bytes.
-const MAX_DOCUMENT: u64 = 8 * 1024 * 1024;
+pub const MAX_DOCUMENT: u64 = 8 * 1024 * 1024;
 
 /// The list of images in an archive of `docker save`, and in an OCI layout.
-const MANIFEST: &str = "manifest.json";
-const INDEX: &str = "index.json";
+pub const MANIFEST: &str = "manifest.json";
+pub const INDEX: &str = "index.json";
 
 /// An entry of `manifest.json`, which `docker save` writes. Paths are relative to the archive.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Saved {
-    config: String,
-    repo_tags: Option<Vec<String>>,
-    layers: Vec<String>,
+pub struct Saved {
+    pub config: String,
+    pub repo_tags: Option<Vec<String>>,
+    pub layers: Vec<String>,
 }
 
 /// An image in an archive, described the same way for both formats.
@@ -107,7 +107,7 @@ fn find(files: &Files) -> Result<Vec<Archived>, Cause> {
 }
 
 /// The entries in the index of an archive without [`MANIFEST`].
-fn parse_index(index: Option<&[u8]>) -> Result<Vec<Descriptor>, Cause> {
+pub fn parse_index(index: Option<&[u8]>) -> Result<Vec<Descriptor>, Cause> {
     let Some(index) = index else {
         return Err(Cause::Invalid(
             "the archive has neither manifest.json nor index.json: it is not one of `docker save` or an OCI layout".to_owned(),
@@ -144,12 +144,12 @@ fn from_layout(files: &Files, descriptor: &Descriptor) -> Result<Archived, Cause
 }
 
 /// containerd stores the full name. The other annotation may contain only a tag, which is not sufficient.
-fn names(annotations: &BTreeMap<String, String>) -> Vec<String> {
+pub fn names(annotations: &BTreeMap<String, String>) -> Vec<String> {
     let name = |key: &str| annotations.get(key).filter(|name| name.contains([':', '/']));
     name("io.containerd.image.name").or_else(|| name("org.opencontainers.image.ref.name")).cloned().into_iter().collect()
 }
 
-fn blob(descriptor: &Descriptor) -> String {
+pub fn blob(descriptor: &Descriptor) -> String {
     format!("blobs/sha256/{}", descriptor.digest.hex())
 }
 

@@ -9,6 +9,8 @@ use pannier_download::{DownloadError, shown_reason};
 pub enum ImageError {
     #[error("cannot pull {image} from {registry}: {cause}")]
     Pull { image: String, registry: String, cause: Cause },
+    #[error("cannot get the pushed image {image}: {cause}")]
+    Pushed { image: String, cause: Cause },
     #[error("cannot load images from {}: {cause}", archive.display())]
     Load { archive: PathBuf, cause: Cause },
     #[error("cannot use {} for images: {reason}", root.display())]
@@ -19,7 +21,7 @@ impl ImageError {
     /// Whether the same request may succeed later.
     pub fn is_temporary(&self) -> bool {
         match self {
-            Self::Pull { cause, .. } | Self::Load { cause, .. } => cause.is_temporary(),
+            Self::Pull { cause, .. } | Self::Pushed { cause, .. } | Self::Load { cause, .. } => cause.is_temporary(),
             Self::Store { .. } => false,
         }
     }
@@ -40,6 +42,9 @@ pub enum Cause {
     Download(#[from] DownloadError),
     #[error("it took longer than {} s", .0.as_secs())]
     TimedOut(Duration),
+    /// Another node has not provided a part of the image.
+    #[error("{0}")]
+    Unavailable(String),
     /// The image is invalid.
     #[error("the image is refused: {0}")]
     Invalid(String),
@@ -52,7 +57,7 @@ impl Cause {
     pub(crate) fn is_temporary(&self) -> bool {
         match self {
             Self::Download(error) => error.is_temporary(),
-            Self::TimedOut(_) | Self::Store(_) => true,
+            Self::TimedOut(_) | Self::Unavailable(_) | Self::Store(_) => true,
             Self::Unauthorized { .. } | Self::Credentials(_) | Self::NotFound | Self::Invalid(_) => false,
         }
     }

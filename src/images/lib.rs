@@ -9,13 +9,16 @@
 //! | `registry` | requests to registries, credentials |
 //! | `manifest`, `config`, `platform` | the documents that describe an image, and whether it runs here |
 //! | `pull`, `archive` | where layers come from |
+//! | `blobs`, [`export`] | pushed images and layers of other nodes; archives for a push |
 //! | `install` | brings them into the store |
 //! | `store` | what is on disk, and its garbage |
 //! | [`unpack`] | the child process that unpacks a layer |
 
 mod archive;
+mod blobs;
 mod config;
 mod error;
+pub mod export;
 mod install;
 mod manifest;
 mod platform;
@@ -27,6 +30,7 @@ mod store;
 pub mod unpack;
 
 pub use archive::names_in_archive;
+pub use blobs::{BlobStream, Blobs, Chunk, CopyState, Peers, PushedId};
 pub use config::{HealthCheck, ImageConfig};
 pub use error::{Cause, ImageError};
 pub use pannier_download::digest::{Digest, InvalidDigest};

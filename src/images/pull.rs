@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use crate::blobs::Sources;
 use crate::error::{Cause, ImageError};
 use crate::install::{Layer, check_platform, install};
 use crate::manifest::{Descriptor, Manifest, select};
@@ -18,7 +19,7 @@ use crate::store::{Image, LayerId, Shared};
 use pannier_download::DownloadError;
 use pannier_download::digest::Digest;
 
-const MAX_CONFIG: usize = 8 * 1024 * 1024;
+pub(crate) const MAX_CONFIG: usize = 8 * 1024 * 1024;
 
 /// How many indexes may lie between a name and its image.
 const MAX_INDEXES: usize = 4;
@@ -162,7 +163,10 @@ impl Pull<'_> {
         if !has_indexed_platform {
             check_platform(&content)?;
         }
-        let download = Download { store, repository: &repository, progress, received: AtomicU64::new(0) };
+        // Other nodes are asked only now, after the registry has accepted the credentials, and only for layers of this repository.
+        let blobs = store.blobs.get().filter(|blobs| blobs.shares_layers());
+        let neighbours = blobs.map(|blobs| Sources::new(blobs, format!("{}/{}", image.registry(), image.repository())));
+        let download = Download { store, repository: &repository, neighbours, progress, received: AtomicU64::new(0) };
         let layers = layers.into_iter().map(|blob| RemoteLayer { download: &download, blob }).collect();
         install(store, &content, layers, &[image.clone(), image.with_digest(digest)]).await
     }
@@ -225,6 +229,7 @@ fn check_digest(expected: Digest, received: Digest) -> Result<(), Cause> {
 struct Download<'a> {
     store: &'a Shared,
     repository: &'a Repository,
+    neighbours: Option<Sources<'a>>,
     progress: &'a ProgressSender,
     received: AtomicU64,
 }
@@ -236,7 +241,7 @@ struct RemoteLayer<'a> {
 
 impl Layer for RemoteLayer<'_> {
     async fn open(&self, id: &LayerId) -> Result<(File, u64), Cause> {
-        let Download { store, repository, progress, received } = self.download;
+        let Download { store, repository, neighbours, progress, received } = self.download;
         let size = self.blob.size;
         progress.send_modify(|progress| progress.total += size);
         let target: PathBuf = store.download_path(id);
@@ -248,7 +253,16 @@ impl Layer for RemoteLayer<'_> {
             let downloaded = received.fetch_add(change, Ordering::Relaxed).wrapping_add(change);
             progress.send_modify(|progress| progress.downloaded = downloaded);
         };
-        repository.blob(&self.blob, &target, &report).await?;
+        let is_fetched = match neighbours {
+            Some(neighbours) => Box::pin(neighbours.fetch_layer(self.blob.digest, size, &target, &report)).await,
+            None => false,
+        };
+        if !is_fetched {
+            repository.blob(&self.blob, &target, &report).await?;
+        }
+        if let Some(neighbours) = neighbours {
+            neighbours.offer_layer(self.blob.digest, size, &target);
+        }
         report(size);
         Ok((File::open(&target)?, size))
     }

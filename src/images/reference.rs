@@ -50,6 +50,11 @@ impl Reference {
         Self { tag: None, digest: Some(digest), ..self.clone() }
     }
 
+    /// The name with another path component before its repository. It does not parse, so no archive or registry can take it.
+    pub(crate) fn in_directory(&self, directory: &str) -> Self {
+        Self { repository: format!("[{directory}]/{}", self.repository), ..self.clone() }
+    }
+
     /// The tag or digest for requests to the registry. The digest takes precedence.
     pub(crate) fn manifest(&self) -> String {
         self.digest.map_or_else(|| self.tag.clone().unwrap_or_else(|| "latest".to_owned()), |digest| digest.to_string())

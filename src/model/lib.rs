@@ -44,6 +44,7 @@ pub mod node_pool;
 pub mod on_requests;
 pub mod plan;
 pub mod policy;
+pub mod pushed_image;
 pub mod quota;
 pub mod quota_usage;
 pub mod resources;

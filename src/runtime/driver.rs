@@ -26,6 +26,7 @@ pub const OWN_STOP_SIGNAL: &str = "the stop signal";
 #[derive(Clone, Debug)]
 pub struct TaskContext {
     pub alloc_id: AllocId,
+    pub namespace: String,
     pub job_id: String,
     pub group: String,
     pub task: String,

@@ -48,6 +48,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "GET /v1/agent/servers", "GET /v1/status/leader", "GET /v1/status/peers", "GET /v1/regions",
     ]),
     (Reading, &[
+        "GET /v1/images",
         "GET /v1/volumes/backups", "GET /v1/volume/host/{id}/backups", "GET /v1/operator/backup",
         "PUT /v1/jobs/parse", "PUT /v1/validate/job", "GET /v1/jobs/results", "GET /v1/job/{*id}", "GET /v1/job/{*id}/allocations", "GET /v1/job/{*id}/evaluations",
         "GET /v1/job/{*id}/deployments", "GET /v1/job/{*id}/deployment", "GET /v1/job/{*id}/summary", "GET /v1/job/{*id}/explain",
@@ -67,6 +68,8 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "GET /v1/volumes", "GET /v1/volume/host/{id}", "GET /v1/volumes/claims",
     ]),
     (Submit, &[
+        "PUT /v1/images", "PUT /v1/images/target", "DELETE /v1/image/{*name}", "PUT /v1/client/images/missing/{namespace}",
+        "PUT /v1/client/images/upload/{namespace}",
         "PUT /v1/jobs", "PUT DELETE /v1/job/{*id}", "PUT /v1/job/{*id}/evaluate", "PUT /v1/job/{*id}/dispatch",
         "PUT /v1/job/{*id}/retry",
         "PUT /v1/job/{*id}/dispatch/batch", "PUT /v1/job/{*id}/dispatch/payload", "PUT /v1/job/{*id}/periodic/force",
@@ -105,6 +108,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/acl/auth-method", "PUT DELETE /v1/acl/auth-method/{name}", "PUT /v1/acl/binding-rule", "PUT DELETE /v1/acl/binding-rule/{id}",
     ]),
     (Everything, &[
+        "PUT /v1/client/images/hold", "GET /v1/images/sources/{repository}", "GET /v1/client/images/blob/{repository}",
         "PUT DELETE /v1/operator/backup",
         "GET PUT DELETE /v1/var/{*path}", "PUT /v1/agent/program", "GET /v1/client/volume/{id}/pass",
     ]),

@@ -37,6 +37,7 @@ mod names;
 mod old_kernels;
 mod persistent;
 mod policies;
+mod pushed_images;
 mod quotas;
 mod releases;
 mod rounds;

@@ -189,6 +189,13 @@ impl Registry {
         full
     }
 
+    /// Makes the registry send zeros for the blob with this content.
+    pub fn damage_blob(&self, content: &[u8]) {
+        let hex: String = Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect();
+        let path = self.path(&format!("data/docker/registry/v2/blobs/sha256/{}/{hex}/data", &hex[..2]));
+        fs::write(path, vec![0; content.len()]).expect("the registry has the blob");
+    }
+
     fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }

@@ -14,7 +14,7 @@ pub use agent::{AgentDescription, AgentHandle, LogLevel, LogLine};
 pub use cluster::{ClusterHandle, ClusterHealth, NewApiToken, NewJoinToken, SavedState, ServerHealth};
 pub use error::NodeError;
 pub use exec::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest};
-pub use images::NodeImages;
+pub use images::{ImageChunk, NodeImages};
 pub use node::{ByteStream, FileEvent, FileFrame, FileInfo, FrameStream, Instance, LogKind, LogRequest, NodeApi, NodeDirectory, Origin};
 pub use program::{ProgramContent, ProgramHandle, ProgramRefused, ProgramState};
 pub use server::{Peer, PendingResult, ServerHandle, ServerStatus};

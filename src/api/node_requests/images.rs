@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::{asked_node, named};
-use crate::ApiError;
-use crate::call::{Call, HandlerResult};
-use crate::handles::NodeImages;
+use crate::call::{Call, HandlerResult, done};
+use crate::handles::{ImageChunk, NodeImages};
+use crate::{ApiError, framing};
 use crate::types::images::{ImageImportRequest, ImagePullRequest};
 
 fn images(call: &Call) -> Result<Arc<dyn NodeImages>, ApiError> {
@@ -34,4 +34,24 @@ pub async fn import(call: Call) -> HandlerResult {
 /// Removes every image that no task uses.
 pub async fn prune(call: Call) -> HandlerResult {
     call.plain(&images(&call)?.prune().await?)
+}
+
+pub async fn missing(call: Call) -> HandlerResult {
+    call.plain(&images(&call)?.missing(call.parameter(), call.json()?)?)
+}
+
+pub async fn upload(call: Call) -> HandlerResult {
+    let upload = call.query.number("upload")?.ok_or_else(|| ApiError::bad_request("upload must be a random number"))?;
+    let (offset, digest) = (call.query.number("offset")?.unwrap_or(0), named(call.query.get("digest")));
+    let chunk = ImageChunk { namespace: call.parameter().to_owned(), upload, offset, digest, bytes: call.body.clone() };
+    images(&call)?.upload(chunk).await?;
+    Ok(done())
+}
+
+pub async fn hold(call: Call) -> HandlerResult {
+    call.plain(&images(&call)?.hold(call.json()?).await?)
+}
+
+pub async fn blob(call: Call) -> HandlerResult {
+    Ok(framing::bytes(images(&call)?.blob(call.parameter(), call.query.get("digest").unwrap_or_default())?))
 }

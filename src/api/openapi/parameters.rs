@@ -46,6 +46,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "diff_tag" string "Compare all versions with the one of this name";
     "diff_version" integer "Compare all versions with this one";
     "diffs" boolean "Also what changed from version to version";
+    "digest" string "The digest of a part of an image";
     "enable" boolean "Drain the node immediately, or end its drain. The body is ignored";
     "eval_priority" integer "Priority of the evaluation, 1 to 100";
     "filter" string "An expression that rows must fulfil, such as `Status == \"running\"`";
@@ -106,6 +107,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "topic" strings "What is followed, `Topic:key` or `Topic`";
     "tty" boolean "Give the command a terminal";
     "type" string "Which one: `stdout` or `stderr` of logs, `server` or `client` of an agent, `horizontal` of scaling policies, `host` of volumes";
+    "upload" integer "A random number that the pieces of one upload share";
     "variable" string "The path of a variable";
     "verify" boolean "Also read all saved data back, and check it";
     "version" integer "A version of the job";

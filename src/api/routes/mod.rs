@@ -45,6 +45,7 @@ mod deployments;
 mod documents;
 mod evaluations;
 mod events;
+mod images;
 mod ingress;
 mod jobs;
 mod login;
@@ -75,6 +76,7 @@ static NOUNS: &[&[Route]] = &[
     variables::ROUTES,
     volumes::ROUTES,
     volume_moves::ROUTES,
+    images::ROUTES,
     certificates::ROUTES,
     backups::ROUTES,
     scaling::ROUTES,
@@ -134,6 +136,8 @@ pub enum Scope {
     NodePool,
     /// A volume by its id, for the target of its move.
     MovedVolume,
+    /// The repository of an image, for a node that needs it.
+    Image,
     /// In the namespace of the query.
     Variable,
 }

@@ -1,4 +1,4 @@
-//! Container images of a node. Nomad does not have these types: it leaves images to docker.
+//! Container images of a node, and pushed images. Nomad does not have these types: it leaves images to docker.
 
 use serde::{Deserialize, Serialize};
 
@@ -39,4 +39,73 @@ pub struct ImageImportRequest {
 pub struct ImagePruneResponse {
     pub images: usize,
     pub layers: usize,
+}
+
+/// An image that was pushed to the cluster.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PushedImage {
+    pub namespace: String,
+    /// Digest of its configuration.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Without any, the image is kept only for the jobs that name it.
+    pub names: Vec<String>,
+    pub platform: String,
+    /// Compressed bytes.
+    pub size: u64,
+    pub copies: Vec<ImageCopy>,
+    /// The number of copies that the cluster aims at with its present nodes.
+    pub wanted_copies: usize,
+    /// The jobs that name it in any of their versions.
+    pub jobs: Vec<String>,
+    pub push_time: i64,
+    pub modify_index: u64,
+}
+
+/// A node's copy of a pushed image.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ImageCopy {
+    #[serde(rename = "NodeID")]
+    pub node_id: String,
+    pub node_name: String,
+    pub status: ImageCopyStatus,
+    pub error: String,
+    /// Compressed bytes; only in the response of a node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub size: Option<u64>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "lowercase")]
+pub enum ImageCopyStatus {
+    #[default]
+    Copying,
+    Complete,
+    Failed,
+    /// The node is not ready.
+    Unavailable,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ImagePushRequest {
+    /// Digest of its configuration.
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub names: Vec<String>,
+    /// Such as `linux/amd64`.
+    pub platform: String,
+    /// Digests of the uncompressed layers.
+    pub layers: Vec<String>,
+    /// Accept the image although no node has its processor.
+    pub any_platform: bool,
+    /// The node that has received the image.
+    #[serde(rename = "NodeID")]
+    pub node_id: String,
 }

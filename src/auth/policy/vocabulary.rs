@@ -20,7 +20,7 @@ const UNUSED: [&str; 10] = [
     "submit-recommendation",
 ];
 
-const READ_JOBS: &[Capability] = &[ListJobs, ParseJob, ReadJob, ListScalingPolicies, ReadScalingPolicy, HostVolumeRead];
+const READ_JOBS: &[Capability] = &[ListJobs, ParseJob, ReadJob, ListScalingPolicies, ReadScalingPolicy, HostVolumeRead, ImageList];
 
 /// A word and what it grants.
 type Word = (&'static str, Vec<Capability>);
@@ -30,7 +30,7 @@ fn policies(kind: Kind) -> Vec<Word> {
     let read_write = |read: &[Capability], write: &[Capability]| vec![("read", read.to_vec()), ("write", [read, write].concat())];
     match kind {
         Kind::Namespace | Kind::Job => {
-            let mut words = read_write(READ_JOBS, &[SubmitJob, DispatchJob, ReadFs, AllocExec, AllocLifecycle, HostVolumeCreate]);
+            let mut words = read_write(READ_JOBS, &[SubmitJob, DispatchJob, ReadFs, AllocExec, AllocLifecycle, HostVolumeCreate, ImagePush]);
             words.push(("scale", vec![ListScalingPolicies, ReadScalingPolicy, ScaleJob, ReadJob]));
             words
         }
@@ -96,6 +96,7 @@ fn implied(capability: Capability) -> &'static [Capability] {
         HostVolumeCreate | HostVolumeDelete => &[HostVolumeRead],
         HostVolumeRegister => &[HostVolumeRead, HostVolumeCreate],
         HostVolumeWrite => &[HostVolumeRead, HostVolumeCreate, HostVolumeRegister, HostVolumeDelete],
+        ImagePush => &[ImageList],
         VariablesRead => &[VariablesList, VariablesReadByJob],
         VariablesWrite => &[VariablesList],
         NodePoolRead => &[NodePoolList],

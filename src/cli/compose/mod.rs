@@ -2,6 +2,7 @@
 
 pub mod as_job;
 mod convert;
+mod build;
 mod deployed;
 mod down;
 mod exec;
@@ -24,6 +25,7 @@ use crate::exit::Outcome;
 pub enum ComposeCommand {
     Up(up::UpArgs),
     Down(down::DownArgs),
+    Build(build::BuildArgs),
     Ps(ps::PsArgs),
     Logs(logs::LogsArgs),
     Exec(exec::ExecArgs),
@@ -37,6 +39,7 @@ impl ComposeCommand {
         match self {
             Self::Up(args) => Box::pin(args.run()).await,
             Self::Down(args) => Box::pin(args.run()).await,
+            Self::Build(args) => Box::pin(args.run()).await,
             Self::Ps(args) => Box::pin(args.run()).await,
             Self::Logs(args) => Box::pin(args.run()).await,
             Self::Exec(args) => Box::pin(args.run()).await,

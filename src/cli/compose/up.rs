@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 
+use super::build::BuildFlags;
 use super::deployed::DeployedProject;
 use super::progress::Goal;
 use super::{ProjectFlags, logs, ps, submit};
@@ -52,6 +53,8 @@ pub struct UpArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    images: BuildFlags,
+    #[command(flatten)]
     project: ProjectFlags,
     #[command(flatten)]
     connection: Connection,
@@ -67,7 +70,7 @@ impl UpArgs {
             note("A project is one job, so all of its services start.");
         }
         let session = self.connection.open()?;
-        // Images are built here, before `deploy` renders the jobs: see `Project::set_image`.
+        Box::pin(self.images.provide_images(&session, &project)).await?;
         let timeout = self.wait_timeout.filter(|seconds| *seconds > 0).map(Duration::from_secs);
         Box::pin(submit::deploy(&session, &project, Goal { needs_health: self.wait, timeout }, !self.no_rollback)).await?;
         let deployed = DeployedProject::find(&session.client, &project.name).await?;

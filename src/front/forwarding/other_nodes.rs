@@ -1,11 +1,12 @@
 //! The requests with which this agent's node reads data from other nodes.
 
 use axum::body::Body;
-use axum::http::{Request, StatusCode};
+use axum::http::{Method, Request, Response, StatusCode};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 
 use super::Forwarder;
+use crate::response::text;
 use pannier_auth::Principal;
 use pannier_model::volume_move::PassRequest;
 use pannier_model::{AllocId, NodeId};
@@ -25,10 +26,16 @@ impl OtherNodes for Forwarder {
 }
 
 impl Forwarder {
+    /// Sends a request of this agent itself. The servers give the agent of a node only the rights of that node.
+    pub fn request(&self, method: Method, target: &str, body: Vec<u8>) -> BoxFuture<'_, Response<Body>> {
+        match Request::builder().method(method).uri(target).body(Body::from(body)) {
+            Ok(request) => self.serve(Principal::Agent, request),
+            Err(error) => std::future::ready(text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())).boxed(),
+        }
+    }
+
     async fn read_from_node(&self, target: String) -> Result<DataStream, NoData> {
-        let mut request = Request::new(Body::empty());
-        *request.uri_mut() = target.parse().map_err(|error| NoData::Unreachable(format!("{error}")))?;
-        let response = self.serve(Principal::Agent, request).await;
+        let response = self.request(Method::GET, &target, Vec::new()).await;
         match response.status() {
             StatusCode::OK => Ok(response.into_body().into_data_stream().map_err(std::io::Error::other).boxed()),
             StatusCode::BAD_REQUEST => Err(NoData::StillRuns),

@@ -99,6 +99,6 @@ fn free(shared: &Shared) -> io::Result<u64> {
 }
 
 /// The current time as a file time.
-pub(super) fn now() -> SystemTime {
+pub(crate) fn now() -> SystemTime {
     UNIX_EPOCH + Timestamp::now().since(Timestamp::default())
 }

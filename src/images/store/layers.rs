@@ -101,7 +101,7 @@ impl Layers {
         let _processor = self.processors.acquire().await.map_err(|error| Cause::Store(error.to_string()))?;
         let scratch = Scratch::create(&self.scratch)?;
         let (program, args) = self.unpacker.split_first().ok_or_else(|| Cause::Store("no unpacker is configured".to_owned()))?;
-        let max_bytes = MIN_BYTES.saturating_add(weight.saturating_mul(MAX_RATIO));
+        let max_bytes = max_unpacked_size(weight);
         let mut command = Command::new(program);
         command.args(args).args(UnpackArgs::to_args(scratch.path(), max_bytes, MAX_ENTRIES));
         command.env_clear().stdin(Stdio::from(layer)).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
@@ -134,6 +134,10 @@ impl Layers {
         };
         tokio::task::spawn_blocking(add).await.map_err(|error| Cause::Store(error.to_string()))?
     }
+}
+
+pub fn max_unpacked_size(weight: u64) -> u64 {
+    MIN_BYTES.saturating_add(weight.saturating_mul(MAX_RATIO))
 }
 
 fn sync_directory(path: &Path) -> io::Result<()> {

@@ -23,20 +23,22 @@ use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use rustix::fs::{FlockOperation, flock};
 use tokio::sync::Semaphore;
 
+use crate::blobs::{Blobs, PushedId};
 use crate::config::ImageConfig;
 use crate::error::{Cause, ImageError};
 use crate::pull::{PullPolicy, PullRequest, pull};
 use crate::reference::Reference;
 use crate::registry::{Clients, RegistryConfig};
 pub use garbage::Removed;
+pub(crate) use garbage::now;
 use index::{Index, Record};
 pub(crate) use layer_id::LayerId;
-pub(crate) use layers::{Claim, Layers};
+pub(crate) use layers::{Claim, Layers, max_unpacked_size};
 use pannier_download::digest::Digest;
 pub(crate) use scratch::Scratch;
 use shared_pulls::SharedPulls;
@@ -70,6 +72,7 @@ pub(crate) struct Shared {
     pub clients: Clients,
     pub layers: Layers,
     pub downloads: Semaphore,
+    pub blobs: OnceLock<Arc<Blobs>>,
     index: Mutex<Index>,
     _lock: File,
 }
@@ -111,6 +114,24 @@ impl ImageStore {
             }
             pulled => pulled,
         }
+    }
+
+    /// Lets pulls exchange layers with other nodes.
+    pub fn share_layers(&self, blobs: Arc<Blobs>) {
+        // It is called only once.
+        let _ = self.shared.blobs.set(blobs);
+    }
+
+    /// Returns a pushed image from the store, or takes it from the nodes that hold it. `request.image` is its pinned name.
+    pub async fn ensure_pushed(&self, blobs: &Blobs, image: &PushedId, request: &PullRequest) -> Result<Image, ImageError> {
+        // With the namespace in the name, a task finds only the images that were pushed to its own.
+        let name = request.image.in_directory(&image.namespace);
+        if let Some(present) = self.shared.find(&name) {
+            return Ok(present);
+        }
+        let installed = tokio::time::timeout(request.timeout, Box::pin(blobs.install(&self.shared, image, name))).await;
+        let installed = installed.unwrap_or(Err(Cause::TimedOut(request.timeout)));
+        installed.map_err(|cause| ImageError::Pushed { image: request.image.to_string(), cause })
     }
 
     /// Loads the images of an archive, which is written by `docker save` or contains an OCI layout, compressed or not. `name` is only
@@ -207,5 +228,5 @@ fn open(root: PathBuf, unpacker: Vec<OsString>, config: RegistryConfig) -> io::R
 
     let layers = Layers::new(root.join("layers"), unfinished, unpacker);
     let index = Mutex::new(Index::open(&root, |layer| layers.has(layer))?);
-    Ok(Shared { config, clients: Clients::default(), layers, downloads: Semaphore::new(DOWNLOADS), index, _lock: lock, root })
+    Ok(Shared { config, clients: Clients::default(), layers, downloads: Semaphore::new(DOWNLOADS), blobs: OnceLock::new(), index, _lock: lock, root })
 }

@@ -378,6 +378,7 @@ impl LaunchRequest {
         };
         Ok(TaskContext {
             alloc_id: allocation.id,
+            namespace: job.key.namespace.to_string(),
             job_id: job.key.id.to_string(),
             group: group.name.to_string(),
             task: task.name.to_string(),

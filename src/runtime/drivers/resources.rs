@@ -64,6 +64,7 @@ pub mod tests {
     pub fn context(resources: TaskResources, cores: Vec<u16>) -> TaskContext {
         TaskContext {
             alloc_id: AllocId(7),
+            namespace: "default".to_owned(),
             job_id: "job".into(),
             group: "group".into(),
             task: "web".into(),

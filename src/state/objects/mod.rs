@@ -15,6 +15,7 @@ mod namespace;
 mod node_pool;
 mod object;
 mod one_time_token;
+mod pushed_image;
 mod quota;
 mod token;
 mod volume;
@@ -55,5 +56,6 @@ define::tables! {
     VolumeClaims(volume_claims: pannier_model::volume::VolumeClaim),
     VolumeMoves(volume_moves: pannier_model::volume_move::VolumeMove),
     Backups(backups: pannier_model::volume_backup::Backups),
+    PushedImages(pushed_images: pannier_model::pushed_image::PushedImage),
     // The order is stored: add new tables at the end.
 }

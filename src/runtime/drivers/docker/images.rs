@@ -12,7 +12,7 @@ use nix::sys::statvfs::statvfs;
 use tokio::sync::OnceCell;
 
 use super::options::{DockerOptions, StorePlace};
-use pannier_images::{Digest, Image, ImageError, ImageStore, Reference, Removed};
+use pannier_images::{Blobs, Digest, Image, ImageError, ImageStore, Reference, Removed};
 use pannier_util::task::TaskSet;
 
 /// The file in a run directory that holds the digest of the container's image.
@@ -30,6 +30,7 @@ pub struct Images {
     place: StorePlace,
     options: DockerOptions,
     store: OnceCell<Arc<ImageStore>>,
+    blobs: Arc<Blobs>,
     tasks: TaskSet,
 }
 
@@ -41,11 +42,16 @@ impl fmt::Debug for Images {
 
 impl Images {
     pub fn new(place: StorePlace, options: DockerOptions) -> Arc<Self> {
-        Arc::new(Self { place, options, store: OnceCell::new(), tasks: TaskSet::default() })
+        let blobs = Blobs::new(place.images.join("blobs"), options.shared_layers_mb.saturating_mul(1 << 20));
+        Arc::new(Self { place, options, store: OnceCell::new(), blobs, tasks: TaskSet::default() })
     }
 
     pub fn place(&self) -> &StorePlace {
         &self.place
+    }
+
+    pub fn blobs(&self) -> &Arc<Blobs> {
+        &self.blobs
     }
 
     /// Opens the store at the first call, and starts the removal of unused images.
@@ -53,6 +59,7 @@ impl Images {
         let open = async {
             let StorePlace { images, unpacker, .. } = self.place.clone();
             let store = Arc::new(ImageStore::open(images, unpacker, self.options.registries()).await?);
+            store.share_layers(Arc::clone(&self.blobs));
             self.tasks.spawn(collect(Arc::downgrade(self)));
             Ok(store)
         };
@@ -83,6 +90,7 @@ impl Images {
     /// Removes all images that no container uses.
     pub async fn prune(self: &Arc<Self>) -> Result<Removed, ImageError> {
         let removed = self.store().await?.remove_unused(&self.in_use(), Duration::ZERO, 0).await?;
+        self.blobs.clear_cache();
         // The file may not exist.
         let _ = fs::remove_file(&self.place.imported);
         Ok(removed)

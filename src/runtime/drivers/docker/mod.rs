@@ -33,7 +33,7 @@ use super::isolated;
 use crate::driver::{ConfigProblem, FileView, OWN_STOP_SIGNAL, StartError, TaskContext, TaskDriver, TaskNetwork};
 use crate::launch::LaunchPlan;
 use pannier_isolation::support;
-use pannier_model::{ConfigValue, DriverInfo};
+use pannier_model::{ConfigValue, DriverInfo, pushed_image};
 
 const NAME: &str = "docker";
 
@@ -80,7 +80,7 @@ impl DockerDriver {
         }
         let name = settings.image.as_ref().ok_or_else(|| StartError::Permanent("config.image: is not resolved".to_owned()))?;
         let store = images.store().await.map_err(|error| StartError::Transient(error.to_string()))?;
-        let image = pull::ensure(store, name, &settings, self.options.image_pull_timeout, context).await?;
+        let image = pull::ensure(store, images.blobs(), name, &settings, self.options.image_pull_timeout, context).await?;
         // No `await` from here on: a cancelled start leaves no run directory.
         let node = plan::Node { options: &self.options, store: images.place(), core_mhz: self.core_mhz };
         let built = plan::build(&settings, &image, context, &node).and_then(|plan| {
@@ -110,6 +110,7 @@ impl TaskDriver for DockerDriver {
             let own: &[_] = if self.name == NAME { &DOCKER_ATTRIBUTES } else { &[("rootless", "false")] };
             let all = own.iter().copied().chain(allowed);
             info.attributes.extend(all.map(|(name, value)| (format!("{attribute}.{name}").into(), value.into())));
+            info.attributes.extend((self.name == NAME).then(|| (pushed_image::ATTRIBUTE.into(), "true".into())));
         }
         if let Some(runtime) = self.options.oci_runtime.as_ref().filter(|_| info.detected) {
             info.attributes.insert(format!("{attribute}.oci_runtime").into(), runtime.display().to_string().into());

@@ -12,7 +12,7 @@ use pannier_util::settings;
 use pannier_util::settings::HiddenText;
 
 settings! {
-    /// The settings. The names are Nomad's, except for `oci_runtime` and `registry`.
+    /// The settings. The names are Nomad's, except for `oci_runtime`, `registry` and `shared_layers_mb`.
     pub struct DockerOptions {
         /// Whether jobs can use `privileged` and the host's namespaces.
         pub allow_privileged: bool = false;
@@ -32,6 +32,8 @@ settings! {
         pub pull_activity_timeout: Duration = RegistryConfig::default().inactivity;
         /// Settings for one registry, such as `registry "lab:5000" { ... }`.
         pub registry: BTreeMap<String, Registry> = BTreeMap::new();
+        /// MiB of layers from registries that are kept for other nodes; 0: none are kept, or taken from other nodes.
+        pub shared_layers_mb: u64 = 2048;
         pub volumes: Volumes = Volumes::default();
     }
 }

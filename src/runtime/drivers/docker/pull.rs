@@ -8,7 +8,8 @@ use std::time::Duration;
 use super::places::within;
 use super::settings::Settings;
 use crate::driver::{StartError, TaskContext};
-use pannier_images::{Image, ImageError, ImageStore, Progress, ProgressCallback, PullPolicy, PullRequest, Reference};
+use pannier_images::{Blobs, Image, ImageError, ImageStore, Progress, ProgressCallback, PullPolicy, PullRequest, PushedId, Reference};
+use pannier_model::pushed_image::{REGISTRY, pushed_repository};
 use pannier_util::clock::Timestamp;
 
 /// The minimum time between two progress events of a download.
@@ -16,9 +17,10 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 const LATEST: &str = "latest";
 
-/// Takes the image from the task's archive, from the store or from its registry.
+/// Takes the image from the task's archive, from the store, from the nodes that hold it or from its registry.
 pub async fn ensure(
     store: &ImageStore,
+    blobs: &Blobs,
     name: &Reference,
     settings: &Settings,
     timeout: Duration,
@@ -42,6 +44,11 @@ pub async fn ensure(
     request.auth_soft_fail = settings.auth_soft_fail;
     request.policy = policy;
     request.timeout = settings.pull_timeout.unwrap_or(timeout);
+    if let Some(digest) = name.digest().filter(|_| name.registry() == REGISTRY) {
+        let repository = pushed_repository(&context.namespace, &digest.to_string());
+        let image = PushedId { namespace: context.namespace.clone(), digest, repository };
+        return store.ensure_pushed(blobs, &image, &request).await.map_err(start_error);
+    }
     request.progress = Some(reporter(name, context));
     let events = context.events.clone();
     request.on_fallback = Some(Arc::new(move |error: &ImageError| {

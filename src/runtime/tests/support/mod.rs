@@ -84,6 +84,7 @@ impl Bench {
     pub fn context(&self, name: &str, script: &str) -> TaskContext {
         let mut context = TaskContext {
             alloc_id: self.alloc,
+            namespace: "default".to_owned(),
             job_id: "job".into(),
             group: "group".into(),
             task: name.into(),

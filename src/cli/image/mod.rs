@@ -1,10 +1,17 @@
-//! `image ...`: the container images of a node.
+//! `image ...`: the container images of a node, and those that were pushed to the cluster.
+
+mod builder;
+mod push;
+mod pushed;
+pub mod upload;
 
 use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 
+pub use self::builder::Builder;
+pub use self::push::checked_name;
 use super::connection::{Connection, Session};
 use super::exit::{Exit, Outcome};
 use super::output::{print, print_json};
@@ -21,6 +28,8 @@ pub enum ImageCommand {
     Pull(PullArgs),
     Import(ImportArgs),
     Prune(PruneArgs),
+    Push(push::PushArgs),
+    Delete(pushed::DeleteArgs),
 }
 
 impl ImageCommand {
@@ -30,6 +39,8 @@ impl ImageCommand {
             Self::Pull(args) => args.run().await,
             Self::Import(args) => args.run().await,
             Self::Prune(args) => args.run().await,
+            Self::Push(args) => Box::pin(args.run()).await,
+            Self::Delete(args) => Box::pin(args.run()).await,
         }
     }
 }
@@ -55,13 +66,17 @@ impl Target {
     }
 }
 
-/// List a node's images
+/// List a node's images, or the pushed ones
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
   pannier image list
-  pannier image list -node 0a1b2c3d -json")]
+  pannier image list -node 0a1b2c3d -json
+  pannier image list -pushed")]
 pub struct ListArgs {
+    /// List the images that were pushed to the namespace
+    #[arg(long, conflicts_with = "node")]
+    pushed: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -72,6 +87,9 @@ pub struct ListArgs {
 impl ListArgs {
     async fn run(self) -> Outcome {
         let (session, node) = self.target.open().await?;
+        if self.pushed {
+            return pushed::list(&session, self.json).await;
+        }
         let images = session.client.list_images(node.as_deref()).await?;
         if self.json {
             print_json(&images)?;
@@ -84,15 +102,18 @@ impl ListArgs {
     }
 }
 
+fn short_id(id: &str) -> &str {
+    let id = id.strip_prefix("sha256:").unwrap_or(id);
+    id.get(..SHOWN_ID).unwrap_or(id)
+}
+
 fn table(images: &[NodeImage]) -> Table {
     let mut table = Table::new(["ID", "Names", "Layers", "In Use"]);
     for image in images {
-        let id = image.id.strip_prefix("sha256:").unwrap_or(&image.id);
-        let id = id.get(..SHOWN_ID).unwrap_or(id).to_owned();
         // Names with a digest are omitted, because they would fill the line.
         let names: Vec<&str> = image.names.iter().map(String::as_str).filter(|name| !name.contains('@')).collect();
         let names = if names.is_empty() { "<none>".to_owned() } else { names.join(", ") };
-        table.row([id.into(), names.into(), (image.layers as u64).into(), image.in_use.into()]);
+        table.row([short_id(&image.id).into(), names.into(), (image.layers as u64).into(), image.in_use.into()]);
     }
     table
 }

@@ -1,0 +1,80 @@
+//! The table of pushed images.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::Object;
+use crate::State;
+use pannier_model::pushed_image::{PushedImage, can_hold_images, pinned_id};
+use pannier_model::{Eligibility, Node, NodeId, Text};
+
+impl Object for PushedImage {
+    /// Namespace and id.
+    type Key = (Text, Text);
+
+    const NOUN: &str = "pushed image";
+    const SINCE: u32 = 7;
+
+    fn key(&self) -> (Text, Text) {
+        (self.namespace.clone(), self.id.clone())
+    }
+
+    #[cfg(test)]
+    fn sample() -> Self {
+        use pannier_model::pushed_image::{CopyStatus, Holder};
+        use pannier_util::clock::Timestamp;
+        Self {
+            namespace: "default".into(),
+            id: "sha256:01".into(),
+            names: vec!["app:1".into()],
+            platform: "linux/amd64".into(),
+            layers: vec!["sha256:02".into()],
+            size: 3,
+            holders: vec![Holder { node: NodeId(4), status: CopyStatus::Failed("no".into()) }],
+            pushed_at: Timestamp(5),
+            kept_until: Timestamp(6),
+            create_index: 0,
+            modify_index: 0,
+        }
+    }
+}
+
+impl State {
+    pub fn pushed_image(&self, namespace: &str, id: &str) -> Option<&Arc<PushedImage>> {
+        self.object::<PushedImage>(&(namespace.into(), id.into()))
+    }
+
+    /// `name` is a short name.
+    pub fn pushed_image_named(&self, namespace: &str, name: &str) -> Option<&Arc<PushedImage>> {
+        self.objects::<PushedImage>().find(|image| *image.namespace == *namespace && image.names.iter().any(|own| **own == *name))
+    }
+
+    /// For the namespace and id of each pushed image, the jobs that name it in any of their versions.
+    pub fn users_of_pushed_images(&self) -> BTreeMap<(&str, &str), BTreeSet<&str>> {
+        let mut users: BTreeMap<(&str, &str), BTreeSet<&str>> = BTreeMap::new();
+        for job in self.specifications.values().chain(self.jobs()) {
+            for id in job.images().filter_map(pinned_id) {
+                users.entry((&*job.key.namespace, id)).or_default().insert(job.parent_id.as_deref().unwrap_or(&job.key.id));
+            }
+        }
+        users
+    }
+
+    /// The best node for a new copy of `image`, other than its holders: an eligible one that has most of its layers, and few images.
+    pub fn node_for_image(&self, image: &PushedImage) -> Option<&Arc<Node>> {
+        let mut held: BTreeMap<NodeId, (usize, usize)> = BTreeMap::new();
+        for other in self.objects::<PushedImage>() {
+            let shared = image.layers.iter().filter(|layer| other.namespace == image.namespace && other.layers.contains(layer)).count();
+            for holder in other.keepers() {
+                let (layers, images) = held.entry(holder.node).or_default();
+                (*layers, *images) = (shared.max(*layers), *images + 1);
+            }
+        }
+        let candidates = self.nodes().filter(|node| can_hold_images(node) && image.holders.iter().all(|holder| holder.node != node.id));
+        candidates.max_by_key(|node| {
+            let (layers, images) = held.get(&node.id).copied().unwrap_or_default();
+            (node.eligibility == Eligibility::Eligible, layers, Reverse(images))
+        })
+    }
+}

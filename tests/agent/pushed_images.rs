@@ -1,0 +1,255 @@
+//! Pushes images without a registry, builds them for Compose, and lets nodes take layers from each other.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+
+use serde_json::{Value, json};
+
+use crate::access::{NODE, start_server};
+use crate::support::containers::{Registry, can_run, enter_own_network, write_image};
+use crate::support::{TestAgent, crash, program};
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("UTF-8")
+}
+
+/// An archive of `docker save` whose container prints `word`. All have the same layer.
+fn archive(agent: &TestAgent, name: &str, word: &str) -> PathBuf {
+    let path = agent.dir.path().join(format!("{word}.tar"));
+    write_image(&path, name, &json!({"Cmd": ["echo", word]}));
+    path
+}
+
+fn skopeo(from: &Path, to: &str) {
+    let output = Command::new("skopeo").args(["copy", &format!("docker-archive:{}", from.display()), to]).output().expect("skopeo runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+fn command(agent: &TestAgent, arguments: &[&str]) -> Command {
+    let mut command = Command::new(program());
+    command.args(arguments).env("NOMAD_ADDR", agent.address()).env("NOMAD_TOKEN", &agent.token).stdin(Stdio::null());
+    command
+}
+
+#[track_caller]
+fn succeeded(output: &Output) -> String {
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[track_caller]
+fn assert_refused(output: &Output, reason: &str) {
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && errors.contains(reason), "{errors}");
+}
+
+fn push(agent: &TestAgent, arguments: &[&str]) -> Value {
+    let printed = succeeded(&crash::output(command(agent, &["image", "push", "-json"]).args(arguments)));
+    serde_json::from_str::<Value>(&printed).expect("JSON")[0].clone()
+}
+
+fn job(id: &str, datacenter: &str, image: &str) -> Value {
+    let config = json!({"image": image, "network_mode": "host"});
+    let task = json!({"Name": "t", "Driver": "docker", "Config": config, "Resources": {"CPU": 20, "MemoryMB": 32}});
+    let group = json!({"Name": "g", "Tasks": [task], "RestartPolicy": {"Attempts": 0}, "ReschedulePolicy": {"Attempts": 0}});
+    json!({"Job": {"ID": id, "Type": "batch", "Datacenters": [datacenter], "TaskGroups": [group]}})
+}
+
+/// Submits a job, and returns the output of its new version.
+fn run(agent: &TestAgent, job: &Value) -> String {
+    let id = job["Job"]["ID"].as_str().expect("an id");
+    agent.put("/v1/jobs", job);
+    let version = agent.get(&format!("/v1/job/{id}"))["Version"].clone();
+    let has_ended = |row: &Value| row["JobVersion"] == version && (row["ClientStatus"] == "complete" || row["ClientStatus"] == "failed");
+    agent.wait(&format!("{id} to end"), || agent.allocations(id).iter().any(has_ended));
+    let row = agent.allocations(id).into_iter().find(has_ended).expect("an allocation");
+    assert_eq!(row["ClientStatus"], "complete", "{row:#}");
+    agent.cli_ok(&["alloc", "logs", row["ID"].as_str().expect("an id")]).trim().to_owned()
+}
+
+fn held_images(agent: &TestAgent) -> usize {
+    let namespaces = fs::read_dir(agent.data_dir().join("client/images/blobs/held")).into_iter().flatten().flatten();
+    namespaces.map(|namespace| fs::read_dir(namespace.path()).map_or(0, Iterator::count)).sum()
+}
+
+/// Starts a node without a server. Its name is `name`.
+fn join(server: &TestAgent, address: &str, name: &str, datacenter: &str) -> TestAgent {
+    let token = server.put("/v1/operator/join-tokens", &json!({"Role": "client"}))["Token"].as_str().expect("a token").to_owned();
+    let configuration = format!("name = \"{name}\"\ndatacenter = \"{datacenter}\"\n{NODE}");
+    let mut node = TestAgent::persistent(&configuration, &["-join", address, "-token", &token]);
+    node.token.clone_from(&server.token);
+    node.launch();
+    server.wait("the node", || node_named(server, name)["Status"] == "ready");
+    node
+}
+
+fn node_named(server: &TestAgent, name: &str) -> Value {
+    server.get("/v1/nodes").as_array().into_iter().flatten().find(|node| node["Name"] == name).cloned().unwrap_or_default()
+}
+
+#[test]
+fn a_job_runs_what_was_last_pushed_in_any_format_and_keeps_its_earlier_images() {
+    if !can_run(&["busybox", "skopeo", "ip"]) {
+        return;
+    }
+    enter_own_network();
+    let agent = TestAgent::start();
+    let first = archive(&agent, "localhost/app:1", "one");
+    let pushed = push(&agent, &[text(&first)]);
+    assert_eq!((&pushed["Names"], &pushed["SentLayers"]), (&json!(["app:1"]), &json!(1)));
+    assert!(pushed["SentBytes"].as_u64().unwrap() < fs::metadata(&first).unwrap().len() * 3 / 4, "the layer is compressed");
+    assert_eq!(run(&agent, &job("app", "*", "app:1")), "one");
+
+    let (layout, oci) = (agent.dir.path().join("layout"), agent.dir.path().join("oci.tar"));
+    skopeo(&archive(&agent, "x:1", "two"), &format!("oci:{}:1", layout.display()));
+    assert_refused(&agent.cli(&["image", "push", text(&layout)]), "-name");
+    assert_eq!(push(&agent, &["-name", "app:1", text(&layout)])["SentLayers"], 0);
+    assert_eq!(run(&agent, &job("app", "*", "docker.io/library/app:1")), "two");
+
+    skopeo(&archive(&agent, "x:1", "three"), &format!("oci-archive:{}:tool:3", oci.display()));
+    succeeded(&crash::output(command(&agent, &["image", "push", "-"]).stdin(File::open(&oci).unwrap())));
+    let saved = agent.dir.path().join("saved.tar");
+    skopeo(&first, &format!("docker-archive:{}:tool:4", saved.display()));
+    assert_eq!(push(&agent, &[text(&saved)])["Names"], json!(["tool:4"]));
+    assert_eq!(held_images(&agent), 3);
+
+    // The first image stays for the job's first version, the third one for nobody.
+    for name in ["tool:4", "tool:3"] {
+        agent.cli_ok(&["image", "delete", name]);
+    }
+    agent.wait("the removal", || held_images(&agent) == 2);
+    let listed = agent.cli_ok(&["image", "list", "-pushed"]);
+    assert!(listed.contains("app:1") && !listed.contains("tool"), "{listed}");
+    assert_refused(&agent.cli(&["image", "delete", "tool:3"]), "no pushed image");
+}
+
+#[test]
+fn a_bad_push_changes_nothing_and_names_stay_in_their_namespace() {
+    if !can_run(&["busybox", "ip"]) {
+        return;
+    }
+    enter_own_network();
+    let agent = TestAgent::start();
+    let good = archive(&agent, "app:1", "one");
+    let bytes = fs::read(&good).unwrap();
+    let changed = |from: &str, to: &str| {
+        let mut changed = bytes.clone();
+        let at = bytes.windows(from.len()).rposition(|window| window == from.as_bytes()).unwrap();
+        changed[at..at + to.len()].copy_from_slice(to.as_bytes());
+        changed
+    };
+    let architecture = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+    for (content, reason) in [
+        (bytes[..bytes.len() / 2].to_vec(), "incomplete"),
+        (b"no archive".to_vec(), "no tar archive"),
+        (changed("of the image", "of the enemy"), "has content with the digest"),
+        (changed(architecture, "s390x"), "no node has that processor"),
+    ] {
+        let path = agent.dir.path().join("bad.tar");
+        fs::write(&path, content).unwrap();
+        assert_refused(&agent.cli(&["image", "push", text(&path)]), reason);
+    }
+    assert_eq!(agent.get("/v1/images"), json!([]));
+
+    agent.cli_ok(&["namespace", "apply", "team"]);
+    let id = push(&agent, &[text(&good)])["ID"].as_str().unwrap().to_owned();
+    assert_eq!(push(&agent, &["-namespace", "team", text(&archive(&agent, "app:1", "two"))])["SentLayers"], 1);
+    assert_eq!(run(&agent, &job("app", "*", "app:1")), "one");
+    let foreign = job("app", "*", &format!("pushed.invalid/app:1@{id}")).to_string();
+    let (status, reason) = agent.try_request("PUT", "/v1/jobs?namespace=team", &foreign).unwrap();
+    assert!(status == 400 && reason.contains("has no pushed image"), "{status} {reason}");
+}
+
+#[test]
+fn two_nodes_hold_an_image_others_fetch_it_and_a_lost_copy_is_replaced() {
+    if !can_run(&["busybox", "ip"]) {
+        return;
+    }
+    enter_own_network();
+    let (server, address) = start_server();
+    let own = server.get("/v1/nodes")[0]["ID"].as_str().unwrap().to_owned();
+    server.cli_ok(&["node", "eligibility", "-disable", &own]);
+    let [mut a, b] = ["a", "b"].map(|name| join(&server, &address, name, name));
+    // Through an agent without a server.
+    push(&b, &[text(&archive(&server, "app:1", "one"))]);
+    assert_eq!([&server, &a, &b].map(held_images), [0, 1, 1]);
+
+    let c = join(&server, &address, "c", "c");
+    assert_eq!(run(&server, &job("app", "c", "app:1")), "one");
+    assert_eq!(held_images(&c), 0);
+
+    a.kill_agent();
+    server.put(&format!("/v1/node/{}/purge", node_named(&server, "a")["ID"].as_str().unwrap()), &json!({}));
+    server.wait("a new copy", || {
+        let copies = server.get("/v1/images")[0]["Copies"].as_array().cloned().unwrap_or_default();
+        copies.iter().any(|copy| copy["NodeName"] == "c" && copy["Status"] == "complete")
+    });
+    assert_eq!(held_images(&c), 1);
+}
+
+#[test]
+fn a_node_takes_layers_from_its_neighbour_and_from_the_registry_if_those_are_wrong() {
+    if !can_run(&["busybox", "docker-registry", "skopeo", "ip"]) {
+        return;
+    }
+    enter_own_network();
+    let registry = Registry::start();
+    let image = registry.push("app:1", &json!({"Cmd": ["echo", "one"]}));
+    let (server, address) = start_server();
+    let nodes = ["a", "b", "c"].map(|name| join(&server, &address, name, "edge"));
+    let run_on = |name: &str| {
+        let mut job = job(name, "edge", &image);
+        job["Job"]["Constraints"] = json!([{"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": name}]);
+        assert_eq!(run(&server, &job), "one");
+    };
+    let cached = |node: &TestAgent| fs::read_dir(node.data_dir().join("client/images/blobs/cache")).unwrap().next().unwrap().unwrap().path();
+    run_on("a");
+    let layer = fs::read(cached(&nodes[0])).unwrap();
+
+    fs::write(cached(&nodes[0]), vec![0; layer.len()]).unwrap();
+    run_on("b");
+    assert!(nodes[1].log().contains("cannot take a part of an image from another node"));
+
+    registry.damage_blob(&layer);
+    run_on("c");
+}
+
+#[test]
+fn compose_builds_an_image_when_it_is_missing_or_asked_for() {
+    if !can_run(&["busybox", "buildah", "ip"]) {
+        return;
+    }
+    enter_own_network();
+    let agent = TestAgent::start();
+    let project = agent.dir.path().join("shop");
+    fs::create_dir_all(project.join("web")).unwrap();
+    fs::copy("/bin/busybox", project.join("web/busybox")).unwrap();
+    let dockerfile = "FROM scratch AS wanted\nCOPY busybox /busybox\nARG WORD\nENV WORD=$WORD\n\
+        CMD [\"/busybox\", \"sleep\", \"600\"]\nFROM scratch\nCOPY missing /\n";
+    fs::write(project.join("web/Recipe"), dockerfile).unwrap();
+    let file = "services:\n  web:\n    init: true\n    build: {context: web, dockerfile: Recipe, target: wanted, args: [WORD]}\n";
+    fs::write(project.join("compose.yaml"), file).unwrap();
+    let storage = agent.dir.path().join("storage.conf");
+    fs::write(&storage, format!("[storage]\ndriver = \"vfs\"\ngraphroot = \"{0}/graph\"\nrunroot = \"{0}/run\"\n", text(agent.dir.path())))
+        .unwrap();
+    let compose = |word: &str, arguments: &[&str]| {
+        let mut command = command(&agent, &["compose"]);
+        command.args(arguments).current_dir(&project).env("WORD", word);
+        command.env("CONTAINERS_STORAGE_CONF", &storage).env("PANNIER_BUILDER", "buildah");
+        command
+    };
+    let word = || succeeded(&crash::output(&mut compose("", &["exec", "-T", "web", "/busybox", "env"])));
+
+    assert_refused(&crash::output(compose("one", &["up", "-d"]).env("PANNIER_BUILDER", "").env("PATH", "")), "needs docker, podman or buildah");
+    assert_refused(&crash::output(&mut compose("one", &["up", "-d", "--no-build"])), "pannier compose build");
+    succeeded(&crash::output(&mut compose("one", &["up", "-d"])));
+    succeeded(&crash::output(&mut compose("two", &["up", "-d"])));
+    assert!(word().contains("WORD=one"));
+    succeeded(&crash::output(&mut compose("two", &["up", "-d", "--build"])));
+    assert!(word().contains("WORD=two"));
+
+    let mut by_name = command(&agent, &["image", "push", "-name", "other", "shop-web"]);
+    let printed = succeeded(&crash::output(by_name.env("CONTAINERS_STORAGE_CONF", &storage).env("PANNIER_BUILDER", "buildah")));
+    assert!(printed.contains("sent 0 of 1 layers"), "{printed}");
+}
