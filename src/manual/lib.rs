@@ -30,7 +30,7 @@ pub const PAGES: &[Page] = pages! {
     Users: "ingress-tags" "certificates" "scale-to-zero" "namespaces" "quotas" "volumes";
     Users: "installation" "cluster" "edge" "web" "configuration" "security" "backup" "upgrades" "troubleshooting" "http-api";
     Users: "access" "login" "audit";
-    Users: "commands" "from-nomad" "from-docker" "compose" "from-kubernetes";
+    Users: "commands" "from-nomad" "from-docker" "compose" "developing" "from-kubernetes";
     Contributors: "architecture" "glossary" "contributing" "measurements";
 };
 

@@ -83,3 +83,42 @@ fn files_and_connections_reach_a_container_with_the_rights_of_its_user() {
     agent.wait("the file through the forwarded port", || fetch().is_ok_and(|response| response.ends_with(&large)));
     assert!(error_of(&agent, &["alloc", "port-forward", &id, "http"]).contains("labels []"));
 }
+
+#[test]
+fn watch_sends_saved_files_and_restarts_with_them() {
+    if !can_run(&[&PROGRAMS[..], &["nft"]].concat()) {
+        return;
+    }
+    enter_own_network();
+    let registry = Registry::start();
+    let image = registry.push("app:1", &json!({"Cmd": ["sh", "-c", "cat /etc/app.conf > /tmp/read; exec sleep 600"]}));
+    let (agent, dir) = (TestAgent::start(), tempfile::tempdir().unwrap());
+    let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).unwrap();
+    fs::create_dir(dir.path().join("src")).unwrap();
+    let rules = [
+        "{action: sync, path: src, target: /app, ignore: ['*.log']}",
+        "{action: sync+restart, path: app.conf, target: /etc/app.conf}",
+        "{action: sync+exec, path: list, target: /list, exec: {command: [sh, -c, 'cat /list > /tmp/seen']}}",
+    ];
+    write(
+        "compose.yaml",
+        &format!("services:\n  app:\n    image: {image}\n    init: true\n    develop:\n      watch: [{}]\n", rules.join(", ")),
+    );
+    for (name, text) in [("src/old", "old"), ("src/debug.log", "ignored"), ("app.conf", "first"), ("list", "a")] {
+        write(name, text);
+    }
+    let _watch = Background::start(&agent, &["compose", "-p", "dev", "--project-directory", dir.path().to_str().unwrap(), "watch"]);
+    let wait_output = |command: &[&str], expected: &str| {
+        let arguments = [&["alloc", "exec", "-job", "dev"], command].concat();
+        agent.wait(&format!("{command:?} to print {expected:?}"), || agent.cli(&arguments).stdout == expected.as_bytes());
+    };
+    wait_output(&["cat", "/tmp/read", "/app/old", "/tmp/seen"], "firstolda");
+
+    write("src/new", "new");
+    fs::remove_file(dir.path().join("src/old")).unwrap();
+    write("list", "b");
+    wait_output(&["ls", "/app"], "new\n");
+    wait_output(&["cat", "/tmp/seen"], "b");
+    write("app.conf", "second");
+    wait_output(&["cat", "/tmp/read", "/app/new"], "secondnew");
+}

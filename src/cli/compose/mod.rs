@@ -1,8 +1,8 @@
 //! `compose`: runs the services of a Compose file as a job, with the verbs and flags of `docker compose`.
 
 pub mod as_job;
-mod convert;
 mod build;
+mod convert;
 mod deployed;
 mod down;
 mod exec;
@@ -15,6 +15,7 @@ mod service_state;
 mod submit;
 mod up;
 pub mod variables;
+mod watch;
 
 use clap::Subcommand;
 
@@ -30,6 +31,7 @@ pub enum ComposeCommand {
     Logs(logs::LogsArgs),
     Exec(exec::ExecArgs),
     Restart(restart::RestartArgs),
+    Watch(watch::WatchArgs),
     #[command(alias = "config")]
     Convert(convert::ConvertArgs),
 }
@@ -43,6 +45,7 @@ impl ComposeCommand {
             Self::Ps(args) => Box::pin(args.run()).await,
             Self::Logs(args) => Box::pin(args.run()).await,
             Self::Exec(args) => Box::pin(args.run()).await,
+            Self::Watch(args) => Box::pin(args.run()).await,
             Self::Restart(args) => Box::pin(args.run()).await,
             Self::Convert(args) => args.run(),
         }

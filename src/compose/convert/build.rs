@@ -40,6 +40,9 @@ pub fn convert(context: &Context<'_>, service: &Fields<'_>, group: &mut Group<'_
         service.without_effect(&["platform"], "a node pulls the image for its own processor; `constraints` in `x-pannier` choose the node");
     }
     group.service.watch = service.fields("develop").items("watch").into_iter().filter_map(watch_rule).collect();
+    if group.service.watch.iter().any(|rule| rule.target.is_some()) {
+        group.config.set("keep_rootfs", true);
+    }
 }
 
 fn build(context: &Context<'_>, field: Field<'_>, platform: Option<&str>) -> Build {
