@@ -18,6 +18,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Standard error is fetched only for this many problems of a job.
 const MAX_FETCHED: usize = 3;
 
+/// Number of a job's problems that are shown. A workflow may have one for each step.
+const MAX_SHOWN: usize = 20;
+
 /// The condition in short form, such as `restarting (1 of 2 run)`. Normal states such as `running` have no counts.
 pub fn brief(condition: &JobCondition) -> String {
     let status = &condition.status;
@@ -26,6 +29,7 @@ pub fn brief(condition: &JobCondition) -> String {
         | ConditionStatus::Asleep
         | ConditionStatus::Complete
         | ConditionStatus::Stopped
+        | ConditionStatus::Waiting
         | ConditionStatus::Template => status.to_string(),
         _ => format!("{status} ({} run)", condition.counts()),
     }
@@ -40,6 +44,7 @@ pub fn sentence(condition: &JobCondition) -> String {
     match status {
         ConditionStatus::Stopped | ConditionStatus::Template => status.to_string(),
         ConditionStatus::Asleep => "asleep: the next request starts an instance".to_owned(),
+        ConditionStatus::Waiting => "waiting: it starts when earlier runs have ended (max_running)".to_owned(),
         ConditionStatus::Complete => format!("complete: {complete} of {instances} finished"),
         ConditionStatus::Running if running == *wanted => format!("running: {instances}{canaries}"),
         _ => format!("{status}: {running} of {instances}{canaries} run"),
@@ -72,7 +77,7 @@ impl Problems {
     /// `job_name` is the prefix of each problem. It is set when several jobs are listed.
     pub fn render(&self, job_name: Option<&str>, style: Style) -> String {
         let mut lines = Vec::new();
-        for (problem, errors) in &self.0 {
+        for (problem, errors) in self.0.iter().take(MAX_SHOWN) {
             let prefix = match (job_name, problem.group.as_str()) {
                 (Some(job), "") => format!("{job}: "),
                 (Some(job), group) => format!("{job}/{group}: "),
@@ -83,6 +88,9 @@ impl Problems {
             lines.push(style.paint(Paint::Bad, &printable(&format!("{prefix}{count}{}", problem.message))));
             lines.extend(errors.lines().map(|line| format!("  | {}", printable(line))));
             lines.extend(problem.commands.iter().map(|command| format!("  {command}")));
+        }
+        if self.0.len() > MAX_SHOWN {
+            lines.push(format!("... and {} more", self.0.len() - MAX_SHOWN));
         }
         lines.join("\n")
     }

@@ -5,19 +5,20 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::condition::Problems;
+use super::condition::{self, Problems};
 use super::connection::Session;
 use super::exit::{Exit, Outcome};
 use super::failing_checks::FailingChecks;
 use super::output::print;
 use super::progress::{Line, Progress, deployment_ended_or_waits, evaluation_ended, is_unplaced, lacks_only_capacity, settled};
+use super::steps::StepChanges;
 use super::style::Style;
 use super::time;
 use pannier_api::client::{Client, ClientError, Indexed};
 use pannier_api::types::deployment::{Deployment, DeploymentState};
 use pannier_api::types::evaluation::Evaluation;
 use pannier_api::types::job::{JobCondition, JobProblem};
-use pannier_api::types::status::{ClientStatus, DeploymentStatus, DesiredStatus, EvalStatus, JobType};
+use pannier_api::types::status::{ClientStatus, ConditionStatus, DeploymentStatus, DesiredStatus, EvalStatus, JobType};
 use pannier_util::clock::Timestamp;
 
 /// Duration of a blocking query.
@@ -46,6 +47,9 @@ pub async fn evaluation(session: &Session, evaluation_id: &str, full_ids: bool) 
         follower.until_settled(&evaluation).await?;
     }
     follower.print(verdict)?;
+    if evaluation.r#type == JobType::Batch {
+        follower.print_steps(&evaluation.job_id).await?;
+    }
     if evaluation.deployment_id.is_empty() || follower.deployment_ended_earlier(&evaluation).await? {
         return Ok(if placed { Exit::Ok } else { Exit::NotAchieved });
     }
@@ -114,13 +118,20 @@ struct Follower<'a> {
     client: &'a Client,
     style: Style,
     progress: Progress,
+    steps: StepChanges,
     /// How long a deployment may wait for capacity. `None` means until the deployment's own deadline.
     capacity_timeout: Option<Duration>,
 }
 
 impl<'a> Follower<'a> {
     fn new(session: &'a Session, full_ids: bool, capacity_timeout: Option<Duration>) -> Self {
-        Self { client: &session.client, style: session.style, progress: Progress::new(full_ids), capacity_timeout }
+        Self {
+            client: &session.client,
+            style: session.style,
+            progress: Progress::new(full_ids),
+            steps: StepChanges::default(),
+            capacity_timeout,
+        }
     }
 
     /// Whether the deployment had ended before the evaluation was created. Its result then does not concern the current request.
@@ -271,9 +282,20 @@ impl<'a> Follower<'a> {
         self.client.job_summary(job).await.ok()?.condition
     }
 
+    /// Prints what is new about the job's steps, or that the job waits for earlier runs. Returns its [`Self::condition`].
+    async fn print_steps(&mut self, job: &str) -> io::Result<Option<JobCondition>> {
+        let Ok(summary) = self.client.job_summary(job).await else { return Ok(None) };
+        if let Some(waiting) = summary.condition.as_ref().filter(|condition| condition.status == ConditionStatus::Waiting) {
+            print(&format!("Job {job:?} is {}", condition::sentence(waiting)))?;
+        } else if let Some(text) = self.steps.report(&summary, self.style) {
+            print(&text)?;
+        }
+        Ok(summary.condition)
+    }
+
     /// Prints the job's problems that have not been printed yet. Returns all of its problems.
     async fn print_problems(&mut self, job: &str) -> io::Result<Vec<JobProblem>> {
-        let Some(condition) = self.condition(job).await else { return Ok(Vec::new()) };
+        let Some(condition) = self.print_steps(job).await? else { return Ok(Vec::new()) };
         let unreported = JobCondition { problems: self.progress.new_problems(&condition.problems), ..condition };
         let problems = Problems::of(self.client, &unreported).await;
         if !problems.is_empty() {

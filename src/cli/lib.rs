@@ -52,6 +52,7 @@ mod service;
 mod specification;
 mod status;
 mod stdin;
+mod steps;
 mod style;
 mod system;
 mod table;

@@ -19,12 +19,14 @@ use super::exit::{Exit, Outcome};
 use super::instances::newest_per_instance;
 use super::output::{is_closed_pipe, note, print, print_json};
 use super::progress::short;
+use super::steps::{StepChanges, Steps};
 use super::table::{Cell, Table};
 use pannier_api::types::allocation::AllocationListStub;
-use pannier_api::types::job::JobCondition;
+use pannier_api::types::job::{JobCondition, JobSummary};
 use pannier_api::types::job_result::TaskResult;
 use pannier_api::types::status::{ConditionStatus, ProblemKind};
 use pannier_api::types::task::TaskState;
+use pannier_util::clock::Timestamp;
 use pannier_util::go_duration;
 
 /// How long to ask for the state of a job after the timeout.
@@ -69,9 +71,10 @@ impl WaitFlags {
         let (client, job) = (&session.client, awaited.id);
         let mut watch = Watch::new(session, awaited);
         let waiting = async {
+            let mut changes = StepChanges::default();
             let condition = loop {
                 match watch.next().await? {
-                    Observation::Collected(result) => return Ok((result.condition, result.tasks)),
+                    Observation::Collected(result) => return Ok((result.condition, result.tasks, JobSummary::default())),
                     Observation::Settled(condition) if condition.status == ConditionStatus::Template => {
                         bail!("job {job:?} only launches other jobs, so it has no result")
                     }
@@ -81,21 +84,29 @@ impl WaitFlags {
                     {
                         break condition;
                     }
+                    Observation::Settled(_) if !self.result_json => {
+                        if let Some(text) = changes.report(&watch.summary, session.style) {
+                            note(&text);
+                        }
+                    }
                     Observation::Settled(_) | Observation::BeingScheduled => {}
                 }
             };
             let allocations = retry(|| client.job_allocations(job, false)).await?;
             // The job may have been collected before its allocations were read.
-            Ok(match watch.stored_result().await? {
+            let (condition, tasks) = match watch.stored_result().await? {
                 Some(result) => (result.condition, result.tasks),
                 None => (condition, results(&allocations)),
-            })
+            };
+            Ok((condition, tasks, std::mem::take(&mut watch.summary)))
         };
-        let (condition, results) = self.in_time(session, job, "has not ended", waiting).await?;
+        let (condition, results, summary) = self.in_time(session, job, "has not ended", waiting).await?;
         // If several tasks failed, the exit code of the first one is used.
         let exit = match results.iter().filter_map(|result| result.exit_code).find(|code| *code != 0) {
             _ if has_succeeded(&condition) => Exit::Ok,
             Some(code) => Exit::OfCommand(u8::try_from(code).unwrap_or(1)),
+            // The problems name the step.
+            None if condition.status == ConditionStatus::Failed && !summary.steps.is_empty() => Exit::NotAchieved,
             None => {
                 note(&match (&condition.status, condition.wanted) {
                     (ConditionStatus::Stopped, _) => format!("Job {job:?} was stopped"),
@@ -109,9 +120,14 @@ impl WaitFlags {
         };
         let printed = async {
             if self.result_json {
-                return print_json(&serde_json::json!({ "JobID": job, "Status": condition.status, "Tasks": results }));
+                let mut result = serde_json::json!({ "JobID": job, "Status": condition.status, "Tasks": results });
+                if !summary.steps.is_empty() {
+                    result["Steps"] = serde_json::json!(summary.steps);
+                }
+                return print_json(&result);
             }
-            print(&table(&results).render(session.style))?;
+            let steps = Steps::of(&summary, false);
+            print(&if steps.is_empty() { table(&results).render(session.style) } else { steps.render(session.style, Timestamp::now()) })?;
             let problems = Problems::of(client, &condition).await;
             if !problems.is_empty() {
                 print(&problems.render(None, session.style))?;

@@ -23,12 +23,12 @@ impl Severity {
         match status {
             "running" | "ready" | "successful" | "passing" | "stable" | "ok" | "valid" => Self::Good,
             "failed" | "lost" | "down" | "restarting" | "unplaced" | "disconnected" | "critical" | "denied" | "unavailable" => Self::Bad,
-            "complete" | "asleep" | "stopped" | "template" | "cancelled" | "dead" | "deleted" => Self::Over,
+            "complete" | "succeeded" | "skipped" | "asleep" | "stopped" | "template" | "cancelled" | "dead" | "deleted" => Self::Over,
             _ => Self::Attention,
         }
     }
 
-    fn class_and_shape(self) -> (&'static str, &'static str) {
+    pub fn class_and_shape(self) -> (&'static str, &'static str) {
         match self {
             Self::Good => ("good", "●"),
             Self::Attention => ("attention", "▲"),

@@ -88,7 +88,7 @@ struct ShownIndex {
     index: u64,
 }
 
-/// The page of a job, of its versions or of its output. The id may contain slashes, the namespace may not.
+/// The page of a job, of its versions, its steps or its output. The id may contain slashes, the namespace may not.
 async fn about_job(
     context: PageContext,
     Path(name): Path<String>,
@@ -99,6 +99,7 @@ async fn about_job(
     match name.rsplit_once('/').filter(|(job, _)| is_job(job) && !is_job(&name)) {
         Some((job, "versions")) => asked(&context, pages::versions::render(&context, job, &search).await),
         Some((job, "logs")) => found(&context, pages::logs::render(&context, job, &filter).await),
+        Some((job, "steps")) => found(&context, pages::steps::render(&context, job, search.page)),
         // Nomad has separate pages for these.
         Some((job, "" | "allocations" | "clients" | "definition" | "deployments" | "evaluations" | "services")) => {
             Redirect::temporary(&components::job_address(&pages::job::key_of(job))).into_response()

@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::support::TestAgent;
 
 /// `$DIR/trace` gets the group's name at each start.
-fn group(name: &str, blocks: &str, script: &str, dir: &Path) -> String {
+pub fn group(name: &str, blocks: &str, script: &str, dir: &Path) -> String {
     let script = format!("echo {name} >> $DIR/trace; {script}");
     format!(
         r#"
@@ -34,7 +34,7 @@ fn group(name: &str, blocks: &str, script: &str, dir: &Path) -> String {
 }
 
 /// Returns the exit code and the output of `job run -wait`.
-fn run(agent: &TestAgent, dir: &Path, settings: &str, groups: &[String]) -> (Option<i32>, String) {
+pub fn run(agent: &TestAgent, dir: &Path, settings: &str, groups: &[String]) -> (Option<i32>, String) {
     let file = dir.join("job.hcl");
     std::fs::write(&file, format!("job \"flow\" {{\n{settings}\n{}}}\n", groups.concat())).expect("a file");
     let output = agent.cli(&["job", "run", "-wait", "-timeout", "60s", file.to_str().expect("a path")]);

@@ -203,7 +203,8 @@ fn a_node_takes_layers_from_its_neighbour_and_from_the_registry_if_those_are_wro
         job["Job"]["Constraints"] = json!([{"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": name}]);
         assert_eq!(run(&server, &job), "one");
     };
-    let cached = |node: &TestAgent| fs::read_dir(node.data_dir().join("client/images/blobs/cache")).unwrap().next().unwrap().unwrap().path();
+    let cached =
+        |node: &TestAgent| fs::read_dir(node.data_dir().join("client/images/blobs/cache")).unwrap().next().unwrap().unwrap().path();
     run_on("a");
     let layer = fs::read(cached(&nodes[0])).unwrap();
 
@@ -241,7 +242,10 @@ fn compose_builds_an_image_when_it_is_missing_or_asked_for() {
     };
     let word = || succeeded(&crash::output(&mut compose("", &["exec", "-T", "web", "/busybox", "env"])));
 
-    assert_refused(&crash::output(compose("one", &["up", "-d"]).env("PANNIER_BUILDER", "").env("PATH", "")), "needs docker, podman or buildah");
+    assert_refused(
+        &crash::output(compose("one", &["up", "-d"]).env("PANNIER_BUILDER", "").env("PATH", "")),
+        "needs docker, podman or buildah",
+    );
     assert_refused(&crash::output(&mut compose("one", &["up", "-d", "--no-build"])), "pannier compose build");
     succeeded(&crash::output(&mut compose("one", &["up", "-d"])));
     succeeded(&crash::output(&mut compose("two", &["up", "-d"])));

@@ -12,21 +12,31 @@ use pannier_util::go_duration;
 
 pub fn of(state: &State, job: &Job) -> JobCondition {
     let condition = state.condition(job, Timestamp::now());
+    let has_steps = state.has_steps(&job.key);
+    let mut problems: Vec<_> = condition.problems.iter().map(|found| problem(job, found, has_steps)).collect();
+    // One retry repeats all failures of a workflow.
+    let is_final = |problem: &&mut JobProblem| problem.kind == status::ProblemKind::Failed && problem.next_try.is_empty();
+    if let Some(first) = problems.iter_mut().find(is_final).filter(|_| has_steps) {
+        first.commands.push(format!("pannier job retry{} {}", namespace_flag(job), job.key.id));
+    }
     JobCondition {
-        status: condition.health.into(),
+        status: if state.is_queued(job) && !job.stop { status::ConditionStatus::Waiting } else { condition.health.into() },
         wanted: condition.wanted,
         running: condition.running,
         canaries: condition.canaries,
         complete: condition.complete,
         finished_at: condition.finished_at.map_or(0, |at| at.0),
-        problems: condition.problems.iter().map(|found| problem(job, found)).collect(),
+        problems,
     }
 }
 
-fn problem(job: &Job, problem: &condition::JobProblem) -> JobProblem {
+fn namespace_flag(job: &Job) -> String {
+    if &*job.key.namespace == "default" { String::new() } else { format!(" -namespace {}", job.key.namespace) }
+}
+
+fn problem(job: &Job, problem: &condition::JobProblem, has_steps: bool) -> JobProblem {
     let example = problem.example.as_ref();
-    let is_default = &*job.key.namespace == "default";
-    let namespace = if is_default { String::new() } else { format!(" -namespace {}", job.key.namespace) };
+    let namespace = namespace_flag(job);
     let id = &job.key.id;
     let mut commands = Vec::new();
     if let Some(example) = example
@@ -53,6 +63,8 @@ fn problem(job: &Job, problem: &condition::JobProblem) -> JobProblem {
         ProblemKind::Failed => match problem.next_try.map(|at| at.since(Timestamp::now()).as_secs()) {
             Some(0) => format!("failed, will be tried again: {cause}"),
             Some(seconds) => format!("failed, will be tried again in {}: {cause}", go_duration::format(Duration::from_secs(seconds))),
+            None if has_steps && example.is_none() => format!("did not succeed: {cause}"),
+            None if has_steps => format!("failed: {cause}"),
             None => {
                 commands.push(format!("pannier job eval{namespace} -force-reschedule {id}"));
                 format!("failed, will not be tried again: {cause}")

@@ -72,7 +72,8 @@ pub struct JobSummary {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JobCondition {
-    /// `running`, `starting`, `asleep`, `complete`, `stopped`, `template`, `restarting`, `unhealthy`, `unplaced` or `failed`.
+    /// `running`, `starting`, `asleep`, `complete`, `stopped`, `template`, `restarting`, `unhealthy`, `unplaced` or `failed`; or
+    /// `waiting` for a run that `max_running` of its parent holds back.
     pub status: ConditionStatus,
     /// Instances that there should be.
     pub wanted: u32,

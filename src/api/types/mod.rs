@@ -40,6 +40,7 @@ pub mod service;
 pub mod stats;
 pub mod status;
 pub mod step;
+pub mod step_rows;
 pub mod task;
 pub mod variable;
 pub mod volume;

@@ -112,7 +112,7 @@ words! {
 
 words! {
     /// The condition of a job in one word.
-    ConditionStatus from JobHealth {
+    ConditionStatus {
         Stopped = "stopped",
         Template = "template",
         Failed = "failed",
@@ -123,6 +123,13 @@ words! {
         Running = "running",
         Complete = "complete",
         Asleep = "asleep",
+        Waiting = "waiting",
+    }
+}
+
+impl From<JobHealth> for ConditionStatus {
+    fn from(health: JobHealth) -> Self {
+        health.name().into()
     }
 }
 

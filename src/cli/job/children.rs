@@ -58,6 +58,7 @@ pub fn table(children: &[JobListStub], now: Timestamp) -> Table {
         let finished = condition(child).map_or(0, |condition| condition.finished_at);
         let end = match phase(child) {
             Some(Phase::Complete | Phase::Failed | Phase::Stopped) => finished,
+            _ if condition(child).is_some_and(|condition| condition.status == ConditionStatus::Waiting) => 0,
             _ => now.0,
         };
         let duration = if end > child.submit_time { time::elapsed(end - child.submit_time) } else { String::new() };
@@ -80,7 +81,7 @@ fn status(child: &JobListStub) -> &str {
 /// Falls back to the job status as [`status`] does. `None` for a status that this build does not know.
 fn phase(child: &JobListStub) -> Option<Phase> {
     match condition(child).map(|condition| &condition.status) {
-        Some(ConditionStatus::Starting | ConditionStatus::Unplaced) => Some(Phase::Pending),
+        Some(ConditionStatus::Starting | ConditionStatus::Unplaced | ConditionStatus::Waiting) => Some(Phase::Pending),
         Some(ConditionStatus::Running | ConditionStatus::Asleep | ConditionStatus::Restarting | ConditionStatus::Unhealthy) => {
             Some(Phase::Running)
         }

@@ -11,6 +11,7 @@ use crate::failures::plural;
 use crate::instances::newest_per_instance;
 use crate::output::{print, print_json};
 use crate::progress::{self, is_unplaced};
+use crate::steps::Steps;
 use crate::style::{Paint, Style};
 use crate::table::{Cell, Pairs, Table, section};
 use crate::{resolve, task_errors};
@@ -18,6 +19,7 @@ use pannier_api::types::allocation::AllocationListStub;
 use pannier_api::types::explain::{GroupExplanation, JobExplanation, PlacedAllocation};
 use pannier_api::types::job::JobCondition;
 use pannier_api::types::status::{ClientStatus, ConditionStatus, Eligibility, JobType, NodeStatus};
+use pannier_util::clock::Timestamp;
 
 /// Explain why each instance of a job runs on its node, and what would help those that cannot be placed
 #[derive(Args)]
@@ -32,7 +34,7 @@ pub struct ExplainArgs {
     /// Print the agent's response as JSON
     #[arg(long)]
     json: bool,
-    /// Show ids in full
+    /// Show ids in full, and all steps of a large workflow
     #[arg(long)]
     verbose: bool,
     #[command(flatten)]
@@ -47,14 +49,16 @@ impl ExplainArgs {
         if self.json {
             print_json(&explanation)?;
         } else {
-            let mut condition = client.job_summary(&id).await?.condition.unwrap_or_default();
+            let summary = client.job_summary(&id).await?;
+            let mut condition = summary.condition.clone().unwrap_or_default();
             let has_ended = !explanation.idle && explanation.groups.iter().any(is_idle);
             let rows = if has_ended || !condition.problems.is_empty() { client.job_allocations(&id, false).await? } else { Vec::new() };
             show_conditions(&mut explanation, &rows);
             // The explanation already gives the reasons for unplaced instances.
             condition.problems.retain(|problem| !is_unplaced(problem));
             let problems = Problems::of(&client, &condition).await;
-            print(&render(&explanation, &condition, &newest_per_instance(&rows), self.verbose, session.style))?;
+            let steps = Steps::of(&summary, self.verbose);
+            print(&render(&explanation, &condition, &newest_per_instance(&rows), &steps, self.verbose, session.style))?;
             // The hints are left out for a token that may not list nodes.
             let nodes = client.list_nodes("").await.unwrap_or_default();
             let ready = nodes
@@ -107,14 +111,30 @@ fn is_idle(group: &GroupExplanation) -> bool {
     group.placed.is_empty() && group.queued == 0
 }
 
-fn render(job: &JobExplanation, condition: &JobCondition, ended: &[&AllocationListStub], verbose: bool, style: Style) -> String {
+fn render(
+    job: &JobExplanation,
+    condition: &JobCondition,
+    ended: &[&AllocationListStub],
+    steps: &Steps<'_>,
+    verbose: bool,
+    style: Style,
+) -> String {
     let mut facts = Pairs::default();
     facts.add("Job", format!("{} ({}, priority {}, version {})", job.id, job.r#type, job.priority, job.version));
     facts.add("Verdict", verdict(job, condition, ended));
     facts.add_some("Next Attempt", &job.next_attempt);
     let mut parts = vec![facts.render(style)];
+    if !steps.is_empty() {
+        parts.push(format!("{}\n{}", style.bold("Steps"), steps.render(style, Timestamp::now())));
+    }
+    let shown = steps.shown_groups();
+    // The table of steps says all about a step without instances.
+    let is_shown = |group: &&GroupExplanation| {
+        shown.as_ref().is_none_or(|shown| shown.contains(&&group.name))
+            && (steps.is_empty() || !is_idle(group) || ended.iter().any(|row| row.task_group == group.name))
+    };
     parts.extend(
-        job.groups.iter().map(|group| {
+        job.groups.iter().filter(is_shown).map(|group| {
             if is_idle(group) { render_ended(&group.name, ended, verbose, style) } else { render_group(group, verbose, style) }
         }),
     );
@@ -126,7 +146,10 @@ fn verdict(job: &JobExplanation, condition: &JobCondition, ended: &[&AllocationL
     let queued: u32 = job.groups.iter().map(|group| group.queued).sum();
     match (placed, queued) {
         _ if job.idle => "stopped, or a template for other jobs: nothing is to be placed".to_owned(),
-        (0, 0) if condition.status == ConditionStatus::Asleep => condition::sentence(condition),
+        (0, 0) if matches!(condition.status, ConditionStatus::Asleep | ConditionStatus::Waiting) => condition::sentence(condition),
+        (0, 0) if condition.status == ConditionStatus::Starting && !condition.problems.is_empty() => {
+            "nothing runs: a step waits".to_owned()
+        }
         (0, 0) if ended.is_empty() => "nothing is placed, and nothing waits".to_owned(),
         (0, 0) => {
             let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
@@ -251,7 +274,7 @@ mod tests {
             }],
         }))
         .unwrap();
-        let text = render(&explanation, &JobCondition::default(), &[], false, Style::PLAIN);
+        let text = render(&explanation, &JobCondition::default(), &[], &Steps::of(&Default::default(), false), false, Style::PLAIN);
         for part in [
             "Job     = web (service, priority 50, version 3)",
             "Verdict = 1 placed, 2 without a place",
@@ -274,7 +297,14 @@ mod tests {
             {"ID": "aaaaaaaa-1", "Name": "sum.g[0]", "TaskGroup": "g", "NodeName": "n1", "ClientStatus": "failed", "CreateIndex": 5},
         ]))
         .unwrap();
-        let text = render(&explanation, &JobCondition::default(), &newest_per_instance(&rows), false, Style::PLAIN);
+        let text = render(
+            &explanation,
+            &JobCondition::default(),
+            &newest_per_instance(&rows),
+            &Steps::of(&Default::default(), false),
+            false,
+            Style::PLAIN,
+        );
         assert!(text.contains("Verdict = nothing runs any more: 1 failed"), "{text}");
         assert!(text.ends_with("bbbbbbbb  g[0]  n2    failed  task \"t\": Terminated: Exit Code: 1"), "{text}");
     }

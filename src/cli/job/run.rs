@@ -166,7 +166,8 @@ async fn print_unchanged(session: &Session, input: &JobspecInput, evaluation: &s
         return Ok(());
     }
     // An older agent does not report a condition.
-    let condition = session.client.job_summary(id).await?.condition.unwrap_or_default();
+    let summary = session.client.job_summary(id).await?;
+    let condition = summary.condition.unwrap_or_default();
     if let Some(failure) = condition.problems.iter().find(|problem| problem.kind == ProblemKind::Deployment) {
         let back = failure.commands.first().cloned().unwrap_or_else(|| format!("pannier job stop {id}"));
         let advice = format!("To try again, change the job, or run `{back}` and then submit it again");
@@ -174,6 +175,9 @@ async fn print_unchanged(session: &Session, input: &JobspecInput, evaluation: &s
     }
     let text = match condition.status {
         ConditionStatus::Asleep => format!("Job {id:?} is unchanged and asleep: the next request starts an instance"),
+        ConditionStatus::Failed if condition.finished_at != 0 && !summary.steps.is_empty() => {
+            format!("Job {id:?} is unchanged and has failed; `pannier job retry {id}` repeats what has failed or was skipped")
+        }
         ConditionStatus::Complete | ConditionStatus::Failed if condition.finished_at != 0 => {
             let why = condition.problems.first().map(|problem| format!(" ({})", problem.message)).unwrap_or_default();
             format!("Job {id:?} is unchanged and has already ended{why}; `pannier job start {id}` runs it again")

@@ -12,6 +12,7 @@ use crate::exit::{Exit, Outcome};
 use crate::local_view::Scope;
 use crate::output::{print, print_json};
 use crate::progress::short;
+use crate::steps::Steps;
 use crate::style::{Paint, Style, printable};
 use crate::table::{Cell, Pairs, Table, section};
 use crate::{failures, ingress, resolve, time, volume};
@@ -55,7 +56,7 @@ pub struct StatusArgs {
     /// Show allocations of an earlier job with the same id too
     #[arg(long)]
     pub all_allocs: bool,
-    /// Show ids in full
+    /// Show ids in full, and all steps of a large workflow
     #[arg(long)]
     pub verbose: bool,
     /// Print JSON
@@ -170,7 +171,14 @@ impl StatusArgs {
         if !report.problems.is_empty() {
             text.push_str(&section(style, "Problems", &report.problems.render(None, style)));
         }
-        text.push_str(&section(style, "Summary", &summary_table(&report.summary).render(style)));
+        let steps = Steps::of(&report.summary, self.verbose);
+        if !steps.is_empty() {
+            text.push_str(&section(style, "Steps", &steps.render(style, now)));
+        }
+        let shown = steps.shown_groups();
+        if shown.is_none() {
+            text.push_str(&section(style, "Summary", &summary_table(&report.summary).render(style)));
+        }
         if !report.routes.is_empty() {
             text.push_str(&section(style, "Ingress", &ingress::render(&report.routes, style)));
         }
@@ -189,7 +197,9 @@ impl StatusArgs {
         if let Some(deployment) = &report.deployment {
             text.push_str(&section(style, "Latest Deployment", &render_deployment(deployment, self.verbose, style)));
         }
-        let table = allocation_table(&report.allocations, self.verbose, now);
+        let of_shown: Option<Vec<_>> =
+            shown.map(|groups| report.allocations.iter().filter(|row| groups.contains(&&row.task_group)).cloned().collect());
+        let table = allocation_table(of_shown.as_ref().unwrap_or(&report.allocations), self.verbose, now);
         let allocations = if table.is_empty() { "No allocations placed".to_owned() } else { table.render(style) };
         text.push_str(&section(style, "Allocations", &allocations));
         text
@@ -234,7 +244,7 @@ async fn problems_of(session: &Session, jobs: &[JobListStub]) -> String {
     for job in jobs {
         let condition = job.job_summary.as_ref().and_then(|summary| summary.condition.as_ref());
         let is_new = Timestamp::now().seconds() - Timestamp(job.submit_time).seconds() < USUAL_START;
-        let is_usual = |status: &ConditionStatus| *status == ConditionStatus::Starting && is_new;
+        let is_usual = |status: &ConditionStatus| *status == ConditionStatus::Waiting || (*status == ConditionStatus::Starting && is_new);
         let Some(condition) = condition.filter(|condition| !condition.problems.is_empty() && !is_usual(&condition.status)) else {
             continue;
         };

@@ -11,7 +11,7 @@ use crate::output::note;
 use crate::progress::Progress;
 use pannier_api::client::ClientError;
 use pannier_api::types::evaluation::Evaluation;
-use pannier_api::types::job::JobCondition;
+use pannier_api::types::job::{JobCondition, JobSummary};
 use pannier_api::types::job_result::JobResult;
 use pannier_api::types::status::{EvalStatus, EvalTrigger, ProblemKind};
 
@@ -25,16 +25,25 @@ pub enum Observation {
     Collected(JobResult),
 }
 
+enum Poll {
+    BeingScheduled,
+    Settled(Box<JobSummary>),
+    /// A later job with the same id does not count.
+    Gone,
+}
+
 pub struct Watch<'a> {
     session: &'a Session,
     job: AwaitedJob<'a>,
     progress: Progress,
     is_first: bool,
+    /// That of the last [`Observation::Settled`].
+    pub summary: JobSummary,
 }
 
 impl<'a> Watch<'a> {
     pub fn new(session: &'a Session, job: AwaitedJob<'a>) -> Self {
-        Self { session, job, progress: Progress::default(), is_first: true }
+        Self { session, job, progress: Progress::default(), is_first: true, summary: JobSummary::default() }
     }
 
     /// Polls after a pause.
@@ -46,8 +55,12 @@ impl<'a> Watch<'a> {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         let observation = match retry(|| self.observe()).await? {
-            Some(observation) => observation,
-            None => {
+            Poll::BeingScheduled => Observation::BeingScheduled,
+            Poll::Settled(summary) => {
+                self.summary = *summary;
+                Observation::Settled(self.summary.condition.clone().unwrap_or_default())
+            }
+            Poll::Gone => {
                 let unknown = || anyhow!("job {:?} was purged or collected, so its result is unknown", self.job.id);
                 Observation::Collected(self.stored_result().await?.ok_or_else(unknown)?)
             }
@@ -68,20 +81,19 @@ impl<'a> Watch<'a> {
         Ok(results.into_iter().find(|result| result.job_id == id && (result.create_index..=result.job_modify_index).contains(&index)))
     }
 
-    /// `None` if the job is gone. A later job with the same id does not count.
-    async fn observe(&self) -> Result<Option<Observation>, ClientError> {
+    async fn observe(&self) -> Result<Poll, ClientError> {
         if self.is_being_scheduled().await? {
-            return Ok(Some(Observation::BeingScheduled));
+            return Ok(Poll::BeingScheduled);
         }
         let summary = match self.session.client.job_summary(self.job.id).await {
             Ok(summary) if summary.create_index <= self.job.index => summary,
             Err(error) if !error.is_not_found() => return Err(error),
-            _ => return Ok(None),
+            _ => return Ok(Poll::Gone),
         };
         if self.is_being_scheduled().await? {
-            return Ok(Some(Observation::BeingScheduled));
+            return Ok(Poll::BeingScheduled);
         }
-        Ok(Some(Observation::Settled(summary.condition.unwrap_or_default())))
+        Ok(Poll::Settled(Box::new(summary)))
     }
 
     /// A delayed retry does not count, because the condition shows it.

@@ -45,6 +45,7 @@ pub async fn change(context: &PageContext, name: &str, form: &Form) -> Result<Ou
             let request = JobEvaluateRequest { job_id: id, eval_options: EvalOptions { force_reschedule: true } };
             put(at("/evaluate"), json!(request)).await?
         }
+        "retry-steps-job" => put(at("/retry"), json!({})).await?,
         "launch-job" => put(at("/periodic/force"), Value::Null).await?,
         "restart-job" if restarts::begin(context, key.clone()) => return back,
         "restart-job" => return Err(RequestError::bad("no instance of the job is running, or a restart is already in progress")),

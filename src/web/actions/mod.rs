@@ -31,6 +31,7 @@ const DONE: &[(&str, &str)] = &[
     ("revert-job", "The earlier version was registered again."),
     ("restart-job", "The instances are being restarted one at a time."),
     ("retry-job", "The job was evaluated again."),
+    ("retry-steps-job", "What had failed or was skipped is being repeated."),
     ("launch-job", "The job was launched."),
     ("run-job", "The job was accepted."),
     ("promote", "The canaries were promoted."),

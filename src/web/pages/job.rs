@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use maud::{Markup, html};
 
-use super::{ingress, job_actions, problems};
+use super::{ingress, job_actions, problems, steps};
 use crate::components::Severity;
 use crate::order::Order;
 use crate::page_context::PageContext;
@@ -49,6 +49,7 @@ pub fn render(context: &PageContext, name: &str, search: &Search) -> Option<Mark
         (job_actions::of_job(context, job, &condition))
         (problems::render(&condition))
         (unplaced(state, job))
+        (steps::of_job(state, job, &condition))
         @if let Some(deployment) = state.latest_deployment(&job.key) { (render_deployment(context, job, deployment)) }
         h2 { "Instances" }
         @if rows.is_empty() { p { "There are no instances." } }

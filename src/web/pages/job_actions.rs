@@ -8,7 +8,7 @@ use crate::page_context::PageContext;
 use pannier_api::types::job::JobCondition;
 use pannier_api::types::status::ProblemKind;
 use pannier_auth::{Capability, Resource};
-use pannier_model::{Deployment, DeploymentGroup, Job, JobType};
+use pannier_model::{Deployment, DeploymentGroup, Job, JobType, TaskGroup};
 use pannier_util::shell::quoted;
 
 pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Markup {
@@ -30,6 +30,11 @@ pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Mar
         .problems
         .iter()
         .any(|problem| matches!(problem.kind, ProblemKind::Failed | ProblemKind::Unplaced | ProblemKind::Restarting));
+    let has_steps = job.has_steps();
+    let can_retry =
+        has_steps && condition.problems.iter().any(|problem| problem.kind == ProblemKind::Failed && problem.next_try.is_empty());
+    // A workflow may have a thousand steps.
+    let can_scale = |group: &&TaskGroup| !(group.scales_on_requests() || (has_steps && job.runs_to_end(group)));
     html! {
         div class="actions" {
             @if job.stop {
@@ -48,11 +53,13 @@ pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Mar
                     @if condition.running > 0 {
                         (action("restart-job", Capability::AllocLifecycle, "Restart…", format!("Restarts {} in place, one at a time.", instances(condition.running)), "restart").render(context))
                     }
-                    @if is_troubled {
+                    @if can_retry {
+                        (action("retry-steps-job", Capability::EvaluateJob, "Retry…", "Repeats what has failed or was skipped.".to_owned(), "retry").render(context))
+                    } @else if is_troubled {
                         (action("retry-job", Capability::EvaluateJob, "Reschedule now…", "Replaces failed instances immediately, without the delay of the reschedule policy.".to_owned(), "eval -force-reschedule").render(context))
                     }
                     @if matches!(job.job_type, JobType::Service | JobType::Batch) {
-                        @for group in job.groups.iter().filter(|group| !group.scales_on_requests()) { (scale(context, job, &group.name, group.count)) }
+                        @for group in job.groups.iter().filter(can_scale) { (scale(context, job, &group.name, group.count)) }
                     }
                 }
                 (action("stop-job", Capability::DeregisterJob, "Stop…", format!("Stops {}. The job stays in the list and can be started again.", instances(condition.running)), "stop").render(context))

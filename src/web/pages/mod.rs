@@ -25,6 +25,8 @@ mod roles;
 pub mod run;
 pub mod servers;
 pub mod services;
+mod step_graph;
+pub mod steps;
 pub mod tokens;
 pub mod topology;
 pub mod variables;

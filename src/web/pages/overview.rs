@@ -21,8 +21,12 @@ pub fn render(context: &PageContext) -> Markup {
     let jobs: Vec<(&Job, JobCondition)> = state.jobs().map(|job| (&**job, state.job_condition(job))).collect();
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     jobs.iter().for_each(|(_, condition)| *counts.entry(condition.status.as_str()).or_default() += 1);
-    let troubled: Vec<_> =
-        jobs.iter().filter(|(_, condition)| !condition.problems.is_empty() && condition.status != ConditionStatus::Starting).collect();
+    let troubled: Vec<_> = jobs
+        .iter()
+        .filter(|(_, condition)| {
+            !condition.problems.is_empty() && !matches!(condition.status, ConditionStatus::Starting | ConditionStatus::Waiting)
+        })
+        .collect();
     let waiting: Vec<&Deployment> = state.deployments().filter(|row| job_actions::is_ready(row)).map(|row| &**row).collect();
     let nodes: Vec<&Node> = state.nodes().filter(|node| node.status != NodeStatus::Ready).map(|node| &**node).collect();
     let is_calm = troubled.is_empty() && waiting.is_empty() && nodes.is_empty();

@@ -11,11 +11,13 @@ use pannier_util::clock::Timestamp;
 const LINES: usize = 5;
 /// Number of a job's problems for which that output is read.
 const MAX_READ: usize = 2;
+/// Number of problems that are shown. A workflow may have one for each step.
+const MAX_SHOWN: usize = 20;
 
 pub fn render(condition: &JobCondition) -> Markup {
     html! {
         ul class="problems" {
-            @for (number, problem) in condition.problems.iter().enumerate() {
+            @for (number, problem) in condition.problems.iter().take(MAX_SHOWN).enumerate() {
                 li {
                     @if !problem.group.is_empty() { strong { (problem.group) } ": " }
                     @if problem.count > 1 { (problem.count) " instances " }
@@ -30,6 +32,7 @@ pub fn render(condition: &JobCondition) -> Markup {
                     @for command in &problem.commands { (components::command(command)) }
                 }
             }
+            @if condition.problems.len() > MAX_SHOWN { li { (condition.problems.len() - MAX_SHOWN) " more" } }
         }
     }
 }
