@@ -8,7 +8,6 @@ use std::process::{Child, Command, Stdio};
 use serde_json::json;
 
 use crate::support::containers::{Registry, can_run, enter_own_network};
-use crate::support::program;
 use crate::support::{TestAgent, program};
 
 const PROGRAMS: [&str; 3] = ["busybox", "docker-registry", "skopeo"];
