@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
+use futures_util::FutureExt;
 
 use super::receiver::{DigestOf, Receiver, TemporaryPath};
 use super::{Blobs, HELD, INCOMING, Sources, entries, link, lock, touch};
@@ -103,7 +103,7 @@ impl Blobs {
             if copies.get(image).is_some_and(|copy| !copy.is_finished()) {
                 return CopyState::Copying;
             }
-            if let Some(Ok(Err(cause))) = copies.remove(image).and_then(|copy| copy.now_or_never()) {
+            if let Some(Ok(Err(cause))) = copies.remove(image).and_then(FutureExt::now_or_never) {
                 return CopyState::Failed(cause);
             }
             if let Some(size) = self.complete_size(image) {
