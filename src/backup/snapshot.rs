@@ -24,6 +24,14 @@ pub struct Snapshot {
     pub added_bytes: u64,
 }
 
+/// What to do about a snapshot that is listed, but then not found.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Missing {
+    /// A prune may have removed it meanwhile.
+    Skip,
+    Fail,
+}
+
 impl Snapshot {
     pub(crate) fn of(file: &SnapshotFile) -> Self {
         let summary = file.summary.as_ref();
@@ -42,11 +50,11 @@ impl Snapshot {
 impl Repository {
     /// Complete backups, oldest first.
     pub fn snapshots(&self) -> Result<Vec<Snapshot>> {
-        Ok(self.snapshot_files()?.iter().map(Snapshot::of).collect())
+        Ok(self.snapshot_files(Missing::Skip)?.iter().map(Snapshot::of).collect())
     }
 
     /// Oldest first.
-    pub(crate) fn snapshot_files(&self) -> Result<Vec<SnapshotFile>> {
+    pub(crate) fn snapshot_files(&self, missing: Missing) -> Result<Vec<SnapshotFile>> {
         let mut files = Vec::new();
         for (id, _) in self.store.list(Kind::Snapshot)? {
             match self.snapshot_file(id) {
@@ -54,8 +62,7 @@ impl Repository {
                     let position = files.partition_point(|other: &SnapshotFile| (&other.time, other.id) < (&file.time, file.id));
                     files.insert(position, file);
                 }
-                // A prune has removed it meanwhile.
-                Err(error) if error == Kind::Snapshot.missing(&id) => {}
+                Err(error) if missing == Missing::Skip && error == Kind::Snapshot.missing(&id) => {}
                 Err(error) => return Err(error),
             }
         }

@@ -6,6 +6,7 @@ use crate::error::Result;
 use crate::progress::Progress;
 use crate::reader::Reader;
 use crate::repository::Repository;
+use crate::snapshot::Missing;
 use crate::store::Kind;
 
 /// Part `round % parts` of the data. So `parts` consecutive rounds read everything.
@@ -26,7 +27,7 @@ impl Repository {
     pub fn verify(&self, share: Share, progress: &Progress) -> Result<Verified> {
         let _lock = self.lock_for_reading()?;
         // A concurrent backup writes packs, index and snapshot in this order, so they are listed in the reverse one.
-        let roots: Vec<_> = self.snapshot_files()?.iter().map(|snapshot| snapshot.tree).collect();
+        let roots: Vec<_> = self.snapshot_files(Missing::Skip)?.iter().map(|snapshot| snapshot.tree).collect();
         let index_files = self.store.list(Kind::Index)?;
         let reader = Reader::new(self, &self.backend(progress))?;
         let mut used = reader.used_blobs(&roots)?;

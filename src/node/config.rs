@@ -14,7 +14,6 @@ use crate::garbage::GarbageOptions;
 use crate::offline_cache::OfflineCacheOptions;
 use pannier_artifacts::ArtifactOptions;
 use pannier_model::node::DEFAULT_HTTP_PORT;
-use pannier_model::volume::MKDIR_PLUGIN;
 use pannier_model::{DeviceGroup, HostVolume, MebiBytes, MegaHertz, Text};
 use pannier_network::{NetworkConfig, NetworkError};
 use pannier_volumes::Store;
@@ -151,9 +150,9 @@ impl NodeConfig {
         self.client_dir().join("run")
     }
 
-    /// It has a directory of its own, because external plugins name their directories by the ids of volumes, too.
+    /// External plugins name their directories by the ids or names of volumes. Neither can start with `_`.
     pub fn volume_store(&self) -> Store {
-        Store::new(self.volumes_dir.join(MKDIR_PLUGIN))
+        Store::new(self.volumes_dir.join("_mkdir"))
     }
 
     pub fn volume_plugins(&self) -> Plugins {

@@ -7,8 +7,20 @@ use std::path::{Path, PathBuf};
 pub enum VolumeError {
     #[error("the volume's data is missing: there is no directory {}. Mount its disk again, or restore a backup", .0.display())]
     Missing(PathBuf),
-    #[error("the volume's data is missing: {} is now another directory, and empty. Mount its disk again; to use it as it is, put a file into it", .0.display())]
-    Replaced(PathBuf),
+    #[error(
+        "the volume's data is missing: there is no directory {}, but the node has the newer copy {}, which the cluster's state does not \
+         know. To use that copy, rename it to the missing directory",
+        path.display(),
+        newer.display()
+    )]
+    Superseded { path: PathBuf, newer: PathBuf },
+    #[error(
+        "the volume's data is missing: {} is now another directory. Mount its disk again; to use the directory as it is, remove the \
+         file {} on the node",
+        path.display(),
+        record.display()
+    )]
+    Replaced { path: PathBuf, record: PathBuf },
     #[error("{} exists already", .0.display())]
     Exists(PathBuf),
     #[error("cannot {action} {}: {source}", path.display())]

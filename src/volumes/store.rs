@@ -3,6 +3,7 @@
 //! ```text
 //! ROOT/ID/2                  copy 2, complete
 //! ROOT/ID/3.staging          copy 3, while a move or a restore writes it
+//! ROOT/ID/2.replaces         has the number of the copy to retire when the restored copy 2 is in use
 //! ROOT/ID/1.retired-SECONDS  copy 1, replaced at this Unix time
 //! ```
 //!
@@ -16,6 +17,7 @@ use std::time::Duration;
 
 use crate::error::{VolumeError, failed};
 use pannier_model::VolumeId;
+use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::clock::Timestamp;
 
 /// How long a retired copy is kept.
@@ -67,6 +69,14 @@ impl Store {
         if is_directory(&path) { Ok(path) } else { Err(VolumeError::Missing(path)) }
     }
 
+    /// As [`Self::existing`], for the copy that the servers name. The error names a newer copy, if there is one.
+    pub fn in_use(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        self.existing(id, copy).map_err(|missing| match self.copies(id).into_iter().max().filter(|newest| *newest > copy) {
+            Some(newest) => VolumeError::Superseded { path: self.path(id, copy), newer: self.path(id, newest) },
+            None => missing,
+        })
+    }
+
     /// Where a copy is while it is written.
     pub fn staging_path(&self, id: VolumeId, copy: u32) -> PathBuf {
         self.directory(id).join(format!("{copy}{STAGING}"))
@@ -80,6 +90,40 @@ impl Store {
         if let Ok(path) = self.existing(id, copy) {
             return Err(VolumeError::Exists(path));
         }
+        self.make_staging(id, copy)
+    }
+
+    /// Returns an empty directory for a restore. A complete copy of this number stays as it is.
+    pub fn stage_restore(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        self.discard_staging(id, copy)?;
+        self.make_staging(id, copy)
+    }
+
+    /// Completes a restore whose content is on the disk. `replaced` is the copy in use, if this node has it.
+    pub fn commit_restore(&self, id: VolumeId, copy: u32, replaced: Option<u32>, now: Timestamp) -> Result<(), VolumeError> {
+        if let Some(replaced) = replaced {
+            let note = self.note_of_replaced(id, copy);
+            atomic_file::write(&note, replaced.to_string().as_bytes(), Mode::Private, Durability::Synced)
+                .map_err(failed("write", &note))?;
+        }
+        // An attempt whose report was lost may have left a copy with other content.
+        self.retire(id, copy, now)?;
+        self.commit_synced(id, copy).map(drop)
+    }
+
+    /// Retires the copy that the restored `copy` has replaced. Other copies stay: they may have data that no other has.
+    pub fn retire_replaced(&self, id: VolumeId, copy: u32, now: Timestamp) -> Result<(), VolumeError> {
+        let note = self.note_of_replaced(id, copy);
+        let Some(replaced) = fs::read_to_string(&note).ok().and_then(|text| text.parse().ok()) else { return Ok(()) };
+        self.retire(id, replaced, now)?;
+        fs::remove_file(&note).map_err(failed("remove", &note))
+    }
+
+    fn note_of_replaced(&self, id: VolumeId, copy: u32) -> PathBuf {
+        self.directory(id).join(format!("{copy}.replaces"))
+    }
+
+    fn make_staging(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
         let staging = self.staging_path(id, copy);
         self.make_root()?;
         make(&self.directory(id))?;

@@ -66,7 +66,7 @@ fn parameters_of_mkdir_are_checked() {
 }
 
 #[test]
-fn another_directory_is_accepted_only_with_data() {
+fn another_directory_is_accepted_only_when_the_record_is_removed() {
     let dir = tempfile::tempdir().unwrap();
     let (path, record) = (dir.path().join("data"), dir.path().join("records/7"));
     assert!(matches!(identity::check(&path, &record), Err(VolumeError::Missing(_))));
@@ -74,8 +74,26 @@ fn another_directory_is_accepted_only_with_data() {
     identity::check(&path, &record).unwrap();
     identity::check(&path, &record).unwrap();
     fs::rename(&path, dir.path().join("unmounted")).unwrap();
-    fs::create_dir_all(path.join("lost+found")).unwrap();
-    assert!(matches!(identity::check(&path, &record), Err(VolumeError::Replaced(_))));
-    fs::write(path.join("rows"), "restored").unwrap();
+    fs::create_dir(&path).unwrap();
+    fs::write(path.join("stray"), "").unwrap();
+    assert!(matches!(identity::check(&path, &record), Err(VolumeError::Replaced { .. })));
+    fs::remove_file(&record).unwrap();
     identity::check(&path, &record).unwrap();
+}
+
+#[test]
+fn a_restore_retires_only_the_copy_that_it_replaces_and_only_after_its_success() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, now) = (Store::new(dir.path().to_owned()), Timestamp(0));
+    for copy in [1, 2, 5] {
+        mkdir::create(&store, ID, copy, Options::default()).unwrap();
+    }
+    assert!(matches!(store.in_use(ID, 0), Err(VolumeError::Superseded { newer, .. }) if newer == store.path(ID, 5)));
+    store.stage_restore(ID, 5).unwrap();
+    store.discard_staging(ID, 5).unwrap();
+    store.stage_restore(ID, 9).unwrap();
+    store.commit_restore(ID, 9, Some(1), now).unwrap();
+    assert_eq!(store.retired(), []);
+    store.retire_replaced(ID, 9, now).unwrap();
+    assert_eq!(store.retired().iter().map(|retired| retired.copy).collect::<Vec<_>>(), [1]);
 }

@@ -21,8 +21,9 @@ case $1 in
 fingerprint) echo '{"version": "1.2.3"}' ;;
 create)
   case $DHV_PARAMETERS in *fail*) echo '{"error": "the pool is full"}'; exit 1 ;; esac
-  mkdir -p "$DHV_VOLUMES_DIR/$DHV_VOLUME_ID"
-  echo "{\"path\": \"$DHV_VOLUMES_DIR/$DHV_VOLUME_ID\", \"bytes\": $DHV_CAPACITY_MIN_BYTES}" ;;
+  case $DHV_PARAMETERS in *above*) DHV_VOLUME_NAME= ;; *below*) DHV_VOLUME_NAME=db/below ;; esac
+  mkdir -p "$DHV_VOLUMES_DIR/$DHV_VOLUME_NAME"
+  echo "{\"path\": \"$DHV_VOLUMES_DIR/$DHV_VOLUME_NAME\", \"bytes\": $DHV_CAPACITY_MIN_BYTES}" ;;
 delete) rm -r "$DHV_CREATED_PATH" ;;
 esac
 "#;
@@ -111,15 +112,15 @@ fn a_new_volume_gets_the_files_and_the_owner_of_the_image() {
 
 #[test]
 fn a_writer_starts_only_after_the_previous_one_has_ended() {
-    writers_take_turns(CREATED);
+    writers_take_turns(CREATED, true);
 }
 
 #[test]
 fn an_instance_never_shares_a_volume_with_its_predecessor() {
-    writers_take_turns(&CREATED.replace("create", "access_mode = \"single-node-multi-writer\"\n create"));
+    writers_take_turns(&CREATED.replace("create", "access_mode = \"single-node-multi-writer\"\n create"), false);
 }
 
-fn writers_take_turns(group: &str) {
+fn writers_take_turns(group: &str, loses_list: bool) {
     let Some(mut agent) = start() else { return };
     // The first writer ignores the request to stop until the test creates the file `go`.
     let writer = |name: &str| {
@@ -132,7 +133,12 @@ fn writers_take_turns(group: &str) {
     agent.run_job(&writer("a"));
     first_output(&agent, "db");
     assert!(command(&agent, &["delete", "-yes", "-force", "db"]).expect_err("a refusal").contains("in use"));
-    restart(&mut agent, || {});
+    let list = agent.data_dir().join("client/host-volumes");
+    restart(&mut agent, || {
+        if loses_list {
+            fs::remove_file(list).expect("the list of volumes");
+        }
+    });
     agent.cli_ok(&["job", "stop", "-detach", "-purge", "db"]);
     agent.run_job(&writer("b"));
     let waits = |row: &Value| row["TaskStates"].to_string().contains("still writes to it");
@@ -213,4 +219,34 @@ fn plugins_and_registered_directories_provide_volumes() {
     command(&agent, &["delete", "-yes", "-purge", "db"]).unwrap();
     agent.wait("the purge", || agent.get("/v1/volumes?deleted=true") == serde_json::json!([]));
     assert!(aside.join("rows").exists());
+}
+
+#[test]
+fn a_plugin_never_gets_or_deletes_the_directory_of_another_volume() {
+    let Some(agent) = start() else { return };
+    let create = |name: &str, rest: &str| submit(&agent, &["create"], &format!("name = {name:?}\nplugin_id = \"script\"\n{rest}"));
+    create("db", "").unwrap();
+    let (data, id, node) = (path(&agent), volume(&agent)["ID"].as_str().unwrap().to_owned(), volume(&agent)["NodeID"].to_string());
+    fs::write(data.join("rows"), "").unwrap();
+    agent.cli_ok(&["namespace", "apply", "other"]);
+    for (name, rest, expected) in [
+        ("db", "namespace = \"other\"", "has the same name"),
+        ("logs", "parameters {\n above = true\n}", "the data of the built-in volumes"),
+        ("logs", "parameters {\n below = true\n}", "the data of the volume"),
+    ] {
+        let error = create(name, rest).unwrap_err();
+        assert!(error.contains(expected), "{rest}: {error}");
+    }
+    create("mkdir", "").unwrap();
+    command(&agent, &["delete", "-yes", "db"]).unwrap();
+    assert!(create("db", "").unwrap_err().contains("delete -purge"));
+    assert!(data.join("rows").exists());
+    command(&agent, &["delete", "-yes", "-purge", &id]).unwrap();
+    create("db", "").unwrap();
+    assert!(!data.join("rows").exists());
+
+    submit(&agent, &["register"], &format!("name = \"same\"\nnode_id = {node}\nhost_path = {data:?}")).unwrap();
+    command(&agent, &["delete", "-yes", "-purge", "db"]).unwrap();
+    agent.wait("the purge", || agent.get("/v1/volumes?deleted=true") == serde_json::json!([]));
+    assert!(data.exists());
 }

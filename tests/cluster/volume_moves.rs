@@ -75,7 +75,7 @@ fn acknowledged(cluster: &Cluster, node: &str) -> Vec<String> {
 
 /// The directories of the volume on a node, but not the retired ones.
 fn copies(cluster: &Cluster, node: &str) -> Vec<PathBuf> {
-    let all = children(cluster.agent(node).data_dir().join("host_volumes/mkdir")).into_iter().flat_map(children);
+    let all = children(cluster.agent(node).data_dir().join("host_volumes/_mkdir")).into_iter().flat_map(children);
     all.filter(|path| !path.to_string_lossy().contains(".retired-")).collect()
 }
 
@@ -147,7 +147,7 @@ fn a_database_moves_by_command_and_by_drain_and_stays_after_a_failure() {
     let output = cluster.cli("s1", &["volume", "move", "db", "c2"]);
     assert!(output.contains("Moved volume \"db\" to node \"c2\""), "{output}");
     verify(&mut cluster, "c2");
-    let retired = children(cluster.agent("c1").data_dir().join("host_volumes/mkdir")).into_iter().flat_map(children);
+    let retired = children(cluster.agent("c1").data_dir().join("host_volumes/_mkdir")).into_iter().flat_map(children);
     assert_eq!(retired.filter(|copy| copy.join("db").exists()).count(), 1);
 
     cluster.cli("s1", &["node", "eligibility", "-disable", "c1"]);

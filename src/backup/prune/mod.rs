@@ -19,7 +19,7 @@ use crate::progress::Progress;
 use crate::reader::{Reader, UsedBlobs};
 use crate::repository::{PACK_BYTES, Repository};
 use crate::retention::Retention;
-use crate::snapshot::Snapshot;
+use crate::snapshot::{Missing, Snapshot};
 use crate::store::Kind;
 use pannier_util::atomic_file;
 
@@ -42,7 +42,8 @@ impl Repository {
     /// removed if a snapshot that would stay lacks data.
     pub fn prune(&self, retention: &Retention, progress: &Progress) -> Result<Pruned> {
         let lock = self.lock(Access::Exclusive)?;
-        let snapshots = self.snapshot_files()?;
+        // The data of a snapshot that is skipped would count as unused.
+        let snapshots = self.snapshot_files(Missing::Fail)?;
         let times: Vec<_> = snapshots.iter().map(|snapshot| snapshot.time.timestamp()).collect();
         let (mut kept, mut removed) = (Vec::new(), Vec::new());
         for (snapshot, stays) in snapshots.iter().zip(retention.keeps(&times, jiff::Timestamp::now())) {

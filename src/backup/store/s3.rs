@@ -1,11 +1,15 @@
 //! A repository in a bucket of S3 or a compatible server.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use md5::{Digest as _, Md5};
 use reqwest::{Client, Method, Url};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
@@ -111,7 +115,14 @@ impl Bucket {
     async fn attempt(&self, request: &Request, region: Option<&str>) -> Result<Bytes, DownloadError> {
         let url = s3::request_url(&request.url, region);
         let mut builder = self.client.request(request.method.clone(), url.clone());
-        for (name, value) in self.credentials.headers(request.method.as_str(), &url, &request.body, region.unwrap_or(DEFAULT_REGION)) {
+        let mut headers = BTreeMap::new();
+        // A bucket with Object Lock refuses an upload without a checksum.
+        if request.method == Method::PUT {
+            headers.insert("content-md5", STANDARD.encode(Md5::digest(&request.body)));
+        }
+        for (name, value) in
+            self.credentials.headers_with(headers, request.method.as_str(), &url, &request.body, region.unwrap_or(DEFAULT_REGION))
+        {
             builder = builder.header(name, value);
         }
         if let Some(range) = &request.range {

@@ -22,9 +22,12 @@ impl Address {
         let invalid =
             |problem: &str| BackupError::InvalidTarget(format!("{problem}; write s3://BUCKET/PREFIX or https://HOST/BUCKET/PREFIX"));
         let text = target.url.strip_prefix("s3:").unwrap_or(&target.url);
+        let is_virtual_host = target.is_virtual_host && !text.starts_with("//");
         let text = match text.strip_prefix("//") {
-            // As for artifacts, a name with a dot or a port is a host.
-            Some(rest) if rest.split('/').next().is_some_and(|name| name.contains(['.', ':'])) => format!("https://{rest}"),
+            // The name is never a host, because buckets are often named like domains of others.
+            Some(rest) if rest.split('/').next().is_some_and(|name| name.contains([':', '@'])) => {
+                return Err(invalid("s3:// is followed by a bucket at Amazon, not by a host"));
+            }
             Some(rest) => format!("https://s3.amazonaws.com/{rest}"),
             None if text.contains("://") => text.to_owned(),
             None => format!("https://{text}"),
@@ -42,7 +45,7 @@ impl Address {
         let path = percent::decode_lossy(bucket.path());
         let mut names = path.split('/').filter(|name| !name.is_empty());
         let authority = bucket.authority().to_owned();
-        let (server, bucket_name) = if target.is_virtual_host || has_bucket_in_host(&bucket) {
+        let (server, bucket_name) = if is_virtual_host || has_bucket_in_host(&bucket) {
             bucket.set_path("/");
             let dot = authority.rfind(".s3.").or_else(|| authority.rfind(".s3-")).or_else(|| authority.find('.'));
             let dot = dot.ok_or_else(|| invalid("the host names no bucket"))?;
@@ -71,7 +74,7 @@ mod tests {
         for (url, is_virtual_host, bucket, prefix, name) in [
             ("s3://b/p/q", false, "https://s3.amazonaws.com/b/", "p/q/", "s3:https://s3.amazonaws.com/b/p/q"),
             ("s3:s3.amazonaws.com/b", false, "https://s3.amazonaws.com/b/", "", "s3:https://s3.amazonaws.com/b"),
-            ("s3://store.lab:9000/b/", false, "https://store.lab:9000/b/", "", "s3:https://store.lab:9000/b"),
+            ("s3://b.example.com/p", true, "https://s3.amazonaws.com/b.example.com/", "p/", "s3:https://s3.amazonaws.com/b.example.com/p"),
             ("s3:http://store:9000/b//p q/", false, "http://store:9000/b/", "p q/", "s3:http://store:9000/b/p q"),
             ("https://a.b.s3.amazonaws.com/p", false, "https://a.b.s3.amazonaws.com/", "p/", "s3:https://s3.amazonaws.com/a.b/p"),
             ("https://b.store.lab/p", true, "https://b.store.lab/", "p/", "s3:https://store.lab/b/p"),
@@ -83,7 +86,16 @@ mod tests {
 
     #[test]
     fn bad_urls_are_refused_without_quoting_them() {
-        for url in ["", "s3://", "https://host", "ftp://host/b", "https://key:hidden@host/b", "s3://b/p?key=hidden", "s3://b/../c"] {
+        for url in [
+            "",
+            "s3://",
+            "https://host",
+            "ftp://host/b",
+            "https://key:hidden@host/b",
+            "s3://b/p?key=hidden",
+            "s3://b/../c",
+            "s3://host:9000/b",
+        ] {
             let message = parse(url, false).err().unwrap().to_string();
             assert!(message.contains("s3://BUCKET/PREFIX") && !message.contains("hidden"), "{url}: {message}");
         }

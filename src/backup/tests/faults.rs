@@ -15,12 +15,14 @@ use crate::store::{Kind, Store};
 struct Failing {
     store: Arc<dyn Store>,
     changes: AtomicI32,
+    /// The path of a file that is listed, but not found.
+    hidden: String,
 }
 
 impl Failing {
     fn repository(fixture: &Fixture, changes: i32) -> Repository {
         let mut repository = Repository::open(&fixture.target, PASSWORD).unwrap();
-        repository.store = Arc::new(Self { store: repository.store.clone(), changes: AtomicI32::new(changes) });
+        repository.store = Arc::new(Self { store: repository.store.clone(), changes: AtomicI32::new(changes), hidden: String::new() });
         repository
     }
 
@@ -39,7 +41,7 @@ impl Store for Failing {
     }
 
     fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {
-        self.store.read(path, range)
+        if path == self.hidden { Ok(None) } else { self.store.read(path, range) }
     }
 
     fn write(&self, path: &str, content: Bytes) -> Result<()> {
@@ -100,6 +102,19 @@ fn prune_that_ends_at_any_step_loses_nothing() {
             return assert!(changes >= 7);
         }
     }
+}
+
+#[test]
+fn prune_fails_if_a_listed_snapshot_is_not_found() {
+    let fixture = Fixture::new();
+    fixture.write("file", "content");
+    let snapshot = fixture.back_up();
+    let (id, _) = fixture.repository.store.list(Kind::Snapshot).unwrap()[0];
+    let mut repository = Repository::open(&fixture.target, PASSWORD).unwrap();
+    let hidden = Kind::Snapshot.path(&id);
+    repository.store = Arc::new(Failing { store: repository.store.clone(), changes: AtomicI32::new(i32::MAX), hidden });
+    assert_eq!(repository.prune(&LAST, &Progress::default()), Err(Kind::Snapshot.missing(&id)));
+    fixture.assert_restores_source(&snapshot);
 }
 
 #[test]

@@ -109,6 +109,7 @@ fn full_and_unreachable_targets_and_broken_lists_are_errors() {
     for _ in 0..2 {
         assert!(store.files("data").unwrap_err().to_string().contains("not a list"));
     }
-    server.join().unwrap();
+    let upload = server.join().unwrap().remove(0);
+    assert!(upload.contains("content-md5: 1B2M2Y8AsgTpgAmY7PhCfg==") && upload.contains("SignedHeaders=content-md5;"), "{upload}");
     assert!(Repository::open(&target, PASSWORD).err().unwrap().to_string().contains("cannot be reached"));
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use serde_json::Value;
 
 use crate::condition::{self, Problems};
 use crate::connection::Connection;
@@ -65,7 +66,8 @@ impl ExplainArgs {
                 .iter()
                 .filter(|node| node.status == NodeStatus::Ready && node.scheduling_eligibility == Eligibility::Eligible)
                 .count();
-            for hint in single_node_groups(&explanation, ready) {
+            let job = client.job(&id).await.ok();
+            for hint in single_node_groups(&explanation, job.as_ref().map_or(&Value::Null, |job| job.json()), ready) {
                 print(&format!("\n{hint}"))?;
             }
             if !problems.is_empty() {
@@ -87,8 +89,8 @@ fn show_conditions(job: &mut JobExplanation, rows: &[AllocationListStub]) {
 }
 
 /// Describes the groups of a service whose instances all run on one node, for instance after an outage of the other nodes. The scheduler
-/// does not rebalance them automatically.
-fn single_node_groups(job: &JobExplanation, ready_nodes: usize) -> Vec<String> {
+/// does not rebalance them automatically. A group with a volume is left out: it stays with its data, or would lose it.
+fn single_node_groups(job: &JobExplanation, specification: &Value, ready_nodes: usize) -> Vec<String> {
     let is_on_one_node = |group: &&GroupExplanation| {
         let mut nodes = group.placed.iter().map(|row| &row.node_name);
         let first = nodes.next();
@@ -102,8 +104,12 @@ fn single_node_groups(job: &JobExplanation, ready_nodes: usize) -> Vec<String> {
             group.name, group.name, job.id
         )
     };
+    let has_volumes = |name: &str| {
+        let group = specification["TaskGroups"].as_array().into_iter().flatten().find(|group| group["Name"] == name);
+        group.and_then(|group| group["Volumes"].as_object()).is_some_and(|volumes| !volumes.is_empty())
+    };
     let may_move = job.r#type == JobType::Service && ready_nodes > 1;
-    job.groups.iter().filter(|_| may_move).filter(is_on_one_node).map(describe).collect()
+    job.groups.iter().filter(|group| may_move && !has_volumes(&group.name)).filter(is_on_one_node).map(describe).collect()
 }
 
 /// Whether the group has neither placed nor queued instances.
@@ -252,9 +258,12 @@ mod tests {
             let placed = ["n1", second].map(|node| json!({"NodeName": node}));
             serde_json::from_value(json!({"ID": "web", "Type": "service", "Groups": [{"Name": "api", "Placed": placed}]})).unwrap()
         };
-        let found = single_node_groups(&job("n1"), 3);
+        let with_volume = |group: &str| json!({"TaskGroups": [{"Name": group, "Volumes": {"data": {}}}]});
+        assert!(single_node_groups(&job("n1"), &with_volume("api"), 3).is_empty());
+        let other = with_volume("db");
+        let found = single_node_groups(&job("n1"), &other, 3);
         assert!(found.len() == 1 && found[0].contains("pannier job restart -reschedule -group api web"), "{found:?}");
-        assert!(single_node_groups(&job("n2"), 3).is_empty() && single_node_groups(&job("n1"), 1).is_empty());
+        assert!(single_node_groups(&job("n2"), &other, 3).is_empty() && single_node_groups(&job("n1"), &other, 1).is_empty());
     }
 
     #[test]

@@ -22,9 +22,21 @@ pub struct Credentials {
 impl Credentials {
     /// The headers that authorize a request.
     pub fn headers(&self, method: &str, url: &Url, body: &[u8], region: &str) -> BTreeMap<&'static str, String> {
+        self.headers_with(BTreeMap::new(), method, url, body, region)
+    }
+
+    /// Adds the headers that authorize a request to `headers`, which are signed, too. Their names are in lower case.
+    pub fn headers_with(
+        &self,
+        mut headers: BTreeMap<&'static str, String>,
+        method: &str,
+        url: &Url,
+        body: &[u8],
+        region: &str,
+    ) -> BTreeMap<&'static str, String> {
         let digits: String =
             Timestamp::now().rfc3339().chars().take("2026-01-02T03:04:05".len()).filter(char::is_ascii_alphanumeric).collect();
-        let mut headers = BTreeMap::from([("x-amz-content-sha256", sha256(body)), ("x-amz-date", format!("{digits}Z"))]);
+        headers.extend([("x-amz-content-sha256", sha256(body)), ("x-amz-date", format!("{digits}Z"))]);
         headers.extend(self.token.clone().map(|token| ("x-amz-security-token", token)));
         let authorization = self.sign(method, url, &headers, region);
         headers.insert("authorization", authorization);

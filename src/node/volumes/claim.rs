@@ -106,6 +106,18 @@ impl Known {
         self.runners.upgrade()?.get(allocation).filter(|runner| !runner.view().over)
     }
 
+    /// Counts the allocations that have run as users of the volumes that are known now.
+    pub(super) fn add_started_users(&mut self) {
+        let Some(runners) = self.runners.upgrade() else { return };
+        for view in runners.all().into_iter().map(|(_, runner)| runner.view()).filter(|view| view.has_started() && !view.over) {
+            for (_, request) in requests(&view.assignment) {
+                let user = self.requested(&view.assignment, request).map(|volume| User::new(volume, &view.assignment, request));
+                let new = user.filter(|user| !self.users.contains(user));
+                self.users.extend(new);
+            }
+        }
+    }
+
     fn try_claim(&mut self, node: &Node, assignment: &Assignment) -> Result<ClaimedVolumes, Obstacle> {
         let (mut claimed, mut users) = (ClaimedVolumes::new(), Vec::new());
         for (label, request) in requests(assignment) {
@@ -154,15 +166,9 @@ impl Known {
 impl NodeVolumes {
     /// Counts the restored allocations that have run as users of their volumes. No task claims a volume before this call.
     pub fn restore_users(&self, runners: &Arc<Runners>) {
-        let views: Vec<_> = runners.all().into_iter().map(|(_, runner)| runner.view()).collect();
         self.known.send_modify(|known| {
-            for view in views.iter().filter(|view| view.has_started() && !view.over) {
-                for (_, request) in requests(&view.assignment) {
-                    let user = known.requested(&view.assignment, request).map(|volume| User::new(volume, &view.assignment, request));
-                    known.users.extend(user);
-                }
-            }
             known.runners = Arc::downgrade(runners);
+            known.add_started_users();
         });
     }
 

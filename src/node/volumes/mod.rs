@@ -13,6 +13,7 @@ mod claim;
 mod context;
 mod mounts;
 mod moves;
+mod overlap;
 mod provision;
 mod upkeep;
 
@@ -59,6 +60,8 @@ struct Known {
     is_confirmed: bool,
     /// What this run of the agent has found on the disk, with the number of the copy.
     found: BTreeMap<VolumeId, (u32, VolumeStatus)>,
+    /// What plugins have returned in this run of the agent. The servers may not know it yet.
+    plugin_paths: BTreeMap<VolumeId, PathBuf>,
     users: Vec<claim::User>,
     /// Empty until the allocations of the journal are restored.
     runners: Weak<Runners>,
@@ -96,7 +99,12 @@ impl NodeVolumes {
         }
         self.known.send_modify(|known| {
             known.volumes.clone_from(&work.volumes);
+            // The stored list may have been missing or outdated.
+            if !known.is_confirmed {
+                known.add_started_users();
+            }
             known.is_confirmed = true;
+            known.plugin_paths.retain(|id, _| work.volume(*id).is_some());
             known.found.retain(|id, _| work.volume(*id).is_some());
         });
         self.work.send_replace(Some(Arc::new(work)));

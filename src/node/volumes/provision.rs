@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Context;
+use super::overlap::{is_external, is_purging};
 use pannier_isolation::disk_quota::Project;
-use pannier_model::volume::{MKDIR_PLUGIN, Volume, VolumeOperation, VolumeStatus};
+use pannier_model::volume::{MKDIR_PLUGIN, Volume, VolumeStatus};
 use pannier_model::{Text, VolumeId};
 use pannier_rpc::volumes::VolumeReport;
 use pannier_util::blocking;
@@ -57,7 +58,7 @@ impl Provisioner {
             let volume = volumes.volume(id);
             let report = match &volume {
                 // Only a current order removes data, not a stored one.
-                Some(volume) if volume.operation == Some(VolumeOperation::Purge) && is_confirmed => self.purge(volume).await,
+                Some(volume) if is_purging(volume) && is_confirmed => self.purge(volume).await,
                 Some(volume) if !volume.is_deleted() => self.check(volume, is_confirmed).await,
                 _ => None,
             };
@@ -107,8 +108,21 @@ impl Provisioner {
             None => self.call_plugin(volume).await?,
         };
         let checked = on_disk(move || {
-            identity::check(&path, &identity_record(&context, own.id))?;
-            Ok((real_path(path), size))
+            let (path, record) = (real_path(path), identity_record(&context, own.id));
+            if is_external(&own) && own.path().is_none_or(|known| Path::new(&**known) != path) {
+                let (store, mut reserved) = (real_path(context.store.root().to_owned()), Ok(()));
+                context.shared.volumes.known.send_if_modified(|known| {
+                    reserved = known.reserve_path(&own, &path, &store);
+                    false
+                });
+                reserved?;
+            }
+            // No task has written to a volume that was never ready.
+            if own.path().is_none() {
+                let _ = fs::remove_file(&record);
+            }
+            identity::check(&path, &record)?;
+            Ok((path, size))
         });
         // The plugin may be able to mount it again.
         checked.await.inspect_err(|_| self.created = None)
@@ -120,6 +134,12 @@ impl Provisioner {
         if let Some((_, provided)) = self.created.as_ref().filter(|(earlier, _)| *earlier == request) {
             return Ok(provided.clone());
         }
+        if volume.path().is_none() {
+            let mut known = self.context.shared.volumes.known.subscribe();
+            let purged = async { known.wait_for(|known| known.namesake(volume).is_none_or(|other| !is_purging(other))).await.is_ok() };
+            let _ = tokio::time::timeout(CHECK_INTERVAL, purged).await;
+            known.borrow().check_name(volume)?;
+        }
         self.context.store.make_root()?;
         let provided = self.context.shared.config.volume_plugins().create(volume).await?;
         self.created = Some((request, provided.clone()));
@@ -130,10 +150,14 @@ impl Provisioner {
         self.context.until_unused(volume.id).await;
         let (context, own) = (Arc::clone(&self.context), Arc::clone(volume));
         let purged = async {
-            let is_external = volume.registered_path.is_none() && *volume.plugin != *MKDIR_PLUGIN;
             // A plugin cleans up itself when it fails to make a volume.
-            if let Some(path) = volume.path().filter(|_| is_external) {
-                self.context.shared.config.volume_plugins().delete(volume, path).await?;
+            if let Some(path) = volume.path().filter(|_| is_external(volume)) {
+                let is_needed = self.context.shared.volumes.known.borrow().is_needed(volume, Path::new(&**path));
+                if is_needed {
+                    tracing::warn!(id = %volume.id, %path, "the directory of a deleted volume stays, because another volume uses it");
+                } else {
+                    self.context.shared.config.volume_plugins().delete(volume, path).await?;
+                }
             }
             on_disk(move || {
                 let project = Project::of_directory(&context.store.path(own.id, own.copy));
@@ -155,7 +179,7 @@ fn provide_directory(context: &Context, volume: &Volume) -> Result<Provided, Vol
     // A restored snapshot may be from before the volume was ready.
     let has_had_data = || !store.copies(volume.id).is_empty() || store.retired().iter().any(|retired| retired.volume == volume.id);
     let path = match volume.path().is_some() || volume.copy > 0 || has_had_data() {
-        true => store.existing(volume.id, volume.copy)?,
+        true => store.in_use(volume.id, volume.copy)?,
         false => mkdir::create(store, volume.id, volume.copy, mkdir::Options::parse(&volume.parameters)?)?,
     };
     let size = if volume.capacity_min > 0 { volume.capacity_min } else { volume.capacity_max };
@@ -164,12 +188,8 @@ fn provide_directory(context: &Context, volume: &Volume) -> Result<Provided, Vol
     if size > 0 && (is_unused || Project::of_directory(&path).is_some()) {
         limit(&path, volume, size);
     }
-    if is_unused && volume.operation.is_none() {
-        for older in store.copies(volume.id).into_iter().filter(|copy| *copy < volume.copy) {
-            if let Err(error) = store.retire(volume.id, older, Timestamp::now()) {
-                tracing::warn!(id = %volume.id, %error, "cannot retire an older copy of a volume");
-            }
-        }
+    if is_unused && let Err(error) = store.retire_replaced(volume.id, volume.copy, Timestamp::now()) {
+        tracing::warn!(id = %volume.id, %error, "cannot retire the replaced copy of a volume");
     }
     Ok((real_path(path), size))
 }

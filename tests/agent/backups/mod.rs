@@ -196,3 +196,26 @@ fn a_schedule_an_action_and_a_stop() {
     agent.cli_ok(&["volume", "create", specification.to_str().unwrap()]);
     assert!(agent.cli_ok(&["volume", "backup", "logs"]).contains("0 files"));
 }
+
+#[test]
+fn restores_spare_a_copy_that_a_restored_state_does_not_know() {
+    let Some(site) = Site::start() else { return };
+    let agent = &site.agent;
+    let (specification, snapshot) = (agent.dir.path().join("volume.hcl"), agent.dir.path().join("state.snap"));
+    fs::write(&specification, format!("name = \"db\"\nbackup {{\n target = {:?}\n}}", site.target.path())).unwrap();
+    agent.cli_ok(&["volume", "create", specification.to_str().unwrap()]);
+    agent.cli_ok(&["volume", "backup", "db"]);
+    agent.cli_ok(&["operator", "snapshot", "save", snapshot.to_str().unwrap()]);
+    let first = data(agent, "db");
+    agent.cli_ok(&["volume", "restore", "-yes", "db"]);
+    agent.wait("the first copy to be retired", || !first.exists());
+    let second = data(agent, "db");
+
+    agent.cli_ok(&["operator", "snapshot", "restore", snapshot.to_str().unwrap()]);
+    let problem = || agent.get("/v1/volume/host/db")["Problem"].to_string();
+    agent.wait("the status to name the newer copy", || problem().contains(second.to_str().unwrap()));
+    refused(agent, &["volume", "restore", "-yes", "-backup", "deadbeef", "db"]);
+    assert!(second.exists());
+    agent.cli_ok(&["volume", "restore", "-yes", "db"]);
+    assert!(data(agent, "db") != second && second.exists());
+}

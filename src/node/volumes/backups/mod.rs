@@ -6,7 +6,7 @@ mod tasks;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, Semaphore};
 
 use super::{Context, WorkReceiver};
 use pannier_model::VolumeId;
@@ -20,6 +20,7 @@ const PARALLEL_BACKUPS: usize = 2;
 /// Each order has a task. It is cancelled when its order is gone.
 pub(super) async fn run(context: Arc<Context>, mut work: WorkReceiver) {
     let turns = Arc::new(Semaphore::new(PARALLEL_BACKUPS));
+    let pausing = Arc::new(Mutex::new(()));
     let mut running: BTreeMap<(VolumeId, Timestamp), OwnedTask> = BTreeMap::new();
     loop {
         let orders = work.borrow_and_update().as_ref().map(|work| work.backups.clone()).unwrap_or_default();
@@ -27,7 +28,7 @@ pub(super) async fn run(context: Arc<Context>, mut work: WorkReceiver) {
         running.retain(|known, _| orders.iter().any(|order| key(order) == *known));
         for order in orders {
             running.entry(key(&order)).or_insert_with(|| {
-                let run = run::Run { context: Arc::clone(&context), work: work.clone(), order };
+                let run = run::Run { context: Arc::clone(&context), work: work.clone(), order, pausing: Arc::clone(&pausing) };
                 OwnedTask::spawn(Box::pin(run.execute(Arc::clone(&turns))))
             });
         }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::tasks::{self, Users};
@@ -36,6 +36,8 @@ pub(super) struct Run {
     pub context: Arc<Context>,
     pub work: WorkReceiver,
     pub order: BackupOrder,
+    /// Allows one pause on the node at a time. Two backups may freeze the same task, and the first to end would thaw it.
+    pub pausing: Arc<Mutex<()>>,
 }
 
 impl Run {
@@ -109,6 +111,7 @@ impl Run {
             match receive(&mut worker).await? {
                 WorkerEvent::Progress(next) => _ = progress.send_replace(next),
                 WorkerEvent::ReadyToPause => {
+                    let _pausing = self.pausing.lock().await;
                     let began = Instant::now();
                     if let Some(outcome) = self.pause(&mut worker, progress).await? {
                         return Ok(outcome);
@@ -161,17 +164,12 @@ impl Run {
 
     /// Writes a new copy beside the one in use. The leader then switches to it.
     async fn restore(&self, snapshot: Text, copy: u32, progress: &ProgressSender) -> Result<BackupOutcome, Failure> {
-        if self.volume().is_some_and(|volume| volume.copy == copy) {
+        let replaced = self.volume().map(|volume| volume.copy);
+        if replaced == Some(copy) {
             return Err("the new copy is in use already".into());
         }
         let (id, store) = (self.order.volume, self.context.store.clone());
-        let staged = blocking::run(move || {
-            // These are left from an attempt that did not switch, and may have other content.
-            store.retire(id, copy, Timestamp::now())?;
-            store.discard_staging(id, copy)?;
-            store.stage(id, copy)
-        });
-        let destination = staged.await??;
+        let destination = blocking::run(move || store.stage_restore(id, copy)).await??;
         let restored = async {
             let mut worker = self.start(WorkerTask::Restore { snapshot, destination }).await?;
             loop {
@@ -184,8 +182,11 @@ impl Run {
         };
         let outcome = restored.await.unwrap_or_else(BackupOutcome::failed);
         let (store, is_complete) = (self.context.store.clone(), outcome.error.is_none());
-        blocking::run(move || if is_complete { store.commit_synced(id, copy).map(drop) } else { store.discard_staging(id, copy) })
-            .await??;
+        let ended = blocking::run(move || match is_complete {
+            true => store.commit_restore(id, copy, replaced, Timestamp::now()),
+            false => store.discard_staging(id, copy),
+        });
+        ended.await??;
         Ok(outcome)
     }
 

@@ -118,7 +118,9 @@ fn restore(server: &Server, state: &State, request: RestoreVolume, now: Timestam
     if replaced.is_none() {
         (volume.node, row.awaits_restore) = (node, true);
     }
-    let task = BackupTask::Restore { snapshot, copy: volume.copy + 1 };
+    // The index of the log only grows, so a copy that a restored state does not know has another number.
+    let copy = volume.copy.max(state.index() as u32).checked_add(1).ok_or_else(|| invalid("there is no number left for a copy"))?;
+    let task = BackupTask::Restore { snapshot, copy };
     row.run = Some(BackupRun { started_at: now, node: Some(node), policy, repository, task, progress: BackupProgress::default() });
     Ok((row, volume))
 }
