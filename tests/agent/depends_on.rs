@@ -47,7 +47,7 @@ fn trace(dir: &Path) -> String {
 
 #[test]
 fn a_batch_job_passes_outputs_on_and_a_retry_after_a_crash_repeats_only_the_failure() {
-    let (mut agent, dir) = (TestAgent::start_persistent(""), tempfile::tempdir().unwrap());
+    let (mut agent, dir) = (TestAgent::start(), tempfile::tempdir().unwrap());
     let dir = dir.path();
     let convert = "count = 3\n max_running = 1\n depends_on \"extract\" {}";
     let groups = [
@@ -90,21 +90,21 @@ fn bad_blocks_and_bad_outputs_are_clear_failures() {
 fn a_migration_runs_once_and_its_failure_takes_the_update_back() {
     let (agent, dir) = (TestAgent::start(), tempfile::tempdir().unwrap());
     let dir = dir.path();
-    let deploy = |migration: &str, web: &str| {
+    let deploy = |migration: &str, web: &str, count: u32| {
         let groups = [
             group("db", "", "exec sleep 300", dir),
             group("migrate", "run_once = true\n depends_on \"db\" {}", migration, dir),
-            group("web", "depends_on \"migrate\" {}", web, dir),
+            group("web", &format!("count = {count}\n depends_on \"migrate\" {{}}"), web, dir),
         ];
         run(&agent, dir, "update { min_healthy_time = \"300ms\" }", &groups)
     };
-    let (code, output) = deploy("true", "exec sleep 300");
+    let (code, output) = deploy("true", "exec sleep 300", 1);
     assert_eq!((code, &*trace(dir)), (Some(0), "db migrate web"), "{output}");
     agent.cli_ok(&["system", "gc"]);
     agent.cli_ok(&["job", "scale", "flow", "web", "2"]);
     agent.wait("the second instance", || trace(dir) == "db migrate web web");
 
-    let (code, output) = deploy("false", "exec sleep 301");
+    let (code, output) = deploy("false", "exec sleep 301", 2);
     assert!(code != Some(0) && output.contains("migrate"), "{output}");
     agent.wait("the rollback", || {
         let deployment = agent.get("/v1/job/flow/deployment");
