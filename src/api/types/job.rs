@@ -279,9 +279,9 @@ pub struct JobPlanResponse {
     pub created_evals: Vec<super::evaluation::Evaluation>,
     pub diff: Option<serde_json::Value>,
     pub annotations: Option<PlanAnnotations>,
-    /// Absent when there are none: clients test for that.
-    #[serde(rename = "FailedTGAllocs", deserialize_with = "null_as_default", skip_serializing_if = "BTreeMap::is_empty")]
-    pub failed_tg_allocs: BTreeMap<String, AllocationMetric>,
+    /// Null when there are none: clients test for that.
+    #[serde(rename = "FailedTGAllocs")]
+    pub failed_tg_allocs: Option<BTreeMap<String, AllocationMetric>>,
     /// RFC 3339.
     pub next_periodic_launch: Option<String>,
     #[serde(deserialize_with = "null_as_default")]

@@ -48,7 +48,7 @@ fn null_and_absence_read_as_empty() {
     }))
     .unwrap();
     assert_eq!(plan.annotations.unwrap().desired_tg_updates["web"].in_place_update, 1);
-    assert_eq!(plan.failed_tg_allocs["web"].dimension_exhausted["memory"], 1);
+    assert_eq!(plan.failed_tg_allocs.as_ref().unwrap()["web"].dimension_exhausted["memory"], 1);
 }
 
 #[test]

@@ -122,11 +122,12 @@ fn render(response: &JobPlanResponse, jobspec: &str, style: Style, defaults: Opt
         }
         parts.push(diff::render(&difference, style, defaults.is_none()));
     }
-    let verdict = if response.failed_tg_allocs.is_empty() {
+    let failed = response.failed_tg_allocs.clone().unwrap_or_default();
+    let verdict = if failed.is_empty() {
         style.paint(Paint::Good, "- All tasks would be placed.")
     } else {
         let head = style.paint(Paint::Waiting, "- WARNING: not all allocations would be placed.");
-        format!("{head}\n{}", indent(&failures::render(&response.failed_tg_allocs)))
+        format!("{head}\n{}", indent(&failures::render(&failed)))
     };
     parts.push(format!("{}\n{verdict}", style.bold("Scheduler dry-run:")));
     if let Some(annotations) = response.annotations.as_ref().filter(|annotations| !annotations.preempted_allocs.is_empty()) {

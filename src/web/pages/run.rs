@@ -175,7 +175,7 @@ async fn plan(context: &PageContext, form: &Form) -> Result<Markup, RequestError
                 @for (count, what) in effects.iter().filter(|(count, _)| *count > 0) { li { (count) @if *count == 1 { " instance is " } @else { " instances are " } (what) } }
                 @if effects.iter().all(|(count, _)| *count == 0) { li { "No instance is affected." } }
             }
-            @for (group, metrics) in &plan.failed_tg_allocs {
+            @for (group, metrics) in plan.failed_tg_allocs.iter().flatten() {
                 p class="bad" { "Some instances of group " (group) " cannot be placed:" }
                 ul { @for limit in &metrics.quota_exhausted { li { "Quota: " (limit) } } @for missing in &metrics.missing { li { (missing.nodes) " nodes: " (missing.what) } } @for change in &metrics.changes { li { "Possible solution: " (change) } } }
             }
