@@ -33,7 +33,7 @@ impl<'a> Steps<'a> {
     }
 
     pub fn render(&self, style: Style, now: Timestamp) -> String {
-        let mut table = Table::new(["Stage", "Step", "State", "Instances", "Duration", "Depends On"]);
+        let mut table = Table::new(["Stage", "Step", "State", "Instances", "Duration", "Dependencies"]);
         for row in step_rows::excerpt(&self.rows, self.limit) {
             table.row([
                 row.stage.to_string().into(),

@@ -33,15 +33,15 @@ fn every_view_says_what_a_step_waits_for_and_names_the_retry() {
     ];
     let file = dir.join("flow.hcl");
     std::fs::write(&file, format!("job \"flow\" {{\n{BATCH}\n{}}}\n", groups.concat())).unwrap();
-    let waits = "3 load waiting 0 of 1 done waits for convert (succeeded)";
+    let waits = "3 load waiting 0 of 1 done waits for convert to succeed";
     assert_has(&agent.cli_ok(&["job", "run", file.to_str().unwrap()]), &[waits]);
     agent.wait("the second step", || agent.get("/v1/job/flow/summary")["Steps"][1]["StartedAt"] != 0);
     for command in ["status", "explain"] {
         let text = agent.cli_ok(&["job", command, "flow"]);
-        assert_has(&text, &["Depends On\n1 extract succeeded 1 of 1 done ", "s\n2 convert running 0 of 1 done, 1 running ", waits]);
+        assert_has(&text, &["Dependencies\n1 extract succeeded 1 of 1 done ", "s\n2 convert running 0 of 1 done, 1 running ", waits]);
     }
     let html = page(&agent, "/ui/jobs/flow@default");
-    assert_has(&html, &["1 succeeded, 1 running, 1 waiting", "waits for convert (succeeded)"]);
+    assert_has(&html, &["1 succeeded, 1 running, 1 waiting", "waits for convert to succeed"]);
     assert_eq!((html.matches("<path ").count(), html.matches("<path class=\"open\"").count()), (3, 1), "{html}");
 
     std::fs::write(dir.join("go"), "").unwrap();

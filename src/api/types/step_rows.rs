@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::job::JobCondition;
 use super::status::{ConditionStatus, StepState};
 use super::step::{Step, StepDependency};
+use pannier_model::workflow::Condition;
 use pannier_util::clock::Timestamp;
 use pannier_util::go_duration;
 
@@ -127,16 +128,19 @@ impl StepRow<'_> {
         let all = || self.step.depends_on.iter();
         let waits = self.step.state == StepState::Waiting && !self.is_stopped;
         let listed: Vec<_> = all().filter(|one| !one.is_met).chain(all().filter(|one| one.is_met && !waits)).collect();
-        let describe = |one: &&StepDependency| match one.job.as_str() {
-            "" => format!("{} ({})", one.group, one.condition),
-            job => format!("{} of job {job} ({})", one.group, one.condition),
+        let describe = |one: &&StepDependency| {
+            let known = Condition::NAMES.into_iter().find(|(name, _)| *name == one.condition);
+            let condition = known.map_or(one.condition.as_str(), |(_, condition)| condition.infinitive());
+            let job = if one.job.is_empty() { String::new() } else { format!(" of job {}", one.job) };
+            format!("{}{job} {condition}", one.group)
         };
         let named = listed.iter().take(MAX_NAMED).map(describe).collect::<Vec<_>>().join(", ");
         let text = if listed.len() > MAX_NAMED { format!("{named} and {} more", listed.len() - MAX_NAMED) } else { named };
         match waits {
             true if listed.is_empty() => self.step.reason.clone(),
             true => format!("waits for {text}"),
-            false => text,
+            false if listed.is_empty() => text,
+            false => format!("needs {text}"),
         }
     }
 }

@@ -57,7 +57,7 @@ fn address(job: &Job) -> String {
 fn table(rows: &[&StepRow<'_>]) -> Markup {
     html! {
         table {
-            thead { tr { th { "Step" } th { "State" } th { "Instances" } th { "Duration" } th { "Depends on" } } }
+            thead { tr { th { "Step" } th { "State" } th { "Instances" } th { "Duration" } th { "Dependencies" } } }
             tbody {
                 @for row in rows {
                     tr {
