@@ -192,12 +192,6 @@ impl Block {
         self.blocks.sort_by_key(|block| kinds.iter().position(|kind| block.kind == *kind));
     }
 
-    /// The block at a path of kinds and labels.
-    pub fn find_mut(&mut self, path: &[(&str, &str)]) -> Option<&mut Self> {
-        let Some(((kind, label), rest)) = path.split_first() else { return Some(self) };
-        self.blocks.iter_mut().find(|block| block.kind == *kind && block.label == *label)?.find_mut(rest)
-    }
-
     /// The text, and the origin of each of its lines.
     pub fn render(&self) -> (String, Vec<Place>) {
         let mut output = Output::default();

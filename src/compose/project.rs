@@ -39,16 +39,6 @@ impl Project {
     pub fn service(&self, name: &str) -> Option<&Service> {
         self.services.iter().find(|service| service.name == name)
     }
-
-    /// Makes a service run another image, such as the one that was built for it.
-    pub fn set_image(&mut self, service: &str, image: &str) {
-        for known in self.services.iter_mut().filter(|known| known.name == service) {
-            image.clone_into(&mut known.image);
-        }
-        for config in self.jobs.iter_mut().filter_map(|job| job.find_mut(&[("group", service), ("task", service), ("config", "")])) {
-            config.set("image", image);
-        }
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

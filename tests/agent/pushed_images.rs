@@ -248,6 +248,8 @@ fn compose_builds_an_image_when_it_is_missing_or_asked_for() {
     );
     assert_refused(&crash::output(&mut compose("one", &["up", "-d", "--no-build"])), "pannier compose build");
     succeeded(&crash::output(&mut compose("one", &["up", "-d"])));
+    // The cache of buildah 1.28 does not notice another value of the argument.
+    fs::write(project.join("web/Recipe"), dockerfile.replace("$WORD", "two")).unwrap();
     succeeded(&crash::output(&mut compose("two", &["up", "-d"])));
     assert!(word().contains("WORD=one"));
     succeeded(&crash::output(&mut compose("two", &["up", "-d", "--build"])));

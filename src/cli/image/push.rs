@@ -88,6 +88,7 @@ fn read(source: &str) -> anyhow::Result<Vec<ExportedImage>> {
     let is_name = source.parse::<Reference>().is_ok() && !source.ends_with(".tar");
     // The directory `web` is more often the source code of the image `web` than that image.
     if !is_name || path.is_file() || path.join("index.json").is_file() {
+        path.metadata().with_context(|| format!("cannot read {source}"))?;
         return export::read_path(path).with_context(|| format!("cannot read {source}"));
     }
     let builders = Builder::installed();

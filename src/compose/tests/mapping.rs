@@ -163,12 +163,11 @@ services:
         - {action: sync+exec, path: app/src, target: /src, ignore: [tmp/], exec: {command: kill -HUP 1}}
 ";
     let directory = Directory::new(compose).with_variable("FROM_SHELL", "2");
-    let mut project = directory.project();
+    let project = directory.project();
     let service = project.services[0].clone();
     let (build, rule) = (service.build.unwrap(), &service.watch[0]);
     assert_eq!((service.image.as_str(), build.context), ("shop-web", directory.path("app").display().to_string()));
     assert_eq!(json!([build.args, build.flags]), json!([[["A", "1"], ["FROM_SHELL", "2"]], ["--no-cache"]]));
     assert_eq!((rule.action, &rule.path, rule.exec.len()), (WatchAction::SyncExec, &directory.path("app/src"), 3));
-    project.set_image("web", "web@sha256:1");
-    assert_eq!(task(&project, "web")["Config"]["image"], "web@sha256:1");
+    assert_eq!(task(&project, "web")["Config"]["image"], "shop-web");
 }
