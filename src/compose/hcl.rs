@@ -73,7 +73,9 @@ impl From<i64> for Expression {
 
 impl From<Duration> for Expression {
     fn from(duration: Duration) -> Self {
-        go_duration::format(duration).as_str().into()
+        let text = go_duration::format(duration);
+        let short = text.strip_suffix("0s").filter(|rest| rest.ends_with('m')).unwrap_or(&text);
+        short.strip_suffix("0m").filter(|rest| rest.ends_with('h')).unwrap_or(short).into()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use pannier_config::yaml::{self, FromYaml, Position, Problem, Scalar};
+use pannier_config::yaml::{self, FromYaml, Position, Problem, Scalar, YamlError};
 
 use crate::sources::{Place, Sources};
 use crate::text::Text;
@@ -12,6 +12,8 @@ const NODE_BYTES: usize = 100;
 const MAX_DOCUMENT_BYTES: usize = 8 << 20;
 /// Keys are searched one by one, so this limits the time.
 const MAX_ENTRIES: usize = 2_000;
+/// How often a file is parsed again with a bracket moved.
+const MAX_REPAIRS: usize = 100;
 
 #[derive(Clone)]
 pub struct Node {
@@ -100,11 +102,15 @@ pub fn parse(text: &str, file: Place, sources: &Sources) -> Option<Node> {
             spaced.extend(["  ".repeat(line.len() - rest.len()).as_str(), rest]);
         }
     }
-    match yaml::only_document::<Shared>(if spaced.is_empty() { text } else { &spaced }) {
+    match document(if spaced.is_empty() { text } else { &spaced }) {
         Ok(Some(shared)) => sources.spend(shared.bytes, file).map(|()| shared.expand(file, sources)),
         Ok(None) => Some(Node::new(Value::Null, file)),
         Err(error) => {
             let help = match error.problem {
+                Problem::Syntax(_) if text.contains('\u{a0}') => {
+                    "the file has no-break spaces, as from a web page: replace them with spaces"
+                }
+                Problem::Syntax(_) if text.trim_start().starts_with("```") => "remove the lines with ``` around the file's content",
                 Problem::Syntax(_) if first_tabbed.is_some() && spaced.is_empty() => "the file mixes tabs and spaces: indent with spaces",
                 Problem::Syntax(_) => "check the indentation, and put quotes around values that have `: ` or begin with a symbol",
                 Problem::SecondDocument => "put each document into its own file, and name them with -f",
@@ -114,6 +120,28 @@ pub fn parse(text: &str, file: Place, sources: &Sources) -> Option<Node> {
             None
         }
     }
+}
+
+/// Docker accepts a closing `]` or `}` in the column of its key, and many files have one. YAML wants it further right.
+fn document(text: &str) -> Result<Option<Shared>, YamlError> {
+    let mut error = match yaml::only_document(text) {
+        Err(error) => error,
+        parsed => return parsed,
+    };
+    let mut text = text.to_owned();
+    for _ in 0..MAX_REPAIRS {
+        let start: usize = text.split_inclusive('\n').take(error.position.line.saturating_sub(1)).map(str::len).sum();
+        let is_indentation = matches!(&error.problem, Problem::Syntax(message) if message.contains("indentation"));
+        if !is_indentation || !text[start..].trim_start_matches(' ').starts_with([']', '}']) {
+            break;
+        }
+        text.insert_str(start, "  ");
+        match yaml::only_document(&text) {
+            Err(next) => error = next,
+            parsed => return parsed,
+        }
+    }
+    Err(error)
 }
 
 fn place(file: Place, position: Position) -> Place {

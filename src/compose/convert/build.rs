@@ -29,7 +29,9 @@ pub fn convert(context: &Context<'_>, service: &Fields<'_>, group: &mut Group<'_
         Some(image) if !is_name => _ = image.expected::<()>("the name of an image, such as `redis:7`"),
         _ => name.clone_into(&mut group.service.image),
     }
-    group.config.set_at("image", group.service.image.as_str(), image.map_or(group.place, |image| image.place));
+    // After an error, a placeholder spares the user a second one.
+    let written = if group.service.image.is_empty() { "missing" } else { group.service.image.as_str() };
+    group.config.set_at("image", written, image.map_or(group.place, |image| image.place));
     match service.text("pull_policy") {
         Some("always") if group.service.build.is_none() => group.config.set("force_pull", true),
         None | Some("missing" | "if_not_present" | "build") => {}

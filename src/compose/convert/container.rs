@@ -74,7 +74,7 @@ fn command_line(service: &Fields<'_>, group: &mut Group<'_>) {
         let Some(field) = service.get(key) else { continue };
         match (words(field), key) {
             (words, "entrypoint") if words.is_empty() => group.config.set(name, Expression::texts(&[""])),
-            (words, _) if words.is_empty() && service.get("entrypoint").is_none() => {
+            (words, _) if words.is_empty() && service.get("entrypoint").is_none() && field.node.text().is_none_or(str::is_empty) => {
                 field.warn("an empty `command` has no effect", "name the image's `entrypoint` to run it without arguments");
             }
             (words, _) if words.is_empty() => {}

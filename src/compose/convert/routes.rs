@@ -47,6 +47,9 @@ pub fn convert(context: &Context<'_>, service: &Fields<'_>, extension: &Fields<'
     if labels.remove("traefik.enable").is_some_and(|enabled| enabled.eq_ignore_ascii_case("false")) || labels.is_empty() {
         return;
     }
+    if !labels.keys().any(|key| key.contains(".routers.")) {
+        return field.warn("the labels of Traefik have no effect without a router", "give the service `hosts` in `x-pannier`");
+    }
     if has_ingress {
         return field.warn("the labels of Traefik have no effect", "the routes of `x-pannier` replace them");
     }

@@ -58,7 +58,7 @@ services:
   web:
     image: web:${TAG}
     env_file: [first.env, {path: second.env}, {path: none.env, required: false}, {path: raw.env, format: raw}]
-    command: serve --name "$QUOTED" 'a  b' c\ d --empty '' $${HOME} && ls
+    command: serve --name "$PLAIN" 'a  b' c\ d --empty '' $${HOME} && ls
     environment:
       A: ${EMPTY:-one} ${EMPTY-two} ${UNSET-three} ${TAG:+four} ${EMPTY+five} ${EMPTY:+six}
       B: ${UNSET:-${ALSO_UNSET:-${TAG}}} ${UNSET:-{"a"}} $$TAG $$$TAG $2y$10$abc $ 5$
@@ -91,8 +91,10 @@ x-more: &more {image: other, working_dir: /srv}
 services:
   web:
     <<: [*common, *more]
-    environment: [A=own, C=own, GONE=own]
-    command: [a, b]
+    environment: {A: own, C: own, GONE: own}
+    command: [
+      a, b
+    ]
     ports: ["8080:80", "127.0.0.1:9000-9001:90-91", "70"]
     volumes: ["one:/data", "one:/other"]
     healthcheck: {test: curl -f localhost, interval: 5s}
@@ -148,7 +150,7 @@ services:
         .with("common/app.env", "FROM_FILE=common\n")
         .with("db/compose.yaml", "services:\n  db: {image: 'db:$VERSION', environment: [O=$OUTER], env_file: db.env}\n")
         .with("db/.env", "VERSION=17\nOUTER=inner\n")
-        .with("db/db.env", "V=$VERSION\n")
+        .with("db/db.env", "V=$OUTER\n")
         .with("cache/a.yaml", "services:\n  cache: {image: cache, command: a}\n")
         .with("cache/b.yaml", "services:\n  cache: {command: $WORD}\n")
         .with("cache/custom.env", "WORD=b\n");
