@@ -91,7 +91,7 @@ fn watch_sends_saved_files_and_restarts_with_them() {
     enter_own_network();
     let registry = Registry::start();
     let image = registry.push("app:1", &json!({"Cmd": ["sh", "-c", "cat /etc/app.conf > /tmp/read; exec sleep 600"]}));
-    let (agent, dir) = (TestAgent::start(), tempfile::tempdir().unwrap());
+    let (mut agent, dir) = (TestAgent::start(), tempfile::tempdir().unwrap());
     let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).unwrap();
     fs::create_dir(dir.path().join("src")).unwrap();
     let rules = [
@@ -107,17 +107,22 @@ fn watch_sends_saved_files_and_restarts_with_them() {
         write(name, text);
     }
     let _watch = Background::start(&agent, &["compose", "-p", "dev", "--project-directory", dir.path().to_str().unwrap(), "watch"]);
-    let wait_output = |command: &[&str], expected: &str| {
+    let wait_output = |agent: &TestAgent, command: &[&str], expected: &str| {
         let arguments = [&["alloc", "exec", "-job", "dev"], command].concat();
         agent.wait(&format!("{command:?} to print {expected:?}"), || agent.cli(&arguments).stdout == expected.as_bytes());
     };
-    wait_output(&["cat", "/tmp/read", "/app/old", "/tmp/seen"], "firstolda");
+    wait_output(&agent, &["cat", "/tmp/read", "/app/old", "/tmp/seen"], "firstolda");
 
     write("src/new", "new");
     fs::remove_file(dir.path().join("src/old")).unwrap();
     write("list", "b");
-    wait_output(&["ls", "/app"], "new\n");
-    wait_output(&["cat", "/tmp/seen"], "b");
+    wait_output(&agent, &["ls", "/app"], "new\n");
+    wait_output(&agent, &["cat", "/tmp/seen"], "b");
     write("app.conf", "second");
-    wait_output(&["cat", "/tmp/read", "/app/new"], "secondnew");
+    wait_output(&agent, &["cat", "/tmp/read", "/app/new"], "secondnew");
+
+    agent.kill_agent();
+    write("src/new", "saved meanwhile");
+    agent.launch();
+    wait_output(&agent, &["cat", "/app/new"], "saved meanwhile");
 }

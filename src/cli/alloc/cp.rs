@@ -21,7 +21,7 @@ use pannier_util::file_stream::{self, Sender, Trust};
 #[command(after_help = "\
 Examples:
   pannier alloc cp 0a1b2c3d:/var/log/app ./logs
-  pannier alloc cp -job ./site/. web:/usr/share/nginx/html
+  pannier alloc cp -job -task web ./site/. shop:/usr/share/nginx/html
 
 Directories are copied with their content; DIR/. copies only the content. The task needs no tools for this.
 The files are read and written as the task's user. Permissions and links are kept, owners and times are not.")]
@@ -58,6 +58,9 @@ impl CpArgs {
         let session = self.connection.open()?.or_local_view(Scope::Local).await;
         let allocation = task::allocation_with(&session, allocation, self.job, self.task.as_deref()).await?;
         let task = RemoteTask { name: task::task(&allocation, self.task.as_deref())?, client: session.client, allocation: allocation.id };
+        if self.job && self.task.is_none() {
+            note(&format!("Using task {:?} of allocation {}; -task names another task.", task.name, &task.allocation[..8]));
+        }
         if is_upload {
             task.put(path, file_stream::name_of(&self.source), tree(self.source.clone().into())).await?;
         } else {

@@ -28,6 +28,7 @@ use pannier_compose::{Project, WatchAction, WatchRule};
 const GOAL: Goal = Goal { needs_health: false, timeout: None };
 /// How often the command looks for containers that have started.
 const CONTAINERS_INTERVAL: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Start a project, and apply changes of its files by the rules in `develop.watch`
 #[derive(Args)]
@@ -61,8 +62,9 @@ struct Watched {
     synced: BTreeMap<String, Option<String>>,
     /// Changes that no container was running for.
     pending: Changes,
-    /// Changes that a container did not get. They are sent again with the next change or start.
+    /// Changes that a container did not get. They are sent again with the next change or start, or at `retry_at`.
     failed: Changes,
+    retry_at: Option<Instant>,
 }
 
 impl WatchArgs {
@@ -82,6 +84,7 @@ impl WatchArgs {
                     synced: BTreeMap::new(),
                     pending: Changes::default(),
                     failed: Changes::default(),
+                    retry_at: None,
                 });
             }
         }
@@ -96,10 +99,11 @@ impl WatchArgs {
         let deployed = DeployedProject::require(&session.client, &project.name, &[]).await?;
         note("Watching the files. After Ctrl-C the services go on; `pannier compose down` stops them.");
         let logs = async {
-            if !self.quiet
-                && let Err(error) = logs::follow(&session, &deployed, &[], From::LastLines(10)).await
-            {
-                note(&format!("The logs have ended: {error:#}"));
+            let mut from = From::LastLines(10);
+            // The watch itself reports that the cluster cannot be reached.
+            while !self.quiet && logs::follow(&session, &deployed, &[], from).await.is_err() {
+                from = From::LastLines(0);
+                tokio::time::sleep(CONTAINERS_INTERVAL).await;
             }
             std::future::pending().await
         };
@@ -117,16 +121,27 @@ async fn deploy(session: &Session, project: &Project, services: &[String]) -> an
     Box::pin(submit::deploy(session, project, GOAL, true)).await
 }
 
-/// Failures are reported, and the next change tries again.
+/// Failures are reported, and do not end it.
 async fn watch(session: &Session, project: Project, mut watched: Vec<Watched>, notifier: Notifier) -> Outcome {
-    let (mut containers, mut listed_at) = (Vec::new(), None::<Instant>);
+    let (mut containers, mut listed_at, mut is_cut_off) = (Vec::new(), None::<Instant>, false);
     loop {
         if listed_at.is_none_or(|at| at.elapsed() >= CONTAINERS_INTERVAL) {
             let listed =
                 async { anyhow::Ok(DeployedProject::find(&session.client, &project.name).await?.containers(&session.client, &[]).await?) };
             match listed.await {
-                Ok(listed) => containers = listed,
-                Err(error) => note(&format!("The containers cannot be listed: {error:#}")),
+                Ok(listed) => {
+                    containers = listed;
+                    if std::mem::take(&mut is_cut_off) {
+                        note("The cluster answers again.");
+                    }
+                }
+                Err(error) => {
+                    // Changes wait until a container is known.
+                    containers.clear();
+                    if !std::mem::replace(&mut is_cut_off, true) {
+                        note(&format!("Waiting for the cluster: {error:#}"));
+                    }
+                }
             }
             listed_at = Some(Instant::now());
         }
@@ -159,6 +174,9 @@ impl Watched {
     /// Sends the changes to the running containers, and everything to those that have just started. Returns those that must restart.
     async fn apply(&mut self, session: &Session, containers: &[AllocationListStub], changes: Changes) -> Vec<String> {
         self.pending.append(changes);
+        if self.retry_at.take_if(|at| *at <= Instant::now()).is_some() {
+            self.pending.append(std::mem::take(&mut self.failed));
+        }
         let has_started = |row: &&AllocationListStub| service_state::task(row).is_some_and(|task| task.state == TaskRunState::Running);
         let rows: Vec<_> = containers.iter().filter(|row| row.task_group == self.service && is_running(row)).filter(has_started).collect();
         let changes = if rows.is_empty() { Changes::default() } else { std::mem::take(&mut self.pending) };
@@ -190,7 +208,7 @@ impl Watched {
             };
             if let Err(error) = done.await {
                 note(&format!("{} was not updated: {error:#}", container_name(row)));
-                self.failed = sent;
+                (self.failed, self.retry_at) = (sent, Some(Instant::now() + RETRY_INTERVAL));
             }
         }
         restarted
