@@ -24,7 +24,7 @@ pub use index_set::IndexSet;
 pub use outputs::Variables;
 pub use status::{DependencyStatus, StepState, StepStatus};
 pub use step::{Gate, Step, StepWork};
-pub use versions::steps_of_version;
+pub use versions::{VARIABLE_INDEX_KEY, steps_of_version};
 
 /// A `depends_on` block.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

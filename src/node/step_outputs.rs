@@ -19,7 +19,7 @@ pub fn file_of(task: &str) -> PathBuf {
 
 /// The outputs of all tasks. `shared` is the directory that they share.
 pub fn read(shared: &Path, group: &TaskGroup) -> Result<Variables, OutputError> {
-    let (mut bytes, mut left) = (Vec::new(), MAX_OUTPUTS);
+    let (mut variables, mut left) = (Variables::default(), MAX_OUTPUTS);
     for task in &group.tasks {
         let flags = OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
         let file = match open_beneath(shared, &file_of(&task.name), flags, Mode::empty()) {
@@ -31,9 +31,11 @@ pub fn read(shared: &Path, group: &TaskGroup) -> Result<Variables, OutputError> 
         if !file.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.nlink() == 1) {
             return Err(OutputError::Unreadable);
         }
+        let mut bytes = Vec::new();
         let size = file.take(left as u64 + 1).read_to_end(&mut bytes).map_err(|_| OutputError::Unreadable)?;
         left = left.checked_sub(size).ok_or(OutputError::TooLarge)?;
-        bytes.push(b'\n');
+        let text = std::str::from_utf8(&bytes).map_err(|_| OutputError::Unreadable)?;
+        outputs::merge(&mut variables, &outputs::parse(text)?);
     }
-    outputs::parse(std::str::from_utf8(&bytes).map_err(|_| OutputError::Unreadable)?)
+    Ok(variables)
 }

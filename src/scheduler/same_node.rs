@@ -8,7 +8,7 @@ use crate::feasibility::{GroupProfile, UnmetRequirement};
 use crate::packing::{Fleet, NodeOrd};
 use crate::view::StateView;
 use pannier_model::plan::{Missing, PlacementMetrics};
-use pannier_model::{AllocId, Allocation, Job, NodeId, NodeStatus, ResourceRequest, TaskGroup, Text, Volume, fit};
+use pannier_model::{AllocId, Allocation, Job, NodeId, NodeStatus, ResourceRequest, Text, Volume, fit};
 
 /// Where the instances of the job may be placed.
 pub enum SameNode {
@@ -22,7 +22,8 @@ pub enum SameNode {
 
 pub struct Needs {
     requested: ResourceRequest,
-    static_ports: Vec<u16>,
+    /// Each with the group that asks for it.
+    static_ports: Vec<(u16, Text)>,
     profiles: Vec<Arc<GroupProfile>>,
     /// The job's allocations that still hold resources. These become free for their replacements.
     own: Vec<Arc<Allocation>>,
@@ -58,9 +59,9 @@ impl SameNode {
         Self::Open(Needs {
             requested: groups().fold(ResourceRequest::default(), |sum, group| fit::add(sum, fit::times(group.requested(), group.count))),
             static_ports: groups()
-                .flat_map(TaskGroup::ports)
-                .filter(|port| !port.ignore_collision)
-                .filter_map(|port| port.static_port)
+                .flat_map(|group| group.ports().map(move |port| (port, group)))
+                .filter(|(port, _)| !port.ignore_collision)
+                .filter_map(|(port, group)| Some((port.static_port?, group.name.clone())))
                 .collect(),
             profiles,
             own: allocations.iter().filter(|row| row.holds_capacity()).cloned().collect(),
@@ -135,8 +136,8 @@ impl Needs {
         }
         let own = || self.own.iter().filter(|row| row.node_id == fleet.node(ord).id);
         let is_own = |port: u16| own().any(|row| row.ports.iter().any(|held| held.value == port));
-        if let Some(port) = self.static_ports.iter().find(|port| fleet.usage(ord).ports.contains(*port) && !is_own(**port)) {
-            return Some(format!("port {port} is taken"));
+        if let Some((port, group)) = self.static_ports.iter().find(|(port, _)| fleet.usage(ord).ports.contains(port) && !is_own(*port)) {
+            return Some(format!("port {port} of group {group} is taken"));
         }
         let needed = own().fold(fleet.effective_request(ord, self.requested), |needed, row| fit::subtract(needed, row.requested));
         fleet.first_exhausted(ord, needed).map(|dimension| format!("{dimension} for all groups"))

@@ -223,6 +223,7 @@ impl State {
             Some(ProblemKind::Unplaced) => JobHealth::Unplaced,
             Some(ProblemKind::Unhealthy | ProblemKind::Disconnected) => JobHealth::Unhealthy,
             Some(ProblemKind::Starting) => JobHealth::Starting,
+            None if has_steps && job.job_type.is_batch() && condition.running > 0 => JobHealth::Running,
             None if starting > 0 => JobHealth::Starting,
             None if job.is_asleep() => JobHealth::Asleep,
             None if condition.running == 0 && condition.complete > 0 => JobHealth::Complete,

@@ -145,6 +145,7 @@ fn the_example_migrates_once_and_keeps_its_rows() {
     assert!(project.running().is_empty());
     project.ok(&["up", "-d"]);
     page_has("a bicycle");
+    page_has("1 migrations");
 
     assert!(project.fails(&["down", "-v"]).contains("--yes"));
     assert_eq!(project.running().len(), 2);

@@ -79,11 +79,12 @@ fn bad_blocks_and_bad_outputs_are_clear_failures() {
         ([waits("a", "b"), waits("b", "c")], "the job has no group \"c\""),
         ([group("a", "", "yes A=1 | head -c 16385 > $PANNIER_OUTPUT", dir), waits("b", "a")], "more than 16 KiB"),
         ([group("a", "", "mkdir $PANNIER_OUTPUT", dir), waits("b", "a")], "must be a regular file"),
+        ([group("a", "", "(echo A=1; echo; echo B) > $PANNIER_OUTPUT", dir), waits("b", "a")], "Line 3 of $PANNIER_OUTPUT"),
     ] {
         let (code, output) = run(&agent, dir, "type = \"batch\"", &groups);
         assert!(code != Some(0) && output.contains(expected), "{output}");
     }
-    assert_eq!(trace(dir), "a a");
+    assert_eq!(trace(dir), "a a a");
 }
 
 #[test]

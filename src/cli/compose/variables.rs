@@ -9,8 +9,7 @@ use serde_json::Value;
 use super::deployed::items;
 use pannier_api::client::{Client, VariableChanged};
 use pannier_api::types::variable::Variable;
-
-const INDEX_KEY: &str = "compose_variables";
+use pannier_model::workflow::VARIABLE_INDEX_KEY;
 
 type Items = BTreeMap<String, String>;
 
@@ -90,7 +89,7 @@ impl StoredVariables {
         for group in job["TaskGroups"].as_array_mut().into_iter().flatten() {
             let Some(index) = self.indexes.get(&path(&id, group)) else { continue };
             for task in group["Tasks"].as_array_mut().into_iter().flatten() {
-                task["Meta"][INDEX_KEY] = index.to_string().into();
+                task["Meta"][VARIABLE_INDEX_KEY] = index.to_string().into();
             }
         }
     }
@@ -98,7 +97,7 @@ impl StoredVariables {
 
 /// The paths of the variables that were stored for a job.
 pub fn paths(job: &Value) -> Vec<String> {
-    let has_variable = |group: &&Value| items(group, "Tasks").iter().any(|task| task["Meta"][INDEX_KEY].is_string());
+    let has_variable = |group: &&Value| items(group, "Tasks").iter().any(|task| task["Meta"][VARIABLE_INDEX_KEY].is_string());
     items(job, "TaskGroups").iter().filter(has_variable).map(|group| path(&job["ID"], group)).collect()
 }
 

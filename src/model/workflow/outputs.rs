@@ -18,17 +18,20 @@ pub const MAX_INPUTS: usize = 64 * 1024;
 pub enum OutputError {
     TooLarge,
     Unreadable,
-    BadLine,
-    ReservedName,
+    /// With the number of the line, from 1.
+    BadLine(usize),
+    ReservedName(usize),
 }
 
 impl OutputError {
-    pub fn message(self) -> &'static str {
+    pub fn message(self) -> String {
         match self {
-            Self::TooLarge => "$PANNIER_OUTPUT has more than 16 KiB; pass large data through a volume",
-            Self::Unreadable => "$PANNIER_OUTPUT must be a regular file with UTF-8 text",
-            Self::BadLine => "Each line of $PANNIER_OUTPUT must be KEY=value, with a key of letters, digits and underscores",
-            Self::ReservedName => "A key in $PANNIER_OUTPUT must not begin with NOMAD_ or PANNIER_",
+            Self::TooLarge => "$PANNIER_OUTPUT has more than 16 KiB; pass large data through a volume".to_owned(),
+            Self::Unreadable => "$PANNIER_OUTPUT must be a regular file with UTF-8 text".to_owned(),
+            Self::BadLine(line) => {
+                format!("Line {line} of $PANNIER_OUTPUT must be KEY=value, with a key of letters, digits and underscores")
+            }
+            Self::ReservedName(line) => format!("The key in line {line} of $PANNIER_OUTPUT must not begin with NOMAD_ or PANNIER_"),
         }
     }
 }
@@ -36,14 +39,14 @@ impl OutputError {
 /// Reads `KEY=value` lines. The value is the rest of the line as it is. Empty lines and comments are skipped, and a later line wins.
 pub fn parse(text: &str) -> Result<Variables, OutputError> {
     let mut variables = BTreeMap::new();
-    for line in text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#')) {
-        let (key, value) = line.split_once('=').ok_or(OutputError::BadLine)?;
+    for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty() && !line.starts_with('#')) {
+        let (key, value) = line.split_once('=').ok_or(OutputError::BadLine(number))?;
         let is_name = key.starts_with(|c: char| !c.is_ascii_digit()) && key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
         if !is_name || value.contains('\0') {
-            return Err(OutputError::BadLine);
+            return Err(OutputError::BadLine(number));
         }
         if key.starts_with("NOMAD_") || key.starts_with("PANNIER_") {
-            return Err(OutputError::ReservedName);
+            return Err(OutputError::ReservedName(number));
         }
         variables.insert(Text::from(key), Text::from(value));
     }
@@ -73,8 +76,8 @@ mod tests {
         let read = parse("A=1\n\n# note\nB_2= x=\"y\" \r\nA=\n").unwrap();
         assert_eq!(read.iter().map(|(key, value)| (&**key, &**value)).collect::<Vec<_>>(), [("A", ""), ("B_2", " x=\"y\" ")]);
         for bad in ["A", "=1", "1A=1", "A B=1", "A=\0"] {
-            assert_eq!(parse(bad), Err(OutputError::BadLine), "{bad:?}");
+            assert_eq!(parse(bad), Err(OutputError::BadLine(1)), "{bad:?}");
         }
-        assert_eq!(parse("NOMAD_TOKEN=x"), Err(OutputError::ReservedName));
+        assert_eq!(parse("\nNOMAD_TOKEN=x"), Err(OutputError::ReservedName(2)));
     }
 }

@@ -56,7 +56,9 @@ pub struct StepWork {
 impl Step {
     /// `None` while it waits or runs.
     pub fn outcome(&self, job: &Job, group: &TaskGroup) -> Option<Outcome> {
-        let has_ended = job.runs_to_end(group) && self.ended.count() >= group.count && (group.count > 0 || self.gate == Gate::Open);
+        // The kept result of a `run_once` step counts only when its conditions hold again, so that later steps keep their order.
+        let counts = self.gate == Gate::Open || (group.count > 0 && !group.run_once);
+        let has_ended = job.runs_to_end(group) && self.ended.count() >= group.count && counts;
         match self.gate {
             _ if has_ended && self.failed.count() == 0 => Some(Outcome::Succeeded),
             _ if has_ended => Some(Outcome::Failed),

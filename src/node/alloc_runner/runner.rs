@@ -9,6 +9,7 @@ mod ended;
 mod messages;
 mod restore;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -293,7 +294,7 @@ impl AllocRunner {
         let update = AllocationUpdate {
             id: self.id(),
             client_status: view.client_status,
-            client_description: description.into(),
+            client_description: Text::from(&*description),
             task_states: view.task_states.into_iter().collect(),
             health: self.health.as_ref().and_then(HealthWatcher::report),
             at: Timestamp::default(),
@@ -318,20 +319,21 @@ impl AllocRunner {
         }
     }
 
-    fn status(&self, task_states: &BTreeMap<Text, TaskState>, over: bool) -> (AllocClientStatus, &'static str) {
+    fn status(&self, task_states: &BTreeMap<Text, TaskState>, over: bool) -> (AllocClientStatus, Cow<'static, str>) {
         if self.group().is_none() {
-            return (AllocClientStatus::Failed, "The job has no such group");
+            return (AllocClientStatus::Failed, "The job has no such group".into());
         }
         if over && self.stop == Some(KillReason::DisconnectedTooLong) {
-            return (AllocClientStatus::Lost, "Stopped by its node, which could not reach the servers");
+            return (AllocClientStatus::Lost, "Stopped by its node, which could not reach the servers".into());
         }
         if over && self.stop == Some(KillReason::RanTooLong) {
-            return (AllocClientStatus::Failed, "Ran for longer than max_run_duration");
+            return (AllocClientStatus::Failed, "Ran for longer than max_run_duration".into());
         }
         if over && let Some(Err(error)) = &self.outputs {
-            return (AllocClientStatus::Failed, error.message());
+            return (AllocClientStatus::Failed, error.message().into());
         }
-        status::derive(task_states, over)
+        let (status, description) = status::derive(task_states, over);
+        (status, description.into())
     }
 
     /// Updates the view for the other parts of the node.

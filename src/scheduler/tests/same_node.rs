@@ -47,6 +47,11 @@ fn the_static_port_of_a_later_group_decides() {
         let registered = state.register(wanted);
         assert_eq!((placed(&run(&mut state, &registered)), nodes(&state, &registered).len()), (3, 1));
     }
+    let mut wanted = project(&state, "third", 1);
+    wanted.groups[1].networks = vec![port("http", Some(80))];
+    let registered = state.register(wanted);
+    run(&mut state, &registered);
+    assert!(format!("{:?}", blocked(&state)).contains("port 80 of group db is taken"), "{:?}", blocked(&state));
 }
 
 #[test]

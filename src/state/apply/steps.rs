@@ -154,7 +154,7 @@ impl Transaction<'_> {
                 (step.gate, step.inputs) = (Gate::TooManyInputs, Variables::default());
             }
             if step.gate != Gate::Waiting {
-                step.finished_at = step.outcome(&job, group).map(|_| now);
+                step.finished_at = step.outcome(&job, group).map(|_| step.finished_at.unwrap_or(now));
                 work.steps.extend(workflow.graph.dependents(position));
                 work.needs_evaluation = true;
                 self.check_dependents(key, due);

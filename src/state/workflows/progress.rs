@@ -36,7 +36,8 @@ impl State {
         let outcome = step.outcome(job, group);
         let mut live = workflow.live_of(self, &group.name).filter(|row| !runs_to_end || row.create_index >= step.since);
         if runs_to_end {
-            return Progress { runs_to_end, has_started: step.started_at.is_some(), is_healthy: live.any(|row| is_healthy(row)), outcome };
+            let has_started = step.started_at.is_some() && (step.gate == Gate::Open || !group.run_once);
+            return Progress { runs_to_end, has_started, is_healthy: live.any(|row| is_healthy(row)), outcome };
         }
         if step.gate != Gate::Open {
             return Progress { outcome, ..Progress::default() };

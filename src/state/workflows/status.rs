@@ -77,13 +77,14 @@ impl State {
             };
             condition.problems.push(problem(kind, &step.group, step.count - step.succeeded, format!("it {}", step.reason)));
         }
-        // Clients take a job as ended if it has only failures, and nothing runs.
-        let has_only_failures = !condition.problems.is_empty() && condition.problems.iter().all(|known| known.kind == ProblemKind::Failed);
+        // Clients take a job as ended if it has only final failures, and nothing runs.
+        let is_final = |known: &JobProblem| known.kind == ProblemKind::Failed && known.next_try.is_none();
+        let has_only_failures = !condition.problems.is_empty() && condition.problems.iter().all(is_final);
         if let Some(step) =
             workflow.active.get_min().map(|position| &steps[*position]).filter(|_| has_only_failures && condition.running == 0)
         {
             let left = step.count - step.succeeded - step.failed;
-            condition.problems.push(problem(ProblemKind::Starting, &step.group, left, "it has not ended yet".to_owned()));
+            condition.problems.push(problem(ProblemKind::Starting, &step.group, left, "its next instance does not run yet".to_owned()));
         }
         let last_end = steps.iter().filter_map(|step| step.finished_at).max().filter(|_| is_batch);
         condition.finished_at = condition.finished_at.or(last_end).filter(|_| !workflow.is_unfinished());

@@ -21,6 +21,8 @@ fn steps_run_in_order_and_get_the_outputs_of_all_earlier_ones() {
     let (mut world, job) = (World::new(), nightly());
     world.run(&job);
     assert_eq!((&*world.live(), &*world.steps(&job)), ("extract[0]", "Running Waiting Waiting Waiting"));
+    world.become_healthy("extract[0]");
+    assert_eq!(world.status(&job).1, JobHealth::Running);
     world.report(&world.instance("extract[0]"), AllocClientStatus::Complete, "ROWS=7");
     assert_eq!(world.status(&job), (JobStatus::Running, JobHealth::Starting), "between two steps");
     world.schedule();

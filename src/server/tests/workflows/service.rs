@@ -39,6 +39,8 @@ fn a_step_runs_once_for_each_version() {
     assert_eq!(world.live(), "db[0] web[0] web[1]");
     world.stop(&job, false);
     world.run(&job);
+    assert_eq!((&*world.live(), &*world.steps(&job)), ("db[0]", "Running Waiting Waiting"));
+    world.become_healthy("db[0]");
     assert_eq!(world.live(), "db[0] web[0] web[1]");
     world.stop(&job, true);
     world.run(&job);
@@ -74,6 +76,17 @@ fn a_failed_step_takes_the_job_back_and_the_old_step_is_not_repeated() {
     ["db[0]", "web[0]"].into_iter().for_each(|name| world.become_healthy(name));
     assert_eq!((&*world.live(), world.instance("web[0]").id, world.job(&job).version), ("db[0] web[0]", old, 2));
     assert_eq!((deployment(&world, &job).0, world.status(&job).1), (DeploymentStatus::Successful, JobHealth::Running));
+}
+
+#[test]
+fn a_rollback_that_restores_the_variable_of_a_dependency_keeps_the_order_and_repeats_no_step() {
+    let (mut world, mut job) = deployed();
+    world.run(&changed(&job, 0));
+    job.groups[0].tasks[0].meta.insert(pannier_model::workflow::VARIABLE_INDEX_KEY.into(), "9".into());
+    world.run(&job);
+    assert_eq!(world.steps(&job), "Running Waiting Waiting");
+    world.become_healthy("db[0]");
+    assert_eq!((&*world.live(), &*world.steps(&job)), ("db[0] web[0]", "Running Succeeded Running"));
 }
 
 #[test]
