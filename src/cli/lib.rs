@@ -233,6 +233,10 @@ pub fn main(
     let command = match parsed {
         Ok(cli) => cli.command,
         Err(error) => {
+            if let Some(text) = compose::unsupported::explain(&argv) {
+                output::report(&anyhow::anyhow!(text));
+                return ExitCode::from(Exit::ERROR);
+            }
             // clap also returns help and version as errors. A failure to print is ignored, because it cannot be reported.
             let _ = error.print();
             if !error.use_stderr() {
@@ -263,7 +267,11 @@ pub fn main(
 /// Runs a command until it ends or Ctrl-C is pressed.
 fn run_client(command: ClientCommand, check_drivers: CheckDrivers) -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
-    let handles_interrupts = matches!(&command, ClientCommand::Var(command) if command.handles_interrupts());
+    let handles_interrupts = match &command {
+        ClientCommand::Var(command) => command.handles_interrupts(),
+        ClientCommand::Compose(command) => command.handles_interrupts(),
+        _ => false,
+    };
     let outcome = runtime.block_on(async {
         tokio::select! {
             outcome = Box::pin(command.run(check_drivers)) => outcome,

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::{Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 
 use pannier::util::skipped::skipped;
 use serde_json::{Value, json};
 
-use crate::support::TestAgent;
 use crate::support::containers::{Registry, can_run, enter_own_network};
+use crate::support::{TestAgent, program};
 
 const PROGRAMS: [&str; 4] = ["busybox", "docker-registry", "nft", "skopeo"];
 
@@ -231,4 +231,54 @@ fn a_failed_start_says_why_and_leaves_nothing() {
         assert!(project.fails(&["-p", "other", verb]).contains("left alone"));
     }
     assert_eq!(project.agent.get("/v1/job/other")["Version"], 0);
+}
+
+const MIGRATION: &str = r#"
+name: shop
+services:
+  db:
+    image: IMAGE
+    stop_signal: SIGKILL
+    command: [sh, -c, "echo $$PASSWORD > /tmp/password; exec httpd -f -p 81 -h /tmp"]
+    environment: {PASSWORD: "${PASSWORD}"}
+    healthcheck: {test: "wget -qO- http://127.0.0.1:81/password", interval: 200ms, retries: 50}
+  migrate:
+    image: IMAGE
+    stop_signal: SIGKILL
+    command: [sh, -c, "wget -qO- http://db:81/password | grep second && sleep 600; wget -qO- http://db:81/repaired"]
+    depends_on: {db: {condition: service_healthy}}
+  web:
+    image: IMAGE
+    stop_signal: SIGKILL
+    command: [sleep, "600"]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+"#;
+
+#[test]
+fn up_repeats_a_failed_migration_and_ctrl_c_undoes_a_change() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    project.write("compose.yaml", &MIGRATION.replace("IMAGE", &project.registry.push("busybox:1", &json!({}))));
+    project.write(".env", "PASSWORD=first\n");
+    assert!(project.fails(&["up", "-d", "--no-rollback"]).contains("\"migrate\" has failed"));
+    assert!(project.fails(&["restart", "migrate"]).contains("runs once"));
+    assert!(project.fails(&["stop", "web"]).contains("pannier compose down"));
+    project.ok(&["exec", "db", "sh", "-c", "echo > /tmp/repaired"]);
+    project.ok(&["up", "--wait"]);
+    assert!(project.ok(&["ps", "-a", "migrate"]).contains("exited (0)"));
+
+    project.write(".env", "PASSWORD=second\n");
+    let mut command = Command::new(program());
+    command.args(["compose", "up", "-d"]).current_dir(project.directory.path()).env("NOMAD_ADDR", project.agent.address());
+    let mut up = command.stderr(Stdio::piped()).spawn().expect("the CLI runs");
+    let mut lines = BufReader::new(up.stderr.take().expect("a pipe")).lines().map_while(Result::ok);
+    assert!(lines.any(|line| line.contains("migrate-1") && line.contains("running")));
+    assert!(Command::new("busybox").args(["kill", "-INT", &up.id().to_string()]).status().expect("kill runs").success());
+    let rest = lines.collect::<Vec<_>>().join("\n");
+    assert_eq!(up.wait().expect("it ends").code(), Some(130), "{rest}");
+    assert!(rest.contains("has run before") && rest.contains("previous version runs again"), "{rest}");
+    project.agent.wait("the first password", || project.run(&["exec", "db", "cat", "/tmp/password"]).stdout == b"first\n");
+    project.ok(&["down"]);
 }

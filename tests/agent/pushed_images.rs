@@ -255,6 +255,16 @@ fn compose_builds_an_image_when_it_is_missing_or_asked_for() {
     succeeded(&crash::output(&mut compose("two", &["up", "-d", "--build"])));
     assert!(word().contains("WORD=two"));
 
+    assert!(succeeded(&crash::output(&mut compose("", &["ps"]))).contains(" shop-web "));
+
+    // Stand-ins for a docker without a daemon, and for a buildah without the image.
+    for name in ["docker", "buildah"] {
+        std::os::unix::fs::symlink("/bin/false", project.join(name)).unwrap();
+    }
+    let mut absent = command(&agent, &["image", "push", "absent"]);
+    absent.env("PANNIER_BUILDER", "").env("PATH", &project);
+    assert_refused(&crash::output(&mut absent), &format!("no such image is in {}/buildah", text(&project)));
+
     let mut by_name = command(&agent, &["image", "push", "-name", "other", "shop-web"]);
     let printed = succeeded(&crash::output(by_name.env("CONTAINERS_STORAGE_CONF", &storage).env("PANNIER_BUILDER", "buildah")));
     assert!(printed.contains("sent 0 of 1 layers"), "{printed}");

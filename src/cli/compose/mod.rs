@@ -7,12 +7,14 @@ mod deployed;
 mod down;
 mod exec;
 mod flags;
+mod interrupts;
 mod logs;
 mod progress;
 mod ps;
 mod restart;
 mod service_state;
 mod submit;
+pub mod unsupported;
 mod up;
 pub mod variables;
 mod watch;
@@ -37,6 +39,10 @@ pub enum ComposeCommand {
 }
 
 impl ComposeCommand {
+    pub fn handles_interrupts(&self) -> bool {
+        matches!(self, Self::Up(_))
+    }
+
     pub async fn run(self) -> Outcome {
         match self {
             Self::Up(args) => Box::pin(args.run()).await,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::deployed::{container_name, items};
+use super::deployed::{container_name, is_running, items};
 use super::logs;
 use super::service_state::{Health, State, task};
 use crate::connection::Session;
@@ -19,7 +19,7 @@ use pannier_api::client::{Client, ClientError};
 use pannier_api::types::allocation::AllocationListStub;
 use pannier_api::types::deployment::Deployment;
 use pannier_api::types::job_fields::JobDocument;
-use pannier_api::types::status::{ClientStatus, DeploymentStatus, DesiredStatus, JobType};
+use pannier_api::types::status::{ClientStatus, DeploymentStatus, DesiredStatus, JobType, StepState};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -48,11 +48,24 @@ pub struct SubmittedJob {
     pub evaluation: String,
 }
 
+/// Why a service has no container of the submitted version.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Absence {
+    /// The scheduler has not seen the version yet, or the cluster has left it. Nothing is printed.
+    Undecided,
+    Waiting,
+    /// A container of an earlier version runs.
+    Outdated,
+    /// A step that has succeeded earlier.
+    HasRun,
+}
+
 /// One container, or a service that lacks containers.
 struct Entry {
     name: String,
     service: String,
     container: Option<(AllocationListStub, State)>,
+    absence: Option<Absence>,
     /// The services that it depends on.
     dependencies: Vec<String>,
     /// Whether a running deployment still waits for its health.
@@ -60,20 +73,30 @@ struct Entry {
 }
 
 impl Entry {
+    fn has_run_before(&self) -> bool {
+        self.absence == Some(Absence::HasRun)
+    }
+
     fn has_started(&self) -> bool {
-        self.container.as_ref().is_some_and(|(_, state)| matches!(state, State::Running(_) | State::Restarting(_) | State::Exited))
+        self.has_run_before()
+            || self
+                .container
+                .as_ref()
+                .is_some_and(|(_, state)| matches!(state, State::Running(_) | State::Restarting(_) | State::Exited(_)))
     }
 
     fn is_healthy(&self) -> bool {
-        let is_well = |state: &State| matches!(state, State::Running(Health::Unchecked | Health::Healthy) | State::Exited);
-        !self.is_unconfirmed && self.container.as_ref().is_some_and(|(_, state)| is_well(state))
+        let is_well = |state: &State| matches!(state, State::Running(Health::Unchecked | Health::Healthy) | State::Exited(_));
+        self.has_run_before() || (!self.is_unconfirmed && self.container.as_ref().is_some_and(|(_, state)| is_well(state)))
     }
 
     fn text(&self) -> String {
+        let waiting = if self.absence == Some(Absence::Outdated) { "running, not updated yet" } else { "waiting" };
         match &self.container {
             Some((_, state)) => state.to_string(),
-            None if self.dependencies.is_empty() => "waiting".to_owned(),
-            None => format!("waiting (depends on {})", self.dependencies.join(", ")),
+            None if self.has_run_before() => "has run before".to_owned(),
+            None if self.dependencies.is_empty() => waiting.to_owned(),
+            None => format!("{waiting} (depends on {})", self.dependencies.join(", ")),
         }
     }
 
@@ -114,7 +137,7 @@ pub async fn follow(session: &Session, jobs: &[SubmittedJob], goal: Goal) -> any
         let Snapshot { entries, ended_deployment, unplaced } = retry(|| snapshot(&session.client, jobs)).await?;
         let is_ready = |entry: &Entry| if goal.needs_health { entry.is_healthy() } else { entry.has_started() };
         let width = entries.iter().map(|entry| entry.name.len()).max().unwrap_or(0);
-        for entry in &entries {
+        for entry in entries.iter().filter(|entry| entry.absence != Some(Absence::Undecided)) {
             let text = printable(&entry.text());
             let key = entry.container.as_ref().map_or(&entry.name, |(row, _)| &row.id);
             if shown.insert(key.clone(), text.clone()).as_ref() != Some(&text) {
@@ -125,7 +148,9 @@ pub async fn follow(session: &Session, jobs: &[SubmittedJob], goal: Goal) -> any
         // A service may crash until the others run, so its health counts only then, or if another one waits for it.
         let have_all_started = entries.iter().all(Entry::has_started);
         for entry in &entries {
-            let is_dependency = entries.iter().any(|other| other.container.is_none() && other.dependencies.contains(&entry.service));
+            let is_dependency = entries
+                .iter()
+                .any(|other| other.container.is_none() && !other.has_run_before() && other.dependencies.contains(&entry.service));
             let is_awaited = is_dependency || (goal.needs_health && have_all_started);
             if let Some(((row, _), failure)) = entry.container.as_ref().zip(entry.failure(is_awaited)) {
                 let lines = logs::last_lines(&session.client, row, LAST_LINES).await;
@@ -164,12 +189,16 @@ async fn snapshot(client: &Client, jobs: &[SubmittedJob]) -> Result<Snapshot, Cl
             Err(error) if error.is_not_found() => true,
             other => evaluation_ended(&other?),
         };
+        let steps = client.job_summary(&job.id).await?.steps;
         let deployment = client.job_deployments(&job.id, false).await?.into_iter().find(|deployment| deployment.job_version == job.version);
         let is_deploying = !is_evaluated || deployment.as_ref().is_some_and(|deployment| deployment.status != DeploymentStatus::Successful);
         if let Some(ended) = deployment.filter(|row| matches!(row.status, DeploymentStatus::Failed | DeploymentStatus::Cancelled)) {
             snapshot.ended_deployment = Some(ended);
         }
         let mut rows = client.job_allocations(&job.id, false).await?;
+        let is_superseded = snapshot.ended_deployment.is_some() || rows.iter().any(|row| row.job_version > job.version);
+        let outdated: Vec<String> =
+            rows.iter().filter(|row| row.job_version < job.version && is_running(row)).map(|row| row.task_group.clone()).collect();
         rows.retain(|row| row.job_version == job.version && row.next_allocation.is_empty());
         rows.retain(|row| {
             row.desired_status == DesiredStatus::Run || (row.client_status == ClientStatus::Failed && snapshot.ended_deployment.is_some())
@@ -179,10 +208,11 @@ async fn snapshot(client: &Client, jobs: &[SubmittedJob]) -> Result<Snapshot, Cl
         for group in items(job.json(), "TaskGroups") {
             let service = group["Name"].as_str().unwrap_or_default();
             let is_step = group["RunOnce"] == true;
-            let entry = |name: String, container, is_unconfirmed| Entry {
+            let entry = |name: String, container, absence, is_unconfirmed| Entry {
                 name,
                 service: service.to_owned(),
                 container,
+                absence,
                 dependencies: dependencies(group),
                 is_unconfirmed,
             };
@@ -190,16 +220,25 @@ async fn snapshot(client: &Client, jobs: &[SubmittedJob]) -> Result<Snapshot, Cl
             for row in rows.iter().filter(|row| row.task_group == service) {
                 let is_confirmed = row.deployment_status.as_ref().is_some_and(|status| status.healthy == Some(true));
                 let container = (row.clone(), State::fetch(client, row).await);
-                snapshot.entries.push(entry(container_name(row), Some(container), is_deploying && !is_step && !is_confirmed));
+                snapshot.entries.push(entry(container_name(row), Some(container), None, is_deploying && !is_step && !is_confirmed));
                 found += 1;
             }
             let wanted = if job.r#type == JobType::System { 1 } else { group["Count"].as_u64().unwrap_or(1) };
+            let absence = if !is_evaluated || is_superseded {
+                Absence::Undecided
+            } else if is_step && steps.iter().any(|step| step.group == service && step.state == StepState::Succeeded) {
+                Absence::HasRun
+            } else if outdated.iter().any(|group| group == service) {
+                Absence::Outdated
+            } else {
+                Absence::Waiting
+            };
             // The allocation of a finished step may have been collected.
-            if found < wanted && (is_deploying || !is_step) {
-                snapshot.entries.push(entry(service.to_owned(), None, false));
+            if found < wanted && (is_deploying || !is_step || absence == Absence::HasRun) {
+                snapshot.entries.push(entry(service.to_owned(), None, Some(absence), false));
             }
         }
-        if is_evaluated && snapshot.entries[before..].iter().any(|entry| entry.container.is_none()) {
+        if is_evaluated && snapshot.entries[before..].iter().any(|entry| entry.container.is_none() && !entry.has_run_before()) {
             snapshot.unplaced = snapshot.unplaced.or(unplaced(client, &job.id).await?);
         }
     }

@@ -13,6 +13,7 @@ use crate::progress::short;
 use crate::style::Style;
 use crate::table::{Cell, Table};
 use pannier_api::client::{Client, ClientError};
+use pannier_model::pushed_image;
 
 /// List the containers of a project
 #[derive(Args)]
@@ -127,11 +128,21 @@ pub async fn containers(client: &Client, project: &DeployedProject, services: &[
     Ok(containers)
 }
 
+/// Without the digest, and without what the cluster adds to the name of a pushed image.
+fn short_image(image: &str) -> &str {
+    let name = image.split('@').next().unwrap_or(image);
+    match name.split_once('/') {
+        Some((pushed_image::REGISTRY, name)) => name.strip_suffix(":latest").unwrap_or(name),
+        _ => name,
+    }
+}
+
 fn render(project: &str, containers: &[Container], style: Style) -> String {
     let mut table = Table::new(["Name", "Image", "Service", "Allocation", "Node", "Status", "Ports"]);
     for Container { id, name, service, image, node, state, status, publishers, .. } in containers {
         let ports: Vec<String> = publishers.iter().map(|port| format!("{}->{}", port.address(), port.target_port)).collect();
-        let [name, image, service, id, node, ports] = [name.as_str(), image, service, short(id), node, &ports.join(", ")].map(Cell::from);
+        let [name, image, service, id, node, ports] =
+            [name.as_str(), short_image(image), service, short(id), node, &ports.join(", ")].map(Cell::from);
         table.row([name, image, service, id, node, Cell::status(*state).with_text(status), ports]);
     }
     table.render_or(&format!("Project {project:?} has no running containers"), style)

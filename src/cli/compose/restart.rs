@@ -6,7 +6,7 @@ use anyhow::bail;
 use clap::Args;
 
 use super::ProjectFlags;
-use super::deployed::{DeployedProject, container_name, is_running};
+use super::deployed::{DeployedProject, container_name, is_running, items};
 use super::service_state::task;
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
@@ -36,10 +36,18 @@ impl RestartArgs {
     pub async fn run(self) -> Outcome {
         let (name, _) = self.project.name()?;
         let client = self.connection.open()?.client;
-        let mut rows = DeployedProject::require(&client, &name, &self.services).await?.containers(&client, &self.services).await?;
+        let project = DeployedProject::require(&client, &name, &self.services).await?;
+        let mut rows = project.containers(&client, &self.services).await?;
         rows.retain(is_running);
         let idle = self.services.iter().find(|service| rows.iter().all(|row| row.task_group != **service));
         if let Some(idle) = idle.or(rows.is_empty().then_some(&name)) {
+            let mut groups = project.jobs.iter().flat_map(|job| items(job.json(), "TaskGroups"));
+            if groups.any(|group| group["Name"] == idle.as_str() && group["RunOnce"] == true) {
+                bail!(
+                    "{idle:?} runs once for each version of the project. If it has failed, `pannier compose up` runs it again. \
+                     Otherwise, first change the service, for example a value in its `environment`"
+                );
+            }
             bail!("{idle:?} has no running container; `pannier compose up` starts it");
         }
         for row in &rows {

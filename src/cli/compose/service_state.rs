@@ -18,8 +18,8 @@ pub enum State {
     Restarting(String),
     /// The node could not start it, and tries again.
     CannotStart(String),
-    /// It has ended without an error.
-    Exited,
+    /// It has ended without an error, or was stopped. With its exit code, if that is known.
+    Exited(String),
     Failed(String),
 }
 
@@ -49,7 +49,10 @@ impl State {
         let problem = task.events.iter().rfind(|event| !event_kind::is_routine(&event.r#type) && event.r#type != event_kind::CHECK);
         let reason = problem.map_or_else(|| row.client_description.clone(), |event| event.display_message.clone());
         match (&row.client_status, &task.state) {
-            (ClientStatus::Complete, _) => Self::Exited,
+            (ClientStatus::Complete, _) => {
+                let end = task.events.iter().rfind(|event| event.r#type == event_kind::TERMINATED);
+                Self::Exited(end.map(|event| event.exit_code.to_string()).unwrap_or_default())
+            }
             (ClientStatus::Failed, _) => Self::Failed(reason),
             (ClientStatus::Lost | ClientStatus::Unknown, _) => Self::Failed(format!("its node {} does not answer", row.node_name)),
             (_, TaskRunState::Running) => Self::Running(Health::Unchecked),
@@ -68,7 +71,7 @@ impl State {
             Self::Starting(_) => "starting",
             Self::Running(_) => "running",
             Self::Restarting(_) | Self::CannotStart(_) => "restarting",
-            Self::Exited | Self::Failed(_) => "exited",
+            Self::Exited(_) | Self::Failed(_) => "exited",
         }
     }
 
@@ -85,9 +88,11 @@ impl State {
 impl fmt::Display for State {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let detail = match self {
-            Self::Starting(text) | Self::Restarting(text) | Self::CannotStart(text) | Self::Failed(text) => text.as_str(),
+            Self::Starting(text) | Self::Restarting(text) | Self::CannotStart(text) | Self::Exited(text) | Self::Failed(text) => {
+                text.as_str()
+            }
             Self::Running(Health::Starting) => "health: starting",
-            Self::Running(_) | Self::Exited => self.health(),
+            Self::Running(_) => self.health(),
         };
         if detail.is_empty() { f.write_str(self.name()) } else { write!(f, "{} ({detail})", self.name()) }
     }
@@ -128,6 +133,7 @@ mod tests {
         assert_eq!(state("pending", 0, "Driver").to_string(), "starting (why)");
         assert_eq!(state("pending", 1, "Terminated"), State::Restarting("why".to_owned()));
         assert_eq!(state("pending", 1, "Driver Failure"), State::CannotStart("why".to_owned()));
+        assert_eq!(state("complete", 0, "Terminated").to_string(), "exited (0)");
         assert_eq!(state("failed", 0, "Terminated").to_string(), "exited (why)");
     }
 }

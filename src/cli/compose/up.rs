@@ -6,6 +6,7 @@ use clap::Args;
 
 use super::build::BuildFlags;
 use super::deployed::DeployedProject;
+use super::interrupts::Interrupts;
 use super::progress::Goal;
 use super::{ProjectFlags, logs, ps, submit};
 use crate::alloc::tail::From;
@@ -23,8 +24,8 @@ const BACKLOG_LINES: usize = 100;
 #[derive(Args)]
 #[command(after_help = "\
 The command waits until all services have started, and prints their addresses. Without -d, it then follows their logs.
-Ctrl-C ends only the command: the services belong to the cluster, and run until `pannier compose down`.
-If a service fails to start, the cluster goes back to what it ran before. Volumes are kept.
+If a service fails to start, or at Ctrl-C before all have started, the cluster goes back to what it ran before.
+Volumes are kept. Later, Ctrl-C ends only the command: the services run until `pannier compose down`.
 
 Examples:
   pannier compose up
@@ -70,19 +71,29 @@ impl UpArgs {
             note("A project is one job, so all of its services start.");
         }
         let session = self.connection.open()?;
-        Box::pin(self.images.provide_images(&session, &project)).await?;
+        let mut interrupts = Interrupts::listen()?;
+        if interrupts.until_first(Box::pin(self.images.provide_images(&session, &project))).await.transpose()?.is_none() {
+            return Ok(Exit::Interrupted);
+        }
         let timeout = self.wait_timeout.filter(|seconds| *seconds > 0).map(Duration::from_secs);
-        Box::pin(submit::deploy(&session, &project, Goal { needs_health: self.wait, timeout }, !self.no_rollback)).await?;
+        let goal = Goal { needs_health: self.wait, timeout };
+        match Box::pin(submit::deploy_until(&session, &project, goal, !self.no_rollback, &mut interrupts)).await? {
+            Exit::Ok => interrupts.until_first(Box::pin(self.show(&session, &project))).await.unwrap_or(Ok(Exit::Interrupted)),
+            other => Ok(other),
+        }
+    }
+
+    async fn show(&self, session: &Session, project: &Project) -> Outcome {
         let deployed = DeployedProject::find(&session.client, &project.name).await?;
         let containers = ps::containers(&session.client, &deployed, &[]).await?;
         if self.json {
             print_json(&containers)?;
             return Ok(Exit::Ok);
         }
-        print_addresses(&session, &project, &deployed, &containers).await?;
+        print_addresses(session, project, &deployed, &containers).await?;
         if !self.detach && !self.wait {
             note("\nFollowing the logs. After Ctrl-C the services go on; `pannier compose down` stops them.");
-            logs::follow(&session, &deployed, &[], From::LastLines(BACKLOG_LINES)).await?;
+            logs::follow(session, &deployed, &[], From::LastLines(BACKLOG_LINES)).await?;
         }
         Ok(Exit::Ok)
     }

@@ -3,9 +3,12 @@
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::mpsc;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 
+use crate::output::note;
 use pannier_compose::Build;
 use pannier_images::export::{self, ExportedImage};
 
@@ -13,6 +16,8 @@ use pannier_images::export::{self, ExportedImage};
 const VARIABLE: &str = "PANNIER_BUILDER";
 
 const NAMES: [&str; 3] = ["docker", "podman", "buildah"];
+
+const DAEMON_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct Builder {
     program: PathBuf,
@@ -27,14 +32,37 @@ enum Kind {
 }
 
 impl Builder {
-    /// The installed programs, the preferred one first.
+    /// The installed programs, the preferred one first. A docker without a daemon is left out, unless it is the only one.
     pub fn installed() -> Vec<Self> {
         if let Some(program) = std::env::var_os(VARIABLE).filter(|program| !program.is_empty()) {
             return vec![Self::new(program.into())];
         }
         let path = std::env::var_os("PATH").unwrap_or_default();
         let find = |name: &str| std::env::split_paths(&path).map(|directory| directory.join(name)).find(|program| program.is_file());
-        NAMES.into_iter().filter_map(find).map(Self::new).collect()
+        let mut builders: Vec<Self> = NAMES.into_iter().filter_map(find).map(Self::new).collect();
+        if builders.len() > 1 && builders[0].kind == Kind::Docker && !builders[0].has_daemon() {
+            note("docker is not used, because its daemon does not answer.");
+            builders.remove(0);
+        }
+        builders
+    }
+
+    fn has_daemon(&self) -> bool {
+        let child = Command::new(&self.program).arg("version").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
+        let Ok(mut child) = child else { return false };
+        let (sender, ended) = mpsc::channel();
+        if let Some(mut output) = child.stdout.take() {
+            std::thread::spawn(move || sender.send(io::copy(&mut output, &mut io::sink()).is_ok()));
+        }
+        if ended.recv_timeout(DAEMON_TIMEOUT).is_err() {
+            // It may have ended by now.
+            let _ = child.kill();
+        }
+        child.wait().is_ok_and(|status| status.success())
+    }
+
+    pub fn name(&self) -> String {
+        self.program.display().to_string()
     }
 
     fn new(program: PathBuf) -> Self {
@@ -57,7 +85,7 @@ impl Builder {
             let _ = input.write_all(text.as_bytes());
         }
         let status = child.wait()?;
-        ensure!(status.success(), "{} has failed ({status}); {VARIABLE} selects another builder", self.program.display());
+        ensure!(status.success(), "{} has failed ({status})", self.program.display());
         Ok(())
     }
 
@@ -105,7 +133,7 @@ impl Builder {
     }
 
     fn cannot_run(&self) -> String {
-        format!("cannot run {}", self.program.display())
+        format!("cannot run {} ({VARIABLE} selects another builder)", self.program.display())
     }
 }
 

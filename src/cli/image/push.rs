@@ -93,7 +93,12 @@ fn read(source: &str) -> anyhow::Result<Vec<ExportedImage>> {
     }
     let builders = Builder::installed();
     let Some(builder) = builders.iter().find(|builder| builder.has(source)) else {
-        let reason = if builders.is_empty() { "neither docker, podman nor buildah is installed" } else { "your builder has no such image" };
+        let names: Vec<String> = builders.iter().map(Builder::name).collect();
+        let reason = if names.is_empty() {
+            "neither docker, podman nor buildah is installed".to_owned()
+        } else {
+            format!("no such image is in {}", names.join(" or "))
+        };
         bail!("{source} is no archive and no OCI directory, and {reason}");
     };
     Ok(builder.export(source)?.into_iter().map(|image| ExportedImage { names: vec![source.to_owned()], ..image }).collect())
