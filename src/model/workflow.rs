@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Job, JobKey, TaskGroup, Text};
 
-pub use condition::{Condition, Outcome, Progress, Verdict};
+pub use condition::{Absence, Condition, Outcome, Progress, Verdict};
 pub use graph::{StepGraph, find_cycle};
 pub use index_set::IndexSet;
 pub use outputs::Variables;

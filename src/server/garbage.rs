@@ -57,7 +57,7 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
     let is_dead = |key| state.job(key).is_none_or(|job| job.status == JobStatus::Dead && (job.stop || job.job_type.is_batch()));
     let is_over = |job: &Job| job.status == JobStatus::Dead && (job.stop || (job.job_type.is_batch() && !job.is_template()));
     // The result of a job is needed as long as another one depends on it.
-    for job in state.jobs().filter(|job| is_over(job) && (job.stop || !state.is_awaited(&job.key))) {
+    for job in state.jobs().filter(|job| is_over(job) && (job.stop || !state.is_awaited(&job.key)) && !has_run_once(state, job)) {
         let is_quiet = state.evaluations_of_job(&job.key).all(|row| row.is_terminal() && is_older(row.modify_time, config.job_threshold))
             && state.allocations_of_job(&job.key).all(|row| !row.occupies() && is_older(row.modify_time, config.job_threshold));
         if is_quiet && is_older(job.submit_time, config.job_threshold) {
@@ -105,6 +105,12 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
     }
     results::add(state, &mut collected, now);
     collected
+}
+
+/// Whether the job has the result of a `run_once` step. Without the job, its next start would repeat the step, so only a purge removes it.
+fn has_run_once(state: &State, job: &Job) -> bool {
+    let mut steps = job.groups.iter().filter(|group| group.run_once).filter_map(|group| state.step(&job.key, &group.name));
+    steps.any(|step| step.ended.count() > step.failed.count() || step.stable.is_some())
 }
 
 /// For each instance name of a batch job, the newest allocation that was stopped and the newest one that was not. The scheduler needs them

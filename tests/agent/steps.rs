@@ -69,7 +69,7 @@ fn a_thousand_steps_give_a_short_text_and_a_small_page() {
     agent.run_job(&format!("job \"flow\" {{\n{BATCH}\n{}}}\n", (0..1000).map(step).collect::<String>()));
     for command in ["status", "explain"] {
         let text = agent.cli_ok(&["job", command, "flow"]);
-        assert_has(&text, &["waits for db of job other", "20 of 1000 steps are shown (1000 waiting)"]);
+        assert_has(&text, &["waits for \"db\" of job \"other\", but that job does not exist", "20 of 1000 steps are shown (1000 waiting)"]);
         assert!(text.lines().count() < 60, "{text}");
     }
     assert_has(&agent.cli_ok(&["job", "status", "-verbose", "flow"]), &["501 s999 waiting"]);

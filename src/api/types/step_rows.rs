@@ -137,6 +137,10 @@ impl StepRow<'_> {
         let named = listed.iter().take(MAX_NAMED).map(describe).collect::<Vec<_>>().join(", ");
         let text = if listed.len() > MAX_NAMED { format!("{named} and {} more", listed.len() - MAX_NAMED) } else { named };
         match waits {
+            // Only the reason says that another job is stopped or does not exist.
+            true if listed.len() <= MAX_NAMED && listed.iter().any(|one| !one.job.is_empty()) && !self.step.reason.is_empty() => {
+                self.step.reason.clone()
+            }
             true if listed.is_empty() => self.step.reason.clone(),
             true => format!("waits for {text}"),
             false if listed.is_empty() => text,

@@ -112,13 +112,14 @@ struct Change<'a> {
 impl Change<'_> {
     async fn submit(&mut self, project: &Project, requests: Vec<JobRegisterRequest>) -> anyhow::Result<()> {
         self.variables.store(&self.session.client, &project.variables).await?;
-        for request in requests {
+        // The job of the global services goes first: the other one is refused if it depends on a group that does not exist.
+        for request in requests.into_iter().rev() {
             let mut submitted = self.register(request).await?;
             if let Some(again) = self.retry_failed_steps(&submitted).await? {
                 self.retried.push(again.job.id.clone());
                 submitted = again;
             }
-            self.jobs.push(submitted);
+            self.jobs.insert(0, submitted);
         }
         Ok(())
     }
@@ -159,7 +160,7 @@ impl Change<'_> {
         let client = &self.session.client;
         self.variables.undo(client).await?;
         let (mut restored, mut has_stopped) = (Vec::new(), false);
-        for SubmittedJob { job, .. } in &self.jobs {
+        for SubmittedJob { job, .. } in self.jobs.iter().rev() {
             match self.before.job(&job.id).filter(|former| !former.stop) {
                 Some(former) if former.version == job.version || self.retried.contains(&job.id) => {}
                 Some(former) => {

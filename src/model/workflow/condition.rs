@@ -23,13 +23,24 @@ pub enum Outcome {
     NotNeeded,
 }
 
-/// How far a group is. The default is that of a group that does not exist yet.
+/// Why a group of another job makes no progress until somebody runs that job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Absence {
+    NoJob,
+    Stopped,
+    /// The job is periodic or parameterized.
+    Template,
+    NoGroup,
+}
+
+/// How far a group is. The default is that of a group that has not started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     pub runs_to_end: bool,
     pub has_started: bool,
     pub is_healthy: bool,
     pub outcome: Option<Outcome>,
+    pub absence: Option<Absence>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +51,17 @@ pub enum Verdict {
     Impossible,
     /// It can no longer hold, although nothing has failed.
     NotNeeded,
+}
+
+impl Absence {
+    pub fn message(self) -> &'static str {
+        match self {
+            Self::NoJob => "that job does not exist",
+            Self::Stopped => "that job is stopped",
+            Self::Template => "that job only launches other jobs",
+            Self::NoGroup => "that group does not exist",
+        }
+    }
 }
 
 impl Outcome {

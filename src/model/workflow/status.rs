@@ -1,6 +1,6 @@
 //! The status of a step, for everything that shows it.
 
-use super::{Condition, Dependency, Gate, Outcome, Progress, Step, Variables, Verdict, outputs};
+use super::{Absence, Condition, Dependency, Gate, Outcome, Progress, Step, Variables, Verdict, outputs};
 use crate::{TaskGroup, Text};
 use pannier_util::clock::Timestamp;
 
@@ -21,6 +21,7 @@ pub struct DependencyStatus {
     /// With its default filled in.
     pub condition: Condition,
     pub is_met: bool,
+    pub absence: Option<Absence>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +52,7 @@ impl StepStatus {
         let status = |(dependency, progress): (&Dependency, &Progress)| {
             let condition = dependency.condition_for(progress);
             let is_met = step.gate == Gate::Open || condition.check(progress) == Verdict::Holds;
-            DependencyStatus { dependency: dependency.clone(), condition, is_met }
+            DependencyStatus { dependency: dependency.clone(), condition, is_met, absence: progress.absence }
         };
         let depends_on: Vec<_> = group.depends_on.iter().zip(awaited).map(status).collect();
         let state = match own.outcome {
@@ -64,9 +65,15 @@ impl StepStatus {
         let failed = step.failed.count();
         let wait = |status: &DependencyStatus| format!("{} {}", status.dependency, status.condition.infinitive());
         let wait_at = |position: u32| depends_on.get(position as usize).map(wait).unwrap_or_default();
+        let open_wait = |status: &DependencyStatus| match status.absence {
+            Some(absence @ Absence::Stopped) => format!("{}, but {}", wait(status), absence.message()),
+            // The default condition is not known without the group.
+            Some(absence) => format!("{}, but {}", status.dependency, absence.message()),
+            None => wait(status),
+        };
         let reason = match (state, step.gate) {
             (StepState::Running | StepState::Succeeded, _) => String::new(),
-            (StepState::Waiting, _) => match depends_on.iter().filter(|status| !status.is_met).map(wait).collect::<Vec<_>>() {
+            (StepState::Waiting, _) => match depends_on.iter().filter(|status| !status.is_met).map(open_wait).collect::<Vec<_>>() {
                 waits if waits.is_empty() => "waits for earlier runs to end".to_owned(),
                 waits => format!("waits for {}", waits.join(", and for ")),
             },

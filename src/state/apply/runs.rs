@@ -6,7 +6,7 @@ use super::Transaction;
 use super::steps::DueJobs;
 use crate::Rejection;
 use crate::workflows::Workflow;
-use pannier_model::workflow::{Condition, Step, StepGraph, find_cycle, steps_of_version};
+use pannier_model::workflow::{Absence, Condition, Step, StepGraph, find_cycle, steps_of_version};
 use pannier_model::{Job, JobKey, JobStatus, Text};
 
 impl Transaction<'_> {
@@ -104,7 +104,7 @@ impl Transaction<'_> {
 }
 
 impl crate::State {
-    /// Why the dependencies of `job` on other jobs can never hold. A job or a group that does not exist may still come.
+    /// Why the dependencies of `job` on other jobs can never hold. A job that does not exist or is stopped may still come.
     pub fn dependency_problem(&self, job: &Job) -> Option<String> {
         job.awaited_jobs().next()?;
         let other = |id: &Text| self.jobs.get(&JobKey { namespace: job.key.namespace.clone(), id: id.clone() }).map(|job| &**job);
@@ -113,7 +113,9 @@ impl crate::State {
             let Some(target) = dependency.job.as_ref().and_then(other) else { continue };
             let never_ends = target.group(&dependency.group).is_some_and(|group| !target.runs_to_end(group));
             let problem = if target.is_template() {
-                "that job only launches other jobs"
+                Absence::Template.message()
+            } else if target.group(&dependency.group).is_none() {
+                "that job has no such group; correct the name, or update that job first"
             } else if never_ends && dependency.condition.is_some_and(Condition::needs_end) {
                 "that group keeps running; use the condition \"started\" or \"healthy\""
             } else {

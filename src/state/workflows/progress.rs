@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::State;
 use pannier_model::endpoint::ServiceStatus;
-use pannier_model::workflow::{Dependency, Gate, Outcome, Progress};
+use pannier_model::workflow::{Absence, Dependency, Gate, Outcome, Progress};
 use pannier_model::{AllocClientStatus, Allocation, DeploymentStatus, Job, JobType, TaskGroup};
 
 impl State {
@@ -13,16 +13,24 @@ impl State {
     pub(crate) fn awaited_progress(&self, job: &Job, group: &TaskGroup) -> Vec<Progress> {
         let of = |dependency: &Dependency| {
             let target = match dependency.other_job(job) {
-                Some(key) => &**self.jobs.get(&key).filter(|other| !other.stop && !other.is_template())?,
-                None => job,
+                Some(key) => self.jobs.get(&key).map(|other| &**other),
+                None => Some(job),
             };
+            let absent = |absence| Progress { absence: Some(absence), ..Progress::default() };
+            let Some(target) = target else { return absent(Absence::NoJob) };
             let group = match self.workflows.by_job.get(&target.key) {
-                Some(workflow) => target.groups.get(workflow.graph.position(&dependency.group)?),
+                Some(workflow) => workflow.graph.position(&dependency.group).and_then(|position| target.groups.get(position)),
                 None => target.group(&dependency.group),
             };
-            Some(self.progress(target, group?))
+            let is_other = target.key != job.key;
+            match group {
+                _ if is_other && target.is_template() => absent(Absence::Template),
+                None => absent(Absence::NoGroup),
+                Some(group) if is_other && target.stop => Progress { runs_to_end: target.runs_to_end(group), ..absent(Absence::Stopped) },
+                Some(group) => self.progress(target, group),
+            }
         };
-        group.depends_on.iter().map(|dependency| of(dependency).unwrap_or_default()).collect()
+        group.depends_on.iter().map(of).collect()
     }
 
     pub(crate) fn progress(&self, job: &Job, group: &TaskGroup) -> Progress {
@@ -37,7 +45,7 @@ impl State {
         let mut live = workflow.live_of(self, &group.name).filter(|row| !runs_to_end || row.create_index >= step.since);
         if runs_to_end {
             let has_started = step.started_at.is_some() && (step.gate == Gate::Open || !group.run_once);
-            return Progress { runs_to_end, has_started, is_healthy: live.any(|row| is_healthy(row)), outcome };
+            return Progress { runs_to_end, has_started, is_healthy: live.any(|row| is_healthy(row)), outcome, absence: None };
         }
         if step.gate != Gate::Open {
             return Progress { outcome, ..Progress::default() };
@@ -59,6 +67,7 @@ impl State {
             has_started: running().count() >= wanted,
             is_healthy,
             outcome: has_failed.then_some(Outcome::Failed),
+            absence: None,
         }
     }
 
@@ -69,6 +78,7 @@ impl State {
             has_started: rows.iter().any(|row| row.task_states.values().any(|task| task.started_at.is_some())),
             is_healthy: rows.iter().any(|row| is_healthy(row)),
             outcome: None,
+            absence: None,
         };
         if rows.iter().any(|row| !row.is_terminal()) || self.evaluations_of_job(&job.key).any(|row| !row.is_terminal()) {
             return progress;

@@ -138,6 +138,29 @@ fn a_step_waits_for_another_job_until_its_timeout() {
 }
 
 #[test]
+fn a_step_says_why_another_job_makes_no_progress() {
+    let waiting =
+        |group| job("report", JobType::Batch, vec![step("b", 1, &[Dependency { job: Some("setup".into()), ..after(group, None) }])]);
+    let (mut world, report, setup) = (World::new(), waiting("a"), job("setup", JobType::Batch, vec![step("a", 1, &[])]));
+    let reason = |world: &World| world.state.steps(world.job(&report)).remove(0).reason;
+    world.run(&setup);
+    world.succeed("a[0]");
+    assert!(world.submit(&waiting("typo")).unwrap_err().contains("that job has no such group"));
+    world.stop(&setup, false);
+    world.run(&report);
+    assert_eq!(reason(&world), "waits for \"a\" of job \"setup\" to succeed, but that job is stopped");
+    world.stop(&setup, true);
+    assert_eq!(reason(&world), "waits for \"a\" of job \"setup\", but that job does not exist");
+    world.run(&job("setup", JobType::Batch, vec![step("other", 1, &[])]));
+    assert!(reason(&world).ends_with("that group does not exist"));
+    let rules = Parameterized { payload: "optional".into(), meta_required: Vec::new(), meta_optional: Vec::new(), max_running: None };
+    world.stop(&setup, true);
+    world.run(&Job { parameterized: Some(rules), ..setup });
+    assert!(reason(&world).ends_with("that job only launches other jobs"));
+    assert!(world.submit(&changed(&report, 0)).unwrap_err().ends_with("that job only launches other jobs"));
+}
+
+#[test]
 fn further_runs_wait_in_order() {
     let rules = Parameterized { payload: "optional".into(), meta_required: Vec::new(), meta_optional: Vec::new(), max_running: Some(2) };
     let (mut world, parent) = (World::new(), Job { parameterized: Some(rules), ..job("parent", JobType::Batch, vec![step("g", 1, &[])]) });

@@ -116,6 +116,22 @@ fn a_node_of_an_earlier_release_gets_no_step_that_it_would_run_as_a_service() {
 }
 
 #[test]
+fn a_stopped_job_is_not_collected_after_its_step_has_succeeded() {
+    let (mut world, job) = deployed();
+    world.stop(&job, false);
+    world.collect_garbage();
+    world.run(&job);
+    world.become_healthy("db[0]");
+    assert_eq!(world.live(), "db[0] web[0]");
+
+    let mut world = World::new();
+    world.run(&job);
+    world.stop(&job, false);
+    world.collect_garbage();
+    assert!(world.state.job(&job.key).is_none(), "its step has not run");
+}
+
+#[test]
 fn a_dependency_that_fails_later_stops_nothing() {
     let (mut world, job) = deployed();
     world.fail("db[0]");
