@@ -5,7 +5,7 @@ use std::ops::Range;
 /// Parts of a name that suggest a secret value.
 const SECRET_PARTS: [&str; 7] = ["password", "passwd", "passphrase", "requirepass", "secret", "credential", "apikey"];
 /// The same for whole words of a name.
-const SECRET_WORDS: [&str; 9] = ["pass", "pwd", "pw", "key", "keys", "token", "salt", "dsn", "masterauth"];
+const SECRET_WORDS: [&str; 11] = ["pass", "pwd", "pw", "key", "keys", "token", "salt", "dsn", "masterauth", "auth", "cookie"];
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Text {

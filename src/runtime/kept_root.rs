@@ -22,6 +22,14 @@ pub fn directory(alloc_dir: &Path) -> PathBuf {
     alloc_dir.with_extension("roots")
 }
 
+/// The directory for the anonymous volume at `target`. It stays in place between starts.
+pub(crate) fn volume(context: &TaskContext, target: &Path) -> io::Result<PathBuf> {
+    // No task can have the name `alloc`.
+    let volumes = directory(&context.alloc_dir).join("alloc").join(&context.task);
+    DirBuilder::new().recursive(true).mode(0o700).create(&volumes)?;
+    Ok(volumes.join(target.to_string_lossy().replace('%', "%25").replace('/', "%2F")))
+}
+
 /// Moves the files of the previous start into the run directory. Returns whether there were any.
 pub(crate) fn take(context: &TaskContext) -> io::Result<bool> {
     let kept = directory(&context.alloc_dir).join(&context.task);

@@ -43,7 +43,8 @@ fn files_and_connections_reach_a_container_with_the_rights_of_its_user() {
     }
     enter_own_network();
     let registry = Registry::start();
-    let image = registry.push("web:1", &json!({"User": "web", "Cmd": ["httpd", "-f", "-p", "127.0.0.1:8080", "-h", "/data"]}));
+    let image = registry
+        .push("web:1", &json!({"User": "web", "Cmd": ["httpd", "-f", "-p", "127.0.0.1:8080", "-h", "/data"], "Volumes": {"/data": {}}}));
     let agent = TestAgent::start();
     let config = format!("config {{\nimage = \"{image}\"\nnetwork_mode = \"none\"\nkeep_rootfs = true\n}}");
     agent.run_job(&format!(
@@ -62,6 +63,7 @@ fn files_and_connections_reach_a_container_with_the_rights_of_its_user() {
     assert!(error_of(&agent, &["alloc", "cp", "-job", "web:/none", &local("none")]).contains("\"/none\": No such file"));
 
     let id = agent.allocations("web")[0]["ID"].as_str().unwrap().to_owned();
+    assert!(agent.cli_ok(&["alloc", "status", &id]).contains("VOLUME /data"));
     agent.cli_ok(&["alloc", "restart", &id]);
     agent.wait("the restart", || {
         let task = &agent.allocations("web")[0]["TaskStates"]["t"];

@@ -11,6 +11,8 @@ const ACTIONS: [(&str, WatchAction); 5] = [
     ("sync+exec", WatchAction::SyncExec),
     ("rebuild", WatchAction::Rebuild),
 ];
+/// Images that store data in a `VOLUME`.
+const DATABASES: &str = "postgres postgresql postgis pgvector timescaledb mysql mariadb mongo mongodb couchdb cassandra neo4j influxdb";
 
 pub fn convert(context: &Context<'_>, service: &Fields<'_>, group: &mut Group<'_>) {
     let platform = service.text("platform");
@@ -42,8 +44,22 @@ pub fn convert(context: &Context<'_>, service: &Fields<'_>, group: &mut Group<'_
         service.without_effect(&["platform"], "a node pulls the image for its own processor; `constraints` in `x-pannier` choose the node");
     }
     group.service.watch = service.fields("develop").items("watch").into_iter().filter_map(watch_rule).collect();
-    if group.service.watch.iter().any(|rule| rule.target.is_some()) {
+}
+
+/// As in Docker, a container keeps its files when it restarts.
+pub fn keep_files(group: &mut Group<'_>) {
+    if !group.service.runs_once || group.service.watch.iter().any(|rule| rule.target.is_some()) {
         group.config.set("keep_rootfs", true);
+    }
+}
+
+pub fn warn_of_database(service: &Fields<'_>, group: &Group<'_>) {
+    let name = group.service.image.rsplit('/').next().and_then(|name| name.split([':', '@']).next()).unwrap_or_default();
+    // Binds of the node's paths begin with a slash, and copies do not.
+    let has_storage = !group.volumes.is_empty() || group.binds.iter().any(|bind| bind.starts_with("\"/"));
+    if !has_storage && !group.service.runs_once && DATABASES.split(' ').any(|known| known == name) {
+        let message = format!("the database {:?} has no volume, so its data is lost when its container is replaced", group.service.name);
+        service.parent.warn(message, "mount a named volume at its data directory");
     }
 }
 

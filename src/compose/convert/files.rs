@@ -13,7 +13,7 @@ use super::mounts::Mount;
 use super::{Context, Group};
 use crate::field::{Field, Fields};
 use crate::hcl::{Block, Expression, quoted};
-use crate::text::{Text, is_secret_name};
+use crate::text::{Text, is_secret_name, spelled_password};
 
 pub const SEND_LESS: &str = "put large files into the image or a named volume; `develop.watch` copies source code to a running container";
 /// What each file and directory counts beside its content: about the size of its block.
@@ -26,18 +26,19 @@ const DELIMITERS: [(&str, &str); 3] = [("[[", "]]"), ("<%%", "%%>"), ("<<<pannie
 /// Sends a file or a directory of the project.
 pub fn send(context: &Context<'_>, mount: &Mount<'_>, path: &Path, group: &mut Group<'_>) {
     let destination = destination_of(mount);
-    if send_entry(context, mount.field, path, &destination, 0, group).is_none() {
+    if send_entry(context, mount, path, &destination, 0, group).is_none() {
         return;
     }
     if !mount.is_read_only {
         let message = format!("the container gets a copy of {}; what it writes there is lost", context.sources.name(path));
         mount.field.warn(message, "add `:ro` if it only reads; use a named volume for data");
     }
-    mount.bind(&destination, group);
+    let hidden = below_secrets(&destination);
+    mount.bind(if group.templates.contains_key(&hidden) { &hidden } else { &destination }, group);
 }
 
 pub fn inline(context: &Context<'_>, mount: &Mount<'_>, content: &Text, group: &mut Group<'_>) {
-    let destination = destination_of(mount);
+    let destination = if content.has_secret() { below_secrets(&destination_of(mount)) } else { destination_of(mount) };
     let bytes = content.value.as_bytes();
     if charge(context, mount.field, bytes.len() as u64).is_some() {
         let template = template(&destination, bytes, content.has_secret(), group).with("perms", "0755");
@@ -51,6 +52,11 @@ fn destination_of(mount: &Mount<'_>) -> String {
     format!("local/binds/{}", mount.target.trim_matches('/').replace('_', "__").replace('/', "_"))
 }
 
+/// `alloc fs` does not show the files there.
+fn below_secrets(destination: &str) -> String {
+    destination.replacen("local/", "secrets/", 1)
+}
+
 fn charge(context: &Context<'_>, field: Field<'_>, bytes: u64) -> Option<()> {
     let left = usize::try_from(bytes).ok().and_then(|bytes| context.bytes_left.get().checked_sub(bytes.saturating_add(ENTRY_BYTES)));
     if left.is_none() {
@@ -59,8 +65,8 @@ fn charge(context: &Context<'_>, field: Field<'_>, bytes: u64) -> Option<()> {
     left.map(|left| context.bytes_left.set(left))
 }
 
-fn send_entry(context: &Context<'_>, field: Field<'_>, path: &Path, destination: &str, depth: usize, group: &mut Group<'_>) -> Option<()> {
-    let sources = context.sources;
+fn send_entry(context: &Context<'_>, mount: &Mount<'_>, path: &Path, destination: &str, depth: usize, group: &mut Group<'_>) -> Option<()> {
+    let (sources, field) = (context.sources, mount.field);
     let failed = |error: std::io::Error| field.error(format!("cannot read {}: {error}", sources.name(path)), "use a named volume for data");
     sources.check_inside(path, field.place)?;
     let metadata = fs::metadata(path).map_err(failed).ok()?;
@@ -72,11 +78,27 @@ fn send_entry(context: &Context<'_>, field: Field<'_>, path: &Path, destination:
     if !metadata.is_dir() {
         let bytes = sources.read_inside(path, field.place)?;
         let is_executable = metadata.permissions().mode() & 0o100 != 0;
-        let mut template = template(destination, &bytes, is_secret_file(path, &bytes), group).at(field.place);
+        let is_secret = is_secret_file(path, &bytes);
+        if metadata.permissions().mode() & 0o004 == 0 {
+            let message = format!("every user of the container can read the copy of {}, unlike the file", sources.name(path));
+            field.warn(message, "an entry of `secrets` can have a `mode` and a `uid`");
+        }
+        let stored = if is_secret { below_secrets(destination) } else { destination.to_owned() };
+        if !is_secret {
+            warn_of_password(field, path, &bytes);
+        } else if depth > 0 {
+            // The directory gets an empty file, and the secret is mounted on it.
+            let empty = template(destination, b"", false, group).at(field.place);
+            group.templates.insert(destination.to_owned(), empty);
+            let below = destination.strip_prefix(&destination_of(mount)).unwrap_or_default();
+            let options = if mount.is_read_only { ":ro" } else { "" };
+            group.binds.push(quoted(&format!("{stored}:{}{below}{options}", mount.target.trim_end_matches('/'))));
+        }
+        let mut template = template(&stored, &bytes, is_secret, group).at(field.place);
         if is_executable {
             template.set("perms", "0755");
         }
-        group.templates.insert(destination.to_owned(), template);
+        group.templates.insert(stored, template);
         return Some(());
     }
     // The limit ends the listing of a huge directory.
@@ -84,7 +106,7 @@ fn send_entry(context: &Context<'_>, field: Field<'_>, path: &Path, destination:
     let mut names: Vec<_> = entries.map(|entry| entry.map(|entry| entry.file_name())).collect::<Result<_, _>>().map_err(failed).ok()?;
     names.sort();
     for name in names {
-        send_entry(context, field, &path.join(&name), &format!("{destination}/{}", name.display()), depth + 1, group)?;
+        send_entry(context, mount, &path.join(&name), &format!("{destination}/{}", name.display()), depth + 1, group)?;
     }
     Some(())
 }
@@ -96,6 +118,20 @@ fn is_secret_file(path: &Path, bytes: &[u8]) -> bool {
         || name.ends_with(".env")
         || is_plain && is_secret_name(&name)
         || std::str::from_utf8(bytes).is_ok_and(|text| text.contains("PRIVATE KEY-----"))
+}
+
+fn warn_of_password(field: Field<'_>, path: &Path, bytes: &[u8]) {
+    let is_setting = |line: &str| {
+        let (name, value) = line.trim().split_once([':', '=', ' ']).unwrap_or_default();
+        let (name, value) = (name.trim_matches('"').to_ascii_lowercase(), value.trim_matches([' ', '=', '"', '\'', ',']));
+        (name.ends_with("password") || name == "requirepass") && !value.is_empty() && !value.starts_with(['$', '{'])
+    };
+    let has_password = |line: &str| is_setting(line) || spelled_password(line).is_some_and(|found| !found.is_empty());
+    if let Some(index) = std::str::from_utf8(bytes).unwrap_or_default().lines().position(has_password) {
+        let message =
+            format!("line {} of {} seems to have a password, which becomes a part of the job", index + 1, field.sources.name(path));
+        field.warn(message, "whoever may read the job can see it; an entry of `secrets` stays out of the job");
+    }
 }
 
 /// A template that writes exactly `bytes`.
@@ -179,6 +215,9 @@ fn content(context: &Context<'_>, declaration: Field<'_>, destination: &str, is_
             let path = file.path()?;
             let bytes = context.sources.read_inside(&path, file.place)?;
             let has_secret = is_secret_file(&path, &bytes);
+            if !is_secret && !has_secret {
+                warn_of_password(file, &path, &bytes);
+            }
             (bytes, has_secret)
         }
         (None, Some(variable), None) => {

@@ -17,6 +17,8 @@ pub struct Role {
     pub is_global: bool,
     /// Its `depends_on` blocks.
     pub dependencies: Vec<Block>,
+    /// Another service depends on it.
+    pub is_needed: bool,
     /// Another service waits for its end.
     pub must_end: bool,
     /// Another service waits for its health check.
@@ -88,6 +90,7 @@ pub fn roles(services: &[Field<'_>], all: &[Field<'_>], project: &str) -> Vec<Ro
                 }
                 continue;
             };
+            roles[other].is_needed = true;
             if roles[index].is_global {
                 service.sources.warn(place, "a global service does not wait for others", "let it try again until they answer");
                 continue;

@@ -23,9 +23,12 @@ use self::references::References;
 use self::volumes::VolumeUse;
 use crate::document::Document;
 use crate::field::{Field, Fields};
-use crate::hcl::{Block, Expression, quoted};
+use crate::hcl::{Block, Expression, escaped, quoted};
 use crate::project::{Project, Service, Variable};
 use crate::sources::{Place, Sources};
+
+/// A job is searched for this many passwords.
+const MAX_SEARCHES: usize = 1000;
 
 /// What all services share.
 struct Context<'a> {
@@ -104,6 +107,7 @@ pub fn project(document: &Document, named_services: &[String], sources: &Sources
         job.push_pairs("meta", vec![("compose_project", quoted(&document.name))]);
         job.push(policy::job_update());
     }
+    let passwords: BTreeMap<String, String> = groups.iter().flat_map(|group| group.references.passwords.clone()).collect();
     for group in groups {
         let (job, is_used) = &mut jobs[usize::from(group.role.is_global)];
         *is_used = true;
@@ -111,7 +115,7 @@ pub fn project(document: &Document, named_services: &[String], sources: &Sources
     }
     project.jobs = jobs.into_iter().filter(|(_, is_used)| *is_used).map(|(job, _)| job).collect();
     let has_errors = sources.has_errors();
-    project.jobs.iter().for_each(|job| validate(job, has_errors, sources));
+    project.jobs.iter().for_each(|job| validate(job, has_errors, &passwords, sources));
     project
 }
 
@@ -149,6 +153,8 @@ fn convert<'a>(context: &Context<'a>, field: Field<'a>, role: Role) -> Group<'a>
     mounts::convert(context, &fields, &mut group);
     files::grants(context, &fields, &mut group);
     policy::convert(&fields, &extension, &mut group);
+    build::keep_files(&mut group);
+    build::warn_of_database(&fields, &group);
     group
 }
 
@@ -178,11 +184,18 @@ fn finish(group: Group<'_>, project: &mut Project, sources: &Sources) -> Block {
 
 /// Reports the problems of a jobspec at the places that its lines came from. After other errors, a job is incomplete: only what is wrong
 /// in a line with a place of its own is then reported.
-fn validate(job: &Block, has_errors: bool, sources: &Sources) {
+fn validate(job: &Block, has_errors: bool, passwords: &BTreeMap<String, String>, sources: &Sources) {
     let (text, places) = job.render();
     if text.len() > MAX_SOURCE {
         let message = format!("the job {:?} with the files that it sends is larger than 1 MiB", job.label());
         return sources.error(places.first().copied().unwrap_or_default(), message, files::SEND_LESS);
+    }
+    for (value, name) in passwords.iter().filter(|(value, _)| references::is_distinctive(value)).take(MAX_SEARCHES) {
+        let Some(at) = text.find(&escaped(value)).or_else(|| text.find(value.as_str())) else { continue };
+        let place = places.get(text[..at].matches('\n').count()).copied().unwrap_or_default();
+        let message = format!("the value of {name} is also in the job, from line {} or below; the job's readers can see it", place.line);
+        // A warning with a line would show that line.
+        sources.warn(Place { line: 0, column: 0, ..place }, message, "in `environment` and commands, use a variable of `.env`");
     }
     let problems = match pannier_jobspec::parse_hcl(&text, "", &VariableSources::default()) {
         Ok(parsed) => parsed.locate(&pannier_jobspec::validate(&parsed.job)).into_iter().chain(parsed.warnings).collect(),

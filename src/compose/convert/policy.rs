@@ -100,8 +100,12 @@ fn restart(service: &Fields<'_>, policy: &Fields<'_>, is_step: Option<bool>, gro
     policy.without_effect(&["window"], "`update_config.monitor` says how long a new container must stay healthy");
 
     let is_never = matches!(condition, Some("no" | "none" | "false"));
-    let is_server = !group.exposed.is_empty() || group.role.must_be_healthy || service.get("healthcheck").is_some();
+    let is_server = !group.exposed.is_empty() || group.role.is_needed || service.get("healthcheck").is_some();
     let runs_once = group.role.must_end || is_step.unwrap_or(is_never && !is_server && !group.role.is_global);
+    if runs_once && !group.role.must_end && is_step.is_none() {
+        let message = format!("{:?} is not restarted and has no ports, so it counts as a step that must end", group.service.name);
+        service.parent.warn(message, "set `run_once` in `x-pannier`: `true` if it ends, `false` if it keeps running");
+    }
     if runs_once {
         group.service.runs_once = true;
         group.block.set("run_once", true);

@@ -4,23 +4,33 @@
 use std::collections::BTreeMap;
 
 use crate::hcl::{Block, escaped, quoted};
-use crate::text::{Text, spelled_password};
+use crate::text::{Text, is_secret_name, spelled_password};
 
 /// The node has no escape for `${`, but it does not read a replacement again.
 const DOLLAR: &str = "${NOMAD_META_dollar}";
 /// More names than this are not tried before an item gets the number of all items.
 const MAX_SUFFIX: usize = 10;
+/// Limits the time of the search for passwords.
+const MAX_PASSWORDS: usize = 100;
 
 pub struct References {
     pub path: String,
     pub items: BTreeMap<String, String>,
+    /// The stored values whose names suggest a secret, with those names.
+    pub passwords: BTreeMap<String, String>,
     has_secret: bool,
     has_dollar: bool,
 }
 
+/// Whether a password is unlikely to be in a text by chance, unlike `postgres` or `3600`.
+pub fn is_distinctive(value: &str) -> bool {
+    let is_simple = value.bytes().all(|byte| byte.is_ascii_lowercase()) || value.bytes().all(|byte| byte.is_ascii_digit());
+    value.len() >= if is_simple { 12 } else { 6 }
+}
+
 impl References {
     pub fn new(path: String) -> Self {
-        Self { path, items: BTreeMap::new(), has_secret: false, has_dollar: false }
+        Self { path, items: BTreeMap::new(), passwords: BTreeMap::new(), has_secret: false, has_dollar: false }
     }
 
     /// Stores a value, and returns the name of its item.
@@ -50,13 +60,23 @@ impl References {
             secrets.push((start + found.start..start + found.end, "password"));
             start += found.end;
         }
+        let known = self.passwords.clone();
+        for (value, name) in &known {
+            let is_argument = |at: usize| text.value == *value || ["-p", "-p ", "-a "].iter().any(|flag| text.value[..at].ends_with(flag));
+            let found = text.value.match_indices(value.as_str()).filter(|(at, _)| is_distinctive(value) || is_argument(*at));
+            secrets.extend(found.map(|(at, _)| (at..at + value.len(), name.as_str())));
+        }
         secrets.sort_by_key(|(range, _)| range.start);
         let (mut result, mut done) = (String::from('"'), 0);
         for (range, name) in secrets {
             let start = range.start.max(done);
             if start < range.end {
                 self.literal(&text.value[done..start], true, &mut result);
-                result.extend(["${secret.env.", self.store(name, &text.value[start..range.end]).as_str(), "}"]);
+                let value = &text.value[start..range.end];
+                result.extend(["${secret.env.", self.store(name, value).as_str(), "}"]);
+                if is_secret_name(name) && (4..=256).contains(&value.len()) && self.passwords.len() < MAX_PASSWORDS {
+                    self.passwords.entry(value.to_owned()).or_insert_with(|| name.to_owned());
+                }
                 (self.has_secret, done) = (true, range.end);
             }
         }

@@ -101,7 +101,10 @@ fn register(name: &str, port: Option<u16>, field: Field<'_>, help: &str, group: 
 
 fn warn_of_secret(field: Field<'_>) {
     let Value::Text(text) = &field.node.value else { return };
-    if let Some(mark) = text.marks.iter().find(|mark| is_secret_name(&mark.name) && !mark.range.is_empty()) {
+    // A rule only has host names and paths.
+    let is_label = field.key.starts_with("traefik.") && field.key.rsplit('.').next() != Some("rule");
+    if let Some(mark) = text.marks.iter().find(|mark| (is_secret_name(&mark.name) || is_label && mark.is_secret) && !mark.range.is_empty())
+    {
         field.warn(format!("the value of {} becomes a part of the job", mark.name), "whoever may read the job can see it");
     }
 }

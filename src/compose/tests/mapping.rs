@@ -38,6 +38,21 @@ services:
 }
 
 #[test]
+fn servers_keep_their_files_and_are_no_steps() {
+    let compose = "
+services:
+  db: {image: 'postgres:17', restart: 'no'}
+  seed: {image: 'postgres:17', restart: 'no', depends_on: [db]}
+";
+    let project = Directory::new(compose).project();
+    assert_eq!(project.services.iter().map(|service| service.runs_once).collect::<Vec<_>>(), [false, true]);
+    assert_eq!(json!(["db", "seed"].map(|name| task(&project, name)["Config"]["keep_rootfs"].clone())), json!([true, null]));
+    let shown = warnings(&project);
+    assert!(shown.contains("\"db\" has no volume") && shown.contains("\"seed\" is not restarted"), "{shown}");
+    assert_eq!(project.warnings.len(), 2);
+}
+
+#[test]
 fn volumes_are_named_and_shared() {
     let compose = "
 services:

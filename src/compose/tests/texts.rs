@@ -102,6 +102,33 @@ configs:
 }
 
 #[test]
+fn repeated_passwords_are_replaced_or_reported() {
+    let compose = "
+services:
+  a:
+    image: a
+    environment: {ROOT_PASSWORD: hidden1, NEO4J_AUTH: hidden2, ERLANG_COOKIE: hidden3}
+    healthcheck: {test: [CMD, ping, -phidden1]}
+    volumes: ['./conf:/conf:ro', './conf/id:/id:ro']
+  b:
+    image: a
+    working_dir: /hidden3
+    labels: {traefik.http.middlewares.m.basicauth.users: $USERS}
+";
+    let directory =
+        Directory::new(compose).with(".env", "USERS=u").with("conf/a.yml", "password: other").with("conf/id", "PRIVATE KEY-----");
+    std::fs::set_permissions(directory.path("conf/id"), std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
+    let project = directory.project();
+    let (text, shown) = (project.jobspecs().remove(0).text, warnings(&project));
+    assert!(!text.contains("hidden1") && !text.contains("hidden2") && !shown.contains("hidden"), "{text}{shown}");
+    for part in ["ERLANG_COOKIE is also in the job", "value of USERS", "seems to have a password", "can read the copy"] {
+        assert!(shown.contains(part), "{part}: {shown}");
+    }
+    let binds = json!(["secrets/binds/conf/id:/conf/id:ro", "local/binds/conf:/conf:ro", "secrets/binds/id:/id:ro"]);
+    assert_eq!(task(&project, "a")["Config"]["volumes"], binds);
+}
+
+#[test]
 fn problems_do_not_show_passwords() {
     let directory =
         Directory::new("services:\n  a:\n    image: a\n    environment:\n      DB_PASSWORD: hidden$x\n").with(".env", "A=hidden$y\n");

@@ -89,6 +89,7 @@ impl DockerDriver {
             Ok(plan)
         });
         if built.is_err() {
+            crate::kept_root::save(&context.run_dir);
             // The directory may not exist.
             let _ = fs::remove_dir_all(&context.run_dir);
         }

@@ -26,7 +26,7 @@ pub enum Source {
         propagation: Propagation,
         create: bool,
     },
-    /// A named volume. `None`: a new, empty volume for each start.
+    /// A named volume. `None`: a new, empty volume for each start, or with `keep_rootfs` for each allocation.
     Volume {
         name: Option<String>,
         subpath: PathBuf,

@@ -10,13 +10,20 @@ use nix::libc::{O_DIRECTORY, O_NOFOLLOW};
 use super::mounts::{Mount, Source};
 use super::options::{DockerOptions, StorePlace};
 use crate::driver::TaskContext;
+use crate::kept_root;
 use pannier_isolation::plan::{DevicePlan, MountKind, MountPlan};
 
 const VOLUMES_ARE_OFF: &str =
     "this node mounts only what is below the allocation's directory: its docker plugin does not say `volumes { enabled = true }`";
 
 /// The mounts of a container. `Err`: the job is invalid or needs something that this node does not allow.
-pub fn mounts(mounts: &[Mount], context: &TaskContext, options: &DockerOptions, store: &StorePlace) -> Result<Vec<MountPlan>, String> {
+pub fn mounts(
+    mounts: &[Mount],
+    keeps_volumes: bool,
+    context: &TaskContext,
+    options: &DockerOptions,
+    store: &StorePlace,
+) -> Result<Vec<MountPlan>, String> {
     let mut plans = Vec::new();
     for (index, mount) in mounts.iter().enumerate() {
         let kind = match &mount.source {
@@ -55,6 +62,8 @@ pub fn mounts(mounts: &[Mount], context: &TaskContext, options: &DockerOptions, 
                 let volume = match name {
                     Some(name) if options.volumes.enabled => store.volumes.join(name),
                     Some(name) => return Err(format!("cannot mount the volume {name:?}: {VOLUMES_ARE_OFF}")),
+                    None if keeps_volumes => kept_root::volume(context, &mount.target)
+                        .map_err(|error| format!("cannot make the volume at {}: {error}", mount.target.display()))?,
                     None => context.run_dir.join(format!("volume-{index}")),
                 };
                 fs::create_dir_all(&volume).map_err(|error| format!("cannot make the volume {}: {error}", volume.display()))?;

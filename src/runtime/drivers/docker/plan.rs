@@ -70,8 +70,14 @@ pub fn build(settings: &Settings, image: &Image, context: &TaskContext, node: &N
     let mut mounts = network_files(settings, context, seen_hostname.as_deref()).map_err(failed)?;
     let taken: Vec<&Path> =
         mounts.iter().map(|mount| &*mount.destination).chain(settings.mounts.iter().map(|mount| &*mount.target)).collect();
-    let wanted = [&settings.mounts[..], &mounts::of_image(&image.config.volumes, &taken)].concat();
-    mounts.extend(places::mounts(&wanted, context, node.options, node.store).map_err(permanent)?);
+    let of_image = mounts::of_image(&image.config.volumes, &taken);
+    if !of_image.is_empty() {
+        let targets: Vec<_> = of_image.iter().map(|mount| mount.target.to_string_lossy()).collect();
+        let end = if settings.keeps_root { "the allocation is replaced" } else { "the task restarts" };
+        context.events.send(format!("No volume is mounted at the image's VOLUME {}: data there is lost when {end}", targets.join(", ")));
+    }
+    let wanted = [&settings.mounts[..], &of_image].concat();
+    mounts.extend(places::mounts(&wanted, settings.keeps_root, context, node.options, node.store).map_err(permanent)?);
     MountPlan::sort(&mut mounts);
     let mount_table = LinkPlan { path: "/etc/mtab".into(), target: "/proc/mounts".into() };
     let mut devices = context.sandbox.devices.clone();
