@@ -61,6 +61,9 @@ fn files_and_connections_reach_a_container_with_the_rights_of_its_user() {
     assert!(agent.cli_ok(&["alloc", "exec", "-job", "web", "ls", "-ln", "/data/site/sub"]).contains(" 1000 "));
     assert!(error_of(&agent, &["alloc", "cp", "-job", &local("site"), "web:/etc"]).contains("the task's user needs this right"));
     assert!(error_of(&agent, &["alloc", "cp", "-job", "web:/none", &local("none")]).contains("\"/none\": No such file"));
+    assert!(error_of(&agent, &["alloc", "cp", "-job", "web:/proc/self/exe", &local("none")]).contains("/proc/self/exe"));
+    let generated = agent.cli(&["alloc", "cp", "-job", "web:/proc/meminfo", &local("none")]);
+    assert!(String::from_utf8_lossy(&generated.stderr).contains("was left out") && !dir.path().join("none").exists());
 
     let id = agent.allocations("web")[0]["ID"].as_str().unwrap().to_owned();
     assert!(agent.cli_ok(&["alloc", "status", &id]).contains("VOLUME /data"));
@@ -120,8 +123,10 @@ fn watch_sends_saved_files_and_restarts_with_them() {
     write("list", "b");
     wait_output(&agent, &["ls", "/app"], "new\n");
     wait_output(&agent, &["cat", "/tmp/seen"], "b");
+    agent.cli_ok(&["alloc", "exec", "-job", "dev", "busybox", "chown", "77:77", "/etc/app.conf"]);
     write("app.conf", "second");
     wait_output(&agent, &["cat", "/tmp/read", "/app/new"], "secondnew");
+    wait_output(&agent, &["busybox", "stat", "-c", "%u", "/etc/app.conf"], "77\n");
 
     agent.kill_agent();
     write("src/new", "saved meanwhile");

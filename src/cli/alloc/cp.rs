@@ -74,7 +74,7 @@ fn tree(root: PathBuf) -> Upload {
     Box::new(move |output| {
         let mut sender = Sender::new(&root, output);
         sender.tree()?;
-        sender.finish()?.iter().for_each(|path| note(&format!("{path:?} is no file, and was left out")));
+        sender.finish()?.iter().for_each(|path| note(&format!("{path:?} is no ordinary file, and was left out")));
         Ok(())
     })
 }

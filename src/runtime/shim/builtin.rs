@@ -35,9 +35,11 @@ fn run(builtin: &Builtin) -> io::Result<()> {
         Builtin::Connect { port, address } => relay(&connect(*port, *address)?, &input, &output),
         Builtin::Get { source } => {
             let mut output = BufWriter::with_capacity(BUFFER, output);
-            let mut sender = Sender::new(Path::new(source), &mut output);
+            // Links such as `/proc/self/exe` lead out of the task's files if the kernel follows them.
+            let root = Path::new(source).canonicalize().map_err(|error| io::Error::new(error.kind(), format!("{source:?}: {error}")))?;
+            let mut sender = Sender::new(&root, &mut output);
             sender.tree()?;
-            sender.finish()?.iter().try_for_each(|path| writeln!(io::stderr(), "{path:?} is no file, and was left out"))
+            sender.finish()?.iter().try_for_each(|path| writeln!(io::stderr(), "{path:?} is no ordinary file, and was left out"))
         }
         Builtin::Put { destination, name } => {
             let root = file_stream::place(destination, name);

@@ -1,4 +1,4 @@
-//! Files, directories and links as a stream of bytes, for `alloc cp` and `compose watch`. Owners and times are not kept.
+//! Files, directories and links as a stream of bytes, for `alloc cp` and `compose watch`. Owners and times are not sent.
 //!
 //! Each entry is one byte for its kind, its permissions, and its path below the root. A link has its target next. A file has its content,
 //! in pieces that end with an empty one. Numbers have four bytes, big-endian, and paths and pieces begin with their length.
@@ -44,7 +44,7 @@ pub fn name_of(source: &str) -> &str {
 pub struct Sender<'a> {
     root: &'a Path,
     output: &'a mut dyn Write,
-    /// Sockets, pipes and devices.
+    /// Sockets, pipes, devices and the files of `/proc`.
     skipped: Vec<PathBuf>,
 }
 
@@ -79,7 +79,7 @@ impl<'a> Sender<'a> {
             let target = fs::read_link(&full).map_err(failed)?;
             self.head(LINK, mode, path)?;
             self.piece(target.as_os_str().as_bytes())?;
-        } else if found.is_file() {
+        } else if found.is_file() && !is_generated(&full, &found) {
             // A file that keeps growing must not make the stream endless.
             let mut file = File::open(&full).map_err(failed)?.take(found.len());
             self.head(FILE, mode, path)?;
@@ -101,7 +101,7 @@ impl<'a> Sender<'a> {
         self.head(REMOVAL, 0, path)
     }
 
-    /// Marks the stream as complete. Returns the sockets, pipes and devices that were left out.
+    /// Marks the stream as complete. Returns the special files that were left out.
     pub fn finish(mut self) -> io::Result<Vec<PathBuf>> {
         self.head(END, 0, Path::new(""))?;
         self.output.flush()?;
@@ -118,6 +118,13 @@ impl<'a> Sender<'a> {
         self.output.write_all(&u32::try_from(bytes.len()).map_err(io::Error::other)?.to_be_bytes())?;
         self.output.write_all(bytes)
     }
+}
+
+/// The files of `/proc` have content, but no size.
+fn is_generated(path: &Path, found: &Metadata) -> bool {
+    found.len() == 0
+        && File::open(path)
+            .is_ok_and(|mut file| file.read(&mut [0]).is_ok_and(|count| count > 0) && file.metadata().is_ok_and(|now| now.len() == 0))
 }
 
 /// `Path::join` would add a slash for the empty path, which a file must not have.

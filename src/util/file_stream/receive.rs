@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind, Read, Write as _};
 use std::os::unix::ffi::OsStringExt as _;
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, symlink};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, fchown, symlink};
 use std::path::{Component, Path, PathBuf};
 
 use super::{DIRECTORY, END, FILE, LINK, MAX_PIECE, REMOVAL, at, below};
@@ -56,6 +56,8 @@ fn file(input: &mut dyn Read, path: &Path, mode: u32, trust: Trust) -> io::Resul
     }
     replace(path, trust == Trust::Full && old.is_some(), &mut |temporary| {
         let mut file = File::create_new(temporary)?;
+        // Many images start as root and then run as the owner of their files. Other users than root cannot give a file away.
+        let _ = fchown(&file, old.as_ref().map(fs::Metadata::uid), old.as_ref().map(fs::Metadata::gid));
         file.set_permissions(Permissions::from_mode(mode))?;
         file.write_all(&first)?;
         while !next.is_empty() {
