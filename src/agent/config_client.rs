@@ -41,9 +41,9 @@ settings! {
         pub host_network: BTreeMap<String, HostNetwork> = BTreeMap::new();
         /// Paths on the node that jobs can mount by name.
         pub host_volume: BTreeMap<String, HostVolume> = BTreeMap::new();
-        /// Directory for the data of volumes; by default `host_volumes` in `data_dir`.
+        /// Data of volumes; by default `DATA_DIR/host_volumes`.
         pub host_volumes_dir: Option<PathBuf> = None;
-        /// Directory of volume plugins; by default `host_volume_plugins` in `data_dir`.
+        /// Volume plugins; by default `DATA_DIR/host_volume_plugins`.
         pub host_volume_plugin_dir: Option<PathBuf> = None;
         /// Devices that are not detected, by `vendor/type/model`.
         pub device: BTreeMap<DeviceName, Device> = BTreeMap::new();

@@ -38,7 +38,7 @@ settings! {
         pub listener: BTreeMap<String, NamedListener> = BTreeMap::new();
         /// On servers: IDs of the only nodes that get routes and keys.
         pub allowed_nodes: Option<Vec<NodeId>> = None, from parse_nodes;
-        /// On servers: hosts under which the ingress serves the API and the web interface.
+        /// On servers: hosts that serve the API and the web interface.
         pub api_hosts: Vec<String> = Vec::new(), from parse_hosts;
         /// On servers: whether tags of Traefik and fabio become routes.
         pub tags: bool = false;

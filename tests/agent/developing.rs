@@ -62,7 +62,7 @@ fn files_and_connections_reach_a_container_with_the_rights_of_its_user() {
     assert!(error_of(&agent, &["alloc", "cp", "-job", &local("site"), "web:/etc"]).contains("the task's user needs this right"));
     assert!(error_of(&agent, &["alloc", "cp", "-job", "web:/none", &local("none")]).contains("\"/none\": No such file"));
     assert!(error_of(&agent, &["alloc", "cp", "-job", "web:/proc/self/exe", &local("none")]).contains("/proc/self/exe"));
-    let generated = agent.cli(&["alloc", "cp", "-job", "web:/proc/meminfo", &local("none")]);
+    let generated = agent.cli(&["alloc", "cp", "-job", "web:/tmp/../proc/meminfo", &local("none")]);
     assert!(String::from_utf8_lossy(&generated.stderr).contains("was left out") && !dir.path().join("none").exists());
 
     let id = agent.allocations("web")[0]["ID"].as_str().unwrap().to_owned();

@@ -35,6 +35,9 @@ fn run(builtin: &Builtin) -> io::Result<()> {
         Builtin::Connect { port, address } => relay(&connect(*port, *address)?, &input, &output),
         Builtin::Get { source } => {
             let mut output = BufWriter::with_capacity(BUFFER, output);
+            if Path::new(source).starts_with("/proc") {
+                return Err(io::Error::other(format!("{source:?}: the files of /proc cannot be copied; `alloc exec` with cat prints one")));
+            }
             // Links such as `/proc/self/exe` lead out of the task's files if the kernel follows them.
             let root = Path::new(source).canonicalize().map_err(|error| io::Error::new(error.kind(), format!("{source:?}: {error}")))?;
             let mut sender = Sender::new(&root, &mut output);

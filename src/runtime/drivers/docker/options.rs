@@ -32,7 +32,7 @@ settings! {
         pub pull_activity_timeout: Duration = RegistryConfig::default().inactivity;
         /// Settings for one registry, such as `registry "lab:5000" { ... }`.
         pub registry: BTreeMap<String, Registry> = BTreeMap::new();
-        /// MiB of layers from registries that are kept for other nodes; 0: none are kept, or taken from other nodes.
+        /// MiB of pulled layers that are kept for other nodes; 0: nodes share none.
         pub shared_layers_mb: u64 = 2048;
         pub volumes: Volumes = Volumes::default();
     }
