@@ -1,6 +1,6 @@
 //! Finds an object by the beginning of its id.
 
-use anyhow::{anyhow, bail};
+use anyhow::{Context as _, anyhow, bail};
 
 use super::connection::Session;
 use super::stdin;
@@ -95,10 +95,12 @@ pub async fn allocation(session: &Session, prefix: &str) -> anyhow::Result<Strin
 /// # Errors
 /// As [`job`].
 pub async fn node(session: &Session, prefix: &str) -> anyhow::Result<String> {
-    if let Some(exact) = complete_uuid(prefix)? {
-        return Ok(exact);
+    if prefix.len() == UUID_LENGTH {
+        return Ok(prefix.to_owned());
     }
-    let mut rows = if is_id(prefix) { session.client.list_nodes(even_prefix(prefix)).await? } else { Vec::new() };
+    // A name may be shorter than the beginning of an id.
+    let mut rows =
+        if prefix.len() >= MIN_PREFIX_LENGTH && is_id(prefix) { session.client.list_nodes(even_prefix(prefix)).await? } else { Vec::new() };
     if rows.is_empty() {
         rows = session.client.list_nodes("").await?;
         rows.retain(|row| row.name == prefix);
@@ -109,6 +111,7 @@ pub async fn node(session: &Session, prefix: &str) -> anyhow::Result<String> {
             let ids: Vec<&str> = rows.iter().take(MAX_LISTED_MATCHES).map(|row| row.id.as_str()).collect();
             bail!("{} nodes are called {prefix:?}; choose one by its id:\n  {}", rows.len(), ids.join("\n  "));
         }
+        complete_uuid(prefix).with_context(|| format!("no node is called {prefix:?}"))?;
         bail!("no node with name, prefix or id {prefix:?} found");
     }
     pick("node", prefix, &rows.into_iter().map(|row| row.id).collect::<Vec<_>>())

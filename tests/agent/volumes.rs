@@ -167,6 +167,7 @@ fn a_deleted_volume_keeps_its_data_until_it_is_purged() {
     assert_eq!(agent.try_request("GET", "/v1/volume/host/db", "").unwrap().0, 404);
     assert!(command(&agent, &["status", "-deleted"]).unwrap().contains("deleted"));
     agent.cli_ok(&["system", "gc"]);
+    assert!(command(&agent, &["status", "db"]).unwrap_err().contains("volume recover db"));
     command(&agent, &["recover", "db"]).unwrap();
     assert_eq!(Script { group: EXISTING, ..EXEC }.output(&agent, "read", "cat /data/rows"), "row\n");
     command(&agent, &["delete", "-yes", "-purge", "db"]).unwrap();

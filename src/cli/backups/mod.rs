@@ -18,13 +18,20 @@ use pannier_util::go_duration;
 
 pub use block::Block;
 
-/// The section `Backups` of a status, for the volumes of one job or, with an empty `job`, for all. Empty if there are none, or they cannot
-/// be read.
-pub async fn overview(client: &Client, job: &str, style: Style) -> String {
-    summary(&client.list_backups(job).await.unwrap_or_default(), style)
+/// Whether a summary reminds the user to keep a copy of a generated password.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Reminder {
+    Shown,
+    Omitted,
 }
 
-pub fn summary(all: &[BackupStatus], style: Style) -> String {
+/// The section `Backups` of a status, for the volumes of one job or, with an empty `job`, for all. Empty if there are none, or they cannot
+/// be read.
+pub async fn overview(client: &Client, job: &str, reminder: Reminder, style: Style) -> String {
+    summary(&client.list_backups(job).await.unwrap_or_default(), reminder, style)
+}
+
+pub fn summary(all: &[BackupStatus], reminder: Reminder, style: Style) -> String {
     if all.is_empty() {
         return String::new();
     }
@@ -34,7 +41,7 @@ pub fn summary(all: &[BackupStatus], style: Style) -> String {
         let name = if status.name.is_empty() { "(cluster state)" } else { &status.name };
         table.row([name.into(), age(status).into(), time::at(status.next_time).into(), condition(status)]);
         notes.extend(status.problem().map(|problem| printable(&format!("{name}: {problem}"))));
-        notes.extend(status.password_reminder().filter(|reminder| !notes.contains(reminder)));
+        notes.extend(status.password_reminder().filter(|text| reminder == Reminder::Shown && !notes.contains(text)));
     }
     section(style, "Backups", &std::iter::once(table.render(style)).chain(notes).collect::<Vec<_>>().join("\n"))
 }
@@ -57,7 +64,7 @@ pub fn details(status: &BackupStatus, verbose: bool, style: Style) -> String {
     facts.add("Status", condition(status));
     facts.add_some("Problem", &status.problem().unwrap_or_default());
     let listed = section(style, "Backups", &table(&status.backups, verbose, style));
-    format!("{}\n{listed}{}", facts.render(style), status.password_reminder().map(|reminder| format!("\n{reminder}")).unwrap_or_default())
+    format!("{}\n{listed}", facts.render(style))
 }
 
 /// The newest is first.

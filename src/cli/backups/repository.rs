@@ -43,6 +43,15 @@ pub fn policy(block: ApiBackup) -> anyhow::Result<BackupPolicy> {
     pannier_jobspec::json::backup::policy(block).map_err(|problems| anyhow!(problems.join("\n")))
 }
 
+/// A user may give the address of a repository as the target. If nothing was found there, the error says to drop the repository's `path`.
+pub fn with_target_advice(error: anyhow::Error, target: &str, path: &str) -> anyhow::Error {
+    let (text, suffix) = (format!("{error:#}"), format!("/{path}"));
+    if target.trim_end_matches('/').ends_with(&suffix) && text.contains("there are no backups at") {
+        return anyhow!("{text}\nDrop {suffix:?} from the end of the target: pannier adds it.");
+    }
+    error
+}
+
 /// Runs a worker to its end.
 pub async fn execute(access: RepositoryAccess, task: WorkerTask) -> anyhow::Result<BackupOutcome> {
     if access.secrets.password.is_empty() {

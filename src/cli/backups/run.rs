@@ -76,7 +76,8 @@ impl Waiting {
             Some(backup) => {
                 let paused = super::paused_for(&status).map(|time| format!(", tasks paused for {time}")).unwrap_or_default();
                 let (size, added) = (human_size(backup.bytes), human_size(backup.added_bytes));
-                format!("Saved backup {} of {subject}: {} files, {size}, {added} added{paused}", short(&backup.id), backup.files)
+                let files = if backup.files == 1 { "file" } else { "files" };
+                format!("Saved backup {} of {subject}: {} {files}, {size}, {added} added{paused}", short(&backup.id), backup.files)
             }
             None => String::new(),
         };

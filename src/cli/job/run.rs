@@ -139,7 +139,7 @@ impl RunArgs {
 /// Prints when the job's volumes are saved, and the reminder of a generated password.
 async fn print_backups(session: &Session, input: &JobspecInput) -> anyhow::Result<()> {
     if input.model.groups.iter().flat_map(|group| group.volumes.values()).any(|volume| volume.backup.is_some()) {
-        print(&crate::backups::overview(&session.client, input.id(), session.style).await)?;
+        print(&crate::backups::overview(&session.client, input.id(), crate::backups::Reminder::Shown, session.style).await)?;
     }
     Ok(())
 }

@@ -98,7 +98,7 @@ impl StatusArgs {
             print_json(&jobs)?;
             return Ok(Exit::Ok);
         }
-        let backups = crate::backups::overview(&session.client, "", session.style);
+        let backups = crate::backups::overview(&session.client, "", crate::backups::Reminder::Shown, session.style);
         let (servers, nodes, of_jobs, backups) =
             tokio::join!(server_problems(session), node_problems(session), problems_of(session, &jobs), backups);
         let problems = [servers, nodes, of_jobs].into_iter().filter(|text| !text.is_empty());
@@ -148,7 +148,11 @@ impl StatusArgs {
                 report.rollback = rollback(report.job.version.saturating_sub(1), &deployments);
             }
             let has_backups = report.job.has_volumes() && !self.short;
-            let backups = if has_backups { crate::backups::overview(&client, &id, session.style).await } else { String::new() };
+            let backups = if has_backups {
+                crate::backups::overview(&client, &id, crate::backups::Reminder::Omitted, session.style).await
+            } else {
+                String::new()
+            };
             print(&(self.render(&report, session.style, Timestamp::now()) + &backups))?;
         }
         Ok(Exit::Ok)

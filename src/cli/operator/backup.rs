@@ -124,7 +124,9 @@ impl EnableArgs {
                 "Password: {password}\nKeep it outside of the cluster now. It is not shown again, and nothing can be recovered without it."
             ))?;
         }
-        Ok(print("The cluster's state is saved on its schedule. Make a backup now: pannier operator backup run")?)
+        Ok(print(
+            "The cluster's state will be saved on its schedule. The target has not been tried: `pannier operator backup run` tries it now.",
+        )?)
     }
 }
 
@@ -184,15 +186,17 @@ pub struct FetchArgs {
 
 impl FetchArgs {
     async fn run(self) -> anyhow::Result<()> {
-        let policy = repository::policy(ApiBackup { target: Some(self.target), region: self.bucket_region, ..ApiBackup::default() })?;
+        let policy =
+            repository::policy(ApiBackup { target: Some(self.target.clone()), region: self.bucket_region, ..ApiBackup::default() })?;
         let access = RepositoryAccess::new(&policy, CLUSTER_REPOSITORY.into(), self.secrets.read()?);
+        let advise = |error| repository::with_target_advice(error, &self.target, CLUSTER_REPOSITORY);
         let Some(directory) = self.directory else {
-            let listed = repository::execute(access, WorkerTask::List).await?.snapshots;
+            let listed = repository::execute(access, WorkerTask::List).await.map_err(advise)?.snapshots;
             return Ok(print(&table(&listed.iter().flatten().map(Backup::from).collect::<Vec<_>>(), false, Style::PLAIN))?);
         };
         DirBuilder::new().mode(0o700).create(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
         let task = WorkerTask::Restore { snapshot: self.backup.unwrap_or_default().into(), destination: directory.clone() };
-        let fetched = repository::execute(access, task).await.inspect_err(|_| drop(fs::remove_dir_all(&directory)))?;
+        let fetched = repository::execute(access, task).await.inspect_err(|_| drop(fs::remove_dir_all(&directory))).map_err(advise)?;
         let backup = fetched.snapshot.context("no backup was restored")?;
         let state = fs::read(directory.join(STATE_FILE)).context("the backup has no state")?;
         let index = archive::index_of(&state).map_err(|reason| anyhow::anyhow!("the state in the backup cannot be read: {reason}"))?;

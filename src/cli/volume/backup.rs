@@ -54,6 +54,6 @@ async fn remind_of_password(client: &Client, volume: &str) {
         && let Some(password) = variable.items.as_ref().and_then(|items| items.get(BackupSecrets::PASSWORD))
     {
         note(&format!("Password: {}", printable(password)));
+        note(&reminder);
     }
-    note(&reminder);
 }

@@ -3,7 +3,7 @@
 use clap::Args;
 
 use crate::backups::repository::{self, GivenSecrets};
-use crate::backups::{details, summary, table};
+use crate::backups::{Reminder, details, summary, table};
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::output::show;
@@ -58,6 +58,12 @@ impl Source {
         let (region, variable) = (self.bucket_region.clone(), self.variable.clone());
         self.from.is_some().then(|| ApiBackup { target: self.from.clone(), region, variable, ..ApiBackup::default() })
     }
+
+    /// See [`repository::with_target_advice`].
+    pub fn with_advice(&self, error: anyhow::Error, session: &Session, volume: &str) -> anyhow::Error {
+        let path = volume_repository(session.client.namespace().unwrap_or("default"), volume);
+        repository::with_target_advice(error, self.from.as_deref().unwrap_or_default(), &path)
+    }
 }
 
 impl BackupsArgs {
@@ -73,8 +79,13 @@ impl BackupsArgs {
             }
             (None, _) => {
                 let all = session.client.list_backups("").await?;
-                let text =
-                    || if all.is_empty() { "No backups are scheduled".to_owned() } else { summary(&all, session.style).trim().to_owned() };
+                let text = || {
+                    if all.is_empty() {
+                        "No backups are scheduled".to_owned()
+                    } else {
+                        summary(&all, Reminder::Omitted, session.style).trim().to_owned()
+                    }
+                };
                 show(self.json, &all, text)?;
             }
         }
@@ -93,7 +104,8 @@ impl BackupsArgs {
             }
         }
         let path = volume_repository(session.client.namespace().unwrap_or("default"), name);
-        let outcome = repository::execute(RepositoryAccess::new(&policy, path, secrets), WorkerTask::List).await?;
+        let listed = repository::execute(RepositoryAccess::new(&policy, path, secrets), WorkerTask::List).await;
+        let outcome = listed.map_err(|error| self.source.with_advice(error, session, name))?;
         let backups: Vec<Backup> = outcome.snapshots.iter().flatten().map(Backup::from).collect();
         show(self.json, &backups, || table(&backups, self.verbose, session.style))
     }

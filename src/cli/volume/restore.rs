@@ -62,7 +62,7 @@ impl RestoreArgs {
         let replace = self.yes || Box::pin(self.confirm(&client, destination)).await?;
         let (backup, into) = (self.backup.clone().unwrap_or_default(), self.into.clone().unwrap_or_default());
         let started = client.restore_volume(&RestoreRequest { name, backup, into, node_id, from, replace }).await?;
-        self.waiting.follow(&client, &started).await
+        self.waiting.follow(&client, &started).await.map_err(|error| self.source.with_advice(error, &session, &self.volume))
     }
 
     /// Whether the user agrees to replace data. `false` if there is none.

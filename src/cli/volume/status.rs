@@ -3,6 +3,7 @@
 use clap::Args;
 
 use super::{VolumeType, pick};
+use crate::backups::Reminder;
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::job::allocs::allocation_table;
@@ -60,6 +61,12 @@ impl StatusArgs {
         let node_pool = self.node_pool.as_deref().unwrap_or_default();
         let volumes = session.client.list_volumes(&VolumeQuery { node_id: &node_id, node_pool, job: "", is_deleted: self.deleted }).await?;
         if let Some(name) = &self.volume {
+            if !self.deleted && volumes.iter().all(|volume| volume.name != *name) {
+                let query = VolumeQuery { node_id: &node_id, node_pool, job: "", is_deleted: true };
+                if session.client.list_volumes(&query).await?.iter().any(|volume| volume.name == *name) {
+                    anyhow::bail!("volume {name:?} is deleted: -deleted shows it, and `pannier volume recover {name}` brings it back");
+                }
+            }
             return self.show(&session, pick(volumes, name)?).await;
         }
         show(self.json, &volumes, || {
@@ -84,7 +91,7 @@ impl StatusArgs {
             text.push_str(&section(session.style, "Allocations", &users.render_or("No allocation uses the volume", session.style)));
         }
         if let Some(backups) = client.backups(&volume.id).await.ok().filter(|found| found.policy.is_some() || found.awaits_restore) {
-            text.push_str(&crate::backups::summary(&[backups], session.style));
+            text.push_str(&crate::backups::summary(&[backups], Reminder::Shown, session.style));
         }
         show(self.json, &volume, || text)?;
         Ok(Exit::Ok)

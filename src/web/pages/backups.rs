@@ -1,11 +1,26 @@
-//! The backups on the page of a volume.
+//! The backups on the page of a volume, and their problems on the overview.
 
 use maud::{Markup, html};
 
 use crate::components;
+use crate::page_context::PageContext;
 use pannier_api::types::backup::BackupStatus;
 use pannier_util::byte_size::human_size;
 use pannier_util::clock::Timestamp;
+
+/// One line for each volume whose backups have a problem, and for the cluster's state.
+pub fn problems(context: &PageContext) -> Vec<Markup> {
+    let subjects = std::iter::once(None).chain(context.state.volumes().map(|volume| Some(volume.id)));
+    let line = |status: BackupStatus| {
+        let problem = status.problem()?;
+        Some(html! {
+            @if status.volume_id.is_empty() { "The cluster's state" }
+            @else { a href={ (super::volumes::ADDRESS) "/" (status.volume_id) } { (status.name) } }
+            " " (components::state("failed")) " " (problem)
+        })
+    };
+    subjects.filter_map(|subject| context.state.backups_of(subject)).filter_map(line).collect()
+}
 
 pub fn section(status: &BackupStatus) -> Markup {
     html! {

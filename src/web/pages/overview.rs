@@ -1,10 +1,10 @@
-//! The start page: jobs with problems, deployments that wait for promotion, and nodes that are down.
+//! The start page: jobs with problems, failing backups, deployments that wait for promotion, and nodes that are down.
 
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 
-use super::{job_actions, namespaces, problems};
+use super::{backups, job_actions, namespaces, problems};
 use crate::page_context::PageContext;
 use crate::{components, layout};
 use pannier_api::types::job::JobCondition;
@@ -29,7 +29,8 @@ pub fn render(context: &PageContext) -> Markup {
         .collect();
     let waiting: Vec<&Deployment> = state.deployments().filter(|row| job_actions::is_ready(row)).map(|row| &**row).collect();
     let nodes: Vec<&Node> = state.nodes().filter(|node| node.status != NodeStatus::Ready).map(|node| &**node).collect();
-    let is_calm = troubled.is_empty() && waiting.is_empty() && nodes.is_empty();
+    let failing_backups = backups::problems(context);
+    let is_calm = troubled.is_empty() && failing_backups.is_empty() && waiting.is_empty() && nodes.is_empty();
     let content = html! {
         h1 { "Overview" }
         p class="counts" {
@@ -46,6 +47,9 @@ pub fn render(context: &PageContext) -> Markup {
             section { h2 { (components::job(&job.key)) " " (components::state(condition.status.as_str())) } (problems::render(condition)) }
         }
         @if troubled.len() > MAX_SHOWN { p { a href="/ui/jobs" { "and " (troubled.len() - MAX_SHOWN) " more jobs" } } }
+        @if !failing_backups.is_empty() {
+            section { h2 { "Backups with problems" } ul { @for line in &failing_backups { li { (line) } } } }
+        }
         @for deployment in waiting {
             section {
                 h2 { (components::job(&deployment.job.key)) " waits for promotion" }

@@ -51,10 +51,17 @@ fn table(context: &PageContext, mut volumes: Vec<HostVolume>) -> Markup {
                         td { (jobs(volume)) }
                     }
                     @if !volume.problem.is_empty() { tr.continued { td colspan="5" { (volume.problem) } } }
+                    @if let Some(problem) = backup_problem(context, volume) {
+                        tr.continued { td colspan="5" { (components::state("failed")) " " (problem) } }
+                    }
                 }
             }
         }
     }
+}
+
+fn backup_problem(context: &PageContext, volume: &HostVolume) -> Option<String> {
+    context.state.backups_of(Some(volume.id.parse().ok()?))?.problem()
 }
 
 pub async fn one(context: &PageContext, id: &str) -> Option<Markup> {

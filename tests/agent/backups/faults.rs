@@ -36,6 +36,10 @@ fn a_bad_target_fails_the_backup_and_is_shown() {
     agent.wait("the data", || data(agent, "db").join("rows").exists());
     assert_fails(BACKUP, "backup_dirs");
     assert!(agent.cli_ok(&["status"]).contains("the last backup has failed"));
+    for address in ["/ui/", "/ui/volumes"] {
+        let (_, page) = agent.try_request("GET", address, "").unwrap();
+        assert!(page.contains("the last backup has failed") && !page.contains("No problems"), "{page}");
+    }
 
     agent.run_job(&job(&format!("target = \"http://127.0.0.1:{}/bucket\"", free_port()), script));
     assert_fails(BACKUP, "cannot be reached");

@@ -141,8 +141,10 @@ fn a_database_under_writes_is_restored_by_restic_into_a_new_volume_and_in_place(
     }
     assert_eq!((agent.main_pids(), status(agent)["Backups"].as_array().unwrap().len()), (pids, 2));
     for command in [&["status"][..], &["job", "status", "shop"], &["volume", "status", "db"], &["volume", "backups", "db"]] {
+        let reminds = matches!(command, ["status"] | ["volume", "status", _]);
         let shown = agent.cli_ok(command);
-        assert!(shown.contains("Last Backup") && shown.contains("backup/generated"), "{shown}");
+        assert!(shown.contains("Last Backup"), "{shown}");
+        assert_eq!(shown.contains("backup/generated"), reminds, "{shown}");
     }
     assert!(agent.get("/v1/metrics").to_string().contains("nomad.backup.age_seconds"));
 
@@ -152,6 +154,8 @@ fn a_database_under_writes_is_restored_by_restic_into_a_new_volume_and_in_place(
     let restored = agent.dir.path().join("by-restic");
     site.restic(&password, &["restore", "latest", "--target", restored.to_str().unwrap()]);
     assert_intact(&restored);
+    let repository = format!("{}/volumes/default/db", site.target.path().display());
+    assert!(refused(agent, &["volume", "backups", "-from", &repository, "db"]).contains("Drop \"/volumes/default/db\""));
 
     let oldest = status(agent)["Backups"][0]["ID"].as_str().unwrap().to_owned();
     agent.cli_ok(&["volume", "restore", "-backup", &oldest[..8], "-into", "copy", "db"]);
