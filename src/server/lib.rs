@@ -112,6 +112,8 @@ pub struct Server {
     server_metrics: ServerMetrics,
     heartbeats: Mutex<heartbeats::Heartbeats>,
     suspicion: Mutex<suspicion::Suspicion>,
+    /// Held while a snapshot is restored, so that no backup starts from the restored schedule.
+    restoring: tokio::sync::Mutex<()>,
     /// The health of all servers, while this one leads.
     health: Mutex<HealthReport>,
     /// Incremented to start garbage collection at once, independent of the thresholds.
@@ -134,6 +136,7 @@ impl Server {
         let server = Arc::new(Self {
             heartbeats: Mutex::new(heartbeats::Heartbeats::new(config.heartbeats.clone())),
             suspicion: Mutex::new(suspicion::Suspicion::new(config.heartbeats.pace(0), tokio::time::Instant::now())),
+            restoring: tokio::sync::Mutex::new(()),
             raft,
             server_metrics: ServerMetrics::new(&config.metrics),
             config,

@@ -52,8 +52,12 @@ impl Server {
             self.propose(Command::StageRestore { restore, part, bytes: Arc::new(piece.to_vec()) }).await?;
         }
         let digest = sha2::Sha256::digest(&bytes).into();
+        let _restoring = self.restoring.lock().await;
         let index = self.propose(Command::Restore { restore, digest }).await?.index;
         tracing::warn!(index, "the state was replaced by a snapshot that an operator restored");
+        if let Err(error) = Box::pin(self.skip_missed_state_backup()).await {
+            tracing::warn!(%error, "the restored state may be backed up before its next scheduled time");
+        }
         Ok(index)
     }
 }

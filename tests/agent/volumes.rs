@@ -168,9 +168,13 @@ fn a_deleted_volume_keeps_its_data_until_it_is_purged() {
     assert!(command(&agent, &["status", "-deleted"]).unwrap().contains("deleted"));
     agent.cli_ok(&["system", "gc"]);
     assert!(command(&agent, &["status", "db"]).unwrap_err().contains("volume recover db"));
-    command(&agent, &["recover", "db"]).unwrap();
+    let deleted = agent.get("/v1/volumes?deleted=true")[0]["ID"].as_str().unwrap().to_owned();
+    submit(&agent, &["create"], &sized("2MiB")).unwrap();
+    assert!(command(&agent, &["recover", "db"]).unwrap_err().contains(&format!("pannier volume recover {deleted}")));
+    command(&agent, &["delete", "-yes", "-purge", volume(&agent)["ID"].as_str().unwrap()]).unwrap();
+    command(&agent, &["recover", &deleted]).unwrap();
     assert_eq!(Script { group: EXISTING, ..EXEC }.output(&agent, "read", "cat /data/rows"), "row\n");
-    command(&agent, &["delete", "-yes", "-purge", "db"]).unwrap();
+    command(&agent, &["delete", "-yes", "-purge", &deleted]).unwrap();
     agent.wait("the purge", || agent.get("/v1/volumes?deleted=true") == serde_json::json!([]));
     assert!(!data.exists());
 }

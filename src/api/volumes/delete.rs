@@ -47,12 +47,27 @@ pub(super) async fn mark_deleted(call: &Call, volume: &Volume, purge: bool) -> R
 }
 
 pub async fn recover(call: Call) -> HandlerResult {
-    let volume = find_among(&call, &call.api.server.store().load(), Capability::HostVolumeDelete, &Volume::is_deleted)?;
+    let state = call.api.server.store().load();
+    let volume = find_among(&call, &state, Capability::HostVolumeDelete, &Volume::is_deleted)?;
     if volume.operation == Some(VolumeOperation::Purge) {
         return Err(ApiError::bad_request("the volume cannot be recovered: its data is being removed"));
     }
+    check_name_is_free(&state, &volume).map_err(ApiError::bad_request)?;
     let index = put(&call, Volume { deleted_at: None, modify_time: Timestamp::now(), ..Volume::clone(&volume) }).await?;
     call.written(index, &serde_json::json!({}))
+}
+
+/// The state refuses a taken name, too, but cannot name the way out.
+fn check_name_is_free(state: &State, volume: &Volume) -> Result<(), String> {
+    let mut others = state.volumes_named(&volume.namespace, &volume.name).filter(|other| !other.is_deleted());
+    match others.find(|other| other.node == volume.node || other.has_unique_name() || volume.has_unique_name()) {
+        Some(other) => Err(format!(
+            "another volume is named {:?} now: delete it with `pannier volume delete {}`, which keeps its data for a day, \
+             and then run `pannier volume recover {}`",
+            volume.name, other.id, volume.id
+        )),
+        None => Ok(()),
+    }
 }
 
 async fn put(call: &Call, volume: Volume) -> Result<u64, ApiError> {

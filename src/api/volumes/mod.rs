@@ -3,6 +3,7 @@
 pub mod backups;
 pub mod claims;
 pub mod delete;
+mod job_warnings;
 pub mod moves;
 pub mod read;
 mod specification;
@@ -17,6 +18,8 @@ use pannier_auth::{Capability, Resource, authorize};
 use pannier_model::VolumeId;
 use pannier_model::volume::Volume;
 use pannier_state::State;
+
+pub(crate) use job_warnings::job_warnings;
 
 /// The volume that the path names by its id or its name, in the namespace of the query. The caller must have `capability` there. A deleted
 /// volume is not found.

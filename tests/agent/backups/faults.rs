@@ -44,12 +44,21 @@ fn a_bad_target_fails_the_backup_and_is_shown() {
     agent.run_job(&job(&format!("target = \"http://127.0.0.1:{}/bucket\"", free_port()), script));
     assert_fails(BACKUP, "cannot be reached");
 
+    let changed = job("target = \"s3://bucket\"\nvariable = \"absent\"", script).replace("source = \"db\"", "source = \"other\"");
+    let file = agent.dir.path().join("changed.hcl");
+    fs::write(&file, changed).unwrap();
+    let plan = agent.cli(&["job", "plan", file.to_str().unwrap()]);
+    let said = String::from_utf8_lossy(&[plan.stdout, plan.stderr].concat()).into_owned();
+    assert!(said.contains("creates the empty volume other; db is no longer used") && said.contains("backups fail until"), "{said}");
+
     site.run("", script);
     agent.cli_ok(BACKUP);
     assert_eq!(status(agent)["Error"], "");
     set_password("another");
     assert_fails(BACKUP, "password");
     assert_fails(&["volume", "restore", "-into", "copy", "db"], "No task can use");
+    let copy = agent.get("/v1/volume/host/copy");
+    assert!(copy["State"] == "unavailable" && copy["Problem"].as_str().unwrap().contains("restore has failed"), "{copy}");
     set_password(PASSWORD);
     agent.cli_ok(&["volume", "restore", "-into", "copy", "db"]);
 

@@ -84,7 +84,9 @@ fn everything_is_recovered_from_the_bucket_and_one_password() {
     assert!(data(&new, "db").join("old").exists());
     wait_for_writes(&new);
     new.cli_ok(&["volume", "backup", "db"]);
-    new.wait("the repeated backup of the state", || new.get("/v1/operator/backup")["Run"].is_null());
+    assert!(new.get("/v1/operator/backup")["Run"].is_null());
+    assert_eq!(fs::read_dir(bucket.directory.path().join("acme/cluster/snapshots")).unwrap().count(), 1);
+    new.cli_ok(&["operator", "backup", "run"]);
     assert_eq!(new.get("/v1/operator/backup")["Error"], "");
     let password = new.cli_ok(&["var", "get", "-item", "password", "backup/generated"]);
     drop(new);

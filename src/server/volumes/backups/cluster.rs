@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::{record_status, secrets, write};
+use super::{record_status, secrets, settled_state, write};
 use crate::controller::{Controller, OnError, RoundError, changed};
 use crate::{Server, root_keys};
 use pannier_model::backup_policy::{BackupSecrets, BackupTarget, SEAL_KEY_FILE, STATE_FILE};
@@ -44,7 +44,7 @@ impl Controller for ClusterBackup {
 
     async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
         self.rows.mark_unchanged();
-        let state = server.store().load();
+        let state = settled_state(server).await;
         let Some(row) = state.object::<Backups>(&BackupSubject::Cluster) else { return Ok(()) };
         let failed = |error| RoundError::new("cannot record the backup of the cluster's state", error);
         let secrets = secrets::of_cluster(server, row);

@@ -7,7 +7,7 @@ use futures_util::future::select_all;
 use tokio::sync::watch;
 
 use super::decision::{self, Step};
-use super::{end, propose, secrets, write};
+use super::{end, propose, secrets, settled_state, write};
 use crate::controller::{Controller, OnError, RoundError, changed, until};
 use crate::{Server, ServerError};
 use pannier_model::volume_backup::{BackupOutcome, Backups};
@@ -41,7 +41,7 @@ impl Controller for BackupScheduler {
 
     async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
         self.tables.iter_mut().for_each(watch::Receiver::mark_unchanged);
-        let (state, now) = (server.store().load(), Timestamp::now());
+        let (state, now) = (settled_state(server).await, Timestamp::now());
         let mut decision = decision::decide(&state, now);
         self.next = decision.next.map(|next| next.min(now + MAX_SLEEP));
         self.watched = if state.volumes().next().is_none() { 2 } else { TABLES.len() - usize::from(!decision.awaits_users) };

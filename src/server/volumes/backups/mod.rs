@@ -24,6 +24,21 @@ use pannier_util::clock::Timestamp;
 pub(crate) use cluster::ClusterBackup;
 pub(crate) use controller::BackupScheduler;
 
+impl Server {
+    /// A restored state has the run that saved it, or a schedule that looks missed. A backup now could prune the ones that are needed.
+    pub(crate) async fn skip_missed_state_backup(&self) -> Result<(), ServerError> {
+        let state = self.store().load();
+        let Some(row) = state.object::<Backups>(&BackupSubject::Cluster) else { return Ok(()) };
+        write(self, &state, Backups { run: None, settled_at: Timestamp::now(), ..Backups::clone(row) }).await
+    }
+}
+
+/// The state, but not between the restore of a snapshot and [`Server::skip_missed_state_backup`].
+async fn settled_state(server: &Server) -> Arc<State> {
+    let _restoring = server.restoring.lock().await;
+    server.store().load()
+}
+
 /// The orders of one node.
 pub(super) fn work(server: &Server, state: &State, node: NodeId) -> Vec<BackupOrder> {
     let order = |row: &Arc<Backups>| {

@@ -19,6 +19,8 @@ use pannier_util::clock::Timestamp;
 /// How many nodes are tried if the request names none. Each one takes a run of the scheduler.
 const MAX_CANDIDATES: usize = 32;
 
+const SUSPECT: &str = "the node is suspect, because its heartbeats are missing; wait for it, or choose another one";
+
 /// The move of `volume` to `target`, or to the suitable node with the largest disk. The error is for the user.
 pub(super) fn new_move(state: &State, volume: &Arc<Volume>, target: Option<NodeId>, now: Timestamp) -> Result<VolumeMove, String> {
     let volumes = used_together(state, volume);
@@ -29,8 +31,9 @@ pub(super) fn new_move(state: &State, volume: &Arc<Volume>, target: Option<NodeI
     let target = match target {
         Some(id) => {
             let node = state.node(id).ok_or_else(|| format!("there is no node {id}"))?;
-            check_target(state, &volumes, node, now)
-                .map_err(|reason| format!("volume {:?} cannot be moved to node {:?}: {reason}", volume.name, node.name))?;
+            // A running move is not checked for this: it goes on when an agent restarts.
+            let checked = if node.is_suspect { Err(SUSPECT.to_owned()) } else { check_target(state, &volumes, node, now) };
+            checked.map_err(|reason| format!("volume {:?} cannot be moved to node {:?}: {reason}", volume.name, node.name))?;
             id
         }
         None => pick_target(state, &volumes, now).map_err(|reason| format!("no node can take volume {:?}: {reason}", volume.name))?,
@@ -104,7 +107,8 @@ fn check_movable(state: &State, volume: &Volume) -> Result<(), String> {
 }
 
 fn pick_target(state: &State, volumes: &[&Arc<Volume>], now: Timestamp) -> Result<NodeId, String> {
-    let mut nodes: Vec<&Arc<Node>> = state.nodes().filter(|node| node.is_placeable() && node.id != volumes[0].node).collect();
+    let mut nodes: Vec<&Arc<Node>> =
+        state.nodes().filter(|node| node.is_placeable() && !node.is_suspect && node.id != volumes[0].node).collect();
     nodes.sort_by_cached_key(|node| {
         let used = state.usage_of(node.id).map_or(0, |usage| usage.requested.disk.0);
         Reverse(node.resources.available().disk.0.saturating_sub(used))
@@ -116,7 +120,7 @@ fn pick_target(state: &State, volumes: &[&Arc<Volume>], now: Timestamp) -> Resul
             Err(reason) => _ = first_reason.get_or_insert_with(|| format!("for example, node {:?}: {reason}", node.name)),
         }
     }
-    Err(first_reason.unwrap_or_else(|| "no other node is ready and eligible".to_owned()))
+    Err(first_reason.unwrap_or_else(|| "no other node is ready and eligible, and not suspect".to_owned()))
 }
 
 fn check_target(state: &State, volumes: &[&Arc<Volume>], target: &Node, now: Timestamp) -> Result<(), String> {

@@ -98,6 +98,15 @@ impl World {
 const UNTOUCHED: (NodeId, u32, Option<VolumeOperation>, bool) = (SOURCE, 0, None, false);
 
 #[test]
+fn a_suspect_node_is_no_target() {
+    let mut world = World::new();
+    world.0.must(Command::SetSuspectNodes { suspect: vec![TARGET], recovered: Vec::new() });
+    for target in [None, Some(TARGET)] {
+        assert!(world.start(target).unwrap_err().contains("suspect"));
+    }
+}
+
+#[test]
 fn volumes_of_one_instance_switch_together_and_only_after_its_end() {
     let mut world = World::new();
     world.start(None).unwrap();
