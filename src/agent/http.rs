@@ -59,7 +59,10 @@ pub fn start(
     if !protection.is_standalone() {
         parts.connect_node(Arc::clone(&forwarder) as _);
     }
-    parts.connect_images((!protection.is_standalone()).then(|| Arc::new(crate::image_peers::ImagePeers(Arc::clone(&forwarder))) as Arc<dyn pannier_images::Peers>));
+    parts.connect_images(
+        (!protection.is_standalone())
+            .then(|| Arc::new(crate::image_peers::ImagePeers(Arc::clone(&forwarder))) as Arc<dyn pannier_images::Peers>),
+    );
     if let Role::Standalone { server } | Role::Server { server, .. } = &forwarder.role {
         parts.tasks.spawn(pannier_front::keep_image_copies(Arc::clone(&forwarder), Arc::clone(server)));
     }

@@ -119,8 +119,10 @@ impl NodeImages for LocalImages {
         let blobs = Arc::clone(self.0.blobs());
         let write = move || {
             let digest = chunk.digest.as_deref().map(parse_digest).transpose()?;
-            let written = blobs.upload(&chunk.namespace, &Chunk { upload: chunk.upload, offset: chunk.offset, bytes: &chunk.bytes, digest });
-            written.map_err(|cause| if matches!(cause, Cause::Invalid(_)) { NodeError::Invalid(cause.to_string()) } else { internal(cause) })
+            let written =
+                blobs.upload(&chunk.namespace, &Chunk { upload: chunk.upload, offset: chunk.offset, bytes: &chunk.bytes, digest });
+            written
+                .map_err(|cause| if matches!(cause, Cause::Invalid(_)) { NodeError::Invalid(cause.to_string()) } else { internal(cause) })
         };
         async move { blocking::run(write).await.map_err(internal)? }.boxed()
     }

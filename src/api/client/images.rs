@@ -51,7 +51,14 @@ impl Client {
     }
 
     /// `digest` ends the upload.
-    pub async fn upload_image_chunk(&self, node: &str, upload: u64, offset: u64, bytes: Vec<u8>, digest: Option<String>) -> Result<(), ClientError> {
+    pub async fn upload_image_chunk(
+        &self,
+        node: &str,
+        upload: u64,
+        offset: u64,
+        bytes: Vec<u8>,
+        digest: Option<String>,
+    ) -> Result<(), ClientError> {
         let request = self.push_request("upload", node).query("upload", upload.to_string()).query("offset", offset.to_string());
         self.execute(request.query("digest", digest.unwrap_or_default()).bytes(bytes)).await
     }

@@ -41,7 +41,8 @@ pub async fn plan(call: Call) -> HandlerResult {
                 .map(|row| allocation::stub_in(&state, row, StubFields { resources: false, task_states: false }))
                 .collect(),
         }),
-        failed_tg_allocs: (!run.failed.is_empty()).then(|| run.failed.iter().map(|(group, metrics)| (group.to_string(), (&**metrics).into())).collect()),
+        failed_tg_allocs: (!run.failed.is_empty())
+            .then(|| run.failed.iter().map(|(group, metrics)| (group.to_string(), (&**metrics).into())).collect()),
         next_periodic_launch: job
             .periodic
             .as_ref()

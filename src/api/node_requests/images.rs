@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::{asked_node, named};
 use crate::call::{Call, HandlerResult, done};
 use crate::handles::{ImageChunk, NodeImages};
-use crate::{ApiError, framing};
 use crate::types::images::{ImageImportRequest, ImagePullRequest};
+use crate::{ApiError, framing};
 
 fn images(call: &Call) -> Result<Arc<dyn NodeImages>, ApiError> {
     asked_node(call)?.images().ok_or_else(|| ApiError::bad_request("this node runs no containers"))

@@ -176,8 +176,14 @@ async fn a_filter_sees_the_tasks_only_of_jobs_that_its_caller_may_read() {
     let route = routes::all().find(|route| route.template == "/v1/jobs" && route.verb == Verb::Get).unwrap();
     let filter = super::escape(r#"any TaskGroups as group { group.Name == "web" }"#);
     let holder = |capability| Principal::with_rules(&format!(r#"namespace "*" {{ capabilities = ["{capability}"] }}"#)).unwrap();
-    let other_node =
-        NodeScope { node: NodeId(9), jobs: [].into(), allocations: [].into(), predecessors: [].into(), incoming_volumes: [].into(), images: [].into() };
+    let other_node = NodeScope {
+        node: NodeId(9),
+        jobs: [].into(),
+        allocations: [].into(),
+        predecessors: [].into(),
+        incoming_volumes: [].into(),
+        images: [].into(),
+    };
     for (principal, is_found) in
         [(holder("list-jobs"), false), (Principal::RootOfNode(other_node.into()), false), (holder("read-job"), true)]
     {
@@ -189,8 +195,14 @@ async fn a_filter_sees_the_tasks_only_of_jobs_that_its_caller_may_read() {
 #[tokio::test]
 async fn root_on_a_node_has_complete_lists_and_reads_the_allocations_on_its_node() {
     let (world, jobs) = marked_rows::world();
-    let scope =
-        NodeScope { node: NodeId(1), jobs: [].into(), allocations: [].into(), predecessors: [].into(), incoming_volumes: [].into(), images: [].into() };
+    let scope = NodeScope {
+        node: NodeId(1),
+        jobs: [].into(),
+        allocations: [].into(),
+        predecessors: [].into(),
+        incoming_volumes: [].into(),
+        images: [].into(),
+    };
     let responses = all_responses(&world, &jobs, &Principal::RootOfNode(scope.into())).await;
     for job in &jobs {
         check(&responses, &job.key.id, true, &["/v1/jobs", "/v1/allocations", "/v1/evaluations", "/v1/deployments"], "");

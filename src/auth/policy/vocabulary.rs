@@ -30,7 +30,8 @@ fn policies(kind: Kind) -> Vec<Word> {
     let read_write = |read: &[Capability], write: &[Capability]| vec![("read", read.to_vec()), ("write", [read, write].concat())];
     match kind {
         Kind::Namespace | Kind::Job => {
-            let mut words = read_write(READ_JOBS, &[SubmitJob, DispatchJob, ReadFs, AllocExec, AllocLifecycle, HostVolumeCreate, ImagePush]);
+            let mut words =
+                read_write(READ_JOBS, &[SubmitJob, DispatchJob, ReadFs, AllocExec, AllocLifecycle, HostVolumeCreate, ImagePush]);
             words.push(("scale", vec![ListScalingPolicies, ReadScalingPolicy, ScaleJob, ReadJob]));
             words
         }

@@ -1,7 +1,7 @@
 //! Decides which nodes hold a pushed image.
 
-use pannier_model::pushed_image::{COPIES, CopyStatus, Holder, PushedImage, can_hold_images};
 use pannier_model::Eligibility;
+use pannier_model::pushed_image::{COPIES, CopyStatus, Holder, PushedImage, can_hold_images};
 use pannier_state::State;
 
 /// The image with the holders that it should have. `is_wanted`: it has a name, or a job needs it.

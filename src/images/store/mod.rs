@@ -228,5 +228,14 @@ fn open(root: PathBuf, unpacker: Vec<OsString>, config: RegistryConfig) -> io::R
 
     let layers = Layers::new(root.join("layers"), unfinished, unpacker);
     let index = Mutex::new(Index::open(&root, |layer| layers.has(layer))?);
-    Ok(Shared { config, clients: Clients::default(), layers, downloads: Semaphore::new(DOWNLOADS), blobs: OnceLock::new(), index, _lock: lock, root })
+    Ok(Shared {
+        config,
+        clients: Clients::default(),
+        layers,
+        downloads: Semaphore::new(DOWNLOADS),
+        blobs: OnceLock::new(),
+        index,
+        _lock: lock,
+        root,
+    })
 }
