@@ -70,7 +70,7 @@ pub struct EnableArgs {
     /// Region of the bucket, if it cannot be detected
     #[arg(long, value_name = "REGION")]
     bucket_region: Option<String>,
-    /// Schedule, as for periodic jobs [default: @daily]
+    /// Schedule, as for periodic jobs; daily by default
     #[arg(long, value_name = "SCHEDULE")]
     cron: Option<String>,
     /// Time zone of the schedule [default: UTC]
