@@ -147,7 +147,7 @@ fn jobs_run_where_their_volumes_are() {
     let agent = TestAgent::start_persistent(&CONFIGURATION.replace("  meta {", &format!("{volumes}  meta {{")));
     let id = agent.get("/v1/nodes")[0]["ID"].as_str().expect("an id").to_owned();
     let offered = &agent.get(&format!("/v1/node/{id}"))["HostVolumes"];
-    assert_eq!(offered["certs"], serde_json::json!({"Name": "certs", "Path": "/etc", "ReadOnly": true}));
+    assert_eq!(offered["certs"], serde_json::json!({"Name": "certs", "Path": "/etc", "ReadOnly": true, "ID": ""}));
     assert!(agent.cli_ok(&["node", "status", "-self", "-verbose"]).contains("scratch  false     /tmp"));
 
     let asking = |id: &str, source: &str| {
