@@ -208,9 +208,12 @@ fn the_manual_recovers_a_cluster_that_lost_its_servers() {
     let blocks = section.split("```sh\n").skip(1).map(|block| block.split("```").next().unwrap_or_default());
     let lines = blocks.flat_map(str::lines).map(|line| line.split('#').next().unwrap_or_default().trim());
     for line in lines {
+        let line = line.replace("recovery/", "");
         let line = line.replace("/var/lib/pannier", &data_dir).replace("backup.snap", &backup).replace("TOKEN", &token);
         let words: Vec<&str> = line.split_whitespace().collect();
         match words.as_slice() {
+            // This cluster has no bucket and no volumes. The tests of backups follow these steps.
+            ["pannier", "operator", "backup", "fetch", ..] | ["pannier", "volume", ..] | ["pannier", "node", "purge", "worker-1"] => {}
             ["pannier", "agent", "-join", _, "-token", token, ..] => {
                 let address = cluster.agent("s9").ip.clone();
                 cluster.kill("c1");
