@@ -70,12 +70,12 @@ impl Account {
     pub async fn validate(&self, url: &str, challenge: ChallengeType) -> Result<(), AcmeError> {
         let mut order = self.order(url).await?;
         with_retries!(request_validation(&mut order, challenge))?;
-        self.poll(url, OrderStatus::Pending, challenge).await.map(drop)
+        self.poll(url, &[OrderStatus::Pending], challenge).await.map(drop)
     }
 
     /// Has the validated order signed for `key`. Returns the chain in PEM.
     pub async fn finalize(&self, url: &str, challenge: ChallengeType, host: &str, key: &str) -> Result<String, AcmeError> {
-        let mut order = self.poll(url, OrderStatus::Pending, challenge).await?;
+        let mut order = self.poll(url, &[OrderStatus::Pending], challenge).await?;
         if order.state().status == OrderStatus::Ready {
             let request = keys::signing_request(host, key)?;
             match with_retries!(order.finalize_csr(&request)) {
@@ -84,7 +84,8 @@ impl Account {
                 result => result?,
             }
         }
-        let mut order = self.poll(url, OrderStatus::Processing, challenge).await?;
+        // A replica of the CA may still report an earlier status.
+        let mut order = self.poll(url, &[OrderStatus::Pending, OrderStatus::Ready, OrderStatus::Processing], challenge).await?;
         with_retries!(order.certificate())?.ok_or_else(|| AcmeError::Unexpected("the order has no certificate".to_owned()))
     }
 
@@ -92,18 +93,19 @@ impl Account {
         with_retries!(self.client.order(url.to_owned()))
     }
 
-    /// Reads the order until it has left `status`. A failed order is an error.
-    async fn poll(&self, url: &str, status: OrderStatus, challenge: ChallengeType) -> Result<Order, AcmeError> {
+    /// Reads the order until its status is none of `waiting`. A failed order is an error.
+    async fn poll(&self, url: &str, waiting: &[OrderStatus], challenge: ChallengeType) -> Result<Order, AcmeError> {
         let deadline = Instant::now() + POLL_TIMEOUT;
         let mut backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
         loop {
             let mut order = self.order(url).await?;
             let current = order.state().status;
             let delay = backoff.next_delay().max(self.transport.retry_after());
-            if current == OrderStatus::Invalid || (current == status && delay > deadline.saturating_duration_since(Instant::now())) {
+            if current == OrderStatus::Invalid || (waiting.contains(&current) && delay > deadline.saturating_duration_since(Instant::now()))
+            {
                 return Err(failure(&mut order, challenge).await);
             }
-            if current != status {
+            if !waiting.contains(&current) {
                 return Ok(order);
             }
             tokio::time::sleep(delay).await;

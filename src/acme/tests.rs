@@ -135,6 +135,20 @@ async fn an_order_survives_a_late_replica_and_an_internal_error() {
 }
 
 #[tokio::test]
+async fn a_certificate_is_fetched_although_a_replica_still_calls_its_order_ready() {
+    static READS: AtomicUsize = AtomicUsize::new(0);
+    let (directory, _ca) = scripted_ca(|path, _| match path {
+        "/certificate" => (200, "", json!("chain")),
+        "/order" if READS.fetch_add(1, Ordering::Relaxed) < 2 => (200, "", order("ready", &[], &Value::Null)),
+        _ => (200, "", json!({"status": "valid", "authorizations": [], "finalize": "BASE/finalize", "certificate": "BASE/certificate"})),
+    })
+    .await;
+    let (account, url) = (account(&directory).await, directory.url.replace("directory", "order"));
+    let chain = account.finalize(&url, ChallengeType::Http, "shop.example.org", &generate_key().unwrap()).await;
+    assert_eq!(chain.unwrap(), "\"chain\"");
+}
+
+#[tokio::test]
 async fn the_renewal_window_is_read_with_its_interval() {
     let (directory, _ca) = scripted_ca(|path, _| {
         assert!(path.starts_with("/renewal/") && path.contains('.'), "{path}");
