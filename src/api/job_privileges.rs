@@ -59,6 +59,11 @@ fn check(principal: &Principal, key: &JobKey, Use { privilege, place }: Use) -> 
         Privilege::HostVolume { name, read_only: false } => (Capability::MountReadWrite, Resource::HostVolume(name), VOLUME_FLAG),
         Privilege::CreateVolume => (Capability::HostVolumeCreate, job, ""),
         Privilege::Variable(path) => (Capability::VariablesReadByJob, Resource::Variable { namespace: &key.namespace, path }, ""),
+        Privilege::EndBackups { variable } => (
+            Capability::VariablesReadByJob,
+            Resource::Variable { namespace: &key.namespace, path: variable },
+            ", because its removal ends the backups of the volume",
+        ),
     };
     // A policy grants it with `read`.
     let named = if capability == Capability::VariablesReadByJob { Capability::VariablesRead } else { capability };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use pannier_jobspec::privileges::backs_up;
 use pannier_model::Job;
 use pannier_model::backup_policy::BackupTarget;
 use pannier_model::group::VolumeRequest;
@@ -31,6 +32,11 @@ pub(crate) fn job_warnings(state: &State, job: &Job) -> BTreeSet<String> {
                     policy.variable
                 ));
             }
+        }
+    }
+    for group in state.job(&job.key).into_iter().flat_map(|current| &current.groups) {
+        for old in group.volumes.values().filter(|old| old.backup.is_some() && !backs_up(job, old)) {
+            warnings.insert(format!("the job no longer backs up the volume {}: its `backup` block was removed", old.source));
         }
     }
     warnings

@@ -10,6 +10,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use pannier_model::artifact_source::{ArtifactSource, Getter};
+use pannier_model::group::VolumeRequest;
 use pannier_model::ingress::TlsMode;
 use pannier_model::workload_identity::SECRETS_AUDIENCE;
 use pannier_model::{ConfigValue, Job, NetworkMode, Task, TaskGroup, Text};
@@ -38,6 +39,10 @@ pub enum Privilege {
     CreateVolume,
     /// A variable in the job's namespace. `*` at the end of the path stands for any text.
     Variable(String),
+    /// The job no longer has the `backup` block of a volume. It takes the same right to end backups as to begin them.
+    EndBackups {
+        variable: String,
+    },
 }
 
 /// A privilege, and the block that uses it.
@@ -48,7 +53,8 @@ pub struct Use {
     pub place: String,
 }
 
-/// `current` is the version that the job replaces. No task sees the variable of a backup, so it counts only for a new or changed volume.
+/// `current` is the version that the job replaces. No task sees the variable of a backup, so it counts only for a new or changed volume,
+/// and for one whose backups end.
 pub fn of_job(job: &Job, current: Option<&Job>) -> Vec<Use> {
     let mut uses = Vec::new();
     for group in &job.groups {
@@ -88,8 +94,24 @@ pub fn of_job(job: &Job, current: Option<&Job>) -> Vec<Use> {
             find_variables(task, &mut add);
         }
     }
+    for group in current.into_iter().flat_map(|current| &current.groups) {
+        for (label, volume) in &group.volumes {
+            if let Some(policy) = &volume.backup
+                && !backs_up(job, volume)
+            {
+                let privilege = Privilege::EndBackups { variable: policy.variable.to_string() };
+                uses.push(Use { privilege, place: format!("group[{}].volume[{label}].backup", group.name) });
+            }
+        }
+    }
     uses.dedup();
     uses
+}
+
+/// Whether any group of the job has a `backup` block for the volumes that `volume` names.
+pub fn backs_up(job: &Job, volume: &VolumeRequest) -> bool {
+    let mut requests = job.groups.iter().flat_map(|group| group.volumes.values());
+    requests.any(|other| other.backup.is_some() && other.source == volume.source && other.per_alloc == volume.per_alloc)
 }
 
 /// The privileges by which a command in the task can act on its node. Host volumes and the host's network do not count.

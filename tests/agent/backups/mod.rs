@@ -199,6 +199,12 @@ fn a_schedule_an_action_and_a_stop() {
     fs::write(&specification, format!("name = \"logs\"\nbackup {{\n target = {:?}\n keep_last = 1\n}}", site.target.path())).unwrap();
     agent.cli_ok(&["volume", "create", specification.to_str().unwrap()]);
     assert!(agent.cli_ok(&["volume", "backup", "logs"]).contains("0 files"));
+
+    let file = agent.dir.path().join("without-backup.hcl");
+    fs::write(&file, job("", script).replace("backup {\n        \n      }", "")).unwrap();
+    let output = agent.cli(&["job", "run", "-detach", file.to_str().unwrap()]);
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success() && text.contains("no longer backs up the volume db"), "{text}");
 }
 
 #[test]

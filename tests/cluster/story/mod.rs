@@ -105,6 +105,9 @@ fn the_first_guide_works_as_written() {
     assert!(output.contains("404 Not Found"), "the output of the check is missing: {output}");
     assert_served_by(&site, "1.1");
 
+    let output = release(&site, "backup: http://10.77.0.4:9000/acme-backups", "{}", "git commit -am 'End the backups'\ngit push");
+    assert!(output.contains("exit code 1") && output.contains("its removal ends the backups"), "{output}");
+
     let before_backup = all_requests(&site);
     first.run(&guide.typed("On the first machine:", 1));
     assert_served_by(&site, "1.1");
