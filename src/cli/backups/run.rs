@@ -48,12 +48,13 @@ pub struct BackupFlags {
 impl BackupFlags {
     /// `volume`: empty for the cluster's state.
     pub async fn back_up(&self, client: &Client, volume: &str) -> Outcome {
-        self.waiting.follow(client, &client.start_backup(volume, self.verify, self.force).await?).await
+        self.waiting.follow(client, &client.start_backup(volume, self.verify, self.force).await?, None).await
     }
 }
 
 impl Waiting {
-    pub async fn follow(&self, client: &Client, started: &BackupStarted) -> Outcome {
+    /// `retired_note` says where the replaced data is, if a restore leaves the volume on its node.
+    pub async fn follow(&self, client: &Client, started: &BackupStarted, retired_note: Option<String>) -> Outcome {
         if self.detach {
             let command = match started.volume_id.as_str() {
                 "" => "operator backup status".to_owned(),
@@ -74,7 +75,8 @@ impl Waiting {
         let line = match &result.backup {
             Some(backup) if result.restore => {
                 let is_new = status.left_copy.as_ref().is_some_and(|left| left.restore_time >= started.start_time);
-                let left = status.left_copy_note().filter(|_| is_new).map(|note| format!("\n{}", printable(&note))).unwrap_or_default();
+                let replaced = if is_new { status.left_copy_note() } else { retired_note };
+                let left = replaced.map(|note| format!("\n{}", printable(&note))).unwrap_or_default();
                 format!("Restored backup {} of {} into {subject}{left}", short(&backup.id), time::at(backup.time))
             }
             Some(backup) => {

@@ -61,9 +61,10 @@ impl RestoreArgs {
         };
         let destination = self.into.as_deref().or(name.split('@').next()).unwrap_or_default();
         let replace = self.yes || Box::pin(self.confirm(&client, destination)).await?;
+        let retired = Box::pin(retired_note(&client, destination)).await;
         let (backup, into) = (self.backup.clone().unwrap_or_default(), self.into.clone().unwrap_or_default());
         let started = client.restore_volume(&RestoreRequest { name, backup, into, node_id, from, replace }).await?;
-        self.waiting.follow(&client, &started).await.map_err(|error| self.source.with_advice(error, &session, &self.volume))
+        self.waiting.follow(&client, &started, retired).await.map_err(|error| self.source.with_advice(error, &session, &self.volume))
     }
 
     /// Whether the user agrees to replace data. `false` if there is none.
@@ -87,4 +88,18 @@ impl RestoreArgs {
             None => bail!("this replaces {effect}: confirm with -yes, or restore into a new volume with -into NAME"),
         }
     }
+}
+
+/// Where the volume's node will keep the data that a restore replaces. `None` if there is no data, or the volume cannot be read.
+async fn retired_note(client: &Client, destination: &str) -> Option<String> {
+    let volume = client.volume(destination, 0).await.ok()?.value;
+    if volume.state != "ready" {
+        return None;
+    }
+    // The name ends with the time at which the node retires the copy, which it does not report.
+    let (directory, _) = volume.host_path.rsplit_once('/')?;
+    Some(format!(
+        "The data from before the restore stays for a day on {}, in {directory}/NUMBER.retired-TIME with the latest TIME.",
+        volume.node_name
+    ))
 }

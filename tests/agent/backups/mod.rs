@@ -158,7 +158,8 @@ fn a_database_under_writes_is_restored_by_restic_into_a_new_volume_and_in_place(
     assert!(refused(agent, &["volume", "backups", "-from", &repository, "db"]).contains("Drop \"/volumes/default/db\""));
 
     let oldest = status(agent)["Backups"][0]["ID"].as_str().unwrap().to_owned();
-    agent.cli_ok(&["volume", "restore", "-backup", &oldest[..8], "-into", "copy", "db"]);
+    let output = agent.cli_ok(&["volume", "restore", "-backup", &oldest[..8], "-into", "copy", "db"]);
+    assert!(!output.contains("before the restore"), "{output}");
     agent.wait("the restored copy", || data(agent, "copy").join("db").exists());
     assert_intact(&data(agent, "copy"));
 
@@ -166,7 +167,11 @@ fn a_database_under_writes_is_restored_by_restic_into_a_new_volume_and_in_place(
     assert!(refused(agent, &["volume", "restore", "db"]).contains("-yes"));
     assert!(refused(agent, &["volume", "restore", "-yes", "-backup", "0000000000", "db"]).contains("is unchanged"));
     assert!(data(agent, "db").join("later").exists());
-    agent.cli_ok(&["volume", "restore", "-yes", "db"]);
+    let copies = data(agent, "db").parent().unwrap().to_owned();
+    let output = agent.cli_ok(&["volume", "restore", "-yes", "db"]);
+    assert!(output.contains("for a day") && output.contains(&format!("{}/NUMBER.retired-TIME", copies.display())), "{output}");
+    let is_replaced = |copy: fs::DirEntry| copy.file_name().to_string_lossy().contains(".retired-") && copy.path().join("later").exists();
+    agent.wait("the retired copy", || fs::read_dir(&copies).unwrap().flatten().any(is_replaced));
     agent.wait("the new copy", || !data(agent, "db").join("later").exists());
     wait_for_writes(agent);
 }
