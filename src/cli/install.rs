@@ -11,7 +11,7 @@ use super::bundle::unpacked::Bundle;
 use super::completion::{SupportedShell, script};
 use super::connection::Connection;
 use super::exit::{Exit, Outcome};
-use super::output::print;
+use super::output::{note, print};
 use pannier_util::go_duration;
 use pannier_util::settings::HiddenText;
 
@@ -186,6 +186,9 @@ impl InstallArgs {
             program: bundle.as_ref().map(|bundle| bundle.program.clone()),
             root: self.location.root,
         };
+        if let Some(warning) = pannier_installer::bootstrap_warning(&options) {
+            note(&format!("Warning: {warning}"));
+        }
         print(&pannier_installer::install(&options).await?)?;
         if let Some(bundle) = bundle.filter(|_| !dry_run) {
             bundle.deploy(&Connection::for_root(&pannier_installer::data_dir()).open()?.client).await?;

@@ -75,6 +75,23 @@ pub fn data_dir() -> PathBuf {
     ConfigFiles::read(Path::new(plan::CONFIG_DIR)).data_dir()
 }
 
+/// The warning for `-bootstrap` on a member of a cluster. It is separate from [`install`], because it also explains a failure of that.
+#[must_use]
+pub fn bootstrap_warning(options: &InstallOptions) -> Option<String> {
+    let root = Root::new(&options.root);
+    let configured = || ConfigFiles::read(&root.path(Path::new(plan::CONFIG_DIR))).data_dir();
+    let data_dir = options.settings.data_dir.clone().unwrap_or_else(configured);
+    // A server that was alone has no certificate, and needs `-bootstrap` to become a cluster.
+    let is_member = ["server/tls/node.pem", "client/tls/node.pem"].iter().any(|name| root.path(&data_dir.join(name)).exists());
+    (options.bootstrap && is_member).then(|| {
+        format!(
+            "this machine is already a member of a cluster, and -bootstrap is only for a new one: leave it out. To start a new \
+             cluster, first run `pannier uninstall -purge`, which stops all tasks and deletes the state in {}.",
+            data_dir.display()
+        )
+    })
+}
+
 /// Installs or changes what differs, starts the agent and waits until it is ready.
 ///
 /// # Errors

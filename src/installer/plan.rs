@@ -306,6 +306,19 @@ mod tests {
     }
 
     #[test]
+    fn bootstrap_on_a_member_gives_a_warning() {
+        let warns = |file: &str, bootstrap: bool| {
+            let root = tempfile::tempdir().unwrap();
+            let path = root.path().join("var/lib/pannier").join(file);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, "").unwrap();
+            crate::bootstrap_warning(&InstallOptions { bootstrap, root: root.path().to_owned(), ..options(&[], None) }).is_some()
+        };
+        assert!(warns("server/tls/node.pem", true) && warns("client/tls/node.pem", true));
+        assert!(!warns("server/tls/node.pem", false) && !warns("server/tls/alone-seal.key", true));
+    }
+
+    #[test]
     fn a_new_member_needs_a_token() {
         assert!(matches!(install(&options(&["10.0.0.1"], None), &machine()), Err(InstallError::NoToken)));
         assert!(install(&options(&["10.0.0.1"], None), &Machine { is_member: true, ..machine() }).is_ok());

@@ -72,6 +72,8 @@ fn the_first_guide_works_as_written() {
     guide.substitute("-token TOKEN", &format!("-token {}", output.lines().last().unwrap()));
     let join = guide.typed("On each of the other two machines:", 2);
     site.machines[1..].iter().for_each(|(_, machine)| drop(machine.run(&join)));
+    assert!(!output.contains("already a member"), "{output}");
+    assert!(first.run("./pannier install -dry-run -server -bootstrap").contains("already a member"));
 
     site.repository.commit("Release 1.0", &[("compose.yaml", &guide.file("`compose.yaml` of the project:"))]);
     site.repository.git(&["branch", "--set-upstream-to", "origin/main"]);
