@@ -14,10 +14,22 @@ const MAX_PAYLOAD: usize = 16 * 1024;
 
 /// The message that is due: new alerts, then reminders, then ends. `None` while the channel is at its limit; nothing is lost by that.
 pub fn next_message(channel: &AlertChannel, conditions: &Conditions, state: &State, now: Timestamp) -> Option<Message> {
+    if is_at_limit(channel, now) { None } else { due_message(channel, conditions, state, now) }
+}
+
+/// Until when the channel's limit delays a message that is due. `None` if it delays none.
+pub fn delayed_until(channel: &AlertChannel, conditions: &Conditions, state: &State, now: Timestamp) -> Option<Timestamp> {
+    let oldest_counted = *channel.record.sent.iter().nth_back((channel.limit as usize).checked_sub(1)?)?;
+    let is_delayed = is_at_limit(channel, now) && due_message(channel, conditions, state, now).is_some();
+    is_delayed.then(|| oldest_counted + channel.limit_period)
+}
+
+fn is_at_limit(channel: &AlertChannel, now: Timestamp) -> bool {
+    channel.record.sent.iter().filter(|at| now.since(**at) < channel.limit_period).count() >= channel.limit as usize
+}
+
+fn due_message(channel: &AlertChannel, conditions: &Conditions, state: &State, now: Timestamp) -> Option<Message> {
     let record = &channel.record;
-    if record.sent.iter().filter(|at| now.since(**at) < channel.limit_period).count() >= channel.limit as usize {
-        return None;
-    }
     let (mut new, mut reminders, mut ended) = (Vec::new(), Vec::new(), Vec::new());
     let mut needs_reminder = false;
     for alert in &record.alerts {

@@ -98,6 +98,9 @@ fn conditions_are_grouped_and_the_limit_only_delays_them() {
     for (job, until) in [("a", 10), ("b", 100), ("c", 200), ("d", 300)] {
         crash(&mut leader.state, job, 2);
         delivered.extend(leader.run_until(until));
+        let conditions = Conditions::list(&leader.state, &leader.observations, at(until));
+        let expected = matches!(job, "c" | "d").then(|| at(631));
+        assert_eq!(outbox::delayed_until(&leader.channel, &conditions, &leader.state, at(until)), expected, "{job}");
     }
     delivered.extend(leader.run_until(3000));
     assert_eq!(delivered, ["31 Job a keeps restarting (and 1 more)", "631 Job c keeps restarting (and 1 more)"]);

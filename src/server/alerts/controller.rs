@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tracing::warn;
 
 use super::delivery::send_and_record;
 use crate::Server;
@@ -20,6 +21,7 @@ use pannier_state::{State, Table};
 use pannier_util::backoff::Backoff;
 use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
+use pannier_util::go_duration;
 use pannier_util::task::OwnedTask;
 
 const TICK: Duration = Duration::from_millis(500);
@@ -61,6 +63,8 @@ struct Channel {
     sending: Option<OwnedTask<Result<(), Failure>>>,
     backoff: Backoff,
     next_attempt: Instant,
+    /// The end of the last delay that was logged.
+    delayed_until: Timestamp,
 }
 
 impl Controller for Alerts {
@@ -116,6 +120,7 @@ impl Controller for Alerts {
                 channel.backoff.reset();
                 Some(Message::test(row.name.clone(), now))
             } else {
+                channel.log_delay(&row, conditions, &state, now);
                 outbox::next_message(&row, conditions, &state, now)
             };
             channel.sending = message.map(|message| OwnedTask::spawn(send_and_record(Arc::clone(server), row, message)));
@@ -154,7 +159,25 @@ impl Listing {
 impl Channel {
     fn new(configured_at: Timestamp) -> Self {
         let backoff = Backoff::new(FIRST_RETRY, LONGEST_RETRY);
-        Self { configured_at, watcher: Watcher::default(), sending: None, backoff, next_attempt: Instant::now() }
+        Self {
+            configured_at,
+            watcher: Watcher::default(),
+            sending: None,
+            backoff,
+            next_attempt: Instant::now(),
+            delayed_until: Timestamp(0),
+        }
+    }
+
+    /// Logs each delay by the channel's limit once.
+    fn log_delay(&mut self, row: &AlertChannel, conditions: &Conditions, state: &State, now: Timestamp) {
+        if now >= self.delayed_until
+            && let Some(until) = outbox::delayed_until(row, conditions, state, now)
+        {
+            self.delayed_until = until;
+            let limit = format!("{}/{}", row.limit, go_duration::format(row.limit_period));
+            warn!(channel = %row.name, %limit, until = %until.rfc3339(), "an alert is delayed, because its channel has reached its -limit");
+        }
     }
 
     async fn collect_outcome(&mut self) {
