@@ -31,10 +31,14 @@ fn failed(requests: &[String]) -> Vec<&String> {
     requests.iter().filter(|request| request.split(' ').nth(1) != Some("200")).collect()
 }
 
-/// Waits for further requests of each visitor, which this release must answer. One that is already under way does not count.
 fn assert_served_by(site: &Site, release: &str) {
-    let begun = VISITORS.map(|visitor| requests(site, visitor).len() + 1);
-    for (visitor, begun) in VISITORS.into_iter().zip(begun) {
+    assert_visitors_served_by(site, VISITORS, release);
+}
+
+/// Waits for further requests of each visitor, which this release must answer. One that is already under way does not count.
+fn assert_visitors_served_by(site: &Site, visitors: [&str; 2], release: &str) {
+    let begun = visitors.map(|visitor| requests(site, visitor).len() + 1);
+    for (visitor, begun) in visitors.into_iter().zip(begun) {
         assert!(comes_true(|| requests(site, visitor).len() > begun + 12), "{:?}", requests(site, visitor));
         let new = &requests(site, visitor)[begun..];
         assert!(new.iter().all(|request| request.ends_with(&format!(" 200 {release}"))), "{new:?}");
@@ -59,6 +63,46 @@ fn release(site: &Site, old: &str, new: &str, lines: &str) -> String {
     let work = site.repository.work();
     site.repository.write("compose.yaml", &fs::read_to_string(work.join("compose.yaml")).expect("the Compose file").replace(old, new));
     site.outside.run(&format!("cd {}\n{lines}", work.display()))
+}
+
+/// Cuts off a machine without the database, if possible the leader, until the cluster has noticed it. Then brings it back.
+///
+/// The connections of [`VISITORS`] to that machine hang, so their requests do not count. Each other machine gets a visitor of its own.
+fn lose_another_machine(site: &Site, database: &str, release: &str) {
+    let (_, observer) = site.machines.iter().find(|(name, _)| *name == database).expect("the database's machine");
+    let api = |path: &str| serde_json::from_str::<Value>(&observer.try_run(&format!("pannier operator api {path}")).1).unwrap_or_default();
+    let is_well = |node: &Value| node["Status"] == "ready" && node["Suspect"] != true;
+    let is_healthy = || {
+        let (health, nodes) = (api("/v1/operator/autopilot/health"), api("/v1/nodes"));
+        health["Healthy"] == true && health["FailureTolerance"] == 1 && nodes.as_array().is_some_and(|nodes| nodes.iter().all(is_well))
+    };
+    let status = || observer.try_run("pannier node status\npannier operator autopilot health").1;
+    assert!(comes_true(is_healthy), "{}", status());
+
+    let leader = api("/v1/status/leader");
+    let leader_ip = leader.as_str().and_then(|address| address.split(':').next()).unwrap_or_default();
+    let others: Vec<&str> = site.machines.iter().map(|(name, _)| *name).filter(|name| *name != database).collect();
+    let (lost, kept) = if site.cluster.agent(others[0]).ip == leader_ip { (others[0], others[1]) } else { (others[1], others[0]) };
+    let visitors = ["c", "d"];
+    for (visitor, machine) in visitors.into_iter().zip([database, kept]) {
+        let ip = &site.cluster.agent(machine).ip;
+        site.outside.run(&format!("python3 {SCRIPTS}/visitor.py shop.example.org {visitor} {ip} >{visitor} 2>&1 &\necho $! >>pids"));
+    }
+    assert_visitors_served_by(site, visitors, release);
+
+    eprintln!("{lost} is cut off; the leader is {leader}");
+    site.cluster.cut_off(lost);
+    let is_noticed = || api("/v1/nodes").as_array().is_some_and(|nodes| nodes.iter().any(|node| node["Name"] == lost && !is_well(node)));
+    assert!(comes_true(is_noticed), "{}", status());
+    assert_visitors_served_by(site, visitors, release);
+
+    site.cluster.heal(lost);
+    assert!(comes_true(is_healthy), "{}", status());
+    wait_for(site, "https://shop.example.org/health");
+    site.outside.run("kill $(cat pids)");
+    for visitor in visitors {
+        assert_eq!(failed(&requests(site, visitor)), Vec::<&String>::new());
+    }
 }
 
 #[test]
@@ -115,9 +159,13 @@ fn the_first_guide_works_as_written() {
     assert_served_by(&site, "1.1");
     assert_eq!(failed(&all_requests(&site)), Vec::<&String>::new());
 
-    guide.says("Switch off the machine that runs the database");
+    guide.says("If another one dies, the site stays up.");
     let allocations: Vec<Value> = serde_json::from_str(&first.try_run("pannier operator api /v1/job/shop/allocations").1).unwrap();
-    site.switch_off(allocations[0]["NodeName"].as_str().unwrap());
+    let database = allocations[0]["NodeName"].as_str().unwrap();
+    lose_another_machine(&site, database, "1.1");
+
+    guide.says("Switch off the machine that runs the database");
+    site.switch_off(database);
     let switched_off = Instant::now();
     let is_told = || site.webhook.bodies("POST /services/").iter().any(|body| body.contains("pannier volume restore shop_data"));
     assert!(comes_true(is_told), "{:?}", site.webhook.bodies(""));
@@ -134,5 +182,5 @@ fn the_first_guide_works_as_written() {
     Guide::open().says(&format!("It takes {} lines beside the Compose file", guide.lines));
     let all = all_requests(&site);
     let (lines, failures) = (guide.lines, failed(&all).len());
-    eprintln!("{lines} lines in {:?}; {failures} of {} requests failed, all while the database was down", started.elapsed(), all.len());
+    eprintln!("{lines} lines in {:?}; {failures} of {} requests failed, all while a machine was down", started.elapsed(), all.len());
 }

@@ -2,14 +2,16 @@
 
 import http.client, itertools, socket, ssl, sys, time
 
-host, visitor = sys.argv[1:]
+host, visitor = sys.argv[1:3]
+# A third argument is the only address that it connects to.
+address = sys.argv[3] if len(sys.argv) > 3 else host
 # Like a browser, it tries all addresses of the host, and keeps a connection for some requests. It repeats no request.
 connection, tls = http.client.HTTPSConnection(host), ssl.create_default_context()
 for number in itertools.count(1):
     order = f"{visitor}{number}"
     try:
         if connection.sock is None:
-            stream = socket.create_connection((host, 443), timeout=2)
+            stream = socket.create_connection((address, 443), timeout=2)
             stream.settimeout(40)
             connection.sock = tls.wrap_socket(stream, server_hostname=host)
         connection.request("POST", f"/cgi-bin/orders?{order}", body="order")
