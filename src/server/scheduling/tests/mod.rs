@@ -1,5 +1,6 @@
 //! Tests the loop without its I/O: a state, a pipeline, and a log whose entries are applied when a test says so.
 
+mod backlog;
 mod bursts;
 mod fair_shares;
 mod properties;
@@ -436,29 +437,4 @@ fn capacity_that_comes_while_the_decision_is_on_its_way_is_not_missed() {
     cluster.node(node(1, ""));
     cluster.settle();
     assert_eq!(cluster.running(&key), 1);
-}
-
-#[test]
-fn of_a_backlog_only_some_are_decided_for_one_free_place() {
-    let mut cluster = Cluster::new(10_000);
-    cluster.pipeline = PlanPipeline::new(&cluster.state, Limits { node_visits: 4, ..Limits::default() });
-    cluster.node(fixtures::node(1));
-    let batch = |number| Job { job_type: JobType::Batch, ..job(&format!("j{number:02}"), 1, 8_000) };
-    let jobs: Vec<JobKey> = (0..40).map(|number| cluster.register(batch(number))).collect();
-    cluster.settle();
-    let running = |cluster: &Cluster| jobs.iter().filter(|job| cluster.running(job) > 0).cloned().collect::<Vec<_>>();
-    assert_eq!(running(&cluster), jobs[..1]);
-    let row = cluster.state.allocations_of_job(&jobs[0]).next().unwrap().clone();
-    let before = cluster.decided;
-    cluster.report(&row, AllocClientStatus::Complete);
-    cluster.settle();
-    assert_eq!(running(&cluster), jobs[1..2], "the next in line");
-    assert!(cluster.decided - before < 10, "{} of 39 were decided", cluster.decided - before);
-    // All jobs get their turn in the end.
-    for job in &jobs[1..] {
-        let row = cluster.state.allocations_of_job(job).next().unwrap().clone();
-        cluster.report(&row, AllocClientStatus::Complete);
-        cluster.settle();
-    }
-    assert!(jobs.iter().all(|job| cluster.state.allocations_of_job(job).count() == 1));
 }

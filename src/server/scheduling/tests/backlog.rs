@@ -1,0 +1,77 @@
+//! More jobs wait than the cluster has room for.
+
+use super::*;
+use crate::scheduling::pending::HEAD_WAKES;
+
+#[test]
+fn of_a_backlog_only_some_are_decided_for_one_free_place() {
+    let mut cluster = Cluster::new(10_000);
+    cluster.pipeline = PlanPipeline::new(&cluster.state, Limits { node_visits: 4, ..Limits::default() });
+    cluster.node(fixtures::node(1));
+    let batch = |number| Job { job_type: JobType::Batch, ..job(&format!("j{number:02}"), 1, 8_000) };
+    let jobs: Vec<JobKey> = (0..40).map(|number| cluster.register(batch(number))).collect();
+    cluster.settle();
+    let running = |cluster: &Cluster| jobs.iter().filter(|job| cluster.running(job) > 0).cloned().collect::<Vec<_>>();
+    assert_eq!(running(&cluster), jobs[..1]);
+    let row = cluster.state.allocations_of_job(&jobs[0]).next().unwrap().clone();
+    let before = cluster.decided;
+    cluster.report(&row, AllocClientStatus::Complete);
+    cluster.settle();
+    assert_eq!(running(&cluster), jobs[1..2], "the next in line");
+    assert!(cluster.decided - before < 10, "{} of 39 were decided", cluster.decided - before);
+    // All jobs get their turn in the end.
+    for job in &jobs[1..] {
+        let row = cluster.state.allocations_of_job(job).next().unwrap().clone();
+        cluster.report(&row, AllocClientStatus::Complete);
+        cluster.settle();
+    }
+    assert!(jobs.iter().all(|job| cluster.state.allocations_of_job(job).count() == 1));
+}
+
+/// One node with one place, which the first of 300 jobs has.
+fn long_queue() -> (Cluster, Vec<JobKey>) {
+    let mut cluster = Cluster::new(10_000);
+    cluster.node(fixtures::node(1));
+    let jobs = (0..300).map(|number| cluster.register(job(&format!("j{number:03}"), 1, 8_000))).collect();
+    cluster.settle();
+    (cluster, jobs)
+}
+
+fn running(cluster: &Cluster, jobs: &[JobKey]) -> Vec<JobKey> {
+    jobs.iter().filter(|job| cluster.running(job) > 0).cloned().collect()
+}
+
+#[test]
+fn a_small_cluster_decides_only_the_head_of_its_queue_for_one_free_place() {
+    let (mut cluster, jobs) = long_queue();
+    for pair in jobs.windows(2).take(3) {
+        let (row, before) = (cluster.state.allocations_of_job(&pair[0]).next().unwrap().clone(), cluster.decided);
+        cluster.report(&row, AllocClientStatus::Complete);
+        cluster.settle();
+        assert_eq!(running(&cluster, &jobs), pair[1..]);
+        assert!(cluster.decided - before <= HEAD_WAKES, "{} were decided", cluster.decided - before);
+    }
+}
+
+#[test]
+fn more_places_than_the_head_takes_go_to_the_oldest_jobs() {
+    for has_newcomer in [false, true] {
+        let (mut cluster, mut jobs) = long_queue();
+        (2..=100).for_each(|id| cluster.node(fixtures::node(id)));
+        if has_newcomer {
+            jobs.push(cluster.register(job("new", 1, 8_000)));
+        }
+        cluster.settle();
+        assert_eq!(running(&cluster, &jobs), jobs[..100]);
+    }
+}
+
+#[test]
+fn a_place_that_becomes_free_during_a_commit_goes_to_the_oldest_job() {
+    let (mut cluster, jobs) = long_queue();
+    cluster.node(fixtures::node(2));
+    cluster.step();
+    cluster.node(fixtures::node(3));
+    cluster.settle();
+    assert_eq!(running(&cluster, &jobs), jobs[..3]);
+}
