@@ -274,7 +274,7 @@ async fn watch_for_end(run_dir: &Path, starter: &ShimStarter) -> ExitRecord {
             Ok(None) => {}
             Err(error) => tracing::error!(?run_dir, "the exit record cannot be read: {error}"),
         }
-        match starter.start(run_dir, true).await {
+        match starter.adopt(run_dir).await {
             Ok(pid) => {
                 tracing::warn!(?run_dir, pid, "a task's shim was lost; another one adopted the task");
                 failures = 0;

@@ -24,7 +24,7 @@ use crate::driver::{ExitRecord, Recovered};
 use crate::shim::identity;
 use crate::shim::plan::{PLAN_FILE, ShimPlan};
 use crate::shim::protocol::Command;
-use crate::shim::record::{self, EXIT_FILE, STATE_FILE, ShimState};
+use crate::shim::record::{self, EXIT_FILE, LOCK_FILE, LOG_FILE, STATE_FILE, ShimState};
 use pannier_util::backoff::Backoff;
 
 /// How long to retry if a shim holds the lock but does not respond: it may be starting, or writing the exit record.
@@ -37,9 +37,12 @@ impl Launcher {
     /// Recovers the task of a run directory.
     pub async fn recover(&self, run_dir: &Path) -> Recovered {
         let Some(plan) = read::<ShimPlan>(run_dir, PLAN_FILE) else {
-            if run_dir.join(PLAN_FILE).exists()
-                && let Some(_lock) = try_lock(run_dir)
-            {
+            if !run_dir.join(PLAN_FILE).exists() {
+                // A shim may have waited for the plan.
+                for name in [LOG_FILE, LOCK_FILE] {
+                    let _ = std::fs::remove_file(run_dir.join(name));
+                }
+            } else if let Some(_lock) = try_lock(run_dir) {
                 // The machine crashed before the plan was on disk, so the task is gone, too.
                 remove_traces(run_dir, None).await;
             }
@@ -84,7 +87,7 @@ impl Launcher {
             remove_traces(run_dir, plan.cgroup.clone()).await;
             return Some(Recovered::Gone);
         };
-        if let Err(failure) = self.starter.start(run_dir, true).await {
+        if let Err(failure) = self.starter.adopt(run_dir).await {
             tracing::warn!(?run_dir, "no shim could adopt the task: {failure}");
             return None;
         }
@@ -118,6 +121,6 @@ fn read<T: serde::de::DeserializeOwned>(run_dir: &Path, name: &str) -> Option<T>
 }
 
 fn try_lock(run_dir: &Path) -> Option<Flock<std::fs::File>> {
-    let file = OpenOptions::new().create(true).truncate(false).write(true).open(run_dir.join("lock")).ok()?;
+    let file = OpenOptions::new().create(true).truncate(false).write(true).open(run_dir.join(LOCK_FILE)).ok()?;
     Flock::lock(file, FlockArg::LockExclusiveNonblock).ok()
 }

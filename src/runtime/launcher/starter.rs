@@ -13,6 +13,7 @@ use tokio::process::{Child, Command};
 use crate::cgroup;
 use crate::driver::StartError;
 use crate::shim::protocol::Readiness;
+use crate::shim::record::LOG_FILE;
 use crate::shim::sealed::SealedBinary;
 use crate::shim::{ADOPT, EXEC, MODE};
 use pannier_util::task::detach;
@@ -68,7 +69,7 @@ impl ShimStarter {
 
     /// A command that runs in a run directory. It inherits no descriptors of the agent: pipes would stay open as long as the task runs.
     fn command(&self, run_dir: &Path, option: Option<&str>) -> io::Result<Command> {
-        let complaints = std::fs::OpenOptions::new().create(true).append(true).open(run_dir.join("shim.log"))?;
+        let complaints = std::fs::OpenOptions::new().create(true).append(true).open(run_dir.join(LOG_FILE))?;
         let mut command = Command::new(self.sealed.as_ref().map_or_else(|| self.binary.clone(), SealedBinary::path));
         command.arg0(MODE).args(option).arg(run_dir);
         command.env_clear().stdin(Stdio::null()).stdout(Stdio::null()).stderr(complaints);
@@ -85,11 +86,19 @@ impl ShimStarter {
         UnixStream::from_std(ours)
     }
 
-    /// Starts a shim that starts or adopts the task of a run directory. Returns the task's pid.
-    pub async fn start(&self, run_dir: &Path, adopt: bool) -> Result<i32, ShimFailure> {
-        let mut command = self.command(run_dir, adopt.then_some(ADOPT))?;
-        command.stdout(Stdio::piped());
-        let mut shim = command.spawn()?;
+    /// Starts a shim that adopts the task of a run directory. Returns the task's pid.
+    pub async fn adopt(&self, run_dir: &Path) -> Result<i32, ShimFailure> {
+        self.proceed(self.command(run_dir, Some(ADOPT))?.stdout(Stdio::piped()).spawn()?).await
+    }
+
+    /// Starts a shim for a new task. It reads its plan only after [`Self::proceed`], or when the agent has ended.
+    pub fn spawn(&self, run_dir: &Path) -> io::Result<Child> {
+        self.command(run_dir, None)?.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()
+    }
+
+    /// Lets a shim continue, and waits until its task runs. Returns the task's pid.
+    pub async fn proceed(&self, mut shim: Child) -> Result<i32, ShimFailure> {
+        drop(shim.stdin.take());
         let readiness = tokio::time::timeout(READY_TIMEOUT, read_readiness(&mut shim)).await;
         if readiness.is_err() {
             let _ = shim.start_kill();

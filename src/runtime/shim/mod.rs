@@ -88,8 +88,9 @@ impl ShimArgs {
     }
 }
 
-/// Runs a shim until the agent releases it. To be called before any thread is started. The shim writes one line of JSON
-/// ([`protocol::Readiness`]) to its standard output and then closes it. Returns the exit code: 0, or 1 if no task was started.
+/// Runs a shim until the agent releases it. To be called before any thread is started. The shim waits for the end of its standard
+/// input, writes one line of JSON ([`protocol::Readiness`]) to its standard output and then closes it. Returns the exit code: 0, or 1 if no
+/// task was started.
 pub fn main(args: &ShimArgs) -> u8 {
     let done = if args.work == Work::Exec { exec::run(&args.run_dir) } else { start::run(args) };
     match done {

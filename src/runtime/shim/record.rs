@@ -14,6 +14,8 @@ use pannier_util::clock::Timestamp;
 
 pub const STATE_FILE: &str = "state.json";
 pub const EXIT_FILE: &str = "exit.json";
+pub const LOCK_FILE: &str = "lock";
+pub const LOG_FILE: &str = "shim.log";
 
 /// Identifies the task's process. Meaningless after a reboot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,7 +15,7 @@ use super::fifo::LogStream;
 use super::pidfd::Pidfd;
 use super::plan::{PLAN_FILE, ShimPlan};
 use super::protocol::{self, Readiness};
-use super::record::{self, EXIT_FILE, STATE_FILE, ShimState};
+use super::record::{self, EXIT_FILE, LOCK_FILE, STATE_FILE, ShimState};
 use super::server::Server;
 use super::spawn::{Forked, SpawnError};
 use super::supervisor::Supervisor;
@@ -56,6 +56,8 @@ pub(super) fn run(args: &ShimArgs) -> Result<(), ShimError> {
     let task_umask = detach();
     // The run directory stays the current directory, so that paths are short and remain valid if a parent directory is renamed.
     std::env::set_current_dir(&args.run_dir).map_err(ShimError::io("cannot enter the run directory"))?;
+    // The agent closes the standard input when it has written the plan.
+    io::copy(&mut io::stdin(), &mut io::sink()).map_err(ShimError::io("cannot wait for the plan"))?;
     let started =
         Locked::take(args).and_then(|locked| if args.work == Work::Adopt { locked.adopt() } else { locked.start(task_umask.bits()) });
     match started {
@@ -81,7 +83,7 @@ type Running = (Supervisor, Flock<File>);
 impl Locked {
     fn take(args: &ShimArgs) -> Result<Self, ShimError> {
         let file =
-            OpenOptions::new().create(true).truncate(false).write(true).open("lock").map_err(ShimError::io("cannot open the lock"))?;
+            OpenOptions::new().create(true).truncate(false).write(true).open(LOCK_FILE).map_err(ShimError::io("cannot open the lock"))?;
         let lock = Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|_| ShimError::Locked(args.run_dir.clone()))?;
         let plan: Option<ShimPlan> = record::read(Path::new("."), PLAN_FILE).map_err(ShimError::io("cannot read the plan"))?;
         let mut plan = plan.ok_or(ShimError::Unusable("there is no plan"))?;
