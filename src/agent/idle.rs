@@ -8,6 +8,7 @@ use std::time::Duration;
 use nix::time::ClockId;
 
 use pannier_runtime::program_pages;
+use pannier_util::heap;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -36,6 +37,8 @@ pub async fn release_program_pages() {
     loop {
         tokio::time::sleep(INTERVAL).await;
         if ClockId::CLOCK_PROCESS_CPUTIME_ID.now().is_ok_and(|time| activity.has_become_idle(time.into())) {
+            // The threads for blocking calls have ended by now, and have returned their caches to the allocator.
+            heap::note_freed();
             program_pages::release();
         }
     }
