@@ -75,11 +75,10 @@ impl EnvironmentSource<'_> {
         self.add_upstreams(&mut env);
         self.add_meta(&mut env);
 
-        let mut own = BTreeMap::new();
-        let interpolation = Interpolation { env: &self.secrets.beside(&env), node: self.node, region: self.region };
-        for (name, value) in &self.task.env {
-            own.insert(interpolation.text(name), interpolation.text(value));
-        }
+        let own: Vec<_> = {
+            let interpolation = Interpolation { env: &self.secrets.beside(&env), node: self.node, region: self.region };
+            self.task.env.iter().map(|(name, value)| (interpolation.text(name), interpolation.text(value))).collect()
+        };
         env.extend(own);
         env
     }

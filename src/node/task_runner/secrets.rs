@@ -1,6 +1,7 @@
 //! The `secret` blocks of a task. Each reads a variable at every start, and `${secret.NAME.ITEM}` refers to its items in `env`, `config`
 //! and `artifact`.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read as _;
@@ -40,8 +41,9 @@ pub struct TaskSecrets(Arc<OnceLock<Values>>);
 
 impl TaskSecrets {
     /// The names that an [`Interpolation`] resolves: those of `env`, and the references to secrets.
-    pub fn beside(&self, env: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-        env.iter().chain(self.0.get().into_iter().flatten()).map(|(name, value)| (name.clone(), value.clone())).collect_tree()
+    pub fn beside<'a>(&self, env: &'a Values) -> Cow<'a, Values> {
+        let Some(secrets) = self.0.get() else { return Cow::Borrowed(env) };
+        Cow::Owned(env.iter().chain(secrets).map(|(name, value)| (name.clone(), value.clone())).collect_tree())
     }
 
     /// Removes the values from a message, also where it shows them quoted or as part of a URL.
