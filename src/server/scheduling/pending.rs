@@ -31,8 +31,10 @@ pub(super) const HEAD_WAKES: usize = 64;
 pub enum Wake {
     /// Only the most urgent, if that changes no order. See [`Pending::has_rest`].
     Head,
-    /// As many as the limits allow.
+    /// Like [`Self::All`], after the head.
     Rest,
+    /// As many as the limits allow.
+    All,
 }
 
 /// Due, waiting and blocked evaluations, and the changes that may help the blocked ones.
@@ -289,8 +291,9 @@ impl Pending {
         let affordable = (node_visits / scheduler.nodes().max(1)).min(if order.is_contended() { CONTENDED_WAKES } else { usize::MAX });
         // The limits are at least a 64th of the candidates, because sorting them takes time as well.
         let [most, most_for_quota] = [affordable, QUOTA_WAKES].map(|limit| limit.max(unaware.len() / 64).max(1));
-        // Evaluations that are due would be decided with the head, and overtake the rest.
-        let is_head = wake == Wake::Head && most > HEAD_WAKES && self.due.is_empty() && !order.is_contended();
+        // Nothing may overtake a more urgent evaluation of the rest: neither one that is due, nor one that is first by its turn.
+        let keeps_order = || self.due.is_empty() && unaware.is_sorted_by_key(|(evaluation, _)| urgency(evaluation));
+        let is_head = wake == Wake::Head && most > HEAD_WAKES && !order.is_contended() && keeps_order();
         let most = if is_head { HEAD_WAKES } else { most };
         let mut in_turn = 0..unaware.len();
         let mut unaware: Vec<_> = unaware.into_iter().map(Some).collect();

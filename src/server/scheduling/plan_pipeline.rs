@@ -126,7 +126,7 @@ impl PlanPipeline {
         let mut decided = 0;
         if self.may_decide(state) {
             // Behind other decisions there may be no room for two more.
-            decided = self.decide(state, if self.ready.is_empty() { Wake::Head } else { Wake::Rest }, seed, now);
+            decided = self.decide(state, if self.ready.is_empty() { Wake::Head } else { Wake::All }, seed, now);
             if self.pending.has_rest() {
                 decided += self.decide(state, Wake::Rest, derive_u128(seed ^ REST_STREAM, 0), now);
             }
@@ -168,8 +168,9 @@ impl PlanPipeline {
         for part in &parts {
             scheduler.expect(&view, part.ticket, &part.entry.plan);
         }
-        // A small decision goes first. A large one must not overtake those that wait for their turn in a burst.
-        match parts.front().map(|first| first.is_large) {
+        // A small decision goes first. A large one must not overtake those that wait for their turn in a burst. The rest of a
+        // queue may need the evictions of its head.
+        match parts.front().map(|first| first.is_large || wake == Wake::Rest) {
             Some(false) => ready.push_front(Decision { parts, has_begun: false }),
             Some(true) => ready.push_back(Decision { parts, has_begun: false }),
             None => {}

@@ -75,3 +75,14 @@ fn a_place_that_becomes_free_during_a_commit_goes_to_the_oldest_job() {
     cluster.settle();
     assert_eq!(running(&cluster, &jobs), jobs[..3]);
 }
+
+#[test]
+fn an_urgent_job_that_has_just_begun_to_wait_gets_the_next_place() {
+    let (mut cluster, _) = long_queue();
+    let urgent = cluster.register(Job { priority: 55, ..job("urgent", 1, 8_000) });
+    cluster.step();
+    cluster.commit();
+    cluster.node(fixtures::node(2));
+    cluster.settle();
+    assert_eq!(cluster.running(&urgent), 1);
+}
