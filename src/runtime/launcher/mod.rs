@@ -87,10 +87,11 @@ impl Launcher {
             Ok::<_, StartError>((shim_plan, written))
         });
         // The shim's program is loaded while its cgroup is made.
-        let shim = create_private(&plan.run_dir).and_then(|()| self.starter.spawn(&plan.run_dir));
+        let spawn = || create_private(&plan.run_dir).and_then(|()| self.starter.spawn(&plan.run_dir));
+        let shim = self.starter.is_sealed().then(spawn);
         let made = made.await.map_err(|error| StartError::Transient(error.to_string())).flatten();
         // Without a plan, the shim starts nothing and ends.
-        let started = async { self.starter.proceed(shim?).await }.await;
+        let started = async { self.starter.proceed(shim.unwrap_or_else(spawn)?).await }.await;
         if made.is_err() {
             remove_traces(&plan.run_dir, None).await;
         }

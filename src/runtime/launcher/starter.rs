@@ -91,6 +91,11 @@ impl ShimStarter {
         self.proceed(self.command(run_dir, Some(ADOPT))?.stdout(Stdio::piped()).spawn()?).await
     }
 
+    /// Whether shims are surely of this release. The plain binary may have been replaced by one that does not wait for its plan.
+    pub fn is_sealed(&self) -> bool {
+        self.sealed.is_some()
+    }
+
     /// Starts a shim for a new task. It reads its plan only after [`Self::proceed`], or when the agent has ended.
     pub fn spawn(&self, run_dir: &Path) -> io::Result<Child> {
         self.command(run_dir, None)?.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()
