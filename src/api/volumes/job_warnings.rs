@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pannier_jobspec::privileges::backs_up;
+use pannier_jobspec::privileges::backups_of;
 use pannier_model::Job;
 use pannier_model::backup_policy::BackupTarget;
 use pannier_model::group::VolumeRequest;
@@ -35,7 +35,7 @@ pub(crate) fn job_warnings(state: &State, job: &Job) -> BTreeSet<String> {
         }
     }
     for group in state.job(&job.key).into_iter().flat_map(|current| &current.groups) {
-        for old in group.volumes.values().filter(|old| old.backup.is_some() && !backs_up(job, old)) {
+        for old in group.volumes.values().filter(|old| old.backup.is_some() && backups_of(job, old).next().is_none()) {
             warnings.insert(format!("the job no longer backs up the volume {}: its `backup` block was removed", old.source));
         }
     }

@@ -10,6 +10,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use pannier_model::artifact_source::{ArtifactSource, Getter};
+use pannier_model::backup_policy::BackupPolicy;
 use pannier_model::group::VolumeRequest;
 use pannier_model::ingress::TlsMode;
 use pannier_model::workload_identity::SECRETS_AUDIENCE;
@@ -39,7 +40,7 @@ pub enum Privilege {
     CreateVolume,
     /// A variable in the job's namespace. `*` at the end of the path stands for any text.
     Variable(String),
-    /// The job no longer has the `backup` block of a volume. It takes the same right to end backups as to begin them.
+    /// The job no longer backs up a volume with this variable. It takes the same right to end backups as to begin them.
     EndBackups {
         variable: String,
     },
@@ -97,7 +98,7 @@ pub fn of_job(job: &Job, current: Option<&Job>) -> Vec<Use> {
     for group in current.into_iter().flat_map(|current| &current.groups) {
         for (label, volume) in &group.volumes {
             if let Some(policy) = &volume.backup
-                && !backs_up(job, volume)
+                && !backups_of(job, volume).any(|kept| kept.variable == policy.variable)
             {
                 let privilege = Privilege::EndBackups { variable: policy.variable.to_string() };
                 uses.push(Use { privilege, place: format!("group[{}].volume[{label}].backup", group.name) });
@@ -108,10 +109,12 @@ pub fn of_job(job: &Job, current: Option<&Job>) -> Vec<Use> {
     uses
 }
 
-/// Whether any group of the job has a `backup` block for the volumes that `volume` names.
-pub fn backs_up(job: &Job, volume: &VolumeRequest) -> bool {
-    let mut requests = job.groups.iter().flat_map(|group| group.volumes.values());
-    requests.any(|other| other.backup.is_some() && other.source == volume.source && other.per_alloc == volume.per_alloc)
+/// The job's `backup` blocks for the volumes that `volume` names.
+pub fn backups_of<'a>(job: &'a Job, volume: &'a VolumeRequest) -> impl Iterator<Item = &'a BackupPolicy> {
+    let requests = job.groups.iter().flat_map(|group| group.volumes.values());
+    requests
+        .filter(|other| other.source == volume.source && other.per_alloc == volume.per_alloc)
+        .filter_map(|other| other.backup.as_deref())
 }
 
 /// The privileges by which a command in the task can act on its node. Host volumes and the host's network do not count.

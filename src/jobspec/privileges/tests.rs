@@ -80,6 +80,7 @@ fn ending_the_backups_of_a_volume_is_a_privilege() {
     let ends = |volumes: &str| of_job(&job(volumes), Some(&current)).iter().any(|found| found.privilege == privilege);
     assert!(ends(&volume("v", "")) && ends(&volume("renamed", "")) && ends(""));
     assert!(!ends(&volume("v", block)) && !ends(&volume("renamed", block)));
+    assert!(ends(&volume("v", &block.replace("target", "variable = \"app/config\"\ntarget"))));
 }
 
 #[test]
