@@ -23,20 +23,6 @@ const QUOTA_WAKES: usize = 16;
 /// The same while namespaces compete for capacity, so that the long queue of one does not delay the decisions for another.
 const CONTENDED_WAKES: usize = 128;
 
-/// How many evaluations of a long queue are decided before the others. They mostly take all that has become free.
-pub(super) const HEAD_WAKES: usize = 64;
-
-/// Which blocked evaluations are woken.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Wake {
-    /// Only the most urgent, if that changes no order. See [`Pending::has_rest`].
-    Head,
-    /// Like [`Self::All`], after the head.
-    Rest,
-    /// As many as the limits allow.
-    All,
-}
-
 /// Due, waiting and blocked evaluations, and the changes that may help the blocked ones.
 #[derive(Default)]
 pub struct Pending {
@@ -49,8 +35,6 @@ pub struct Pending {
     less_urgent: BTreeSet<JobKey>,
     /// Some blocked evaluations were not checked against the latest changes yet.
     has_more: bool,
-    /// [`HEAD_WAKES`] has ended the last wake.
-    has_rest: bool,
     /// The current round. Each blocked evaluation gets one turn per round, however many changes arrive meanwhile.
     round: u64,
 }
@@ -225,11 +209,6 @@ impl Pending {
         if self.has_more { Some(Timestamp(0)) } else { self.waiting.first().map(|(at, _)| *at) }
     }
 
-    /// Whether [`Wake::Rest`] must follow before the next change is noted. Otherwise new capacity would go to the rest of the queue.
-    pub fn has_rest(&self) -> bool {
-        self.has_rest
-    }
-
     /// To be called when no decision is in flight that was made without the latest changes. They need not be kept then.
     pub fn forget_old_changes(&mut self) {
         let is_seen = self.blocked.values().all(|seen| seen.changes >= self.unblocking.newest);
@@ -250,7 +229,6 @@ impl Pending {
         scheduler: &mut Scheduler,
         is_held: impl Fn(&JobKey) -> bool,
         node_visits: usize,
-        wake: Wake,
         now: Timestamp,
     ) -> Vec<Arc<Evaluation>> {
         while let Some((at, id)) = self.waiting.first().copied()
@@ -260,7 +238,7 @@ impl Pending {
             self.due.insert(id);
         }
         loop {
-            self.wake(state, scheduler, node_visits, wake);
+            self.wake(state, scheduler, node_visits);
             let open = std::mem::take(&mut self.due).into_iter().filter_map(|id| state.evaluation(id)).filter(|row| !row.is_terminal());
             let (held, free): (Vec<_>, Vec<_>) = open.partition(|evaluation| is_held(&evaluation.job));
             self.due = held.into_iter().map(|evaluation| evaluation.id).collect();
@@ -273,7 +251,7 @@ impl Pending {
     /// Makes blocked evaluations due if a change since their last decision may help them. The most urgent come first,
     /// and only a limited number at a time: if one place became free, the first evaluation takes it, and thousands of
     /// others need not be decided to find that out.
-    fn wake(&mut self, state: &State, scheduler: &mut Scheduler, node_visits: usize, wake: Wake) {
+    fn wake(&mut self, state: &State, scheduler: &mut Scheduler, node_visits: usize) {
         let unblocking = (self.unblocking.newest, self.unblocking.everything);
         let mut unaware: Vec<(&Arc<Evaluation>, &mut Seen)> = self
             .blocked
@@ -291,21 +269,17 @@ impl Pending {
         let affordable = (node_visits / scheduler.nodes().max(1)).min(if order.is_contended() { CONTENDED_WAKES } else { usize::MAX });
         // The limits are at least a 64th of the candidates, because sorting them takes time as well.
         let [most, most_for_quota] = [affordable, QUOTA_WAKES].map(|limit| limit.max(unaware.len() / 64).max(1));
-        // Nothing may overtake a more urgent evaluation of the rest: neither one that is due, nor one that is first by its turn.
-        let keeps_order = || self.due.is_empty() && unaware.is_sorted_by_key(|(evaluation, _)| urgency(evaluation));
-        let is_head = wake == Wake::Head && most > HEAD_WAKES && !order.is_contended() && keeps_order();
-        let most = if is_head { HEAD_WAKES } else { most };
         let mut in_turn = 0..unaware.len();
         let mut unaware: Vec<_> = unaware.into_iter().map(Some).collect();
         let (mut woken, mut woken_for_quota) = (0, 0);
-        (self.has_more, self.has_rest) = (false, false);
+        self.has_more = false;
         loop {
             // The second half goes by turns, so that a namespace whose jobs never fit cannot keep the others from being decided.
             let position = if woken < most.div_ceil(2) { order.next() } else { in_turn.next() };
             let Some(position) = position else { return };
             let Some((evaluation, last)) = unaware[position].take() else { continue };
             if woken == most || woken_for_quota == most_for_quota {
-                (self.has_more, self.has_rest) = (true, is_head && woken == most);
+                self.has_more = true;
                 return;
             }
             let Seen { changes: seen, everything, .. } = *last;

@@ -12,7 +12,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::burst::{self, Burst};
 use super::entries::{self, Entry, Limits};
-use super::pending::{Pending, Wake};
+use super::pending::Pending;
 use crate::View;
 use pannier_model::{EvalStatus, Evaluation, JobKey, Plan, neighbours};
 use pannier_scheduler::Scheduler;
@@ -29,9 +29,6 @@ const MAX_DECISIONS: usize = 8;
 
 /// Separates tickets from ids of allocations and evaluations that are derived from the same seed.
 const TICKET_STREAM: u128 = 0x7469_636b_6574_7300_0001;
-
-/// Separates the ids of the second decision of a step from those of the first.
-const REST_STREAM: u128 = 0x7265_7374_0000_0000_0001;
 
 /// A plan to be committed, under a request id that the state remembers once it is applied.
 #[derive(Debug)]
@@ -123,21 +120,14 @@ impl PlanPipeline {
             self.scheduler.settled(&view, entry.ticket);
         }
         self.scheduler.observe(&view, &self.pending.take_touched());
-        let mut decided = 0;
-        if self.may_decide(state) {
-            // Behind other decisions there may be no room for two more.
-            decided = self.decide(state, if self.ready.is_empty() { Wake::Head } else { Wake::All }, seed, now);
-            if self.pending.has_rest() {
-                decided += self.decide(state, Wake::Rest, derive_u128(seed ^ REST_STREAM, 0), now);
-            }
-        }
+        let decided = if self.may_decide(state) { self.decide(state, seed, now) } else { 0 };
         if self.in_flight.is_empty() && self.ready.is_empty() {
             self.pending.forget_old_changes();
         }
         Step { decided, proposals: self.propose(now) }
     }
 
-    fn decide(&mut self, state: &State, wake: Wake, seed: u128, now: Timestamp) -> usize {
+    fn decide(&mut self, state: &State, seed: u128, now: Timestamp) -> usize {
         let Self { scheduler, pending, ready, in_flight, limits, .. } = self;
         let parts = || ready.iter().flat_map(|decision| &decision.parts);
         let held: BTreeSet<&JobKey> =
@@ -148,7 +138,7 @@ impl PlanPipeline {
             let is_near_held = || state.job(key).is_some_and(|job| neighbours::referenced_by(job).iter().any(|near| held.contains(near)));
             held.contains(key) || referenced.contains(key) || (!held.is_empty() && is_near_held())
         };
-        let evaluations = pending.take_due(state, scheduler, is_held, limits.node_visits, wake, now);
+        let evaluations = pending.take_due(state, scheduler, is_held, limits.node_visits, now);
         if evaluations.is_empty() {
             return 0;
         }
@@ -168,9 +158,8 @@ impl PlanPipeline {
         for part in &parts {
             scheduler.expect(&view, part.ticket, &part.entry.plan);
         }
-        // A small decision goes first. A large one must not overtake those that wait for their turn in a burst. The rest of a
-        // queue may need the evictions of its head.
-        match parts.front().map(|first| first.is_large || wake == Wake::Rest) {
+        // A small decision goes first. A large one must not overtake those that wait for their turn in a burst.
+        match parts.front().map(|first| first.is_large) {
             Some(false) => ready.push_front(Decision { parts, has_begun: false }),
             Some(true) => ready.push_back(Decision { parts, has_begun: false }),
             None => {}

@@ -1,7 +1,6 @@
 //! More jobs wait than the cluster has room for.
 
 use super::*;
-use crate::scheduling::pending::HEAD_WAKES;
 
 #[test]
 fn of_a_backlog_only_some_are_decided_for_one_free_place() {
@@ -42,19 +41,7 @@ fn running(cluster: &Cluster, jobs: &[JobKey]) -> Vec<JobKey> {
 }
 
 #[test]
-fn a_small_cluster_decides_only_the_head_of_its_queue_for_one_free_place() {
-    let (mut cluster, jobs) = long_queue();
-    for pair in jobs.windows(2).take(3) {
-        let (row, before) = (cluster.state.allocations_of_job(&pair[0]).next().unwrap().clone(), cluster.decided);
-        cluster.report(&row, AllocClientStatus::Complete);
-        cluster.settle();
-        assert_eq!(running(&cluster, &jobs), pair[1..]);
-        assert!(cluster.decided - before <= HEAD_WAKES, "{} were decided", cluster.decided - before);
-    }
-}
-
-#[test]
-fn more_places_than_the_head_takes_go_to_the_oldest_jobs() {
+fn many_new_places_go_to_the_oldest_jobs() {
     for has_newcomer in [false, true] {
         let (mut cluster, mut jobs) = long_queue();
         (2..=100).for_each(|id| cluster.node(fixtures::node(id)));
