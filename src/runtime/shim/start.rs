@@ -56,8 +56,7 @@ pub(super) fn run(args: &ShimArgs) -> Result<(), ShimError> {
     let task_umask = detach();
     // The run directory stays the current directory, so that paths are short and remain valid if a parent directory is renamed.
     std::env::set_current_dir(&args.run_dir).map_err(ShimError::io("cannot enter the run directory"))?;
-    // The agent closes the standard input when it has written the plan.
-    io::copy(&mut io::stdin(), &mut io::sink()).map_err(ShimError::io("cannot wait for the plan"))?;
+    wait_for_plan().map_err(ShimError::io("cannot wait for the plan"))?;
     let started =
         Locked::take(args).and_then(|locked| if args.work == Work::Adopt { locked.adopt() } else { locked.start(task_umask.bits()) });
     match started {
@@ -154,6 +153,13 @@ impl Locked {
             .collect::<io::Result<_>>()
             .map_err(ShimError::io("cannot open the logs"))
     }
+}
+
+/// The agent closes its end of the standard input when it has written the plan. The pipe is not kept.
+fn wait_for_plan() -> io::Result<()> {
+    let null = File::open("/dev/null")?;
+    io::copy(&mut io::stdin(), &mut io::sink())?;
+    Ok(nix::unistd::dup2_stdin(&null)?)
 }
 
 /// Moves the standard output to a descriptor that the task does not inherit.
