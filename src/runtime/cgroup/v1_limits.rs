@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::Once;
 
 use cgroups_rs::fs::cpu::CpuController;
 use cgroups_rs::fs::cpuset::CpuSetController;
@@ -17,7 +18,7 @@ use super::{CgroupPaths, Controller};
 use crate::launch::CgroupPlan;
 use pannier_util::cpu_list;
 
-/// Writes the plan's limits into the v1 groups of `paths`. Returns a text for each limit that was not applied.
+/// Writes the plan's limits into the v1 groups of `paths`. Returns a text for each limit that was not applied, except the soft one.
 pub(super) fn apply(plan: &CgroupPlan, paths: &CgroupPaths) -> Vec<String> {
     let mut problems = Problems::default();
     if let Some(dir) = paths.v1.get(&Controller::Cpu) {
@@ -50,7 +51,13 @@ pub(super) fn apply(plan: &CgroupPlan, paths: &CgroupPaths) -> Vec<String> {
         }
         if plan.memory_soft > 0 {
             let soft = page_aligned(plan.memory_soft);
-            problems.check(memory.set_soft_limit(signed(soft)), dir, "memory.soft_limit_in_bytes", &soft);
+            // Some kernels accept this value and ignore it, for every task.
+            static WARNING: Once = Once::new();
+            let mut ignored = Problems::default();
+            ignored.check(memory.set_soft_limit(signed(soft)), dir, "memory.soft_limit_in_bytes", &soft);
+            if let Some(reason) = ignored.0.pop() {
+                WARNING.call_once(|| tracing::warn!(reason, "the kernel ignores soft limits of memory; hard limits still apply"));
+            }
         }
     }
     if let (Some(dir), Some(most)) = (paths.v1.get(&Controller::Pids), plan.pids_max) {
