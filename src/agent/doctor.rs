@@ -148,7 +148,9 @@ fn firewalls(inspection: &Inspection) -> Vec<Finding> {
 }
 
 fn cgroups() -> Finding {
-    let layer = CgroupLayer::detect("pannier-doctor");
+    // The detection makes groups, to see whether it may.
+    let layer = CgroupLayer::detect(&format!("pannier-doctor-{}", std::process::id()));
+    layer.remove_parent();
     if layer.mode() == CgroupMode::None && Path::new("/etc/init.d/cgroups").exists() {
         let text = "not mounted yet: the service of `pannier install` starts OpenRC's service cgroups, which mounts them";
         return Finding::new(Verdict::Fine, "cgroups", text);

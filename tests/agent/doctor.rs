@@ -1,7 +1,9 @@
 //! Tests `pannier doctor` on this machine.
 
+use std::fs;
 use std::net::TcpListener;
-use std::process::Command;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
@@ -20,4 +22,16 @@ fn the_kernel_and_a_server_are_checked_before_the_installation() {
     assert_eq!(finding("server")["Text"], format!("{address} can be reached"));
     assert_eq!(finding("namespaces")["Verdict"], finding("driver exec")["Verdict"]);
     assert_eq!(finding("bridge networks")["Verdict"] == "fine", crate::support::cluster::is_possible());
+}
+
+#[test]
+fn no_cgroup_stays_behind() {
+    let mut doctor = Command::new(program()).arg("doctor").stdout(Stdio::null()).spawn().expect("the CLI runs");
+    let name = format!("pannier-doctor-{}", doctor.id());
+    doctor.wait().expect("the CLI ends");
+
+    let root = Path::new("/sys/fs/cgroup");
+    let hierarchies = fs::read_dir(root).into_iter().flatten().flatten().map(|entry| entry.path()).chain([root.to_owned()]);
+    let left: Vec<PathBuf> = hierarchies.map(|hierarchy| hierarchy.join(&name)).filter(|group| group.exists()).collect();
+    assert!(left.is_empty(), "{left:?}");
 }
