@@ -20,12 +20,29 @@ use pannier_util::clock::Timestamp;
 /// An address that sends more handshakes in a second must first return a cookie.
 const HANDSHAKES_PER_SECOND: u64 = 100;
 
+/// The number of the protocol in an IPv4 header.
+const ICMP: u8 = 1;
+
 type Key = [u8; 32];
+
+pub struct Datagram {
+    pub to: SocketAddr,
+    pub bytes: Packet,
+    pub sending: Sending,
+}
+
+/// Whether a datagram may pass through the kernel in one packet with others. Virtual interfaces do not apply their MTU to such a packet, so
+/// the pings that check the MTU and their replies must be sent alone.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Sending {
+    Alone,
+    Batched,
+}
 
 #[derive(Default)]
 pub struct Output {
     /// Encrypted, for the socket.
-    pub datagrams: Vec<(SocketAddr, Packet)>,
+    pub datagrams: Vec<Datagram>,
     /// Decrypted, for the tun device.
     pub packets: Vec<Packet>,
 }
@@ -115,8 +132,9 @@ impl Engine {
     pub fn send(&mut self, packet: BytesMut, output: &mut Output) {
         let Some(key) = address_at(&packet, 16).and_then(|destination| self.owner(destination)) else { return };
         let Some(peer) = self.peers.get_mut(&key).filter(|peer| peer.state.endpoint.is_some()) else { return };
+        let sending = if packet[9] == ICMP { Sending::Alone } else { Sending::Batched };
         if let Some(message) = peer.noise.handle_outgoing_packet(Packet::from_bytes(packet), Some(&mut self.mtu)) {
-            emit(&mut peer.state, message, &mut self.indexes, output);
+            emit(&mut peer.state, message, sending, &mut self.indexes, output);
         }
     }
 
@@ -124,7 +142,9 @@ impl Engine {
     pub fn receive(&mut self, from: SocketAddr, datagram: &[u8], output: &mut Output) {
         let message = match self.own.limiter.verify_packet(from, Packet::from_bytes(datagram.into())) {
             Ok(message) => message,
-            Err(TunnResult::WriteToNetwork(cookie)) => return output.datagrams.push((from, cookie.into())),
+            Err(TunnResult::WriteToNetwork(cookie)) => {
+                return output.datagrams.push(Datagram { to: from, bytes: cookie.into(), sending: Sending::Alone });
+            }
             Err(_) => return,
         };
         let Some(key) = self.sender(&message) else { return };
@@ -140,11 +160,11 @@ impl Engine {
         peer.state.endpoint = Some(from);
         peer.state.received += datagram.len() as u64;
         if let Some(reply) = reply {
-            emit(&mut peer.state, reply, &mut self.indexes, output);
+            emit(&mut peer.state, reply, Sending::Alone, &mut self.indexes, output);
         }
         if confirms_session {
             for message in peer.noise.get_queued_packets(&mut self.mtu) {
-                emit(&mut peer.state, message, &mut self.indexes, output);
+                emit(&mut peer.state, message, Sending::Alone, &mut self.indexes, output);
             }
         }
         output.packets.extend(packet.and_then(|packet| self.admit(key, packet)));
@@ -156,7 +176,7 @@ impl Engine {
         self.indexes.retain(|index, _| self.own.indexes.in_use(*index));
         for peer in self.peers.values_mut() {
             if let Ok(Some(message)) = peer.noise.update_timers() {
-                emit(&mut peer.state, message, &mut self.indexes, output);
+                emit(&mut peer.state, message, Sending::Alone, &mut self.indexes, output);
             }
         }
     }
@@ -190,7 +210,7 @@ impl Engine {
     }
 }
 
-fn emit(peer: &mut PeerState, message: WgKind, indexes: &mut BTreeMap<u32, Key>, output: &mut Output) {
+fn emit(peer: &mut PeerState, message: WgKind, sending: Sending, indexes: &mut BTreeMap<u32, Key>, output: &mut Output) {
     let index = match &message {
         WgKind::HandshakeInit(first) => Some(first.sender_idx.get()),
         WgKind::HandshakeResp(response) => Some(response.sender_idx.get()),
@@ -199,9 +219,9 @@ fn emit(peer: &mut PeerState, message: WgKind, indexes: &mut BTreeMap<u32, Key>,
     if let Some(index) = index {
         indexes.insert(index, peer.key);
     }
-    let datagram: Packet = message.into();
-    peer.sent += datagram.len() as u64;
-    output.datagrams.extend(peer.endpoint.map(|endpoint| (endpoint, datagram)));
+    let bytes: Packet = message.into();
+    peer.sent += bytes.len() as u64;
+    output.datagrams.extend(peer.endpoint.map(|to| Datagram { to, bytes, sending }));
 }
 
 /// An address in the header of an IPv4 packet.

@@ -4,16 +4,14 @@ use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
 
-use gotatun::packet::Packet;
 use nix::errno::Errno;
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt, sockopt};
 use socket2::{Domain, Socket, Type};
 
+use super::engine::{Datagram, Sending};
+
 /// In bytes. The buffers must hold what arrives while the process waits for a processor.
 const SOCKET_BUFFER: usize = 4 << 20;
-
-/// Fewer datagrams are sent one by one. Virtual interfaces pass segments of any size, which would mislead the pings that check the MTU.
-const MIN_SEGMENTS: usize = 3;
 
 /// The kernel's limits for one call.
 const MAX_SEGMENTS: usize = 64;
@@ -58,20 +56,20 @@ impl Udp {
     }
 
     /// What cannot be sent is lost, as on any network.
-    pub fn send(&self, mut datagrams: &[(SocketAddr, Packet)]) {
-        while let Some((to, first)) = datagrams.first() {
-            let (size, mut parts) = (first.len(), Vec::new());
+    pub fn send(&self, mut datagrams: &[Datagram]) {
+        while let Some(Datagram { to, bytes, sending }) = datagrams.first() {
+            let (size, mut parts) = (bytes.len(), Vec::new());
             let fitting = datagrams.iter().take((MAX_BYTES / size.max(1)).clamp(1, MAX_SEGMENTS));
-            for (_, datagram) in fitting.take_while(|(next, datagram)| next == to && datagram.len() <= size) {
-                parts.push(IoSlice::new(datagram));
+            for next in fitting.take_while(|next| next.to == *to && next.sending == *sending && next.bytes.len() <= size) {
+                parts.push(IoSlice::new(&next.bytes));
                 // Only the last one may be shorter.
-                if datagram.len() < size {
+                if next.bytes.len() < size || *sending == Sending::Alone {
                     break;
                 }
             }
             datagrams = &datagrams[parts.len()..];
             // The kernel refuses segments that need fragments, and some interfaces refuse all.
-            if parts.len() < MIN_SEGMENTS || self.send_to(*to, &parts, Some(size as u16)).is_err_and(|error| error != Errno::EAGAIN) {
+            if parts.len() == 1 || self.send_to(*to, &parts, Some(size as u16)).is_err_and(|error| error != Errno::EAGAIN) {
                 for part in parts.chunks(1) {
                     let _ = self.send_to(*to, part, None);
                 }

@@ -1,5 +1,12 @@
+use std::net::UdpSocket;
+use std::time::Duration;
+
+use nix::sys::socket::{setsockopt, sockopt};
+
 use super::*;
 use crate::keys::public_key;
+use crate::userspace::udp::Udp;
+use pannier_util::skipped::skipped;
 
 fn endpoint(node: u8) -> SocketAddr {
     ([192, 0, 2, node], 4649).into()
@@ -26,7 +33,7 @@ fn packet(from: u8, to: u8) -> Vec<u8> {
 fn send(engine: &mut Engine, packet: &[u8]) -> Vec<u8> {
     let mut output = Output::default();
     engine.send(packet.into(), &mut output);
-    output.datagrams.remove(0).1.to_vec()
+    output.datagrams.remove(0).bytes.to_vec()
 }
 
 /// Returns the replies and the decrypted packets.
@@ -34,7 +41,7 @@ fn receive(engine: &mut Engine, from: u8, datagram: &[u8]) -> (Vec<Vec<u8>>, Vec
     let mut output = Output::default();
     engine.receive(endpoint(from), datagram, &mut output);
     (
-        output.datagrams.iter().map(|(_, datagram)| datagram.to_vec()).collect(),
+        output.datagrams.iter().map(|datagram| datagram.bytes.to_vec()).collect(),
         output.packets.iter().map(|packet| packet.to_vec()).collect(),
     )
 }
@@ -77,4 +84,27 @@ fn many_handshakes_from_one_address_get_cookies() {
     let (mut two, first) = (engine(2, &[1]), send(&mut engine(1, &[2]), &packet(1, 2)));
     let kinds: Vec<u8> = (0..=HANDSHAKES_PER_SECOND).flat_map(|_| receive(&mut two, 1, &first).0).map(|reply| reply[0]).collect();
     assert_eq!(kinds, [2, 3], "one response, nothing for the replays, and then a cookie");
+}
+
+#[test]
+fn pings_leave_alone_and_other_packets_in_batches() {
+    const UDP: u8 = 17;
+    // With this option a batch arrives on the loopback interface in one piece.
+    let receiver = UdpSocket::bind("127.0.0.1:0").unwrap();
+    if setsockopt(&receiver, sockopt::UdpGroSegment, &true).is_err() {
+        return skipped("batches of datagrams need Linux 5.0");
+    }
+    receiver.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    let (mut one, mut output) = (connected().0, Output::default());
+    let peer = PeerChange { key: key(2), endpoint: receiver.local_addr().ok(), blocks: None };
+    one.apply(&DeviceChange { peers: vec![peer], ..DeviceChange::default() });
+    for protocol in [UDP, UDP, UDP, ICMP, ICMP, ICMP, UDP, UDP] {
+        let mut packet = packet(1, 2);
+        packet[9] = protocol;
+        one.send(packet.as_slice().into(), &mut output);
+    }
+    Udp::bind(0).unwrap().send(&output.datagrams);
+    for count in [3, 1, 1, 1, 2] {
+        assert_eq!(receiver.recv(&mut [0; 1024]).unwrap(), count * output.datagrams[0].bytes.len());
+    }
 }
