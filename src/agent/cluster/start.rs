@@ -34,6 +34,7 @@ use pannier_rpc::{Channel, Listener, ListenerConfig, RemoteLink};
 use pannier_server::node_link::LocalLink;
 use pannier_server::{Server, ServerError};
 use pannier_tls::{Credentials, TlsContext, write_private};
+use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::backoff::Backoff;
 use pannier_util::clock::Timestamp;
 
@@ -405,9 +406,12 @@ fn remembered(path: &Path) -> Vec<String> {
     std::fs::read_to_string(path).unwrap_or_default().lines().map(str::to_owned).filter(|line| !line.is_empty()).collect()
 }
 
-fn remember(path: &PathBuf, servers: &[String]) {
-    // An error is not fatal: the list is only a hint for the next start, and the configuration names servers too.
-    if let Err(error) = std::fs::write(path, servers.join("\n")) {
+/// The list must survive a power cut: a node that joined with `-join` may have no server in its configuration.
+fn remember(path: &Path, servers: &[String]) {
+    // An error is not fatal, because only the next start needs the list. The previous one stays.
+    if remembered(path) != servers
+        && let Err(error) = atomic_file::write(path, servers.join("\n").as_bytes(), Mode::Default, Durability::Synced)
+    {
         warn!(path = %path.display(), %error, "the list of servers could not be stored");
     }
 }
