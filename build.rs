@@ -20,6 +20,10 @@ fn commit() -> Option<String> {
     if !Path::new(".git").exists() {
         return None;
     }
+    // A file of this name points to the repository.
+    if Path::new(".git").is_file() {
+        println!("cargo::rerun-if-changed=.git");
+    }
     // HEAD changes with the branch, and its log with each commit.
     for name in ["HEAD", "logs/HEAD"] {
         let path = git(&["rev-parse", "--git-path", name])?;

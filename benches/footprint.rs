@@ -4,16 +4,14 @@
 //! The measurement begins after a waiting time. `PANNIER_IDLE_SECONDS` sets the length of the waiting time and of the period (60 s each by
 //! default).
 
-#[path = "../tests/support/mod.rs"]
-mod support;
-
 use std::fs;
 use std::time::Duration;
 
+use pannier_kit::footprint::{WakeUps, figure, helpers};
+use pannier_kit::sleepers::sleeper;
+use pannier_kit::wait::observe;
+use pannier_kit::{TestAgent, program};
 use serde_json::{Value, json};
-use support::footprint::{WakeUps, figure, helpers, observe};
-use support::sleepers::sleeper;
-use support::{TestAgent, program};
 
 const FINISHED_JOBS: usize = 150;
 const IDLE_TASKS: u32 = 10;

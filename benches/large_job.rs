@@ -2,12 +2,9 @@
 //! the registration to the first and to the last of its allocations in the state, and what the small jobs waited. Prints a table and JSON lines.
 //! `LARGE_JOB_TASKS` and `LARGE_JOB_NODES` make it smaller.
 
-#[path = "shared/model.rs"]
-mod model;
-
 use std::time::{Duration, Instant};
 
-use model::*;
+use pannier::model::*;
 use pannier::raft::{Raft, RaftConfig};
 use pannier::rpc::NodeLink;
 use pannier::server::node_link::LocalLink;

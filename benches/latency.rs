@@ -3,9 +3,6 @@
 //!
 //! The task is a small program (`shared/beacon.rs`) that sends a byte to a socket. The measured time ends when the byte arrives.
 
-#[path = "../tests/support/mod.rs"]
-mod support;
-
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::net::UnixDatagram;
@@ -13,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use pannier_kit::TestAgent;
 use serde_json::json;
-use support::TestAgent;
 
 const JOBS: usize = 200;
 

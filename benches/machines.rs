@@ -3,17 +3,14 @@
 //!
 //! The guest is that of `scripts/build-guest`. It has booted when it says so on its console.
 
-#[path = "../tests/support/mod.rs"]
-mod support;
-
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use pannier_kit::TestAgent;
 use serde_json::{Value, json};
-use support::TestAgent;
 
 const RUNS: usize = 7;
 const TOGETHER: usize = 10;

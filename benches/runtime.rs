@@ -5,18 +5,16 @@
 //!
 //! The task is a small program (`shared/beacon.rs`) that sends a byte to a socket. The measured time ends when the byte arrives.
 
-#[path = "../tests/support/mod.rs"]
-mod support;
-
 use std::fs;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use pannier_kit::containers::{Registry, can_run, write_image};
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::{TestAgent, program};
 use serde_json::{Value, json};
-use support::containers::{Registry, can_run, enter_own_network, write_image};
-use support::{TestAgent, program};
 
 const ROUNDS: usize = 50;
 const CONTAINERS: usize = 20;

@@ -3,17 +3,14 @@
 //!
 //! `--short`: a minute with 500 jobs instead of a quarter of an hour with 10,000.
 
-#[path = "../tests/support/mod.rs"]
-mod support;
-
 use std::fs;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use pannier_kit::TestAgent;
+use pannier_kit::browser::Browser;
 use serde_json::json;
-use support::TestAgent;
-use support::browser::Browser;
 
 const CHANGES_PER_SECOND: u64 = 200;
 const WRITERS: u64 = 8;

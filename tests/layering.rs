@@ -1,6 +1,7 @@
 //! Checks the dependencies between the crates of `src/`, as `cargo metadata` reports them. `src/manual/architecture.md` describes the
 //! crates. Dependencies of tests are not restricted.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -184,7 +185,7 @@ fn crates_use_only_what_the_table_allows() {
     let packages = packages();
     let crates: Vec<_> = packages.iter().filter_map(|package| Some((package.name.strip_prefix("pannier-")?, package))).collect();
     let mut problems = Vec::new();
-    for (name, package) in crates.iter().filter(|(name, _)| *name != "fuzz") {
+    for (name, package) in crates.iter().filter(|(name, _)| !["fuzz", "kit"].contains(name)) {
         let dependencies = package.dependencies.iter().filter(|dependency| dependency.kind != Some(DependencyKind::Dev));
         problems.extend(dependencies.filter_map(|dependency| violation(name, &dependency.name)));
     }
@@ -220,6 +221,21 @@ fn pannier_is_the_only_program() {
     let targets = packages().into_iter().flat_map(|package| package.targets);
     let programs: Vec<String> = targets.filter(|target| target.kind == ["bin"]).map(|target| target.name).collect();
     assert_eq!(programs, ["pannier"]);
+}
+
+/// Another feature of one library would make the static program or the fuzz targets compile nearly all crates again.
+#[test]
+fn all_builds_of_the_tests_select_the_same_features() {
+    let features = |selection: &[&str]| {
+        let mut command = Command::new(env!("CARGO"));
+        let tree = pannier_kit::must(command.args(["tree", "--offline", "--prefix", "none", "--format", "{p} {f}"]).args(selection));
+        tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect::<BTreeSet<_>>()
+    };
+    let of_all = features(&["--workspace"]);
+    for package in ["pannier", "pannier-fuzz"] {
+        let differing = &features(&["--package", package]) - &of_all;
+        assert!(differing.is_empty(), "the dev-dependencies of {package} lack features of these: {differing:#?}");
+    }
 }
 
 fn rust_files(dir: &Path) -> Vec<PathBuf> {

@@ -17,10 +17,8 @@ use pannier::runtime::launch::{CgroupPlan, LAUNCH_PLAN_VERSION, LaunchKind, Laun
 use pannier::runtime::launcher::{Launcher, LauncherConfig};
 use pannier::runtime::shim::identity::start_time;
 use pannier::runtime::shim::record::{self, STATE_FILE, ShimState};
-
-#[path = "support/program.rs"]
-mod program;
-use program::program;
+use pannier_kit::program;
+use pannier_kit::wait::{comes_true_within, eventually};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -130,21 +128,11 @@ impl Drop for Bench {
         }
         if self.layer.disabled_reason().is_none() {
             // Shims that were released or killed just now take a moment to leave their group.
-            let deadline = Instant::now() + TIMEOUT;
-            self.layer.remove_parent();
-            while self.layer.shims_group().is_some_and(|group| group.exists()) && Instant::now() < deadline {
-                std::thread::park_timeout(Duration::from_millis(5));
+            let _ = comes_true_within(TIMEOUT, || {
                 self.layer.remove_parent();
-            }
+                !self.layer.shims_group().is_some_and(|group| group.exists())
+            });
         }
-    }
-}
-
-async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "never happened: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 

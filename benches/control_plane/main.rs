@@ -14,21 +14,17 @@
 
 #![allow(clippy::panic, reason = "this is how a measurement that cannot be made ends")]
 
-mod jobs;
-mod nodes;
-mod servers;
-
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
-use jobs::{job, job_of};
-use nodes::{Fleet, Tunnels};
 use pannier::util::progress::bar;
+use pannier_kit::fleet::jobs::{job, job_of};
+use pannier_kit::fleet::nodes::{Fleet, Tunnels};
+use pannier_kit::fleet::servers::{Server, cluster, cpu_seconds};
 use serde_json::{Value, json};
-use servers::{Server, cluster, cpu_seconds};
 
 /// Instances per job, as in the C1M challenge.
 const PER_JOB: u64 = 1_000;

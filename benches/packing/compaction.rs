@@ -7,11 +7,11 @@
 use std::sync::Arc;
 
 use pannier::scheduler::packing::{DeviceDemand, Fleet, Grant};
+use pannier_kit::table;
 
 use crate::default_policy::{node, requested};
 use crate::machine::Machine;
 use crate::rng::Rng;
-use crate::table;
 use crate::trace::{Pod, Trace};
 
 /// The smallest number of nodes in each trial, for one policy.

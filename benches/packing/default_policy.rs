@@ -6,9 +6,9 @@ use std::sync::Arc;
 use pannier::scheduler::packing::{DeviceDemand, DeviceNeed, DeviceOffer, Fleet, NodeOrd};
 
 use crate::machine::Machine;
-use crate::model::device::{AssignedDevice, DeviceGroup, DeviceInstance, DeviceShare};
-use crate::model::*;
 use crate::trace::Pod;
+use pannier::model::device::{AssignedDevice, DeviceGroup, DeviceInstance, DeviceShare};
+use pannier::model::*;
 
 pub struct Pannier<'a> {
     models: &'a [String],

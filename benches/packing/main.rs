@@ -9,18 +9,15 @@ mod baselines;
 mod compaction;
 mod default_policy;
 mod machine;
-#[path = "../shared/model.rs"]
-mod model;
 mod plot;
 mod rng;
 mod simulation;
-#[path = "../shared/table.rs"]
-mod table;
 mod trace;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use pannier_kit::table;
 use simulation::{Outcome, Policy};
 use trace::Trace;
 

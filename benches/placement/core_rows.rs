@@ -6,7 +6,7 @@ use pannier::scheduler::packing::{Demand, DeviceDemand, Fleet, Grant, Packer, Sp
 
 use crate::fleets::{demand, fleet, requested};
 use crate::measure::{Report, Row, timed};
-use crate::reference::Reference;
+use pannier::scheduler::packing::reference::Reference;
 
 const NODES: u32 = 10_000;
 

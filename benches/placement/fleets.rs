@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use pannier::scheduler::packing::{Candidate, CoreDemand, Demand, DeviceDemand, Fleet, PortDemand};
 
-use crate::model::scheduler_config::SchedulerAlgorithm;
-use crate::model::*;
-use crate::testing::{self, FakeState};
+use pannier::model::scheduler_config::SchedulerAlgorithm;
+use pannier::model::*;
+use pannier::scheduler::testing::{self, FakeState};
 
 /// A cluster without allocations.
 pub fn cluster(nodes: u32, racks: u32) -> FakeState {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::fleets::{cluster, even_spread, job};
 use crate::measure::{Report, percentile};
-use crate::model::JobType;
 use crate::whole_rows::plans;
+use pannier::model::JobType;
 
 const NODES: [u32; 4] = [500, 1_000, 5_000, 10_000];
 const RACKS: [u32; 3] = [25, 50, 75];

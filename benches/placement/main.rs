@@ -10,20 +10,8 @@ mod core_rows;
 mod fleets;
 mod grid;
 mod measure;
-#[path = "../shared/model.rs"]
-mod model;
 mod other_rows;
-#[path = "../../src/scheduler/packing/reference.rs"]
-mod reference;
-#[path = "../shared/table.rs"]
-mod table;
-#[allow(dead_code, clippy::unwrap_used, reason = "the small state of the scheduler's tests")]
-#[path = "../../src/scheduler/testing.rs"]
-mod testing;
 mod whole_rows;
-
-use pannier::scheduler::StateView;
-use pannier::scheduler::packing::{Demand, Fleet, NO_VALUE, SpreadAxis, SpreadGoal};
 
 use measure::Report;
 

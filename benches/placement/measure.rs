@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
-
-use crate::table;
+use pannier_kit::table;
 
 pub struct Report {
     quick: bool,

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use crate::fleets::{cluster, group, job};
 use crate::measure::{Report, Row};
-use crate::model::*;
-use crate::testing::{FakeState, allocation};
 use crate::whole_rows::plans;
+use pannier::model::*;
+use pannier::scheduler::testing::{FakeState, allocation};
 
 const NODES: u32 = 5_000;
 

@@ -7,8 +7,8 @@ use pannier::util::clock::Timestamp;
 
 use crate::fleets::{cluster, even_spread, group, job};
 use crate::measure::{Report, Row, timed};
-use crate::model::*;
-use crate::testing::FakeState;
+use pannier::model::*;
+use pannier::scheduler::testing::FakeState;
 
 const NODES: u32 = 10_000;
 const TASKS: u32 = 10_000;

@@ -4,9 +4,6 @@
 //! The agent and dnsmasq answer DNS queries of the same client, one after the other, each on a single processor. Needs root, iproute2 and
 //! taskset. dnsmasq is only measured if it is installed.
 
-#[path = "../../tests/support/mod.rs"]
-mod support;
-
 mod changes;
 mod dns;
 mod memory;
@@ -14,9 +11,9 @@ mod rendering;
 
 use std::time::Duration;
 
+use pannier_kit::TestAgent;
+use pannier_kit::namespace::enter_own_network;
 use serde_json::json;
-use support::TestAgent;
-use support::containers::enter_own_network;
 
 /// Prints a measured value.
 fn report(case: &str, value: f64, unit: &str) {

@@ -32,8 +32,9 @@ mod rebalance;
 mod reconcile;
 mod same_node;
 mod steps;
-#[cfg(test)]
-mod testing;
+#[cfg(any(test, feature = "testing"))]
+#[allow(clippy::unwrap_used, reason = "only tests and benchmarks use it")]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 mod view;

@@ -8,11 +8,12 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use pannier_kit::containers::can_run;
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::{TestAgent, free_port};
 use serde_json::json;
 
 use self::Needs::*;
-use crate::support::containers::{can_run, enter_own_network};
-use crate::support::{TestAgent, free_port};
 use pannier_api::Target;
 use pannier_auth::Principal;
 

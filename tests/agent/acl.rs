@@ -5,10 +5,9 @@ use std::io::Read as _;
 use std::process::{Command, Output, Stdio};
 
 use pannier::util::skipped::skipped;
+use pannier_kit::containers::can_run;
+use pannier_kit::{TestAgent, crash, free_port, program};
 use serde_json::{Value, json};
-
-use crate::support::containers::can_run;
-use crate::support::{TestAgent, crash, free_port, program};
 
 const OPERATOR: &str = "0a1b2c3d-4e5f-4607-8192-a3b4c5d6e7f8";
 const BOOTSTRAP: &str = "/v1/acl/bootstrap";

@@ -4,11 +4,9 @@ use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
+use pannier_kit::TestAgent;
+use pannier_kit::webhook::Webhook;
 use serde_json::{Value, json};
-
-use crate::support::TestAgent;
-use crate::support::webhook::Webhook;
-use pannier::util::skipped::skipped;
 
 /// It crashes while it has the variable `BROKEN`.
 const CRASHING: &str = r#"
@@ -190,10 +188,7 @@ impl Drop for MailServer {
 
 #[test]
 fn mail_is_sent_over_tls_with_a_login() {
-    if !Command::new("/usr/bin/python3").args(["-c", "import aiosmtpd"]).output().is_ok_and(|output| output.status.success()) {
-        skipped("mail needs python3-aiosmtpd");
-        return;
-    }
+    let Some(modules) = pannier_kit::servers::unpacked("aiosmtpd") else { return };
     let mut agent = TestAgent::new(&[]);
     let dir = agent.dir.path().to_owned();
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
@@ -202,6 +197,7 @@ fn mail_is_sent_over_tls_with_a_login() {
     agent.env.push(("SSL_CERT_FILE".to_owned(), dir.join("certificate.pem").display().to_string()));
     agent.launch();
     let mut python = Command::new("/usr/bin/python3");
+    python.env("PYTHONPATH", modules.join("usr/lib/python3/dist-packages"));
     let mut server = MailServer(
         python.args(["-c", MAIL_SERVER]).current_dir(&dir).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("Python"),
     );

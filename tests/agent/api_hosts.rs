@@ -3,10 +3,11 @@
 use std::fs;
 use std::process::Command;
 
+use pannier_kit::api_host::{ApiHost, HOST};
+use pannier_kit::site::{plain, request, serves, site};
+use pannier_kit::{TestAgent, free_port};
+
 use crate::ingress::{configuration, port, submit};
-use crate::support::api_host::{ApiHost, HOST};
-use crate::support::site::{plain, request, serves, site};
-use crate::support::{TestAgent, free_port};
 
 /// Starts the agent, and reads the operator's token.
 fn launch(agent: &mut TestAgent) {

@@ -3,9 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
+use pannier_kit::{TestAgent, free_port};
 use serde_json::{Value, json};
-
-use crate::support::{TestAgent, free_port};
 
 const OPERATOR: &str = "0a1b2c3d-4e5f-4607-8192-a3b4c5d6e7f8";
 

@@ -3,9 +3,8 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
+use pannier_kit::{TestAgent, free_port, request_by_socket};
 use serde_json::{Value, json};
-
-use crate::support::{TestAgent, free_port, request_by_socket};
 
 const AGENT: &str =
     "server {\n  enabled = true\n}\nclient {\n  enabled = true\n}\nplugin \"raw_exec\" {\n  config {\n    enabled = true\n  }\n}\n";

@@ -5,12 +5,12 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
+use pannier_kit::TestAgent;
+use pannier_kit::containers::can_run;
+use pannier_kit::site::{plain, site};
 use serde_json::{Value, json};
 
 use crate::ingress::submit;
-use crate::support::TestAgent;
-use crate::support::containers::can_run;
-use crate::support::site::{plain, site};
 
 const QUICK: &str = "evaluation_interval = \"1s\"\ncooldown = \"0s\"";
 

@@ -4,9 +4,8 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use pannier_kit::TestAgent;
 use serde_json::{Value, json};
-
-use crate::support::TestAgent;
 
 fn job(id: &str) -> Value {
     json!({"Job": {"ID": id, "Type": "batch", "Datacenters": ["*"], "TaskGroups": [{

@@ -8,11 +8,10 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use pannier_kit::TestAgent;
+use pannier_kit::acme::{SECRET, TestCa, certificate_of, is_installed, job};
+use pannier_kit::namespace::enter_own_network;
 use serde_json::{Value, json};
-
-use crate::support::TestAgent;
-use crate::support::acme::{SECRET, TestCa, certificate_of, is_installed, job};
-use crate::support::containers::enter_own_network;
 
 const INGRESS: &str = "ingress {\nenabled = true\naddress = \"127.0.0.1\"\nhttp_port = 80\nhttps_port = 443\n}\n";
 

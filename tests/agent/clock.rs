@@ -1,7 +1,7 @@
 //! Changes the wall clock in both directions, while an agent runs and while it restarts.
 
-use crate::support::preload::Preload;
-use crate::support::{TestAgent, is_alive};
+use pannier_kit::preload::Preload;
+use pannier_kit::{TestAgent, is_alive};
 
 const HOUR: i64 = 3600;
 

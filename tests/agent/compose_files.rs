@@ -2,10 +2,10 @@
 
 use std::fs;
 
+use pannier_kit::TestAgent;
+use pannier_kit::containers::{Registry, can_run};
+use pannier_kit::namespace::enter_own_network;
 use serde_json::json;
-
-use crate::support::TestAgent;
-use crate::support::containers::{Registry, can_run, enter_own_network};
 
 /// What HCL, the node and templates would each replace.
 const AWKWARD: &str = "${NOMAD_JOB_ID} $${a} %{b} {{ c }}";

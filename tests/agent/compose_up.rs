@@ -7,11 +7,10 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use pannier::util::skipped::skipped;
+use pannier_kit::containers::{Registry, can_run, postgres_files};
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::{TestAgent, program};
 use serde_json::{Value, json};
-
-use crate::support::containers::{Registry, can_run, enter_own_network, postgres_files};
-use crate::support::{TestAgent, program};
 
 const PROGRAMS: [&str; 4] = ["busybox", "docker-registry", "nft", "skopeo"];
 
@@ -98,9 +97,10 @@ fn the_example_migrates_once_and_keeps_its_rows() {
     if !can_run(&PROGRAMS) {
         return;
     }
-    let Some((programs, files)) = postgres_files(true) else { return skipped(format_args!("compose: needs Postgres")) };
+    let Some(programs) = pannier_kit::servers::postgres() else { return };
+    let files = postgres_files(&programs, true);
     let project = Project::new();
-    let environment = [format!("PATH=/bin:{}", programs.display()), "PGDATA=/var/lib/postgresql/data/pg".to_owned()];
+    let environment = [format!("PATH=/bin:{programs}"), "PGDATA=/var/lib/postgresql/data/pg".to_owned()];
     let entrypoint = ["sh", "-c", POSTGRES_ENTRYPOINT, "sh"];
     let config = json!({"User": "web", "Env": environment, "Entrypoint": entrypoint, "Cmd": ["postgres"], "StopSignal": "SIGINT"});
     let image = project.registry.push_with("postgres:17", &config, &files);

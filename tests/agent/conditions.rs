@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use crate::support::{TestAgent, program, signal};
+use pannier_kit::{TestAgent, program, signal};
 
 const CRASHING: &str = r#"
 job "crashing" {

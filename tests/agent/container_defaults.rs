@@ -2,11 +2,11 @@
 
 use std::fs;
 
+use pannier_kit::TestAgent;
+use pannier_kit::containers::can_run;
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::scripts::{CONTAINER, Script, import_image};
 use serde_json::{Value, json};
-
-use crate::support::TestAgent;
-use crate::support::containers::{can_run, enter_own_network};
-use crate::support::scripts::{CONTAINER, Script, import_image};
 
 /// Starts an agent with the host volume `store`, which has the file `rows`.
 fn agent_with(image: &Value) -> Option<TestAgent> {

@@ -7,11 +7,11 @@ use std::net::TcpStream;
 use pannier::runtime::shim::plan::PLAN_FILE;
 use pannier::runtime::shim::record::STATE_FILE;
 use pannier::util::skipped::skipped;
+use pannier_kit::containers::{Registry, can_run, serve, write_image};
+use pannier_kit::leftovers::leftovers;
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::{TestAgent, is_alive};
 use serde_json::json;
-
-use crate::support::containers::{Registry, can_run, enter_own_network, serve, write_image};
-use crate::support::leftovers::leftovers;
-use crate::support::{TestAgent, is_alive};
 
 const PROGRAMS: [&str; 3] = ["busybox", "docker-registry", "skopeo"];
 

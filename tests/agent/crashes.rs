@@ -4,11 +4,10 @@
 use std::fs;
 
 use pannier::tls::Credentials;
+use pannier_kit::preload::Preload;
+use pannier_kit::sleepers::{running_sleeps, sleeper};
+use pannier_kit::{TestAgent, free_port};
 use serde_json::json;
-
-use crate::support::preload::Preload;
-use crate::support::sleepers::{running_sleeps, sleeper};
-use crate::support::{TestAgent, free_port};
 
 const SERVER_AND_CLIENT: &str = "server {\n  enabled = true\n}\nclient {\n  enabled = true\n}\n";
 

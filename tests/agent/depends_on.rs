@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::support::TestAgent;
+use pannier_kit::TestAgent;
 
 /// `$DIR/trace` gets the group's name at each start.
 pub fn group(name: &str, blocks: &str, script: &str, dir: &Path) -> String {

@@ -1,8 +1,7 @@
 //! Tests deployments with real processes and the command line. The jobs are the examples in `jobspecs/`.
 
+use pannier_kit::TestAgent;
 use serde_json::Value;
-
-use crate::support::TestAgent;
 
 /// The running allocations of a job's version.
 fn running(agent: &TestAgent, job: &str, version: u64) -> Vec<Value> {

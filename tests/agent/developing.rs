@@ -5,10 +5,10 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
+use pannier_kit::containers::{Registry, can_run};
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::{TestAgent, program};
 use serde_json::json;
-
-use crate::support::containers::{Registry, can_run, enter_own_network};
-use crate::support::{TestAgent, program};
 
 const PROGRAMS: [&str; 3] = ["busybox", "docker-registry", "skopeo"];
 

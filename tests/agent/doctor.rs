@@ -5,9 +5,8 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use pannier_kit::program;
 use serde_json::Value;
-
-use crate::support::program;
 
 #[test]
 fn the_kernel_and_a_server_are_checked_before_the_installation() {
@@ -21,7 +20,7 @@ fn the_kernel_and_a_server_are_checked_before_the_installation() {
     assert_eq!(finding("git")["Verdict"], "fine", "the tests of sources need it");
     assert_eq!(finding("server")["Text"], format!("{address} can be reached"));
     assert_eq!(finding("namespaces")["Verdict"], finding("driver exec")["Verdict"]);
-    assert_eq!(finding("bridge networks")["Verdict"] == "fine", crate::support::cluster::is_possible());
+    assert_eq!(finding("bridge networks")["Verdict"] == "fine", pannier_kit::namespace::Namespace::create().is_some());
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Tests from end to end what tasks get from registries and from artifacts.
 
+use pannier_kit::containers::{Registry, can_run, serve};
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::{TestAgent, is_root};
 use serde_json::{Value, json};
-
-use crate::support::containers::{Registry, can_run, enter_own_network, serve};
-use crate::support::{TestAgent, is_root};
 
 /// Runs a batch job with one task, which must succeed. Returns its output and its events.
 fn run(agent: &TestAgent, id: &str, mut task: Value) -> (String, String) {

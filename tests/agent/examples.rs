@@ -3,9 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use pannier_kit::TestAgent;
 use serde_json::Value;
-
-use crate::support::TestAgent;
 
 /// Examples that a single machine without a GPU can only run partially: the number of instances that run, and the scheduler's reason for
 /// the others.

@@ -9,10 +9,9 @@ use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use pannier_kit::sleepers::{running_sleeps, sleeper};
+use pannier_kit::{TestAgent, is_root, signal};
 use serde_json::{Value, json};
-
-use crate::support::sleepers::{running_sleeps, sleeper};
-use crate::support::{TestAgent, is_root, signal};
 
 /// The number of rounds in the kill test. Each kills the agent at another moment during the submissions.
 const ROUNDS: usize = 20;
@@ -47,10 +46,7 @@ fn killed_during_submissions_every_acknowledged_job_runs_exactly_once() {
                     }
                 });
             }
-            let began = std::time::Instant::now();
-            while acknowledged.lock().expect("not poisoned").len() < kill_after && began.elapsed().as_secs() < 120 {
-                crate::support::pause();
-            }
+            let _ = pannier_kit::comes_true(|| acknowledged.lock().expect("not poisoned").len() >= kill_after);
             signal(pid, "KILL");
             stop.store(true, Ordering::Relaxed);
         });
@@ -124,7 +120,7 @@ fn killed_shims_are_replaced_and_nothing_restarts() {
         now.len() == 5 && now.iter().all(|pid| !before.contains(pid))
     });
     if is_root() {
-        let survivors = tasks.iter().filter(|pid| crate::support::is_alive(**pid) && !before.contains(pid)).count();
+        let survivors = tasks.iter().filter(|pid| pannier_kit::is_alive(**pid) && !before.contains(pid)).count();
         assert!(survivors >= 5, "the tasks themselves were not touched");
     }
     assert_eq!(running_sleeps(&id).values().sum::<usize>(), 5);
@@ -146,7 +142,7 @@ fn a_taken_port_and_a_taken_directory_are_named() {
     assert!(text.contains("the port is taken"), "{text}");
     let mut elsewhere = agent.command();
     let output = elsewhere
-        .args(["-http-port", &crate::support::free_port().to_string()])
+        .args(["-http-port", &pannier_kit::free_port().to_string()])
         .stderr(std::process::Stdio::piped())
         .output()
         .expect("it runs");

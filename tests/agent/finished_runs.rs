@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::TestAgent;
+use pannier_kit::TestAgent;
 
 const KEPT: usize = 10;
 const RUNS: usize = 300;
@@ -73,7 +73,7 @@ fn directories(agent: &TestAgent) -> Vec<String> {
 /// Waits until the live bytes have grown by at most `limit` for each run.
 fn wait_for_growth(agent: &TestAgent, start: usize, limit: usize) {
     let mut per_run = 0;
-    let is_met = crate::support::comes_true(|| {
+    let is_met = pannier_kit::comes_true(|| {
         per_run = live_bytes(agent).saturating_sub(start + FIXED_BYTES) / RUNS;
         per_run <= limit
     });

@@ -4,11 +4,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
+use pannier_kit::containers::{can_run, serve};
+use pannier_kit::leftovers::leftovers;
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::{TestAgent, hub};
 use serde_json::json;
-
-use crate::support::containers::{can_run, enter_own_network, serve};
-use crate::support::leftovers::leftovers;
-use crate::support::{TestAgent, hub};
 
 /// Starts as root and changes to the image's user, as the entry points of postgres and redis do.
 const ENTRYPOINT: &str = "exec busybox su web -c 'sh /local/app/start'";

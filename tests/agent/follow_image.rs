@@ -2,11 +2,11 @@
 
 use std::fs;
 
+use pannier_kit::TestAgent;
+use pannier_kit::containers::{Registry, can_run};
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::webhook::Webhook;
 use serde_json::{Value, json};
-
-use crate::support::TestAgent;
-use crate::support::containers::{Registry, can_run, enter_own_network};
-use crate::support::webhook::Webhook;
 
 const JOB: &str = r#"
 job "NAME" {

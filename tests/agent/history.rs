@@ -5,16 +5,17 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use pannier_kit::containers::can_run;
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::site::{plain, serves, site};
+use pannier_kit::sleepers::sleeper;
+use pannier_kit::{TestAgent, comes_true, free_port, signal};
 use serde_json::{Value, json};
 
 use crate::access::{NODE, PROXIED, start_server};
 use crate::ingress::configuration;
 use crate::policies::join;
 use crate::services::find;
-use crate::support::containers::{can_run, enter_own_network};
-use crate::support::site::{plain, serves, site};
-use crate::support::sleepers::sleeper;
-use crate::support::{TestAgent, comes_true, free_port, signal};
 
 const CRASHES: &str = r#"job "crashes" {
   group "g" {

@@ -4,12 +4,11 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
+use pannier_kit::containers::write_image;
+use pannier_kit::firewalls::{Firewall, Iptables};
+use pannier_kit::hosts::{DOWNLOAD_SIZE, HOST, HOST_V6, Host, ResolvConf};
+use pannier_kit::{TestAgent, shell};
 use serde_json::{Value, json};
-
-use crate::support::TestAgent;
-use crate::support::containers::write_image;
-use crate::support::firewalls::{Firewall, Iptables};
-use crate::support::hosts::{DOWNLOAD_SIZE, HOST, HOST_V6, Host, ResolvConf, shell};
 
 const PORT: &str = r#"port "http" {
         static = 8080

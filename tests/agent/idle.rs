@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::footprint::{WakeUps, figure, helpers, observe};
-use crate::support::sleepers::sleeper;
-use crate::support::{TestAgent, comes_true};
+use pannier_kit::footprint::{WakeUps, figure, helpers};
+use pannier_kit::sleepers::sleeper;
+use pannier_kit::wait::observe;
+use pannier_kit::{TestAgent, comes_true};
 
 const TASKS: u32 = 10;
 

@@ -5,10 +5,9 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use pannier_kit::site::{Visitor, plain, request, serves, site};
+use pannier_kit::{TestAgent, free_port};
 use serde_json::{Value, json};
-
-use crate::support::site::{Visitor, plain, request, serves, site};
-use crate::support::{TestAgent, free_port};
 
 const HOST: &str = "shop.test";
 

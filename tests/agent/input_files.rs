@@ -4,9 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use pannier_kit::{TestAgent, free_port, program};
 use serde_json::{Value, json};
-
-use crate::support::{TestAgent, free_port, program};
 
 /// Runs the CLI in `dir`. Without an agent, its address is a socket that does not exist.
 fn cli(dir: &Path, agent: Option<&TestAgent>, args: &[&str]) -> Output {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use crate::support::TestAgent;
+use pannier_kit::TestAgent;
 
 fn job(id: &str, stanza: &str, script: &str) -> String {
     format!(
@@ -101,7 +101,7 @@ fn a_parameterized_job_runs_with_what_it_is_given() {
     assert_eq!(agent.get("/v1/job/greet/allocations").as_array().map(Vec::len), Some(0), "it does not run by itself");
 
     // The payload comes from standard input.
-    let mut dispatch = Command::new(crate::support::program())
+    let mut dispatch = Command::new(pannier_kit::program())
         .args(["job", "dispatch", "-detach", "-meta", "who=you", "-id-prefix-template", "one", "greet", "-"])
         .env("NOMAD_ADDR", agent.address())
         .stdin(Stdio::piped())

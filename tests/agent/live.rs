@@ -5,9 +5,8 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use pannier_kit::{TestAgent, is_root, program};
 use serde_json::{Value, json};
-
-use crate::support::{TestAgent, is_root, program};
 
 fn script(id: &str, script: &str, memory: u64) -> Value {
     json!({"Job": {"ID": id, "Type": "service", "Datacenters": ["*"], "TaskGroups": [{

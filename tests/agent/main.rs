@@ -41,7 +41,6 @@ mod main_path;
 mod many_nodes;
 mod names;
 mod nomad_api;
-#[path = "../clients/nomad_command.rs"]
 mod nomad_command;
 mod nomad_flags;
 mod old_kernels;
@@ -65,6 +64,3 @@ mod var_commands;
 mod variables;
 mod volumes;
 mod waiting;
-
-#[path = "../support/mod.rs"]
-mod support;

@@ -1,8 +1,7 @@
 //! Runs jobs from end to end with the real binary: jobspec, API, Raft, scheduler, node, shim, process, cgroup and logs.
 
+use pannier_kit::{TestAgent, is_alive, is_root, signal};
 use serde_json::json;
-
-use crate::support::{TestAgent, is_alive, is_root, signal};
 
 /// A service whose instances print a counter, with up to ten lines per second.
 fn counter(id: &str, count: u32) -> String {

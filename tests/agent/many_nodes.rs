@@ -1,20 +1,11 @@
 //! Limits the heap memory that a server needs for each connected node and each allocation. The nodes are those of the benchmark.
 
-#[path = "../../benches/control_plane/jobs.rs"]
-mod jobs;
-#[allow(dead_code, reason = "the benchmark uses the rest")]
-#[path = "../../benches/control_plane/nodes.rs"]
-mod nodes;
-#[allow(dead_code, reason = "the benchmark uses the rest")]
-#[path = "../../benches/control_plane/servers.rs"]
-mod servers;
-
 use std::sync::atomic::Ordering;
 
+use pannier_kit::comes_true;
+use pannier_kit::fleet::nodes::{Fleet, Tunnels};
+use pannier_kit::fleet::{jobs, servers};
 use tokio::runtime::Runtime;
-
-use self::nodes::{Fleet, Tunnels};
-use crate::support::comes_true;
 
 /// 32 kB of these are fixed buffers of HTTP/2 and TLS. Only the pages of them that were written to are resident.
 const MAX_BYTES_PER_NODE: u64 = 70_000;

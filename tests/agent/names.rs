@@ -7,10 +7,10 @@ use std::process::Command;
 
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
+use pannier_kit::containers::{can_run, write_image};
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::{TestAgent, is_alive, signal};
 use serde_json::json;
-
-use crate::support::containers::{can_run, enter_own_network, write_image};
-use crate::support::{TestAgent, is_alive, signal};
 
 const PROGRAMS: [&str; 5] = ["busybox", "dig", "ip", "nft", "nsenter"];
 

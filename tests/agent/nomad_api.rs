@@ -4,10 +4,10 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
+use pannier_kit::TestAgent;
 use serde_json::{Value, json};
 
 use crate::acl::{ask, has_nomad, start};
-use crate::support::TestAgent;
 
 const SIDECAR: &str = r#"job "side" {
   constraint {

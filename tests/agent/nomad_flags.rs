@@ -7,12 +7,12 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
+use pannier_kit::{TestAgent, crash, program};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::server::WebPkiClientVerifier;
 use serde_json::{Value, json};
 
 use crate::services::find;
-use crate::support::{TestAgent, crash, program};
 
 const JOB: &str = r#"
 variable "level" { default = "1" }

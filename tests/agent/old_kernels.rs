@@ -1,8 +1,7 @@
 //! Tests an agent on simulated old kernels: a seccomp filter fails the system calls that they lack.
 
 use libc::{BPF_ABS, BPF_JGT, BPF_JMP, BPF_K, BPF_LD, BPF_RET, BPF_W, SECCOMP_RET_ALLOW, SECCOMP_RET_ERRNO, sock_filter, sock_fprog};
-
-use crate::support::TestAgent;
+use pannier_kit::TestAgent;
 
 /// `clone3`, the newest call of Linux 5.4. From 424 on, all architectures have the same numbers.
 const LINUX_5_4: u32 = 435;
@@ -38,7 +37,7 @@ fn raw_exec_has_templates_and_logs_on_linux_5_4() {
     agent.wait_count("old", "complete", 1);
     assert_eq!(agent.cli_ok(&["alloc", "logs", "-job", "old"]).trim(), "rendered for old");
     let findings = agent.cli_ok(&["doctor"]);
-    assert!(findings.contains("isolating tasks needs Linux 5.12") || !crate::support::is_root(), "{findings}");
+    assert!(findings.contains("isolating tasks needs Linux 5.12") || !pannier_kit::is_root(), "{findings}");
 }
 
 #[test]

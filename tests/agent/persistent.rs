@@ -3,9 +3,8 @@
 use std::process::Command;
 
 use pannier::auth::Secret;
+use pannier_kit::{TestAgent, free_port, is_alive, is_root, program};
 use serde_json::Value;
-
-use crate::support::{TestAgent, free_port, is_alive, is_root, program};
 
 pub const CONFIGURATION: &str = r#"
 datacenter = "edge-1"

@@ -7,11 +7,11 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use pannier_kit::containers::{can_run, write_image};
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::scripts::first_output;
+use pannier_kit::{TestAgent, program};
 use serde_json::{Value, json};
-
-use crate::support::containers::{can_run, enter_own_network, write_image};
-use crate::support::scripts::first_output;
-use crate::support::{TestAgent, program};
 
 const IMAGE: &str = "example/ci:1";
 

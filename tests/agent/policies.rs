@@ -4,11 +4,12 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use pannier_kit::containers::can_run;
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::{TestAgent, free_port, request_by_socket};
 use serde_json::{Value, json};
 
 use crate::access::{NODE, PROXIED, SERVER, start_server};
-use crate::support::containers::{can_run, enter_own_network};
-use crate::support::{TestAgent, free_port, request_by_socket};
 
 const OPERATES_WEB: &str = r#"
     namespace "default" { job "web" { policy = "write" capabilities = ["alloc-node-exec"] } }
@@ -70,7 +71,7 @@ impl Open {
     #[track_caller]
     fn assert_ends(mut self) {
         let mut buffer = vec![0; 1 << 16];
-        let ended = crate::support::comes_true(|| match self.stream.read(&mut buffer) {
+        let ended = pannier_kit::comes_true(|| match self.stream.read(&mut buffer) {
             Ok(length) => length == 0,
             Err(error) => error.kind() == ErrorKind::ConnectionReset,
         });

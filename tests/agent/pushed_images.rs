@@ -4,11 +4,12 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
+use pannier_kit::containers::{Registry, can_run, write_image};
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::{TestAgent, crash, program};
 use serde_json::{Value, json};
 
 use crate::access::{NODE, start_server};
-use crate::support::containers::{Registry, can_run, enter_own_network, write_image};
-use crate::support::{TestAgent, crash, program};
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("UTF-8")

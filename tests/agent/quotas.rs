@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::{TestAgent, free_port};
+use pannier_kit::{TestAgent, free_port};
 
 fn file(agent: &TestAgent, name: &str, text: &str) -> String {
     let path = agent.dir.path().join(name);

@@ -5,13 +5,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use pannier::util::skipped::skipped;
+use pannier_kit::containers::can_run;
+use pannier_kit::namespace::{enter_own_mounts, enter_own_network};
+use pannier_kit::{TestAgent, free_port, must};
 use serde_json::Value;
-
-use crate::support::{TestAgent, free_port};
 
 /// The directories of the releases, from the root of the repository.
 const LEVEL_1: &str = "tests/golden/release-ef82540";
 const LEVEL_3: &str = "../shared/data/releases/ceebfdb";
+const LEVEL_8: &str = "../shared/data/releases/f8e9e29";
 
 /// A server without a client, which would report that its tasks are gone. The released node must not go down during the test.
 const SERVER: &str = "server {\n  enabled = true\n  heartbeat_grace = \"1h\"\n}\n";
@@ -28,6 +30,9 @@ const RESPONSES: [(&str, &str); 7] = [
 ];
 
 const LEVEL_3_RESPONSES: [(&str, &str); 2] = [("namespaces", "/v1/namespaces"), ("services", "/v1/service/shop")];
+
+const LEVEL_8_RESPONSES: [(&str, &str); 4] =
+    [("policies", "/v1/acl/policies"), ("roles", "/v1/acl/roles"), ("quotas", "/v1/quotas"), ("volumes", "/v1/volumes?type=host")];
 
 /// Fields that change as soon as the agent runs: old deadlines have passed, and a periodic job is launched.
 const MOVING: [&str; 7] = ["Allocated", "Index", "JobSummary", "Status", "StatusDescription", "ModifyIndex", "ModifyTime"];
@@ -49,17 +54,45 @@ fn has_all(newer: &Value, older: &Value) -> bool {
     }
 }
 
+/// The responses of level 8 were recorded while version 1 of `hello` was deployed, and its data after that deployment.
+fn forget_progress(value: &mut Value) {
+    let is_of = |job: &str, version: &str| value[job] == "hello" && value[version] == 1;
+    if is_of("JobID", "JobVersion") || is_of("ID", "Version") {
+        for (object, field) in
+            [("", "DeploymentStatus"), ("", "Stable"), ("/TaskGroups/g", "HealthyAllocs"), ("/TaskGroups/g", "RequireProgressBy")]
+        {
+            value.pointer_mut(object).and_then(Value::as_object_mut).and_then(|object| object.remove(field));
+        }
+    }
+    match value {
+        Value::Array(rows) => rows.iter_mut().for_each(forget_progress),
+        Value::Object(fields) => fields.values_mut().for_each(forget_progress),
+        _ => {}
+    }
+}
+
 /// The files of a release. Its `README.md` describes them.
 struct Release(PathBuf);
 
 impl Release {
-    fn at(relative: &str) -> Self {
-        Self(Path::new(env!("CARGO_MANIFEST_DIR")).join(relative))
+    /// Returns `None` if the directory is missing, which is reported.
+    fn at(relative: &str) -> Option<Self> {
+        // `scripts/test` runs in a copy of the clone.
+        let path = Path::new(&std::env::var_os("PANNIER_CLONE").unwrap_or(env!("CARGO_MANIFEST_DIR").into())).join(relative);
+        if !path.exists() {
+            skipped(format_args!("{relative} is missing"));
+            return None;
+        }
+        Some(Self(path))
     }
 
     fn response(&self, name: &str) -> Value {
         let text = fs::read_to_string(self.0.join(format!("{name}.json"))).expect("a recorded response");
-        serde_json::from_str(&text).expect("JSON")
+        let mut response = serde_json::from_str(&text).expect("JSON");
+        if self.0.ends_with(LEVEL_8) {
+            forget_progress(&mut response);
+        }
+        response
     }
 
     /// Prepares an agent with the released data directory.
@@ -87,7 +120,7 @@ impl Release {
 
 #[test]
 fn data_of_level_1_opens_completely() {
-    let release = Release::at(LEVEL_1);
+    let release = Release::at(LEVEL_1).unwrap();
     let mut agent = release.unpack("data.tar.gz", SERVER);
     agent.launch();
     release.assert_responses(&agent, &RESPONSES);
@@ -107,10 +140,7 @@ fn data_of_level_1_opens_completely() {
 
 #[test]
 fn data_of_level_3_opens_completely() {
-    let release = Release::at(LEVEL_3);
-    if !release.0.exists() {
-        return skipped(format_args!("data of format level 3: {} is missing", release.0.display()));
-    }
+    let Some(release) = Release::at(LEVEL_3) else { return };
     let responses = [RESPONSES.as_slice(), &LEVEL_3_RESPONSES].concat();
     let mut agent = release.unpack("data-ceebfdb.tar.gz", &format!("{SERVER}acl {{\n  enabled = true\n}}\n"));
     agent.launch();
@@ -124,10 +154,69 @@ fn data_of_level_3_opens_completely() {
     release.restore(&agent);
     assert_variables(&release, &agent);
 
-    let mut other = Release::at(LEVEL_1).unpack("data.tar.gz", SERVER);
+    let mut other = Release::at(LEVEL_1).unwrap().unpack("data.tar.gz", SERVER);
     other.launch();
     release.restore(&other);
     release.assert_responses(&other, &responses);
+}
+
+#[test]
+fn data_of_level_8_opens_completely() {
+    let Some(release) = Release::at(LEVEL_8).filter(|_| can_run(&["ip"])) else { return };
+    // The data has an alert channel.
+    enter_own_network();
+    let responses = [RESPONSES.as_slice(), &LEVEL_3_RESPONSES, &LEVEL_8_RESPONSES].concat();
+    let mut agent = release.unpack("data-f8e9e29.tar.gz", &format!("{SERVER}acl {{\n  enabled = true\n}}\n"));
+    agent.launch();
+    release.assert_responses(&agent, &responses);
+    assert_variables(&release, &agent);
+    assert_eq!(agent.get("/v1/alerts/channels").as_array().map(Vec::len), Some(1));
+    assert_tokens(&release, &mut agent);
+
+    assert_eq!(agent.try_request("DELETE", "/v1/var/kv/app", "").unwrap().0 / 100, 2);
+    release.restore(&agent);
+    assert_variables(&release, &agent);
+
+    let mut other = Release::at(LEVEL_1).unwrap().unpack("data.tar.gz", SERVER);
+    other.launch();
+    release.restore(&other);
+    release.assert_responses(&other, &responses);
+}
+
+#[test]
+fn a_project_of_level_8_keeps_its_volumes_and_its_backup() {
+    // The volumes have their paths below this directory. An overlay keeps it out of the machine's /tmp.
+    const HOME: &str = "/tmp/rel";
+    const UNPACK: &str = r#"mount -t tmpfs tmpfs /run; mkdir /run/upper /run/work
+        mount -t overlay -o lowerdir=/tmp,upperdir=/run/upper,workdir=/run/work overlay /tmp
+        mkdir -p "$1"; mount -t tmpfs tmpfs "$1"; cd "$1"
+        tar -xzf "$0/data-f8e9e29.tar.gz"; mkdir -p volume site/uploads; cp "$0/compose.yaml" site"#;
+    let Some(release) = Release::at(LEVEL_8).filter(|_| can_run(&["ip", "nft"])) else { return };
+    enter_own_network();
+    enter_own_mounts();
+    must(Command::new("sh").args(["-ec", UNPACK]).arg(&release.0).arg(HOME));
+    let mut agent = TestAgent::persistent(&fs::read_to_string(release.0.join("agent.hcl")).unwrap(), &[]);
+    agent.other_data_dir = Some(Path::new(HOME).join("d"));
+    agent.launch();
+    let in_container =
+        |file: &str| agent.task_pids().iter().map(|pid| PathBuf::from(format!("/proc/{pid}/root/{file}"))).find(|path| path.exists());
+    let wait_for_rows = || {
+        for (file, row) in [("data/row", "site_data"), ("uploads/row", "site_bind-uploads")] {
+            agent.wait(row, || in_container(file).is_some_and(|path| fs::read_to_string(path).is_ok_and(|text| text == row)));
+        }
+    };
+    wait_for_rows();
+    agent.cli_ok(&["compose", "--project-directory", &format!("{HOME}/site"), "up", "--wait"]);
+    wait_for_rows();
+    assert_eq!(agent.get("/v1/volumes?type=host").as_array().map(Vec::len), Some(2));
+    assert!(agent.cli_ok(&["ingress", "list"]).contains("site.internal"));
+
+    // The schedule may have added a backup by now.
+    let backups = must(Command::new("tar").arg("-tzf").arg(release.0.join("data-f8e9e29.tar.gz")));
+    let released = backups.lines().find_map(|path| path.split_once("site_data/snapshots/")?.1.get(..8)).unwrap();
+    fs::write(in_container("data/row").unwrap(), "damaged").unwrap();
+    agent.cli_ok(&["volume", "restore", "-yes", "-backup", released, "site_data"]);
+    wait_for_rows();
 }
 
 fn assert_variables(release: &Release, agent: &TestAgent) {

@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use pannier_kit::containers::{can_run, write_image};
+use pannier_kit::leftovers::leftovers;
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::{TestAgent, comes_true, signal};
 use serde_json::{Value, json};
-
-use crate::support::containers::{can_run, enter_own_network, write_image};
-use crate::support::leftovers::leftovers;
-use crate::support::{TestAgent, comes_true, signal};
 
 /// The random number generator xorshift64.
 struct Dice(u64);

@@ -1,10 +1,10 @@
 //! Jobs with the tags of Traefik and fabio, from the job file to the client of the proxy.
 
+use pannier_kit::site::{plain, request, serves, site};
+use pannier_kit::{TestAgent, free_port};
 use serde_json::json;
 
 use crate::ingress::{configuration, port, submit};
-use crate::support::site::{plain, request, serves, site};
-use crate::support::{TestAgent, free_port};
 
 /// The site answers with the job's ID, the path that it got, and `X-Forwarded-Prefix`.
 fn job(id: &str, tags: &[&str]) -> String {

@@ -2,11 +2,11 @@
 
 use std::fs;
 
+use pannier_kit::TestAgent;
+use pannier_kit::site::{Visitor, plain, request, site};
 use serde_json::json;
 
 use crate::ingress::{port, submit};
-use crate::support::TestAgent;
-use crate::support::site::{Visitor, plain, request, site};
 
 const HOST: &str = "shop.test";
 

@@ -2,10 +2,10 @@
 
 use std::process::Command;
 
+use pannier_kit::containers::{can_run, write_image};
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::{TestAgent, signal};
 use serde_json::json;
-
-use crate::support::containers::{can_run, enter_own_network, write_image};
-use crate::support::{TestAgent, signal};
 
 /// A job whose container answers HTTP at `listen`. `service` and `port` are the contents of these blocks.
 fn job(name: &str, listen: &str, port: &str, service: &str) -> String {

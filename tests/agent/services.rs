@@ -8,9 +8,9 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use pannier::util::skipped::skipped;
-
-use crate::support::containers::{Registry, can_run, enter_own_network};
-use crate::support::{TestAgent, free_port, request_by_socket};
+use pannier_kit::containers::{Registry, can_run};
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::{TestAgent, free_port, request_by_socket};
 
 const WEB: &str = r#"
 job "web" {
@@ -591,7 +591,7 @@ fn outcome(command: &mut Command) -> String {
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 
-/// A program that `scripts/setup --tests` brings.
+/// A program that `scripts/setup-tests` brings.
 pub fn find(program: &str) -> Option<std::path::PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&path).map(|dir| dir.join(program)).find(|path| path.exists());

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use pannier_kit::site::{plain, request, serves, site};
+use pannier_kit::{TestAgent, free_port};
+
 use crate::ingress::{configuration, port, submit};
-use crate::support::site::{plain, request, serves, site};
-use crate::support::{TestAgent, free_port};
 
 const HOST: &str = "shop.test";
 

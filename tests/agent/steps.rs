@@ -1,9 +1,9 @@
 //! Tests how commands and pages show workflows.
 
+use pannier_kit::TestAgent;
 use serde_json::Value;
 
 use crate::depends_on::{group, run};
-use crate::support::TestAgent;
 
 const BATCH: &str = "type = \"batch\"";
 

@@ -9,12 +9,11 @@ use std::process::Command;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, umask};
+use pannier_kit::containers::{can_run, serve};
+use pannier_kit::leftovers::leftovers;
+use pannier_kit::scripts::{CONTAINER, Script, first_output, import_image};
+use pannier_kit::{TestAgent, signal};
 use serde_json::json;
-
-use crate::support::containers::{can_run, serve};
-use crate::support::leftovers::leftovers;
-use crate::support::scripts::{CONTAINER, Script, first_output, import_image};
-use crate::support::{TestAgent, signal};
 
 const ISOLATED: Script<'_> = Script { config: "network_mode = \"none\"", ..CONTAINER };
 const KEY: &str = "template {\n destination = \"secrets/deep/key\"\n data = \"key\\n\"\n }\n identity {\n file = true\n }\n";

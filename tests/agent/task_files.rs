@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, channel};
 
-use crate::support::TestAgent;
+use pannier_kit::TestAgent;
 
 fn job(id: &str, kind: &str, group: &str, script: &str, task: &str) -> String {
     format!(

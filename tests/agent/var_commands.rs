@@ -4,9 +4,8 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::process::{Child, Command, Output, Stdio};
 
+use pannier_kit::{TestAgent, is_alive, program, signal};
 use serde_json::{Value, json};
-
-use crate::support::{TestAgent, is_alive, program, signal};
 
 /// Runs `var put` in the agent's directory, with `input` on standard input.
 fn put(agent: &TestAgent, args: &[&str], input: &str) -> Output {

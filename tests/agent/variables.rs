@@ -2,10 +2,10 @@
 
 use std::fs;
 
+use pannier_kit::TestAgent;
+use pannier_kit::containers::{can_run, write_image};
+use pannier_kit::namespace::enter_own_network;
 use serde_json::{Value, json};
-
-use crate::support::TestAgent;
-use crate::support::containers::{can_run, enter_own_network, write_image};
 
 const ENV: &str = r#"template {
   destination = "secrets/env"

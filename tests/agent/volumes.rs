@@ -4,12 +4,13 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::PathBuf;
 
+use pannier_kit::TestAgent;
+use pannier_kit::containers::can_run;
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::scripts::{CONTAINER, Script, first_output, import_image};
 use serde_json::Value;
 
 use crate::access::{NODE, SERVER};
-use crate::support::TestAgent;
-use crate::support::containers::{can_run, enter_own_network};
-use crate::support::scripts::{CONTAINER, Script, first_output, import_image};
 
 const CREATED: &str = "volume \"v\" {\n type = \"host\"\n source = \"db\"\n create = true\n }";
 const EXISTING: &str = "volume \"v\" {\n type = \"host\"\n source = \"db\"\n }";

@@ -3,9 +3,8 @@
 use std::fs;
 use std::process::{Child, Command, Stdio};
 
+use pannier_kit::{TestAgent, free_port, program, signal};
 use serde_json::{Value, json};
-
-use crate::support::{TestAgent, free_port, program, signal};
 
 /// Writes a job whose task runs `script` in the agent's directory, and is not retried. `of_job` and `of_group` are further lines.
 fn job(agent: &TestAgent, of_job: &str, of_group: &str, script: &str) -> String {

@@ -1,9 +1,8 @@
 //! Alerts while the leader's machine dies and comes back.
 
+use pannier_kit::cluster::Cluster;
+use pannier_kit::webhook::Webhook;
 use serde_json::json;
-
-use crate::support::cluster::Cluster;
-use crate::support::webhook::Webhook;
 
 const MACHINES: [&str; 3] = ["s1", "s2", "s3"];
 

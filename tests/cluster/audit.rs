@@ -1,8 +1,7 @@
 //! Tests the audit log of a cluster: forwarded requests, the records of nodes, and the view of all servers.
 
+use pannier_kit::cluster::Cluster;
 use serde_json::Value;
-
-use crate::support::cluster::Cluster;
 
 fn audit(cluster: &Cluster, server: &str, filter: &[&str]) -> Value {
     serde_json::from_str(&cluster.cli(server, &[&["audit", "-json"], filter].concat())).expect("JSON")

@@ -3,9 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
+use pannier_kit::cluster::Cluster;
 use serde_json::json;
-
-use crate::support::cluster::Cluster;
 
 const MACHINES: [&str; 3] = ["s1", "s2", "s3"];
 

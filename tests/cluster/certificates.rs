@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use crate::support::acme::{TestCa, certificate_of, is_installed, job};
-use crate::support::cluster::Cluster;
+use pannier_kit::acme::{TestCa, certificate_of, is_installed, job};
+use pannier_kit::cluster::Cluster;
 
 #[test]
 fn a_new_leader_finishes_the_order_of_a_dead_one() {

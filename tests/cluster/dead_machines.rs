@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, Instant};
 
+use pannier_kit::cluster::{Cluster, can_filter};
 use serde_json::{Value, json};
-
-use crate::support::cluster::Cluster;
-use crate::support::faults::can_filter;
 
 const MACHINES: [&str; 3] = ["s1", "s2", "s3"];
 

@@ -3,11 +3,9 @@
 
 use std::time::Duration;
 
+use pannier_kit::cluster::{Cluster, Load, RESPONSE_LIMIT, can_filter};
+use pannier_kit::disk::SmallDisk;
 use serde_json::json;
-
-use crate::support::cluster::Cluster;
-use crate::support::faults::{Load, RESPONSE_LIMIT, can_filter};
-use crate::support::small_disk::SmallDisk;
 
 const JOBS: [(&str, usize); 1] = [("web", 6)];
 const CLIENTS: [&str; 3] = ["c1", "c2", "c3"];
@@ -40,7 +38,7 @@ fn a_leader_that_is_held_up_is_replaced_and_whoever_asks_is_answered() {
     // The old leader may still believe that it leads, but its responses must be correct.
     let own = cluster.agent(&leader).remote().request("GET", "/v1/jobs?consistent=true", None);
     assert!(own.status == 503 || own.text.contains("while-held-up"), "{own:?}");
-    let mut acknowledged = load.stop().acknowledged;
+    let mut acknowledged = load.stop();
     acknowledged.push("while-held-up".to_owned());
     cluster.verify(&acknowledged, &JOBS);
 }
@@ -70,7 +68,7 @@ fn the_smaller_side_of_a_partition_refuses_and_the_larger_goes_on() {
     });
     cluster.wait("the others to go on", |cluster| cluster.agent(&others[0]).register("by-the-others", 0).0 == 200);
     cluster.unblock();
-    let mut acknowledged = load.stop().acknowledged;
+    let mut acknowledged = load.stop();
     acknowledged.push("by-the-others".to_owned());
     cluster.verify(&acknowledged, &JOBS);
 }
@@ -95,7 +93,7 @@ fn one_way_partitions_cost_at_most_a_change_of_leaders() {
         cluster.wait("the others to go on", |cluster| cluster.agent(&others[0]).register(&name, 0).0 == 200);
         cluster.unblock();
         acknowledged.push(name);
-        acknowledged.extend(load.stop().acknowledged);
+        acknowledged.extend(load.stop());
         cluster.verify(&acknowledged, &JOBS);
     }
     // A follower that only sends requests votes without success. A follower that only receives must not replace the leader either.
@@ -111,7 +109,7 @@ fn one_way_partitions_cost_at_most_a_change_of_leaders() {
     }
     assert_eq!(cluster.leader(), leader);
     cluster.unblock();
-    acknowledged.extend(load.stop().acknowledged);
+    acknowledged.extend(load.stop());
     cluster.verify(&acknowledged, &JOBS);
 }
 
@@ -133,7 +131,7 @@ fn lost_packets_cost_time_and_nothing_else() {
         acknowledged.push(name);
     }
     cluster.unblock();
-    acknowledged.extend(load.stop().acknowledged);
+    acknowledged.extend(load.stop());
     cluster.verify(&acknowledged, &JOBS);
 }
 
@@ -173,7 +171,7 @@ fn a_client_cut_off_for_longer_than_its_heartbeat_comes_back_without_running_any
     });
     cluster.heal("c1");
     cluster.wait("the node to be back", |cluster| cluster.node_status("c1") == "ready");
-    cluster.verify(&load.stop().acknowledged, &JOBS);
+    cluster.verify(&load.stop(), &JOBS);
 }
 
 /// The disk of the leader fills up. A write that cannot be stored is never acknowledged: the leader exits with the reason, and returns when
@@ -206,7 +204,7 @@ fn a_leader_whose_disk_is_full_makes_way() {
 
     std::fs::remove_file(&filler).expect("room again");
     cluster.start("s1");
-    let mut acknowledged = load.stop().acknowledged;
+    let mut acknowledged = load.stop();
     acknowledged.extend(["before".to_owned(), "after".to_owned(), "large".to_owned()]);
     cluster.verify(&acknowledged, &[]);
 }

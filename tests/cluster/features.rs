@@ -9,10 +9,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use pannier::util::random::split_mix;
+use pannier_kit::cluster::Cluster;
+use pannier_kit::containers::{can_run, write_image};
 use serde_json::{Value, json};
-
-use crate::support::cluster::Cluster;
-use crate::support::containers::{can_run, write_image};
 
 const NODES: [&str; 2] = ["c1", "c2"];
 const AGENTS: [&str; 3] = ["s1", "c1", "c2"];

@@ -3,10 +3,10 @@
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::support::api_host::{self, ApiHost};
-use crate::support::cluster::Cluster;
-use crate::support::comes_true;
-use crate::support::site::{plain, request, serves, site};
+use pannier_kit::api_host::{self, ApiHost};
+use pannier_kit::cluster::Cluster;
+use pannier_kit::comes_true;
+use pannier_kit::site::{plain, request, serves, site};
 
 const HOST: &str = "shop.test";
 

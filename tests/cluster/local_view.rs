@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use crate::support::cluster::Cluster;
-use crate::support::{crash, program, request_by_socket};
+use pannier_kit::cluster::Cluster;
+use pannier_kit::{crash, program, request_by_socket};
 
 const MARK: &str = "This is the local view";
 

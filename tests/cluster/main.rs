@@ -1,6 +1,6 @@
-//! Tests clusters. Each server and node is a real process in its own network namespace.
+//! Tests clusters. Each server and node is a real process on its own machine of a lab.
 //!
-//! Needs root, iproute2 and curl; some tests also need nft or VDE. Without them, the tests report that they are skipped.
+//! Needs root and loop devices; some tests also need nft or VDE. Without them, the tests report that they are skipped.
 
 mod alerts;
 mod audit;
@@ -10,6 +10,7 @@ mod dead_machines;
 mod faults;
 mod features;
 mod ingress;
+mod lab;
 mod linearizability;
 mod local_view;
 mod membership;
@@ -28,6 +29,3 @@ mod versions;
 mod volume_moves;
 mod volume_placement;
 mod waiting;
-
-#[path = "../support/mod.rs"]
-mod support;

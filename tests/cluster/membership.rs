@@ -2,10 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use pannier_kit::cluster::{Cluster, RESPONSE_LIMIT, can_filter};
 use serde_json::json;
-
-use crate::support::cluster::Cluster;
-use crate::support::faults::{RESPONSE_LIMIT, can_filter};
 
 /// Longer than the time that these clusters give a node for its next heartbeat: a ttl of up to 4 s and 2 s of grace.
 const HEARTBEAT_DEADLINE: Duration = Duration::from_secs(8);

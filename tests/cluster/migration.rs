@@ -8,10 +8,9 @@ use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
 use nix::sys::stat::Mode;
+use pannier_kit::cluster::Cluster;
+use pannier_kit::scripts::{CONTAINER, Script};
 use serde_json::Value;
-
-use crate::support::cluster::Cluster;
-use crate::support::scripts::{CONTAINER, Script};
 
 /// Runs the job on `node`. Returns its allocation and that one's `alloc/data`.
 fn run_on(cluster: &mut Cluster, node: &str) -> (Value, PathBuf) {

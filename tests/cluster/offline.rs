@@ -5,10 +5,9 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use pannier_kit::cluster::Cluster;
+use pannier_kit::containers::{Registry, can_run, serve};
 use serde_json::{Value, json};
-
-use crate::support::cluster::Cluster;
-use crate::support::containers::{Registry, can_run, serve};
 
 const PASSWORD: &str = "correct-horse";
 
@@ -72,6 +71,8 @@ impl Instance {
     /// Waits for this many starts, and checks that all had the same data.
     fn wait_starts(&self, cluster: &mut Cluster, count: usize) {
         cluster.wait(&format!("start {count} of {}", self.id), |_| self.starts().len() >= count);
+        // A power cut may follow.
+        fs::File::open(&self.starts).and_then(|file| file.sync_all()).expect("the file is synced");
         let starts = self.starts();
         assert_eq!(starts, vec![starts[0].clone(); count]);
     }
@@ -179,6 +180,7 @@ fn node_registers_the_address_that_its_interface_gets_after_the_start() {
     let address = |cluster: &Cluster| cluster.get(&path)["Attributes"]["unique.network.ip-address"].clone();
     let before = address(&cluster);
     cluster.cut_power("c1");
+    cluster.machine("c1").power_on();
     assert!(cluster.agent("c1").within("ip").args(["address", "flush", "dev", "eth0"]).status().unwrap().success());
     let attempts = |cluster: &Cluster| cluster.agent("c1").log().matches("cannot register").count();
     let earlier = attempts(&cluster);
@@ -236,7 +238,7 @@ fn names_resolve_and_a_crashed_task_restarts_after_an_offline_agent_restart() {
     cluster.wait("a name that was never looked up", |cluster| resolve(cluster, "db") == ["c1"]);
     let listed = cluster.curl("c1", &["-s", "http://127.0.0.1:8500/v1/health/service/web"]);
     assert_eq!(serde_json::from_str::<Vec<Value>>(&listed).expect("a list").len(), 2, "{listed}");
-    app_pids.into_iter().for_each(|pid| crate::support::signal(pid, "KILL"));
+    app_pids.into_iter().for_each(|pid| pannier_kit::signal(pid, "KILL"));
     app.wait_starts(&mut cluster, 2);
 
     cluster.kill("c1");

@@ -2,9 +2,8 @@
 
 use std::fs;
 
+use pannier_kit::cluster::Cluster;
 use serde_json::{Value, json};
-
-use crate::support::cluster::Cluster;
 
 fn rebalance(cluster: &Cluster, flags: &[&str]) -> Value {
     serde_json::from_str(&cluster.cli("s1", &[&["cluster", "rebalance", "-json"], flags].concat())).expect("JSON")

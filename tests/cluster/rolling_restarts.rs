@@ -2,9 +2,8 @@
 
 use std::fs;
 
+use pannier_kit::cluster::Cluster;
 use serde_json::json;
-
-use crate::support::cluster::Cluster;
 
 #[test]
 fn instances_on_different_nodes_take_turns_under_any_leader() {

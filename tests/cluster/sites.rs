@@ -3,12 +3,11 @@
 use std::fs;
 use std::process::Output;
 
+use pannier_kit::cluster::Cluster;
+use pannier_kit::containers::{can_run, write_image};
+use pannier_kit::disk::SmallDisk;
+use pannier_kit::{crash, program, program_for, signal};
 use serde_json::json;
-
-use crate::support::cluster::Cluster;
-use crate::support::containers::{can_run, write_image};
-use crate::support::small_disk::SmallDisk;
-use crate::support::{crash, program, program_for, signal};
 
 const DAY: i64 = 86_400;
 

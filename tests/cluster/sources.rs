@@ -1,15 +1,12 @@
 //! A sync while the leader's machine dies.
 
-use std::fs::File;
 use std::io;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::thread;
 
-use nix::sched::{CloneFlags, setns};
+use pannier_kit::cluster::{Cluster, ClusterAgent};
+use pannier_kit::git::Repository;
 use serde_json::{Value, json};
-
-use crate::support::cluster::{Cluster, ClusterAgent};
-use crate::support::git::Repository;
 
 const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
 const PORT: u16 = 8098;
@@ -17,12 +14,7 @@ const JOBS: usize = 200;
 
 /// Makes the test's server at `address` reachable on the loopback of an agent.
 fn relay(agent: &ClusterAgent, address: String) {
-    let namespace = File::open(agent.namespace_path()).expect("the namespace");
-    let bind = move || {
-        setns(namespace, CloneFlags::CLONE_NEWNET).expect("the namespace is entered");
-        TcpListener::bind(("127.0.0.1", PORT)).expect("the port")
-    };
-    let listener = thread::spawn(bind).join().expect("a listener");
+    let listener = agent.inside(|| TcpListener::bind(("127.0.0.1", PORT))).expect("the port");
     thread::spawn(move || {
         for client in listener.incoming().flatten() {
             let Ok(host) = TcpStream::connect(&address) else { return };

@@ -1,7 +1,6 @@
 //! Tests clusters under unusual conditions: five servers, a slow disk, clocks that jump, and slow connections.
 
-use crate::support::cluster::Cluster;
-use crate::support::faults::{Load, can_delay};
+use pannier_kit::cluster::{Cluster, Load, can_delay};
 
 const HOUR: i64 = 3600;
 
@@ -24,7 +23,7 @@ fn five_servers_go_on_without_two_of_them() {
         cluster.signal(&followers[0], "CONT");
         cluster.start(&leader);
         acknowledged.push(name);
-        acknowledged.extend(load.stop().acknowledged);
+        acknowledged.extend(load.stop());
         cluster.verify(&acknowledged, &[("web", 6)]);
     }
 }
@@ -43,7 +42,7 @@ fn a_leader_whose_disk_is_slow_makes_way_and_says_why() {
     let log = cluster.agent(&leader).log();
     assert!(log.contains("the disk is slow") && log.contains("another server is asked to lead"), "{log}");
     cluster.delay_syncs(&leader, 0);
-    cluster.verify(&load.stop().acknowledged, &[]);
+    cluster.verify(&load.stop(), &[]);
 }
 
 #[test]
@@ -75,7 +74,7 @@ fn clocks_that_jump_lose_and_double_nothing() {
         cluster.wait("its task to run", |cluster| cluster.running(&job).len() == 1);
         acknowledged.push(job);
     }
-    acknowledged.extend(load.stop().acknowledged);
+    acknowledged.extend(load.stop());
     cluster.verify(&acknowledged, &[("web", 4), ("jump-0", 1), ("jump-1", 1), ("jump-2", 1)]);
     // The node's clock is a day ahead, so the node renews its certificate, without a restart.
     cluster.wait("a new certificate", |cluster| certificate(cluster) != first_certificate);
@@ -103,7 +102,7 @@ fn servers_far_apart_are_slower_and_nothing_else() {
     cluster.kill(&leader);
     cluster.wait("the others to go on", |cluster| cluster.agent(&others[0]).register("without", 0).0 == 200);
     cluster.start(&leader);
-    let mut acknowledged = load.stop().acknowledged;
+    let mut acknowledged = load.stop();
     acknowledged.push("without".to_owned());
     cluster.verify(&acknowledged, &[("web", 3)]);
 }

@@ -8,8 +8,7 @@ use pannier::model::NodeId;
 use pannier::model::security::Identity;
 use pannier::tls::{CertificateAuthority, Credentials, NewKey, VALIDITY};
 use pannier::util::clock::Timestamp;
-
-use crate::support::cluster::Cluster;
+use pannier_kit::cluster::Cluster;
 
 #[test]
 fn a_node_whose_certificate_expired_comes_back_by_itself_as_who_it_was() {
@@ -59,7 +58,7 @@ fn the_command_line_trusts_the_authority_it_is_given_and_no_other() {
     let other = CertificateAuthority::create(Timestamp::now()).expect("an authority");
     fs::write(&stranger, pannier::tls::pem_of(other.certificate())).expect("a file");
     let run = |arguments: &[&str], environment: &[(&str, &str)]| {
-        let mut command = cluster.agent("c1").within(crate::support::program());
+        let mut command = cluster.agent("c1").within(pannier_kit::program());
         command.args(arguments).args(["-address", &address]).env("NOMAD_TOKEN", &secret).envs(environment.iter().copied());
         let output = command.output().expect("the CLI runs");
         (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())

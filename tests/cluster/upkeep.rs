@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use pannier_kit::cluster::Cluster;
 use serde_json::{Value, json};
-
-use crate::support::cluster::Cluster;
 
 #[test]
 fn a_dead_server_leaves_by_itself_and_a_wiped_one_comes_back_as_another() {
@@ -25,18 +24,18 @@ fn a_dead_server_leaves_by_itself_and_a_wiped_one_comes_back_as_another() {
     }
     let leader = cluster.leader();
     let victim = cluster.other_servers(&leader)[0].clone();
-    let old = cluster.raft_id(&victim);
+    let old = raft_id(&cluster, &victim);
     cluster.kill(&victim);
     cluster.wait("the failure to be seen", |cluster| {
         let (status, health) = cluster.agent(&leader).try_get("/v1/operator/autopilot/health").unwrap_or_default();
         status == 429 && health["FailureTolerance"] == json!(0)
     });
-    cluster.wait("the dead server to be out", |cluster| !cluster.raft_ids().contains(&old));
+    cluster.wait("the dead server to be out", |cluster| !raft_ids(cluster).contains(&old));
 
     // With its old data, the server rejoins under its id, since its log and its certificate are still valid.
     cluster.start(&victim);
     cluster.wait_voters(3);
-    assert_eq!(cluster.raft_id(&victim), old);
+    assert_eq!(raft_id(&cluster, &victim), old);
 
     // Without its log, the server must not keep its id: it has lost entries that it had acknowledged.
     cluster.kill(&victim);
@@ -49,7 +48,7 @@ fn a_dead_server_leaves_by_itself_and_a_wiped_one_comes_back_as_another() {
     fs::remove_dir_all(cluster.agent(&victim).data_dir()).expect("all of it is removed");
     cluster.rejoin_at(&leader, &victim, &token);
     cluster.wait("the new server to vote and the old one to be out", |cluster| {
-        let ids = cluster.raft_ids();
+        let ids = raft_ids(cluster);
         ids.len() == 3 && !ids.contains(&old)
     });
     cluster.wait_voters(3);
@@ -71,12 +70,12 @@ fn leadership_moves_when_asked_to_and_peers_leave_when_told_to() {
         assert!(line.contains("starting") && line.contains(cluster.agent(name).data_dir().to_str().expect("UTF-8")), "{line}");
     }
 
-    let removed = cluster.raft_id(&others[0]);
+    let removed = raft_id(&cluster, &others[0]);
     cluster.cli(&leader, &["operator", "raft", "remove-peer", "-peer-id", &removed]);
     // The server's certificate is still valid, so the server announces itself and is added again.
     cluster.wait_voters(3);
     cluster.cli(&leader, &["server", "force-leave", &others[0]]);
-    cluster.wait("the server to be out", |cluster| cluster.raft_ids_at(&leader).len() == 2);
+    cluster.wait("the server to be out", |cluster| raft_ids_at(cluster, &leader).len() == 2);
     // This removal is permanent: further announcements are rejected.
     cluster.configure("log_level = \"DEBUG\"\n");
     cluster.kill(&others[0]);
@@ -94,7 +93,7 @@ fn leadership_moves_when_asked_to_and_peers_leave_when_told_to() {
     let members = |cluster: &Cluster| cluster.cli(&leader, &["server", "members"]);
     assert!(!members(&cluster).contains(&format!("{}.", others[0])), "{}", members(&cluster));
     assert_eq!(cluster.agent(&leader).register("two-are-left", 0).0, 200);
-    assert_eq!(cluster.raft_ids_at(&leader).len(), 2);
+    assert_eq!(raft_ids_at(&cluster, &leader).len(), 2);
     let listed = cluster.cli(&leader, &["operator", "raft", "list-peers"]);
     assert!(listed.contains("leader") && listed.lines().count() == 3, "{listed}");
 
@@ -106,7 +105,7 @@ fn leadership_moves_when_asked_to_and_peers_leave_when_told_to() {
     assert!(members(&cluster).lines().any(|line| line.starts_with(&others[1]) && line.contains("failed")), "{}", members(&cluster));
     let refused = cluster.cli_refused(&leader, &["node", "status"]);
     assert!(refused.contains(&format!("1 of 2 servers do not answer ({}.global", others[1])), "{refused}");
-    let status = cluster.agent(&leader).within(crate::support::program()).arg("status").output().expect("the CLI runs");
+    let status = cluster.agent(&leader).within(pannier_kit::program()).arg("status").output().expect("the CLI runs");
     assert!(!status.status.success() && String::from_utf8_lossy(&status.stdout).contains("two-are-left"), "{status:?}");
 }
 
@@ -241,22 +240,20 @@ fn the_manual_recovers_a_cluster_that_lost_its_servers() {
     assert!(cluster.cli("s9", &["var", "get", "shop/db"]).contains("open"));
 }
 
-impl Cluster {
-    fn raft_ids(&self) -> BTreeSet<String> {
-        ids(&self.get("/v1/operator/raft/configuration"))
-    }
+fn raft_ids(cluster: &Cluster) -> BTreeSet<String> {
+    ids(&cluster.get("/v1/operator/raft/configuration"))
+}
 
-    fn raft_ids_at(&self, server: &str) -> BTreeSet<String> {
-        ids(&self.agent(server).try_get("/v1/operator/raft/configuration").map(|(_, value)| value).unwrap_or_default())
-    }
+fn raft_ids_at(cluster: &Cluster, server: &str) -> BTreeSet<String> {
+    ids(&cluster.agent(server).try_get("/v1/operator/raft/configuration").map(|(_, value)| value).unwrap_or_default())
+}
 
-    fn raft_id(&self, server: &str) -> String {
-        let configuration = self.get("/v1/operator/raft/configuration");
-        let address = format!("{}:4647", self.agent(server).ip);
-        let servers = configuration["Servers"].as_array().expect("a list");
-        let found = servers.iter().find(|row| row["Address"] == address.as_str()).expect("a member");
-        found["ID"].as_str().expect("an id").to_owned()
-    }
+fn raft_id(cluster: &Cluster, server: &str) -> String {
+    let configuration = cluster.get("/v1/operator/raft/configuration");
+    let address = format!("{}:4647", cluster.agent(server).ip);
+    let servers = configuration["Servers"].as_array().expect("a list");
+    let found = servers.iter().find(|row| row["Address"] == address.as_str()).expect("a member");
+    found["ID"].as_str().expect("an id").to_owned()
 }
 
 fn ids(configuration: &Value) -> BTreeSet<String> {

@@ -1,16 +1,14 @@
 //! Servers and nodes are upgraded one after the other, while jobs run and writes go on.
 //!
-//! `scripts/test` builds the first release and names it in `PANNIER_RELEASE`.
+//! `scripts/test` builds the first release and names it in `PANNIER_RELEASE`. `scripts/test --from COMMIT` takes any earlier commit.
 
 use std::fs;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use pannier_kit::cluster::{Cluster, Load};
 use serde_json::json;
-
-use crate::support::cluster::Cluster;
-use crate::support::faults::Load;
 
 const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
 
@@ -18,14 +16,17 @@ const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
 const ORDER: [&str; 5] = ["c1", "s1", "s2", "s3", "c2"];
 
 #[test]
-fn a_cluster_of_the_first_release_is_upgraded_one_agent_at_a_time() {
+fn a_cluster_of_an_earlier_release_is_upgraded_one_agent_at_a_time() {
     let Some(release) = std::env::var_os("PANNIER_RELEASE").map(PathBuf::from) else {
-        return pannier::util::skipped::skipped("an upgrade from the first release: `scripts/test` builds it");
+        return pannier::util::skipped::skipped("an upgrade from an earlier release: `scripts/test` builds it");
     };
     let Some(mut cluster) = Cluster::new("mixed", &ORDER) else { return };
     ORDER.iter().for_each(|name| cluster.use_binary(name, Some(release.clone())));
     cluster.form();
     cluster.join_clients(&["c1", "c2"]);
+    let is_message_new = !keeps_drain_messages(&cluster);
+    // `scripts/build-release` names the directory after the commit.
+    assert!(is_message_new || !release.to_string_lossy().contains("/ef82540"), "the agents do not run the first release");
     let tasks = run_on_each_node(&mut cluster);
 
     let mut acknowledged = Vec::new();
@@ -45,8 +46,8 @@ fn a_cluster_of_the_first_release_is_upgraded_one_agent_at_a_time() {
             acknowledged.push(marker);
             cluster.wait("the nodes to be ready", |cluster| ["c1", "c2"].iter().all(|node| cluster.node_status(node) == "ready"));
         }
-        acknowledged.extend(load.stop().acknowledged);
-        if name == "s2" {
+        acknowledged.extend(load.stop());
+        if name == "s2" && is_message_new {
             lead(&mut cluster, "s1");
             let (_, rejection) = drain(&cluster, &cluster.node_id("c1"));
             assert!(rejection.contains("\"s3\" may not understand") && rejection.contains("upgrade it first"), "{rejection}");
@@ -85,6 +86,14 @@ fn lead(cluster: &mut Cluster, server: &str) {
         }
         leads
     });
+}
+
+/// Tries it with the node `c2`, which must have no tasks yet.
+fn keeps_drain_messages(cluster: &Cluster) -> bool {
+    let node = cluster.node_id("c2");
+    assert_eq!(drain(cluster, &node).0, 200);
+    cluster.cli("s1", &["node", "drain", "-disable", &node]);
+    cluster.get(&format!("/v1/node/{node}"))["LastDrain"]["Meta"]["message"].is_string()
 }
 
 /// With a message, which the first release dropped.
@@ -171,7 +180,7 @@ fn an_interrupted_upgrade_is_rolled_back_and_can_be_repeated() {
     fs::remove_file(&configuration).expect("the file is removed");
     nix::unistd::mkfifo(&configuration, nix::sys::stat::Mode::S_IRWXU).expect("a named pipe");
     let arguments = ["operator", "upgrade", new.to_str().expect("UTF-8")];
-    let mut command = cluster.agent("s1").within(crate::support::program()).args(arguments).spawn().expect("the command starts");
+    let mut command = cluster.agent("s1").within(pannier_kit::program()).args(arguments).spawn().expect("the command starts");
     let mut pipe = None;
     cluster.wait("the node's new program to start", |_| {
         pipe = fs::File::options().write(true).custom_flags(libc::O_NONBLOCK).open(&configuration).ok();
@@ -198,7 +207,7 @@ fn an_interrupted_upgrade_is_rolled_back_and_can_be_repeated() {
 
 /// Copies this build without its symbols. Returns false if that is impossible, which is reported.
 fn strip_into(file: &Path) -> bool {
-    let is_done = Command::new("strip").args([crate::support::program(), "-o"]).arg(file).status().is_ok_and(|status| status.success());
+    let is_done = Command::new("strip").args([pannier_kit::program(), "-o"]).arg(file).status().is_ok_and(|status| status.success());
     if !is_done {
         pannier::util::skipped::skipped("an upgrade by `operator upgrade`: `strip` is missing");
     }

@@ -5,10 +5,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use pannier_kit::cluster::Cluster;
+use pannier_kit::disk::SmallDisk;
 use serde_json::Value;
-
-use crate::support::cluster::Cluster;
-use crate::support::small_disk::SmallDisk;
 
 /// The task prints each key after its commit. It does not stop while the file `gate` exists.
 const JOB: &str = r#"

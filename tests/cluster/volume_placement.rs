@@ -2,9 +2,10 @@
 
 use std::fs;
 
-use crate::support::cluster::Cluster;
-use crate::support::program;
-use crate::support::scripts::{CONTAINER, Script};
+use pannier_kit::cluster::Cluster;
+use pannier_kit::program;
+use pannier_kit::scripts::{CONTAINER, Script};
+use pannier_kit::servers::postgres;
 
 /// Writes a job with one volume. `volume` and `group` are lines of these blocks. Returns the path.
 fn job_file(cluster: &Cluster, id: &str, volume: &str, group: &str) -> String {
@@ -23,15 +24,6 @@ fn wait_for_node(cluster: &mut Cluster, job: &str) -> String {
     cluster.running(job)[0]["NodeName"].as_str().expect("a name").to_owned()
 }
 
-/// The directory with the programs of Postgres.
-fn postgres() -> Option<String> {
-    let found = fs::read_dir("/usr/lib/postgresql").ok().and_then(|mut versions| versions.next()?.ok());
-    if found.is_none() {
-        pannier::util::skipped::skipped("a database on a volume: needs Postgres; `scripts/setup --tests` installs it");
-    }
-    Some(found?.path().join("bin").to_str()?.to_owned())
-}
-
 #[test]
 fn postgres_keeps_its_rows_through_restart_update_purge_and_reboot() {
     let Some(bin) = postgres() else { return };
@@ -40,9 +32,8 @@ fn postgres_keeps_its_rows_through_restart_update_purge_and_reboot() {
     cluster.join_clients(&["c1"]);
     let file = cluster.agent("s1").data_dir().with_file_name("db.nomad.hcl");
     let run = |cluster: &Cluster, version: u32| {
-        let script = format!(
-            "test -f /data/PG_VERSION || {bin}/initdb --no-sync -D /data -U shop; exec {bin}/postgres -D /data -h '' -k /local # {version}"
-        );
+        let script =
+            format!("test -f /data/PG_VERSION || {bin}/initdb -D /data -U shop; exec {bin}/postgres -D /data -h '' -k /local # {version}");
         let group = "volume \"data\" {\n type = \"host\"\n source = \"shop-db\"\n create = true\n }\n update {\n max_parallel = 0\n }";
         let task = "user = \"nobody\"\n volume_mount {\n volume = \"data\"\n destination = \"/data\"\n }";
         let job = Script { kind: "service", driver: "exec", group, task, ..CONTAINER }.job("db", &script);

@@ -3,10 +3,9 @@
 use std::fs;
 use std::process::Stdio;
 
+use pannier_kit::cluster::Cluster;
+use pannier_kit::{program, signal};
 use serde_json::json;
-
-use crate::support::cluster::Cluster;
-use crate::support::{program, signal};
 
 #[test]
 fn a_new_leader_collects_a_run_and_its_waiter_gets_the_exit_code() {

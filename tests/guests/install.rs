@@ -8,10 +8,9 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use pannier::util::skipped::skipped;
+use pannier_kit::containers::write_image;
+use pannier_kit::{must, program};
 use serde_json::json;
-
-use crate::support::containers::write_image;
-use crate::support::program;
 
 /// The time limit in seconds for each start of the guest. One takes about a minute on two cores.
 const TIME_LIMIT: &str = "600";
@@ -101,9 +100,8 @@ fn run_in_guest(script: &str, prepare: impl FnOnce(&Path)) {
     must(Command::new("strip").arg(program()).arg("-o").arg(work.path().join("pannier")));
     prepare(work.path());
 
-    let built = output(Command::new("scripts/build-systemd-guest").arg(&files).arg(work.path()));
-    if !built.status.success() {
-        return skipped(format_args!("`pannier install` under systemd: {}", String::from_utf8_lossy(&built.stderr)));
+    if crate::build_guest(Command::new("scripts/build-systemd-guest").arg(&files).arg(work.path())).is_none() {
+        return;
     }
     for expected in ["Restarting system", "TEST PASSED"] {
         let console = start_guest(work.path());
@@ -123,11 +121,6 @@ fn start_guest(directory: &Path) -> String {
             .current_dir(directory),
     );
     format!("{}{}", String::from_utf8_lossy(&guest.stdout), String::from_utf8_lossy(&guest.stderr))
-}
-
-fn must(command: &mut Command) {
-    let output = output(command);
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 fn output(command: &mut Command) -> Output {

@@ -5,14 +5,14 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use pannier::util::skipped::skipped;
+use pannier_kit::containers::{can_run, serve, write_image};
+use pannier_kit::leftovers::leftovers;
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::wait::comes_true_within;
+use pannier_kit::{TestAgent, signal};
 use serde_json::{Value, json};
-
-use crate::support::containers::{can_run, enter_own_network, serve, write_image};
-use crate::support::leftovers::leftovers;
-use crate::support::{TestAgent, pause, signal};
 
 /// For a distribution under emulation, which takes about a minute on a free processor.
 const BOOT_TIMEOUT: Duration = Duration::from_secs(300);
@@ -31,12 +31,7 @@ fn build(script: &str, programs: &[&str]) -> Option<String> {
     if !can_run(programs) {
         return None;
     }
-    let made = Command::new(script).output().expect("the script runs");
-    if !made.status.success() {
-        skipped(format_args!("virtual machines: {}", String::from_utf8_lossy(&made.stderr)));
-        return None;
-    }
-    Some(String::from_utf8_lossy(&made.stdout).trim().to_owned())
+    crate::build_guest(&mut Command::new(script))
 }
 
 fn only_allocation(agent: &TestAgent, job: &str) -> String {
@@ -452,12 +447,8 @@ fn a_cloud_image_reads_the_jobs_settings() {
         let output = Command::new("ssh").args(SSH_OPTIONS).args(["-i", &key, "-p", &port, "debian@127.0.0.1", "hostname"]).output();
         String::from_utf8_lossy(&output.expect("ssh runs").stdout).into_owned()
     };
-    let started = Instant::now();
     // The guest's name is the task's.
-    while log_in() != "debian\n" {
-        assert!(started.elapsed() < BOOT_TIMEOUT, "the job's key cannot log in:\n{}", logs());
-        pause();
-    }
+    assert!(comes_true_within(BOOT_TIMEOUT, || log_in() == "debian\n"), "the job's key cannot log in:\n{}", logs());
 
     agent.cli_ok(&["job", "stop", "-detach", "cloud-image"]);
     agent.wait_count("cloud-image", "complete", 1);

@@ -4,7 +4,8 @@ use std::io::{BufRead as _, BufReader};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 
-use crate::support::{TestAgent, program};
+use pannier_kit::{TestAgent, program};
+
 use crate::{browser, check, script};
 
 /// Returns the agent, its address and the operator's token.

@@ -1,9 +1,9 @@
 //! The pages of tokens, policies, roles, namespaces and the audit log.
 
+use pannier_kit::browser::Browser;
 use serde_json::json;
 
 use crate::access::remote_server;
-use crate::support::browser::Browser;
 use crate::{HOSTILE, browser, check, picture, pictures, script};
 
 /// Fills in fields by their names, checks the boxes among them, and sends the form.

@@ -1,7 +1,8 @@
 //! Pages that show the details of a job: output, files, usage and versions.
 
-use crate::support::TestAgent;
-use crate::support::browser::Browser;
+use pannier_kit::TestAgent;
+use pannier_kit::browser::Browser;
+
 use crate::{browser, check, picture, pictures, script};
 
 fn follow_link(browser: &mut Browser, text: &str) {

@@ -1,9 +1,9 @@
 //! The charts of a job, and the forms for variables.
 
+use pannier_kit::TestAgent;
+use pannier_kit::browser::Browser;
 use serde_json::json;
 
-use crate::support::TestAgent;
-use crate::support::browser::Browser;
 use crate::{browser, check, picture, pictures, script};
 
 #[test]

@@ -1,10 +1,10 @@
 //! Logins at an OIDC provider and with one-time tokens.
 
+use pannier_kit::oidc_provider::OidcProvider;
+use pannier_kit::{TestAgent, free_port};
 use serde_json::json;
 
 use crate::access::remote_server;
-use crate::support::oidc_provider::OidcProvider;
-use crate::support::{TestAgent, free_port};
 use crate::{browser, check_accessibility, script};
 
 const IS_LOGGED_IN: &str = "document.body?.innerText.includes('Log out')";

@@ -7,27 +7,26 @@ mod jobs;
 mod login;
 mod phone;
 mod sources;
-#[path = "../support/mod.rs"]
-mod support;
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use pannier::util::skipped::skipped;
+use pannier_kit::browser::Browser;
+use pannier_kit::namespace::enter_own_network;
+use pannier_kit::{TestAgent, is_root};
 use serde_json::json;
-use support::browser::Browser;
-use support::containers::enter_own_network;
-use support::{TestAgent, is_root};
 
 const HOSTILE: &str = "<img/src=x/onerror=alert(1)>";
 
 /// The script of axe-core, which checks the accessibility of pages. `None` if it is not installed; then the test says so.
 static AXE: LazyLock<Option<String>> = LazyLock::new(|| {
     let cache = std::env::var_os("PANNIER_CACHE");
-    let script = cache.and_then(|cache| std::fs::read_to_string(Path::new(&cache).join("axe-core-4.14.1.js")).ok());
+    let script =
+        cache.and_then(|cache| std::fs::read_to_string(Path::new(&cache).join("axe-core-4.14.1/node_modules/axe-core/axe.min.js")).ok());
     if script.is_none() {
-        skipped("accessibility of pages: needs axe-core; `scripts/setup --tests` fetches it");
+        skipped("accessibility of pages: needs axe-core; `scripts/setup-tests` fetches it");
     }
     script
 });
@@ -341,7 +340,7 @@ fn a_page_stays_small_while_jobs_change() {
     while started.elapsed() < LOAD {
         version += 1;
         change(version % 200, version);
-        support::pause();
+        pannier_kit::wait::observe(Duration::from_millis(20));
     }
     let growth = heap(&mut browser) - before;
     assert!(growth < 2e6, "the page has {growth} bytes more after {version} changes");

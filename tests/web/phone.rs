@@ -1,6 +1,7 @@
 //! The frame and the lists on a narrow screen.
 
-use crate::support::TestAgent;
+use pannier_kit::TestAgent;
+
 use crate::{browser, script};
 
 /// The words of `main` that are spread over two lines. IDs and commands may break anywhere.

@@ -1,7 +1,8 @@
 //! The pages of sources.
 
-use crate::support::TestAgent;
-use crate::support::git::{Repository, job_file};
+use pannier_kit::TestAgent;
+use pannier_kit::git::{Repository, job_file};
+
 use crate::{browser, check, picture, pictures};
 
 #[test]

@@ -1,7 +1,7 @@
 //! Nomad's forms of output, for scripts that were written for it. They are active if the program is called `nomad`, and with `-t`.
 //!
 //! A verb whose output differs little adapts it with the functions here and with `for_nomad` of its table. The others have a file here.
-//! `tests/clients/nomad_command.rs` compares the result with Nomad's own command.
+//! `tests/agent/nomad_command.rs` compares the result with Nomad's own command.
 
 pub mod allocation;
 pub mod deployment;

@@ -3,16 +3,15 @@
 use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
-use std::os::fd::AsRawFd as _;
-use std::process::Command;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use nix::sched::{CloneFlags, setns, unshare};
 use tokio::runtime::Runtime;
 
 use crate::controller::Servers;
 use crate::{INTERFACE, Overlay};
+use pannier_kit::namespace::Namespace;
+use pannier_kit::wait::{comes_true_within, poll};
 use pannier_model::NodeId;
 use pannier_model::cluster_network::{Ipv4Net, Peer, PeerStatus};
 use pannier_util::skipped::skipped;
@@ -22,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Machine `n` has 192.0.2.n and 2001:db8::n, and the block 10.72.n.0/24.
 pub struct Machine {
     pub number: u8,
-    namespace: File,
+    namespace: Namespace,
     pub runtime: Runtime,
     pub directory: tempfile::TempDir,
     /// The IDs of the tunnel's processes so far.
@@ -31,66 +30,46 @@ pub struct Machine {
 
 /// The first machine uses the kernel's WireGuard if there is one. The second one always uses the process.
 pub fn machines() -> Option<[Machine; 2]> {
-    let has_tools = Command::new("ip").arg("-V").output().is_ok() && File::open("/dev/net/tun").is_ok();
-    let Some((one, two)) = Machine::new(1).zip(Machine::new(2)).filter(|_| has_tools) else {
+    let Some((one, two)) = Machine::new(1).zip(Machine::new(2)).filter(|_| File::open("/dev/net/tun").is_ok()) else {
         skipped("tunnels need root, iproute2 and /dev/net/tun");
         return None;
     };
-    one.ip(&format!("link add eth0 type veth peer name eth0 netns /proc/{}/fd/{}", std::process::id(), two.namespace.as_raw_fd()));
+    one.namespace.connect("eth0", &two.namespace, "eth0");
     two.ip(&format!("tuntap add {INTERFACE} mode tun"));
     for machine in [&one, &two] {
         machine.ip(&format!("address add 192.0.2.{}/24 dev eth0", machine.number));
-        machine.ip("link set lo up");
-        machine.ip("link set eth0 up");
         machine.ip("route add default dev eth0");
     }
     Some([one, two])
 }
 
-pub fn wait(what: &str, mut condition: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < TIMEOUT, "waited in vain for {what}");
-        std::thread::park_timeout(Duration::from_millis(10));
-    }
+pub fn wait(what: &str, condition: impl FnMut() -> bool) {
+    assert!(comes_true_within(TIMEOUT, condition), "waited in vain for {what}");
 }
 
 /// The status of the only peer, once it meets the condition.
 pub fn wait_for_peer(overlay: &Overlay, condition: impl Fn(&PeerStatus) -> bool) -> PeerStatus {
-    let (start, mut found) = (Instant::now(), None);
-    wait("the peer", || {
-        assert!(start.elapsed() < TIMEOUT / 2, "{:?} {:?}", overlay.status(), *overlay.report().borrow());
-        found = overlay.status().peers.pop().filter(&condition);
-        found.is_some()
-    });
-    found.unwrap()
+    let peer = poll(TIMEOUT / 2, || overlay.status().peers.pop().filter(&condition));
+    peer.unwrap_or_else(|| panic!("{:?} {:?}", overlay.status(), *overlay.report().borrow()))
 }
 
 impl Machine {
     fn new(number: u8) -> Option<Self> {
-        let create = move || {
-            unshare(CloneFlags::CLONE_NEWNET).ok()?;
-            let namespace = File::open("/proc/thread-self/ns/net").unwrap();
-            let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-            Some(Self { number, namespace, runtime, directory: tempfile::tempdir().unwrap(), spawned: Arc::default() })
-        };
-        std::thread::spawn(create).join().unwrap()
+        let namespace = Namespace::create()?;
+        let runtime = namespace.run(|| tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap());
+        Some(Self { number, namespace, runtime, directory: tempfile::tempdir().unwrap(), spawned: Arc::default() })
     }
 
     /// Threads and processes that `work` starts stay on this machine.
     pub fn within<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
-        let enter = || {
-            setns(&self.namespace, CloneFlags::CLONE_NEWNET).unwrap();
+        self.namespace.run(|| {
             let _runtime = self.runtime.enter();
             work()
-        };
-        std::thread::scope(|scope| scope.spawn(enter).join().unwrap())
+        })
     }
 
     pub fn ip(&self, arguments: &str) -> String {
-        let output = self.within(|| Command::new("ip").args(arguments.split(' ')).output().unwrap());
-        assert!(output.status.success(), "ip {arguments}: {}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).unwrap()
+        self.namespace.ip(arguments)
     }
 
     pub fn node(&self) -> NodeId {

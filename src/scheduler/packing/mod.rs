@@ -46,8 +46,8 @@ pub use fleet::{Checkpoint, Fleet, Grant};
 pub use packer::{Obstacle, Packer, Pick};
 pub use score::TERMS;
 
-#[cfg(test)]
-mod reference;
+#[cfg(any(test, feature = "testing"))]
+pub mod reference;
 #[cfg(test)]
 mod tests;
 

@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use pannier_kit::disk::SmallDisk;
+use pannier_kit::{TestAgent, free_port, is_alive, signal};
+
 use super::{PASSWORD, Site, data, job, refused, status};
-use crate::support::small_disk::SmallDisk;
-use crate::support::{TestAgent, free_port, is_alive, signal};
 
 const BACKUP: &[&str] = &["volume", "backup", "db"];
 

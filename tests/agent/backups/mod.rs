@@ -7,10 +7,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use pannier_kit::TestAgent;
+use pannier_kit::containers::can_run;
 use serde_json::Value;
-
-use crate::support::TestAgent;
-use crate::support::containers::can_run;
 
 const PASSWORD: &str = "correct-horse";
 

@@ -4,9 +4,10 @@ use std::fs;
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
+use pannier_kit::containers::can_run;
+use pannier_kit::{TestAgent, comes_true, crash, free_port, program};
+
 use super::{WRITER, assert_intact, configuration, data, job, refused, status, wait_for_writes};
-use crate::support::containers::can_run;
-use crate::support::{TestAgent, comes_true, crash, free_port, program};
 
 const CREDENTIALS: [&str; 2] = ["access_key_id=key", "secret_access_key=hidden-secret"];
 

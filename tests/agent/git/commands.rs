@@ -4,11 +4,10 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
+use pannier_kit::TestAgent;
+use pannier_kit::git::{PASSWORD, Repository, USERNAME, job_file};
 use ring::hmac;
 use serde_json::Value;
-
-use crate::support::TestAgent;
-use crate::support::git::{PASSWORD, Repository, USERNAME, job_file};
 
 /// Standard output and standard error of a command that must exit with 1.
 fn refused(agent: &TestAgent, args: &[&str]) -> String {

@@ -5,9 +5,9 @@ use std::os::unix::fs::symlink;
 use std::process::Command;
 
 use pannier_gitops::git::{GitError, Reference};
+use pannier_kit::git::{Repository, output_of};
 
 use super::{fetch, remote, scratch};
-use crate::support::git::{Repository, output_of};
 
 #[tokio::test]
 async fn branches_and_tags_name_commits_and_only_an_earlier_one_is_older() {

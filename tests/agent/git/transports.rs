@@ -4,10 +4,10 @@ use std::fs;
 use std::time::Duration;
 
 use pannier_gitops::git::{GitError, Reference};
+use pannier_kit::git::{PASSWORD, Repository, USERNAME};
+use pannier_kit::{comes_true, free_port};
 
 use super::{fetch, head, remote, scratch};
-use crate::support::git::{PASSWORD, Repository, USERNAME};
-use crate::support::{comes_true, free_port};
 
 const LOGIN: [(&str, &str); 2] = [("username", USERNAME), ("password", PASSWORD)];
 
@@ -58,7 +58,7 @@ async fn ssh_needs_the_key_and_a_known_host() {
     let changed = head(&ssh.url, &[key, ("known_hosts", &format!("{name} {other_public}"))]).await;
     assert!(matches!(changed, Err(GitError::HostKeyChanged { .. })), "{changed:?}");
     let Err(GitError::UnknownHost { scan }) = head(&ssh.url, &[key]).await else { panic!("an unknown host was accepted") };
-    let scanned = crate::support::git::output_of(std::process::Command::new("sh").args(["-c", &scan]));
+    let scanned = pannier_kit::git::output_of(std::process::Command::new("sh").args(["-c", &scan]));
     assert!(head(&ssh.url, &[key, ("known_hosts", &scanned)]).await.is_ok(), "the command in the message is the way out");
 }
 
@@ -73,11 +73,7 @@ async fn a_hanging_host_costs_no_process_and_no_file() {
 
     // A helper of `git` has the connection.
     repository.hang("fetch");
-    let hangs = async {
-        while count("fetch") == 0 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
+    let hangs = pannier_kit::wait::eventually("the fetch", || count("fetch") > 0);
     tokio::select! {
         _ = remote.fetch(&head, "", scratch.path()) => panic!("the fetch has ended"),
         () = hangs => {}

@@ -8,11 +8,10 @@ use std::sync::LazyLock;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use pannier_kit::{TestAgent, free_port};
 use ring::rsa::PublicKeyComponents;
 use ring::signature::{KeyPair as _, RsaKeyPair};
 use serde_json::{Value, json};
-
-use crate::support::{TestAgent, free_port};
 
 /// PKCS #1.
 static RSA_KEY: LazyLock<Vec<u8>> = LazyLock::new(|| pannier::auth::key::generate_rsa().expect("a key").private);

@@ -5,10 +5,10 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 use pannier::api::types::login::OidcLoginRequest;
+use pannier_kit::oidc_provider::{CLIENT_SECRET, OidcProvider};
+use pannier_kit::program;
 
 use super::*;
-use crate::support::oidc_provider::{CLIENT_SECRET, OidcProvider};
-use crate::support::program;
 
 const COMPLETE: &str = "/v1/acl/oidc/complete-auth";
 

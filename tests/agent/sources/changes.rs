@@ -1,9 +1,9 @@
 //! Commits, drift, reverts and pruning.
 
+use pannier_kit::git::Repository;
 use serde_json::json;
 
 use super::*;
-use crate::support::git::Repository;
 
 #[test]
 fn a_commit_updates_the_job_within_an_interval_and_the_history_names_it() {

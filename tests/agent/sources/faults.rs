@@ -1,9 +1,9 @@
 //! Bad commits, rewritten branches, and hosts that fail.
 
+use pannier_kit::git::Repository;
 use serde_json::json;
 
 use super::*;
-use crate::support::git::Repository;
 
 /// Waits until the log is quiet during a sync, and checks that the next syncs leave it so.
 #[track_caller]

@@ -4,9 +4,8 @@ mod changes;
 mod faults;
 mod rights;
 
+use pannier_kit::TestAgent;
 use serde_json::{Value, json};
-
-use crate::support::TestAgent;
 
 /// The file of a service without instances. `release` is in its metadata.
 fn job(id: &str, release: &str) -> String {

@@ -2,11 +2,11 @@
 
 use std::fs;
 
+use pannier_kit::free_port;
+use pannier_kit::git::{PASSWORD, Repository, USERNAME};
 use serde_json::json;
 
 use super::*;
-use crate::support::free_port;
-use crate::support::git::{PASSWORD, Repository, USERNAME};
 
 const AGENT: &str = "bind_addr = \"127.0.0.1\"\nserver {\n  enabled = true\n}\nclient {\n  enabled = true\n}\n";
 

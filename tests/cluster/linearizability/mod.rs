@@ -9,11 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use checker::{Kind, Operation, Value, is_linearizable};
+use pannier_kit::cluster::{Cluster, Remote, can_filter};
 use serde_json::json;
-
-use crate::support::cluster::Cluster;
-use crate::support::faults::can_filter;
-use crate::support::remote::Remote;
 
 const JOBS: usize = 4;
 const CLIENTS: usize = 5;
@@ -106,6 +103,7 @@ impl Client<'_> {
             let operation =
                 if round % 2 == 0 { self.read(server, job, (visit / JOBS).is_multiple_of(2)) } else { Some(self.write(server, job)) };
             history.extend(operation.map(|operation| (job, operation)));
+            pannier_kit::wait::observe(pannier_kit::client::PAUSE);
         }
         history
     }

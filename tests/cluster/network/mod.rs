@@ -7,11 +7,10 @@ use std::fs;
 use std::path::Path;
 use std::process::Output;
 
+use pannier_kit::cluster::Cluster;
+use pannier_kit::scripts::{CONTAINER, Script};
+use pannier_kit::{containers, program};
 use serde_json::Value;
-
-use crate::support::cluster::Cluster;
-use crate::support::scripts::{CONTAINER, Script};
-use crate::support::{containers, program};
 
 /// The default range overlaps the network between the machines of the tests.
 pub const RANGE: &str = "10.72.0.0/14";
@@ -23,15 +22,6 @@ pub fn is_possible() -> bool {
         pannier::util::skipped::skipped("the cluster network: needs /dev/net/tun");
     }
     has_tun && containers::can_run(&["nft", "busybox"])
-}
-
-/// The directory with the programs of Postgres.
-pub fn postgres() -> Option<String> {
-    let found = fs::read_dir("/usr/lib/postgresql").ok().and_then(|mut versions| versions.next()?.ok());
-    if found.is_none() {
-        pannier::util::skipped::skipped("a database in the cluster network: needs Postgres; `scripts/setup --tests` installs it");
-    }
-    Some(found?.path().join("bin").to_str()?.to_owned())
 }
 
 /// Enables the network, and waits until every node has a path to each other one.

@@ -1,24 +1,23 @@
 //! Paths between three nodes, two of them behind their own NAT.
 
-use std::fs::File;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use nix::sched::{CloneFlags, setns};
+use pannier_kit::cluster::{Cluster, Ports};
+use pannier_kit::namespace::Namespace;
+
 use serde_json::Value;
 
 use super::{ROUTED, SITE, enable, is_possible, run, service, status_of, wait_for_site};
-use crate::support::cluster::Cluster;
-use crate::support::nat::Ports;
 
 const PORT: u16 = 5000;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The network of an allocation whose service has [`PORT`].
 struct Allocation {
-    namespace: File,
+    namespace: Namespace,
     address: Ipv4Addr,
 }
 
@@ -26,29 +25,21 @@ impl Allocation {
     fn on(cluster: &mut Cluster, node: &str) -> Self {
         run(cluster, node, node, &service(node, PORT, ""), "exec sleep 1000");
         let pid = cluster.agent(node).task_pids().pop().expect("a task");
-        let namespace = File::open(format!("/proc/{pid}/ns/net")).expect("its namespace");
+        let namespace = Namespace::open(format!("/proc/{pid}/ns/net"));
         let mut allocation = Self { namespace, address: Ipv4Addr::UNSPECIFIED };
-        let interfaces = allocation.within(|| pannier::util::interfaces::list().expect("interfaces"));
+        let interfaces = allocation.namespace.run(|| pannier::util::interfaces::list().expect("interfaces"));
         let own =
             interfaces.iter().filter(|interface| !interface.is_loopback).find_map(|interface| interface.ip().to_string().parse().ok());
         allocation.address = own.expect("an address");
         allocation
     }
 
-    fn within<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
-        let enter = || {
-            setns(&self.namespace, CloneFlags::CLONE_NEWNET).expect("the namespace is entered");
-            work()
-        };
-        thread::scope(|scope| scope.spawn(enter).join().expect("it succeeds"))
-    }
-
     /// This allocation's end of a new connection, and the other one.
     fn connect(&self, cluster: &mut Cluster, other: &Self) -> [TcpStream; 2] {
-        let listener = other.within(|| TcpListener::bind((other.address, PORT)).expect("the port is free"));
+        let listener = other.namespace.run(|| TcpListener::bind((other.address, PORT)).expect("the port is free"));
         let mut client = None;
         cluster.wait("a connection", |_| {
-            client = self.within(|| TcpStream::connect_timeout(&(other.address, PORT).into(), TIMEOUT).ok());
+            client = self.namespace.run(|| TcpStream::connect_timeout(&(other.address, PORT).into(), TIMEOUT).ok());
             client.is_some()
         });
         [client.expect("it is connected"), listener.accept().expect("it arrives").0]

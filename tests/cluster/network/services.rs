@@ -1,12 +1,10 @@
 //! The main path: the network is enabled beside a running job, carries Postgres between two nodes, and is disabled again.
 
+use pannier_kit::cluster::Cluster;
+use pannier_kit::program;
 use serde_json::{Value, json};
 
-use super::{
-    CLIENT, ROUTED, SITE, enable, exec, exec_ok, is_possible, postgres, run, service, status_of, submit, wait_for_paths, wait_for_site,
-};
-use crate::support::cluster::Cluster;
-use crate::support::program;
+use super::{CLIENT, ROUTED, SITE, enable, exec, exec_ok, is_possible, run, service, status_of, submit, wait_for_paths, wait_for_site};
 
 const MARKER: &str = "a-secret-row";
 
@@ -28,7 +26,7 @@ fn check(cluster: &Cluster, from: &str, to: &str) -> (Option<i32>, String) {
 
 #[test]
 fn a_container_reaches_postgres_on_another_node_by_name() {
-    let Some(bin) = postgres().filter(|_| is_possible()) else { return };
+    let Some(bin) = pannier_kit::servers::postgres().filter(|_| is_possible()) else { return };
     let Some(mut cluster) = Cluster::new("mesh", &["s1", "c1", "c2"]) else { return };
     cluster.bootstrap("s1");
     cluster.join_clients(&["c2"]);

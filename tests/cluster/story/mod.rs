@@ -1,25 +1,25 @@
 //! Follows the guide `first-site.md` word for word: the Compose file and all commands come from the page. `site.rs` lists what differs.
 
 mod guide;
-mod machine;
 mod site;
+mod terminal;
 
 use std::fs;
 use std::time::Instant;
 
+use pannier_kit::comes_true;
 use serde_json::Value;
 
 use self::guide::Guide;
-use self::machine::SCRIPTS;
 use self::site::{SUBSTITUTIONS, Site};
-use crate::support::comes_true;
+use self::terminal::SCRIPTS;
 
 const MAX_LINES: usize = 20;
 const VISITORS: [&str; 2] = ["a", "b"];
 
 /// The requests of a visitor so far, as `visitor.py` prints them: `a17 200 1.0`.
 fn requests(site: &Site, visitor: &str) -> Vec<String> {
-    let text = fs::read_to_string(site.outside.home.join(visitor)).unwrap_or_default();
+    let text = fs::read_to_string(site.cluster.agent("outside").dir().join(visitor)).unwrap_or_default();
     text.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')).map(str::to_owned).collect()
 }
 
@@ -47,12 +47,12 @@ fn assert_visitors_served_by(site: &Site, visitors: [&str; 2], release: &str) {
 
 /// Asks the ingress of one machine, and verifies its certificate. Returns whether that succeeded, and the body or the error.
 fn get(site: &Site, machine: &str, url: &str) -> (bool, String) {
-    site.outside.try_run(&format!("curl -sSf -m 40 --cacert roots.pem --connect-to ::{}: {url}", site.cluster.agent(machine).ip))
+    site.outside().try_run(&format!("curl -sSf -m 40 --cacert roots.pem --connect-to ::{}: {url}", site.cluster.agent(machine).ip))
 }
 
 /// Waits until each machine that is on serves the URL.
 fn wait_for(site: &Site, url: &str) {
-    for (name, machine) in &site.machines {
+    for (name, machine) in site.machines() {
         let has_answered = comes_true(|| get(site, name, url).0);
         assert!(has_answered, "{}{}", get(site, name, url).1, machine.run("pannier ingress list\npannier status"));
     }
@@ -62,14 +62,14 @@ fn wait_for(site: &Site, url: &str) {
 fn release(site: &Site, old: &str, new: &str, lines: &str) -> String {
     let work = site.repository.work();
     site.repository.write("compose.yaml", &fs::read_to_string(work.join("compose.yaml")).expect("the Compose file").replace(old, new));
-    site.outside.run(&format!("cd {}\n{lines}", work.display()))
+    site.outside().run(&format!("cd {}\n{lines}", work.display()))
 }
 
 /// Cuts off a machine without the database, if possible the leader, until the cluster has noticed it. Then brings it back.
 ///
 /// The connections of [`VISITORS`] to that machine hang, so their requests do not count. Each other machine gets a visitor of its own.
 fn lose_another_machine(site: &Site, database: &str, release: &str) {
-    let (_, observer) = site.machines.iter().find(|(name, _)| *name == database).expect("the database's machine");
+    let (_, observer) = site.machines().into_iter().find(|(name, _)| *name == database).expect("the database's machine");
     let api = |path: &str| serde_json::from_str::<Value>(&observer.try_run(&format!("pannier operator api {path}")).1).unwrap_or_default();
     let is_well = |node: &Value| node["Status"] == "ready" && node["Suspect"] != true;
     let is_healthy = || {
@@ -81,12 +81,12 @@ fn lose_another_machine(site: &Site, database: &str, release: &str) {
 
     let leader = api("/v1/status/leader");
     let leader_ip = leader.as_str().and_then(|address| address.split(':').next()).unwrap_or_default();
-    let others: Vec<&str> = site.machines.iter().map(|(name, _)| *name).filter(|name| *name != database).collect();
+    let others: Vec<&str> = site.machines().iter().map(|(name, _)| *name).filter(|name| *name != database).collect();
     let (lost, kept) = if site.cluster.agent(others[0]).ip == leader_ip { (others[0], others[1]) } else { (others[1], others[0]) };
     let visitors = ["c", "d"];
     for (visitor, machine) in visitors.into_iter().zip([database, kept]) {
         let ip = &site.cluster.agent(machine).ip;
-        site.outside.run(&format!("python3 {SCRIPTS}/visitor.py shop.example.org {visitor} {ip} >{visitor} 2>&1 &\necho $! >>pids"));
+        site.outside().run(&format!("python3 {SCRIPTS}/visitor.py shop.example.org {visitor} {ip} >{visitor} 2>&1 &\necho $! >>pids"));
     }
     assert_visitors_served_by(site, visitors, release);
 
@@ -99,7 +99,7 @@ fn lose_another_machine(site: &Site, database: &str, release: &str) {
     site.cluster.heal(lost);
     assert!(comes_true(is_healthy), "{}", status());
     wait_for(site, "https://shop.example.org/health");
-    site.outside.run("kill $(cat pids)");
+    site.outside().run("kill $(cat pids)");
     for visitor in visitors {
         assert_eq!(failed(&requests(site, visitor)), Vec::<&String>::new());
     }
@@ -110,12 +110,12 @@ fn the_first_guide_works_as_written() {
     let Some(mut site) = Site::new() else { return };
     let (mut guide, started) = (Guide::open(), Instant::now());
     SUBSTITUTIONS.iter().for_each(|(text, value)| guide.substitute(text, value));
-    let first = &site.machines[0].1;
+    let first = site.machines()[0].1;
 
     let output = first.run(&guide.typed("On the first machine:", 1));
     guide.substitute("-token TOKEN", &format!("-token {}", output.lines().last().unwrap()));
     let join = guide.typed("On each of the other two machines:", 2);
-    site.machines[1..].iter().for_each(|(_, machine)| drop(machine.run(&join)));
+    site.machines()[1..].iter().for_each(|(_, machine)| drop(machine.run(&join)));
     assert!(!output.contains("already a member"), "{output}");
     assert!(first.run("./pannier install -dry-run -server -bootstrap").contains("already a member"));
 
@@ -126,7 +126,7 @@ fn the_first_guide_works_as_written() {
     assert!(output.contains("https://shop.example.org") && !output.to_lowercase().contains("warning"), "{output}");
     wait_for(&site, "https://shop.example.org/health");
     for visitor in VISITORS {
-        site.outside.run(&format!("python3 {SCRIPTS}/visitor.py shop.example.org {visitor} >{visitor} 2>&1 &"));
+        site.outside().run(&format!("python3 {SCRIPTS}/visitor.py shop.example.org {visitor} >{visitor} 2>&1 &"));
     }
     assert_served_by(&site, "1.0");
 
@@ -136,7 +136,7 @@ fn the_first_guide_works_as_written() {
     let variables = guide.typed("In the pipeline's secret variables:", 1);
     site.add_pipeline(&variables, &guide.typed("In the pipeline, as the last step for the main branch:", 1));
     wait_for(&site, "https://pannier.example.org/ui/");
-    let (_, output) = site.outside.try_run(&format!("set -a\n{variables}pannier var get backup"));
+    let (_, output) = site.outside().try_run(&format!("set -a\n{variables}pannier var get backup"));
     assert!(output.contains("Permission denied"), "{output}");
 
     guide.says("Change `shop:1.0` to `shop:1.1` in `compose.yaml`.");
@@ -165,16 +165,16 @@ fn the_first_guide_works_as_written() {
     lose_another_machine(&site, database, "1.1");
 
     guide.says("Switch off the machine that runs the database");
-    site.switch_off(database);
+    site.cluster.cut_power(database);
     let switched_off = Instant::now();
     let is_told = || site.webhook.bodies("POST /services/").iter().any(|body| body.contains("pannier volume restore shop_data"));
     assert!(comes_true(is_told), "{:?}", site.webhook.bodies(""));
     eprintln!("the alert came after {:?}", switched_off.elapsed());
 
-    site.machines[0].1.run(&guide.typed("On a machine that is left:", 1));
+    site.machines()[0].1.run(&guide.typed("On a machine that is left:", 1));
     wait_for(&site, "https://shop.example.org/cgi-bin/orders");
     assert_served_by(&site, "1.1");
-    let (_, rows) = get(&site, site.machines[0].0, "https://shop.example.org/cgi-bin/orders");
+    let (_, rows) = get(&site, site.machines()[0].0, "https://shop.example.org/cgi-bin/orders");
     let is_lost = |request: &&String| !rows.lines().any(|row| request.split(' ').next() == Some(row));
     assert_eq!(before_backup.iter().find(is_lost), None, "{rows}");
 

@@ -1,20 +1,18 @@
 //! What the guide expects to be there: three empty machines, and the services outside of them.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 
-use nix::sched::{CloneFlags, setns};
-use pannier::util::skipped::skipped;
+use pannier_kit::acme::{self, TestCa};
+use pannier_kit::cluster::Cluster;
+use pannier_kit::comes_true;
+use pannier_kit::containers::{Registry, can_run, postgres_files};
+use pannier_kit::git::Repository;
+use pannier_kit::webhook::Webhook;
 use serde_json::json;
 
-use super::machine::{Machine, SCRIPTS};
-use crate::support::acme::{self, TestCa};
-use crate::support::cluster::Cluster;
-use crate::support::comes_true;
-use crate::support::containers::{Registry, can_run, postgres_files};
-use crate::support::git::Repository;
-use crate::support::webhook::Webhook;
+use super::terminal::{SCRIPTS, Terminal};
 
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 
@@ -40,14 +38,11 @@ fn agent_settings(ca: &TestCa, cgroup: &str) -> String {
 }
 
 pub struct Site {
-    /// Those that are switched on, with their names.
-    pub machines: Vec<(&'static str, Machine)>,
-    pub outside: Machine,
     pub repository: Repository,
     pub webhook: Webhook,
     _registry: Registry,
     _ca: TestCa,
-    /// Only the network, and the removal of what agents leave. It is dropped last.
+    /// Only the machines: the guide starts their agents. It is dropped last.
     pub cluster: Cluster,
 }
 
@@ -58,13 +53,10 @@ impl Site {
         if !can_run(&programs) || !acme::is_installed() {
             return None;
         }
-        let Some(((programs, server_files), (_, client_files))) = postgres_files(true).zip(postgres_files(false)) else {
-            skipped("the first guide needs Postgres");
-            return None;
-        };
+        let programs = pannier_kit::servers::postgres()?;
+        let (server_files, client_files) = (postgres_files(&programs, true), postgres_files(&programs, false));
         let cluster = Cluster::new("story", &["m1", "m2", "m3", "outside"])?;
-        let namespace = File::open(cluster.agent("outside").namespace_path()).expect("the namespace");
-        setns(namespace, CloneFlags::CLONE_NEWNET).expect("the namespace is entered");
+        cluster.agent("outside").network().enter();
 
         // In a zone file, a line that begins with a space is another record of the same name.
         let addresses = NAMES.map(|name| cluster.agent(name).ip.clone()).join("\n A ");
@@ -74,7 +66,7 @@ impl Site {
 
         let registry = Registry::start_at(format!("{OUTSIDE}:5000"));
         let script = |name: &str| fs::read_to_string(format!("{SCRIPTS}/{name}")).expect("a script");
-        let (path, postgres) = (format!("PATH=/bin:{}", programs.display()), script("postgres.sh"));
+        let (path, postgres) = (format!("PATH=/bin:{programs}"), script("postgres.sh"));
         let environment = [path.clone(), format!("ENTRYPOINT={postgres}")];
         let config = json!({"Env": environment, "Entrypoint": ["sh", "-c", postgres], "StopSignal": "SIGINT"});
         registry.push_with("postgres:17-trixie", &config, &server_files);
@@ -85,22 +77,21 @@ impl Site {
             registry.push_with(&format!("shop:{release}"), &config, &client_files);
         }
 
-        let outside = Machine::boot("outside", cluster.agent("outside"), OUTSIDE);
-        fs::copy(ca.path("root.pem"), outside.home.join("roots.pem")).expect("the CA's root");
+        let outside = Terminal(cluster.agent("outside"));
+        outside.prepare(OUTSIDE);
+        fs::copy(ca.path("root.pem"), outside.0.dir().join("roots.pem")).expect("the CA's root");
         outside.run("git config --global user.name Ann\ngit config --global user.email ann@example.org\nmkdir -p s3/acme-backups");
         outside.run(&format!("rclone serve s3 --config '' --auth-key KEY_ID,KEY_SECRET --addr {OUTSIDE}:9000 s3 >s3.log 2>&1 &"));
         assert!(comes_true(|| TcpStream::connect((OUTSIDE, 9000)).is_ok()));
         let webhook = Webhook::default();
         webhook.listen_on(&format!("{OUTSIDE}:8000"));
 
-        let machines = NAMES.map(|name| {
-            let (agent, machine) = (cluster.agent(name), Machine::boot(name, cluster.agent(name), OUTSIDE));
-            let settings = agent_settings(&ca, agent.namespace_path().trim_start_matches("/run/netns/"));
-            fs::write(machine.home.join("site.hcl"), settings).expect("the settings");
-            machine.run("mv site.hcl /etc/pannier.d");
-            (name, machine)
-        });
-        Some(Self { machines: machines.into(), outside, repository: Repository::create(), webhook, _registry: registry, _ca: ca, cluster })
+        for machine in NAMES.map(|name| cluster.agent(name)) {
+            Terminal(machine).prepare(OUTSIDE);
+            fs::write(machine.dir().join("site.hcl"), agent_settings(&ca, &machine.cgroup)).expect("the settings");
+            Terminal(machine).run("mv site.hcl /etc/pannier.d");
+        }
+        Some(Self { repository: Repository::create(), webhook, _registry: registry, _ca: ca, cluster })
     }
 
     /// After each push, the Git server runs the step in a new clone. `git push` waits for it, and prints its output and exit code.
@@ -112,9 +103,12 @@ impl Site {
         fs::set_permissions(hook, fs::Permissions::from_mode(0o755)).expect("the mode is set");
     }
 
-    /// The network goes first, so that no connection is closed.
-    pub fn switch_off(&mut self, name: &str) {
-        self.cluster.cut_off(name);
-        self.machines.retain(|(other, _)| *other != name);
+    pub fn outside(&self) -> Terminal<'_> {
+        Terminal(self.cluster.agent("outside"))
+    }
+
+    /// Those that are switched on, with their names.
+    pub fn machines(&self) -> Vec<(&'static str, Terminal<'_>)> {
+        NAMES.into_iter().map(|name| (name, Terminal(self.cluster.agent(name)))).filter(|(_, terminal)| terminal.0.is_on()).collect()
     }
 }

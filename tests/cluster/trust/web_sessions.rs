@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::support::cluster::Cluster;
+use pannier_kit::cluster::Cluster;
 
 const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
 
@@ -48,7 +48,7 @@ fn a_logout_on_any_server_ends_the_session_on_all() {
 fn logins_and_logouts_work_during_an_upgrade_and_outlast_it() {
     let Some(release) = std::env::var_os("PANNIER_WEB_RELEASE").map(PathBuf::from) else {
         return pannier_util::skipped::skipped(
-            "web sessions during an upgrade: PANNIER_WEB_RELEASE names no release with the web interface",
+            "web sessions during an upgrade: needs `scripts/test --from` a release with the web interface",
         );
     };
     let Some(mut cluster) = Cluster::new("oldweb", &SERVERS) else { return };

@@ -1,9 +1,7 @@
 //! Log entries and snapshots. Damaged and invalid data must be rejected, and valid data must not change when it is decoded and encoded.
 //!
 //! The checksum would reject nearly every mutation. So the input is also tested as a body with a correct checksum.
-#![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use pannier::codec;
 use pannier::state::command::Request;
 use pannier::state::snapshot;
@@ -12,12 +10,12 @@ use pannier::state::snapshot;
 const ROW: (u8, u16) = (2, 1);
 const REQUEST: (u8, u16) = (1, 1);
 
-fuzz_target!(|bytes: &[u8]| {
+pub fn run(bytes: &[u8]) {
     request(bytes);
     request(&envelope(REQUEST, bytes));
     state(bytes);
     state(&snapshot_of(bytes));
-});
+}
 
 fn request(bytes: &[u8]) {
     let Ok(request) = codec::decode::<Request>(bytes) else { return };

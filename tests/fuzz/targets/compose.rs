@@ -1,14 +1,12 @@
 //! A Compose file and, after a NUL, its `.env`.
-#![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use pannier::jobspec::{VariableSources, parse_hcl};
 use pannier_compose::{Options, Severity, load};
 use std::sync::LazyLock;
 
 static DIRECTORY: LazyLock<tempfile::TempDir> = LazyLock::new(|| tempfile::tempdir().expect("a temporary directory can be made"));
 
-fuzz_target!(|text: &str| {
+pub fn run(text: &str) {
     let (compose, env) = text.split_once('\0').unwrap_or((text, ""));
     std::fs::write(DIRECTORY.path().join(".env"), env).expect("the directory is writable");
     let options = Options {
@@ -25,4 +23,4 @@ fuzz_target!(|text: &str| {
             assert!(problems.iter().all(|problem| !problem.render(false).is_empty()));
         }
     }
-});
+}

@@ -1,10 +1,8 @@
 //! The agent's configuration. The parsed configuration must be valid JSON, which does not change when it is printed and parsed.
-#![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use pannier::config::config_from_hcl;
 
-fuzz_target!(|text: &str| {
+pub fn run(text: &str) {
     match config_from_hcl(text, "agent.hcl") {
         Ok(tree) => {
             let printed = serde_json::to_string(&tree).expect("a tree with texts as keys is JSON");
@@ -18,4 +16,4 @@ fuzz_target!(|text: &str| {
             }
         }
     }
-});
+}

@@ -1,11 +1,9 @@
 //! DNS messages. Every input must result in a valid response or none.
-#![no_main]
 
 use std::future::ready;
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
-use libfuzzer_sys::fuzz_target;
 use pannier_dns::{Catalogue, Host, Lookup, NodeRecord, Resolver, ServiceAddress, ServiceQuery, Settings, Transport};
 
 /// A catalogue in which every requested name exists.
@@ -52,11 +50,11 @@ impl Catalogue for Everything {
 
 static RESOLVER: LazyLock<Resolver> = LazyLock::new(|| Resolver::new(Settings::default(), Arc::new(Everything)));
 
-fuzz_target!(|bytes: &[u8]| {
+pub fn run(bytes: &[u8]) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
     for (transport, most) in [(Transport::Udp, 1232), (Transport::Tcp, usize::from(u16::MAX))] {
         if let Some(response) = runtime.block_on(RESOLVER.answer(bytes, transport)) {
             assert!(response.len() <= most && response[..2] == bytes[..2] && response[2] & 0x80 != 0);
         }
     }
-});
+}

@@ -1,11 +1,9 @@
 //! Filter expressions. After a NUL, the input may contain the JSON object to filter. The default is a node in the API's form.
-#![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use pannier::api::filter::{Filter, FilterError};
 use serde_json::{Value, json};
 
-fuzz_target!(|text: &str| {
+pub fn run(text: &str) {
     let (expression, object) = match text.split_once('\0') {
         Some((expression, object)) => (expression, serde_json::from_str(object).unwrap_or_else(|_| node())),
         None => (text, node()),
@@ -23,7 +21,7 @@ fuzz_target!(|text: &str| {
         Ok(opposite) => assert_eq!(opposite.matches(&object), result.map(|passes| !passes)),
         Err(error) => assert!(matches!(error, FilterError::TooDeep { .. } | FilterError::TooLong), "{error}"),
     }
-});
+}
 
 fn node() -> Value {
     json!({

@@ -1,10 +1,8 @@
 //! The URLs and signers of sources, and what a host says about its references. Nothing that is accepted can be an option of `git`.
-#![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use pannier_gitops::git::{Head, Signers, Url};
 
-fuzz_target!(|text: &str| {
+pub fn run(text: &str) {
     if let Ok(url) = text.parse::<Url>() {
         assert!(!url.as_str().starts_with(['-', '/']) && !url.as_str().contains(char::is_whitespace));
     }
@@ -12,4 +10,4 @@ fuzz_target!(|text: &str| {
         assert!(!head.name.contains([':', '*']) && head.commit.bytes().all(|byte| byte.is_ascii_hexdigit()));
     }
     let _ = text.parse::<Signers>();
-});
+}

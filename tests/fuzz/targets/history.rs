@@ -1,12 +1,10 @@
 //! The saved history of a node. The target adds the checksum, so that the parser behind it is reached.
-#![no_main]
 
 use std::time::Duration;
 
-use libfuzzer_sys::fuzz_target;
 use pannier_history::{GroupBy, Key, Metric, Query, Round, Source, Store, Window};
 
-fuzz_target!(|content: &[u8]| {
+pub fn run(content: &[u8]) {
     let Ok(mut store) = Store::from_bytes(&[content, &crc32c::crc32c(content).to_le_bytes()].concat()) else { return };
     for now in [0, 20] {
         for (source, hours) in [(Source::Machine, 192), (Source::Groups, 24), (Source::Allocations, 1)] {
@@ -17,4 +15,4 @@ fuzz_target!(|content: &[u8]| {
         store.record(now, Round::default());
     }
     assert!(Store::from_bytes(&store.to_bytes()).is_ok());
-});
+}

@@ -1,13 +1,11 @@
 //! Paths and query strings of requests. Escaping a decoded text and decoding it again must not change it, and every parameter must be
 //! accepted or rejected.
-#![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use pannier::api::percent;
 use pannier::api::query::{MAX_WAIT, Query};
 use pannier::util::go_duration;
 
-fuzz_target!(|text: &str| {
+pub fn run(text: &str) {
     for plus_is_space in [false, true] {
         if let Ok(decoded) = percent::decode(text, plus_is_space) {
             assert_eq!(percent::decode(&escape(&decoded), plus_is_space).expect("an escaped text can be read"), decoded);
@@ -26,7 +24,7 @@ fuzz_target!(|text: &str| {
     if let Ok(wait) = query.wait() {
         assert!(wait <= MAX_WAIT && !wait.is_zero());
     }
-});
+}
 
 fn escape(text: &str) -> String {
     text.bytes().map(|byte| format!("%{byte:02X}")).collect()

@@ -1,12 +1,10 @@
 //! What the ingress parses itself: the start of a connection, and the host and path of a request.
-#![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use pannier::ingress::parse::client_hello::HelloReader;
 use pannier::ingress::parse::proxy_protocol::{self, Header};
 use pannier::ingress::parse::{host, path};
 
-fuzz_target!(|bytes: &[u8]| {
+pub fn run(bytes: &[u8]) {
     let mut reader = HelloReader::default();
     let _ = bytes.chunks(100).find(|piece| !matches!(reader.read(piece), Ok(None)));
     if let Header::Complete { length, addresses } = proxy_protocol::parse(bytes) {
@@ -23,4 +21,4 @@ fuzz_target!(|bytes: &[u8]| {
             assert!(form.starts_with('/') && form.split('/').all(|segment| segment != "." && segment != ".."));
         }
     }
-});
+}

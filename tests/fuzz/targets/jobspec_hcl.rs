@@ -1,12 +1,10 @@
 //! Jobspecs. After a line `=====`, the input may contain a variable file. Parsing must end in limited time (libFuzzer's `-timeout`), and
 //! valid jobs must survive printing and storing.
-#![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use pannier::jobspec::{VariableFile, VariableSources, parse_hcl, validate};
 use pannier_fuzz::assert_job_survives;
 
-fuzz_target!(|text: &str| {
+pub fn run(text: &str) {
     let (source, variables) = text.split_once("\n=====\n").unwrap_or((text, ""));
     let files = match variables {
         "" => Vec::new(),
@@ -26,4 +24,4 @@ fuzz_target!(|text: &str| {
             }
         }
     }
-});
+}

@@ -1,11 +1,9 @@
 //! Jobs in the API's JSON. A valid job must not change when it is printed, sent and stored.
-#![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use pannier::jobspec::{json, validate};
 use pannier_fuzz::assert_job_survives;
 
-fuzz_target!(|bytes: &[u8]| {
+pub fn run(bytes: &[u8]) {
     match json::job_from_slice(bytes, "job.json") {
         Ok(parsed) => {
             parsed.locate(&validate(&parsed.job));
@@ -22,4 +20,4 @@ fuzz_target!(|bytes: &[u8]| {
             }
         }
     }
-});
+}

@@ -1,7 +1,5 @@
 //! What a login reads from callers and providers: the input as a token, as a key in PEM, as a key set, and as claims.
-#![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use pannier::model::auth_method::{AuthConfig, KeySource};
 use pannier::util::clock::Timestamp;
 use pannier_login::keys::Key;
@@ -9,7 +7,7 @@ use pannier_login::token::{UnverifiedToken, check_claims};
 use pannier_login::{Identity, interpolate};
 use serde_json::Value;
 
-fuzz_target!(|text: &str| {
+pub fn run(text: &str) {
     // A token may follow its keys after a NUL.
     let (document, token) = text.split_once('\0').unwrap_or((text, text));
     let json: Value = serde_json::from_str(document).unwrap_or_default();
@@ -32,4 +30,4 @@ fuzz_target!(|text: &str| {
     if let Ok(identity) = Identity::of(claims, &config) {
         let _ = interpolate(token, &|name| identity.variable(name));
     }
-});
+}

@@ -1,12 +1,10 @@
 //! ACL policies. A text is refused with a message, or gives rights that can be asked and explained.
-#![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use pannier::auth::policy::{Policy, Rights};
 use pannier::auth::{Capability, Resource};
 use pannier::model::JobKey;
 
-fuzz_target!(|text: &str| {
+pub fn run(text: &str) {
     match Policy::parse(text, "policy.hcl") {
         Ok(policy) => {
             let mut rights = Rights::default();
@@ -22,4 +20,4 @@ fuzz_target!(|text: &str| {
         }
         Err(error) => assert!(!error.to_string().is_empty(), "refused without a reason"),
     }
-});
+}

@@ -1,7 +1,5 @@
 //! The tags of Traefik and fabio, one on each line, and the rules of routers.
-#![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use pannier::jobspec::route_tags::{rule, translate};
 use pannier::jobspec::{VariableSources, parse_hcl};
 use pannier::model::Job;
@@ -13,7 +11,7 @@ static JOB: LazyLock<Job> = LazyLock::new(|| {
     parse_hcl(source, "ingress.nomad.hcl", &VariableSources::default()).expect("the example is valid").job
 });
 
-fuzz_target!(|text: &str| {
+pub fn run(text: &str) {
     for is_tcp in [false, true] {
         if let Ok(terms) = rule::parse(text, is_tcp) {
             assert!((1..=rule::MAX_TERMS).contains(&terms.len()));
@@ -27,4 +25,4 @@ fuzz_target!(|text: &str| {
     let warnings = translate(&mut job, &EntryPoints::new());
     assert!(warnings.len() >= job.disabled_routes().count());
     assert!(job.ingresses().all(|routed| !routed.ingress.claims().is_empty()));
-});
+}

@@ -1,12 +1,10 @@
 //! A scaling policy as JSON, and the same bytes as the response of a source.
-#![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use pannier::jobspec::json::passthrough::to_config;
 use pannier::util::clock::Timestamp;
 use pannier_autoscale::{Group, Reading, Sample, Scaler, parse, response};
 
-fuzz_target!(|bytes: &[u8]| {
+pub fn run(bytes: &[u8]) {
     for number in [response::of_url(bytes, None), response::of_url(bytes, Some("a.0")), response::of_prometheus(bytes)] {
         assert!(number.ok().is_none_or(f64::is_finite));
     }
@@ -19,4 +17,4 @@ fuzz_target!(|bytes: &[u8]| {
         let samples: Vec<Sample> = policy.checks.iter().map(sample).collect();
         assert!(scaler.decide(&policy, group, &samples, now).change.is_none_or(|change| (1..=9).contains(&change.count)));
     }
-});
+}

@@ -1,9 +1,7 @@
 //! Data that agent and shim exchange: frames on the socket, the readiness line, and the files in a run directory.
-#![no_main]
 
 use std::fmt::Debug;
 
-use libfuzzer_sys::fuzz_target;
 use pannier::runtime::driver::ExitRecord;
 use pannier::runtime::shim::plan::ShimPlan;
 use pannier::runtime::shim::protocol::{self, Readiness};
@@ -11,7 +9,7 @@ use pannier::runtime::shim::record::ShimState;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-fuzz_target!(|bytes: &[u8]| {
+pub fn run(bytes: &[u8]) {
     frames(bytes);
     if let Ok(length) = u32::try_from(bytes.len()) {
         let mut framed = length.to_be_bytes().to_vec();
@@ -22,7 +20,7 @@ fuzz_target!(|bytes: &[u8]| {
     document::<ShimState>(bytes);
     document::<ExitRecord>(bytes);
     document::<Readiness>(bytes);
-});
+}
 
 fn frames(bytes: &[u8]) {
     if let Ok(Some((request, taken))) = protocol::decode(bytes) {

@@ -1,10 +1,8 @@
 //! Templates. After a line `=====`, the input may contain the response to all of the template's queries. Parsing and rendering must end in
 //! limited time.
-#![no_main]
 
 use std::sync::Arc;
 
-use libfuzzer_sys::fuzz_target;
 use pannier::util::clock::Timestamp;
 use pannier_template::{Key, Options, Outcome, Query, QueryResponse, Responses, Secret, ServiceInstance, Template, Variable};
 
@@ -40,7 +38,7 @@ impl Responses for Same<'_> {
     }
 }
 
-fuzz_target!(|text: &str| {
+pub fn run(text: &str) {
     let (source, response) = text.split_once("\n=====\n").unwrap_or((text, "a/b=1,c"));
     let template = match Template::parse(source, &Options::default()) {
         Ok(template) => template,
@@ -55,4 +53,4 @@ fuzz_target!(|text: &str| {
         assert_eq!(again.outcome, rendered.outcome, "the same answers give the same text");
         let _ = pannier_template::environment(&String::from_utf8_lossy(text));
     }
-});
+}

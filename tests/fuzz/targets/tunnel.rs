@@ -1,11 +1,9 @@
 //! What the tunnel reads: datagrams from anybody, packets of a peer, frames of the tun device, and the stream of the relay.
-#![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use pannier::overlay::userspace::{Engine, Joiner, Output, split};
 use pannier::rpc::relay::Decoder;
 
-fuzz_target!(|bytes: &[u8]| {
+pub fn run(bytes: &[u8]) {
     let mut output = Output::default();
     Engine::default().receive(([192, 0, 2, 1], 4649).into(), bytes, &mut output);
     assert!(output.packets.is_empty() && output.datagrams.is_empty());
@@ -19,4 +17,4 @@ fuzz_target!(|bytes: &[u8]| {
     let mut decoder = Decoder::default();
     decoder.push(bytes);
     while let Ok(Some(_)) = decoder.pop() {}
-});
+}

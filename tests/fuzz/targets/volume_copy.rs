@@ -1,11 +1,9 @@
 //! The stream with which another node sends a volume. Two passes follow each other, so that the second meets the links of the first.
-#![no_main]
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use libfuzzer_sys::fuzz_target;
 use pannier_volumes::copy::{MAGIC, Rules, receive};
 
 /// Any change of an entry changes this.
@@ -14,7 +12,7 @@ fn change_time(path: &Path) -> (i64, i64) {
     (found.ctime(), found.ctime_nsec())
 }
 
-fuzz_target!(|bytes: &[u8]| {
+pub fn run(bytes: &[u8]) {
     let dir = tempfile::tempdir().expect("a directory");
     let (root, outside) = (dir.path().join("root"), dir.path().join("outside"));
     fs::create_dir(&root).and_then(|()| fs::write(&outside, "x")).expect("the entries are made");
@@ -24,4 +22,4 @@ fuzz_target!(|bytes: &[u8]| {
         let _ = receive(&mut pass, &root, Rules::EVERYTHING, &mut |_| {});
     }
     assert_eq!([change_time(dir.path()), change_time(&outside)], before);
-});
+}

@@ -2,12 +2,11 @@
 
 use std::fs;
 
+use pannier_kit::namespace::ip;
+use pannier_kit::wait::{eventually, until_ok};
 use pannier_network::NetworkError;
 
-use crate::machine::{
-    HOST, OUTSIDE, ask, ask_by, behind, inside, ip, namespace_of, nft, on_machine, output, request, serve, udp_client, until,
-    until_answered,
-};
+use crate::machine::{HOST, OUTSIDE, ask, ask_by, behind, namespace_of, nft, on_machine, output, request, serve, udp_client};
 
 #[test]
 fn what_others_remove_comes_back_by_itself() {
@@ -19,12 +18,12 @@ fn what_others_remove_comes_back_by_itself() {
             &|| nft("flush ruleset"),
             &|| nft("flush table inet pannier"),
             &|| nft("flush map inet pannier ports4"),
-            &|| ip("link delete pannier"),
+            &|| drop(ip("link delete pannier")),
             &|| fs::write("/proc/sys/net/ipv4/ip_forward", "0").unwrap(),
         ];
         for change in changes {
             change();
-            until_answered(|| ask(&machine.outside, "198.51.100.1:8080")).await;
+            until_ok(|| ask(&machine.outside, "198.51.100.1:8080")).await;
         }
         assert_eq!(*problems.borrow(), None);
     });
@@ -37,15 +36,15 @@ fn udp_flows_that_began_without_the_rules_are_translated_afterwards() {
         serve(&namespace_of(&web), 8125);
         serve(&machine.outside, 53);
         // Replies to an untranslated address get lost.
-        inside(&machine.outside, || ip("route add default via 198.51.100.99"));
+        machine.outside.run(|| ip("route add default via 198.51.100.99"));
         nft("flush ruleset ; add table inet own ; add chain inet own input { type filter hook input priority 0 ; }");
         nft("add rule inet own input ct state established accept");
         let incoming = udp_client(&machine.outside, format!("{HOST}:8125").parse().unwrap()).await.unwrap();
         let outgoing = udp_client(&namespace_of(&web), format!("{OUTSIDE}:53").parse().unwrap()).await.unwrap();
         assert!(ask_by(&incoming).await.is_err() && ask_by(&outgoing).await.is_err());
         machine.manager.repair(&[]).await.unwrap();
-        assert_eq!(until_answered(|| ask_by(&incoming)).await, OUTSIDE);
-        assert_eq!(until_answered(|| ask_by(&outgoing)).await, HOST);
+        assert_eq!(until_ok(|| ask_by(&incoming)).await, OUTSIDE);
+        assert_eq!(until_ok(|| ask_by(&outgoing)).await, HOST);
     });
 }
 
@@ -55,10 +54,10 @@ fn a_udp_client_follows_its_port_to_a_process_of_the_node() {
         let first = machine.create("first", &[(8125, 8125)]).await;
         serve(&namespace_of(&first), 8125);
         let client = udp_client(&machine.outside, format!("{HOST}:8125").parse().unwrap()).await.unwrap();
-        until_answered(|| ask_by(&client)).await;
+        until_ok(|| ask_by(&client)).await;
         machine.manager.remove("first").await.unwrap();
         serve(&machine.host, 8125);
-        assert_eq!(until_answered(|| ask_by(&client)).await, OUTSIDE);
+        assert_eq!(until_ok(|| ask_by(&client)).await, OUTSIDE);
     });
 }
 
@@ -70,7 +69,7 @@ fn the_mtu_follows_the_default_routes() {
         let _problems = machine.watch();
         let web = namespace_of(&machine.create("web", &[]).await);
         let has_mtu = |mtu: u32| {
-            let links = [inside(&web, || output("ip", "link show eth0")), output("ip", "link show pannier")];
+            let links = [web.run(|| output("ip", "link show eth0")), output("ip", "link show pannier")];
             links.iter().all(|link| link.contains(&format!(" mtu {mtu} ")))
         };
         assert!(has_mtu(1400));
@@ -78,12 +77,12 @@ fn the_mtu_follows_the_default_routes() {
         let _peer = behind("wg0");
         ip("link set wg0 mtu 1320");
         ip("route add default dev wg0 table 51820");
-        until(|| has_mtu(1320)).await;
+        eventually("the MTU", || has_mtu(1320)).await;
         ip("link delete wg0");
         ip("link set wan0 mtu 9000");
-        until(|| has_mtu(1500)).await;
+        eventually("the MTU", || has_mtu(1500)).await;
         ip(&format!("route change default via {OUTSIDE} mtu 1450"));
-        until(|| has_mtu(1450)).await;
+        eventually("the MTU", || has_mtu(1450)).await;
     });
 }
 

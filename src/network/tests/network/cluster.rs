@@ -1,11 +1,13 @@
 //! The node's part of the cluster network. A veth pair plays the tunnel, and the namespace behind it another node.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join, join_all};
+use pannier_kit::namespace::{Namespace, ip};
+use pannier_kit::wait::{eventually, until_ok};
 use pannier_network::{
     Access, AccessRule, ClusterRequest, ClusterService, ClusterSettings, Member, NetworkError, NetworkManager, NetworkRequest, Sidecar,
     TunnelLink,
@@ -13,8 +15,7 @@ use pannier_network::{
 use pannier_util::skipped::skipped;
 
 use crate::machine::{
-    HOST, Machine, OUTSIDE, ask, ask_by, behind, connect, inside, ip, is_alive, namespace_of, nft, on_machine, output, request, serve,
-    udp_client, until, until_answered,
+    HOST, Machine, OUTSIDE, ask, ask_by, behind, connect, is_alive, namespace_of, nft, on_machine, output, request, serve, udp_client,
 };
 
 pub const NODE: &str = "10.72.0.1";
@@ -33,10 +34,10 @@ pub fn settings() -> ClusterSettings {
 }
 
 /// The other node, whose connections come from 10.72.1.2.
-fn other_node() -> File {
+fn other_node() -> Namespace {
     let other = behind("tunnel0");
     ip(&format!("route add 10.72.1.0/24 dev tunnel0 src {NODE} mtu 1300"));
-    inside(&other, || {
+    other.run(|| {
         ip("address add 10.72.1.1/32 dev tunnel0");
         ip("address add 10.72.1.2/32 dev tunnel0");
         ip(&format!("route add default via {NODE} dev tunnel0 onlink src 10.72.1.2"));
@@ -45,7 +46,7 @@ fn other_node() -> File {
 }
 
 /// An allocation that answers on the ports 80 and 81.
-async fn start(machine: &Machine, alloc: &str, ports: &[(u16, u16)]) -> File {
+async fn start(machine: &Machine, alloc: &str, ports: &[(u16, u16)]) -> Namespace {
     let namespace = namespace_of(&machine.create(alloc, ports).await);
     serve(&namespace, 80);
     serve(&namespace, 81);
@@ -72,7 +73,7 @@ pub fn allow(machine: &Machine, texts: &[&str]) {
     machine.manager.cluster().set_access(&Access { nodes: Vec::new(), known, rules: vec![rule] }).unwrap();
 }
 
-async fn error(from: &File, to: &str) -> ErrorKind {
+async fn error(from: &Namespace, to: &str) -> ErrorKind {
     ask(from, to).await.unwrap_err().kind()
 }
 
@@ -110,7 +111,7 @@ fn a_service_address_leads_to_its_instances() {
         ] {
             balance(&machine, &[instance]);
             for (from, source) in [&web, &machine.host, &old].into_iter().zip(sources) {
-                assert_eq!(until_answered(|| ask(from, SERVICE)).await, source, "{instance}");
+                assert_eq!(until_ok(|| ask(from, SERVICE)).await, source, "{instance}");
             }
         }
         let (stream, _) = connect(&web, "10.72.1.2:80".parse().unwrap()).await.unwrap();
@@ -135,9 +136,12 @@ fn a_service_address_leads_to_its_instances() {
 
         balance(&machine, &["10.72.0.3:80"]);
         let client = udp_client(&db, SERVICE.parse().unwrap()).await.unwrap();
-        assert_eq!(until_answered(|| ask_by(&client)).await, NODE);
+        assert_eq!(until_ok(|| ask_by(&client)).await, NODE);
         balance(&machine, &["10.72.0.2:80"]);
-        until_answered(|| async { (ask_by(&client).await? == "10.72.0.3").then_some(()).ok_or(ErrorKind::Other.into()) }).await;
+        until_ok(|| async {
+            (ask_by(&client).await? == "10.72.0.3").then_some(()).ok_or(std::io::Error::other("another instance answers"))
+        })
+        .await;
         let [good, bad] = [1, 2].map(|last| service(Ipv4Addr::new(10, 79, 0, last), &[]));
         machine
             .manager
@@ -172,19 +176,19 @@ fn the_receiver_refuses_denied_callers_and_drops_forged_ones() {
             assert_eq!(error(from, to).await, ErrorKind::ConnectionRefused, "{to}");
         }
         assert!(cluster.denied().unwrap().contains(&(db, 3)), "{:?}", cluster.denied());
-        inside(&other, || ip(&format!("route replace default via {NODE} dev tunnel0 onlink src 10.72.1.1")));
+        other.run(|| ip(&format!("route replace default via {NODE} dev tunnel0 onlink src 10.72.1.1")));
         assert_eq!(ask(&other, "10.72.0.1:22").await.unwrap(), "10.72.1.1");
 
-        inside(&stranger, || {
+        stranger.run(|| {
             ip("address add 10.72.0.3/32 dev eth0");
             ip("route replace default via 172.26.64.1 src 10.72.0.3");
         });
         let neighbour = behind("lan0");
-        inside(&neighbour, || {
+        neighbour.run(|| {
             ip("address add 10.72.1.2/32 dev lan0");
             ip(&format!("route add default via {NODE} dev lan0 onlink"));
         });
-        inside(&machine.outside, || ip(&format!("route add 10.72.0.0/13 via {HOST}")));
+        machine.outside.run(|| ip(&format!("route add 10.72.0.0/13 via {HOST}")));
         // Replies to forged sources would go elsewhere, so a counter shows whether a packet has arrived.
         nft("add table ip seen ; add chain ip seen out { type filter hook postrouting priority 0 ; }");
         nft("add rule ip seen out tcp flags syn counter");
@@ -243,7 +247,7 @@ fn ports_the_outside_aliases_and_sidecars_work_with_cluster_addresses() {
             assert_eq!(names[0].1.octets()[..2], address);
         }
 
-        let on_loopback = inside(&web, || std::net::TcpListener::bind("127.0.0.1:9000").unwrap());
+        let on_loopback = web.run(|| std::net::TcpListener::bind("127.0.0.1:9000").unwrap());
         let upstream: SocketAddrV4 = "127.0.0.1:5000".parse().unwrap();
         allow(&machine, &["10.72.0.2", "10.72.0.3"]);
         balance(&machine, &["10.72.0.2:9000"]);
@@ -254,7 +258,7 @@ fn ports_the_outside_aliases_and_sidecars_work_with_cluster_addresses() {
         for ((alloc, sidecar), own) in sidecars.into_iter().zip(addresses(&["10.72.0.2", "10.72.0.3"])) {
             cluster.set_sidecar(alloc, own, &sidecar).unwrap();
         }
-        let _stream = inside(&client, || std::net::TcpStream::connect_timeout(&upstream.into(), Duration::from_secs(5)).unwrap());
+        let _stream = client.run(|| std::net::TcpStream::connect_timeout(&upstream.into(), Duration::from_secs(5)).unwrap());
         assert_eq!(on_loopback.accept().unwrap().1.ip().to_string(), "10.72.0.3");
 
         machine.create("last", &[(8090, 80)]).await;
@@ -281,7 +285,7 @@ fn traffic_continues_without_the_agent_and_what_others_remove_comes_back() {
         assert!(join(is_alive(&mut stream), async { nft("delete table ip late") }).await.0);
         machine.restart_agent();
         // A process that another test is starting may still have the former agent's socket.
-        until(|| machine.manager.cluster().enter(&settings()).is_ok()).await;
+        eventually("the cluster network", || machine.manager.cluster().enter(&settings()).is_ok()).await;
         assert_eq!(ask(&web, SERVICE).await.unwrap(), "10.72.0.2", "the elements of the former agent stay");
         configure(&machine);
         let (problems, health) = (machine.watch(), machine.manager.cluster().health());
@@ -289,23 +293,24 @@ fn traffic_continues_without_the_agent_and_what_others_remove_comes_back() {
         // The first one may still be found by the first examination.
         for route in ["10.72.0.3", "unreachable 10.72.0.0/13"] {
             ip(&format!("route delete {route}"));
-            until(|| output("ip", "route").contains(route)).await;
+            eventually("the route", || output("ip", "route").contains(route)).await;
         }
         let changes: [&dyn Fn(); 4] = [
             &|| nft("flush ruleset"),
             &|| nft("flush chain inet pannier-cluster prerouting"),
             &|| nft("flush map inet pannier-cluster instances"),
-            &|| ip("link delete pannier"),
+            &|| drop(ip("link delete pannier")),
         ];
         for change in changes {
             change();
-            until_answered(|| ask(&web, SERVICE)).await;
+            until_ok(|| ask(&web, SERVICE)).await;
         }
         assert!(is_alive(&mut stream).await);
-        until(|| health.borrow().repairs > 0).await;
+        eventually("a repair", || health.borrow().repairs > 0).await;
         assert_eq!(*problems.borrow(), None);
         ip("address add 10.73.0.1/24 dev wan0");
-        until(|| health.borrow().overlap.as_ref().is_some_and(|overlap| overlap.contains("10.73.0.0/24 by wan0"))).await;
+        eventually("the overlap", || health.borrow().overlap.as_ref().is_some_and(|overlap| overlap.contains("10.73.0.0/24 by wan0")))
+            .await;
     });
 }
 
@@ -320,7 +325,7 @@ fn allocations_are_closed_while_the_rules_are_missing() {
         TunnelLink::find("tunnel0").unwrap().unwrap().set_up(NODE.parse().unwrap(), 1420).unwrap();
         allow(&machine, &["10.72.0.2", "10.72.0.3", "10.72.1.2"]);
         serve(&machine.outside, 80);
-        inside(&machine.outside, || ip(&format!("route add 10.72.0.0/13 via {HOST}")));
+        machine.outside.run(|| ip(&format!("route add 10.72.0.0/13 via {HOST}")));
         assert_eq!(ask(&db, &format!("{OUTSIDE}:80")).await.unwrap(), HOST);
         let (mut stream, _) = connect(&other, "10.72.0.2:80".parse().unwrap()).await.unwrap();
 
@@ -337,11 +342,11 @@ fn allocations_are_closed_while_the_rules_are_missing() {
         nft("add rule ip own early ip saddr 10.72.0.3 meta mark set 7");
         nft("add chain ip own passing { type filter hook forward priority -150 ; } ; add rule ip own passing meta mark != { 0, 7 } drop");
         let _problems = machine.watch();
-        assert_eq!(until_answered(|| ask(&other, "10.72.0.2:80")).await, "10.72.1.2");
+        assert_eq!(until_ok(|| ask(&other, "10.72.0.2:80")).await, "10.72.1.2");
         assert_eq!(ask(&web, "10.72.0.2:80").await.unwrap(), "10.72.0.3");
         assert!(is_alive(&mut stream).await);
         ip("rule delete priority 4650");
-        until(|| output("ip", "rule").contains("blackhole")).await;
+        eventually("the rule", || output("ip", "rule").contains("blackhole")).await;
     });
 }
 
@@ -383,7 +388,7 @@ fn dockers_firewall_is_opened_and_others_are_reported() {
 
         output("iptables", "-N ufw-user-forward");
         nft("add table inet firewalld ; add chain inet firewalld forward { type filter hook forward priority 10 ; policy drop ; }");
-        until(|| cluster.enter(&settings()).is_ok()).await;
+        eventually("the cluster network", || cluster.enter(&settings()).is_ok()).await;
         let obstacles = cluster.health().borrow().obstacles.join("\n");
         assert!(obstacles.contains("`ufw route allow from 10.72.0.0/13 && ufw route allow to 10.72.0.0/13`"), "{obstacles}");
         assert!(obstacles.contains("--zone=trusted --add-source=10.72.0.0/13"), "{obstacles}");
@@ -409,7 +414,7 @@ fn nothing_is_left_after_200_starts_and_stops_with_kills() {
                 .into_iter()
                 .for_each(Result::unwrap);
             machine.restart_agent();
-            until(|| machine.manager.cluster().enter(&settings()).is_ok()).await;
+            eventually("the cluster network", || machine.manager.cluster().enter(&settings()).is_ok()).await;
             machine.manager.repair(&[]).await.unwrap();
             assert_eq!((machine.remains(), shared()), (Vec::new(), before), "round {round}");
         }

@@ -2,10 +2,9 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use pannier_network::{Mode, NetworkRequest};
-use pannier_util::skipped::skipped;
 
 use crate::machine::{Machine, ask, namespace_of, on_machine, output, request, serve};
 
@@ -24,9 +23,7 @@ fn configure(machine: &mut Machine, plugins: PathBuf, network: &str) {
 
 #[test]
 fn the_usual_plugins_connect_an_allocation() {
-    let Some(plugins) = ["/opt/cni/bin", "/usr/lib/cni"].into_iter().find(|path| Path::new(path).join("bridge").exists()) else {
-        return skipped("networks of CNI plugins: the usual plugins are not installed");
-    };
+    let Some(files) = pannier_kit::servers::unpacked("cni") else { return };
     on_machine(|mut machine| async move {
         let data = machine.config.state_dir.join("ipam");
         let network = serde_json::json!({
@@ -36,7 +33,7 @@ fn the_usual_plugins_connect_an_allocation() {
                 "ipam": {"type": "host-local", "subnet": "10.77.0.0/24", "dataDir": data, "routes": [{"dst": "0.0.0.0/0"}]},
             }],
         });
-        configure(&mut machine, plugins.into(), &network.to_string());
+        configure(&mut machine, files.join("usr/lib/cni"), &network.to_string());
         let web = machine.manager.create(&in_network("web", "office")).await.unwrap();
         let interface = web.interface.clone().unwrap();
         assert_eq!((interface.address.to_string().as_str(), interface.gateway.unwrap().to_string().as_str()), ("10.77.0.2", "10.77.0.1"));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::machine::{HOST, OUTSIDE, ask, ask_by, connect, inside, namespace_of, on_machine, output, request, serve, udp_client};
+use crate::machine::{HOST, OUTSIDE, ask, ask_by, connect, namespace_of, on_machine, output, request, serve, udp_client};
 
 #[test]
 fn a_published_port_is_reached_from_everywhere() {
@@ -45,7 +45,7 @@ fn what_is_not_published_is_not_reached_from_outside() {
         serve(&namespace_of(&web), 80);
         serve(&namespace_of(&web), 81);
         // The outside host gets a route to the allocations.
-        inside(&machine.outside, || output("ip", &format!("route add {} via {HOST}", machine.config.subnet)));
+        machine.outside.run(|| output("ip", &format!("route add {} via {HOST}", machine.config.subnet)));
         assert!(ask(&machine.outside, &format!("{address}:81")).await.is_err());
         assert!(ask(&machine.host, &format!("{address}:81")).await.is_ok());
 
@@ -66,7 +66,7 @@ fn an_allocation_does_not_reach_the_loopback_interface_of_the_node() {
         let gateway = client.interface.as_ref().unwrap().gateway.unwrap();
         serve(&machine.host, 9000);
         // A task that may change routes could do this.
-        inside(&namespace_of(&client), || {
+        namespace_of(&client).run(|| {
             std::fs::write("/proc/sys/net/ipv4/conf/all/route_localnet", "1").unwrap();
             output("ip", "route del local 127.0.0.0/8 dev lo table local");
             output("ip", &format!("route add 127.0.0.9 via {gateway}"));

@@ -8,11 +8,11 @@ use std::net::IpAddr;
 use std::os::fd::AsRawFd as _;
 use std::thread;
 
-use nix::sched::{CloneFlags, unshare};
+use pannier_kit::namespace::Namespace;
 use pannier_network::{AllocNetwork, Guest, GuestRequest};
 
 use crate::cluster::{NODE, allow, balance, settings};
-use crate::machine::{HOST, Machine, OUTSIDE, ask, inside, ip, namespace_of, on_machine, output, serve};
+use crate::machine::{HOST, Machine, OUTSIDE, ask, namespace_of, on_machine, output, serve};
 
 const TUNSETIFF: libc::c_ulong = 0x4004_54ca;
 
@@ -31,18 +31,11 @@ fn tap(name: &str) -> File {
 }
 
 /// Plugs the guest in and lets it ask for its address.
-fn boot(network: &AllocNetwork, guest: &Guest) -> File {
-    let emulators = inside(&namespace_of(network), || tap(&guest.tap));
-    let (namespace, own) = thread::scope(|scope| {
-        let made = scope.spawn(|| {
-            unshare(CloneFlags::CLONE_NEWNET).unwrap();
-            let own = tap("eth0");
-            ip("link set lo up");
-            ip(&format!("link set eth0 address {} up", guest.mac));
-            (File::open("/proc/thread-self/ns/net").unwrap(), own)
-        });
-        made.join().unwrap()
-    });
+fn boot(network: &AllocNetwork, guest: &Guest) -> Namespace {
+    let emulators = namespace_of(network).run(|| tap(&guest.tap));
+    let namespace = Namespace::create().unwrap();
+    let own = namespace.run(|| tap("eth0"));
+    namespace.ip(&format!("link set eth0 address {} up", guest.mac));
     for (mut from, mut to) in [(emulators.try_clone().unwrap(), own.try_clone().unwrap()), (own, emulators)] {
         thread::spawn(move || {
             let mut frame = vec![0; 70_000];
@@ -64,16 +57,16 @@ ip route add default via $router
 echo \"$ip $dns\" >$OUT
 ";
 
-async fn ask_for_address(machine: &Machine, namespace: &File) -> String {
+async fn ask_for_address(machine: &Machine, namespace: &Namespace) -> String {
     let dir = machine.config.state_dir.join("guest");
     std::fs::create_dir_all(&dir).unwrap();
     let (script, out) = (dir.join("script"), dir.join("out"));
     std::fs::write(&script, TAKE_LEASE.replace("$OUT", out.to_str().unwrap())).unwrap();
     std::process::Command::new("chmod").arg("755").arg(&script).status().unwrap();
-    let namespace = namespace.try_clone().unwrap();
+    let namespace = namespace.clone();
     // The server is a task of this thread's.
     let command = format!("udhcpc -i eth0 -n -q -f -s {}", script.display());
-    tokio::task::spawn_blocking(move || inside(&namespace, || output("busybox", &command))).await.unwrap();
+    tokio::task::spawn_blocking(move || namespace.run(|| output("busybox", &command))).await.unwrap();
     std::fs::read_to_string(out).unwrap().trim().to_owned()
 }
 

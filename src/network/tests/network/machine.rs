@@ -1,24 +1,22 @@
 //! A simulated machine for one test: a thread with its own network and mount namespaces, and a second network namespace for an outside
 //! host. The test does not change the real machine, and everything is gone when the thread ends.
 
-use std::fs::File;
 use std::future::Future;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
-use std::os::fd::AsRawFd as _;
 use std::path::Path;
 use std::process::Command;
-use std::thread;
 use std::time::Duration;
 
 use nix::mount::{MsFlags, mount};
-use nix::sched::{CloneFlags, setns, unshare};
+use pannier_kit::namespace::{Namespace, enter_own_mounts, in_thread, ip};
+use pannier_kit::{find_program, must};
 use pannier_network::{AllocNetwork, Mode, NetworkConfig, NetworkManager, NetworkRequest, PortMapping};
 use pannier_util::skipped::skipped;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::watch;
-use tokio::time::{interval, timeout};
+use tokio::time::timeout;
 
 /// The address of the machine, and that of a host outside.
 pub const HOST: &str = "198.51.100.1";
@@ -26,8 +24,8 @@ pub const OUTSIDE: &str = "198.51.100.2";
 
 pub struct Machine {
     /// Network namespaces of the machine and of the outside host.
-    pub host: File,
-    pub outside: File,
+    pub host: Namespace,
+    pub outside: Namespace,
     pub config: NetworkConfig,
     pub manager: NetworkManager,
 }
@@ -35,30 +33,26 @@ pub struct Machine {
 /// Runs `test` on its own machine. Skips it if this process may not create namespaces.
 pub fn on_machine<F: Future<Output = ()>>(test: impl FnOnce(Machine) -> F + Send) {
     let directory = tempfile::tempdir().unwrap();
-    let run = || {
-        if let Err(error) = unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS) {
-            return skipped(format_args!("networks of allocations: cannot make a namespace: {error}"));
-        }
-        if Command::new("nft").arg("--version").output().and(Command::new("ip").arg("-V").output()).is_err() {
-            return skipped("networks of allocations: the programs nft and ip are missing");
-        }
-        mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE, None::<&str>).unwrap();
+    in_thread(|| {
+        let Some(host) = Namespace::create().filter(|_| find_program("nft").is_some()) else {
+            return skipped("networks of allocations need root, nft and ip");
+        };
+        host.enter();
+        enter_own_mounts();
         mount(Some("tmpfs"), directory.path(), Some("tmpfs"), MsFlags::empty(), None::<&str>).unwrap();
         // Threads and processes started by this thread inherit its namespaces.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(test(Machine::start(directory.path())));
-    };
-    thread::scope(|scope| scope.spawn(run).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    });
 }
 
 impl Machine {
     fn start(directory: &Path) -> Self {
-        let host = own_namespace();
+        let host = Namespace::current();
         let outside = behind("wan0");
-        ip("link set lo up");
         ip(&format!("address add {HOST}/24 dev wan0"));
         ip("address add 2001:db8::1/64 dev wan0 nodad");
-        inside(&outside, || {
+        outside.run(|| {
             ip(&format!("address add {OUTSIDE}/24 dev wan0"));
             ip("address add 2001:db8::2/64 dev wan0 nodad");
         });
@@ -100,34 +94,8 @@ impl Machine {
 }
 
 /// A new network namespace, connected by a veth pair whose ends are both named `link`.
-pub fn behind(link: &str) -> File {
-    let create = || {
-        unshare(CloneFlags::CLONE_NEWNET).unwrap();
-        own_namespace()
-    };
-    let other = thread::spawn(create).join().unwrap();
-    ip(&format!("link add {link} up type veth peer name {link} netns /proc/{}/fd/{}", std::process::id(), other.as_raw_fd()));
-    inside(&other, || ["lo", link].map(|link| ip(&format!("link set {link} up"))));
-    other
-}
-
-/// Waits for a condition.
-pub async fn until(mut condition: impl FnMut() -> bool) {
-    until_answered(|| std::future::ready(if condition() { Ok(()) } else { Err(io::ErrorKind::TimedOut.into()) })).await;
-}
-
-/// Repeats a question until it has a response.
-pub async fn until_answered<T, F: Future<Output = io::Result<T>>>(mut question: impl FnMut() -> F) -> T {
-    let mut ticks = interval(Duration::from_millis(20));
-    let answered = async {
-        loop {
-            ticks.tick().await;
-            if let Ok(response) = question().await {
-                return response;
-            }
-        }
-    };
-    timeout(Duration::from_secs(30), answered).await.unwrap()
+pub fn behind(link: &str) -> Namespace {
+    Namespace::current().add_neighbour(link, link)
 }
 
 pub fn request(alloc: &str, ports: &[(u16, u16)]) -> NetworkRequest {
@@ -135,23 +103,14 @@ pub fn request(alloc: &str, ports: &[(u16, u16)]) -> NetworkRequest {
     NetworkRequest { alloc: alloc.to_owned(), mode: Mode::Bridge, ports, cluster: Default::default() }
 }
 
-pub fn namespace_of(network: &AllocNetwork) -> File {
-    File::open(&network.namespace).unwrap()
-}
-
-/// Runs `work` in a thread inside `namespace`.
-pub fn inside<T: Send>(namespace: &File, work: impl FnOnce() -> T + Send) -> T {
-    let enter = || {
-        setns(namespace, CloneFlags::CLONE_NEWNET).unwrap();
-        work()
-    };
-    thread::scope(|scope| scope.spawn(enter).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+pub fn namespace_of(network: &AllocNetwork) -> Namespace {
+    Namespace::open(&network.namespace)
 }
 
 /// Answers every TCP connection and every datagram to `port` with the client's address, until the test ends. TCP connections then echo
 /// everything that they receive.
-pub fn serve(namespace: &File, port: u16) {
-    let (tcp, udp) = inside(namespace, || {
+pub fn serve(namespace: &Namespace, port: u16) {
+    let (tcp, udp) = namespace.run(|| {
         let address = if Path::new("/proc/thread-self/net/if_inet6").exists() { "::" } else { "0.0.0.0" };
         (std::net::TcpListener::bind((address, port)).unwrap(), UdpSocket::bind((address, port)).unwrap())
     });
@@ -178,7 +137,7 @@ pub fn serve(namespace: &File, port: u16) {
 }
 
 /// Returns the response of the server at `to`. TCP and UDP must give the same response.
-pub async fn ask(from: &File, to: &str) -> io::Result<String> {
+pub async fn ask(from: &Namespace, to: &str) -> io::Result<String> {
     let to: SocketAddr = to.parse().unwrap();
     let by_tcp = ask_tcp(from, to).await?;
     let by_udp = ask_udp(from, to).await?;
@@ -186,13 +145,13 @@ pub async fn ask(from: &File, to: &str) -> io::Result<String> {
     Ok(by_tcp)
 }
 
-async fn ask_tcp(from: &File, to: SocketAddr) -> io::Result<String> {
+async fn ask_tcp(from: &Namespace, to: SocketAddr) -> io::Result<String> {
     Ok(connect(from, to).await?.1)
 }
 
 /// Opens a connection, and returns it with the server's first response.
-pub async fn connect(from: &File, to: SocketAddr) -> io::Result<(TcpStream, String)> {
-    let socket = inside(from, || if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() })?;
+pub async fn connect(from: &Namespace, to: SocketAddr) -> io::Result<(TcpStream, String)> {
+    let socket = from.run(|| if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() })?;
     let mut stream = within(socket.connect(to)).await?;
     let mut response = [0; 64];
     let length = within(stream.read(&mut response)).await?;
@@ -212,12 +171,12 @@ pub async fn is_alive(stream: &mut TcpStream) -> bool {
     within(echo).await.is_ok() && response == *b"ping"
 }
 
-async fn ask_udp(from: &File, to: SocketAddr) -> io::Result<String> {
+async fn ask_udp(from: &Namespace, to: SocketAddr) -> io::Result<String> {
     ask_by(&udp_client(from, to).await?).await
 }
 
-pub async fn udp_client(from: &File, to: SocketAddr) -> io::Result<tokio::net::UdpSocket> {
-    let socket = inside(from, || UdpSocket::bind(if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }))?;
+pub async fn udp_client(from: &Namespace, to: SocketAddr) -> io::Result<tokio::net::UdpSocket> {
+    let socket = from.run(|| UdpSocket::bind(if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }))?;
     socket.set_nonblocking(true)?;
     let socket = tokio::net::UdpSocket::from_std(socket)?;
     socket.connect(to).await?;
@@ -236,20 +195,10 @@ async fn within<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     timeout(Duration::from_secs(2), work).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-pub fn ip(arguments: &str) {
-    output("ip", arguments);
-}
-
 pub fn nft(arguments: &str) {
     output("nft", arguments);
 }
 
 pub fn output(program: &str, arguments: &str) -> String {
-    let output = Command::new(program).args(arguments.split(' ')).output().unwrap();
-    assert!(output.status.success(), "{program} {arguments}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
-}
-
-fn own_namespace() -> File {
-    File::open("/proc/thread-self/ns/net").unwrap()
+    must(Command::new(program).args(arguments.split(' ')))
 }

@@ -5,9 +5,10 @@ use std::fs;
 use std::time::Instant;
 
 use futures_util::future::join_all;
+use pannier_kit::namespace::ip;
 use pannier_network::{Mode, NetworkRequest, Repaired};
 
-use crate::machine::{HOST, OUTSIDE, ask, connect, ip, is_alive, namespace_of, nft, on_machine, output, request, serve};
+use crate::machine::{HOST, OUTSIDE, ask, connect, is_alive, namespace_of, nft, on_machine, output, request, serve};
 
 #[test]
 fn every_call_can_be_repeated() {
@@ -37,8 +38,8 @@ fn a_half_made_network_is_completed_or_removed() {
         let web = machine.create("web", &[(8080, 80)]).await;
         let port = || output("ip", "-o link").split([' ', '@']).find(|word| word.starts_with("pnac")).unwrap().to_owned();
         let steps: [&dyn Fn(); 4] = [
-            &|| ip(&format!("link delete {}", port())),
-            &|| ip(&format!("link set {} nomaster", port())),
+            &|| drop(ip(&format!("link delete {}", port()))),
+            &|| drop(ip(&format!("link set {} nomaster", port()))),
             &|| output("umount", web.namespace.to_str().unwrap()).clear(),
             &|| nft("delete table inet pannier"),
         ];

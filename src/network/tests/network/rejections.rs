@@ -2,9 +2,10 @@
 
 use std::net::TcpListener;
 
+use pannier_kit::namespace::ip;
 use pannier_network::NetworkError;
 
-use crate::machine::{ip, on_machine, output, request};
+use crate::machine::{on_machine, output, request};
 
 #[test]
 fn a_machine_where_it_works_is_not_changed_by_the_check() {

@@ -1,13 +1,16 @@
 //! Tests that IP forwarding does not make the node a router between its other networks.
 
-use std::fs::{self, File};
+use std::fs;
 
-use crate::machine::{HOST, Machine, OUTSIDE, ask, behind, connect, inside, ip, nft, on_machine, output, serve, until};
+use pannier_kit::namespace::{Namespace, ip};
+use pannier_kit::wait::eventually;
+
+use crate::machine::{HOST, Machine, OUTSIDE, ask, behind, connect, nft, on_machine, output, serve};
 
 const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
 
 /// Adds the host 10.`number`.0.2 behind the interface `link`, which is a bridge or a veth. The outside host gets a route to it.
-fn network(machine: &Machine, link: &str, is_bridge: bool, number: u8) -> File {
+fn network(machine: &Machine, link: &str, is_bridge: bool, number: u8) -> Namespace {
     let port = if is_bridge { format!("port{number}") } else { link.to_owned() };
     let host = behind(&port);
     if is_bridge {
@@ -16,13 +19,13 @@ fn network(machine: &Machine, link: &str, is_bridge: bool, number: u8) -> File {
     }
     ip(&format!("address add 10.{number}.0.1/24 dev {link}"));
     ip(&format!("address add fd00:{number}::1/64 dev {link} nodad"));
-    inside(&host, || {
+    host.run(|| {
         ip(&format!("address add 10.{number}.0.2/24 dev {port}"));
         ip(&format!("address add fd00:{number}::2/64 dev {port} nodad"));
         ip(&format!("route add default via 10.{number}.0.1"));
         ip(&format!("route add default via fd00:{number}::1"));
     });
-    inside(&machine.outside, || {
+    machine.outside.run(|| {
         ip(&format!("route add 10.{number}.0.0/24 via {HOST}"));
         ip(&format!("route add fd00:{number}::/64 via 2001:db8::1"));
     });
@@ -52,7 +55,7 @@ fn a_node_does_not_become_a_router() {
         let _problems = machine.watch();
         for _ in 0..2 {
             nft("flush ruleset");
-            until(|| output("nft", "list ruleset").contains("jump transit")).await;
+            eventually("the rules", || output("nft", "list ruleset").contains("jump transit")).await;
         }
         assert!(!is_routed(&machine, "10.1.0.2").await);
         nft("add rule inet pannier admin ip daddr 10.1.0.2 accept");

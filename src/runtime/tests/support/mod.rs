@@ -22,6 +22,8 @@ use pannier_runtime::shim::record::{self, STATE_FILE, ShimState};
 use pannier_runtime::shim::{self, ShimArgs};
 use pannier_util::skipped::skipped;
 
+pub use pannier_kit::wait::eventually;
+
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 pannier_util::test_modes!(run_shim);
@@ -218,14 +220,6 @@ impl Drop for Bench {
             std::thread::park_timeout(Duration::from_millis(5));
             self.layer.remove_parent();
         }
-    }
-}
-
-pub async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "never happened: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
