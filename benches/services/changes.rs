@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::support::TestAgent;
 use super::{dns, percentile, report};
+use pannier_kit::TestAgent;
 
 pub const INSTANCES: usize = 3;
 const ROUNDS: usize = 40;

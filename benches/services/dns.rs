@@ -4,8 +4,8 @@ use std::net::UdpSocket;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::support::TestAgent;
 use super::{percentile, report};
+use pannier_kit::TestAgent;
 
 pub const AGENT: u16 = 8600;
 const DNSMASQ: u16 = 8653;
