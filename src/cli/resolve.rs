@@ -98,20 +98,20 @@ pub async fn node(session: &Session, prefix: &str) -> anyhow::Result<String> {
     if prefix.len() == UUID_LENGTH {
         return Ok(prefix.to_owned());
     }
-    // A name may be shorter than the beginning of an id.
-    let mut rows =
-        if prefix.len() >= MIN_PREFIX_LENGTH && is_id(prefix) { session.client.list_nodes(even_prefix(prefix)).await? } else { Vec::new() };
+    // A name has precedence: one such as `c1` or `db` may also be the beginning of another node's id.
+    let mut rows = session.client.list_nodes("").await?;
+    let named: Vec<&str> = rows.iter().filter(|row| row.name == prefix).map(|row| row.id.as_str()).collect();
+    match named[..] {
+        [] => {}
+        [only] => return Ok(only.to_owned()),
+        _ => {
+            let ids = named[..named.len().min(MAX_LISTED_MATCHES)].join("\n  ");
+            bail!("{} nodes are called {prefix:?}; choose one by its id:\n  {ids}", named.len());
+        }
+    }
+    complete_uuid(prefix).with_context(|| format!("no node is called {prefix:?}"))?;
+    rows.retain(|row| is_id(prefix) && row.id.starts_with(even_prefix(prefix)));
     if rows.is_empty() {
-        rows = session.client.list_nodes("").await?;
-        rows.retain(|row| row.name == prefix);
-        if let [only] = rows.as_slice() {
-            return Ok(only.id.clone());
-        }
-        if !rows.is_empty() {
-            let ids: Vec<&str> = rows.iter().take(MAX_LISTED_MATCHES).map(|row| row.id.as_str()).collect();
-            bail!("{} nodes are called {prefix:?}; choose one by its id:\n  {}", rows.len(), ids.join("\n  "));
-        }
-        complete_uuid(prefix).with_context(|| format!("no node is called {prefix:?}"))?;
         bail!("no node with name, prefix or id {prefix:?} found");
     }
     pick("node", prefix, &rows.into_iter().map(|row| row.id).collect::<Vec<_>>())

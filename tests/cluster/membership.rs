@@ -310,3 +310,18 @@ fn three_servers_and_two_clients(name: &str) -> Option<Cluster> {
     cluster.join_clients(&["c1", "c2"]);
     Some(cluster)
 }
+
+#[test]
+fn a_name_means_its_node_although_another_id_begins_with_it() {
+    let Some(mut cluster) = Cluster::new("hex", &["s1", "first"]) else { return };
+    cluster.bootstrap("s1");
+    cluster.join_clients(&["first"]);
+    let id = cluster.node_id("first");
+    let name = &id[..2];
+    cluster.add(name);
+    cluster.join_clients(&[name]);
+    for (argument, expected) in [(name, cluster.node_id(name)), (&id[..7], id.clone())] {
+        let status = cluster.cli("s1", &["node", "status", "-json", argument]);
+        assert!(status.contains(&expected), "{argument}: {status}");
+    }
+}
