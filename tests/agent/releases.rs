@@ -252,7 +252,7 @@ fn assert_tokens(release: &Release, agent: &mut TestAgent) {
         statuses
     };
     assert_eq!(statuses(agent), [200, 200, 403]);
-    agent.put(&path, &serde_json::json!({"Policies": ["read"], "Global": true}));
+    agent.put(&path, &serde_json::json!({"Policies": ["read"], "Global": tokens[1]["Global"]}));
     assert_eq!(statuses(agent), [200, 403, 403]);
     assert_eq!(agent.try_request("DELETE", &path, "").expect("a response").0, 200);
     assert_eq!(statuses(agent), [403; 3]);
