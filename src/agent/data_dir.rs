@@ -72,7 +72,7 @@ impl Drop for DataDir {
             return;
         }
         unmount_secrets(&NodeConfig::new(self.path.clone()).alloc_root());
-        if let Err(error) = fs::remove_dir_all(&self.path) {
+        if let Err(error) = pannier_util::removal::remove_tree(&self.path) {
             tracing::warn!(path = %self.path.display(), %error, "the temporary data directory could not be removed");
         }
     }

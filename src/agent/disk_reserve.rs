@@ -54,7 +54,7 @@ impl DiskReserve {
         let directory = data_dir.join(DIRECTORY);
         let Ok(disk) = Disk::of(data_dir) else { return Self { restoring: None } };
         let is_full = disk.free_files() < disk.reserve_files();
-        let is_released = is_full && count_files(&directory) > 0 && fs::remove_dir_all(&directory).is_ok();
+        let is_released = is_full && count_files(&directory) > 0 && pannier_util::removal::remove_tree(&directory).is_ok();
         if count_files(&directory) >= disk.reserve_files() {
             return Self { restoring: None };
         }

@@ -59,6 +59,7 @@ mod parameter_names;
 pub mod percent;
 pub mod query;
 mod rebalance;
+mod restore_plan;
 mod router;
 pub mod routes;
 mod scaling;

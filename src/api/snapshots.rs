@@ -39,16 +39,22 @@ pub async fn save(call: Call) -> HandlerResult {
 
 /// The body is an archive. An invalid archive changes nothing.
 pub async fn restore(call: Call) -> HandlerResult {
+    let state = unpack(&call).await?;
+    let index = call.api.cluster.restore_state(state).await?;
+    let mut response = StatusCode::OK.into_response();
+    set(&mut response, "x-nomad-index", &index.to_string());
+    Ok(response)
+}
+
+/// The encoded state in the archive that is the body.
+pub(super) async fn unpack(call: &Call) -> Result<Vec<u8>, ApiError> {
     if call.body.is_empty() {
         return Err(ApiError::bad_request("Request body is empty"));
     }
     let body = call.body.clone();
     let unpacked = tokio::task::spawn_blocking(move || archive::unpack(&body)).await.map_err(snapshot_error)?;
     let (_, state) = unpacked.map_err(|error| ApiError::bad_request(format!("failed to restore the snapshot: {error}")))?;
-    let index = call.api.cluster.restore_state(state).await?;
-    let mut response = StatusCode::OK.into_response();
-    set(&mut response, "x-nomad-index", &index.to_string());
-    Ok(response)
+    Ok(state)
 }
 
 fn set(response: &mut Response, name: &'static str, value: &str) {

@@ -82,7 +82,7 @@ impl Fetcher {
     /// `scratch`: a directory that is only used for downloads; it is cleared. `placer`: the program that runs
     /// [`place::main`](crate::place::main), with its first arguments.
     pub fn new(options: ArtifactOptions, scratch: PathBuf, placer: Vec<OsString>) -> Self {
-        if let Err(error) = std::fs::remove_dir_all(&scratch)
+        if let Err(error) = pannier_util::removal::remove_tree(&scratch)
             && error.kind() != std::io::ErrorKind::NotFound
         {
             tracing::warn!(path = %scratch.display(), %error, "cannot remove old downloads");

@@ -1,6 +1,6 @@
 //! Temporary directories for downloads.
 
-use std::fs::{self, DirBuilder};
+use std::fs::DirBuilder;
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.0) {
+        if let Err(error) = pannier_util::removal::remove_tree(&self.0) {
             tracing::warn!(path = %self.0.display(), %error, "cannot remove a download; it is removed when the agent starts again");
         }
     }

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 pub const FIRST_LEVEL: u32 = 1;
 
 /// The schema level of this build: the highest one that it writes and reads. The first addition after a release increases it by one.
-pub const LEVEL: u32 = 8;
+pub const LEVEL: u32 = 9;
 
 /// `(type, field or variant, level that it came with)`. A field of an enum's variant has the type `Enum::Variant`.
 const ADDED: &[(&str, &str, u32)] = &[
@@ -43,6 +43,8 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("Command::SetNodeEligibility", "event", 3),
     ("Command::SetNodeStatus", "event", 3),
     ("Common", "inputs", 7),
+    ("ConditionKind", "NodeCloned", 9),
+    ("ConditionKind", "VolumeConflict", 9),
     ("DeploymentGroup", "canary_weight", 6),
     ("DrainStrategy", "meta", 2),
     ("Endpoints", "cluster_addresses", 8),
@@ -93,11 +95,15 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("TaskGroup", "max_running", 7),
     ("TaskGroup", "run_once", 7),
     ("Token", "sealed_secret", 8),
+    ("Volume", "adopted_generation", 9),
+    ("Volume", "conflict", 9),
+    ("VolumeReport", "Copies", 9),
     ("VolumeRequest", "create", 7),
     ("VolumeRequest", "capacity", 7),
     ("VolumeRequest", "plugin", 7),
     ("VolumeRequest", "parameters", 7),
     ("VolumeRequest", "backup", 7),
+    ("VolumeWork", "copies", 9),
     ("Route", "group", 8),
 ];
 

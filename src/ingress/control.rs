@@ -268,7 +268,7 @@ impl Shared {
 pub async fn stop_former(directory: &Path) {
     let Ok(children) = Child::find(directory) else { return };
     let _ = fs::remove_file(directory.join(TABLE_FILE));
-    let _ = fs::remove_dir_all(directory.join(api_socket::DIRECTORY));
+    let _ = pannier_util::removal::remove_tree(directory.join(api_socket::DIRECTORY));
     let mut running = Vec::new();
     for child in &children {
         running.push(child.ask::<()>(&Request::Stop, &[]).await.is_ok());

@@ -43,7 +43,7 @@ impl Transaction {
                 File::open(new)?.sync_all()
             }),
             Step::Link { target, .. } => self.replace(path, |new| symlink(target, new)),
-            Step::Remove { .. } if path.is_dir() && !path.is_symlink() => fs::remove_dir_all(path),
+            Step::Remove { .. } if path.is_dir() && !path.is_symlink() => pannier_util::removal::remove_tree(path),
             Step::Remove { .. } => fs::remove_file(path),
             Step::RemoveEmpty { .. } => match fs::remove_dir(path) {
                 // A disk may be mounted there.

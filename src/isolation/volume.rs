@@ -41,7 +41,7 @@ fn fill_directory(place: &Path, volume: &Path) -> io::Result<()> {
     let lock = File::open(volume)?;
     lock.lock()?;
     if is_dir(&incomplete) {
-        fs::remove_dir_all(&incomplete)?;
+        pannier_util::removal::remove_tree(&incomplete)?;
     }
     if is_empty(volume)? {
         fs::create_dir(&incomplete)?;
@@ -59,7 +59,7 @@ fn fill_directory(place: &Path, volume: &Path) -> io::Result<()> {
         }
     }
     copy_attributes(place, volume)?;
-    fs::remove_dir_all(&complete)
+    pannier_util::removal::remove_tree(&complete)
 }
 
 /// Removes the temporary mount point after the volume was moved away.

@@ -53,6 +53,8 @@ kinds! {
     ImageCheckFailing "image-check-failing" 6,
     SyncFailed "sync-failed" 6,
     VolumeUnavailable "volume-unavailable" 0,
+    VolumeConflict "volume-conflict" 0,
+    NodeCloned "node-cloned" 0,
 }
 
 impl ConditionKind {

@@ -71,6 +71,7 @@ pub mod version_tag;
 pub mod volume;
 pub mod volume_access;
 pub mod volume_backup;
+pub mod volume_copy;
 pub mod volume_move;
 pub mod web_logout;
 pub mod workflow;

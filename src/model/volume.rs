@@ -58,6 +58,12 @@ pub struct Volume {
     pub modify_time: Timestamp,
     pub create_index: u64,
     pub modify_index: u64,
+    /// The generation that the last adoption gave to its copy; see [`Self::generation`].
+    #[serde(default)]
+    pub adopted_generation: u32,
+    /// Says that the nodes have newer data than this row names, and what to do. The volume is held meanwhile.
+    #[serde(default)]
+    pub conflict: Option<Text>,
 }
 
 /// What the volume's node has reported.
@@ -158,7 +164,14 @@ impl Volume {
             modify_time: now,
             create_index: 0,
             modify_index: 0,
+            adopted_generation: 0,
+            conflict: None,
         }
+    }
+
+    /// It grows whenever another copy comes into use. So of two copies, the one with the higher generation was in use later.
+    pub fn generation(&self) -> u32 {
+        self.copy.max(self.adopted_generation)
     }
 
     pub fn is_deleted(&self) -> bool {

@@ -121,7 +121,7 @@ impl AllocDir {
         secrets_dir::unmount(&self.root);
         // The siblings for data from other nodes have no kept roots.
         let kept = self.root.extension().is_none().then(|| pannier_runtime::kept_root::directory(&self.root));
-        kept.iter().chain([&self.root]).try_for_each(|directory| match fs::remove_dir_all(directory) {
+        kept.iter().chain([&self.root]).try_for_each(|directory| match pannier_util::removal::remove_tree(directory) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         })

@@ -365,7 +365,7 @@ impl AllocNetworks {
 }
 
 fn remove_files(dir: &Path) {
-    if let Err(error) = std::fs::remove_dir_all(dir)
+    if let Err(error) = pannier_util::removal::remove_tree(dir)
         && error.kind() != std::io::ErrorKind::NotFound
     {
         tracing::warn!(path = %dir.display(), %error, "cannot remove a network's files");

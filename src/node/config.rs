@@ -155,7 +155,7 @@ impl NodeConfig {
 
     /// External plugins name their directories by the ids or names of volumes. Neither can start with `_`.
     pub fn volume_store(&self) -> Store {
-        Store::new(self.volumes_dir.join("_mkdir"))
+        Store::guarded(self.volumes_dir.join("_mkdir"), self.client_dir().join("host-volumes-disk"))
     }
 
     pub fn volume_plugins(&self) -> Plugins {

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::alloc_dir::{AllocDir, SHARED};
+use super::kept_disks::KeptDisks;
 use super::remote_disk;
 use super::shared::Shared;
 use pannier_isolation::disk_quota::Project;
@@ -15,10 +16,13 @@ use pannier_runtime::driver::EventSink;
 /// The type of the event for data that does not arrive.
 const MIGRATION_FAILED: &str = "Migration Failed";
 
+pub fn is_sticky(assignment: &Assignment) -> bool {
+    assignment.job.group(&assignment.allocation.group).is_some_and(|group| group.ephemeral_disk.sticky)
+}
+
 /// The allocation whose data this allocation takes over.
 pub fn predecessor(assignment: &Assignment) -> Option<AllocId> {
-    let group = assignment.job.group(&assignment.allocation.group)?;
-    assignment.allocation.history.previous.filter(|_| group.ephemeral_disk.sticky)
+    assignment.allocation.history.previous.filter(|_| is_sticky(assignment))
 }
 
 /// Prepares the allocation's directories: they get the data of the predecessor, then their limit.
@@ -59,13 +63,20 @@ pub fn remove(dirs: &AllocDir) -> io::Result<()> {
 /// Gives an allocation the data of its predecessor, which has ended if it ran on this node. The journal must already have the allocation:
 /// otherwise a crash could lose the moved data.
 async fn inherit(shared: &Shared, assignment: &Assignment, dirs: &AllocDir, events: &EventSink) {
+    // A kept disk is newer than the predecessor of a restored state, so it goes first.
+    if is_sticky(assignment) {
+        let (kept, to, own) = (KeptDisks::of(&shared.config), dirs.clone(), assignment.clone());
+        if let Err(error) = pannier_util::blocking::run(move || kept.hand_over(&to, &own)).await.flatten() {
+            events.send_as(MIGRATION_FAILED, format!("Starting without the data that the node has kept: {error}"));
+        }
+    }
     let Some(predecessor) = predecessor(assignment) else { return };
     let from = AllocDir::new(&shared.config.alloc_root(), predecessor);
     let migrates = assignment.job.group(&assignment.allocation.group).is_some_and(|group| group.ephemeral_disk.migrate);
     let inherited = if from.root().exists() {
         let (to, assignment) = (dirs.clone(), assignment.clone());
         let moved = tokio::task::spawn_blocking(move || take_over(&from, &to, &assignment)).await;
-        moved.map_err(io::Error::other).flatten().map_err(|error| error.to_string())
+        moved.map_err(io::Error::other).flatten().map(drop).map_err(|error| error.to_string())
     } else if migrates {
         remote_disk::fetch(shared, predecessor, assignment, dirs).await
     } else {
@@ -78,11 +89,12 @@ async fn inherit(shared: &Shared, assignment: &Assignment, dirs: &AllocDir, even
 }
 
 /// Moves the data that the tasks of `from` have written for their successors: `alloc/data` and each task's `local`. Safe to repeat, since
-/// moved directories no longer exist in `from`.
-pub fn take_over(from: &AllocDir, to: &AllocDir, assignment: &Assignment) -> io::Result<()> {
+/// moved directories no longer exist in `from`. Returns `false` if data stays there, because `to` has its own.
+pub fn take_over(from: &AllocDir, to: &AllocDir, assignment: &Assignment) -> io::Result<bool> {
     let tasks = assignment.job.group(&assignment.allocation.group).map_or(&[][..], |group| &group.tasks);
     let tasks = tasks.iter().map(|task| PathBuf::from(&*task.name).join("local"));
     to.create()?;
+    let mut is_complete = true;
     for part in std::iter::once(Path::new(SHARED).join("data")).chain(tasks) {
         let (source, target) = (from.root().join(&part), to.root().join(&part));
         if let Some(parent) = target.parent() {
@@ -90,12 +102,12 @@ pub fn take_over(from: &AllocDir, to: &AllocDir, assignment: &Assignment) -> io:
         }
         match fs::rename(source, target) {
             Ok(()) => {}
-            // The source does not exist, or the successor already has its own data.
-            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::DirectoryNotEmpty) => {}
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => is_complete = false,
             Err(error) => return Err(error),
         }
     }
-    Ok(())
+    Ok(is_complete)
 }
 
 #[cfg(test)]

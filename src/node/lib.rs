@@ -37,6 +37,7 @@ mod handle;
 mod identity;
 pub mod interpolate;
 pub mod journal;
+mod kept_disks;
 mod last_contact;
 pub mod log_reader;
 mod network_aliases;

@@ -52,7 +52,7 @@ pub async fn fetch(shared: &Shared, predecessor: AllocId, assignment: &Assignmen
         }
     }
     let (to, assignment) = (dirs.clone(), assignment.clone());
-    let moved = tokio::task::spawn_blocking(move || take_over(&incoming, &to, &assignment).and_then(|()| incoming.remove()));
+    let moved = tokio::task::spawn_blocking(move || take_over(&incoming, &to, &assignment).and_then(|_| incoming.remove()));
     moved.await.map_err(io::Error::other).flatten().map_err(|error| error.to_string())
 }
 

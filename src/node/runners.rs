@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use super::admission::Occupants;
 use super::alloc_runner::{AllocMessage, AllocRunner, AllocRunnerHandle, AllocView, EndedAllocation, RunnerExit};
 use super::ephemeral_disk;
+use super::kept_disks::{KeptDisks, instance};
 use super::shared::Shared;
 use pannier_model::{AllocId, Allocation, Node};
 use pannier_rpc::Assignment;
@@ -189,6 +190,11 @@ impl Runners {
         let view = handle.view();
         let predecessor =
             ephemeral_disk::predecessor(&view.assignment).inspect(|id| self.keep_for_successor(*id)).and_then(|id| self.get(id));
+        let has_disk = |old: &&Arc<Allocation>| {
+            let is_own = ephemeral_disk::is_sticky(&view.assignment) && old.id != allocation.id && instance(old) == instance(allocation);
+            is_own && KeptDisks::of(&self.shared.config).has(old.id)
+        };
+        let predecessor = occupants.leaving().find(has_disk).and_then(|old| self.get(old.id)).or(predecessor);
         let has_address = |old: &&Arc<Allocation>| crate::network_aliases::takes_address(&view.assignment.job, allocation, old);
         let predecessor = predecessor.or_else(|| self.get(occupants.leaving().find(has_address)?.id));
         if view.has_started() || (in_the_way.is_empty() && predecessor.is_none()) {

@@ -20,6 +20,7 @@ use super::garbage;
 use super::handle::NodeHandle;
 use super::identity;
 use super::journal::Journal;
+use super::kept_disks::KeptDisks;
 use super::last_contact::{self, LastContact};
 use super::registration::Registration;
 use super::reporter::Reports;
@@ -84,7 +85,7 @@ impl Node {
             other_nodes: Default::default(),
             task_api: Default::default(),
             journal,
-            volumes: NodeVolumes::load(&config.client_dir()),
+            volumes: NodeVolumes::load(&config),
             reports: Reports::default(),
             removal_permits: Semaphore::new(config.garbage.parallel_removals.into()),
             agent_env: std::env::vars_os()
@@ -105,7 +106,7 @@ impl Node {
         let restored = join_all(entries.into_iter().map(|entry| AllocRunner::restore(Arc::clone(&shared), entry))).await;
         let known_allocs: BTreeSet<AllocId> = restored.iter().map(|(runner, _)| runner.id()).collect_tree();
         shared.runtime.sweep(&shared.config.run_root(), &known_runs).await;
-        sweep_directories(&shared.config.alloc_root(), &known_allocs);
+        sweep_directories(&shared.config.alloc_root(), &known_allocs, &KeptDisks::of(&shared.config));
         // An earlier agent may have been killed between the end of an allocation and the removal of its secrets.
         for (runner, _) in restored.iter().filter(|(_, handle)| handle.view().over) {
             secrets_dir::unmount(AllocDir::new(&shared.config.alloc_root(), runner.id()).root());
@@ -156,17 +157,17 @@ fn make_directories(config: &NodeConfig) -> Result<(), NodeError> {
 }
 
 /// Removes directories of allocations that the journal does not know. Keeps entries that are not named like an allocation.
-fn sweep_directories(root: &Path, known: &BTreeSet<AllocId>) {
+fn sweep_directories(root: &Path, known: &BTreeSet<AllocId>, kept: &KeptDisks) {
     let Ok(entries) = std::fs::read_dir(root) else {
         return;
     };
     for entry in entries.flatten() {
         let id = entry.file_name().to_str().and_then(AllocDir::owner_of);
-        if id.is_none_or(|id| known.contains(&id)) {
+        if id.is_none_or(|id| known.contains(&id) || kept.has(id)) {
             continue;
         }
         secrets_dir::unmount(&entry.path());
-        if let Err(error) = std::fs::remove_dir_all(entry.path()) {
+        if let Err(error) = pannier_util::removal::remove_tree(entry.path()) {
             tracing::warn!(path = %entry.path().display(), %error, "cannot remove the directories of a forgotten allocation");
         }
     }

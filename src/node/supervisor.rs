@@ -8,6 +8,7 @@ use tokio::sync::{Notify, watch};
 
 use super::admission::Occupants;
 use super::alloc_runner::{AllocMessage, AllocRunner, AllocView};
+use super::kept_disks::KeptDisks;
 use super::last_contact;
 use super::offline_start;
 use super::reconcile::{Action, may_repeat_removed, reconcile};
@@ -141,6 +142,9 @@ impl Supervisor {
                     self.runners.assign(assignment);
                 }
                 Action::Forget(id) => {
+                    if let Some(runner) = self.runners.get(id) {
+                        KeptDisks::of(&self.shared.config).keep(&runner.view());
+                    }
                     ending.insert(id);
                     self.runners.send(id, AllocMessage::Forget);
                 }

@@ -114,7 +114,7 @@ pub fn remove(directory: &Path) -> io::Result<()> {
         return Ok(());
     }
     device::remove(directory)?;
-    std::fs::remove_dir_all(directory)
+    pannier_util::removal::remove_tree(directory)
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -141,7 +141,7 @@ impl Raft {
             let (data_dir, incoming) = (config.data_dir.clone(), incoming.clone());
             run(move || {
                 // Snapshots that were incomplete when the server crashed.
-                let _ = std::fs::remove_dir_all(incoming);
+                let _ = pannier_util::removal::remove_tree(incoming);
                 restore(&data_dir, &recovered)
             })
             .await?

@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use pannier_model::VolumeId;
 use pannier_model::volume::{Volume, VolumeStatus};
 use pannier_model::volume_backup::{BackupOrder, BackupReport};
+use pannier_model::volume_copy::{CopyKey, VolumeCopy};
 use pannier_model::volume_move::{MoveReport, VolumeMove};
+use pannier_model::{Text, VolumeId};
 
 /// Everything that one node has to do. It replaces the previous work.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -19,11 +20,26 @@ pub struct VolumeWork {
     /// The moves from and to this node.
     pub moves: Vec<Arc<VolumeMove>>,
     pub backups: Vec<BackupOrder>,
+    /// `None` from an older server, and for a node without volumes and copies.
+    #[serde(default)]
+    pub copies: Option<CopyWork>,
+}
+
+/// What a node has to do with the copies that are not in use.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct CopyWork {
+    /// What the servers know. The node reports its copies if they differ.
+    pub listed: Vec<VolumeCopy>,
+    /// Copies whose records have to name the generation that has replaced them.
+    pub replaced: Vec<(CopyKey, u32)>,
+    pub to_retire: Vec<CopyKey>,
+    /// The paths of retired copies.
+    pub to_remove: Vec<Text>,
 }
 
 impl VolumeWork {
     pub fn is_empty(&self) -> bool {
-        self.volumes.is_empty() && self.moves.is_empty() && self.backups.is_empty()
+        self.volumes.is_empty() && self.moves.is_empty() && self.backups.is_empty() && self.copies.is_none()
     }
 
     pub fn volume(&self, id: VolumeId) -> Option<&Arc<Volume>> {
@@ -46,4 +62,6 @@ pub enum VolumeReport {
     Usage(Vec<(VolumeId, u64)>),
     Move(MoveReport),
     Backup(BackupReport),
+    /// All copies on the node.
+    Copies(Vec<VolumeCopy>),
 }

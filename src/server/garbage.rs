@@ -101,7 +101,8 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
     }
     for node in state.nodes().filter(|node| node.status == NodeStatus::Down && is_older(node.status_updated_at, config.node_threshold)) {
         // A node is removed together with its last allocations, or later. It stays as long as it has the data of a volume.
-        if state.allocations_on_node(node.id).all(|row| !kept(&row.id)) && state.volumes_of_node(node.id).next().is_none() {
+        let has_data = state.volumes_of_node(node.id).next().is_some() || state.has_current_copies(node.id);
+        if state.allocations_on_node(node.id).all(|row| !kept(&row.id)) && !has_data {
             collected.nodes.push(node.id);
         }
     }

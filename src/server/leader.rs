@@ -25,9 +25,9 @@ use super::rebalance::Rebalancer;
 use super::root_keys::RootKeys;
 use super::scheduling::Scheduler;
 use super::suspect_nodes::SuspectNodes;
-use super::volumes::VolumePurger;
 use super::volumes::backups::{BackupScheduler, ClusterBackup};
 use super::volumes::moves::VolumeMover;
+use super::volumes::{VolumeConflicts, VolumePurger};
 use pannier_model::NodeStatus;
 
 fn start_controllers(server: &Arc<Server>) -> JoinSet<()> {
@@ -41,6 +41,7 @@ fn start_controllers(server: &Arc<Server>) -> JoinSet<()> {
     tasks.spawn(run::<DeploymentWatcher>(Arc::clone(server)));
     tasks.spawn(run::<PeriodicJobs>(Arc::clone(server)));
     tasks.spawn(run::<GarbageCollector>(Arc::clone(server)));
+    tasks.spawn(run::<VolumeConflicts>(Arc::clone(server)));
     tasks.spawn(run::<VolumePurger>(Arc::clone(server)));
     tasks.spawn(run::<BackupScheduler>(Arc::clone(server)));
     tasks.spawn(run::<ClusterBackup>(Arc::clone(server)));

@@ -33,6 +33,8 @@ pub mod summary;
 mod tables;
 mod text_interner;
 mod view;
+pub mod volume_adoption;
+pub mod volume_copies;
 mod volume_work;
 mod volumes;
 mod workflows;

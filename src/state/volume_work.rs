@@ -5,10 +5,11 @@ use super::{Change, State, Table};
 use pannier_model::NodeId;
 use pannier_model::volume::Volume;
 use pannier_model::volume_backup::Backups;
+use pannier_model::volume_copy::NodeCopies;
 use pannier_model::volume_move::VolumeMove;
 
 /// The tables from which the work is derived.
-const TABLES: [Table; 3] = [Volume::TABLE, VolumeMove::TABLE, Backups::TABLE];
+const TABLES: [Table; 4] = [Volume::TABLE, VolumeMove::TABLE, Backups::TABLE, NodeCopies::TABLE];
 
 impl Change {
     /// The nodes whose work may have changed.
@@ -22,6 +23,9 @@ impl Change {
         }
         if let Some(change) = self.of_object::<Backups>() {
             nodes.extend(change.before.into_iter().chain(change.after).filter_map(|row| row.run.as_ref()?.node));
+        }
+        if let Some(change) = self.of_object::<NodeCopies>() {
+            nodes.extend(change.before.or(change.after).map(|row| row.node));
         }
         nodes
     }

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 
+use super::volume_copies::CopyIndex;
 use super::{Change, State};
 use pannier_model::group::VolumeRequest;
 use pannier_model::volume::VolumeClaim;
 use pannier_model::volume_access::{NamedVolumes, VolumeWriter, is_exclusive};
+use pannier_model::volume_copy::NodeCopies;
 use pannier_model::{
     AllocClientStatus, Allocation, ClaimId, Job, JobKey, MebiBytes, NodeId, NodeStatus, TaskRunState, Text, Volume, VolumeId,
 };
@@ -19,6 +21,7 @@ pub(super) struct VolumeIndex {
     by_name: OrdSet<(Text, Text, VolumeId)>,
     by_node: OrdSet<(NodeId, VolumeId)>,
     claims: OrdSet<(VolumeId, ClaimId)>,
+    pub(super) copies: CopyIndex,
 }
 
 impl VolumeIndex {
@@ -30,6 +33,10 @@ impl VolumeIndex {
                 self.by_node.remove(&(row.node, row.id));
             }
             change.after.into_iter().for_each(|row| self.add(row));
+        }
+        if let Some(change) = change.of_object::<NodeCopies>() {
+            change.before.into_iter().for_each(|row| self.copies.remove(row));
+            change.after.into_iter().for_each(|row| self.copies.add(row));
         }
         if let Some(change) = change.of_object::<VolumeClaim>() {
             if let Some(row) = change.before {
@@ -170,6 +177,7 @@ impl State {
     pub(super) fn index_volumes(&mut self) {
         let mut index = VolumeIndex::default();
         self.volumes().for_each(|volume| index.add(volume));
+        self.objects::<NodeCopies>().for_each(|row| index.copies.add(row));
         index.claims = self.objects::<VolumeClaim>().map(|claim| (claim.volume, claim.id)).collect();
         let mut nodes: Vec<NodeId> = index.by_node.iter().map(|(node, _)| *node).collect();
         nodes.dedup();

@@ -34,6 +34,7 @@ pub mod privileges;
 pub mod progress;
 pub mod query_string;
 pub mod random;
+pub mod removal;
 pub mod rocksdb_error;
 pub mod settings;
 pub mod shell;

@@ -9,7 +9,7 @@ pub enum VolumeError {
     Missing(PathBuf),
     #[error(
         "the volume's data is missing: there is no directory {}, but the node has the newer copy {}, which the cluster's state does not \
-         know. To use that copy, rename it to the missing directory",
+         know. `pannier volume adopt` uses that copy",
         path.display(),
         newer.display()
     )]
@@ -21,6 +21,15 @@ pub enum VolumeError {
         record.display()
     )]
     Replaced { path: PathBuf, record: PathBuf },
+    #[error(
+        "the volume's data is missing: the disk of {} is not mounted. Mount it; if it is lost, and the directory is to be used as it \
+         is, remove the file {} on the node",
+        path.display(),
+        record.display()
+    )]
+    DiskMissing { path: PathBuf, record: PathBuf },
+    #[error("the cluster's state is older than the data in {}: see `pannier volume status`", .0.display())]
+    StateIsOlder(PathBuf),
     #[error("{} exists already", .0.display())]
     Exists(PathBuf),
     #[error("cannot {action} {}: {source}", path.display())]

@@ -3,6 +3,7 @@
 //! [`Store`] has the directories of the built-in plugin [`mkdir`]; [`plugin`] calls the programs that provide other volumes.
 
 pub mod copy;
+pub mod disk;
 mod error;
 pub mod identity;
 pub mod mkdir;
@@ -13,4 +14,4 @@ mod tests;
 pub mod usage;
 
 pub use error::VolumeError;
-pub use store::{RETIRED_LIFETIME, RetiredCopy, Store};
+pub use store::{RetiredCopy, Store};

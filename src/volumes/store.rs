@@ -5,6 +5,8 @@
 //! ROOT/ID/3.staging          copy 3, while a move or a restore writes it
 //! ROOT/ID/2.replaces         has the number of the copy to retire when the restored copy 2 is in use
 //! ROOT/ID/1.retired-SECONDS  copy 1, replaced at this Unix time
+//! ROOT/records/ID.2          the record of copy 2, written before its first use
+//! ROOT/starts                tells this directory from a bare mount point
 //! ```
 //!
 //! A copy changes its state by one rename, so a crash leaves it in the old state or in the new one. Every call can be repeated, and blocks.
@@ -13,15 +15,13 @@ use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
+use crate::disk::{DiskGuard, mount_point};
 use crate::error::{VolumeError, failed};
 use pannier_model::VolumeId;
 use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::clock::Timestamp;
-
-/// How long a retired copy is kept.
-pub const RETIRED_LIFETIME: Duration = Duration::from_secs(24 * 3600);
+use pannier_util::removal::{protected_in, remove_tree};
 
 const STAGING: &str = ".staging";
 const RETIRED: &str = ".retired-";
@@ -29,6 +29,7 @@ const RETIRED: &str = ".retired-";
 #[derive(Clone, Debug)]
 pub struct Store {
     root: PathBuf,
+    guard: Option<DiskGuard>,
 }
 
 /// A copy that is no longer in use.
@@ -36,14 +37,39 @@ pub struct Store {
 pub struct RetiredCopy {
     pub volume: VolumeId,
     pub copy: u32,
-    pub expires_at: Timestamp,
+    pub retired_at: Timestamp,
     pub path: PathBuf,
 }
 
 impl Store {
     /// Creates nothing.
     pub fn new(root: PathBuf) -> Self {
-        Self { root }
+        Self { root, guard: None }
+    }
+
+    /// A store that cannot be used while its disk is missing. The file `record` is on the disk of the agent.
+    pub fn guarded(root: PathBuf, record: PathBuf) -> Self {
+        Self { guard: Some(DiskGuard { root: root.clone(), record }), root }
+    }
+
+    /// Records the disk at the start of the agent. An unused store is recorded only if it has a disk of its own.
+    pub fn open(&self) -> Result<(), VolumeError> {
+        match &self.guard {
+            Some(guard) if self.root.is_dir() => guard.advance(),
+            Some(guard) if mount_point(&self.root).is_some_and(|own| !guard.record.starts_with(own)) => self.make_root(),
+            _ => Ok(()),
+        }
+    }
+
+    /// # Errors
+    /// [`VolumeError::DiskMissing`]
+    pub fn check_disk(&self) -> Result<(), VolumeError> {
+        self.guard.as_ref().map_or(Ok(()), |guard| guard.check().map(drop))
+    }
+
+    /// The directory with the records of the copies.
+    pub fn records(&self) -> PathBuf {
+        self.root.join("records")
     }
 
     pub fn root(&self) -> &Path {
@@ -65,12 +91,14 @@ impl Store {
     /// # Errors
     /// [`VolumeError::Missing`] if there is none.
     pub fn existing(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        self.check_disk()?;
         let path = self.path(id, copy);
         if is_directory(&path) { Ok(path) } else { Err(VolumeError::Missing(path)) }
     }
 
     /// As [`Self::existing`], for the copy that the servers name. The error names a newer copy, if there is one.
     pub fn in_use(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        self.check_disk()?;
         self.existing(id, copy).map_err(|missing| match self.copies(id).into_iter().max().filter(|newest| *newest > copy) {
             Some(newest) => VolumeError::Superseded { path: self.path(id, copy), newer: self.path(id, newest) },
             None => missing,
@@ -95,6 +123,10 @@ impl Store {
 
     /// Returns an empty directory for a restore. A complete copy of this number stays as it is.
     pub fn stage_restore(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        // A restored state repeats the restore that ran when it was saved. That copy may have been used since.
+        if self.records().join(format!("{id}.{copy}")).exists() {
+            return Err(VolumeError::StateIsOlder(self.path(id, copy)));
+        }
         self.discard_staging(id, copy)?;
         self.make_staging(id, copy)
     }
@@ -161,15 +193,28 @@ impl Store {
         Ok(path)
     }
 
-    /// Takes a complete copy out of use, if there is one. It is kept for [`RETIRED_LIFETIME`].
+    /// Takes a complete copy out of use, if there is one. One that is registered as another volume stays.
     pub fn retire(&self, id: VolumeId, copy: u32, now: Timestamp) -> Result<(), VolumeError> {
-        let Ok(path) = self.existing(id, copy) else { return Ok(()) };
+        self.check_disk()?;
+        let Some(path) = self.existing(id, copy).ok().filter(|path| protected_in(path).is_none()) else { return Ok(()) };
         let name = |seconds| self.directory(id).join(format!("{copy}{RETIRED}{seconds}"));
         let mut seconds = now.seconds();
         while name(seconds).exists() {
             seconds += 1;
         }
         fs::rename(&path, name(seconds)).map_err(failed("rename", &path))?;
+        sync(&self.directory(id))
+    }
+
+    /// Makes a retired copy a complete one again, unless there is one of this number.
+    pub fn reinstate(&self, id: VolumeId, copy: u32) -> Result<(), VolumeError> {
+        self.check_disk()?;
+        let path = self.path(id, copy);
+        let retired = self.retired().into_iter().filter(|retired| (retired.volume, retired.copy) == (id, copy) && !path.exists());
+        let Some(last) = retired.filter(|retired| protected_in(&retired.path).is_none()).max_by_key(|retired| retired.retired_at) else {
+            return Ok(());
+        };
+        fs::rename(&last.path, &path).map_err(failed("rename", &last.path))?;
         sync(&self.directory(id))
     }
 
@@ -190,8 +235,8 @@ impl Store {
             let directory = self.directory(volume);
             found.extend(names(&directory).iter().filter_map(|name| {
                 let (copy, seconds) = name.split_once(RETIRED)?;
-                let expires_at = Timestamp(seconds.parse::<i64>().ok()?.checked_mul(1_000_000_000)?) + RETIRED_LIFETIME;
-                Some(RetiredCopy { volume, copy: copy.parse().ok()?, expires_at, path: directory.join(name) })
+                let retired_at = Timestamp(seconds.parse::<i64>().ok()?.checked_mul(1_000_000_000)?);
+                Some(RetiredCopy { volume, copy: copy.parse().ok()?, retired_at, path: directory.join(name) })
             }));
         }
         found
@@ -203,15 +248,26 @@ impl Store {
         Ok(())
     }
 
-    /// Removes all copies of a volume.
+    /// Removes all copies of a volume, except those that are registered as other volumes.
     pub fn purge(&self, id: VolumeId) -> Result<(), VolumeError> {
-        remove(&self.directory(id))
+        self.check_disk()?;
+        let directory = self.directory(id);
+        let mut unused = names(&directory).into_iter().map(|name| directory.join(name)).filter(|path| protected_in(path).is_none());
+        if protected_in(&directory).is_none() {
+            remove(&directory)
+        } else if protected_in(&directory) == fs::canonicalize(&directory).ok() {
+            Ok(())
+        } else {
+            unused.try_for_each(|path| remove(&path))
+        }
     }
 
     /// Creates the root and the directories above it.
     pub fn make_root(&self) -> Result<(), VolumeError> {
+        let is_recorded = self.guard.as_ref().map_or(Ok(true), DiskGuard::check)?;
         self.root.parent().map_or(Ok(()), make)?;
-        make(&self.root)
+        make(&self.root)?;
+        self.guard.as_ref().filter(|_| !is_recorded).map_or(Ok(()), DiskGuard::advance)
     }
 
     fn remove_if_empty(&self, id: VolumeId) {
@@ -229,7 +285,7 @@ fn names(directory: &Path) -> Vec<String> {
 }
 
 /// Only the agent may enter it: tasks get their volumes as mounts.
-fn make(path: &Path) -> Result<(), VolumeError> {
+pub(crate) fn make(path: &Path) -> Result<(), VolumeError> {
     if path.is_dir() {
         return Ok(());
     }
@@ -241,9 +297,8 @@ pub(crate) fn sync(directory: &Path) -> Result<(), VolumeError> {
     File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed("write", directory))
 }
 
-/// `remove_dir_all` follows no links.
 fn remove(path: &Path) -> Result<(), VolumeError> {
-    match fs::remove_dir_all(path) {
+    match remove_tree(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed("remove", path)(error)),
         _ => Ok(()),
     }

@@ -3,7 +3,7 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 
 use crate::mkdir::{self, Options};
-use crate::{RETIRED_LIFETIME, Store, VolumeError, identity, usage};
+use crate::{Store, VolumeError, identity, usage};
 use pannier_model::{Text, VolumeId};
 use pannier_util::clock::Timestamp;
 
@@ -31,7 +31,7 @@ fn a_copy_exists_only_after_its_commit_and_every_step_can_be_repeated() {
     store.retire(ID, 2, now).unwrap();
     assert!(store.copies(ID).is_empty());
     let [retired] = &store.retired()[..] else { panic!("one retired copy") };
-    assert_eq!((retired.copy, retired.expires_at), (2, now + RETIRED_LIFETIME));
+    assert_eq!((retired.copy, retired.retired_at), (2, now));
     assert!(retired.path.join("rows").exists());
     store.remove_retired(retired).unwrap();
     assert!(store.volumes().is_empty());

@@ -72,7 +72,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "GET /v1/operator/scheduler/configuration", "GET /v1/operator/keyring/keys", "GET /v1/operator/autopilot/configuration",
         "GET /v1/operator/autopilot/health", "GET /v1/openapi.json", "GET /v1/volume/host/{id}/moves",
         "GET /v1/quotas", "GET /v1/quota/{name}", "GET /v1/quota-usages", "GET /v1/quota/usage/{name}",
-        "GET /v1/volumes", "GET /v1/volume/host/{id}", "GET /v1/volumes/claims",
+        "GET /v1/volumes", "GET /v1/volume/host/{id}", "GET /v1/volumes/claims", "GET /v1/volumes/copies",
     ]),
     (Submit, &[
         "PUT /v1/images", "PUT /v1/images/target", "DELETE /v1/image/{*name}", "PUT /v1/client/images/missing/{namespace}",
@@ -102,6 +102,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT DELETE /v1/alerts/channel/{name}", "PUT /v1/alerts/channel/{name}/test",
         "PUT DELETE /v1/source/{name}",
         "PUT /v1/volume/host/register", "DELETE /v1/volume/host/{id}", "PUT /v1/volume/host/{id}/recover", "DELETE /v1/volumes/claim/{id}",
+        "PUT /v1/volumes/copy/{id}/adopt", "DELETE /v1/volumes/copy/{id}",
         "PUT /v1/node/{id}/evaluate", "PUT /v1/node/{id}/eligibility", "PUT /v1/node/{id}/drain", "PUT /v1/node/{id}/purge",
         "PUT /v1/node/pools", "PUT DELETE /v1/node/pool/{name}", "DELETE /v1/evaluations", "PUT /v1/namespace",
         "PUT DELETE /v1/namespace/{name}", "PUT /v1/client/images/pull", "PUT /v1/client/images/import", "PUT /v1/client/images/prune",
@@ -119,7 +120,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/operator/backup/run",
         "PUT /v1/operator/join-tokens", "PUT /v1/acl/token", "PUT /v1/acl/token/{id}", "PUT /v1/operator/ca/rotate",
         "PUT DELETE /v1/acl/policy/{name}", "PUT /v1/acl/role", "PUT DELETE /v1/acl/role/{id}",
-        "PUT /v1/operator/token/rotate", "GET PUT /v1/operator/snapshot", "GET /v1/audit",
+        "PUT /v1/operator/token/rotate", "GET PUT /v1/operator/snapshot", "PUT /v1/operator/snapshot/plan", "GET /v1/audit",
         "PUT /v1/acl/auth-method", "PUT DELETE /v1/acl/auth-method/{name}", "PUT /v1/acl/binding-rule", "PUT DELETE /v1/acl/binding-rule/{id}",
     ]),
     (Everything, &[

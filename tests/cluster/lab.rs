@@ -10,38 +10,9 @@ use pannier_kit::cluster::{Cluster, can_filter};
 use pannier_kit::containers::can_run;
 use pannier_kit::http::Endpoint;
 use pannier_kit::lab::Lab;
+use pannier_kit::ledger::STORE;
 use pannier_kit::machine::Machine;
 use pannier_kit::{comes_true, is_alive};
-
-/// A web server that appends the query to a file of its volume, and answers after a sync.
-const STORE: &str = r##"
-job "store" {
-  group "g" {
-    volume "v" {
-      type   = "host"
-      source = "rows"
-      create = true
-    }
-    task "t" {
-      driver = "exec"
-      user   = "root"
-      volume_mount {
-        volume      = "v"
-        destination = "/data"
-      }
-      template {
-        data        = "#!/bin/sh\necho $QUERY_STRING >>/data/rows && sync /data/rows /data || exit\nprintf '\\r\\n'\ncat /data/rows\n"
-        destination = "local/cgi-bin/add"
-        perms       = "755"
-      }
-      config {
-        command = "/bin/busybox"
-        args    = ["httpd", "-f", "-p", "8080", "-h", "/local"]
-      }
-    }
-  }
-}
-"##;
 
 fn boot_id(machine: &Machine) -> String {
     machine.shell("cat /proc/sys/kernel/random/boot_id")

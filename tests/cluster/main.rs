@@ -26,6 +26,7 @@ mod strain;
 mod trust;
 mod upkeep;
 mod versions;
+mod volume_copies;
 mod volume_moves;
 mod volume_placement;
 mod waiting;

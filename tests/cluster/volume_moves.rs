@@ -75,7 +75,7 @@ fn acknowledged(cluster: &Cluster, node: &str) -> Vec<String> {
 /// The directories of the volume on a node, but not the retired ones.
 fn copies(cluster: &Cluster, node: &str) -> Vec<PathBuf> {
     let all = children(cluster.agent(node).data_dir().join("host_volumes/_mkdir")).into_iter().flat_map(children);
-    all.filter(|path| !path.to_string_lossy().contains(".retired-")).collect()
+    all.filter(|path| path.is_dir() && !path.to_string_lossy().contains(".retired-")).collect()
 }
 
 fn wait_for_rows(cluster: &mut Cluster, node: &str) {

@@ -28,6 +28,7 @@ pub mod hosts;
 pub mod http;
 pub mod hub;
 pub mod lab;
+pub mod ledger;
 pub mod leftovers;
 pub mod machine;
 pub mod namespace;

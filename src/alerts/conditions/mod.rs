@@ -5,6 +5,7 @@
 mod data;
 mod jobs;
 mod machines;
+mod volume_copies;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -44,6 +45,7 @@ impl Conditions {
         let mut found = Self::default();
         let displaced = machines::add_nodes(&mut found, state, observations, now);
         machines::add_servers(&mut found, state, observations);
+        volume_copies::add(&mut found, state);
         jobs::add(&mut found, state, &displaced, now);
         jobs::add_missed_runs(&mut found, state, now);
         jobs::add_images(&mut found, state, now);

@@ -110,6 +110,10 @@ impl Client {
         self.execute(ApiRequest::new(Method::PUT, &["operator", "snapshot"]).bytes(archive)).await
     }
 
+    pub async fn plan_restore(&self, archive: Vec<u8>) -> Result<crate::types::restore_plan::RestorePlan, ClientError> {
+        self.fetch(ApiRequest::new(Method::PUT, &["operator", "snapshot", "plan"]).bytes(archive)).await
+    }
+
     /// Without `to`, any other voter becomes the leader.
     pub async fn transfer_leadership(&self, to: Option<(&str, &str)>) -> Result<(), ClientError> {
         let request = ApiRequest::new(Method::PUT, &["operator", "raft", "transfer-leadership"]);

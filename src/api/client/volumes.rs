@@ -6,6 +6,7 @@ use hyper::Method;
 
 use super::{ApiRequest, Client, ClientError, Indexed};
 use crate::types::volume::{HostVolume, HostVolumeClaim, HostVolumeMessage};
+use crate::types::volume_copy::{AdoptRequest, AdoptResponse, VolumeCopy};
 
 /// Selects volumes. Empty fields select all.
 #[derive(Clone, Copy, Debug, Default)]
@@ -51,6 +52,18 @@ impl Client {
 
     pub async fn recover_volume(&self, id: &str) -> Result<(), ClientError> {
         self.execute(ApiRequest::new(Method::PUT, &["volume", "host", id, "recover"])).await
+    }
+
+    pub async fn list_volume_copies(&self) -> Result<Vec<VolumeCopy>, ClientError> {
+        self.fetch(ApiRequest::get(&["volumes", "copies"])).await
+    }
+
+    pub async fn adopt_volume_copy(&self, id: &str, request: &AdoptRequest) -> Result<AdoptResponse, ClientError> {
+        self.put(ApiRequest::new(Method::PUT, &["volumes", "copy", id, "adopt"]), request).await
+    }
+
+    pub async fn discard_volume_copy(&self, id: &str) -> Result<(), ClientError> {
+        self.execute(ApiRequest::new(Method::DELETE, &["volumes", "copy", id])).await
     }
 
     /// Empty arguments select all claims.

@@ -37,6 +37,7 @@ pub mod program;
 pub mod quota;
 pub mod rebalance;
 pub mod resources;
+pub mod restore_plan;
 pub mod scale;
 pub mod search;
 pub mod search_fuzzy;
@@ -50,6 +51,7 @@ pub mod step_rows;
 pub mod task;
 pub mod variable;
 pub mod volume;
+pub mod volume_copy;
 pub mod volume_move;
 
 #[cfg(test)]

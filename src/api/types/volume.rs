@@ -68,6 +68,9 @@ pub struct HostVolume {
     pub per_node: bool,
     /// When the data of a deleted volume is removed.
     pub recoverable_until: Option<String>,
+    /// Its copies that are not in use, and those of unknown volumes of its name.
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
+    pub other_copies: Vec<super::volume_copy::VolumeCopy>,
 }
 
 /// A condition for the node of a new volume.

@@ -6,10 +6,12 @@ use super::VisibleState;
 use crate::convert::allocation::{self, StubFields};
 use crate::types::allocation::AllocationListStub;
 use crate::types::volume::HostVolume;
+use crate::types::volume_copy::{CopyState, VolumeCopy};
 use pannier_auth::{Capability, Resource};
 use pannier_model::volume::{Volume, VolumeClaim};
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_model::{NodeId, NodeStatus};
+use pannier_state::volume_copies::{Conflict, ListedCopy};
 
 impl VisibleState {
     fn reads_volumes_of(&self, namespace: &str) -> bool {
@@ -41,7 +43,46 @@ impl VisibleState {
         }
         let jobs = self.state.jobs_of_volume(volume).into_iter().filter(|job| self.allows(Capability::ListJobs, Resource::Job(&job.key)));
         shown.jobs = jobs.map(|job| job.key.id.to_string()).collect();
+        if let Some(conflict) = self.state.volume_conflict(volume) {
+            let state = if volume.is_deleted() { "deleted" } else { "unavailable" };
+            (shown.state, shown.problem, shown.recoverable_until) = (state.to_owned(), conflict.message(), None);
+        }
+        let copies = self.state.copies_of_volume(volume.id).chain(self.state.unknown_copies_named(&volume.namespace, &volume.name));
+        shown.other_copies = copies.map(|listed| self.describe_copy(listed)).filter(|copy| copy.state != CopyState::InUse).collect();
         shown
+    }
+
+    /// The copies that the nodes have reported. Anybody's data may be in one without a name, so that needs the permission to register paths.
+    pub fn volume_copies(&self) -> impl Iterator<Item = VolumeCopy> {
+        self.state.listed_copies().map(|listed| self.describe_copy(listed)).filter(|copy| match copy.name.is_empty() {
+            true => self.allows(Capability::HostVolumeRegister, Resource::Namespace(&copy.namespace)),
+            false => self.reads_volumes_of(&copy.namespace),
+        })
+    }
+
+    pub(crate) fn describe_copy(&self, listed: ListedCopy<'_>) -> VolumeCopy {
+        let (ListedCopy { list, copy }, stored) = (listed, self.state.volume(listed.copy.volume));
+        let conflict = stored.and_then(|volume| self.state.volume_conflict(volume));
+        let is_named = stored.is_some_and(|volume| listed.is_named_by(volume));
+        let state = match conflict {
+            Some(Conflict::Newer(newest) | Conflict::UsedAfterDeletion(newest)) if std::ptr::eq(newest.copy, copy) => CopyState::Newest,
+            _ if self.state.is_unknown_volume(listed) => CopyState::Newest,
+            None if is_named && copy.retired_at.is_none() => CopyState::InUse,
+            _ if copy.retired_at.is_some() || listed.is_discarded() => CopyState::Retired,
+            _ => CopyState::Unused,
+        };
+        let (namespace, name) = stored.or(copy.recorded()).map_or(("default", ""), |volume| (&volume.namespace, &volume.name));
+        VolumeCopy {
+            id: listed.id(),
+            volume_id: copy.volume.to_string(),
+            name: name.to_owned(),
+            namespace: namespace.to_owned(),
+            node_id: list.node.to_string(),
+            node_name: list.node_name.to_string(),
+            path: copy.path.to_string(),
+            generation: copy.generation(),
+            state,
+        }
     }
 
     /// The state and the reason, if no task can use the volume whatever its node has reported.

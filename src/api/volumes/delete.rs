@@ -7,6 +7,7 @@ use pannier_auth::Capability;
 use pannier_model::NodeStatus;
 use pannier_model::volume::{Volume, VolumeOperation};
 use pannier_state::objects::Write;
+use pannier_state::volume_copies::Conflict;
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
 
@@ -17,6 +18,14 @@ pub async fn delete(call: Call) -> HandlerResult {
     let is_wanted = |volume: &Volume| !volume.is_deleted() || (purge && volume.id.to_string() == call.parameter());
     let volume = find_among(&call, &state, Capability::HostVolumeDelete, &is_wanted)?;
     check_unused(&state, &volume, force).map_err(ApiError::bad_request)?;
+    if let Some(conflict) =
+        state.volume_conflict(&volume).filter(|conflict| purge && !matches!(conflict, Conflict::Namesake(_) | Conflict::Replaced(_)))
+    {
+        return Err(ApiError::bad_request(format!(
+            "the volume is not purged, because {}. Afterwards it can be purged",
+            conflict.message()
+        )));
+    }
     let index = mark_deleted(&call, &volume, purge).await?;
     call.written(index, &serde_json::json!({}))
 }

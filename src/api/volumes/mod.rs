@@ -2,6 +2,7 @@
 
 pub mod backups;
 pub mod claims;
+pub mod copies;
 pub mod delete;
 mod job_warnings;
 pub mod moves;

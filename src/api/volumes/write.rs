@@ -59,6 +59,13 @@ pub fn wanted(call: &Call, state: &State, given: &HostVolume, origin: Origin) ->
     let node = node_named(state, &given.node_id)?;
     if given.id.is_empty() {
         volume.node = call.api.server.node_for_volume(state, &volume, node).map_err(ApiError::bad_request)?;
+        if let Some(conflict) = state.volume_conflict(&volume) {
+            return Err(ApiError::bad_request(format!(
+                "{}; to start empty, run `{}`",
+                conflict.message(),
+                conflict.copy().command("discard")
+            )));
+        }
         return Ok(volume);
     }
     let stored = given.id.parse().ok().and_then(|id| state.volume(id));

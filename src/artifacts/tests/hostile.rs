@@ -32,7 +32,7 @@ async fn nothing_is_written_outside_of_the_destination() {
     // Another task of the allocation has created a link at the destination.
     let outside = place.dir.path().join("outside");
     fs::create_dir(&outside).unwrap();
-    fs::remove_dir_all(place.dir.path().join("alloc/web/local/x")).unwrap();
+    pannier_util::removal::remove_tree(place.dir.path().join("alloc/web/local/x")).unwrap();
     symlink(&outside, place.dir.path().join("alloc/web/local/x")).unwrap();
     place.fetch(&format!("http://{server}/device"), "any", &[]).await.unwrap_err();
     assert_eq!(fs::read_dir(outside).unwrap().count(), 0);

@@ -58,7 +58,7 @@ fn full() -> BackupError {
 }
 
 fn unlock(fixture: &Fixture) {
-    let _ = fs::remove_dir_all(fixture.path("repository/locks"));
+    let _ = pannier_util::removal::remove_tree(fixture.path("repository/locks"));
 }
 
 #[test]

@@ -64,6 +64,6 @@ fn backup_whose_lock_was_removed_is_not_committed() {
     let fixture = Fixture::new();
     let mut backup = fixture.begin();
     backup.pass().unwrap();
-    fs::remove_dir_all(fixture.path("repository/locks")).unwrap();
+    pannier_util::removal::remove_tree(fixture.path("repository/locks")).unwrap();
     assert_eq!(backup.commit(), Err(BackupError::LockLost));
 }

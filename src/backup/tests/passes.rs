@@ -114,7 +114,7 @@ fn live_pass_reports_files_that_change_and_follows_no_links() {
         fixture.write("shrinks", "12");
         fs::remove_file(fixture.source.join("vanishes")).unwrap();
         fs::remove_file(fixture.source.join("link")).unwrap();
-        fs::remove_dir_all(fixture.source.join("directory")).unwrap();
+        pannier_util::removal::remove_tree(fixture.source.join("directory")).unwrap();
         symlink(fixture.path("outside/file"), fixture.source.join("link")).unwrap();
         symlink(fixture.path("outside"), fixture.source.join("directory")).unwrap();
     };

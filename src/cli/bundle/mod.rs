@@ -144,7 +144,7 @@ impl BundleArgs {
         let written = self.write_archive(&part, &jobs, &sources, images);
         let written = written.and_then(|()| Ok(fs::rename(&part, &self.output)?));
         if let Err(error) = written {
-            let _ = fs::remove_dir_all(scratch_of(&part));
+            let _ = pannier_util::removal::remove_tree(scratch_of(&part));
             let _ = fs::remove_file(&part);
             return Err(error.context(format!("cannot write {}", self.output.display())));
         }
@@ -188,7 +188,7 @@ impl BundleArgs {
                 bail!("{problem}{}", sources.hint());
             }
             archive.append_path_with_name(&saved, entry(image))?;
-            fs::remove_dir_all(&scratch)?;
+            pannier_util::removal::remove_tree(&scratch)?;
         }
         archive.into_inner()?.sync_all()?;
         Ok(())

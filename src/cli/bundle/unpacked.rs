@@ -89,6 +89,6 @@ fn files(directory: &Path) -> Vec<PathBuf> {
 
 impl Drop for Bundle {
     fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.directory);
+        let _ = pannier_util::removal::remove_tree(&self.directory);
     }
 }

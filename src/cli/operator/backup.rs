@@ -196,7 +196,10 @@ impl FetchArgs {
         };
         DirBuilder::new().mode(0o700).create(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
         let task = WorkerTask::Restore { snapshot: self.backup.unwrap_or_default().into(), destination: directory.clone() };
-        let fetched = repository::execute(access, task).await.inspect_err(|_| drop(fs::remove_dir_all(&directory))).map_err(advise)?;
+        let fetched = repository::execute(access, task)
+            .await
+            .inspect_err(|_| drop(pannier_util::removal::remove_tree(&directory)))
+            .map_err(advise)?;
         let backup = fetched.snapshot.context("no backup was restored")?;
         let state = fs::read(directory.join(STATE_FILE)).context("the backup has no state")?;
         let index = archive::index_of(&state).map_err(|reason| anyhow::anyhow!("the state in the backup cannot be read: {reason}"))?;

@@ -9,9 +9,11 @@ use clap::{Args, Subcommand};
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::nomad;
-use crate::output::{print, print_json};
+use crate::output::{note, print, print_json, show};
+use crate::stdin;
 use crate::table::Table;
 use pannier_api::archive::{self, ArchiveMeta};
+use pannier_api::types::restore_plan::RestorePlan;
 use pannier_util::atomic_file::{self, Durability, Mode};
 
 #[derive(Subcommand)]
@@ -73,15 +75,26 @@ impl SaveArgs {
 /// Replace the cluster's state with the state in a file
 ///
 /// All changes since the file was saved are lost, for instance to jobs and nodes. Nodes stop allocations that are not in the file. The members
-/// of the cluster, its tokens and its certificates stay as they are.
+/// of the cluster, its tokens and its certificates stay as they are. So does the data of volumes. The command first shows what changes,
+/// and on a terminal it asks.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
+  pannier operator snapshot restore -dry-run backup.snap
   pannier operator snapshot restore backup.snap")]
 pub struct RestoreArgs {
     /// File that `operator snapshot save` wrote
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// Only show what would change
+    #[arg(long)]
+    dry_run: bool,
+    /// With -dry-run: print JSON
+    #[arg(long, requires = "dry_run")]
+    json: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
     #[command(flatten)]
     connection: Connection,
 }
@@ -89,10 +102,42 @@ pub struct RestoreArgs {
 impl RestoreArgs {
     async fn run(self) -> Outcome {
         let (meta, _, bytes) = read(&self.file)?;
-        self.connection.open()?.client.restore_snapshot(bytes).await?;
+        let client = self.connection.open()?.client;
+        let plan = client.plan_restore(bytes.clone()).await;
+        if self.dry_run {
+            let plan = plan.context("the servers cannot show what would change")?;
+            show(self.json, &plan, || describe(&meta, &plan))?;
+            return Ok(Exit::Ok);
+        }
+        // An older server has no plan. Any other error comes again from the restore.
+        if let Some(plan) = plan.ok().filter(|_| !nomad::is_active()) {
+            note(&describe(&meta, &plan));
+        }
+        if !self.yes && !nomad::is_active() && stdin::ask("Replace the cluster's state?").await? == Some(false) {
+            bail!("the snapshot was not restored");
+        }
+        client.restore_snapshot(bytes).await?;
         print(nomad::choose(&format!("State of index {} restored from {}", meta.index, self.file.display()), "Snapshot Restored"))?;
         Ok(Exit::Ok)
     }
+}
+
+fn describe(meta: &ArchiveMeta, plan: &RestorePlan) -> String {
+    let mut lines = vec![format!("The state goes back to {}.", crate::time::at_text(Some(&meta.created)))];
+    for (title, names) in [
+        ("These jobs stop", &plan.stopped_jobs),
+        ("These jobs go back to an earlier version, or get new instances", &plan.replaced_jobs),
+        ("These jobs start", &plan.started_jobs),
+        ("These variables are removed, or get earlier values", &plan.changed_variables),
+        ("These volumes keep their newer data, but their jobs wait for `pannier volume adopt NAME`", &plan.volumes_to_adopt),
+    ] {
+        lines.extend((!names.is_empty()).then(|| format!("{title}:")));
+        lines.extend(names.iter().map(|name| format!("  {}", name.escape_debug())));
+    }
+    if *plan == RestorePlan::default() {
+        lines.push("No job stops or starts.".to_owned());
+    }
+    lines.join("\n")
 }
 
 /// Verify a snapshot file and show its contents, without an agent

@@ -3,6 +3,7 @@
 mod backup;
 mod backups;
 mod claim;
+mod copies;
 mod create;
 mod delete;
 mod init;
@@ -36,6 +37,9 @@ pub enum VolumeCommand {
     Backup(backup::BackupArgs),
     Backups(backups::BackupsArgs),
     Restore(restore::RestoreArgs),
+    Copies(copies::CopiesArgs),
+    Adopt(copies::AdoptArgs),
+    Discard(copies::DiscardArgs),
     /// Manage the claims that bind groups to their sticky volumes
     #[command(subcommand, after_help = "Examples:\n  pannier volume claim list\n  pannier volume claim delete 5e1f")]
     Claim(claim::ClaimCommand),
@@ -54,6 +58,9 @@ impl VolumeCommand {
             Self::Backup(args) => args.run().await,
             Self::Backups(args) => args.run().await,
             Self::Restore(args) => args.run().await,
+            Self::Copies(args) => args.run().await,
+            Self::Adopt(args) => args.run().await,
+            Self::Discard(args) => args.run().await,
             Self::Claim(command) => command.run().await,
         }
     }

@@ -2,18 +2,19 @@
 
 use clap::Args;
 
-use super::{VolumeType, pick};
+use super::{VolumeType, copies, pick};
 use crate::backups::Reminder;
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::job::allocs::allocation_table;
 use crate::nomad;
-use crate::output::show;
+use crate::output::{note, show};
 use crate::progress::short;
 use crate::table::{Cell, Pairs, Table, section};
 use crate::{resolve, time};
 use pannier_api::client::VolumeQuery;
 use pannier_api::types::volume::HostVolume;
+use pannier_api::types::volume_copy::{CopyState, VolumeCopy};
 use pannier_util::clock::Timestamp;
 use pannier_util::sort::CompactSort;
 
@@ -69,7 +70,11 @@ impl StatusArgs {
                     anyhow::bail!("volume {name:?} is deleted: -deleted shows it, and `pannier volume recover {name}` brings it back");
                 }
             }
-            return self.show(&session, pick(volumes, name)?).await;
+            let picked = pick(volumes, name);
+            if picked.is_err() {
+                note_other_data(&session, |copy| copy.state != CopyState::InUse && copies::has_name(copy, name)).await;
+            }
+            return self.show(&session, picked?).await;
         }
         show(self.json, &volumes, || {
             let mut table = table(&volumes, self.verbose);
@@ -92,6 +97,8 @@ impl StatusArgs {
             }
             table.render_or("No volumes", session.style)
         })?;
+        let is_on_node = |copy: &VolumeCopy| node_id.is_empty() || copy.node_id == node_id;
+        note_other_data(&session, |copy| is_on_node(copy) && matches!(copy.state, CopyState::Newest | CopyState::Unused)).await;
         Ok(Exit::Ok)
     }
 
@@ -103,11 +110,24 @@ impl StatusArgs {
             let users = allocation_table(&volume.allocations, self.verbose, Timestamp::now());
             text.push_str(&section(session.style, "Allocations", &users.render_or("No allocation uses the volume", session.style)));
         }
+        if !volume.other_copies.is_empty() && !nomad::is_active() {
+            text.push_str(&section(session.style, "Other Copies", &copies::table(&volume.other_copies, session).render(session.style)));
+        }
         if let Some(backups) = client.backups(&volume.id).await.ok().filter(|found| found.policy.is_some() || found.awaits_restore) {
             text.push_str(&crate::backups::summary(&[backups], Reminder::Shown, session.style));
         }
         show(self.json, &volume, || text)?;
         Ok(Exit::Ok)
+    }
+}
+
+/// Writes to the standard error, because scripts read the list of volumes. An older server has no list of copies.
+async fn note_other_data(session: &Session, is_wanted: impl Fn(&VolumeCopy) -> bool) {
+    let mut found = session.client.list_volume_copies().await.unwrap_or_default();
+    found.retain(is_wanted);
+    if !found.is_empty() {
+        let table = copies::table(&found, session).render(session.style);
+        note(&format!("\nThe nodes have data that is not in use; see `pannier volume adopt` and `pannier volume discard`:\n{table}"));
     }
 }
 

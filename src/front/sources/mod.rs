@@ -64,7 +64,7 @@ impl Failure {
 /// Runs for as long as the server does. Without sources, it only waits.
 pub async fn keep_sources(forwarder: Arc<Forwarder>, server: Arc<Server>, protection: Protection, scratch: PathBuf) {
     // An agent that was killed may have left checkouts.
-    drop(std::fs::remove_dir_all(&scratch));
+    drop(pannier_util::removal::remove_tree(&scratch));
     let (mut leadership, mut table) = (server.raft().watch_leader(), server.store().watch_table(Table::Sources));
     let mut replacements = server.store().watch_replacements();
     let context = Arc::new(Context { forwarder, server, protection, scratch });

@@ -63,7 +63,7 @@ pub struct Blobs {
 impl Blobs {
     pub fn new(root: PathBuf, cache_limit: u64) -> Arc<Self> {
         // The directory may not exist.
-        let _ = fs::remove_dir_all(root.join(UNFINISHED));
+        let _ = pannier_util::removal::remove_tree(root.join(UNFINISHED));
         let (uploads, copies) = (Mutex::default(), Mutex::default());
         Arc::new(Self { root, cache_limit, peers: OnceLock::new(), uploads, copies, sweeping: Once::new(), tasks: TaskSet::default() })
     }

@@ -97,7 +97,7 @@ impl Blobs {
         copies.retain(|image, _| images.contains(image));
         let wanted: Vec<PathBuf> = images.iter().map(|image| self.held(image)).collect();
         for unwanted in entries(&self.root.join(HELD)).flat_map(|namespace| entries(&namespace)).filter(|path| !wanted.contains(path)) {
-            fs::remove_dir_all(unwanted)?;
+            pannier_util::removal::remove_tree(unwanted)?;
         }
         let state = |image: &PushedId| {
             if copies.get(image).is_some_and(|copy| !copy.is_finished()) {

@@ -19,7 +19,7 @@ mod scratch;
 mod shared_pulls;
 
 use std::ffi::OsString;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
@@ -228,7 +228,7 @@ fn open(root: PathBuf, unpacker: Vec<OsString>, config: RegistryConfig) -> io::R
     let lock = File::create(root.join("lock"))?;
     flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|_| io::Error::other("another process is using it"))?;
     let unfinished = root.join("unfinished");
-    fs::remove_dir_all(&unfinished)?;
+    pannier_util::removal::remove_tree(&unfinished)?;
     create(&unfinished)?;
 
     let layers = Layers::new(root.join("layers"), unfinished, unpacker);

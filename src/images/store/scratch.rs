@@ -25,7 +25,7 @@ impl Scratch {
 
     /// Removes the directory now, not in the background.
     pub fn remove(self) -> io::Result<()> {
-        fs::remove_dir_all(&self.0)
+        pannier_util::removal::remove_tree(&self.0)
     }
 
     pub fn path(&self) -> &Path {
@@ -36,7 +36,7 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         let path = std::mem::take(&mut self.0);
-        let remove = move || match fs::remove_dir_all(&path) {
+        let remove = move || match pannier_util::removal::remove_tree(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 tracing::warn!(%error, path = %path.display(), "cannot remove an unfinished image layer; it is removed when the agent starts again");
             }

@@ -37,7 +37,7 @@ async fn images_outlive_the_agent() {
     assert_eq!((after.digest, after.names, after.config, &after.layers), (before.digest, before.names, before.config, &before.layers));
 
     drop(reopened);
-    std::fs::remove_dir_all(&before.layers[1]).unwrap();
+    pannier_util::removal::remove_tree(&before.layers[1]).unwrap();
     let reopened = open(store.directory.path(), RegistryConfig::default()).await;
     assert!(reopened.list().await.is_empty());
 }

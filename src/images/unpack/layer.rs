@@ -147,7 +147,7 @@ impl Layer {
         while let Some(below) = self.implied.range(path.to_owned()..).next().cloned().filter(|p| p.starts_with(path)) {
             self.implied.remove(&below);
         }
-        fs::remove_dir_all(path)
+        pannier_util::removal::remove_tree(path)
     }
 
     /// Resolves the directory `path` of the layer without symbolic links. Creates missing directories.

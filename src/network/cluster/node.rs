@@ -136,7 +136,7 @@ impl Cluster {
         *sets = Sets::default();
         shared.health.send_replace(ClusterHealth::default());
         let directory = config.state_dir.join(DIRECTORY);
-        fs::remove_dir_all(&directory).attempt(|| format!("remove {}", directory.display()))
+        pannier_util::removal::remove_tree(&directory).attempt(|| format!("remove {}", directory.display()))
     }
 }
 

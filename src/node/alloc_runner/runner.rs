@@ -33,6 +33,7 @@ use crate::alloc_network::NetworkPlan;
 use crate::connect::Proxies;
 use crate::ephemeral_disk;
 use crate::journal::JournalError;
+use crate::kept_disks::KeptDisks;
 use crate::network_fields;
 use crate::secrets_dir;
 use crate::shared::Shared;
@@ -403,9 +404,9 @@ impl AllocRunner {
     /// Removes the ended allocation from this node. Returns `false` if this has to be repeated.
     async fn remove(&mut self) -> bool {
         while self.work.join_next().await.is_some() {}
-        let dirs = self.dirs.clone();
+        let (dirs, kept, id) = (self.dirs.clone(), KeptDisks::of(&self.shared.config), self.id());
         let permit = self.shared.removal_permits.acquire().await;
-        let removed = tokio::task::spawn_blocking(move || ephemeral_disk::remove(&dirs)).await;
+        let removed = tokio::task::spawn_blocking(move || if kept.has(id) { Ok(()) } else { ephemeral_disk::remove(&dirs) }).await;
         drop(permit);
         if let Ok(Err(error)) = removed {
             tracing::warn!(alloc = %self.id(), %error, "cannot remove the allocation's directories; they are left behind");

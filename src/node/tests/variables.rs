@@ -94,7 +94,7 @@ async fn files_that_a_reboot_removed_are_rendered_again() {
     node.shutdown(false).await;
 
     machine.runtime.reboot();
-    std::fs::remove_dir_all(&keys).unwrap();
+    pannier_util::removal::remove_tree(&keys).unwrap();
     let node = machine.boot().await;
     machine.runtime.running("task").await;
     assert_eq!(std::fs::read_to_string(keys.join("x")).unwrap(), "key");

@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::{Known, NodeVolumes};
+use super::{Known, NodeVolumes, verify};
 use crate::alloc_runner::AllocRunnerHandle;
 use crate::runners::Runners;
 use crate::shared::Shared;
@@ -16,7 +17,11 @@ use pannier_model::volume_access::is_exclusive;
 use pannier_model::{AllocId, Node, Text, VolumeId};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::EventSink;
+use pannier_util::blocking;
 use pannier_util::tree::CollectTree as _;
+
+/// How often a task looks for a missing disk.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The volumes of an allocation, by the labels of their blocks. Host volumes of the node's configuration are not among them.
 pub type ClaimedVolumes = BTreeMap<Text, ClaimedVolume>;
@@ -57,7 +62,7 @@ impl User {
 }
 
 /// Waits until the allocation may use all volumes of its group, and claims them together. Events say what it waits for.
-pub async fn claim(shared: &Shared, assignment: &Assignment, events: &EventSink) -> ClaimedVolumes {
+pub async fn claim(shared: &Arc<Shared>, assignment: &Assignment, events: &EventSink) -> ClaimedVolumes {
     if requests(assignment).next().is_none() {
         return ClaimedVolumes::new();
     }
@@ -72,7 +77,14 @@ pub async fn claim(shared: &Shared, assignment: &Assignment, events: &EventSink)
             false
         });
         let Obstacle { reason, writer } = match result {
-            Ok(claimed) => return claimed,
+            Ok(claimed) => {
+                let (shared, assignment) = (Arc::clone(shared), assignment.clone());
+                let checked = blocking::run(move || check_disks(&shared, &assignment, &claimed).map(|()| claimed)).await;
+                match checked.map_err(|error| error.to_string()).flatten() {
+                    Ok(claimed) => return claimed,
+                    Err(reason) => Obstacle { reason, writer: None },
+                }
+            }
             Err(obstacle) => obstacle,
         };
         if reason != last_reason {
@@ -81,9 +93,28 @@ pub async fn claim(shared: &Shared, assignment: &Assignment, events: &EventSink)
         }
         match writer {
             Some(mut writer) => writer.over().await,
-            None => drop(changes.changed().await),
+            None => drop(tokio::time::timeout(RETRY_INTERVAL, changes.changed()).await),
         }
     }
+}
+
+/// A disk may have gone since the last periodic check. This also makes sure that a copy has its record before a task writes to it.
+fn check_disks(shared: &Shared, assignment: &Assignment, claimed: &ClaimedVolumes) -> Result<(), String> {
+    for (label, request) in requests(assignment) {
+        let name = request.source_of(assignment.allocation.index);
+        let wait = |error| format!("Waiting for the volume {name}: {error}");
+        let index = shared.volumes.known.borrow().index;
+        let volume = shared.volumes.known.borrow().requested(assignment, request).cloned();
+        let Some((volume, claimed)) = volume.zip(claimed.get(label)) else {
+            verify::configured(&shared.config, &name).map_err(wait)?;
+            continue;
+        };
+        verify::volume(shared, &volume, claimed.path.clone()).map_err(wait)?;
+        if shared.volumes.records.generation((volume.id, volume.copy)) < Some(volume.generation()) {
+            super::record(shared, &volume, index);
+        }
+    }
+    Ok(())
 }
 
 /// Whether `new` takes the place of `old`. Different programs may share a volume, but two versions of one database must not.
@@ -156,7 +187,7 @@ impl Known {
     fn usable_path<'a>(&'a self, volume: &'a Volume) -> Result<&'a Path, &'a str> {
         let found = self.found.get(&volume.id).filter(|(copy, _)| *copy == volume.copy).map(|(_, status)| status);
         match found {
-            _ if volume.is_held => Err("it is being moved, backed up or restored"),
+            _ if volume.is_held => Err(volume.conflict.as_deref().unwrap_or("it is being moved, backed up or restored")),
             Some(VolumeStatus::Failed { reason } | VolumeStatus::Unavailable { reason, .. }) => Err(reason),
             Some(VolumeStatus::Ready { path, .. }) if volume.path().is_some() && self.runners.strong_count() > 0 => Ok(Path::new(&**path)),
             _ => Err("it is being prepared"),

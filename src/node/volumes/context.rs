@@ -1,17 +1,19 @@
 //! What the parts of the volumes' worker have in common.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::{on_disk, verify};
 use crate::alloc_runner::AllocRunnerHandle;
 use crate::shared::Shared;
-use pannier_model::{AllocId, NodeId, VolumeId};
+use pannier_model::{AllocId, NodeId, Volume, VolumeId};
 use pannier_rpc::LinkError;
 use pannier_rpc::volumes::{VolumeReport, VolumeWork};
 use pannier_util::backoff::Backoff;
-use pannier_volumes::Store;
+use pannier_volumes::{Store, VolumeError};
 
 const RETRY_BASE: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(10);
@@ -28,6 +30,12 @@ pub struct Context {
 impl Context {
     pub fn node(&self) -> NodeId {
         self.shared.node.load().id
+    }
+
+    /// The directory of a volume, if it has the volume's data at this moment.
+    pub async fn verified_path(&self, volume: &Arc<Volume>) -> Result<PathBuf, VolumeError> {
+        let (shared, volume) = (Arc::clone(&self.shared), Arc::clone(volume));
+        on_disk(move || verify::volume(&shared, &volume, volume.path().map_or("", |path| path).into())).await
     }
 
     /// Sends a report once. A report that changes the state is durable when this returns.

@@ -1,7 +1,7 @@
 //! The volumes of this node.
 //!
 //! ```text
-//!   assignments --VolumeWork--> [NodeVolumes] --> worker: provision, upkeep, moves, backups --VolumeReport--> leader
+//!   assignments --VolumeWork--> [NodeVolumes] --> worker: provision, inventory, upkeep, moves, backups --VolumeReport--> leader
 //!                                     ^
 //!                      a task's start waits here for its volumes
 //! ```
@@ -11,11 +11,14 @@
 mod backups;
 mod claim;
 mod context;
+mod inventory;
 mod mounts;
 mod moves;
 mod overlap;
 mod provision;
+mod records;
 mod upkeep;
+mod verify;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -24,13 +27,14 @@ use std::sync::{Arc, Weak};
 
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 pub use claim::{ClaimedVolumes, claim};
 pub use context::{Context, WorkReceiver};
 pub use mounts::{give_to_user, mounts};
 pub use moves::send_pass;
 
+use self::records::Records;
 use crate::config::NodeConfig;
 use crate::runners::Runners;
 use crate::shared::Shared;
@@ -41,7 +45,8 @@ use pannier_rpc::AssignmentBatch;
 use pannier_rpc::volumes::VolumeWork;
 use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::blocking;
-use pannier_volumes::mkdir;
+use pannier_util::removal::Protection;
+use pannier_volumes::{VolumeError, mkdir};
 
 const FILE: &str = "host-volumes";
 
@@ -50,6 +55,11 @@ pub struct NodeVolumes {
     known: watch::Sender<Known>,
     work: watch::Sender<Option<Arc<VolumeWork>>>,
     sent_passes: moves::SentPasses,
+    records: Arc<Records>,
+    /// Wakes the inventory.
+    copies_changed: Notify,
+    /// For the host volumes of the node's configuration.
+    _configured: Protection,
 }
 
 /// One lock protects the volumes and their users, so that no task claims a volume after it is held.
@@ -58,6 +68,12 @@ struct Known {
     volumes: Vec<Arc<Volume>>,
     /// Whether the servers have sent `volumes` since the node's start.
     is_confirmed: bool,
+    /// The index of the state that `volumes` are from.
+    index: u64,
+    /// Whether the node has tried to report its copies since its start.
+    has_reported_copies: bool,
+    /// For the directories that pannier does not store itself.
+    protection: Protection,
     /// What this run of the agent has found on the disk, with the number of the copy.
     found: BTreeMap<VolumeId, (u32, VolumeStatus)>,
     /// What plugins have returned in this run of the agent. The servers may not know it yet.
@@ -77,14 +93,25 @@ impl Persisted for StoredVolumes {
 
 impl NodeVolumes {
     /// Without a readable file, tasks with volumes wait for the servers.
-    pub fn load(client_dir: &Path) -> Self {
-        let file = client_dir.join(FILE);
+    pub fn load(config: &NodeConfig) -> Self {
+        if let Err(error) = config.volume_store().open() {
+            tracing::warn!(%error, "cannot open the directory of the volumes");
+        }
+        let file = config.client_dir().join(FILE);
         let stored = fs::read(&file).ok().and_then(|bytes| {
             let read = pannier_codec::decode::<StoredVolumes>(&bytes);
             read.inspect_err(|error| tracing::warn!(%error, "cannot read the stored list of volumes")).ok()
         });
-        let known = Known { volumes: stored.map(|stored| stored.0).unwrap_or_default(), ..Known::default() };
-        Self { file, known: watch::Sender::new(known), work: watch::Sender::new(None), sent_passes: Default::default() }
+        let (volumes, records) = (stored.map(|stored| stored.0).unwrap_or_default(), Arc::new(Records::new(config)));
+        Self {
+            file,
+            known: watch::Sender::new(Known { protection: protect(&volumes, &records), volumes, ..Known::default() }),
+            work: watch::Sender::new(None),
+            sent_passes: Default::default(),
+            records,
+            copies_changed: Notify::new(),
+            _configured: Protection::new(config.host_volumes.values().map(|volume| PathBuf::from(&*volume.path))),
+        }
     }
 
     /// Takes the work from a batch. This must happen before the batch's allocations start.
@@ -95,7 +122,14 @@ impl NodeVolumes {
         }
         if self.known.borrow().volumes != work.volumes {
             let (file, volumes) = (self.file.clone(), StoredVolumes(work.volumes.clone()));
-            let _ = blocking::run(move || store(&file, &volumes)).await;
+            let records = Arc::clone(&self.records);
+            let stored = blocking::run(move || {
+                store(&file, &volumes);
+                protect(&volumes.0, &records)
+            });
+            if let Ok(protection) = stored.await {
+                self.known.send_modify(|known| known.protection = protection);
+            }
         }
         self.known.send_modify(|known| {
             known.volumes.clone_from(&work.volumes);
@@ -104,6 +138,7 @@ impl NodeVolumes {
                 known.add_started_users();
             }
             known.is_confirmed = true;
+            known.index = batch.index;
             known.plugin_paths.retain(|id, _| work.volume(*id).is_some());
             known.found.retain(|id, _| work.volume(*id).is_some());
         });
@@ -113,6 +148,27 @@ impl NodeVolumes {
     fn volume(&self, id: VolumeId) -> Option<Arc<Volume>> {
         self.known.borrow().volumes.iter().find(|volume| volume.id == id).cloned()
     }
+}
+
+/// A restored state may lack a registered volume, so the records count, too.
+fn protect(volumes: &[Arc<Volume>], records: &Records) -> Protection {
+    let all = volumes.iter().cloned().chain(records.external().into_iter().map(|record| record.volume));
+    Protection::new(all.filter_map(|volume| volume.registered_path.as_deref().map(PathBuf::from)))
+}
+
+/// Writes the record of a volume's copy, if this node has its data and agrees with the row. Returns whether it did. Blocks.
+fn record(shared: &Shared, volume: &Volume, index: u64) -> bool {
+    if volume.path().is_none_or(|path| verify::volume(shared, volume, PathBuf::from(&**path)).is_err()) {
+        return false;
+    }
+    // A failure keeps no task from starting: on a full disk, that task may be what frees some space.
+    let written = shared.volumes.records.put(volume, index);
+    shared.volumes.copies_changed.notify_one();
+    written.inspect_err(|error| tracing::warn!(id = %volume.id, %error, "cannot write the record of a volume")).is_ok()
+}
+
+async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> Result<T, VolumeError> + Send + 'static) -> Result<T, VolumeError> {
+    blocking::run(work).await.map_err(|source| VolumeError::Io { action: "prepare", path: "the volume".into(), source })?
 }
 
 fn store(file: &Path, volumes: &StoredVolumes) {
@@ -141,12 +197,17 @@ pub async fn fingerprint(config: &NodeConfig, node: &mut Node) {
 pub async fn run(shared: Arc<Shared>) {
     let store = shared.config.volume_store();
     let mut work = shared.volumes.work.subscribe();
-    if shared.volumes.known.borrow().volumes.is_empty() && store.volumes().is_empty() {
+    if shared.volumes.known.borrow().volumes.is_empty()
+        && store.volumes().is_empty()
+        && store.check_disk().is_ok()
+        && shared.volumes.records.external().is_empty()
+    {
         let _ = work.wait_for(|work| work.as_ref().is_some_and(|work| !work.is_empty())).await;
     }
     let context = Arc::new(Context { shared, store });
     tokio::join!(
         Box::pin(provision::run(Arc::clone(&context))),
+        Box::pin(inventory::run(Arc::clone(&context))),
         Box::pin(upkeep::run(Arc::clone(&context))),
         Box::pin(moves::run(Arc::clone(&context), work.clone())),
         Box::pin(backups::run(Arc::clone(&context), work)),

@@ -7,14 +7,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Context;
 use super::overlap::{is_external, is_purging};
+use super::verify::{identity_record, real_path};
+use super::{Context, on_disk};
 use pannier_isolation::disk_quota::Project;
 use pannier_model::volume::{MKDIR_PLUGIN, Volume, VolumeStatus};
+use pannier_model::volume_copy::CopyKey;
 use pannier_model::{Text, VolumeId};
 use pannier_rpc::volumes::VolumeReport;
-use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
+use pannier_util::removal::protected_in;
 use pannier_util::task::OwnedTask;
 use pannier_volumes::{VolumeError, identity, mkdir};
 
@@ -36,7 +38,9 @@ pub async fn run(context: Arc<Context>) {
         let ids: Vec<VolumeId> = changes.borrow_and_update().volumes.iter().map(|volume| volume.id).collect();
         tasks.retain(|id, _| ids.contains(id));
         for id in ids {
-            tasks.entry(id).or_insert_with(|| OwnedTask::spawn(Provisioner { context: Arc::clone(&context), created: None }.follow(id)));
+            tasks.entry(id).or_insert_with(|| {
+                OwnedTask::spawn(Provisioner { context: Arc::clone(&context), created: None, recorded: None }.follow(id))
+            });
         }
         let _ = changes.changed().await;
     }
@@ -46,6 +50,8 @@ struct Provisioner {
     context: Arc<Context>,
     /// The last successful call of an external plugin in this run of the agent.
     created: Option<(PluginRequest, Provided)>,
+    /// The row that the record of the copy has got in this run of the agent.
+    recorded: Option<Arc<Volume>>,
 }
 
 impl Provisioner {
@@ -55,13 +61,19 @@ impl Provisioner {
         let mut work = volumes.work.subscribe();
         loop {
             let is_confirmed = work.borrow_and_update().is_some();
+            // The index is read first, so that it is not newer than the row.
+            let index = volumes.known.borrow().index;
             let volume = volumes.volume(id);
             let report = match &volume {
+                Some(volume) if volume.conflict.is_some() => None,
                 // Only a current order removes data, not a stored one.
                 Some(volume) if is_purging(volume) && is_confirmed => self.purge(volume).await,
                 Some(volume) if !volume.is_deleted() => self.check(volume, is_confirmed).await,
                 _ => None,
             };
+            if let Some(volume) = volume.as_ref().filter(|_| is_confirmed) {
+                self.record(volume, index).await;
+            }
             let mut pause = CHECK_INTERVAL;
             if let Some(report) = report
                 && let Err(error) = context.report(report).await
@@ -74,11 +86,23 @@ impl Provisioner {
         }
     }
 
+    /// Keeps the record of the copy up to date. The steps of an operation are left out, because each record causes a report.
+    async fn record(&mut self, volume: &Arc<Volume>, index: u64) {
+        if volume.operation.is_none() && self.recorded.as_ref() != Some(volume) {
+            let (shared, own) = (Arc::clone(&self.context.shared), Arc::clone(volume));
+            let is_recorded = on_disk(move || Ok(super::record(&shared, &own, index))).await.unwrap_or(false);
+            self.recorded = is_recorded.then(|| Arc::clone(volume));
+        }
+    }
+
     /// Returns a report if the servers have another status.
     async fn check(&mut self, volume: &Arc<Volume>, is_confirmed: bool) -> Option<VolumeReport> {
         // Only a current order makes a volume. A restore into a new volume makes it itself.
         if volume.path().is_none() && (!is_confirmed || volume.operation.is_some()) {
             return None;
+        }
+        if volume.path().is_none() {
+            self.until_copies_are_reported().await;
         }
         let status = match (self.provide(volume).await, volume.path()) {
             (Ok((path, size)), _) => VolumeStatus::Ready { path: path.to_string_lossy().into(), size },
@@ -100,6 +124,11 @@ impl Provisioner {
         })
     }
 
+    /// The servers may have lost their state. They must know this node's data before they accept an empty volume.
+    async fn until_copies_are_reported(&self) {
+        let _ = self.context.shared.volumes.known.subscribe().wait_for(|known| known.has_reported_copies).await;
+    }
+
     async fn provide(&mut self, volume: &Arc<Volume>) -> Result<Provided, VolumeError> {
         let (context, own) = (Arc::clone(&self.context), Arc::clone(volume));
         let (path, size) = match &volume.registered_path {
@@ -108,7 +137,7 @@ impl Provisioner {
             None => self.call_plugin(volume).await?,
         };
         let checked = on_disk(move || {
-            let (path, record) = (real_path(path), identity_record(&context, own.id));
+            let (path, record) = (real_path(path), identity_record(&context.shared.config, own.id));
             if is_external(&own) && own.path().is_none_or(|known| Path::new(&**known) != path) {
                 let (store, mut reserved) = (real_path(context.store.root().to_owned()), Ok(()));
                 context.shared.volumes.known.send_if_modified(|known| {
@@ -118,7 +147,7 @@ impl Provisioner {
                 reserved?;
             }
             // No task has written to a volume that was never ready.
-            if own.path().is_none() {
+            if own.path().is_none() && context.shared.volumes.records.get((own.id, own.copy)).is_none() {
                 let _ = fs::remove_file(&record);
             }
             identity::check(&path, &record)?;
@@ -150,6 +179,8 @@ impl Provisioner {
         self.context.until_unused(volume.id).await;
         let (context, own) = (Arc::clone(&self.context), Arc::clone(volume));
         let purged = async {
+            let (checking, row) = (Arc::clone(&context), Arc::clone(volume));
+            let keys = on_disk(move || purgeable_copies(&checking, &row)).await?;
             // A plugin cleans up itself when it fails to make a volume.
             if let Some(path) = volume.path().filter(|_| is_external(volume)) {
                 let is_needed = self.context.shared.volumes.known.borrow().is_needed(volume, Path::new(&**path));
@@ -161,9 +192,12 @@ impl Provisioner {
             }
             on_disk(move || {
                 let project = Project::of_directory(&context.store.path(own.id, own.copy));
-                context.store.purge(own.id)?;
+                if *own.plugin == *MKDIR_PLUGIN {
+                    context.store.purge(own.id)?;
+                }
+                keys.into_iter().for_each(|key| context.shared.volumes.records.remove(key));
                 let _ = project.map(|project| project.forget(context.store.root()));
-                let _ = fs::remove_file(identity_record(&context, own.id));
+                let _ = fs::remove_file(identity_record(&context.shared.config, own.id));
                 Ok(())
             })
             .await
@@ -173,9 +207,31 @@ impl Provisioner {
     }
 }
 
+/// Refuses an order that was given without knowledge of this node's newer data.
+fn purgeable_copies(context: &Context, volume: &Volume) -> Result<Vec<CopyKey>, VolumeError> {
+    let (volumes, own) = (&context.shared.volumes, (volume.id, volume.copy));
+    let work = volumes.work.borrow().clone().unwrap_or_default();
+    let generation = volumes.records.generation(own).max(Some(volume.generation()));
+    let is_unknown_and_newer = |key: &CopyKey| {
+        let recorded = volumes.records.generation(*key);
+        let is_listed =
+            work.copies.iter().flat_map(|work| &work.listed).any(|copy| (copy.key(), Some(copy.generation())) == (*key, recorded));
+        recorded > generation && !is_listed && protected_in(&context.store.path(key.0, key.1)).is_none()
+    };
+    let keys = [volumes.records.keys_of(volume.id), vec![own]].concat();
+    if volumes.records.are_newer_than(volume) || keys.iter().any(is_unknown_and_newer) {
+        return Err(VolumeError::StateIsOlder(context.store.directory(volume.id)));
+    }
+    Ok(keys)
+}
+
 /// A volume of the plugin `mkdir`. It is made only if it has never been ready.
 fn provide_directory(context: &Context, volume: &Volume) -> Result<Provided, VolumeError> {
     let Context { store, .. } = context;
+    let (volumes, is_adopted) = (&context.shared.volumes, volume.adopted_generation > volume.copy);
+    if is_adopted && volumes.records.generation((volume.id, volume.copy)) < Some(volume.adopted_generation) {
+        store.reinstate(volume.id, volume.copy)?;
+    }
     // A restored snapshot may be from before the volume was ready.
     let has_had_data = || !store.copies(volume.id).is_empty() || store.retired().iter().any(|retired| retired.volume == volume.id);
     let path = match volume.path().is_some() || volume.copy > 0 || has_had_data() {
@@ -188,7 +244,11 @@ fn provide_directory(context: &Context, volume: &Volume) -> Result<Provided, Vol
     if size > 0 && (is_unused || Project::of_directory(&path).is_some()) {
         limit(&path, volume, size);
     }
-    if is_unused && let Err(error) = store.retire_replaced(volume.id, volume.copy, Timestamp::now()) {
+    // An adoption retires nothing: the other copy may have been used again since the restore.
+    if is_unused
+        && !is_adopted
+        && let Err(error) = store.retire_replaced(volume.id, volume.copy, Timestamp::now())
+    {
         tracing::warn!(id = %volume.id, %error, "cannot retire the replaced copy of a volume");
     }
     Ok((real_path(path), size))
@@ -199,17 +259,4 @@ fn limit(path: &Path, volume: &Volume, size: u64) {
     if let Err(error) = Project::of(volume.id.0 ^ u128::from(volume.copy)).limit(path, size) {
         tracing::warn!(id = %volume.id, %error, "cannot limit the size of a volume");
     }
-}
-
-/// The source of a mount must have no links in its path.
-fn real_path(path: PathBuf) -> PathBuf {
-    fs::canonicalize(&path).unwrap_or(path)
-}
-
-fn identity_record(context: &Context, id: VolumeId) -> PathBuf {
-    context.shared.config.client_dir().join("host-volume-identities").join(id.to_string())
-}
-
-async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> Result<T, VolumeError> + Send + 'static) -> Result<T, VolumeError> {
-    blocking::run(work).await.map_err(|source| VolumeError::Io { action: "prepare", path: "the volume".into(), source })?
 }

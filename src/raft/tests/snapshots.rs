@@ -120,7 +120,7 @@ async fn without_a_usable_snapshot_a_purged_log_is_refused() {
 async fn snapshots_whose_log_is_gone_are_not_built_upon() {
     let directory = tempfile::tempdir().unwrap();
     two_snapshots(directory.path()).await;
-    fs::remove_dir_all(directory.path().join("raft")).unwrap();
+    pannier_util::removal::remove_tree(directory.path().join("raft")).unwrap();
     let error = Raft::open(RaftConfig::new(directory.path())).await.err().unwrap();
     assert!(matches!(&error, RaftError::MissingLog { .. }), "{error}");
 }

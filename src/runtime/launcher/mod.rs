@@ -166,7 +166,7 @@ async fn remove_traces(run_dir: &Path, cgroup: Option<CgroupPaths>) {
         }
         kept_root::save(&run_dir);
         // The shim of a killed agent may create its lock during the first attempt. It then finds no plan, and ends.
-        let remove = || std::fs::remove_dir_all(&run_dir);
+        let remove = || pannier_util::removal::remove_tree(&run_dir);
         match remove().or_else(|_| remove()) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => tracing::warn!(?run_dir, "cannot remove a run directory: {error}"),
             _ => {}

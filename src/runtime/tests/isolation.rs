@@ -419,7 +419,7 @@ async fn a_read_only_container_and_a_privileged_one() {
         },
     );
     assert_eq!(bench.launch_and_wait(&plan).await, "0\nrefused\ndevice\nno mount\n");
-    fs::remove_dir_all(bench.logs()).unwrap();
+    pannier_util::removal::remove_tree(bench.logs()).unwrap();
     set(&mut plan, "mount -t tmpfs none /srv && echo mounted; [ -e /dev/pts/ptmx ] && echo devices", &|isolation| {
         isolation.privileged = true;
     });

@@ -69,6 +69,7 @@ impl JobVolumes<'_> {
                 format!("leave out `create`, to use the data on {node}"),
                 "choose another `source`, to start with an empty volume".to_owned(),
             ],
+            Refusal::Held(volume) if volume.conflict.is_some() => vec![format!("`pannier volume status {name}` lists its copies")],
             Refusal::Held(_) => vec![format!("wait: the instance starts afterwards; `pannier volume status {name}` shows the progress")],
             Refusal::Unavailable(volume) if volume.path().is_some() => {
                 let repair = format!("bring the data back on {}", node_name(self.view, volume));
@@ -111,7 +112,10 @@ pub fn problem(wanted: &VolumeUse<'_>, name: &str, refusal: &Refusal) -> String 
         Refusal::NoPlugin => format!("volume plugin {}", wanted.request.plugin()),
         Refusal::Deleted(_) => format!("volume {name:?} was deleted, and its data can still be recovered"),
         Refusal::Configured(node) => format!("volume {name:?} is not created, because the configuration of {node} has one of this name"),
-        Refusal::Held(volume) => format!("volume {name:?} is held for a {}", volume.operation.map_or("while", VolumeOperation::name)),
+        Refusal::Held(volume) => match &volume.conflict {
+            Some(conflict) => format!("volume {name:?} is unavailable: {conflict}"),
+            None => format!("volume {name:?} is held for a {}", volume.operation.map_or("while", VolumeOperation::name)),
+        },
         Refusal::Unavailable(volume) => {
             format!("volume {name:?} is unavailable: {}", volume.status.problem().map_or("", |problem| problem))
         }

@@ -1,17 +1,22 @@
 //! The server's side of volumes: the work of each node, the nodes' reports, and the end of deleted volumes.
 
 pub mod backups;
+mod copies;
+mod grace;
 pub mod moves;
 mod purger;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+pub(super) use copies::VolumeConflicts;
 pub(super) use purger::VolumePurger;
 
 use super::{Server, ServerError};
-use pannier_model::volume::{Volume, VolumeOperation};
-use pannier_model::{NodeId, VolumeId};
+use pannier_model::volume::{Volume, VolumeOperation, VolumeStatus};
+use pannier_model::{NodeId, NodeStatus, VolumeId};
 use pannier_rpc::volumes::{VolumeReport, VolumeWork};
 use pannier_state::State;
 use pannier_state::objects::Write;
@@ -25,9 +30,10 @@ impl Server {
     /// A node gets its work again when a row changes for which [`pannier_state::Change::volume_nodes`] names it.
     pub(super) fn volume_work(&self, state: &State, node: NodeId) -> VolumeWork {
         VolumeWork {
-            volumes: state.volumes_of_node(node).cloned().collect(),
+            volumes: state.volumes_of_node(node).map(|volume| copies::for_node(state, volume)).collect(),
             moves: moves::work(state, node),
             backups: backups::work(self, state, node),
+            copies: copies::work(state, node),
         }
     }
 
@@ -35,9 +41,10 @@ impl Server {
     pub(super) async fn record_volume_report(self: &Arc<Self>, node: NodeId, report: VolumeReport) -> Result<(), ServerError> {
         let state = self.store().load();
         let own = |id: VolumeId| state.volume(id).filter(|volume| volume.node == node);
-        let write = match report {
+        let command = match report {
             VolumeReport::Move(report) => return moves::record(self, node, report).await,
             VolumeReport::Backup(report) => return backups::record(self, node, report).await,
+            VolumeReport::Copies(reported) => return Box::pin(copies::record(self, node, reported)).await,
             VolumeReport::Usage(used) => {
                 let mut known = self.volume_usage.0.lock().unwrap_or_else(PoisonError::into_inner);
                 known.extend(used.into_iter().filter(|(id, _)| own(*id).is_some()));
@@ -45,15 +52,30 @@ impl Server {
             }
             VolumeReport::Status { id, modify_index, status } => {
                 let Some(volume) = own(id).filter(|volume| volume.modify_index == modify_index) else { return Ok(()) };
-                Write::put(Volume { status, modify_time: Timestamp::now(), ..Volume::clone(volume) }).if_index(Some(modify_index))
+                let status = self.postponement(&state, volume).unwrap_or(status);
+                if status == volume.status || state.volume_conflict(volume).is_some() {
+                    return Ok(());
+                }
+                Write::put(Volume { status, modify_time: Timestamp::now(), ..Volume::clone(volume) }).if_index(Some(modify_index)).into()
             }
             VolumeReport::Purged(id) => {
                 let Some(volume) = own(id).filter(|volume| volume.operation == Some(VolumeOperation::Purge)) else { return Ok(()) };
                 self.volume_usage.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
-                Write::<Volume>::delete(id).if_index(Some(volume.modify_index))
+                copies::forget_volume(&state, volume)
             }
         };
-        self.propose(write.into()).await.map(drop)
+        self.propose(command).await.map(drop)
+    }
+
+    /// After the recovery of a cluster, a job gets no empty volume while a node that has not joined yet may have its data.
+    fn postponement(&self, state: &State, volume: &Volume) -> Option<VolumeStatus> {
+        if volume.path().is_some() || !volume.has_unique_name() {
+            return None;
+        }
+        let name = &state.nodes().find(|node| node.status == NodeStatus::Ready && self.is_orphan(node.id))?.name;
+        let reason =
+            format!("{name} may have its data, and has not joined since the recovery: join that node, or run `pannier node purge {name}`");
+        Some(VolumeStatus::Failed { reason: reason.into() })
     }
 
     /// The bytes that a volume uses. Only the leader knows them.

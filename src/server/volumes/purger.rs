@@ -1,23 +1,37 @@
-//! Ends the day in which a deleted volume can be recovered.
+//! Ends the day for which a deleted volume or a retired copy is kept.
 //!
-//! The leader records that in the volume, and only then does the node remove the data. So a node with a wrong clock removes nothing early,
-//! and no volume is recovered while its data is being removed. The node's report removes the record.
+//! The leader records that in the state, and only then does the node remove the data. So a node with a wrong clock removes nothing early,
+//! and nothing is recovered while its data is being removed. The node's report removes the record.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::copies;
+use super::grace::GracePeriods;
 use crate::Server;
-use crate::controller::{Controller, OnError, RoundError, changed, until};
-use pannier_model::volume::{RECOVERABLE_FOR, Volume, VolumeOperation};
+use crate::controller::{Controller, OnError, RoundError, changed};
+use pannier_model::volume::{Volume, VolumeOperation};
+use pannier_model::volume_copy::NodeCopies;
+use pannier_model::{NodeId, Text, VolumeId};
 use pannier_state::objects::Write;
-use pannier_state::{State, Table};
+use pannier_state::volume_copies::ListedCopy;
+use pannier_state::{Command, State, Table};
 use pannier_util::clock::Timestamp;
+
+/// The time between two rounds while something is kept.
+const INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) struct VolumePurger {
     volumes: watch::Receiver<u64>,
-    next: Option<Timestamp>,
+    copies: watch::Receiver<u64>,
+    kept: Kept,
+}
+
+pub(super) struct Kept {
+    deleted: GracePeriods<VolumeId>,
+    retired: GracePeriods<(NodeId, Text)>,
 }
 
 impl Controller for VolumePurger {
@@ -25,16 +39,16 @@ impl Controller for VolumePurger {
     const ON_ERROR: OnError = OnError::RetryAfter(Duration::from_secs(5));
 
     fn new(server: &Server) -> Self {
-        Self { volumes: server.store().watch_table(Table::Volumes), next: None }
+        let [volumes, copies] = [Table::Volumes, Table::NodeCopies].map(|table| server.store().watch_table(table));
+        Self { volumes, copies, kept: Kept::new() }
     }
 
     async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
         self.volumes.mark_unchanged();
-        let (state, now) = (server.store().load(), Timestamp::now());
-        self.next = state.volumes().filter_map(|volume| expiry(volume)).filter(|at| *at > now).min();
-        let writes: Vec<_> = state.volumes().filter_map(|volume| due(&state, volume, now)).collect();
-        for write in writes {
-            server.propose(write.into()).await.map_err(|error| RoundError::new("cannot purge a deleted volume", error))?;
+        self.copies.mark_unchanged();
+        let due = self.kept.due(&server.store().load(), Timestamp::now());
+        for command in due {
+            server.propose(command).await.map_err(|error| RoundError::new("cannot purge the old data of a volume", error))?;
         }
         Ok(())
     }
@@ -43,41 +57,47 @@ impl Controller for VolumePurger {
         tokio::select! {
             biased;
             () = changed(&mut self.volumes) => {}
-            () = until(self.next) => {}
+            () = changed(&mut self.copies) => {}
+            () = tokio::time::sleep(INTERVAL), if !self.kept.deleted.is_empty() || !self.kept.retired.is_empty() => {}
         }
     }
 }
 
-fn expiry(volume: &Volume) -> Option<Timestamp> {
-    Some(volume.deleted_at? + RECOVERABLE_FOR)
-}
-
-fn due(state: &State, volume: &Volume, now: Timestamp) -> Option<Write<Volume>> {
-    let is_purging = volume.operation == Some(VolumeOperation::Purge);
-    if !is_purging && expiry(volume)? > now {
-        return None;
+impl Kept {
+    pub(super) fn new() -> Self {
+        Self { deleted: GracePeriods::new(), retired: GracePeriods::new() }
     }
-    let write = match state.node(volume.node) {
+
+    pub(super) fn due(&mut self, state: &State, now: Timestamp) -> Vec<Command> {
+        let deleted: Vec<_> = state.volumes().filter(|volume| volume.is_deleted() && state.volume_conflict(volume).is_none()).collect();
+        self.deleted.update(deleted.iter().filter_map(|volume| Some((volume.id, volume.deleted_at?))), now);
+        self.retired.update(state.listed_copies().filter_map(period_of), now);
+        let purges = deleted.into_iter().filter_map(|volume| self.purge(state, volume, now));
+        purges.chain(state.objects::<NodeCopies>().filter_map(|list| self.expire(state, list))).collect()
+    }
+
+    fn purge(&self, state: &State, volume: &Volume, now: Timestamp) -> Option<Command> {
+        let is_purging = volume.operation == Some(VolumeOperation::Purge);
+        if !is_purging && !self.deleted.is_over(volume.id, volume.deleted_at?) {
+            return None;
+        }
         // No node will report. If it returns, it keeps the data.
-        None => Write::delete(volume.id),
-        Some(_) if is_purging => return None,
-        Some(_) => Write::put(Volume { operation: Some(VolumeOperation::Purge), modify_time: now, ..volume.clone() }),
-    };
-    Some(write.if_index(Some(volume.modify_index)))
+        if state.node(volume.node).is_none() {
+            return Some(copies::forget_volume(state, volume));
+        }
+        let purging = Volume { operation: Some(VolumeOperation::Purge), modify_time: now, ..volume.clone() };
+        (!is_purging).then(|| Write::put(purging).if_index(Some(volume.modify_index)).into())
+    }
+
+    fn expire(&self, state: &State, list: &NodeCopies) -> Option<Command> {
+        let is_over = |listed| period_of(listed).is_some_and(|(key, retired_at)| self.retired.is_over(key, retired_at));
+        let due = ListedCopy::all_of(list).filter(|listed| is_over(*listed) && state.is_expendable(*listed));
+        let added: Vec<Text> = due.map(|listed| listed.copy.path.clone()).filter(|path| !list.expired.contains(path)).collect();
+        let changed = (!added.is_empty()).then(|| NodeCopies { expired: [&list.expired[..], &added].concat(), ..list.clone() })?;
+        Some(Write::put(changed).if_index(Some(list.modify_index)).into())
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use pannier_model::{NodeId, VolumeId};
-
-    #[test]
-    fn only_a_volume_that_was_deleted_a_day_ago_is_due() {
-        let (state, deleted_at) = (State::default(), Timestamp(0));
-        let mut volume = Volume::new(VolumeId(1), "default".into(), "db".into(), NodeId(1), deleted_at);
-        assert_eq!(due(&state, &volume, deleted_at + RECOVERABLE_FOR * 100), None);
-        volume.deleted_at = Some(deleted_at);
-        assert_eq!(due(&state, &volume, deleted_at + RECOVERABLE_FOR / 2), None);
-        assert_eq!(due(&state, &volume, deleted_at + RECOVERABLE_FOR), Some(Write::delete(volume.id).if_index(Some(0))));
-    }
+fn period_of(listed: ListedCopy<'_>) -> Option<((NodeId, Text), Timestamp)> {
+    Some(((listed.list.node, listed.copy.path.clone()), listed.copy.retired_at?))
 }

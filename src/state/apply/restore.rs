@@ -23,6 +23,7 @@ impl State {
         restored.table_indexes.0 = [index; Table::COUNT];
         restored.security = self.security.clone();
         restored.objects = restored.objects.with_cluster_data_of(&self.objects);
+        restored.volume_index.copies = self.volume_index.copies.clone();
         restored.requests = self.requests.clone();
         restored.requests_by_index = self.requests_by_index.clone();
         restored.staged_restore = Default::default();

@@ -14,6 +14,7 @@ mod cluster_network;
 mod define;
 mod legacy;
 mod namespace;
+mod node_copies;
 mod node_pool;
 mod object;
 mod one_time_token;
@@ -68,5 +69,6 @@ define::tables! {
     NetworkMembers(network_members: pannier_model::cluster_network::NetworkMember),
     ServiceAddresses(service_addresses: pannier_model::cluster_network::ServiceAddress),
     Sources(sources: pannier_model::source::Source),
+    NodeCopies(node_copies: pannier_model::volume_copy::NodeCopies),
     // The order is stored: add new tables at the end.
 }

@@ -91,7 +91,7 @@ fn replace(path: &Path, may_overwrite: bool, make: &mut dyn FnMut(&Path) -> io::
 fn remove(path: &Path) -> io::Result<bool> {
     match fs::symlink_metadata(path) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(false),
-        found if found.as_ref().is_ok_and(fs::Metadata::is_dir) => fs::remove_dir_all(path).map(|()| true),
+        found if found.as_ref().is_ok_and(fs::Metadata::is_dir) => crate::removal::remove_tree(path).map(|()| true),
         _ => fs::remove_file(path).map(|()| true),
     }
 }

@@ -166,7 +166,7 @@ fn random_changes_between_passes_are_all_copied() {
                 5 => fs::rename(&one, &other),
                 6 => rustix::fs::renameat_with(CWD, &one, CWD, &other, RenameFlags::EXCHANGE).map_err(Into::into),
                 7 => symlink("missing/name", &one),
-                _ => fs::remove_file(&one).or_else(|_| fs::remove_dir_all(&one)),
+                _ => fs::remove_file(&one).or_else(|_| pannier_util::removal::remove_tree(&one)),
             });
         }
         trees.copy();

@@ -8,6 +8,7 @@ use crate::page_context::PageContext;
 use crate::{components, layout};
 use pannier_api::types::backup::BackupStatus;
 use pannier_api::types::volume::HostVolume;
+use pannier_api::types::volume_copy::{CopyState, VolumeCopy};
 use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
 use pannier_util::shell::quoted;
@@ -27,6 +28,8 @@ pub async fn list(context: &PageContext) -> Markup {
         list.retain(|volume| context.shows(&volume.namespace));
         list.compact_sort_by(|a, b| (&a.namespace, &a.name).cmp(&(&b.namespace, &b.name)));
     }
+    let copies: Vec<VolumeCopy> =
+        state.volume_copies().filter(|copy| copy.state != CopyState::InUse && context.shows(&copy.namespace)).collect();
     let content = html! {
         (components::title("Volumes", &html! {}, &html! {}))
         @if volumes.is_empty() {
@@ -35,6 +38,7 @@ pub async fn list(context: &PageContext) -> Markup {
             }))
         } @else { (table(context, &volumes)) }
         @if !deleted.is_empty() { (components::section("Deleted", "their data is kept for a day", &html! {}, &table(context, &deleted))) }
+        (unused_copies(&copies))
     };
     layout::page(context, "Volumes", ADDRESS, &content)
 }
@@ -65,7 +69,11 @@ fn table(context: &PageContext, volumes: &[HostVolume]) -> Markup {
 
 pub async fn one(context: &PageContext, id: &str) -> Option<Markup> {
     let id: pannier_model::VolumeId = id.parse().ok()?;
-    let stored = context.state.volumes().find(|volume| volume.id == id).cloned()?;
+    let Some(stored) = context.state.volumes().find(|volume| volume.id == id).cloned() else {
+        // The condition of a volume that the state lacks links here.
+        let has_copies = context.state.volume_copies().any(|copy| copy.volume_id == id.to_string());
+        return if has_copies { Some(list(context).await) } else { None };
+    };
     let of_leader = context.get_soon::<HostVolume>(&format!("/v1/volume/host/{id}?namespace=*")).await;
     let volume = of_leader.unwrap_or_else(|_| context.state.describe_volume(&stored));
     let users = context.state.volume_users(&stored);
@@ -106,9 +114,21 @@ pub async fn one(context: &PageContext, id: &str) -> Option<Markup> {
                 ("ID", html! { code { (volume.id) } }),
             ])))
         }
+        (unused_copies(&volume.other_copies))
         (backups::section(context.state.backups_of(Some(id)).as_ref(), &format!("{namespace}{}", quoted(&volume.name))))
     };
     Some(layout::page(context, &volume.name, ADDRESS, &content))
+}
+
+fn unused_copies(copies: &[VolumeCopy]) -> Markup {
+    let headings = html! { th { "Volume" } th { "State" } th { "Node" } th { "Copy" } };
+    let rows = html! {
+        @for copy in copies {
+            tr { td class="wraps" { b { (copy.name) } } td { (copy.state.name()) } td { (copy.node_name) } td class="wraps" { code { (copy.id) } } }
+        }
+    };
+    let note = "pannier volume adopt COPY uses one";
+    html! { @if !copies.is_empty() { (components::section("Other copies", note, &html! {}, &components::table(&headings, &rows))) } }
 }
 
 fn state(volume: &HostVolume) -> Markup {

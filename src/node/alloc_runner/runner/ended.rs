@@ -45,7 +45,7 @@ impl EndedAllocation {
 
     /// Whether a replacement may still take over its files.
     pub fn has_sticky_disk(&self) -> bool {
-        self.assignment.job.group(&self.assignment.allocation.group).is_some_and(|group| group.ephemeral_disk.sticky)
+        crate::ephemeral_disk::is_sticky(&self.assignment)
     }
 
     /// Creates a runner again. It has nothing to write or report.

@@ -18,7 +18,7 @@ use pannier_rpc::volumes::{VolumeReport, VolumeWork};
 use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
 use pannier_util::task::OwnedTask;
-use pannier_volumes::{Store, VolumeError};
+use pannier_volumes::VolumeError;
 
 /// A leader may accept a report and drop it, if its state is older than this node's. So reports are repeated until they have an effect.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -54,8 +54,8 @@ async fn follow(context: Arc<Context>, work: WorkReceiver, row: Arc<VolumeMove>)
     };
     drop(lock.lock().await);
     loop {
-        let (store, current, row) = (context.store.clone(), work.borrow().clone().unwrap_or_default(), Arc::clone(&ended));
-        match on_disk(move || clean_up(&store, &current, &row)).await {
+        let (own, current, row) = (Arc::clone(&context), work.borrow().clone().unwrap_or_default(), Arc::clone(&ended));
+        match on_disk(move || clean_up(&own, &current, &row)).await {
             Ok(()) => break,
             Err(error) => tracing::warn!(error, "cannot clean up after the move of a volume, will try again"),
         }
@@ -65,11 +65,14 @@ async fn follow(context: Arc<Context>, work: WorkReceiver, row: Arc<VolumeMove>)
 }
 
 /// A complete copy is only ever retired, and never if the servers name it as the one in use.
-fn clean_up(store: &Store, work: &VolumeWork, row: &VolumeMove) -> Result<(), VolumeError> {
+fn clean_up(context: &Context, work: &VolumeWork, row: &VolumeMove) -> Result<(), VolumeError> {
+    let (store, records) = (&context.store, &context.shared.volumes.records);
     for moved in &row.volumes {
         let unused = if row.phase == MovePhase::Done { moved.source_copy } else { row.number };
         store.discard_staging(moved.id, row.number)?;
-        if work.volume(moved.id).is_none_or(|volume| volume.copy != unused) {
+        // A restored state may have a move whose copy has come into use since.
+        let is_used_later = records.generation((moved.id, unused)) >= Some(row.number);
+        if !is_used_later && work.volume(moved.id).is_none_or(|volume| volume.copy != unused) {
             store.retire(moved.id, unused, Timestamp::now())?;
         }
     }

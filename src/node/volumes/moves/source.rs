@@ -39,7 +39,9 @@ pub fn send_pass(shared: &Arc<Shared>, request: PassRequest) -> Result<File, Nod
     if is_last && (row.phase == MovePhase::Copying || !shared.volumes.users(volume).is_empty()) {
         return Err(NodeError::VolumeInUse(volume));
     }
-    let root = shared.config.volume_store().path(volume, moved.source_copy);
+    let store = shared.config.volume_store();
+    let root = store.path(volume, moved.source_copy);
+    store.check_disk().map_err(|error| NodeError::Directory { path: root.clone(), source: std::io::Error::other(error) })?;
     let (shared, path) = (Arc::clone(shared), root.clone());
     let sending = transfer::piped(move |output| {
         let passes = &shared.volumes.sent_passes;

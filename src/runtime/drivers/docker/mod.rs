@@ -20,7 +20,6 @@ mod settings;
 mod tests;
 mod unsupported;
 
-use std::fs;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
@@ -91,7 +90,7 @@ impl DockerDriver {
         if built.is_err() {
             crate::kept_root::save(&context.run_dir);
             // The directory may not exist.
-            let _ = fs::remove_dir_all(&context.run_dir);
+            let _ = pannier_util::removal::remove_tree(&context.run_dir);
         }
         built
     }

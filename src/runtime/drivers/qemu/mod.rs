@@ -253,7 +253,7 @@ impl TaskDriver for QemuDriver {
             let plan = self.plan(context);
             if plan.is_err() {
                 // The directory may not exist.
-                let _ = fs::remove_dir_all(&context.run_dir);
+                let _ = pannier_util::removal::remove_tree(&context.run_dir);
             }
             plan
         }

@@ -30,7 +30,7 @@ struct Staging(PathBuf);
 
 impl Drop for Staging {
     fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+        let _ = pannier_util::removal::remove_tree(&self.0);
     }
 }
 

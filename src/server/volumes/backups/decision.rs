@@ -162,7 +162,7 @@ pub(super) fn writes(state: &State, row: Backups, volume: Option<Volume>, now: T
             Some(_) => Some(VolumeOperation::Restore),
             None => None,
         };
-        volume.is_held = row.holds_volume();
+        volume.is_held = row.holds_volume() || volume.conflict.is_some();
         if state.volume(volume.id).is_none_or(|stored| **stored != volume) {
             let index = volume.modify_index;
             writes.push(Write::put(Volume { modify_time: now, ..volume }).if_index(Some(index)).into());

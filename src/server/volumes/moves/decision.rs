@@ -108,6 +108,9 @@ fn obstacle(state: &State, row: &VolumeMove) -> Option<String> {
             None => return Some(format!("node {} has left the cluster", id.short())),
         }
     }
+    if let Some(conflict) = volumes(state, row).find_map(|volume| state.volume_conflict(volume)) {
+        return Some(conflict.message());
+    }
     let is_intact = |moved: &MovedVolume| {
         state.volume(moved.id).is_some_and(|volume| {
             (volume.node, volume.copy, volume.operation) == (row.source, moved.source_copy, Some(VolumeOperation::Move))

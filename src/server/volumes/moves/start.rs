@@ -39,9 +39,8 @@ pub(super) fn new_move(state: &State, volume: &Arc<Volume>, target: Option<NodeI
         }
         None => pick_target(state, &volumes, now).map_err(|reason| format!("no node can take volume {:?}: {reason}", volume.name))?,
     };
-    // The index of the log only grows. So even the copy that a forgotten move has left on a node has another number.
-    let numbers = state.objects::<VolumeMove>().map(|row| row.number).chain(volumes.iter().map(|volume| volume.copy));
-    let number = numbers.max().unwrap_or(0).max(state.index() as u32).checked_add(1).ok_or("there is no number left for a copy")?;
+    let numbers = state.objects::<VolumeMove>().map(|row| row.number).chain(volumes.iter().map(|volume| state.last_generation(volume)));
+    let number = numbers.max().unwrap_or(0).checked_add(1).ok_or("there is no number left for a copy")?;
     Ok(VolumeMove {
         number,
         namespace: volume.namespace.clone(),
@@ -96,6 +95,8 @@ fn check_movable(state: &State, volume: &Volume) -> Result<(), String> {
         "a system job has made it for its node".to_owned()
     } else if let Some(operation) = volume.operation {
         format!("a {} is running; try again after it", operation.name())
+    } else if let Some(conflict) = state.volume_conflict(volume) {
+        conflict.message()
     } else if volume.is_held {
         "it waits for a restore".to_owned()
     } else if !matches!(volume.status, VolumeStatus::Ready { .. }) {

@@ -1,0 +1,113 @@
+//! When old data is removed, and when the disks contradict the state.
+
+use super::copies;
+use super::purger::Kept;
+use pannier_model::volume::{RECOVERABLE_FOR, VolumeOperation, VolumeStatus};
+use pannier_model::volume_copy::{CopyRecord, NodeCopies, VolumeCopy};
+use pannier_model::{NodeId, NodeStatus, Volume, VolumeId, fixtures};
+use pannier_state::objects::Write;
+use pannier_state::volume_copies::Conflict;
+use pannier_state::{Command, State};
+use pannier_util::clock::Timestamp;
+
+const NOW: Timestamp = Timestamp(100);
+const DB: VolumeId = VolumeId(1);
+
+fn volume(node: u128, copy: u32) -> Volume {
+    let status = VolumeStatus::Ready { path: format!("/{copy}").into(), size: 0 };
+    Volume { status, copy, ..Volume::new(DB, "default".into(), "db".into(), NodeId(node), NOW) }
+}
+
+fn state_with(volume: Volume) -> State {
+    let mut state = State::default();
+    for id in [1, 2] {
+        state.must(Command::RegisterNode { node: Box::new(fixtures::node(id)), evaluations: Vec::new(), at: NOW });
+    }
+    state.must(Write::put(volume).into());
+    state
+}
+
+/// The node of `recorded` reports this one copy.
+fn report(state: &mut State, recorded: Volume, retired_at: Option<Timestamp>, replaced_by: u32) {
+    let (node, volume, number, path) = (recorded.node, recorded.id, recorded.copy, recorded.path().unwrap().clone());
+    let record = Some(CopyRecord { volume: recorded.into(), seen_at: state.index() + 1, replaced_by });
+    let copies = vec![VolumeCopy { volume, number, path, retired_at, record }];
+    state.must(Write::put(NodeCopies { copies, ..NodeCopies::new(node, "node".into()) }).into());
+}
+
+/// Checks that nothing is due after half a day, and applies what is due after a whole one.
+async fn pass_a_day(state: &mut State) {
+    let mut kept = Kept::new();
+    for _ in 0..2 {
+        assert_eq!(kept.due(state, NOW), []);
+        tokio::time::advance(RECOVERABLE_FOR / 2).await;
+    }
+    kept.due(state, NOW).into_iter().for_each(|command| _ = state.must(command));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_volume_that_was_deleted_a_day_ago_is_due() {
+    let deleted = Volume { deleted_at: Some(NOW), ..volume(1, 0) };
+    for (row, on_disk, is_purged) in [
+        (volume(1, 0), volume(1, 0), false),
+        (deleted.clone(), deleted.clone(), true),
+        (deleted.clone(), volume(1, 0), false),
+        (deleted, volume(2, 7), false),
+    ] {
+        let mut state = state_with(row);
+        report(&mut state, on_disk, None, 0);
+        pass_a_day(&mut state).await;
+        assert_eq!(state.volume(DB).unwrap().operation, is_purged.then_some(VolumeOperation::Purge));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retired_copy_stays_for_a_day_and_while_its_successor_cannot_be_used() {
+    let missing = VolumeStatus::Unavailable { path: "/7".into(), size: 0, reason: "no disk".into() };
+    for (row, status, is_removed) in [
+        (volume(2, 7), NodeStatus::Ready, true),
+        (volume(2, 7), NodeStatus::Down, false),
+        (volume(1, 0), NodeStatus::Ready, false),
+        (Volume { status: missing, ..volume(2, 7) }, NodeStatus::Ready, false),
+        (Volume { id: VolumeId(2), ..volume(2, 7) }, NodeStatus::Ready, false),
+    ] {
+        let mut state = state_with(row);
+        report(&mut state, volume(1, 0), Some(NOW), 7);
+        report(&mut state, volume(2, 7), None, 0);
+        state.must(Command::SetNodeStatus {
+            node: NodeId(2),
+            status,
+            description: "".into(),
+            evaluations: Vec::new(),
+            at: NOW,
+            event: None,
+        });
+        pass_a_day(&mut state).await;
+        assert_eq!(copies::work(&state, NodeId(1)).unwrap().to_remove.len(), usize::from(is_removed));
+    }
+}
+
+#[test]
+fn a_replaced_copy_is_not_used_before_its_successor_is_reported_unless_it_is_adopted() {
+    let mut state = state_with(volume(1, 0));
+    report(&mut state, volume(1, 0), None, 700);
+    assert!(copies::for_node(&state, state.volume(DB).unwrap()).is_held);
+    let writes = state.adopt_copy(state.listed_copies().next().unwrap(), None, NOW).unwrap().writes;
+    state.must(Command::WriteObjects { writes });
+    report(&mut state, volume(2, 700), None, 0);
+    assert!(!copies::for_node(&state, state.volume(DB).unwrap()).is_held);
+}
+
+#[test]
+fn an_unknown_volume_stops_only_an_earlier_one_of_its_name_and_that_keeps_its_data() {
+    let mut state = state_with(volume(1, 0));
+    let unknown =
+        |age: i64| Volume { id: VolumeId(2), create_time: Timestamp(NOW.0 - age), create_index: (3 - age) as u64, ..volume(1, 0) };
+    report(&mut state, unknown(1), None, 0);
+    assert!(state.volume_conflict(state.volume(DB).unwrap()).is_none());
+    report(&mut state, unknown(-9), None, 0);
+    let Some(Conflict::Namesake(copy)) = state.volume_conflict(state.volume(DB).unwrap()) else { panic!("no conflict") };
+    let adoption = state.adopt_copy(copy, None, NOW).unwrap();
+    state.must(Command::WriteObjects { writes: adoption.writes });
+    assert_eq!(["db", &adoption.renamed[0]].map(|name| state.volume_named("default", name).unwrap().id), [VolumeId(2), DB]);
+}

@@ -1,0 +1,148 @@
+//! No restored state, clean-up or missing disk loses or hides the data of a volume.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use pannier_kit::cluster::can_filter;
+use pannier_kit::comes_true;
+use pannier_kit::ledger::{Ledger, run_seed};
+use serde_json::{Value, json};
+
+fn running(test: &str) -> Option<Ledger> {
+    let ledger = Ledger::start(test, false)?;
+    snapshot(&ledger, "save", "empty");
+    ledger.submit();
+    ledger.wait_for_writes();
+    Some(ledger)
+}
+
+fn snapshot(ledger: &Ledger, verb: &str, name: &str) -> String {
+    ledger.must(&["operator", "snapshot", verb, &ledger.file(name)])
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}
+
+fn restore_backup(ledger: &Ledger, node: &str) {
+    ledger.allow_older_data();
+    ledger.must(&["volume", "restore", "-yes", "-node", node, "rows"]);
+    ledger.wait_for_writes();
+}
+
+fn delete(ledger: &Ledger) {
+    ledger.must(&["job", "stop", "-detach", "store"]);
+    assert!(comes_true(|| ledger.attempt(&["volume", "delete", "-yes", "rows"]).is_ok()));
+}
+
+/// `scripts/soak-recovery` runs other seeds.
+#[test]
+fn no_sequence_of_acts_and_faults_loses_or_hides_a_write() {
+    let setting = |name: &str, default: u64| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
+    if can_filter() {
+        run_seed(setting("PANNIER_SEED", 1), setting("PANNIER_STEPS", 10) as usize);
+    }
+}
+
+#[test]
+fn an_older_state_starts_no_task_on_an_outdated_copy_even_while_the_newer_one_is_away() {
+    let Some(mut ledger) = running("outdated") else { return };
+    let ([_, second], outdated) = (ledger.nodes(), text(&ledger.volume()["HostPath"]));
+    ledger.must(&["volume", "backup", "rows"]);
+    snapshot(&ledger, "save", "old");
+    restore_backup(&ledger, second);
+    ledger.cluster.cut_power(second);
+
+    snapshot(&ledger, "restore", "old");
+    ledger.wait_for_problem(&format!("the newest data is on {second}"));
+    ledger.cluster.start(second);
+    assert!(comes_true(|| ledger.attempt(&["volume", "adopt", "rows"]).is_ok()));
+    ledger.wait_for_writes();
+
+    let left = &ledger.volume()["OtherCopies"][0];
+    assert_eq!((&left["Path"], &left["State"]), (&json!(outdated), &json!("unused")));
+    ledger.must(&["volume", "discard", "-yes", &text(&left["ID"])]);
+    assert!(comes_true(|| !Path::new(&outdated).exists()));
+    ledger.check();
+}
+
+#[test]
+fn a_state_without_the_volume_makes_no_empty_one() {
+    let Some(ledger) = running("unknown") else { return };
+    let id = ledger.volume()["ID"].clone();
+    let plan = ledger.must(&["operator", "snapshot", "restore", "-dry-run", "-json", &ledger.file("empty")]);
+    let plan: Value = serde_json::from_str(&plan).unwrap();
+    assert_eq!((&plan["StoppedJobs"], &plan["VolumesToAdopt"]), (&json!(["store"]), &json!(["rows"])));
+    assert_eq!(ledger.volume()["ID"], id);
+
+    assert!(snapshot(&ledger, "restore", "empty").contains("These jobs stop:\n  store\n"));
+    fs::write(ledger.file("volume.hcl"), "name = \"rows\"").unwrap();
+    assert!(ledger.attempt(&["volume", "create", &ledger.file("volume.hcl")]).unwrap_err().contains("pannier volume adopt"));
+    ledger.submit();
+    assert!(comes_true(|| ledger.volume()["State"] == "unavailable"));
+    ledger.wait_for_problem("Volume rows is missing from the cluster's state");
+    ledger.must(&["volume", "adopt", "rows"]);
+    ledger.wait_for_writes();
+    assert_eq!(ledger.list("/v1/volumes").iter().map(|volume| &volume["ID"]).collect::<Vec<_>>(), [&id]);
+}
+
+#[test]
+fn a_volume_that_was_used_after_its_deletion_is_not_purged() {
+    let Some(ledger) = running("revived") else { return };
+    delete(&ledger);
+    snapshot(&ledger, "save", "deleted");
+    ledger.must(&["volume", "recover", "rows"]);
+    ledger.submit();
+    ledger.wait_for_writes();
+
+    snapshot(&ledger, "restore", "deleted");
+    assert!(ledger.attempt(&["volume", "delete", "-yes", "-purge", "rows"]).unwrap_err().contains("was used afterwards"));
+    ledger.wait_for_problem("pannier volume adopt");
+    ledger.must(&["volume", "adopt", "rows"]);
+    ledger.submit();
+    ledger.wait_for_writes();
+}
+
+#[test]
+fn an_adoption_undoes_a_restore_and_a_purge_spares_a_registered_copy() {
+    let Some(ledger) = running("undo") else { return };
+    let ([node, _], first) = (ledger.nodes(), PathBuf::from(text(&ledger.volume()["HostPath"])));
+    ledger.must(&["volume", "backup", "rows"]);
+    fs::write(first.join("later"), "").unwrap();
+    restore_backup(&ledger, node);
+    let (second, retired) = (text(&ledger.volume()["HostPath"]), text(&ledger.volume()["OtherCopies"][0]["ID"]));
+    assert!(ledger.attempt(&["volume", "adopt", &retired]).unwrap_err().contains("pannier job stop store"));
+    ledger.must(&["job", "stop", "store"]);
+    ledger.allow_older_data();
+    ledger.must(&["volume", "adopt", &retired]);
+    ledger.submit();
+    ledger.wait_for_writes();
+    assert!(Path::new(&text(&ledger.volume()["HostPath"])).join("later").exists());
+
+    fs::write(ledger.file("volume.hcl"), format!("name = \"saved\"\nnode_id = {node:?}\nhost_path = {second:?}")).unwrap();
+    ledger.must(&["volume", "register", &ledger.file("volume.hcl")]);
+    delete(&ledger);
+    ledger.must(&["volume", "delete", "-yes", "-purge", "rows"]);
+    assert!(comes_true(|| ledger.list("/v1/volumes?deleted=true").is_empty()));
+    assert!(!first.exists() && Path::new(&second).join("rows").exists());
+}
+
+#[test]
+fn a_node_without_its_disk_makes_no_volume_and_uses_no_old_copy_below_the_mount_point() {
+    let Some(mut ledger) = running("no-disk") else { return };
+    let [node, _] = ledger.nodes();
+    let (directory, old) = (ledger.volumes_dir(node), ledger.file("old"));
+    ledger.cluster.agent(node).shell(&format!("cp -a {directory:?} {old}"));
+    ledger.cluster.reboot(node);
+    ledger.wait_for_writes();
+
+    ledger.boot_without_disk(node);
+    fs::write(ledger.file("volume.hcl"), format!("name = \"new\"\nnode_id = {node:?}")).unwrap();
+    let is_refused = || ledger.attempt(&["volume", "create", &ledger.file("volume.hcl")]).unwrap_err().contains("is not mounted");
+    assert!(comes_true(is_refused));
+    assert_eq!(ledger.cluster.agent(node).shell(&format!("ls {directory:?}; cp -a {old}/. {directory:?}")), "");
+    assert!(is_refused() && ledger.attempt(&["volume", "backup", "rows"]).is_err());
+    ledger.wait_for_problem("Volume rows is unavailable");
+    ledger.cluster.agent(node).shell(&format!("umount {directory:?}"));
+    ledger.wait_for_writes();
+}
