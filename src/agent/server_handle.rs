@@ -9,8 +9,10 @@ use super::driver_check;
 use pannier_api::handles::{Peer, PendingResult, ServerHandle, ServerStatus};
 use pannier_history::{Collected, Query};
 use pannier_model::auth_method::AuthMethod;
+use pannier_model::boot::RefusedClone;
 use pannier_model::node_usage::NodeUsage;
 use pannier_model::route_tags::EntryPoints;
+use pannier_model::source::SyncOptions;
 use pannier_model::variable::{Items, SealedItems, Variable};
 use pannier_model::volume::Volume;
 use pannier_model::{Job, JobKey, NodeId, Text, VolumeId};
@@ -119,8 +121,8 @@ impl ServerHandle for LocalServer {
         self.server.open_auth_secrets(state, method)
     }
 
-    fn sync_source(&self, name: &str, force: bool) -> PendingResult<'_, ()> {
-        self.server.sync_requests().add(name, force).map(|ended| ended.map_err(|_| ServerError::NoLeader)).boxed()
+    fn sync_source(&self, name: &str, options: SyncOptions) -> PendingResult<'_, ()> {
+        self.server.sync_requests().add(name, options).map(|ended| ended.map_err(|_| ServerError::NoLeader)).boxed()
     }
 
     fn ingress_problems(&self) -> Vec<(String, String)> {
@@ -137,6 +139,10 @@ impl ServerHandle for LocalServer {
 
     fn history<'a>(&'a self, query: &'a Query, node: Option<NodeId>) -> PendingResult<'a, Collected> {
         self.server.history(query, node).map(Ok).boxed()
+    }
+
+    fn refused_clones(&self) -> Vec<RefusedClone> {
+        self.server.refused_clones()
     }
 
     fn node_usage(&self) -> BTreeMap<NodeId, NodeUsage> {

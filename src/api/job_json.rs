@@ -3,16 +3,19 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
+use axum::http::header::USER_AGENT;
 use serde_json::Value;
 
 use super::ApiError;
 use super::call::Call;
 use crate::objects::namespaces;
+use crate::router::is_own_client;
+use crate::types::job::JobSubmission;
 use crate::{job_credentials, job_privileges};
 use pannier_auth::{Capability, Resource};
 use pannier_jobspec::diff::Updates;
 pub use pannier_jobspec::json::shape::names_node_pool;
-use pannier_jobspec::{Diagnostic, Severity, VariableFile, VariableSources};
+use pannier_jobspec::{Diagnostic, Severity, VariableFile, VariableSources, meta_notation};
 use pannier_model::{Job, JobKey, MebiBytes, Text};
 use pannier_scheduler::ChangeCounts;
 use pannier_state::State;
@@ -35,6 +38,37 @@ pub fn to_value(job: &Job) -> Value {
         value["ImageTags"] = serde_json::to_value(crate::images::follow::describe(job)).unwrap_or_default();
     }
     value
+}
+
+/// A job for a caller who may submit it again. pannier's own clients keep all fields, and those of earlier releases would take the notation
+/// for metadata.
+pub fn for_round_trip(call: &Call, mut job: Value) -> Value {
+    if !is_own_client(&call.headers) {
+        meta_notation::add(&mut job);
+    }
+    job
+}
+
+/// `nomad job start` parses the source of a stopped job, and fails at pannier's own blocks in HCL. It gets this JSON instead. A source with
+/// the notation was written for such clients, and stays: they may compare it with their file.
+pub fn source_for_start(call: &Call, job: &Job, submission: &JobSubmission) -> Option<String> {
+    let is_go_client = call.headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Go-http-client/"));
+    if !is_go_client || !job.stop || submission.format == "json" || submission.source.contains(meta_notation::KEY) {
+        return None;
+    }
+    let mut value = to_value(&Job { stop: false, ..job.clone() });
+    meta_notation::add(&mut value).then(|| format!("{value:#}"))
+}
+
+/// The warning for a client that has read pannier's own fields from the JSON in `source`, and has sent none of them.
+pub fn dropped_fields(source: &str, job: &Job) -> Option<String> {
+    let mut written: Value = serde_json::from_str(source).ok()?;
+    let mut written = written.get_mut("Job").map(Value::take).unwrap_or(written);
+    (meta_notation::add(&mut written) && !meta_notation::add(&mut to_value(job))).then(|| {
+        "the job's source has fields that only pannier knows, and your client has dropped them: \
+         convert the file with `pannier job run -output -json FILE`, which copies them to `meta`"
+            .to_owned()
+    })
 }
 
 /// The difference between two versions of a job. `changes` has the scheduler's actions by group.
@@ -108,7 +142,10 @@ pub fn from_request(call: &Call, capability: Capability, mut value: Value) -> Re
     if namespace.is_empty() || (namespace == "default" && call.query.get("namespace") != Some("*")) {
         fields.insert("Namespace".to_owned(), Value::String(call.one_namespace()?.to_string()));
     }
-    checked(call, &call.api.server.store().load(), capability, value)
+    let state = call.api.server.store().load();
+    let mut parsed = checked(call, &state, capability, value)?;
+    parsed.warnings.extend(crate::volumes::renames::warnings(call, &state, &parsed.job));
+    Ok(parsed)
 }
 
 /// As [`from_request`], for a job that has its namespace, and for a state that need not be the cluster's.
@@ -119,6 +156,9 @@ pub fn checked(call: &Call, state: &State, capability: Capability, value: Value)
     // The tasks of a child have the identity of its parent, and can read its variables.
     if let Some(parent) = &parsed.job.parent_id {
         call.require(capability, Resource::Job(&JobKey { namespace: parsed.job.key.namespace.clone(), id: parent.clone() }))?;
+    }
+    if let Some(current) = state.job(&parsed.job.key) {
+        pannier_jobspec::json::zero_values::keep_equivalent_blocks(&mut parsed.job, current);
     }
     // Routes from tags need the same privileges as `ingress` blocks.
     if let Some(entry_points) = call.api.server.tag_entry_points() {

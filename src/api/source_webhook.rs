@@ -9,7 +9,7 @@ use sha2::Sha256;
 
 use crate::ApiError;
 use crate::call::{Call, HandlerResult};
-use pannier_model::source::{Source, WEBHOOK_SECRET_ITEM};
+use pannier_model::source::{Source, SyncOptions, WEBHOOK_SECRET_ITEM};
 
 pub const TEMPLATE: &str = "/v1/source/{name}/webhook";
 
@@ -45,7 +45,7 @@ pub async fn receive(call: Call) -> HandlerResult {
         return Ok((StatusCode::OK, "The source is paused.").into_response());
     }
     // All requests that arrive during a sync cause one more. A forge does not wait long for the response.
-    drop(call.api.server.sync_source(&source.name, false));
+    drop(call.api.server.sync_source(&source.name, SyncOptions::default()));
     Ok((StatusCode::OK, "The repository is being polled.").into_response())
 }
 

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use serde_json::{Value, json};
 
 use crate::directory::{Directory, Object};
-use crate::plan::{Action, ApplyPlanRequest, ApplyPlanResponse, Kind, Step, VariableStep};
+use crate::plan::{Action, ApplyPlanRequest, ApplyPlanResponse, Kind, RemovedJob, Step, VariableStep};
 use crate::project_variables;
 use pannier_config::{Diagnostic, Severity, reading};
 use pannier_util::percent;
@@ -49,11 +49,13 @@ pub trait Api: Sync {
     fn send(&self, request: Request) -> Response<'_>;
 }
 
+#[derive(Default)]
 pub struct Plan {
     /// One for each object, in the order of writing. `step.object` is an index into the directory's objects. Diffs have no secrets.
     pub steps: Vec<Step>,
     /// The problems of the directory and of all steps, with file and line.
     pub problems: Vec<Diagnostic>,
+    pub removed: Vec<RemovedJob>,
 }
 
 impl Plan {
@@ -62,31 +64,48 @@ impl Plan {
         self.problems.iter().any(|problem| problem.severity == Severity::Error)
     }
 
+    /// Turns the warnings about empty volumes into errors. `help` says how to confirm them.
+    pub fn refuse_empty_volumes(&mut self, help: &str) {
+        for step in self.steps.iter().filter(|step| !step.empty_volumes.is_empty()) {
+            for problem in
+                self.problems.iter_mut().filter(|problem| problem.file == step.file && step.empty_volumes.contains(&problem.message))
+            {
+                (problem.severity, problem.help) = (Severity::Error, Some(help.to_owned()));
+            }
+        }
+    }
+
     pub fn changes(&self) -> impl Iterator<Item = &Step> {
         self.steps.iter().filter(|step| step.action != Action::None)
     }
 }
 
-/// Asks the leader what would change. With `dry_run`, a missing right to write is only a warning.
+/// Asks the leader what would change. With `dry_run`, a missing right to write is only a warning. `source` names the source that
+/// syncs the directory; the leader knows it in the requests of a sync.
 ///
 /// # Errors
 /// The request has failed as a whole. The errors of objects are in the plan.
-pub async fn plan(api: &dyn Api, directory: &Directory, dry_run: bool) -> Result<Plan, Failure> {
-    let mut plan = Plan { steps: Vec::new(), problems: directory.problems.clone() };
+pub async fn plan(api: &dyn Api, directory: &Directory, dry_run: bool, source: Option<String>) -> Result<Plan, Failure> {
+    let mut plan = Plan { problems: directory.problems.clone(), ..Plan::default() };
     if directory.objects.is_empty() {
         return Ok(plan);
     }
-    let request = ApplyPlanRequest { objects: directory.objects.iter().map(|object| object.content.clone()).collect(), dry_run };
+    let objects = directory.objects.iter().map(|object| object.content.clone()).collect();
+    let request = ApplyPlanRequest { objects, dry_run, source, path: directory.path.clone() };
     let body = serde_json::to_vec(&request).map_err(|error| Failure::of(&error))?;
     let target = format!("/v1/apply/plan?namespace={}", percent::encode(&directory.namespace));
     let response = send(api, Request { method: Method::Put, target, body }).await?;
-    plan.steps = reading::read::<ApplyPlanResponse>(&response).map_err(|error| Failure::of(&error))?.steps;
+    ApplyPlanResponse { steps: plan.steps, removed: plan.removed } = reading::read(&response).map_err(|error| Failure::of(&error))?;
+    // The job of a file with an error only seems to be removed.
+    if directory.has_errors() {
+        plan.removed.clear();
+    }
     for step in &mut plan.steps {
         let object = object_of(directory, step)?;
         directory.secrets.hide_in_diff(&mut step.diff);
         step.errors.iter_mut().for_each(|error| directory.secrets.hide_in_text(&mut error.message));
         step.warnings.retain(|warning| !object.reported.iter().any(|reported| warning.starts_with(reported.as_str())));
-        step.warnings.iter_mut().for_each(|warning| directory.secrets.hide_in_text(warning));
+        step.warnings.iter_mut().chain(&mut step.empty_volumes).for_each(|warning| directory.secrets.hide_in_text(warning));
         plan.problems.extend(step.warnings.iter().map(|warning| object.diagnostic(Severity::Warning, warning, 0)));
         plan.problems.extend(step.errors.iter().map(|error| object.diagnostic(Severity::Error, &error.message, error.line)));
     }

@@ -42,6 +42,12 @@ pub struct ApplyPlanRequest {
     pub objects: Vec<ApplyObject>,
     /// The caller will not write. A missing right to write is then only a warning.
     pub dry_run: bool,
+    /// The source that syncs this directory. Without it, the leader looks for one with this `Path` and with one of the jobs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
+    /// The directory in its repository.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub path: String,
 }
 
 /// An object as its file describes it.
@@ -68,6 +74,34 @@ pub struct ApplyObject {
 pub struct ApplyPlanResponse {
     /// One for each object, in the order in which they must be written.
     pub steps: Vec<Step>,
+    pub removed: Vec<RemovedJob>,
+}
+
+/// A running job of the directory's source that has no file any more.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ApplyRemovedJob"))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RemovedJob {
+    pub source: String,
+    pub name: String,
+    /// The file that it had.
+    pub file: String,
+    /// Whether the source stops it.
+    pub pruned: bool,
+    /// Its volumes to which no job of the directory writes. They keep their data.
+    pub volumes: Vec<String>,
+}
+
+impl RemovedJob {
+    pub fn sentence(&self) -> String {
+        let Self { source, name, file, pruned, volumes } = self;
+        let job = format!("the job {name:?} ({file})");
+        match (pruned, volumes.is_empty()) {
+            (false, _) => format!("The source {source} has no file for {job} any more, and lets it run."),
+            (true, true) => format!("The source {source} prunes {job}."),
+            (true, false) => format!("The source {source} prunes {job}. Its data stays in {}.", volumes.join(", ")),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,6 +145,8 @@ pub struct Step {
     /// Why the object cannot be written.
     pub errors: Vec<StepError>,
     pub warnings: Vec<String>,
+    /// Those of the warnings that need a confirmation: the job gets an empty volume in place of one with data.
+    pub empty_volumes: Vec<String>,
 }
 
 impl Step {

@@ -28,6 +28,7 @@ mod tests;
 use hcl_edit::Span;
 use hcl_edit::structure::{Block, Structure};
 
+pub use self::decode::meta_notation;
 pub use self::files::FileAccess;
 pub use self::hcl::variables::{DeclaredVariable, VariableFile, VariableSources};
 pub use self::kept_variables::KeptVariables;
@@ -211,9 +212,10 @@ fn read(input: &Input<'_>, text: &str, origin: Option<&Origin>) -> Result<Parsed
     if !decoder.report.is_empty() {
         return Err(decoder.report.into_list());
     }
-    let (spans, odd) = (decoder.spans, decoder.odd);
+    let (spans, mut odd) = (decoder.spans, decoder.odd);
     let place = SourceText { file: file.to_owned(), source: text.to_owned(), origin: origin.cloned(), spans };
-    let api = serde_json::Value::Object(api);
+    let mut api = serde_json::Value::Object(api);
+    odd.extend(meta_notation::expand(&mut api).map_err(|problems| place.locate(&problems))?);
     let built = json::job_from_api_value(api.clone()).map_err(|problems| place.locate(&problems))?;
     let mut warnings = place.locate(&odd);
     warnings.extend(place.locate(&built.warnings));

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::actor::Actor;
 use super::security::Digest;
-use super::{Job, Text};
+use super::{Job, JobStatus, Text};
 use pannier_util::clock::Timestamp;
 
 /// The item of a source's variable that has the secret of its webhook. Without it, the source has no webhook.
@@ -65,6 +65,15 @@ pub enum SourceOwner {
     Root,
     /// A caller that needed no token. The source has the rights of a user on the leader's machine.
     WithoutToken,
+}
+
+/// What a user has confirmed for one sync.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SyncOptions {
+    /// Accepts an older commit, and also applies the files of drifted and reverted jobs.
+    pub force: bool,
+    /// Lets jobs start on empty volumes in place of volumes with data.
+    pub start_empty: bool,
 }
 
 /// The result of the last sync. It has no time of the last poll, because a poll without news writes nothing.
@@ -151,6 +160,12 @@ pub enum SourceJobState {
 }
 
 impl SourceJob {
+    /// Whether `job` is the one that the source has applied, and is neither stopped nor finished.
+    pub fn is_running_as(&self, job: &Job) -> bool {
+        let has_ended = job.stop || (self.runs_once && job.status == JobStatus::Dead);
+        self.digest.is_some() && job.create_index <= self.job_index && !has_ended
+    }
+
     /// Notes that the version `job` at `job_index` is as the input with this digest describes it.
     pub fn set_applied(&mut self, digest: Digest, commit: &Text, job_index: u64, job: Option<&Job>) {
         if self.digest != Some(digest) {

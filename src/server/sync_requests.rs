@@ -6,6 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::{oneshot, watch};
 
 use pannier_model::Text;
+use pannier_model::source::SyncOptions;
 
 #[derive(Default)]
 pub struct SyncRequests {
@@ -16,17 +17,18 @@ pub struct SyncRequests {
 /// All requests for one source since its last sync began.
 #[derive(Default)]
 pub struct SyncRequest {
-    pub force: bool,
+    pub options: SyncOptions,
     waiting: Vec<oneshot::Sender<()>>,
 }
 
 impl SyncRequests {
     /// The result resolves after a sync that has begun after this call. It fails if that sync is cancelled.
-    pub fn add(&self, source: &str, force: bool) -> oneshot::Receiver<()> {
+    pub fn add(&self, source: &str, options: SyncOptions) -> oneshot::Receiver<()> {
         let (sender, receiver) = oneshot::channel();
         let mut all = self.lock();
         let request = all.entry(source.into()).or_default();
-        request.force |= force;
+        request.options.force |= options.force;
+        request.options.start_empty |= options.start_empty;
         request.waiting.retain(|sender| !sender.is_closed());
         request.waiting.push(sender);
         // `wait` takes the two locks in the other order.

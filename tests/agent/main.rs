@@ -44,6 +44,7 @@ mod names;
 mod nomad_api;
 mod nomad_command;
 mod nomad_flags;
+mod nomad_round_trips;
 mod old_kernels;
 mod persistent;
 mod pipelines;

@@ -189,6 +189,16 @@ impl Cluster {
     }
 }
 
+/// If not, the test is marked as skipped.
+pub fn has_nomad() -> bool {
+    let version = Command::new("nomad").arg("version").env("CHECKPOINT_DISABLE", "1").output();
+    let is_installed = version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("BuildDate"));
+    if !is_installed {
+        skipped("Nomad's command is not installed");
+    }
+    is_installed
+}
+
 fn is_empty(value: &Value) -> bool {
     [json!(null), json!(""), json!(0), json!(false), json!([]), json!({})].contains(value)
 }
@@ -259,8 +269,7 @@ fn under_the_name_nomad_the_program_prints_what_nomad_prints() {
         assert_eq!(cluster.run(link, line, "").0, *code, "{line}");
     }
 
-    if !Command::new("nomad").arg("version").output().is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("BuildDate")) {
-        skipped("Nomad's command is not installed");
+    if !has_nomad() {
         return;
     }
     for (line, code) in SAME_EXIT_CODE {

@@ -6,6 +6,7 @@
 mod counts;
 mod jobs;
 mod objects;
+mod removals;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -39,10 +40,13 @@ pub async fn plan(call: Call) -> HandlerResult {
     // Other threads than those of heartbeats do the work.
     let planning = tokio::task::spawn_blocking(move || -> HandlerResult {
         let _turn = turn;
-        let ApplyPlanRequest { objects, dry_run } = call.json()?;
-        let state = State::clone(&call.api.server.store().load());
-        let mut trial = Trial { call: &call, state, dry_run, files: BTreeMap::new() };
-        call.plain(&ApplyPlanResponse { steps: trial.steps(&objects) })
+        let ApplyPlanRequest { objects, dry_run, source, path } = call.json()?;
+        let before = call.api.server.store().load();
+        let mut trial = Trial { call: &call, state: State::clone(&before), dry_run, files: BTreeMap::new() };
+        let mut steps = trial.steps(&objects);
+        let source = trial.source(source.as_deref(), &path, &steps)?;
+        let removed = trial.removals(&before, source, &mut steps);
+        call.plain(&ApplyPlanResponse { steps, removed })
     });
     planning.await.map_err(|error| ApiError::internal(format!("the plan could not be made: {error}")))?
 }

@@ -4,6 +4,7 @@ use hyper::Method;
 
 use super::{ApiRequest, Client, ClientError};
 use crate::types::source::{Source, SourceRequest};
+use pannier_model::source::SyncOptions;
 
 impl Client {
     /// The sources of all namespaces that the caller may see.
@@ -21,9 +22,8 @@ impl Client {
     }
 
     /// Syncs now, and returns the source afterwards. A failed sync is no error: see `failure`, and `syncing` for one that takes long.
-    /// `force` accepts an older commit, and also applies the files of drifted and reverted jobs.
-    pub async fn sync_source(&self, name: &str, force: bool) -> Result<Source, ClientError> {
-        self.fetch(ApiRequest::new(Method::PUT, &["source", name, "sync"]).flag("force", force)).await
+    pub async fn sync_source(&self, name: &str, SyncOptions { force, start_empty }: SyncOptions) -> Result<Source, ClientError> {
+        self.fetch(ApiRequest::new(Method::PUT, &["source", name, "sync"]).flag("force", force).flag("start_empty", start_empty)).await
     }
 
     /// Pauses or resumes a source.

@@ -8,8 +8,10 @@ use futures_util::future::BoxFuture;
 
 use pannier_history::{Collected, Query};
 use pannier_model::auth_method::AuthMethod;
+use pannier_model::boot::RefusedClone;
 use pannier_model::node_usage::NodeUsage;
 use pannier_model::route_tags::EntryPoints;
+use pannier_model::source::SyncOptions;
 use pannier_model::variable::{Items, SealedItems, Variable};
 use pannier_model::volume::Volume;
 use pannier_model::{Job, JobKey, NodeId, Text, VolumeId};
@@ -91,6 +93,11 @@ pub trait ServerHandle: Send + Sync + 'static {
         refuse()
     }
 
+    /// Only the leader knows them.
+    fn refused_clones(&self) -> Vec<RefusedClone> {
+        Vec::new()
+    }
+
     /// What the machines use. Only the leader knows it.
     fn node_usage(&self) -> BTreeMap<NodeId, NodeUsage> {
         BTreeMap::new()
@@ -107,7 +114,7 @@ pub trait ServerHandle: Send + Sync + 'static {
     }
 
     /// Asks for a sync of a source. The call itself does that; the result only waits until the sync has ended.
-    fn sync_source(&self, name: &str, force: bool) -> PendingResult<'_, ()> {
+    fn sync_source(&self, name: &str, options: SyncOptions) -> PendingResult<'_, ()> {
         refuse()
     }
 

@@ -34,7 +34,7 @@ pub async fn parse(call: Call) -> HandlerResult {
         // Without defaults, clients fill in their own.
         Ok(mut parsed) if !request.canonicalize => {
             parsed.as_written["Name"] = Value::from(&*parsed.job.name);
-            return call.plain(&parsed.as_written);
+            return call.plain(&job_json::for_round_trip(&call, parsed.as_written));
         }
         Ok(mut parsed) => {
             let namespace = registered_key(&call, &parsed.job.key).namespace;
@@ -42,7 +42,7 @@ pub async fn parse(call: Call) -> HandlerResult {
             if may_know && !job_json::names_node_pool(&parsed.as_written) {
                 namespaces::use_default_pool(&call.api.server.store().load(), &namespace, &mut parsed.job);
             }
-            return call.plain(&job_json::to_value(&parsed.job));
+            return call.plain(&job_json::for_round_trip(&call, job_json::to_value(&parsed.job)));
         }
         Err(problems) => problems,
     };

@@ -1,12 +1,12 @@
 //! One job with its allocations, evaluations and deployments.
 
 use super::{existing_job, index_of_job};
-use crate::VisibleState;
 use crate::call::{Call, HandlerResult};
 use crate::convert::allocation::StubFields;
 use crate::page::Page;
 use crate::types::deployment::Deployment;
 use crate::types::evaluation::Evaluation;
+use crate::{VisibleState, job_json};
 use pannier_model::JobKey;
 use pannier_state::Table;
 use pannier_util::sort::CompactSort;
@@ -15,7 +15,7 @@ pub async fn read(call: Call) -> HandlerResult {
     let key = call.job_key()?;
     let view = call.view(&[Table::Jobs], |state| index_of_job(state, &key)).await?;
     let job = existing_job(&view.state, &key)?;
-    call.found(&view, &view.state.job_in_full(job))
+    call.found(&view, &job_json::for_round_trip(&call, view.state.job_in_full(job)))
 }
 
 pub async fn summary(call: Call) -> HandlerResult {

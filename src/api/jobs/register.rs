@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 
 use crate::call::{Call, HandlerResult};
 use crate::handles::{DeregisterJob, EvaluateJob, RegisterJob, RetryJob};
+use crate::router::is_own_client;
 use crate::types::job::{JobDeregisterResponse, JobEvaluateRequest, JobRegisterRequest, JobRegisterResponse};
 use crate::{ApiError, audit, job_json};
 use pannier_auth::{Capability, Resource};
@@ -30,6 +31,8 @@ async fn accept(call: &Call, request: JobRegisterRequest, id: Option<&str>) -> H
         return Err(ApiError::bad_request("Job ID does not match"));
     }
     let mut warnings = parsed.warnings;
+    let foreign = request.submission.as_ref().filter(|_| !is_own_client(&call.headers));
+    warnings.extend(foreign.and_then(|submission| job_json::dropped_fields(&submission.source, &parsed.job)));
     let submission = request.submission.filter(|submission| {
         let fits = submission.source.len() + submission.variables.len() <= MAX_SUBMISSION;
         if !fits {

@@ -19,7 +19,7 @@ pub async fn versions(call: Call) -> HandlerResult {
     let view = call.view(&[Table::Jobs], |state| index_of_job(state, &key)).await?;
     existing_job(&view.state, &key)?;
     let known = view.state.job_versions(&key);
-    let versions: Vec<Value> = known.iter().map(|job| view.state.job_in_full(job)).collect();
+    let versions: Vec<Value> = known.iter().map(|job| job_json::for_round_trip(&call, view.state.job_in_full(job))).collect();
     // Newest first. Each difference is to the next version in the list.
     let one = |version: Option<u64>, tag: Option<&str>| {
         let by_tag = tag.map(|tag| view.state.tagged_version(&key, tag));
@@ -92,7 +92,11 @@ pub async fn submission(call: Call) -> HandlerResult {
         return Err(ApiError::denied(Capability::RegisterJob, Resource::Job(&key)));
     }
     let submission = view.state.submission(&job).ok_or_else(|| ApiError::not_found("job source not found"))?;
-    call.found(&view, &JobSubmission::from(&**submission))
+    let mut submission = JobSubmission::from(&**submission);
+    if let Some(source) = job_json::source_for_start(&call, &job, &submission) {
+        submission = JobSubmission { source, format: "json".to_owned(), ..JobSubmission::default() };
+    }
+    call.found(&view, &submission)
 }
 
 /// The body can contain the job's id, which must then be the one in the path.

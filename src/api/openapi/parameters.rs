@@ -53,7 +53,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "eval_priority" integer "Priority of the evaluation, 1 to 100";
     "filter" string "An expression that rows must fulfil, such as `Status == \"running\"`";
     "follow" boolean "Go on as the file grows";
-    "force" boolean "Without waiting for members that have not heard of the last step. Delete a volume that may be in use on a node that does not answer. Back up although the repository is missing or has other backups. Disable the cluster network although jobs need it. Sync a source to an older commit, and also its drifted and reverted jobs";
+    "force" boolean "Without waiting for members that have not heard of the last step. Delete a volume that may be in use on a node that does not answer. Back up although the repository is missing or has other backups, or the volume has become empty. Disable the cluster network although jobs need it. Sync a source to an older commit, and also its drifted and reverted jobs";
     "format" string "`prometheus` for its text format";
     "from" string "The caller: a service or job, as `NAME` or `NAMESPACE/NAME`";
     "global" boolean "Only global tokens. No effect on a job: a cluster has one region";
@@ -106,6 +106,7 @@ pub static PARAMETERS: &[Parameter] = parameters! {
     "since" string "Only those from this time on: an age such as `24h`, a date, or a time in RFC 3339";
     "sort" string "The field that rows are ordered by, such as `ModifyIndex`; `-ModifyIndex` for the largest first";
     "stale" boolean "Any server may answer from what it has";
+    "start_empty" boolean "Let jobs start on empty volumes in place of volumes with data";
     "status" string "Only those of this status";
     "step" string "The time between two values, such as `5m`. It is rounded up to what nodes keep";
     "task" string "The task";

@@ -13,7 +13,7 @@ use crate::types::actor::Actor;
 use crate::types::source::SourceRequest;
 use pannier_auth::{Capability, Principal, Resource};
 use pannier_model::Text;
-use pannier_model::source::{Source, SourceJobState, SourceOwner, SourceStatus};
+use pannier_model::source::{Source, SourceJobState, SourceOwner, SourceStatus, SyncOptions};
 use pannier_state::objects::Write;
 use pannier_state::{Command, Rejection, State, Table};
 use pannier_util::metrics::MetricKey;
@@ -50,7 +50,7 @@ pub async fn put(call: Call) -> HandlerResult {
     };
     let response = write(&call, &|state| with_settings(&call, state, &request), &mut warn).await?;
     // A source whose settings are the same would wait for its interval.
-    drop(call.api.server.sync_source(call.parameter(), false));
+    drop(call.api.server.sync_source(call.parameter(), SyncOptions::default()));
     Ok(response)
 }
 
@@ -61,8 +61,8 @@ pub async fn delete(call: Call) -> HandlerResult {
 }
 
 pub async fn sync(call: Call) -> HandlerResult {
-    let force = call.query.flag("force", false)?;
-    let capability = if force { Capability::SourceWrite } else { Capability::SourceSync };
+    let options = SyncOptions { force: call.query.flag("force", false)?, start_empty: call.query.flag("start_empty", false)? };
+    let capability = if options.force || options.start_empty { Capability::SourceWrite } else { Capability::SourceSync };
     let check = || match find(&call, &call.api.server.store().load(), capability)? {
         source if source.is_paused => {
             Err(ApiError::bad_request(format!("the source is paused: continue with `pannier source resume {}`", source.name)))
@@ -70,7 +70,7 @@ pub async fn sync(call: Call) -> HandlerResult {
         _ => Ok(()),
     };
     check()?;
-    let outcome = tokio::time::timeout(SYNC_WAIT, call.api.server.sync_source(call.parameter(), force)).await;
+    let outcome = tokio::time::timeout(SYNC_WAIT, call.api.server.sync_source(call.parameter(), options)).await;
     // The sync is cancelled if the source is paused or deleted.
     check()?;
     let is_syncing = match outcome {

@@ -19,6 +19,8 @@ pub(crate) fn job_warnings(state: &State, job: &Job) -> BTreeSet<String> {
                 && old.source != request.source
                 && request.create
                 && !exists(request)
+                // `renames` reports the volumes that the cluster manages.
+                && !(old.writes() && exists(old))
             {
                 warnings.insert(format!("volume {label:?}: creates the empty volume {}; {} is no longer used", request.source, old.source));
             }

@@ -7,6 +7,7 @@ pub mod delete;
 mod job_warnings;
 pub mod moves;
 pub mod read;
+pub(crate) mod renames;
 pub mod specification;
 pub mod write;
 

@@ -35,7 +35,8 @@ Exit codes:
 Examples:
   pannier apply deploy
   pannier apply -dry-run -var-file prod.vars.hcl deploy
-  pannier apply -dry-run -markdown deploy
+  pannier apply -dry-run -markdown -source shop deploy
+  pannier apply -start-empty deploy
   pannier apply -namespace shop -var image=web:2 -detach deploy")]
 pub struct ApplyArgs {
     /// The directory, which is read with its subdirectories
@@ -47,6 +48,12 @@ pub struct ApplyArgs {
     /// Print the plan as Markdown for a pull request; needs -dry-run
     #[arg(long, requires = "dry_run", conflicts_with = "json")]
     markdown: bool,
+    /// Show what this source would prune; by default, the source with this path and one of these jobs
+    #[arg(long, value_name = "NAME", requires = "dry_run")]
+    source: Option<String>,
+    /// Let jobs start on empty volumes in place of volumes with data, which are kept
+    #[arg(long)]
+    start_empty: bool,
     /// Print the plan and the result as JSON; implies -detach
     #[arg(long)]
     json: bool,
@@ -86,13 +93,20 @@ impl ApplyArgs {
         let session = self.connection.open()?;
         let directory = directory::read(&self.options(&session.client)?);
         let api = ClientApi(&session.client);
-        let plan = match apply::plan(&api, &directory, self.dry_run).await {
+        let mut plan = match apply::plan(&api, &directory, self.dry_run, self.source.clone()).await {
             Ok(plan) => plan,
             // The errors of the files need no agent.
-            Err(_) if directory.has_errors() => Plan { steps: Vec::new(), problems: directory.problems.clone() },
+            Err(_) if directory.has_errors() => Plan { problems: directory.problems.clone(), ..Plan::default() },
             Err(Failure { status: Some(404), .. }) => bail!("the servers run an earlier release, which has no `apply`: upgrade them"),
             Err(failure) => return Err(failure.into()),
         };
+        if !self.start_empty {
+            plan.refuse_empty_volumes("if the job is meant to start without that data, add -start-empty");
+        }
+        // The command itself prunes nothing.
+        if !self.dry_run {
+            plan.removed.clear();
+        }
         let report = Report { directory: &directory, plan: &plan, verbose: self.verbose };
         let mut written = Vec::new();
         let mut result = self.show(&report, &session);
@@ -104,7 +118,7 @@ impl ApplyArgs {
         }
         result?;
         if self.dry_run {
-            return Ok(if plan.changes().next().is_some() { Exit::Changes } else { Exit::Ok });
+            return Ok(if plan.changes().next().is_some() || report.prunes() > 0 { Exit::Changes } else { Exit::Ok });
         }
         if self.detach || self.json { Ok(Exit::Ok) } else { self.follow(&session, &plan, &written).await }
     }
@@ -140,6 +154,8 @@ impl ApplyArgs {
         report.plan.problems.iter().for_each(|problem| note(&problem.render(colour)));
         if self.markdown {
             print(&report.markdown())?;
+        } else if report.plan.has_errors() {
+            report.removed().for_each(|line| note(&line));
         }
         ensure!(!report.plan.has_errors(), "{}, so nothing was applied", report.error_count());
         ensure!(!report.plan.steps.is_empty(), "{:?} has no file that describes an object", self.directory.display());

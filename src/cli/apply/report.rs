@@ -29,7 +29,8 @@ impl Report<'_> {
     pub fn text(&self, style: Style) -> String {
         let mut parts: Vec<String> = self.plan.changes().map(|step| self.change(step, &step.diff, style)).collect();
         let unchanged = self.plan.steps.iter().filter(|step| self.verbose && step.action == Action::None);
-        let notes: Vec<String> = unchanged.map(|step| format!("Unchanged: {}", heading(step))).chain(self.kept_counts()).collect();
+        let notes: Vec<String> =
+            unchanged.map(|step| format!("Unchanged: {}", heading(step))).chain(self.kept_counts()).chain(self.removed()).collect();
         if !notes.is_empty() {
             parts.push(notes.join("\n"));
         }
@@ -44,7 +45,8 @@ impl Report<'_> {
         let mut text = format!("### {summary}\n");
         let changes = || self.plan.changes().filter(move |_| !has_errors);
         let mark = |step: &Step| if step.action == Action::Create { '+' } else { '!' };
-        let list: Vec<String> = changes().map(|step| format!("{} {}", mark(step), heading(step))).collect();
+        let removed = self.removed().map(|line| format!("- {line}"));
+        let list: Vec<String> = removed.chain(changes().map(|step| format!("{} {}", mark(step), heading(step)))).collect();
         text += &fenced(&self.problems(Severity::Error), "text", MAX_DIFF_BYTES);
         text += &fenced(&list, "diff", MAX_LIST_BYTES);
         let diffs: Vec<String> = changes()
@@ -87,7 +89,16 @@ impl Report<'_> {
             }));
         }
         let skipped: Vec<Value> = self.directory.skipped.iter().map(|file| json!({"File": file.file, "Reason": file.reason})).collect();
-        json!({"Objects": objects, "Problems": problems, "Skipped": skipped, "Error": error.map(ToString::to_string)})
+        let error = error.map(ToString::to_string);
+        json!({"Objects": objects, "Removed": self.plan.removed, "Problems": problems, "Skipped": skipped, "Error": error})
+    }
+
+    pub fn removed(&self) -> impl Iterator<Item = String> {
+        self.plan.removed.iter().map(|job| printable(&job.sentence()))
+    }
+
+    pub fn prunes(&self) -> usize {
+        self.plan.removed.iter().filter(|job| job.pruned).count()
     }
 
     /// Such as `the directory has 2 errors`.
@@ -102,7 +113,13 @@ impl Report<'_> {
 
     fn summary(&self) -> String {
         let count = |action| self.plan.steps.iter().filter(|step| step.action == action).count();
-        format!("Plan: {} to create, {} to update, {} unchanged.", count(Action::Create), count(Action::Update), count(Action::None))
+        let prunes = if self.prunes() == 0 { String::new() } else { format!(", {} to prune", self.prunes()) };
+        format!(
+            "Plan: {} to create, {} to update{prunes}, {} unchanged.",
+            count(Action::Create),
+            count(Action::Update),
+            count(Action::None)
+        )
     }
 
     fn kept_counts(&self) -> impl Iterator<Item = String> {

@@ -61,7 +61,11 @@ impl InspectArgs {
             if self.with_vars {
                 note_variables(&submission);
             }
-        } else if self.json && nomad::is_active() {
+            return Ok(Exit::Ok);
+        }
+        let mut job = json!(job);
+        pannier_jobspec::meta_notation::add(&mut job);
+        if self.json && nomad::is_active() {
             print_json(&job)?;
         } else {
             print_json(&json!({ "Job": job }))?;

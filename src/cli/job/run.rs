@@ -75,7 +75,9 @@ impl RunArgs {
         let input = jobspec_input::read(&self.jobspec, session.client.namespace())?;
         session.client = input.client(&session.client);
         if self.output {
-            print_json(&serde_json::json!({ "Job": input.job }))?;
+            let mut job = input.job;
+            pannier_jobspec::meta_notation::add(&mut job);
+            print_json(&serde_json::json!({ "Job": job }))?;
             return Ok(Exit::Ok);
         }
         let request = JobRegisterRequest {

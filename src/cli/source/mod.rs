@@ -11,6 +11,7 @@ use crate::exit::{Exit, Outcome};
 use crate::output::{note, print, show};
 use crate::style::printable;
 use pannier_api::types::source::{Source, SourceRequest};
+use pannier_model::source::SyncOptions;
 use pannier_util::clock::Timestamp;
 use settings::SettingsArgs;
 
@@ -95,11 +96,15 @@ Exit codes:
 
 Examples:
   pannier source sync shop
-  pannier source sync -force shop")]
+  pannier source sync -force shop
+  pannier source sync -start-empty shop")]
 pub struct SyncArgs {
     /// Accept an older commit, and also apply the files of drifted and reverted jobs
     #[arg(long)]
     force: bool,
+    /// Let jobs start on empty volumes in place of volumes with data, which are kept
+    #[arg(long)]
+    start_empty: bool,
     #[command(flatten)]
     source: NameArgs,
 }
@@ -109,7 +114,9 @@ impl SourceCommand {
         let (is_update, is_pause) = (matches!(self, Self::Update(_)), matches!(self, Self::Pause(_)));
         match self {
             Self::Create(args) | Self::Update(args) => return args.run(is_update).await,
-            Self::Sync(SyncArgs { force, source }) => return source.sync(&source.connection.open()?, force).await,
+            Self::Sync(SyncArgs { force, start_empty, source }) => {
+                return source.sync(&source.connection.open()?, SyncOptions { force, start_empty }).await;
+            }
             Self::List(args) => {
                 let session = args.connection.open()?;
                 let namespace = args.connection.namespace_flag();
@@ -160,7 +167,7 @@ impl WriteArgs {
             args.show(&session, &source)?;
             return Ok(Exit::Ok);
         }
-        args.sync(&session, false).await
+        args.sync(&session, SyncOptions::default()).await
     }
 }
 
@@ -169,9 +176,9 @@ impl NameArgs {
         show(self.json, source, || render::status(source, session.style, Timestamp::now()))
     }
 
-    async fn sync(&self, session: &Session, force: bool) -> Outcome {
+    async fn sync(&self, session: &Session, options: SyncOptions) -> Outcome {
         let name = &self.name;
-        let source = session.client.sync_source(name, force).await?;
+        let source = session.client.sync_source(name, options).await?;
         self.show(session, &source)?;
         if source.syncing {
             note(&format!("The sync has not ended yet. `pannier source status {name}` will show its result."));

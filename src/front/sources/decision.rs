@@ -10,8 +10,8 @@ use pannier_gitops::directory::Skipped;
 use pannier_gitops::plan::{Action, Kind, Step};
 use pannier_model::actor::{Actor, ActorKind};
 use pannier_model::security::Digest;
-use pannier_model::source::{Source, SourceJob, SourceJobState, SourceStatus, SyncFailure, SyncStage};
-use pannier_model::{Job, JobKey, JobStatus, Text};
+use pannier_model::source::{Source, SourceJob, SourceJobState, SourceStatus, SyncFailure, SyncOptions, SyncStage};
+use pannier_model::{Job, JobKey, Text};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
 
@@ -29,7 +29,7 @@ pub(super) struct Facts<'a> {
     pub principal: &'a Principal,
     pub commit: &'a Text,
     pub skipped: &'a [Skipped],
-    pub force: bool,
+    pub options: SyncOptions,
 }
 
 pub(super) struct Decision<'a> {
@@ -58,6 +58,7 @@ impl Facts<'_> {
             decision.writes.extend(is_written.then_some(*planned));
         }
         self.add_orphans(&mut decision, &mut errors);
+        errors.extend(self.empty_volumes(&decision));
         if errors.is_empty() { Ok(decision) } else { Err(Failure { stage: SyncStage::Plan, message: errors.join("\n") }) }
     }
 
@@ -78,6 +79,20 @@ impl Facts<'_> {
         Some(format!("{file}: {}", other.claim_conflict(&step.name)))
     }
 
+    /// The errors for writes that would replace data by an empty volume. The way on comes first, because a long message is shortened.
+    fn empty_volumes(&self, decision: &Decision<'_>) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (step, _) in decision.writes.iter().filter(|_| !self.options.start_empty) {
+            lines.extend(step.empty_volumes.iter().map(|message| format!("{}: {message}", step.file)));
+        }
+        if !lines.is_empty() {
+            let name = &self.source.name;
+            lines.insert(0, format!("a job would start without its data; if that is meant, run `pannier source sync -start-empty {name}`"));
+            lines.extend(decision.prunes.iter().map(|id| format!("the job {id:?} would be pruned")));
+        }
+        lines
+    }
+
     /// Returns whether the job is registered.
     fn add_job(&self, jobs: &mut BTreeMap<Text, SourceJob>, (step, digest): Planned<'_>, room: &mut usize) -> bool {
         let key = self.key(&step.name);
@@ -93,7 +108,7 @@ impl Facts<'_> {
             _ if !differs(step) => SourceJobState::Synced,
             _ if is_new => SourceJobState::Pending,
             Action::Create if record.runs_once => SourceJobState::Synced,
-            _ if self.force => SourceJobState::Pending,
+            _ if self.options.force => SourceJobState::Pending,
             _ if is_reverted => SourceJobState::Reverted,
             _ if self.source.settings.corrects_drift => SourceJobState::Pending,
             Action::Create => SourceJobState::Missing,
@@ -135,7 +150,8 @@ impl Facts<'_> {
         // Two sources would correct each other for ever.
         let is_shared =
             self.state.objects::<Source>().any(|other| other.name != self.source.name && other.status.objects.contains_key(&subject));
-        let is_written = differs(step) && (known != Some(digest) || self.force || (self.source.settings.corrects_drift && !is_shared));
+        let is_written =
+            differs(step) && (known != Some(digest) || self.options.force || (self.source.settings.corrects_drift && !is_shared));
         if differs(step) && !is_written {
             status.drifted_objects.push(subject.clone());
         }
@@ -153,8 +169,7 @@ impl Facts<'_> {
             let key = self.key(id);
             let Some(job) = self.state.job(&key).filter(|_| !jobs.contains_key(id)) else { continue };
             let record = self.recovered(&key, record, None);
-            let is_own = record.digest.is_some() && job.create_index <= record.job_index && self.other_source_of(&key).is_none();
-            if !is_own || job.stop || (record.runs_once && job.status == JobStatus::Dead) {
+            if !record.is_running_as(job) || self.other_source_of(&key).is_some() {
                 continue;
             }
             if self.source.settings.prunes {
@@ -172,7 +187,7 @@ impl Facts<'_> {
         let (count, name) = (decision.prunes.len(), &self.source.name);
         if count > 0 && !has_files {
             errors.push("the directory has no job, and a source never prunes all: restore the files, or stop the jobs yourself".to_owned());
-        } else if count > 1 && !keeps_one && !self.force {
+        } else if count > 1 && !keeps_one && !self.options.force {
             errors.push(format!("all {count} jobs of the source would be pruned: confirm that with `pannier source sync -force {name}`"));
         }
     }

@@ -16,8 +16,8 @@ use pannier_api::PERMISSION_DENIED;
 use pannier_auth::Principal;
 use pannier_gitops::apply::{self, Api as _, Method};
 use pannier_gitops::git::{GitError, Limits, Remote};
-use pannier_gitops::plan::Kind;
-use pannier_model::source::{AppliedCommit, Source, SourceOwner, SourceStatus, SyncStage};
+use pannier_gitops::plan::{Kind, RemovedJob};
+use pannier_model::source::{AppliedCommit, Source, SourceOwner, SourceStatus, SyncOptions, SyncStage};
 use pannier_model::{JobKey, Text};
 use pannier_state::objects::Write;
 use pannier_state::requests::{Request as _, Responder, ServerError};
@@ -71,7 +71,7 @@ impl Poller {
             };
             self.source = source;
             let (request, begun) = (server.sync_requests().take(&self.source.name), Instant::now());
-            pause = self.poll(request.is_some(), request.as_ref().is_some_and(|request| request.force)).boxed().await;
+            pause = self.poll(request.is_some(), request.as_ref().map(|request| request.options).unwrap_or_default()).boxed().await;
             time.record(begun.elapsed());
             if let Some(request) = request {
                 request.complete();
@@ -80,9 +80,9 @@ impl Poller {
     }
 
     /// Returns the time until the next poll.
-    async fn poll(&mut self, is_requested: bool, force: bool) -> Duration {
+    async fn poll(&mut self, is_requested: bool, options: SyncOptions) -> Duration {
         let mut progress = Progress { status: self.source.status.clone(), commit: None };
-        let outcome = self.sync(&mut progress, is_requested, force).boxed().await;
+        let outcome = self.sync(&mut progress, is_requested, options).boxed().await;
         let (source, Progress { mut status, commit }) = (&self.source, progress);
         let earlier = source.status.failure.as_ref();
         status.failure = outcome.err().map(|failure| next_failure(earlier, &failure, commit, Timestamp::now()));
@@ -102,7 +102,7 @@ impl Poller {
         }
     }
 
-    async fn sync(&mut self, progress: &mut Progress, is_requested: bool, force: bool) -> Result<(), Failure> {
+    async fn sync(&mut self, progress: &mut Progress, is_requested: bool, options: SyncOptions) -> Result<(), Failure> {
         let (context, source) = (&*self.context, &*self.source);
         let principal = owner::principal(context, source)?;
         let credentials = owner::credentials(context, source, &principal)?;
@@ -114,24 +114,30 @@ impl Poller {
             Some(loaded) => loaded,
             None => {
                 self.compared = None;
-                content::load(context, source, &remote, &head, force).boxed().await.map_err(unfetched)?
+                content::load(context, source, &remote, &head, options.force).boxed().await.map_err(unfetched)?
             }
         };
         let content = self.loaded.insert(loaded).result.clone()?;
         let indexes = indexes(&context.server.store().load(), source);
         if is_requested || self.compared.as_ref() != Some(&indexes) {
-            self.plan_and_apply(progress, &content, &principal, force).boxed().await?;
+            self.plan_and_apply(progress, &content, &principal, options).boxed().await?;
             self.compared = Some(indexes);
         }
         Ok(())
     }
 
-    async fn plan_and_apply(&self, progress: &mut Progress, content: &Content, principal: &Principal, force: bool) -> Result<(), Failure> {
+    async fn plan_and_apply(
+        &self,
+        progress: &mut Progress,
+        content: &Content,
+        principal: &Principal,
+        options: SyncOptions,
+    ) -> Result<(), Failure> {
         let (source, Content { commit, directory }) = (&*self.source, content);
         let id = Text::from(commit.id.as_str());
         progress.commit = Some(id.clone());
         let api = OwnerApi::new(&self.context, source, &id);
-        let plan = apply::plan(&api, directory, false).boxed().await.map_err(|error| Failure::new(SyncStage::Plan, &error))?;
+        let plan = apply::plan(&api, directory, false, None).boxed().await.map_err(|error| Failure::new(SyncStage::Plan, &error))?;
         if plan.has_errors() {
             return Err(refused_plan(source, content::errors(&plan.problems)));
         }
@@ -139,7 +145,7 @@ impl Poller {
             plan.steps.iter().filter_map(|step| Some((step, directory.objects.get(step.object)?.digest))).collect();
         let skipped = &directory.skipped;
         let Decision { status, writes, prunes } =
-            Facts { state: &self.context.server.store().load(), source, principal, commit: &id, skipped, force }.decide(&steps)?;
+            Facts { state: &self.context.server.store().load(), source, principal, commit: &id, skipped, options }.decide(&steps)?;
         // The claims come first. So no other source takes the jobs, and the next leader knows them.
         if steps.iter().any(|(step, _)| step.kind == Kind::Job && !source.claims(&step.name)) {
             self.store(&status).await.map_err(|error| Failure::new(SyncStage::Plan, &error))?;
@@ -167,7 +173,8 @@ impl Poller {
         if is_new || !writes.is_empty() || !prunes.is_empty() {
             info!(source = %source.name, commit = %id, written = writes.len(), pruned = prunes.len(), "a source was synced");
             let skipped = skipped.iter().map(|skipped| format!("{}: skipped: {}", skipped.file, skipped.reason));
-            let notes: Vec<String> = plan.problems.iter().map(apply::line_of).chain(skipped).collect();
+            let removed = plan.removed.iter().map(RemovedJob::sentence);
+            let notes: Vec<String> = removed.chain(plan.problems.iter().map(apply::line_of)).chain(skipped).collect();
             status.notes = shortened(&mut notes.iter().map(String::as_str));
         }
         if is_new {

@@ -12,7 +12,7 @@ use pannier_gitops::directory::Skipped;
 use pannier_gitops::plan::{Action, Kind, Step};
 use pannier_model::actor::{Actor, ActorKind};
 use pannier_model::source::SourceJobState::*;
-use pannier_model::source::{GitReference, Source, SourceJobState, SourceOwner, SourceSettings, SourceStatus, SyncStage};
+use pannier_model::source::{GitReference, Source, SourceJobState, SourceOwner, SourceSettings, SourceStatus, SyncOptions, SyncStage};
 use pannier_model::{Job, JobKey, JobType, Text, fixtures};
 use pannier_state::objects::Write;
 use pannier_state::{Command, State};
@@ -82,7 +82,8 @@ impl World {
         let steps: Vec<Step> = files.iter().map(|file| self.step(*file)).collect();
         let planned: Vec<Planned<'_>> = steps.iter().zip(files).map(|(step, file)| (step, [file.1; 32])).collect();
         let (state, source, principal) = (&self.state, &self.source, &self.principal);
-        let facts = Facts { state, source, principal, commit: &commit, skipped: &self.skipped, force: self.force };
+        let options = SyncOptions { force: self.force, start_empty: false };
+        let facts = Facts { state, source, principal, commit: &commit, skipped: &self.skipped, options };
         let mut decision = match facts.decide(&planned) {
             Ok(decision) => decision,
             Err(failure) => return failure.message,
@@ -220,7 +221,7 @@ fn other_objects_drift_too_and_other_namespaces_are_refused() {
             principal: &world.principal,
             commit: &"".into(),
             skipped: &[],
-            force: false,
+            options: SyncOptions::default(),
         };
         facts.decide(&[(step, [digest; 32])]).map(|decision| (decision.writes.len(), decision.status.drifted_objects.len()))
     };

@@ -73,6 +73,8 @@ pub struct Directory {
     pub problems: Vec<Diagnostic>,
     pub skipped: Vec<Skipped>,
     pub namespace: String,
+    /// Relative to the root.
+    pub(crate) path: String,
     pub(crate) secrets: Secrets,
 }
 
@@ -112,7 +114,7 @@ struct Reader<'a> {
 /// Reads all files, and reports all their problems. It blocks. An empty directory is no error.
 pub fn read(options: &Options) -> Directory {
     let namespace = if options.namespace.is_empty() { "default" } else { &options.namespace }.to_owned();
-    let mut directory = Directory { namespace, ..Directory::default() };
+    let mut directory = Directory { namespace, path: options.path.display().to_string(), ..Directory::default() };
     let files = match Files::new(&options.root, options.time_limit) {
         Ok(files) => files,
         Err(message) => {

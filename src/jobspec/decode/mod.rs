@@ -8,6 +8,7 @@ mod connect;
 pub mod durations;
 mod finish;
 mod ingress;
+pub mod meta_notation;
 mod obsolete;
 mod passthrough;
 pub mod schema;

@@ -29,7 +29,8 @@ pub static IDENTITY: Stanza = Stanza::of(&[
     attribute("service_name", Text),
     renamed("ttl", "TTL", Duration),
     attribute("extra_claims", TextMap),
-]);
+])
+.with_own(&["algorithm", "extra_claims"]);
 
 pub static SECRET: Stanza =
     Stanza::of(&[attribute("provider", Text), attribute("path", Text), attribute("config", Config), attribute("env", TextMap)]);
@@ -60,7 +61,8 @@ pub static SCALING: Stanza = Stanza::of(&[
     attribute("target_requests", Float),
 ])
 .with(&[one("on_requests", "OnRequests", &ON_REQUESTS)])
-.requires(&["max"]);
+.requires(&["max"])
+.with_own(&["target_cpu", "target_memory", "target_requests", "on_requests"]);
 
 static ON_REQUESTS: Stanza = Stanza::of(&[attribute("concurrency", Int), attribute("idle", Duration)]);
 

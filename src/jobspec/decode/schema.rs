@@ -109,12 +109,14 @@ pub struct Stanza {
     pub children: &'static [Child],
     /// Attributes that must be present.
     pub required: &'static [&'static str],
+    /// The attributes and blocks that Nomad's clients do not know. They also have a notation in `meta`.
+    pub own: &'static [&'static str],
     pub finish: Finish,
 }
 
 impl Stanza {
     pub const fn of(attributes: &'static [Attribute]) -> Self {
-        Self { attributes, children: &[], required: &[], finish: Finish::Nothing }
+        Self { attributes, children: &[], required: &[], own: &[], finish: Finish::Nothing }
     }
 
     pub const fn with(mut self, children: &'static [Child]) -> Self {
@@ -124,6 +126,11 @@ impl Stanza {
 
     pub const fn requires(mut self, names: &'static [&'static str]) -> Self {
         self.required = names;
+        self
+    }
+
+    pub const fn with_own(mut self, names: &'static [&'static str]) -> Self {
+        self.own = names;
         self
     }
 

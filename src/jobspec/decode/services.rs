@@ -33,7 +33,8 @@ pub static SERVICE: Stanza = Stanza::of(&[
     one("weights", "Weights", &WEIGHTS),
     one("identity", "Identity", &IDENTITY),
     one("connect", "Connect", &CONNECT),
-]);
+])
+.with_own(&["allow", "virtual_port", "ingress"]);
 
 static CHECK: Stanza = Stanza::of(&[
     attribute("name", Text),

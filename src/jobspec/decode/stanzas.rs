@@ -42,7 +42,8 @@ pub static JOB: Stanza = Stanza::of(&[
     labelled("task", "Tasks", "Name", &TASK),
     labelled("secret", "Secrets", "Name", &SECRET),
 ])
-.finished_by(Finish::Job);
+.finished_by(Finish::Job)
+.with_own(&["same_node"]);
 
 pub static GROUP: Stanza = Stanza::of(&[
     attribute("count", Int),
@@ -75,7 +76,8 @@ pub static GROUP: Stanza = Stanza::of(&[
     labelled("task", "Tasks", "Name", &TASK),
     labelled("secret", "Secrets", "Name", &SECRET),
 ])
-.finished_by(Finish::Group);
+.finished_by(Finish::Group)
+.with_own(&["max_run_duration", "max_running", "run_once", "depends_on"]);
 
 pub static TASK: Stanza = Stanza::of(&[
     attribute("driver", Text),
@@ -110,7 +112,8 @@ pub static TASK: Stanza = Stanza::of(&[
     labelled("scaling", "ScalingPolicies", "Type", &TASK_SCALING),
     one("csi_plugin", "CSIPluginConfig", &CSI_PLUGIN),
     one("schedule", "Schedule", &SCHEDULE),
-]);
+])
+.with_own(&["follow_image"]);
 
 static DEPENDS_ON: Stanza = Stanza::of(&[
     attribute("condition", OneOf(&["started", "healthy", "succeeded", "failed", "ended"])),
@@ -192,14 +195,16 @@ static PERIODIC: Stanza = Stanza::of(&[
     attribute("max_running", Int),
     attribute("time_zone", Text),
 ])
-.finished_by(Finish::Periodic);
+.finished_by(Finish::Periodic)
+.with_own(&["max_running"]);
 
 static PARAMETERIZED: Stanza = Stanza::of(&[
     attribute("payload", OneOf(&["optional", "required", "forbidden"])),
     attribute("meta_required", Texts),
     attribute("meta_optional", Texts),
     attribute("max_running", Int),
-]);
+])
+.with_own(&["max_running"]);
 
 static EPHEMERAL_DISK: Stanza = Stanza::of(&[renamed("size", "SizeMB", Int), attribute("sticky", Bool), attribute("migrate", Bool)]);
 
@@ -211,7 +216,8 @@ static NETWORK: Stanza = Stanza::of(&[
     attribute("device", Text),
 ])
 .with(&[one("dns", "DNS", &DNS), one("cni", "CNI", &CNI), labelled("port", "Ports", "Label", &PORT)])
-.finished_by(Finish::Network);
+.finished_by(Finish::Network)
+.with_own(&["aliases"]);
 
 static DNS: Stanza = Stanza::of(&[attribute("servers", Texts), attribute("searches", Texts), attribute("options", Texts)]);
 
@@ -238,7 +244,8 @@ static VOLUME: Stanza = Stanza::of(&[
     attribute("parameters", TextMap),
 ])
 .requires(&["type"])
-.with(&[one("mount_options", "MountOptions", &MOUNT_OPTIONS), one("backup", "Backup", &BACKUP)]);
+.with(&[one("mount_options", "MountOptions", &MOUNT_OPTIONS), one("backup", "Backup", &BACKUP)])
+.with_own(&["create", "capacity", "plugin_id", "parameters", "backup"]);
 
 static BACKUP: Stanza = Stanza::of(&[
     attribute("target", Text),
@@ -282,7 +289,8 @@ pub static RESOURCES: Stanza = Stanza::of(&[
 .with(&[many("network", "Networks", &NETWORK), labelled("device", "Devices", "Name", &DEVICE), one("numa", "NUMA", &NUMA)]);
 
 static DEVICE: Stanza = Stanza::of(&[attribute("count", Int), attribute("share", Float)])
-    .with(&[many("constraint", "Constraints", &CONSTRAINT), many("affinity", "Affinities", &AFFINITY)]);
+    .with(&[many("constraint", "Constraints", &CONSTRAINT), many("affinity", "Affinities", &AFFINITY)])
+    .with_own(&["share"]);
 
 static NUMA: Stanza = Stanza::of(&[attribute("affinity", OneOf(&["none", "prefer", "require"])), attribute("devices", Texts)]);
 
@@ -335,4 +343,5 @@ static CHANGE_SCRIPT: Stanza = Stanza::of(&[
     attribute("timeout", Duration),
     attribute("fail_on_error", Bool),
     attribute("run_on_first_render", Bool),
-]);
+])
+.with_own(&["run_on_first_render"]);

@@ -67,6 +67,7 @@ pub fn job(job: &Job) -> ApiJob {
         dispatched: Some(job.dispatched),
         payload: (!job.payload.is_empty()).then(|| STANDARD.encode(&job.payload)),
         meta: map(&job.meta),
+        blocks_digest: None,
         version_tag: give_back(&job.other, "VersionTag"),
         status: Some(job.status.name().to_owned()),
         status_description: Some(job.other.get("StatusDescription").and_then(|value| value.as_str()).unwrap_or_default().to_owned()),
@@ -132,6 +133,7 @@ fn group(group: &TaskGroup, rolls_out: bool) -> ApiTaskGroup {
         volumes: (!group.volumes.is_empty()).then(|| volumes(group)),
         tasks: each(&group.tasks, task),
         meta: map(&group.meta),
+        blocks_digest: None,
         shutdown_delay: Some(Nanos(group.shutdown_delay)),
         max_run_duration: group.max_run_duration.map(Nanos),
         scaling: group.scaling.as_ref().map(|scaling| ApiScaling {
@@ -232,6 +234,7 @@ fn task(task: &Task) -> ApiTask {
         config: Some(to_json(&task.config)),
         env: map(&task.env),
         meta: map(&task.meta),
+        blocks_digest: None,
         resources: Some(resources(task)),
         restart_policy: task.restart.as_ref().map(policies::restart_to_api),
         lifecycle: task

@@ -14,6 +14,7 @@ pub mod shape;
 pub mod types;
 pub mod unknown;
 mod workflow;
+pub mod zero_values;
 
 use serde_json::Value as Json;
 
@@ -49,6 +50,7 @@ pub fn job_from_value(value: Json) -> Result<Parsed, Vec<Diagnostic>> {
 fn from_value(value: Json, place: &SourceText) -> Result<Parsed, Vec<Diagnostic>> {
     let (mut value, outer) = unwrapped(value);
     decode::durations::to_nanoseconds(&decode::JOB, &mut value);
+    let of_notation = decode::meta_notation::expand(&mut value).map_err(|problems| place.locate(&problems))?;
     let (api, unknown) = unknown::read(&value).map_err(|error| {
         let message = format!("{}: {}", Path::of("job").then(error.path.clone()), error.message);
         let mut diagnostic = Diagnostic::without_position(Severity::Error, "wrong-type", &place.file, message);
@@ -61,7 +63,7 @@ fn from_value(value: Json, place: &SourceText) -> Result<Parsed, Vec<Diagnostic>
     let built = build(api).map_err(|problems| place.locate(&problems))?;
     Ok(Parsed {
         job: built.job,
-        warnings: place.locate(&built.warnings),
+        warnings: place.locate(&[of_notation, built.warnings].concat()),
         unknown_fields: place.locate(&unknown),
         variables: KeptVariables::default(),
         declared_variables: Vec::new(),

@@ -38,6 +38,8 @@ api! {
         /// Base64.
         payload: String,
         meta: BTreeMap<String, String>,
+        /// Marks `pannier_blocks` in `Meta` as a copy of the other fields. While it matches, that text has no effect in a request.
+        #[serde(skip_serializing_if = "Option::is_none")] blocks_digest: String,
         version_tag: Json,
         status: String,
         status_description: String,
@@ -145,6 +147,8 @@ api! {
         volumes: BTreeMap<String, ApiVolume>,
         tasks: Vec<ApiTask>,
         meta: BTreeMap<String, String>,
+        /// Marks `pannier_blocks` in `Meta` as a copy of the other fields. While it matches, that text has no effect in a request.
+        #[serde(skip_serializing_if = "Option::is_none")] blocks_digest: String,
         shutdown_delay: Nanos,
         max_run_duration: Nanos,
         scaling: ApiScaling,
@@ -248,6 +252,8 @@ api! {
         config: Json,
         env: BTreeMap<String, String>,
         meta: BTreeMap<String, String>,
+        /// Marks `pannier_blocks` in `Meta` as a copy of the other fields. While it matches, that text has no effect in a request.
+        #[serde(skip_serializing_if = "Option::is_none")] blocks_digest: String,
         resources: ApiResources,
         restart_policy: ApiRestart,
         lifecycle: ApiLifecycle,
@@ -355,6 +361,8 @@ api! {
         tags: Vec<String>,
         canary_tags: Vec<String>,
         meta: BTreeMap<String, String>,
+        /// Marks `pannier_blocks` in `Meta` as a copy of the other fields. While it matches, that text has no effect in a request.
+        #[serde(skip_serializing_if = "Option::is_none")] blocks_digest: String,
         canary_meta: BTreeMap<String, String>,
         address_mode: String,
         address: String,

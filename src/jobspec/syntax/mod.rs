@@ -1,6 +1,6 @@
 //! Explains syntax errors. The parser only reports what it expected next, which rarely tells an author what is wrong.
 
-mod effort;
+pub mod effort;
 mod flush;
 mod line;
 mod repeated_keys;

@@ -7,5 +7,5 @@ mod hcl_jobs;
 mod json_jobs;
 mod limits;
 mod properties;
-mod sample;
+pub(crate) mod sample;
 mod wild;

@@ -2,6 +2,7 @@
 
 mod changes;
 mod faults;
+mod renames;
 mod rights;
 
 use pannier_kit::TestAgent;

@@ -1,0 +1,88 @@
+//! Finds what a directory leaves behind: the jobs of its source that have no file, and volumes with data.
+
+use std::collections::BTreeSet;
+use std::path::{Component, Path};
+
+use super::Trial;
+use crate::ApiError;
+use crate::volumes::renames::{Change, Replacement, may_see, run_the_same};
+use pannier_auth::{Capability, Resource, authorize};
+use pannier_gitops::plan::{Action, Kind, RemovedJob, Step};
+use pannier_model::actor::ActorKind;
+use pannier_model::source::{Source, SourceJobState};
+use pannier_model::{Job, JobKey};
+use pannier_state::State;
+
+impl Trial<'_> {
+    /// The source that syncs the directory: the caller, the one with `name`, or one with this path that has such a job.
+    pub(super) fn source(&self, name: Option<&str>, path: &str, steps: &[Step]) -> Result<Option<&Source>, ApiError> {
+        if let Some(caller) = self.call.actor.as_ref().filter(|actor| actor.kind == ActorKind::Source) {
+            return Ok(self.state.named::<Source>(&caller.name).map(|source| &**source));
+        }
+        let may_read = |source: &&Source| authorize(&self.call.principal, Capability::SourceRead, Resource::Namespace(&source.namespace));
+        let sources = self.state.objects::<Source>().map(|source| &**source).filter(may_read);
+        let mut sources: Vec<&Source> = sources.filter(|source| self.call.query.namespace().includes(&source.namespace)).collect();
+        if let Some(name) = name {
+            let unknown =
+                || ApiError::bad_request(format!("the namespace has no source {name:?} that you may read: see `pannier source list`"));
+            return sources.into_iter().find(|source| *source.name == *name).map(Some).ok_or_else(unknown);
+        }
+        sources.retain(|source| names_in(&source.settings.path).eq(names_in(path)));
+        let jobs: Vec<&Job> = steps.iter().filter_map(|step| self.job_of(step)).collect();
+        let with_job = |is_same: fn(&Job, &Job) -> bool| {
+            sources.iter().copied().find(|source| self.jobs_of_source(source).any(|own| jobs.iter().any(|job| is_same(own, job))))
+        };
+        Ok(with_job(|own, job| own.key == job.key).or_else(|| with_job(run_the_same)))
+    }
+
+    /// Adds the warnings about volumes to the steps, and returns the jobs that the source has lost.
+    pub(super) fn removals(&self, before: &State, source: Option<&Source>, steps: &mut [Step]) -> Vec<RemovedJob> {
+        let jobs: Vec<&Job> = steps.iter().filter_map(|step| self.job_of(step)).collect();
+        let keys: BTreeSet<&JobKey> = jobs.iter().map(|job| &job.key).collect();
+        let mut change = Change::new(self.call, before, &self.state, &jobs);
+        let mut removed = Vec::new();
+        if let Some(source) = source {
+            for job in self.jobs_of_source(source).filter(|job| !keys.contains(&job.key)) {
+                let (record, pruned) = (&source.status.jobs[&job.key.id], source.settings.prunes);
+                if record.is_running_as(job) && (pruned || record.state != SourceJobState::Orphaned) {
+                    let (name, file) = (job.key.id.to_string(), record.file.to_string());
+                    removed.push(RemovedJob { source: source.name.to_string(), name, file, pruned, volumes: change.remove(job) });
+                }
+            }
+        }
+        for step in steps.iter_mut().filter(|step| step.action != Action::None) {
+            let Some(job) = self.job_of(step) else { continue };
+            let replacements = change.replacements(job);
+            step.warnings.extend(change.warnings(job, &replacements));
+            let is_rename =
+                |found: &Replacement<'_>| found.user.is_none_or(|user| !keys.contains(&user.key) && self.replaces(job, user, source));
+            step.empty_volumes = replacements.into_iter().filter(is_rename).map(|found| found.message).collect();
+        }
+        removed
+    }
+
+    /// Whether `job` takes the place of a similar one that runs outside of the directory. Otherwise it is taken for a second installation.
+    fn replaces(&self, job: &Job, other: &Job, source: Option<&Source>) -> bool {
+        if self.state.source_of(&other.key).is_some() {
+            return source.is_none() && job.key.namespace == other.key.namespace;
+        }
+        let has_lost_source = other.submitter.as_ref().is_some_and(|actor| actor.kind == ActorKind::Source);
+        let file_names_namespace = !self.call.query.namespace().includes(&job.key.namespace);
+        has_lost_source || file_names_namespace || job.key.namespace == other.key.namespace
+    }
+
+    fn job_of(&self, step: &Step) -> Option<&Job> {
+        let key = JobKey::new(step.namespace.as_str(), step.name.as_str());
+        self.state.job(&key).filter(|_| step.kind == Kind::Job && may_see(self.call, &key)).map(|job| &**job)
+    }
+
+    fn jobs_of_source<'a>(&'a self, source: &'a Source) -> impl Iterator<Item = &'a Job> {
+        let keys = source.status.jobs.keys().map(|id| JobKey::new(source.namespace.clone(), id.clone()));
+        keys.filter(|key| may_see(self.call, key) && self.state.source_of(key).is_none_or(|owner| owner.name == source.name))
+            .filter_map(|key| self.state.job(&key).map(|job| &**job))
+    }
+}
+
+fn names_in(path: &str) -> impl Iterator<Item = Component<'_>> {
+    Path::new(path).components().filter(|part| matches!(part, Component::Normal(_)))
+}

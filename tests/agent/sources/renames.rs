@@ -1,0 +1,113 @@
+//! Renames that would start a job on an empty volume.
+
+use std::fs;
+
+use pannier_kit::git::Repository;
+
+use super::*;
+
+fn with_volume(id: &str, source: &str) -> String {
+    let volume = format!("update {{ max_parallel = 0 }}\nvolume \"data\" {{\ntype = \"host\"\nsource = \"{source}\"\ncreate = true\n}}");
+    job_with(id, "1", &volume, "exec sleep 600")
+}
+
+fn wait_for_volume(agent: &TestAgent, name: &str) {
+    agent.wait("the volume", || agent.try_get(&format!("/v1/volume/host/{name}")).is_ok_and(|(_, volume)| volume["State"] == "ready"));
+}
+
+/// Applies a directory that has only these files. Checks the exit code, and that the output has `expected`.
+#[track_caller]
+fn apply(agent: &TestAgent, files: &[(&str, &str)], flags: &str, code: i32, expected: &str) {
+    let directory = tempfile::tempdir().expect("a directory");
+    for (name, text) in files {
+        fs::write(directory.path().join(name), text).expect("a file");
+    }
+    let root = directory.path().to_str().expect("UTF-8");
+    let output =
+        agent.cli(&["apply", "-detach", "-root", root].into_iter().chain(flags.split_whitespace()).chain([root]).collect::<Vec<_>>());
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
+    assert!(output.status.code() == Some(code) && said.contains(expected), "{}: {said}", output.status);
+}
+
+#[test]
+fn a_source_stops_at_a_rename_until_the_data_is_kept_or_given_up() {
+    let (agent, repository) = (TestAgent::start_temporary(), Repository::create());
+    let host = repository.serve_http();
+    let commit = |text: &str| {
+        repository.commit("Change", &[("a.nomad", text)]);
+        sync(&agent, "site")
+    };
+    repository.commit("Add", &[("a.nomad", &with_volume("shop", "old"))]);
+    put_source(&agent, "site", json!({"URL": host.url}));
+    wait_for_volume(&agent, "old");
+
+    let renamed = with_volume("store", "new");
+    let unlike = renamed.replace("\"g\"", "\"h\"").replace("\"data\"", "\"files\"").replace("/bin/sh", "sh");
+    for text in [&with_volume("shop", "new"), &with_volume("shop", "old").replace("create", "per_alloc = true\ncreate"), &unlike, &renamed]
+    {
+        assert_failure(&commit(text), "plan", "write `source = \"old\"`");
+    }
+    assert_failure(&put_source(&agent, "site", json!({"URL": host.url, "Prune": true})), "plan", "\"shop\" would be pruned");
+    assert_failure(&sync_with(&agent, "site", "?force=true"), "plan", "source sync -start-empty site");
+    assert_eq!((&agent.get("/v1/job/shop")["Version"], release(&agent, "store").as_str()), (&json!(0), ""));
+    apply(&agent, &[("a.nomad", &renamed)], "-dry-run -markdown", 255, "- The source site prunes the job \"shop\" (a.nomad)");
+    apply(&agent, &[("a.nomad", &unlike)], "-dry-run -source site -start-empty", 1, "1 to prune");
+    apply(&agent, &[("a.nomad", &unlike)], "-dry-run", 1, "0 to update, 0 unchanged");
+    apply(&agent, &[("a.nomad", &unlike)], "-dry-run -source other", 255, "no source \"other\"");
+
+    let kept = with_volume("store", "old").replace("\"g\"", "\"h\"");
+    assert_eq!(states(&commit(&kept)), "store synced");
+    agent.wait_count("store", "running", 1);
+    assert_failure(&commit(&renamed), "plan", "creates the empty volume new");
+    agent.cli_ok(&["source", "sync", "-start-empty", "site"]);
+    assert_eq!(states(&sync(&agent, "site")), "store synced");
+    wait_for_volume(&agent, "new");
+    let back = commit(&kept);
+    assert!(states(&back) == "store synced" && back["Notes"].to_string().contains("no longer writes to the volume new"), "{back}");
+}
+
+#[test]
+fn a_rename_over_two_commits_stops_also_when_the_old_job_is_gone() {
+    let (agent, repository) = (TestAgent::start_temporary(), Repository::create());
+    let host = repository.serve_http();
+    let project = "services:\n  db:\n    image: 127.0.0.1:9/db:1\n    volumes: ['data:/data']\nvolumes:\n  data:\n";
+    repository.commit("Add", &[("shop/compose.yaml", project), ("web.nomad", &job("web", "1"))]);
+    put_source(&agent, "site", json!({"URL": host.url}));
+    wait_for_volume(&agent, "shop_data");
+    repository.git(&["rm", "-rq", "shop"]);
+    repository.commit("Remove", &[]);
+    assert_eq!(states(&sync(&agent, "site")), "shop orphaned, web synced");
+    repository.commit("Add another job", &[("wiki.nomad", &with_volume("wiki", "pages"))]);
+    assert_eq!(states(&sync(&agent, "site")), "shop orphaned, web synced, wiki synced");
+
+    repository.commit("Add again", &[("store/compose.yaml", project)]);
+    assert_failure(&sync(&agent, "site"), "plan", "`name: shop_data`");
+    for flag in ["-purge=false", "-purge"] {
+        agent.cli_ok(&["job", "stop", "-detach", flag, "shop"]);
+        assert_failure(&sync(&agent, "site"), "plan", "`name: shop_data`");
+    }
+    repository.commit("Keep the data", &[("store/compose.yaml", &format!("{project}    name: shop_data\n"))]);
+    assert_eq!(states(&sync(&agent, "site")), "store synced, web synced, wiki synced");
+}
+
+#[test]
+fn apply_stops_at_a_rename_and_a_plan_warns_of_it() {
+    let agent = TestAgent::start_temporary();
+    agent.put("/v1/namespace", &json!({"Name": "team"}));
+    let (shop, store) = (with_volume("shop", "old"), with_volume("store", "new"));
+    apply(&agent, &[("a.nomad", &shop)], "", 0, "Created");
+    wait_for_volume(&agent, "old");
+
+    apply(&agent, &[("a.nomad", &store), ("b.nomad", &job("web", "1"))], "", 1, "add -start-empty");
+    apply(&agent, &[("a.nomad", &shop.replacen("meta", "namespace = \"team\"\nmeta", 1))], "", 1, "old in namespace \"default\"");
+    let by_file = with_volume("shop", "new").replace("create = true", "");
+    apply(&agent, &[("a.nomad", &by_file), ("a.volume.hcl", "name = \"new\"\ntype = \"host\"")], "", 1, "uses the empty volume new");
+    assert_eq!([release(&agent, "web"), release(&agent, "store")], ["", ""]);
+
+    // A second installation is no rename.
+    apply(&agent, &[("a.nomad", &shop)], "-dry-run -namespace team", 1, "similar job \"shop\"");
+    apply(&agent, &[("a.nomad", &shop), ("b.nomad", &store)], "-dry-run", 1, "similar job \"shop\"");
+    let plan = agent.put("/v1/job/store/plan", &json!({"Job": agent.put("/v1/jobs/parse", &json!({"JobHCL": store}))}));
+    assert!(plan["Warnings"].as_str().unwrap().contains("old has the data of the similar job \"shop\""), "{plan}");
+    apply(&agent, &[("a.nomad", &store)], "-start-empty", 0, "Created job \"store\"");
+}
