@@ -29,8 +29,13 @@ fn main() -> ExitCode {
         [mode] if mode == WORKER_MODE => return ExitCode::from(pannier::node::backup_worker::main()),
         _ => {}
     }
-    let exit =
-        pannier::cli::main(pannier::agent::run, pannier::agent::doctor::run, pannier::agent::bundle::IMAGES, pannier::agent::check_drivers);
+    let exit = pannier::cli::main(
+        pannier::agent::run,
+        pannier::agent::doctor::run,
+        pannier::agent::bundle::IMAGES,
+        pannier::agent::check_drivers,
+        pannier::agent::REPAIRS,
+    );
     pannier::agent::roll_back_unless_started();
     exit
 }

@@ -12,6 +12,7 @@ use super::disk_reserve::DiskReserve;
 use super::{AgentError, roles};
 use pannier_node::{NodeConfig, unmount_secrets};
 use pannier_util::atomic_file::{self, Durability, Mode};
+use pannier_util::clock::Timestamp;
 use pannier_util::random::random_u128;
 
 /// Version of the directory's layout. A newer one is refused.
@@ -44,7 +45,7 @@ impl DataDir {
         let reserve = (!config.dev).then(|| DiskReserve::open(&path));
         for private in ["server", "client"] {
             let directory = path.join(private);
-            DirBuilder::new().recursive(true).mode(0o700).create(&directory).map_err(problem)?;
+            make_private(&directory).map_err(problem)?;
             fs::set_permissions(&directory, Permissions::from_mode(0o700)).map_err(problem)?;
         }
         check_format(&path)?;
@@ -76,6 +77,27 @@ impl Drop for DataDir {
             tracing::warn!(path = %self.path.display(), %error, "the temporary data directory could not be removed");
         }
     }
+}
+
+/// Moves those of `entries` that exist to a new directory in the data directory, and returns that. `None` if none of them exists.
+pub fn set_aside(data_dir: &Path, entries: &[&str]) -> io::Result<Option<PathBuf>> {
+    let aside = data_dir.join(format!("replaced-{}-{:04x}", Timestamp::now().seconds(), random_u128() as u16));
+    for entry in entries.iter().filter(|entry| data_dir.join(entry).exists()) {
+        let target = aside.join(entry);
+        make_private(target.parent().unwrap_or(&aside))?;
+        fs::rename(data_dir.join(entry), target)
+            .map_err(|error| io::Error::new(error.kind(), format!("cannot move `{entry}`: {error}")))?;
+    }
+    Ok(aside.exists().then_some(aside))
+}
+
+pub fn make_private(directory: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)
+}
+
+/// Converts the error of an operation in the data directory.
+pub fn failed_in(data_dir: &Path) -> impl Fn(io::Error) -> AgentError + Copy {
+    move |error| AgentError::DataDirectory { path: data_dir.to_owned(), reason: advice(&error) }
 }
 
 /// Writes the version file of a new directory, or checks the existing one.

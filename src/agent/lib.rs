@@ -16,6 +16,7 @@ mod config_ingress;
 mod config_server;
 mod consul_api;
 mod data_dir;
+mod data_disk;
 mod disk_reserve;
 mod dns;
 pub mod doctor;
@@ -61,12 +62,14 @@ pub use self::cluster::membership;
 /// The messages that joining machines and servers exchange.
 pub use self::cluster::messages;
 use self::data_dir::DataDir;
+use self::data_disk::DataDisk;
 pub use self::driver_check::check_drivers;
 pub use self::leave::leave;
 use self::process::End;
 use self::upgrade::Upgrade;
 pub use self::upgrade::roll_back_unless_started;
 use pannier_cli::AgentArgs;
+use pannier_cli::stopped_agent::Repairs;
 use pannier_util::open_files;
 
 /// The reason why the agent did not start or had to stop. The operator sees this text.
@@ -88,14 +91,30 @@ pub enum AgentError {
     Tls(#[from] pannier_tls::TlsError),
     #[error("cannot join: {0}")]
     Join(String),
+    #[error(
+        "this machine is a clone: another one was found running with its identity, so this one runs nothing. To make it a new member, run \
+         `pannier node reset-identity -token TOKEN` here. If the other one is gone for good, run `pannier node reset-identity -keep`"
+    )]
+    Cloned,
     #[error("{0}")]
     System(String),
 }
+
+/// For the commands that change the data directory of a stopped agent.
+pub const REPAIRS: Repairs = Repairs {
+    continue_alone: |data_dir| Box::pin(async { Ok(cluster::recovery::continue_alone(data_dir).await?) }),
+    prepare_recovery: |data_dir, backup| Box::pin(async { Ok(cluster::recovery::prepare(data_dir, backup).await?) }),
+    reset_identity: |data_dir, invitation| Box::pin(async { Ok(cluster::new_identity::reset(data_dir, invitation).await?) }),
+    keep_identity: |data_dir| Box::pin(async { Ok(cluster::new_identity::keep(data_dir).await?) }),
+};
 
 /// Runs an agent until it is stopped. Returns 0 after an orderly stop; otherwise prints the reason to standard error and returns 1.
 pub fn run(args: AgentArgs) -> ExitCode {
     let upgrade = Upgrade::of_this_process();
     let prepared = config_file::load(&args).and_then(|config| {
+        let disk = config.data_dir.as_ref().filter(|_| !args.check_only).and_then(|path| DataDisk::of_installation(&args.config, path));
+        // This comes first, because the agent's roles are stored on that disk.
+        disk.as_ref().map_or(Ok(()), DataDisk::check)?;
         let mut problems = config.problems();
         // `config validate` may check only a part of the configuration. Another file may enable the server or client.
         if !args.check_only && !config.server.enabled && !config.client.enabled {
@@ -106,9 +125,9 @@ pub fn run(args: AgentArgs) -> ExitCode {
             };
             problems.push(problem.to_owned());
         }
-        if problems.is_empty() { Ok(config) } else { Err(AgentError::Configuration(problems)) }
+        if problems.is_empty() { Ok((config, disk)) } else { Err(AgentError::Configuration(problems)) }
     });
-    let outcome = prepared.and_then(|config| {
+    let outcome = prepared.and_then(|(config, disk)| {
         if args.check_only {
             if !config.unused.is_empty() {
                 println!("Settings without an effect: {}", config.unused.join(", "));
@@ -121,7 +140,10 @@ pub fn run(args: AgentArgs) -> ExitCode {
             warn!(names = config.unused.join(", "), "these settings of the configuration have no effect");
         }
         if !config.dev && !config.is_clustered() {
-            info!("this agent is a cluster of its own; to join another one, start it with -join ADDRESS -token TOKEN and an empty data directory");
+            info!(
+                "this agent is a cluster of its own; to join another one, move `server` in its data directory away, and start it \
+                   with -join ADDRESS -token TOKEN"
+            );
         }
         if config.data_dir.is_some() && !config.dev {
             upgrade.enable()?;
@@ -141,7 +163,7 @@ pub fn run(args: AgentArgs) -> ExitCode {
                 stale_agents::remove_all(&config).await;
             }
             let reload = reload::Reload::new(&args, config.clone(), log_level);
-            let end = Box::pin(process::run(config, data_dir.path(), lines, reload, Arc::clone(&upgrade))).await;
+            let end = Box::pin(process::run(config, data_dir.path(), lines, reload, Arc::clone(&upgrade), disk)).await;
             ignore_late_timers();
             end
         })

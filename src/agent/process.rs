@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -12,9 +13,11 @@ use tracing::{info, warn};
 
 use super::AgentError;
 use super::cluster;
+use super::cluster::clone_check::{CloneCheck, addresses_of};
 use super::cluster::trust::TrustDirectory;
 use super::config::AgentConfig;
 use super::consul_api;
+use super::data_disk::DataDisk;
 use super::dns::Dns;
 use super::history::LocalHistory;
 use super::http::{self, Backend};
@@ -36,6 +39,7 @@ use pannier_api::events::EventBroker;
 use pannier_api::handles::{ClusterHandle, ServerHandle};
 use pannier_front::Callers;
 use pannier_model::NodeId;
+use pannier_model::boot::BOOT_ATTRIBUTE;
 use pannier_node::{FollowedData, Node, NodeHandle, OtherNodes};
 use pannier_raft::{Raft, RaftConfig};
 use pannier_rpc::NodeLink;
@@ -55,20 +59,31 @@ pub enum End {
 }
 
 /// Runs until a signal or a fatal error, then stops the parts in order: the node, the API's connections, consensus.
-pub async fn run(config: AgentConfig, data_dir: &Path, lines: LogLines, reload: Reload, upgrade: Arc<Upgrade>) -> Result<End, AgentError> {
+pub async fn run(
+    config: AgentConfig,
+    data_dir: &Path,
+    lines: LogLines,
+    reload: Reload,
+    upgrade: Arc<Upgrade>,
+    disk: Option<DataDisk>,
+) -> Result<End, AgentError> {
     let stop_signal = StopSignal::install(reload)?;
-    if config.is_clustered() {
+    let parts = if config.is_clustered() {
         let starting = Box::pin(cluster::start::start(&config, data_dir, lines, &upgrade));
-        let parts = tokio::select! {
+        tokio::select! {
             started = starting => started?,
             name = stop_signal.received() => {
                 info!(signal = name, "stopped before it was part of a cluster");
                 return Ok(End::Stopped);
             }
-        };
-        return parts.run(&config, stop_signal, &upgrade).await;
+        }
+    } else {
+        start_standalone(&config, data_dir, lines, &upgrade).await?
+    };
+    if let Some(disk) = disk {
+        disk.record();
     }
-    start_standalone(&config, data_dir, lines, &upgrade).await?.run(&config, stop_signal, &upgrade).await
+    parts.run(&config, stop_signal, &upgrade).await
 }
 
 /// Starts a server, and a node if it is enabled, in one process on loopback without a cluster.
@@ -113,6 +128,9 @@ pub async fn prepare_network(server: &Server, is_wanted: bool) -> Result<(), Age
 pub struct Parts {
     pub raft: Option<Raft>,
     pub node: Option<Arc<NodeHandle>>,
+    /// `None` outside a cluster.
+    pub clone_check: Option<Arc<CloneCheck>>,
+    link: Option<Arc<dyn NodeLink>>,
     ingress: Option<Arc<LocalIngress>>,
     history: Option<Arc<LocalHistory>>,
     runtime: Arc<TaskRuntime>,
@@ -132,6 +150,8 @@ impl Parts {
         Ok(Self {
             raft: None,
             node: None,
+            clone_check: None,
+            link: None,
             ingress: None,
             history: None,
             callers: Callers::new(runtime.cgroups().disabled_reason().is_none()),
@@ -156,6 +176,8 @@ impl Parts {
         let mut node_config = node_config(config, data_dir, address);
         self.ingress = Box::pin(LocalIngress::start(config, data_dir, self.runtime.cgroups().shims_group())).await?;
         node_config.attributes = self.ingress.as_ref().map(|ingress| ingress.attributes()).unwrap_or_default();
+        node_config.attributes.extend(self.clone_check.as_ref().map(|check| (BOOT_ATTRIBUTE.into(), check.boot().to_string().into())));
+        self.link = Some(Arc::clone(&link));
         node_config.helper_cgroup = self.runtime.cgroups().shims_group();
         let consul = consul_api::bind(config).await;
         let mut name_server = None;
@@ -288,6 +310,7 @@ impl Parts {
         };
         self.tasks.spawn(super::idle::release_program_pages());
         let trial = upgrade.trial(ready);
+        let cloned = Box::pin(refuse_if_cloned(self.clone_check.clone().zip(self.link.clone()), self.node.clone()));
         let mut outcome = tokio::select! {
             biased;
             reason = consensus_ended => Err(AgentError::ConsensusStopped(reason)),
@@ -299,13 +322,15 @@ impl Parts {
                 Ok(End::Stopped)
             }
             () = upgrade.replaced() => Ok(End::Replaced),
+            refusal = cloned => Err(refusal),
             problem = trial => Err(problem),
         };
         let goes_on = matches!(outcome, Ok(End::Replaced)) || (outcome.is_err() && upgrade.is_unconfirmed());
         // After `STOPPING=1` the service manager expects the process to exit.
         service_manager::notify(if goes_on { "STATUS=starting another program" } else { "STOPPING=1" });
+        let is_clone = matches!(outcome, Err(AgentError::Cloned));
         // The tasks of a temporary data directory could not be found again after it is deleted.
-        let kill_tasks = config.data_dir.is_none() || stop_signal.ends_tasks();
+        let kill_tasks = config.data_dir.is_none() || stop_signal.ends_tasks() || is_clone;
         let halts = !kill_tasks && matches!(outcome, Ok(End::Stopped)) && service_manager::is_system_stopping().await;
         // Otherwise the proxy keeps its connections, and the next agent adopts it.
         let ending_ingress = self.ingress.clone().filter(|_| kill_tasks || config.dev);
@@ -318,6 +343,8 @@ impl Parts {
                     info!("the machine is shutting down: stopping its tasks; they start again with the machine");
                     node.halt().await;
                 }
+                // The allocations go on running on the other machine, so their end here must not be reported.
+                Some(node) if is_clone => node.halt().await,
                 Some(node) => node.shutdown(kill_tasks).await,
                 None => {}
             }
@@ -361,6 +388,16 @@ impl Parts {
         }
         outcome
     }
+}
+
+/// Resolves when it turns out that another machine runs with this one's identity.
+async fn refuse_if_cloned(member: Option<(Arc<CloneCheck>, Arc<dyn NodeLink>)>, node: Option<Arc<NodeHandle>>) -> AgentError {
+    let Some((check, link)) = member else { return std::future::pending().await };
+    tokio::select! {
+        () = check.found_server() => {}
+        Some(()) = OptionFuture::from(node.as_ref().map(|node| node.found_cloned())) => {}
+    }
+    check.refuse(&addresses_of(&link.relay_servers())).await
 }
 
 /// Resolves when the node is registered or, on an agent without a node, when there is a leader.

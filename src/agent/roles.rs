@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use super::cluster::recovery::FETCHED_STATE;
 use super::config::AgentConfig;
 use pannier_cli::AgentArgs;
 use pannier_model::security::Role;
@@ -22,6 +23,11 @@ pub struct DisabledRoles {
 /// Adds the remembered roles to those that files and flags enable.
 pub fn restore(config: &mut AgentConfig, args: &AgentArgs, disabled: DisabledRoles, data_dir: &Path) {
     let exists = |name: &str| data_dir.join(name).exists();
+    if exists(FETCHED_STATE) {
+        // The configuration may still name the lost servers.
+        config.cluster.join.clear();
+        (config.cluster.bootstrap, config.cluster.join_token, config.server.bootstrap_expect) = (true, None, 1);
+    }
     let is_server = exists("server/tls/node.pem") || (exists("server/tls/alone-seal.key") && config.cluster.join.is_empty());
     if !config.server.enabled && !config.client.enabled {
         let is_server = exists("server/tls/node.pem") || (is_server && !exists("client/tls"));

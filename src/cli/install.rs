@@ -211,12 +211,14 @@ impl InstallArgs {
     fn join_token(&self) -> anyhow::Result<Option<String>> {
         let from_environment = || std::env::var("PANNIER_JOIN_TOKEN").ok().filter(|_| !self.join.is_empty());
         let Some(text) = self.token.as_ref().map(|text| text.0.clone()).or_else(from_environment) else { return Ok(None) };
-        let text = match text.strip_prefix('@') {
-            Some(path) => pannier_util::text_file::read(path).with_context(|| format!("-token @{path}"))?,
-            None => text,
-        };
-        Ok(Some(text.trim().to_owned()).filter(|text| !text.is_empty()))
+        Ok(Some(read_token(&text)?).filter(|text| !text.is_empty()))
     }
+}
+
+/// The value of `-token`, or for `@FILE` the content of that file.
+pub fn read_token(argument: &str) -> anyhow::Result<String> {
+    let Some(path) = argument.strip_prefix('@') else { return Ok(argument.trim().to_owned()) };
+    Ok(pannier_util::text_file::read(path).with_context(|| format!("-token @{path}"))?.trim().to_owned())
 }
 
 impl UninstallArgs {

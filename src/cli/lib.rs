@@ -61,6 +61,7 @@ mod specification;
 mod status;
 mod stdin;
 mod steps;
+pub mod stopped_agent;
 mod style;
 mod system;
 mod table;
@@ -89,7 +90,8 @@ pub use bundle::BundleImages;
 pub use doctor::DoctorArgs;
 use exit::{Exit, Outcome};
 use job::validate::CheckDrivers;
-pub use pannier_installer::FATAL_PREFIX;
+pub use pannier_installer::{DATA_DIR_ID, FATAL_PREFIX, SETTINGS as INSTALL_SETTINGS};
+use stopped_agent::Repairs;
 
 /// A cluster scheduler in one binary, in the style of Nomad
 #[derive(Parser)]
@@ -251,6 +253,7 @@ pub fn main(
     run_doctor: fn(&DoctorArgs) -> ExitCode,
     images: BundleImages,
     check_drivers: CheckDrivers,
+    repairs: Repairs,
 ) -> ExitCode {
     let mut argv: Vec<_> = std::env::args_os().collect();
     nomad::detect(&mut argv);
@@ -294,7 +297,7 @@ pub fn main(
         Command::Doctor(args) => return run_doctor(&args),
         Command::Bundle(args) => return args.run(images),
         Command::Config(command) => return run_agent(command.into()),
-        Command::Client(command) => run_client(*command, page, check_drivers),
+        Command::Client(command) => run_client(*command, page, check_drivers, repairs),
     };
     if outcome.is_ok() {
         output_template::warn_if_unused();
@@ -315,7 +318,7 @@ fn exit_code(outcome: Outcome) -> ExitCode {
 }
 
 /// Runs a command until it ends or Ctrl-C is pressed.
-fn run_client(command: ClientCommand, page: Option<ui::PageRequest>, check_drivers: CheckDrivers) -> Outcome {
+fn run_client(command: ClientCommand, page: Option<ui::PageRequest>, check_drivers: CheckDrivers, repairs: Repairs) -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
     let handles_interrupts = match &command {
         ClientCommand::Var(command) => command.handles_interrupts(),
@@ -327,7 +330,7 @@ fn run_client(command: ClientCommand, page: Option<ui::PageRequest>, check_drive
             Box::pin(page.open()).await;
         }
         tokio::select! {
-            outcome = Box::pin(command.run(check_drivers)) => outcome,
+            outcome = Box::pin(command.run(check_drivers, repairs)) => outcome,
             interrupted = tokio::signal::ctrl_c(), if !handles_interrupts => {
                 interrupted.context("cannot listen for Ctrl-C")?;
                 Ok(Exit::Interrupted)
@@ -340,12 +343,12 @@ fn run_client(command: ClientCommand, page: Option<ui::PageRequest>, check_drive
 }
 
 impl ClientCommand {
-    async fn run(self, check_drivers: CheckDrivers) -> Outcome {
+    async fn run(self, check_drivers: CheckDrivers, repairs: Repairs) -> Outcome {
         match self {
             Self::Job(command) => command.run(check_drivers).await,
             Self::Alloc(command) => command.run().await,
             Self::Compose(command) => Box::pin(command.run()).await,
-            Self::Node(command) => command.run().await,
+            Self::Node(command) => command.run(repairs).await,
             Self::Image(command) => command.run().await,
             Self::Namespace(command) => command.run().await,
             Self::Quota(command) => command.run().await,
@@ -369,7 +372,7 @@ impl ClientCommand {
             Self::Login(args) => args.run().await,
             Self::Top(args) => Box::pin(args.run()).await,
             Self::Ui(args) => args.run().await,
-            Self::Operator(command) => command.run().await,
+            Self::Operator(command) => command.run(repairs).await,
             Self::Status(args) => args.run().await,
             Self::AgentInfo(args) => args.run().await,
             Self::Monitor(args) => args.run().await,

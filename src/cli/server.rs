@@ -86,7 +86,7 @@ impl MembersArgs {
 
 /// Remove a server or a node from the cluster permanently
 ///
-/// Its certificate is revoked. To rejoin, the machine needs a new data directory and a new join token. A server also has the key that signs
+/// Its certificate is revoked. To rejoin, the machine needs `pannier node reset-identity`. A server also has the key that signs
 /// certificates: if somebody else controls its machine, replace that key with `pannier operator ca rotate`.
 #[derive(Args)]
 #[command(after_help = "\

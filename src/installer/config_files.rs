@@ -1,19 +1,21 @@
-//! Finds the agent's data directory, which any of its configuration files may name.
+//! Finds the agent's directories, which any of its configuration files may name.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use serde_json::Value;
+
 use pannier_config::config_from_hcl;
 use pannier_util::text_file;
 
 const DEFAULT_DATA_DIR: &str = "/var/lib/pannier";
 
-/// The data directories that configuration files name, by the names of the files. The agent reads the files in this order, and later ones
+/// The contents of the configuration files, by their names. The agent reads the files in this order, and later ones
 /// take precedence.
 #[derive(Clone, Debug, Default)]
-pub struct ConfigFiles(BTreeMap<OsString, PathBuf>);
+pub struct ConfigFiles(BTreeMap<OsString, Value>);
 
 impl ConfigFiles {
     pub fn read(directory: &Path) -> Self {
@@ -30,14 +32,33 @@ impl ConfigFiles {
     pub fn add(&mut self, path: &Path, content: &[u8]) {
         let name = path.file_name().unwrap_or_default().to_owned();
         let config = config_from_hcl(&text_file::source(content).unwrap_or_default(), "").unwrap_or_default();
-        match config["data_dir"].as_str() {
-            Some(data_dir) => self.0.insert(name, data_dir.into()),
-            None => self.0.remove(&name),
-        };
+        self.0.insert(name, config);
     }
 
     pub fn data_dir(&self) -> PathBuf {
-        self.0.values().next_back().cloned().unwrap_or_else(|| DEFAULT_DATA_DIR.into())
+        self.paths(&["data_dir"]).pop().unwrap_or_else(|| DEFAULT_DATA_DIR.into())
+    }
+
+    /// The directories with the data of volumes: those that pannier creates, the named ones of containers, and the configured ones.
+    pub fn volume_dirs(&self) -> Vec<PathBuf> {
+        let created = self.paths(&["client", "host_volumes_dir"]).pop().unwrap_or_else(|| self.data_dir().join("host_volumes"));
+        [created, self.data_dir().join("client/volumes")].into_iter().chain(self.paths(&["client", "host_volume", "*", "path"])).collect()
+    }
+
+    /// The values of a setting in all files. `*` stands for any label.
+    fn paths(&self, keys: &[&str]) -> Vec<PathBuf> {
+        self.0.values().flat_map(|config| paths_in(config, keys)).collect()
+    }
+}
+
+fn paths_in(value: &Value, keys: &[&str]) -> Vec<PathBuf> {
+    match (value, keys) {
+        (Value::String(path), []) => vec![path.into()],
+        (Value::Array(blocks), _) => blocks.iter().flat_map(|block| paths_in(block, keys)).collect(),
+        (Value::Object(members), [key, rest @ ..]) => {
+            members.iter().filter(|(name, _)| *key == "*" || name == key).flat_map(|(_, inner)| paths_in(inner, rest)).collect()
+        }
+        _ => Vec::new(),
     }
 }
 

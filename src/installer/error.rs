@@ -47,6 +47,8 @@ pub enum InstallError {
     /// The agent ended during its start.
     #[error("the agent does not start, so program, service and configuration are as they were before:\n{reason}")]
     Refused { reason: String },
+    #[error("the agent is not ready; its service goes on trying:\n{reason}")]
+    NotRestarted { reason: String },
     #[error(
         "nothing was removed: tasks are running, and the agent that must stop them does not start. Correct this, or restart the \
          machine:\n{reason}"

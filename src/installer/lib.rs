@@ -5,6 +5,7 @@
 
 mod config_files;
 mod error;
+mod installed;
 mod machine;
 mod nomad_link;
 mod plan;
@@ -19,6 +20,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub use error::InstallError;
+pub use installed::InstalledService;
+pub use plan::{DATA_DIR_ID, SETTINGS};
 pub use service::FATAL_PREFIX;
 pub use settings::Settings;
 pub use subnet::{Subnet, SubnetError};
@@ -190,15 +193,20 @@ pub async fn uninstall(options: &UninstallOptions) -> Result<String, InstallErro
     let data_dir = machine.config.data_dir();
     // The link goes first, because the service tells a later call where it is.
     let mut steps = Vec::from_iter(nomad_link::remove(&root, &machine.bin_dir));
-    steps.extend(plan::uninstall(&machine, options.purge.then(|| data_dir.clone())));
-    steps.retain(|step| !root.is_applied(step));
+    steps.extend(plan::uninstall(&machine));
+    let mut volumes = machine.config.volume_dirs();
+    volumes.retain(|directory| !root.entries(directory).is_empty());
+    let remaining = || {
+        let data = if options.purge { plan::purge(&root, &data_dir, &volumes) } else { Vec::new() };
+        steps.into_iter().chain(data).filter(|step| !root.is_applied(step)).collect::<Vec<_>>()
+    };
     let status = if machine.is_running { Status::query(machine.manager)? } else { Status::Inactive };
     // Tasks outlive a stopped agent, and only the agent can stop them in order.
     let needs_start = machine.is_running && machine.has_service && status != Status::Active && machine::has_tasks(&data_dir);
     let stops = needs_start || status != Status::Inactive;
     if options.dry_run {
         let stop = stops.then(|| "stop all tasks and the agent".to_owned());
-        return Ok(listing(stop.into_iter().chain(steps.iter().map(ToString::to_string))));
+        return Ok(listing(stop.into_iter().chain(remaining().iter().map(ToString::to_string))));
     }
     if needs_start {
         let agent = Agent { program: machine.installed_program(), data_dir: data_dir.clone() };
@@ -211,6 +219,8 @@ pub async fn uninstall(options: &UninstallOptions) -> Result<String, InstallErro
     if stops {
         service::stop_with_tasks(machine.manager)?;
     }
+    // The agent changes its files until it has stopped.
+    let steps = remaining();
     Transaction::default().apply(&root, &steps)?;
     if machine.is_running {
         service::reload_units(machine.manager)?;
@@ -219,12 +229,12 @@ pub async fn uninstall(options: &UninstallOptions) -> Result<String, InstallErro
         }
     }
     let kept = !options.purge && root.path(&data_dir).exists();
-    let volumes = data_dir.join("host_volumes");
+    let volumes = volumes.iter().map(|directory| directory.to_string_lossy()).collect::<Vec<_>>().join(", ");
     Ok(match (steps.is_empty(), kept) {
-        (false, false) if root.path(&volumes).exists() => format!("Removed. The data of volumes is still in {}.", volumes.display()),
+        (false, false) if !volumes.is_empty() => format!("Removed. The data of volumes is still in {volumes}."),
         (true, false) => "pannier is not installed here.".to_owned(),
         (_, false) => "Removed.".to_owned(),
-        (_, true) => format!("Removed. The data is still in {}; `-purge` removes it, too.", data_dir.display()),
+        (_, true) => format!("Removed. The data is still in {}; `-purge` removes it, too, except for volumes.", data_dir.display()),
     })
 }
 

@@ -7,14 +7,20 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use crate::InstallOptions;
+use crate::config_files::ConfigFiles;
 use crate::error::InstallError;
 use crate::machine::{Machine, Manager};
+use crate::root::Root;
 use crate::settings::use_own_cgroup;
 use crate::{nomad_link, resolver};
 
 pub const CONFIG_DIR: &str = "/etc/pannier.d";
 /// The file in [`CONFIG_DIR`] that stores the flags of `install`.
 pub const SETTINGS: &str = "install.json";
+/// The file with the id of the data directory. The agent writes it there and in [`CONFIG_DIR`].
+pub const DATA_DIR_ID: &str = "data-dir-id";
+/// A drop-in, because a package owns its unit.
+const MOUNTS: &str = "/etc/systemd/system/pannier.service.d/mounts.conf";
 const FIRST_START: &str = "/etc/pannier.d/first-start";
 const JOIN_TOKEN: &str = "/etc/pannier.d/join-token";
 /// These files are removed when the agent is ready.
@@ -26,7 +32,7 @@ pub const FIRST_START_DIGEST: &str = "/etc/pannier.d/first-start.sha256";
 pub const DEFAULT_BIN_DIR: &str = "/usr/local/bin";
 const COMPLETIONS: &str = "/usr/local/share";
 /// The agent's entries in its data directory. The directory may contain other files, too.
-const DATA: [&str; 6] = ["server", "client", "alloc", "reserve", "api.sock", "version"];
+const DATA: [&str; 7] = ["server", "client", "alloc", "reserve", "api.sock", "version", DATA_DIR_ID];
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
@@ -122,7 +128,8 @@ pub fn install(options: &InstallOptions, machine: &Machine) -> Result<Vec<Step>,
     for path in &options.config {
         files.push(copy_config(path)?);
     }
-    let data_dir = data_dir(machine, &files);
+    let config = config_with(machine, &files);
+    let data_dir = config.data_dir();
     let first_start = first_start(options, machine, &data_dir);
     let mut steps = vec![
         // Configuration files may contain secrets.
@@ -132,6 +139,7 @@ pub fn install(options: &InstallOptions, machine: &Machine) -> Result<Vec<Step>,
     ];
     steps.extend(files);
     steps.extend(first_start);
+    steps.extend((machine.manager == Manager::Systemd).then(|| required_mounts(&config)));
     if !machine.is_packaged {
         let program = machine.installed_program();
         steps.push(Step::Directory { path: machine.bin_dir.clone(), mode: 0o755 });
@@ -150,15 +158,26 @@ pub fn install(options: &InstallOptions, machine: &Machine) -> Result<Vec<Step>,
     Ok(steps)
 }
 
-/// The data directory of an agent that also reads these new files.
-fn data_dir(machine: &Machine, files: &[Step]) -> PathBuf {
+/// The configuration of an agent that also reads these new files.
+fn config_with(machine: &Machine, files: &[Step]) -> ConfigFiles {
     let mut config = machine.config.clone();
     for file in files {
         if let Step::File { path, content, .. } = file {
             config.add(path, content);
         }
     }
-    config.data_dir()
+    config
+}
+
+/// systemd waits for a mount with `nofail` only in units that name it.
+fn required_mounts(config: &ConfigFiles) -> Step {
+    let mut text = format!("# {MARK}.\n[Unit]\n");
+    for path in std::iter::once(config.data_dir()).chain(config.volume_dirs()).filter(|path| path.is_absolute()) {
+        let path = path.to_string_lossy().replace('%', "%%");
+        let needs_quotes = path.contains(|c: char| c.is_whitespace() || "\"'\\".contains(c));
+        text += &if needs_quotes { format!("RequiresMountsFor={path:?}\n") } else { format!("RequiresMountsFor={path}\n") };
+    }
+    Step::file(MOUNTS, text, 0o644)
 }
 
 /// Whether it is certain that the agent cannot join. Configuration files may form a cluster without a token, and another data directory may
@@ -169,15 +188,29 @@ fn needs_token(options: &InstallOptions, machine: &Machine) -> bool {
     is_new && !settings.join.is_empty() && options.join_token.is_none() && options.config.is_empty()
 }
 
-/// The steps of a removal. With `data_dir`, they remove the agent's data, too.
-pub fn uninstall(machine: &Machine, data_dir: Option<PathBuf>) -> Vec<Step> {
+/// The steps of a removal. The agent's data stays.
+pub fn uninstall(machine: &Machine) -> Vec<Step> {
     let service = [start_at_boot(machine).path().to_owned(), service_path(machine.manager).into()];
     let completions = ["bash-completion/completions/pannier", "zsh/site-functions/_pannier", "fish/vendor_completions.d/pannier.fish"];
     let completions = completions.map(|place| Path::new(COMPLETIONS).join(place));
-    let rest = [CONFIG_DIR.into(), resolver::DROP_IN.into(), machine.bin_dir.join("pannier")];
-    let data = data_dir.iter().flat_map(|data_dir| DATA.map(|name| data_dir.join(name)));
-    let removed = service.into_iter().chain(completions).chain(rest).chain(data).map(|path| Step::Remove { path });
-    removed.chain(data_dir.clone().map(|path| Step::RemoveEmpty { path })).collect()
+    let rest = [MOUNTS.into(), CONFIG_DIR.into(), resolver::DROP_IN.into(), machine.bin_dir.join("pannier")];
+    let removed = service.into_iter().chain(completions).chain(rest).map(|path| Step::Remove { path });
+    removed.chain(Path::new(MOUNTS).parent().map(|path| Step::RemoveEmpty { path: path.to_owned() })).collect()
+}
+
+/// The steps that remove the agent's data, except for the directories in `kept`.
+pub fn purge(root: &Root, data_dir: &Path, kept: &[PathBuf]) -> Vec<Step> {
+    let mut steps = Vec::new();
+    let mut paths = Vec::from(DATA.map(|name| data_dir.join(name)));
+    while let Some(path) = paths.pop() {
+        if !kept.iter().any(|kept| kept.starts_with(&path)) {
+            steps.push(Step::Remove { path });
+        } else if !kept.contains(&path) {
+            paths.extend(root.entries(&path));
+        }
+    }
+    steps.push(Step::RemoveEmpty { path: data_dir.to_owned() });
+    steps
 }
 
 /// The final message: the changes, and where to continue.
@@ -261,7 +294,6 @@ mod tests {
 
     use super::*;
     use crate::Settings;
-    use crate::config_files::ConfigFiles;
     use crate::resolver::Resolver;
 
     fn machine() -> Machine {
@@ -319,6 +351,30 @@ mod tests {
     }
 
     #[test]
+    fn the_service_waits_for_the_disks_of_data_and_volumes() {
+        let mut config = ConfigFiles::default();
+        let text = "data_dir = \"/mnt/a\"\nclient {\n host_volumes_dir = \"/mnt/b\"\n host_volume \"c\" {\n path = \"/mnt/5% c\"\n }\n}";
+        config.add(Path::new("local.hcl"), text.as_bytes());
+        let Step::File { content, .. } = required_mounts(&config) else { panic!("no file") };
+        let unit = String::from_utf8(content).unwrap();
+        assert!(["/mnt/a", "/mnt/b", "\"/mnt/5%% c\""].iter().all(|path| unit.contains(&format!("RequiresMountsFor={path}\n"))), "{unit}");
+    }
+
+    #[tokio::test]
+    async fn a_purge_keeps_all_kinds_of_volumes() {
+        let root = tempfile::tempdir().unwrap();
+        let files = ["host_volumes/a/row", "client/volumes/b/row", "client/journal", "server/raft/log"];
+        let files = files.map(|name| root.path().join("var/lib/pannier").join(name));
+        for path in files.iter().chain([&root.path().join("lib/systemd/systemd")]) {
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, "").unwrap();
+        }
+        let options = crate::UninstallOptions { bin_dir: None, root: root.path().to_owned(), dry_run: false, purge: true };
+        assert!(crate::uninstall(&options).await.unwrap().contains("client/volumes"));
+        assert_eq!(files.map(|path| path.exists()), [true, true, false, false]);
+    }
+
+    #[test]
     fn a_new_member_needs_a_token() {
         assert!(matches!(install(&options(&["10.0.0.1"], None), &machine()), Err(InstallError::NoToken)));
         assert!(install(&options(&["10.0.0.1"], None), &Machine { is_member: true, ..machine() }).is_ok());
@@ -363,7 +419,7 @@ mod tests {
         assert!(unit.contains(MARK) && unit.contains("\nExecStart=/opt/bin/pannier agent ") && !unit.contains("secret"), "{unit}");
         assert_eq!(text(JOIN_TOKEN).unwrap(), ("secret\n".to_owned(), 0o600));
         assert!(text(FIRST_START).unwrap().0.contains("-token @/etc/pannier.d/join-token"));
-        let removed = uninstall(&machine(), None);
+        let removed = uninstall(&machine());
         assert!(
             steps
                 .iter()

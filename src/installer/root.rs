@@ -27,6 +27,11 @@ impl Root {
         self.0.join(path.strip_prefix("/").unwrap_or(path))
     }
 
+    /// The entries of a directory, as paths of that machine.
+    pub fn entries(&self, directory: &Path) -> Vec<PathBuf> {
+        fs::read_dir(self.path(directory)).into_iter().flatten().flatten().map(|entry| directory.join(entry.file_name())).collect()
+    }
+
     pub fn check_privileges(&self) -> Result<(), InstallError> {
         if self.is_this_machine() && !Uid::effective().is_root() { Err(InstallError::NotRoot) } else { Ok(()) }
     }

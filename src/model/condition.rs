@@ -67,7 +67,7 @@ impl ConditionKind {
 
     /// Whether something has happened that does not pass by itself. Its alert has no waiting time.
     pub fn is_immediate(self) -> bool {
-        matches!(self, Self::OutOfMemory | Self::RunFailed | Self::RolledBack | Self::BackupFailed)
+        matches!(self, Self::OutOfMemory | Self::RunFailed | Self::RolledBack | Self::BackupFailed | Self::NodeCloned)
     }
 }
 

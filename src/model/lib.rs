@@ -17,6 +17,7 @@ pub mod auth_method;
 pub mod autopilot;
 pub mod backup_policy;
 pub mod backup_worker;
+pub mod boot;
 pub mod certificate;
 pub mod cluster_network;
 pub mod compact;

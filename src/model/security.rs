@@ -225,9 +225,9 @@ pub enum JoinRejection {
     UsedUp,
     #[error("the join token is for another role: create one with `pannier token join create -role server` or `-role client`")]
     WrongRole,
-    #[error("this machine was revoked: to join the cluster again, it needs a new data directory and a join token")]
+    #[error("this machine was revoked: to join the cluster again, run `pannier node reset-identity` on it, with a join token")]
     Revoked,
-    #[error("a member with this id has joined with another key: revoke it first, or start with a new data directory")]
+    #[error("a member with this id has joined with another key: revoke it first, or run `pannier node reset-identity` on this machine")]
     IdTaken,
 }
 

@@ -68,6 +68,11 @@ impl NodeHandle {
         }
     }
 
+    /// Resolves when the leader has found that another machine runs as this node. The caller has to halt the node.
+    pub async fn found_cloned(&self) {
+        self.shared.found_cloned.notified().await;
+    }
+
     /// Whether the servers have responded in time to this node's heartbeats.
     pub fn is_connected(&self) -> bool {
         self.shared.now().since(self.shared.heard_at()) < self.shared.ttl()

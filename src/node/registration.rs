@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::fingerprint::{self, network};
 use super::shared::Shared;
 use pannier_model::Node;
+use pannier_rpc::node_link::CONTEST_INTERVAL;
 use pannier_rpc::{HeartbeatReply, LinkError, NodeLink};
 use pannier_util::backoff::Backoff;
 
@@ -62,6 +63,15 @@ impl Registration {
                     tracing::info!(node = %node.id, ttl = ?reply.ttl, "registered");
                     return reply;
                 }
+                Err(error @ LinkError::Contested) => {
+                    self.shared.record_failure(&error);
+                    tokio::time::sleep(CONTEST_INTERVAL).await;
+                }
+                Err(error @ LinkError::Cloned) => {
+                    self.shared.record_failure(&error);
+                    self.shared.found_cloned.notify_one();
+                    return std::future::pending().await;
+                }
                 Err(error) => {
                     let delay = backoff.next_delay();
                     tracing::warn!(%error, ?delay, "cannot register, will try again");
@@ -106,6 +116,7 @@ impl Registration {
             }
             let sent = Instant::now();
             match self.link.heartbeat(id).await {
+                Ok(reply) if reply.boot.is_some() && reply.boot != self.shared.node.load().boot() => return,
                 Ok(reply) => {
                     self.shared.record_contact(reply.ttl);
                     is_complete &= reply.complete;

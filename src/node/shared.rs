@@ -55,6 +55,8 @@ pub struct Shared {
     pub last_contact: LastContact,
     /// Whether the servers have rejected the latest registration or heartbeat.
     pub rejected: AtomicBool,
+    /// Notified when the leader has found that another machine runs as this node.
+    pub found_cloned: Notify,
 }
 
 impl Shared {
@@ -75,7 +77,7 @@ impl Shared {
 
     /// Notes that a registration or a heartbeat has failed.
     pub fn record_failure(&self, error: &LinkError) {
-        self.rejected.store(matches!(error, LinkError::Refused(_)), Ordering::Relaxed);
+        self.rejected.store(matches!(error, LinkError::Refused(_) | LinkError::Contested | LinkError::Cloned), Ordering::Relaxed);
         self.check_contact();
     }
 

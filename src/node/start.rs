@@ -75,6 +75,7 @@ impl Node {
             ttl: Default::default(),
             last_contact,
             rejected: false.into(),
+            found_cloned: Notify::new(),
             clock,
             node: ArcSwap::from_pointee(node),
             runtime,
@@ -132,13 +133,18 @@ impl Node {
             forgotten: Arc::clone(&forgotten),
         };
         let (reporting, watching) = (Arc::clone(&shared), Arc::clone(&shared));
+        let mut first_registration = registered_receiver.clone();
         let following = OwnedTask::spawn(supervisor.run());
         let loops = vec![
             OwnedTask::spawn(registration.run()),
             OwnedTask::spawn(last_contact::run(Arc::clone(&shared), Arc::clone(&runners))),
             OwnedTask::spawn(Arc::clone(cache).run()),
             OwnedTask::spawn(Arc::clone(&shared.followed).run(id, Arc::clone(&link))),
-            OwnedTask::spawn(async move { reporting.reports.run(id, link, &forgotten).await }),
+            OwnedTask::spawn(async move {
+                // A clone must not report on the allocations of the original.
+                let _ = first_registration.wait_for(Option::is_some).await;
+                reporting.reports.run(id, link, &forgotten).await;
+            }),
             OwnedTask::spawn(async move { watching.networks.watch(&watching.facts_changed).await }),
             OwnedTask::spawn(Arc::clone(&shared.networks.cluster).run()),
             OwnedTask::spawn(garbage::run(Arc::clone(&shared), Arc::clone(&runners))),

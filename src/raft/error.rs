@@ -7,6 +7,10 @@ use pannier_codec::CodecError;
 use pannier_state::Rejection;
 use pannier_state::requests::ServerError;
 
+const AFTER_DAMAGE: &str = "A server that is alone gets its state back from a backup with `pannier operator recover TARGET`. In a \
+                            cluster never put an old copy back: move only `server` in the data directory away and join with a new token, \
+                            and the others bring this one up to date";
+
 /// Why consensus did not start or stop. The agent prints it and exits.
 #[derive(Debug, thiserror::Error)]
 pub enum RaftError {
@@ -14,19 +18,9 @@ pub enum RaftError {
     Locked { path: PathBuf },
     #[error("{} was written by a newer pannier ({found}); start that version or a newer one", path.display())]
     NewerFormat { path: PathBuf, found: String },
-    #[error(
-        "the log in {} is damaged: {reason}; a server that is alone restores its data directory from a backup or, to start empty, moves it \
-         away. In a cluster never put an old copy back: move the directory away and join with a new token, and the others bring this one up \
-         to date",
-        path.display()
-    )]
+    #[error("the log in {} is damaged: {reason}. {AFTER_DAMAGE}", path.display())]
     DamagedLog { path: PathBuf, reason: String },
-    #[error(
-        "the snapshot {} cannot be used: {reason}; the log does not reach back to an older one. A server that is alone restores its data \
-         directory from a backup or, to start empty, moves it away. In a cluster never put an old copy back: move the directory away and join \
-         with a new token, and the others bring this one up to date",
-        path.display()
-    )]
+    #[error("the snapshot {} cannot be used: {reason}; the log does not reach back to an older one. {AFTER_DAMAGE}", path.display())]
     DamagedSnapshot { path: PathBuf, reason: String },
     #[error("{} holds snapshots but {} holds no log that belongs to them; put the log back, or move both away to start empty", snapshots.display(), log.display())]
     MissingLog { snapshots: PathBuf, log: PathBuf },

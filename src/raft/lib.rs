@@ -23,6 +23,7 @@ mod log_store;
 mod membership;
 mod network;
 mod records;
+mod recovery;
 mod service;
 mod snapshot_file;
 mod snapshots;

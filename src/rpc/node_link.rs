@@ -20,6 +20,7 @@ use super::restart_turn::TurnRequest;
 use super::volumes::{VolumeReport, VolumeWork};
 use super::{Channel, Message, RpcError, body};
 use pannier_codec::Persisted;
+use pannier_model::boot::BootId;
 use pannier_model::cluster_network::NetworkReport;
 use pannier_model::node_usage::NodeUsage;
 use pannier_model::workload_identity::TokenName;
@@ -147,6 +148,9 @@ pub struct HeartbeatReply {
     /// The time between two heartbeats that the leader requests. A node that misses some of them becomes suspect. `None`: half of `ttl`.
     #[serde(default)]
     pub interval: Option<Duration>,
+    /// The boot that has registered the node. A node with another one has to register again.
+    #[serde(default)]
+    pub boot: Option<BootId>,
 }
 
 impl HeartbeatReply {
@@ -190,7 +194,15 @@ pub enum LinkError {
     UnknownNode,
     #[error("{0}")]
     Refused(String),
+    /// Ask again after [`CONTEST_INTERVAL`].
+    #[error("the leader is checking whether another machine runs as this node")]
+    Contested,
+    #[error("another machine runs as this node")]
+    Cloned,
 }
+
+/// The pause after [`LinkError::Contested`].
+pub const CONTEST_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The connection from a node to the servers.
 pub trait NodeLink: Send + Sync + 'static {
@@ -291,7 +303,7 @@ mod tests {
         assert_golden("heartbeat", node);
         assert_golden(
             "heartbeat-reply",
-            Ok::<_, LinkError>(HeartbeatReply { ttl: Duration::from_secs(12), complete: false, interval: None }),
+            Ok::<_, LinkError>(HeartbeatReply { ttl: Duration::from_secs(12), complete: false, interval: None, boot: None }),
         );
         assert_golden("assignments", (node, 5u64));
         assert_golden("assignments-reply", Ok::<_, LinkError>(PackedBatch::new(batch, |job| pack_job(job, LEVEL)).unwrap()));

@@ -64,8 +64,8 @@ const REJOIN_TIMEOUT: Duration = Duration::from_secs(600);
 pub struct Heartbeats {
     config: HeartbeatConfig,
     deadlines: BTreeMap<NodeId, Instant>,
-    /// Nodes that have sent a heartbeat to this leader.
-    heard: BTreeSet<NodeId>,
+    /// Nodes that have sent a heartbeat to this leader, with the time of the last one.
+    heard: BTreeMap<NodeId, Instant>,
     /// Nodes that came with a restored snapshot and never contacted this leader. They belong to a cluster whose servers were lost.
     orphans: BTreeSet<NodeId>,
     /// The time of the last call of [`Self::lead`].
@@ -74,7 +74,7 @@ pub struct Heartbeats {
 
 impl Heartbeats {
     pub fn new(config: HeartbeatConfig) -> Self {
-        Self { config, deadlines: BTreeMap::new(), heard: BTreeSet::new(), orphans: BTreeSet::new(), leads_since: None }
+        Self { config, deadlines: BTreeMap::new(), heard: BTreeMap::new(), orphans: BTreeSet::new(), leads_since: None }
     }
 
     /// Records a heartbeat and returns the ttl: the node must send the next one within that time. The ttl grows with the number of nodes,
@@ -83,7 +83,7 @@ impl Heartbeats {
         let base = self.pace().ttl;
         let ttl = base + base.mul_f64(jitter.clamp(0.0, 1.0));
         self.deadlines.insert(node, now + ttl + self.config.heartbeat_grace);
-        self.heard.insert(node);
+        self.heard.insert(node, now);
         self.orphans.remove(&node);
         ttl
     }
@@ -120,7 +120,7 @@ impl Heartbeats {
 
     /// Records that the state was replaced by a restored one with these live nodes. Call this before [`Self::lead`].
     pub fn restored(&mut self, nodes: impl Iterator<Item = NodeId>) {
-        self.orphans = nodes.filter(|node| !self.heard.contains(node)).collect_tree();
+        self.orphans = nodes.filter(|node| !self.heard.contains_key(node)).collect_tree();
     }
 
     /// Forgets the orphans: another server may lead now and receive their heartbeats.
@@ -146,7 +146,12 @@ impl Heartbeats {
     }
 
     pub fn has_heard(&self, node: NodeId) -> bool {
-        self.heard.contains(&node)
+        self.heard.contains_key(&node)
+    }
+
+    /// The time of the node's last heartbeat. Without one, the time since which this leader has waited for it.
+    pub(super) fn silent_since(&self, node: NodeId) -> Option<Instant> {
+        self.heard.get(&node).copied().or(self.leads_since)
     }
 
     /// Whether the node's deadline has not passed yet.

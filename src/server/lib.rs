@@ -11,10 +11,12 @@ mod autopilot;
 pub mod autoscaling;
 pub mod certificates;
 mod children;
+mod clones;
 mod cluster;
 mod cluster_network;
 mod cluster_services;
 mod controller;
+mod deletion_clock;
 mod deployments;
 mod drains;
 mod evaluate;
@@ -39,6 +41,7 @@ mod periodic;
 mod polls;
 mod push_limiter;
 mod rebalance;
+pub mod recovery;
 mod repeated_request;
 mod reports;
 pub mod request_id;
@@ -122,12 +125,14 @@ pub struct Server {
     server_metrics: ServerMetrics,
     heartbeats: Mutex<heartbeats::Heartbeats>,
     suspicion: Mutex<suspicion::Suspicion>,
+    clones: Mutex<clones::Clones>,
     /// Held while a snapshot is restored, so that no backup starts from the restored schedule.
     restoring: tokio::sync::Mutex<()>,
     /// The health of all servers, while this one leads.
     health: Mutex<HealthReport>,
     /// Incremented to start garbage collection at once, independent of the thresholds.
     force_garbage: watch::Sender<u64>,
+    deletion_clock: deletion_clock::DeletionClock,
     reports: reports::Queue,
     restart_turns: restart_turns::RestartTurns,
     policy_floors: autoscaling::Floors,
@@ -151,12 +156,14 @@ impl Server {
         let server = Arc::new(Self {
             heartbeats: Mutex::new(heartbeats::Heartbeats::new(config.heartbeats.clone())),
             suspicion: Mutex::new(suspicion::Suspicion::new(config.heartbeats.pace(0), tokio::time::Instant::now())),
+            clones: Mutex::default(),
             restoring: tokio::sync::Mutex::new(()),
             raft,
             server_metrics: ServerMetrics::new(&config.metrics),
             config,
             health: Mutex::default(),
             force_garbage: watch::Sender::new(0),
+            deletion_clock: deletion_clock::DeletionClock::start(),
             reports,
             restart_turns: Default::default(),
             policy_floors: Default::default(),
@@ -206,6 +213,11 @@ impl Server {
         let reply = self.raft.propose_request(Request { id, command }).await?;
         self.server_metrics.commits.record(begun.elapsed());
         Ok(reply)
+    }
+
+    /// The time that decides what is old enough to be deleted. It lags for a day after a jump of the wall clock.
+    pub fn deletion_time(&self) -> pannier_util::clock::Timestamp {
+        self.deletion_clock.now()
     }
 
     /// Waits until the caller may send its updates to a node.

@@ -226,7 +226,8 @@ impl LocalLink {
             path::REGISTER => {
                 let register = |node: Node| async move {
                     may_speak_for(node.id)?;
-                    Ok(match here(self) {
+                    let claim = node.boot_claim().filter(|_| self.0.raft().is_leader());
+                    Ok(match here(self).and_then(|()| claim.map_or(Ok(()), |claim| self.0.check_boot(&claim))) {
                         Ok(()) => self.register(node).await,
                         Err(error) => Err(error),
                     })
@@ -399,15 +400,17 @@ impl LocalLink {
     /// Records a heartbeat, and tells the node when to send the next one.
     fn granted(&self, node: NodeId) -> HeartbeatReply {
         let (now, jitter) = (Instant::now(), (random_u128() % 1024) as f64 / 1024.0);
-        if !self.0.store().load().node(node).is_some_and(|row| row.follows_heartbeat_interval) {
+        let state = self.0.store().load();
+        let boot = state.node(node).and_then(|row| row.boot());
+        if !state.node(node).is_some_and(|row| row.follows_heartbeat_interval) {
             let ttl = self.0.with_heartbeats(|heartbeats| heartbeats.record_heartbeat(node, now, jitter));
             // An older leader may have dropped the field from the registration. Older nodes ignore `complete` in a heartbeat.
-            return HeartbeatReply { ttl, complete: self.0.raft().is_standalone(), interval: None };
+            return HeartbeatReply { ttl, complete: self.0.raft().is_standalone(), interval: None, boot };
         }
         // The jitter goes into the interval instead of the ttl, so that a dead node is down after a fixed time.
         let (ttl, pace) = self.0.with_heartbeats(|heartbeats| (heartbeats.record_heartbeat(node, now, 0.0), heartbeats.pace()));
         self.0.with_suspicion(|suspicion| suspicion.record_heartbeat(node, pace, now));
-        HeartbeatReply { ttl, complete: true, interval: Some(pace.interval.mul_f64(1.0 - jitter / 10.0)) }
+        HeartbeatReply { ttl, complete: true, interval: Some(pace.interval.mul_f64(1.0 - jitter / 10.0)), boot }
     }
 
     /// Keeps only reports on the node's own allocations.

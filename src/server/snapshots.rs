@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use sha2::Digest as _;
 
-use super::{Server, ServerError, request_id};
+use super::volumes::interrupted::end_operations;
+use super::{Server, ServerError, cluster_network, recovery, request_id};
 use pannier_raft::Consistency;
 use pannier_state::{Command, snapshot};
 use pannier_util::blocking;
@@ -32,7 +33,7 @@ impl Server {
         let state = self.store().load();
         let term = self.raft().status().term;
         let index = state.index();
-        let encoded = blocking::run(move || snapshot::encode(&state.without_cluster_data()));
+        let encoded = blocking::run(move || snapshot::encode(&state.for_backup()));
         let bytes = encoded.await.map_err(internal)?.map_err(internal)?;
         Ok(SavedState { bytes, index, term })
     }
@@ -40,20 +41,26 @@ impl Server {
     /// Replaces the state on every server with one that [`Self::save_state`] returned. Returns the index of the change. Changes nothing if
     /// the bytes are not a valid state.
     pub async fn restore_state(&self, bytes: Vec<u8>) -> Result<u64, ServerError> {
-        let bytes = blocking::run(move || match snapshot::decode(&bytes).and_then(|_| snapshot::level_of(&bytes)) {
-            Ok(level) => Ok((bytes, level)),
-            Err(error) => Err(ServerError::Invalid(vec![format!("the snapshot cannot be restored: {error}")])),
+        let current = self.store().load();
+        let prepared = blocking::run(move || {
+            let invalid = |error| ServerError::Invalid(vec![format!("the snapshot cannot be restored: {error}")]);
+            let mut saved = snapshot::decode(&bytes).map_err(invalid)?;
+            let bytes = if end_operations(&mut saved) { snapshot::encode(&saved).map_err(internal)? } else { bytes };
+            let lost = Some(saved).filter(|saved| recovery::is_of_other_cluster(saved, &current));
+            let bytes = lost.as_ref().map_or(Ok(bytes), recovery::encode_after_gap)?;
+            let members = lost.as_ref().map(cluster_network::recovered_members).unwrap_or_default();
+            Ok::<_, ServerError>((snapshot::level_of(&bytes).map_err(invalid)?, bytes, members))
         });
-        let (bytes, level) = bytes.await.map_err(internal)??;
+        let (level, bytes, members) = prepared.await.map_err(internal)??;
         self.raft().all_understand(level).await?;
         // If the client repeats the request to a new leader, the restore continues with the same pieces.
-        let restore = request_id::next_proposal().unwrap_or_else(random_u128);
-        for (part, piece) in (0..).zip(bytes.chunks(PIECE)) {
-            self.propose(Command::StageRestore { restore, part, bytes: Arc::new(piece.to_vec()) }).await?;
+        let (pieces, restore) = restore_commands(request_id::next_proposal().unwrap_or_else(random_u128), &bytes);
+        for piece in pieces {
+            self.propose(piece).await?;
         }
-        let digest = sha2::Sha256::digest(&bytes).into();
         let _restoring = self.restoring.lock().await;
-        let index = self.propose(Command::Restore { restore, digest }).await?.index;
+        let index = self.propose(restore).await?.index;
+        Box::pin(self.restore_network_members(members)).await?;
         tracing::warn!(index, "the state was replaced by a snapshot that an operator restored");
         if let Err(error) = Box::pin(self.skip_missed_state_backup()).await {
             tracing::warn!(%error, "the restored state may be backed up before its next scheduled time");
@@ -62,6 +69,13 @@ impl Server {
     }
 }
 
-fn internal(error: impl std::fmt::Display) -> ServerError {
+/// The commands that stage an encoded state, and the one that then restores it.
+pub(super) fn restore_commands(restore: u128, bytes: &[u8]) -> (Vec<Command>, Command) {
+    let pieces =
+        (0..).zip(bytes.chunks(PIECE)).map(|(part, piece)| Command::StageRestore { restore, part, bytes: Arc::new(piece.to_vec()) });
+    (pieces.collect(), Command::Restore { restore, digest: sha2::Sha256::digest(bytes).into() })
+}
+
+pub(super) fn internal(error: impl std::fmt::Display) -> ServerError {
     ServerError::Internal(error.to_string())
 }

@@ -193,6 +193,7 @@ impl Machine {
                 announcement,
                 addresses,
                 Default::default(),
+                None,
             ));
             let _ = started.set(server);
             let _ = stopped.set(format!("consensus stopped: {}", raft.fatal().await));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use imbl::Vector;
 
+use super::objects::AnyObject;
 use super::{Rejection, State};
 
 /// The parts received so far.
@@ -61,5 +62,12 @@ impl State {
     pub fn without_cluster_data(&self) -> Self {
         let objects = self.objects.with_cluster_data_of(&Default::default());
         Self { objects, security: Default::default(), staged_restore: Default::default(), ..self.clone() }
+    }
+
+    /// What a backup contains. A restore ignores the members of the network, but the recovery of a lost cluster reads them.
+    pub fn for_backup(&self) -> Self {
+        let mut saved = self.without_cluster_data();
+        self.objects.all().filter(|object| matches!(object, AnyObject::NetworkMembers(..))).for_each(|member| saved.objects.insert(member));
+        saved
     }
 }

@@ -5,13 +5,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use super::addresses::Addresses;
-use super::messages::{ANNOUNCE, Admission, Announcement, JOIN, JoinRequest, PeerStatus, RenewRequest};
+use super::clone_check::CloneCheck;
+use super::messages::{ANNOUNCE, Admission, Announcement, CHECK_BOOT, JOIN, JoinRequest, PeerStatus, REPORT_CLONE, RenewRequest};
 use super::trust;
 use pannier_auth::Secret;
 use pannier_model::NodeStatus;
+use pannier_model::boot::BootClaim;
 use pannier_model::security::{Authority, ClusterSecurity, Identity, SecurityChange};
 use pannier_raft::{MembershipError, Raft};
-use pannier_rpc::{Caller, Channel, RpcError};
+use pannier_rpc::{Caller, Channel, LinkError, RpcError};
 use pannier_server::{Server, ServerError};
 use pannier_state::Rejection;
 use pannier_tls::seal::SealKey;
@@ -63,13 +65,13 @@ impl Membership {
         // The node in a server's own process has an identity without having joined. Nobody else may take it over while that node is alive.
         if let Some(node) = identity.node().filter(|_| !state.security().members.contains_key(&identity)) {
             if self.server.has_heard(node) {
-                let problem = "a node with this id is alive: join again once it is down, or with a new data directory";
+                let problem = "a node with this id is alive: join again once it is down, or run `pannier node reset-identity`";
                 return Err(RpcError::Forbidden(problem.to_owned()));
             }
             let ip_of = |address: &str| address.parse::<SocketAddr>().ok().map(|address| address.ip());
             let ip = state.node(node).and_then(|row| ip_of(&row.http_address));
             if ip.is_some() && self.server.raft().members().iter().any(|member| ip_of(&member.address) == ip) {
-                let problem = "the node with this id is a server's: remove that from the group first, or join with a new data directory";
+                let problem = "the node with this id is a server's: remove that from the group first, or run `pannier node reset-identity`";
                 return Err(RpcError::Forbidden(problem.to_owned()));
             }
             if state.node(node).is_some_and(|row| row.status == NodeStatus::Ready) && !self.server.is_orphan(node) {
@@ -126,6 +128,31 @@ impl Membership {
             MembershipError::NoLeader | MembershipError::Busy => RpcError::NoLeader,
             other => RpcError::Failed(other.to_string()),
         })
+    }
+
+    /// Whether a machine may run as the node that it claims to be.
+    pub async fn check_boot(&self, caller: Identity, claim: BootClaim) -> Result<Result<(), LinkError>, RpcError> {
+        match self.leader_for(caller, &claim)? {
+            Some(leader) => leader.call(CHECK_BOOT, claim, FORWARD_TIMEOUT).await,
+            None => Ok(self.server.check_boot(&claim)),
+        }
+    }
+
+    pub async fn report_clone(&self, caller: Identity, claim: BootClaim) -> Result<(), RpcError> {
+        if let Some(leader) = self.leader_for(caller, &claim)? {
+            return leader.call(REPORT_CLONE, claim, FORWARD_TIMEOUT).await;
+        }
+        self.server.record_clone(claim);
+        Ok(())
+    }
+
+    /// Where a claim is forwarded to; `None` on the leader. Other servers call the leader themselves, but a clone of this one may not.
+    fn leader_for(&self, caller: Identity, claim: &BootClaim) -> Result<Option<Channel>, RpcError> {
+        if !caller.is_server() && caller != claim.identity {
+            return Err(RpcError::Forbidden(format!("{caller} may not speak for {}", claim.identity)));
+        }
+        let raft = self.server.raft();
+        (!raft.is_leader()).then(|| self.leader(caller.is_server() && caller != Identity::server(raft.id()))).transpose()
     }
 
     /// This server's response to others that want to form a cluster with it.
@@ -193,6 +220,7 @@ pub async fn announce(
     announcement: Announcement,
     servers: Vec<String>,
     addresses: Arc<Addresses>,
+    clone_check: Option<Arc<CloneCheck>>,
 ) {
     let mut backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
     loop {
@@ -208,7 +236,13 @@ pub async fn announce(
         let known = others.map(|member| addresses.of(member.id, &member.address));
         for address in known.chain(servers.iter().cloned()) {
             let channel = dial(&address);
-            match channel.call::<_, ()>(ANNOUNCE, announcement.clone(), ANNOUNCE_TIMEOUT).await {
+            let announced = async {
+                if let Some(check) = &clone_check {
+                    check.before_announcement(&channel, &announcement.address).await?;
+                }
+                channel.call::<_, ()>(ANNOUNCE, announcement.clone(), ANNOUNCE_TIMEOUT).await
+            };
+            match announced.await {
                 Ok(()) => break,
                 Err(error) => tracing::debug!(server = channel.address(), %error, "could not announce this server"),
             }

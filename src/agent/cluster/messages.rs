@@ -13,6 +13,11 @@ pub const SERVERS: &str = "/v1/cluster/servers";
 pub const AUTHORITIES: &str = "/v1/cluster/authorities";
 pub const ANNOUNCE: &str = "/v1/cluster/announce";
 pub const PEER_STATUS: &str = "/v1/cluster/standing";
+/// Returns the server's boot.
+pub const BOOT: &str = "/v1/cluster/boot";
+/// Asks the leader whether a machine may run as its node.
+pub const CHECK_BOOT: &str = "/v1/cluster/check-boot";
+pub const REPORT_CLONE: &str = "/v1/cluster/report-clone";
 
 /// A machine's request to join. It is sent over a connection whose authority was checked by fingerprint.
 #[derive(Clone, Serialize, Deserialize)]

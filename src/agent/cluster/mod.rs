@@ -5,6 +5,9 @@
 //! | `trust` | stores this machine's keys and certificates |
 //! | `membership` | checks join tokens, admits members and issues their certificates |
 //! | `bootstrap` | forms a cluster from servers with the same configuration |
+//! | `clone_check` | stops a clone of a member |
+//! | `new_identity` | makes this machine a new member |
+//! | `recovery` | continues a cluster whose servers were lost |
 //! | `rotation` | replaces the certificate authority in steps |
 //! | `service` | handles requests that arrive over mTLS |
 //! | `attach` | keeps a node's tunnel open, and renews a member's certificate |
@@ -12,10 +15,13 @@
 pub mod addresses;
 mod attach;
 pub mod bootstrap;
+pub mod clone_check;
 pub mod join;
 pub mod membership;
 pub mod messages;
+pub mod new_identity;
 pub mod own_address;
+pub mod recovery;
 pub mod rotation;
 pub mod service;
 pub mod start;

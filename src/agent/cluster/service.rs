@@ -8,9 +8,10 @@ use hyper::body::Incoming;
 use hyper::{Method, Request, Response};
 
 use super::membership::Membership;
-use super::messages::{ANNOUNCE, AUTHORITIES, JOIN, PEER_STATUS, RENEW, SERVERS};
+use super::messages::{ANNOUNCE, AUTHORITIES, BOOT, CHECK_BOOT, JOIN, PEER_STATUS, RENEW, REPORT_CLONE, SERVERS};
 use pannier_front::{API_PREFIX, Front, Tunnels};
 use pannier_model::NodeId;
+use pannier_model::boot::BootId;
 use pannier_model::security::Identity;
 use pannier_rpc::node_link::path::PREFIX as NODE_PREFIX;
 use pannier_rpc::relay::{self, RelayHub};
@@ -29,6 +30,7 @@ pub struct ClusterService {
     pub tunnels: Arc<Tunnels>,
     pub front: Arc<Front>,
     pub relay: Arc<RelayHub>,
+    pub boot: BootId,
 }
 
 impl Handler for ClusterService {
@@ -73,10 +75,13 @@ impl ClusterService {
             RENEW => pannier_rpc::respond(request, SMALL, |renew| async move { self.membership.renew(caller, &renew) }).await,
             AUTHORITIES => pannier_rpc::respond(request, SMALL, |(): ()| async move { Ok(self.membership.authorities()) }).await,
             SERVERS => pannier_rpc::respond(request, SMALL, |(): ()| async move { Ok(self.membership.servers()) }).await,
+            CHECK_BOOT => pannier_rpc::respond(request, SMALL, |claim| self.membership.check_boot(identity, claim)).await,
+            REPORT_CLONE => pannier_rpc::respond(request, SMALL, |claim| self.membership.report_clone(identity, claim)).await,
             _ if !identity.is_server() => {
                 pannier_rpc::rejection(&RpcError::Forbidden(format!("{path} is for servers, this is the certificate of {identity}")))
             }
             ANNOUNCE => pannier_rpc::respond(request, SMALL, |announcement| self.membership.announce(caller, announcement)).await,
+            BOOT => pannier_rpc::respond(request, SMALL, |(): ()| async move { Ok(self.boot) }).await,
             PEER_STATUS => pannier_rpc::respond(request, SMALL, |(): ()| async move { Ok(self.membership.peer_status()) }).await,
             _ if path.starts_with(RAFT_PREFIX) => self.membership.server.raft().handle(request).await,
             other => pannier_rpc::rejection(&RpcError::Unknown(other.to_owned())),

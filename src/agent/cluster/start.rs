@@ -11,10 +11,12 @@ use tracing::{info, warn};
 use super::addresses::Addresses;
 use super::attach::{self, Issuer};
 use super::bootstrap::Round;
+use super::clone_check::{CloneCheck, former_addresses};
 use super::join::{self, join, names_another_authority};
 use super::membership::{self, Membership};
 use super::messages::Announcement;
 use super::own_address::{own_ip_towards, reachable};
+use super::recovery;
 use super::service::ClusterService;
 use super::trust::{self, NewCluster, TrustDirectory};
 use crate::AgentError;
@@ -30,13 +32,16 @@ use pannier_front::Tunnels;
 use pannier_model::acl::AclBootstrap;
 use pannier_model::security::{Authority, ClusterSecurity, Identity, SecurityChange};
 use pannier_raft::{Formation, OpenedLog, RaftConfig};
-use pannier_rpc::{Channel, Listener, ListenerConfig, RemoteLink};
+use pannier_rpc::{Channel, Listener, ListenerConfig, NodeLink as _, RemoteLink};
 use pannier_server::node_link::LocalLink;
 use pannier_server::{Server, ServerError};
 use pannier_tls::{Credentials, TlsContext, write_private};
 use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::backoff::Backoff;
 use pannier_util::clock::Timestamp;
+
+/// The servers that a member has last known, or has joined, below its data directory.
+pub const SERVERS_FILE: &str = "client/servers";
 
 pub async fn start(config: &AgentConfig, data_dir: &Path, lines: LogLines, upgrade: &Arc<Upgrade>) -> Result<Parts, AgentError> {
     info!(version = pannier_util::version::build(), data_dir = %data_dir.display(), "starting");
@@ -74,9 +79,19 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
 
     let log = OpenedLog::open(&data_dir.join("server")).await?;
     let directory = TrustDirectory::new(data_dir, "server");
-    let entry = enter(config, &directory, &log, &servers, &addresses).await?;
+    let mut entry = enter(config, &directory, &log, &servers, &addresses).await?;
     let tls = TlsContext::new(entry.credentials)?;
     let seal_key = directory.seal_key()?.ok_or_else(|| AgentError::System("the sealing key is missing from server/tls".to_owned()))?;
+    // The advertised address must be a single one: other agents cannot connect to `0.0.0.0`.
+    let api_advertised = SocketAddr::new(advertised.ip(), api_address.port());
+    let identity =
+        if config.client.enabled { Identity::client(pannier_node::own_id(&data_dir.join("client"))?) } else { tls.own().identity };
+    let clone_check = Arc::new(CloneCheck::open(data_dir, tls.clone(), identity, api_advertised).await?);
+    let former = former_addresses(&config.cluster.known_by, advertised.port());
+    clone_check.check_server(&former).await?;
+    if log.is_empty() && entry.new_authority.is_none() {
+        entry.servers.extend(remembered(&data_dir.join(SERVERS_FILE)));
+    }
 
     let dialler = tls.clone();
     let addresses_of_servers = Arc::new(Addresses::default());
@@ -107,10 +122,13 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     {
         initialize_security(&server, data_dir, authority, FirstSettings::of(config)).await?;
     }
+    Box::pin(recovery::restore_fetched_state(&server, data_dir)).await?;
 
     let link = LocalLink(Arc::clone(&server));
-    // The advertised address must be a single one: other agents cannot connect to `0.0.0.0`.
-    let api_advertised = SocketAddr::new(advertised.ip(), api_address.port());
+    // A server that has kept its address does not wait for the others, which may be booting, too.
+    let asked = if former.is_empty() || raft.is_leader() { Vec::new() } else { link.relay_servers() };
+    clone_check.check_node(&asked).await?;
+    parts.clone_check = Some(Arc::clone(&clone_check));
     parts.start_node(config, data_dir, api_advertised, Arc::new(link.clone())).await?;
     let agent = LocalAgent::new(config, api_advertised, advertised, lines, upgrade);
     let tunnels = Arc::new(Tunnels::default());
@@ -129,7 +147,8 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
         addresses: addresses_of_servers,
         found: Mutex::default(),
     });
-    let service = ClusterService { membership: Arc::clone(&membership), link, tunnels, front, relay: Arc::default() };
+    let service =
+        ClusterService { membership: Arc::clone(&membership), link, tunnels, front, relay: Arc::default(), boot: clone_check.boot() };
     let listener = Listener::new(rpc_listener, tls.clone(), ListenerConfig::default());
     parts.tasks.spawn(listener.serve(Arc::new(service)));
     info!(address = %rpc_address, %advertised, id = raft.id(), "listening for other agents");
@@ -149,7 +168,7 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
             FirstSettings::of(config),
         ));
     }
-    parts.tasks.spawn(membership::announce(raft, dial, announcement, entry.servers, Arc::clone(&membership.addresses)));
+    parts.tasks.spawn(membership::announce(raft, dial, announcement, entry.servers, Arc::clone(&membership.addresses), Some(clone_check)));
     parts.tasks.spawn(attach::keep_certificate(tls, directory, Issuer::Own(membership), addresses));
     Ok(parts)
 }
@@ -304,9 +323,9 @@ async fn initialize_security(server: &Server, data_dir: &Path, authority: Author
         "A new cluster. The token for its API (NOMAD_TOKEN) is in {}; root on this machine needs none.\n\
          To let another machine join, run here:   pannier token join create -role client   (or -role server)\n\
          and there, with the token it prints:     pannier agent -join {own} -token TOKEN\n\
-         If this machine was a server of another cluster: stop it, delete {}, and join that cluster with a token.",
+         If this machine was a server of another cluster: stop it, move {} away, and join that cluster with a token.",
         path.display(),
-        data_dir.display()
+        data_dir.join("server").display()
     );
     if server.store().load().object::<AclBootstrap>(&()).is_some_and(|bootstrap| bootstrap.is_open) {
         println!("Until the first token is created, any user of a server's machine can get a management token:   pannier acl bootstrap");
@@ -322,7 +341,7 @@ async fn start_client(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     let (api_listener, api_address) = listen(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), config.ports.http)).await?;
     let directory = TrustDirectory::new(data_dir, "client");
     let node = pannier_node::own_id(&data_dir.join("client"))?;
-    let server_file = data_dir.join("client").join("servers");
+    let server_file = data_dir.join(SERVERS_FILE);
     let mut servers = with_ports(&config.cluster.join);
     servers.extend(remembered(&server_file).into_iter().filter(|address| !servers.contains(address)).collect::<Vec<_>>());
     let stored = directory.credentials()?;
@@ -378,6 +397,9 @@ async fn start_client(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     // The address to advertise, as far as it is known now.
     let towards = link.channel().address().to_owned();
     let advertised = SocketAddr::new(own_ip_towards(&towards).unwrap_or(api_address.ip()), api_address.port());
+    let clone_check = CloneCheck::open(data_dir, tls.clone(), Identity::client(node), advertised).await?;
+    clone_check.check_node(&link.relay_servers()).await?;
+    parts.clone_check = Some(Arc::new(clone_check));
     parts.start_node(config, data_dir, advertised, Arc::clone(&link) as _).await?;
     let agent = LocalAgent::new(config, api_address, api_address, lines, upgrade);
     let backend = Backend::Client { link: Arc::clone(&link), tls: tls.clone() };
@@ -402,12 +424,12 @@ fn reject_lookups(servers: &[String]) -> Result<(), AgentError> {
 }
 
 /// The servers known at the last run, one per line.
-fn remembered(path: &Path) -> Vec<String> {
+pub fn remembered(path: &Path) -> Vec<String> {
     std::fs::read_to_string(path).unwrap_or_default().lines().map(str::to_owned).filter(|line| !line.is_empty()).collect()
 }
 
 /// The list must survive a power cut: a node that joined with `-join` may have no server in its configuration.
-fn remember(path: &Path, servers: &[String]) {
+pub fn remember(path: &Path, servers: &[String]) {
     // An error is not fatal, because only the next start needs the list. The previous one stays.
     if remembered(path) != servers
         && let Err(error) = atomic_file::write(path, servers.join("\n").as_bytes(), Mode::Default, Durability::Synced)

@@ -44,10 +44,14 @@ impl TrustDirectory {
         if let Some(key) = self.earlier_seal_key()? {
             return Ok(key);
         }
-        self.make()?;
         let key = SealKey::generate()?;
-        key.save(&self.standalone_seal_path())?;
+        self.save_earlier_seal_key(&key)?;
         Ok(key)
+    }
+
+    pub fn save_earlier_seal_key(&self, key: &SealKey) -> Result<(), AgentError> {
+        self.make()?;
+        Ok(key.save(&self.standalone_seal_path())?)
     }
 
     /// The key that sealed the state before this server created or joined a cluster.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Conditions, Observations, condition, jobs, volumes};
+use pannier_model::boot::RefusedClone;
 use pannier_model::condition::{Condition, ConditionKind, Importance, Subject};
 use pannier_model::node::DISK_PROBLEM;
 use pannier_model::node_usage::NodeUsage;
@@ -80,6 +81,16 @@ fn disk_filling(observations: &Observations, node: &Node) -> Option<Condition> {
         importance: Importance::Harmless.when(!is_serious || is_silent(node)),
         ..about_node(ConditionKind::DiskFilling, node, &title, &cause)
     })
+}
+
+pub(super) fn add_clones(found: &mut Conditions, observations: &Observations) {
+    for RefusedClone { claim, name } in &observations.clones {
+        let subject = claim.identity.node().map_or_else(|| Subject::Server(name.clone()), Subject::Node);
+        let host = claim.address.rsplit_once(':').map_or(&*claim.address, |(host, _)| host);
+        let cause = format!("the machine at {host} has the same identity, and was refused; switch it off, or give it a new identity there");
+        let commands = ["pannier node reset-identity -token TOKEN".to_owned()];
+        found.add(condition(ConditionKind::NodeCloned, subject, name, &format!("Machine {name} exists twice"), &cause, &commands));
+    }
 }
 
 pub(super) fn add_servers(found: &mut Conditions, state: &State, observations: &Observations) {

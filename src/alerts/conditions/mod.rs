@@ -10,6 +10,7 @@ mod volumes;
 
 use std::collections::BTreeMap;
 
+use pannier_model::boot::RefusedClone;
 use pannier_model::condition::{Condition, ConditionKey, ConditionKind, Importance, Subject};
 use pannier_model::node_usage::NodeUsage;
 use pannier_model::source::Source;
@@ -27,6 +28,7 @@ const MAX_TEXT: usize = 600;
 pub struct Observations {
     pub servers: Vec<ServerObservation>,
     pub usage: BTreeMap<NodeId, NodeUsage>,
+    pub clones: Vec<RefusedClone>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +46,7 @@ impl Conditions {
     pub fn list(state: &State, observations: &Observations, now: Timestamp) -> Self {
         let mut found = Self::default();
         let displaced = machines::add_nodes(&mut found, state, observations, now);
+        machines::add_clones(&mut found, observations);
         machines::add_servers(&mut found, state, observations);
         volume_copies::add(&mut found, state);
         jobs::add(&mut found, state, &displaced, now);

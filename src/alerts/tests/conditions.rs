@@ -83,7 +83,7 @@ fn a_disk_has_two_thresholds() {
     let state = cluster(&[]);
     let with = |used| {
         let usage = [(NodeId(1), NodeUsage { disk: Utilization { used, total: 100 }, ..NodeUsage::default() })].into();
-        kinds(&state, &Observations { usage, servers: Vec::new() }, 1).join(" ")
+        kinds(&state, &Observations { usage, ..Default::default() }, 1).join(" ")
     };
     assert_eq!([84, 85, 90].map(with), ["", "(disk-filling)", "disk-filling"]);
 }
@@ -92,7 +92,7 @@ fn a_disk_has_two_thresholds() {
 fn a_disk_without_inodes_is_filling() {
     let usage =
         NodeUsage { disk: Utilization { used: 1, total: 100 }, inodes: Utilization { used: 95, total: 100 }, ..NodeUsage::default() };
-    let conditions = Conditions::list(&cluster(&[]), &Observations { usage: [(NodeId(1), usage)].into(), servers: Vec::new() }, at(1));
+    let conditions = Conditions::list(&cluster(&[]), &Observations { usage: [(NodeId(1), usage)].into(), ..Default::default() }, at(1));
     let filling = conditions.iter().next().unwrap();
     assert!(!filling.is_minor() && filling.cause.starts_with("only 5 of 100 inodes"), "{filling:?}");
 }
@@ -110,7 +110,7 @@ fn a_periodic_job_reports_its_last_run_and_missed_ones() {
                 Evaluation::pending(EvalId(u128::from(seconds)), key(id), JobType::Batch, 50, EvalTrigger::PeriodicJob, at(seconds));
             Box::new(Child { job, evaluation: Evaluation { status: EvalStatus::Complete, ..pending } })
         });
-        state.must(Command::LaunchPeriodic { parent: key("report"), scheduled: at(seconds), child, at: at(seconds) });
+        state.must(Command::LaunchPeriodic { parent: key("report"), scheduled: at(seconds), child, at: at(seconds), rewinds: None });
         if let Some(job) = id.and_then(|id| state.job(&key(id))).cloned() {
             place(state, &job);
         }
@@ -137,7 +137,7 @@ fn a_late_run_of_a_rare_job_is_listed_for_an_hour() {
     let specs = vec!["0 3 * * *".into()];
     let periodic = Periodic { enabled: true, specs, prohibit_overlap: false, time_zone: "UTC".into(), max_running: None };
     state.register(Job { periodic: Some(periodic), ..fixtures::job("report", JobType::Batch, 1) }, at(1));
-    state.must(Command::LaunchPeriodic { parent: key("report"), scheduled: at(100_000), child: None, at: at(100_000) });
+    state.must(Command::LaunchPeriodic { parent: key("report"), scheduled: at(100_000), child: None, at: at(100_000), rewinds: None });
     assert_eq!([103_599, 103_600].map(|seconds| found(&state, seconds).join(" ")), ["run-missed", ""]);
 }
 

@@ -153,7 +153,7 @@ fn explain_missing_leader(members: &[AgentMember]) -> String {
     }
     format!(
         "{NO_LEADER}: {} of {all} servers do not answer ({}), and a majority is needed. Start them again; if they are lost for good, \
-         `pannier docs backup` says how to go on",
+         run `pannier operator recover` on this server; `pannier docs backup` says how to go on",
         silent.len(),
         silent.join(", ")
     )

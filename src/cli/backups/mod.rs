@@ -15,6 +15,9 @@ use pannier_util::byte_size::human_size;
 use pannier_util::clock::Timestamp;
 use pannier_util::go_duration;
 
+const DAMAGE_WARNING: &str =
+    "Warning: the repository is damaged. Backups that cannot be read are left out, and one of them may be the newest.";
+
 /// Whether a summary reminds the user to keep a copy of a generated password.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Reminder {
@@ -25,7 +28,28 @@ pub enum Reminder {
 /// The section `Backups` of a status, for the volumes of one job or, with an empty `job`, for all. Empty if there are none, or they cannot
 /// be read.
 pub async fn overview(client: &Client, job: &str, reminder: Reminder, style: Style) -> String {
-    summary(&client.list_backups(job).await.unwrap_or_default(), reminder, style)
+    let all = client.list_backups(job).await.unwrap_or_default();
+    let text = summary(&all, reminder, style);
+    match state_reminder(client, &all).await {
+        Some(note) => format!("{}\n{note}\n", text.trim_end()),
+        None => text,
+    }
+}
+
+/// `None` unless volumes have backups and the cluster's state has none. A token that may not read the latter gets no reminder.
+async fn state_reminder(client: &Client, all: &[BackupStatus]) -> Option<String> {
+    let target = all
+        .iter()
+        .filter(|status| !status.name.is_empty() && status.next_time > 0)
+        .find_map(|status| status.policy.as_ref()?.target.as_ref())?;
+    let is_missing = client.backups("").await.map_or_else(|error| error.is_not_found(), |state| state.next_time == 0);
+    is_missing.then(|| {
+        format!(
+            "The cluster's state has no backup. A recovery needs it for the jobs, the variables and the passwords of these backups:\n  \
+             pannier operator backup enable {}",
+            printable(&pannier_util::shell::quoted(target))
+        )
+    })
 }
 
 pub fn summary(all: &[BackupStatus], reminder: Reminder, style: Style) -> String {

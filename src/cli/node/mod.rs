@@ -7,6 +7,7 @@ mod list;
 mod meta;
 pub mod pool;
 pub mod purge;
+mod reset_identity;
 pub mod status;
 mod usage;
 
@@ -17,6 +18,7 @@ use super::compatibility::agent_verbs::NodeConfigArgs;
 use super::connection::Session;
 use super::exit::Outcome;
 use super::resolve;
+use super::stopped_agent::Repairs;
 
 #[derive(Subcommand)]
 pub enum NodeCommand {
@@ -24,6 +26,7 @@ pub enum NodeCommand {
     Drain(drain::DrainArgs),
     Eligibility(eligibility::EligibilityArgs),
     Purge(purge::PurgeArgs),
+    ResetIdentity(reset_identity::ResetIdentityArgs),
     Config(NodeConfigArgs),
     /// Show and change the metadata of nodes, which jobs can select nodes by
     #[command(subcommand, after_help = "Examples:\n  pannier node meta read\n  pannier node meta apply rack=r2")]
@@ -34,12 +37,13 @@ pub enum NodeCommand {
 }
 
 impl NodeCommand {
-    pub async fn run(self) -> Outcome {
+    pub async fn run(self, repairs: Repairs) -> Outcome {
         match self {
             Self::Status(args) => args.run().await,
             Self::Drain(args) => args.run().await,
             Self::Eligibility(args) => args.run().await,
             Self::Purge(args) => args.run().await,
+            Self::ResetIdentity(args) => Box::pin(args.run(repairs)).await,
             Self::Config(args) => args.run().await,
             Self::Meta(command) => command.run().await,
             Self::Pool(command) => command.run().await,

@@ -2,7 +2,7 @@
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
@@ -21,6 +21,7 @@ use pannier_api::types::backup::{Backup, ClusterBackupRequest};
 use pannier_jobspec::json::types::ApiBackup;
 use pannier_model::backup_policy::{BackupSecrets, CLUSTER_REPOSITORY, SEAL_KEY_FILE, STATE_FILE};
 use pannier_model::backup_worker::{RepositoryAccess, WorkerTask};
+use pannier_model::volume_backup::BackupOutcome;
 use pannier_util::atomic_file::{self, Durability, Mode};
 
 const SNAPSHOT_FILE: &str = "backup.snap";
@@ -186,27 +187,43 @@ pub struct FetchArgs {
 
 impl FetchArgs {
     async fn run(self) -> anyhow::Result<()> {
-        let policy =
-            repository::policy(ApiBackup { target: Some(self.target.clone()), region: self.bucket_region, ..ApiBackup::default() })?;
-        let access = RepositoryAccess::new(&policy, CLUSTER_REPOSITORY.into(), self.secrets.read()?);
-        let advise = |error| repository::with_target_advice(error, &self.target, CLUSTER_REPOSITORY);
+        let repository = ClusterRepository::new(&self.target, self.bucket_region, &self.secrets)?;
         let Some(directory) = self.directory else {
-            let listed = repository::execute(access, WorkerTask::List).await.map_err(advise)?.snapshots;
+            let listed = repository.execute(WorkerTask::List).await?.snapshots;
             return Ok(print(&table(&listed.iter().flatten().map(Backup::from).collect::<Vec<_>>(), false, Style::PLAIN))?);
         };
-        DirBuilder::new().mode(0o700).create(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
-        let task = WorkerTask::Restore { snapshot: self.backup.unwrap_or_default().into(), destination: directory.clone() };
-        let fetched = repository::execute(access, task)
-            .await
-            .inspect_err(|_| drop(pannier_util::removal::remove_tree(&directory)))
-            .map_err(advise)?;
+        let (meta, state) = repository.fetch(self.backup.as_deref(), &directory).await?;
+        atomic_file::write(&directory.join(SNAPSHOT_FILE), &archive::pack(&meta, &state)?, Mode::Private, Durability::Synced)?;
+        fs::remove_file(directory.join(STATE_FILE))?;
+        let (id, time) = (short(&meta.id), time::at_text(Some(&meta.created)));
+        Ok(print(&format!("Backup {id} of {time} written to {}: {SNAPSHOT_FILE} and {SEAL_KEY_FILE}", directory.display()))?)
+    }
+}
+
+/// The backups of the cluster's state at a target.
+pub(super) struct ClusterRepository<'a> {
+    target: &'a str,
+    access: RepositoryAccess,
+}
+
+impl<'a> ClusterRepository<'a> {
+    pub fn new(target: &'a str, region: Option<String>, secrets: &GivenSecrets) -> anyhow::Result<Self> {
+        let policy = repository::policy(ApiBackup { target: Some(target.to_owned()), region, ..ApiBackup::default() })?;
+        Ok(Self { target, access: RepositoryAccess::new(&policy, CLUSTER_REPOSITORY.into(), secrets.read()?) })
+    }
+
+    /// Writes the files of a backup, by default the newest, to a new directory. Returns the state.
+    pub async fn fetch(self, backup: Option<&str>, directory: &Path) -> anyhow::Result<(ArchiveMeta, Vec<u8>)> {
+        DirBuilder::new().mode(0o700).create(directory).with_context(|| format!("cannot create {}", directory.display()))?;
+        let task = WorkerTask::Restore { snapshot: backup.unwrap_or_default().into(), destination: directory.to_owned() };
+        let fetched = self.execute(task).await.inspect_err(|_| drop(pannier_util::removal::remove_tree(directory)))?;
         let backup = fetched.snapshot.context("no backup was restored")?;
         let state = fs::read(directory.join(STATE_FILE)).context("the backup has no state")?;
         let index = archive::index_of(&state).map_err(|reason| anyhow::anyhow!("the state in the backup cannot be read: {reason}"))?;
-        let meta = ArchiveMeta { id: backup.id.to_string(), index, created: backup.time.rfc3339(), ..ArchiveMeta::default() };
-        atomic_file::write(&directory.join(SNAPSHOT_FILE), &archive::pack(&meta, &state)?, Mode::Private, Durability::Synced)?;
-        fs::remove_file(directory.join(STATE_FILE))?;
-        let (id, time) = (short(&backup.id), time::at(backup.time.0));
-        Ok(print(&format!("Backup {id} of {time} written to {}: {SNAPSHOT_FILE} and {SEAL_KEY_FILE}", directory.display()))?)
+        Ok((ArchiveMeta { id: backup.id.to_string(), index, created: backup.time.rfc3339(), ..ArchiveMeta::default() }, state))
+    }
+
+    async fn execute(self, task: WorkerTask) -> anyhow::Result<BackupOutcome> {
+        repository::execute(self.access, task).await.map_err(|error| repository::with_target_advice(error, self.target, CLUSTER_REPOSITORY))
     }
 }

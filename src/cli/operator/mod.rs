@@ -7,6 +7,7 @@ mod debug;
 mod keyring;
 mod metrics;
 mod raft;
+mod recover;
 mod scheduler;
 mod snapshot;
 mod token;
@@ -22,6 +23,7 @@ use hyper::Method;
 use super::connection::Connection;
 use super::exit::{Exit, Outcome};
 use super::output::{note, print, print_bytes};
+use super::stopped_agent::Repairs;
 use pannier_api::client::{Address, ApiRequest};
 
 #[derive(Subcommand)]
@@ -58,10 +60,11 @@ pub enum OperatorCommand {
     /// Save the cluster's state on a schedule, to a directory or to S3
     #[command(subcommand, after_help = "Examples:\n  pannier operator backup enable s3://acme-backups\n  pannier operator backup status")]
     Backup(backup::BackupCommand),
+    Recover(recover::RecoverArgs),
 }
 
 impl OperatorCommand {
-    pub async fn run(self) -> Outcome {
+    pub async fn run(self, repairs: Repairs) -> Outcome {
         match self {
             Self::Api(args) => args.run().await,
             Self::Metrics(args) => args.run().await,
@@ -74,6 +77,7 @@ impl OperatorCommand {
             Self::Root(command) => command.run().await,
             Self::Upgrade(args) => Box::pin(args.run()).await,
             Self::Snapshot(command) => command.run().await,
+            Self::Recover(args) => Box::pin(args.run(repairs)).await,
             Self::Backup(command) => Box::pin(command.run()).await,
         }
     }

@@ -183,7 +183,7 @@ impl InspectArgs {
     }
 }
 
-fn read(path: &Path) -> anyhow::Result<(ArchiveMeta, Vec<u8>, Vec<u8>)> {
+pub(super) fn read(path: &Path) -> anyhow::Result<(ArchiveMeta, Vec<u8>, Vec<u8>)> {
     let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let (meta, state) = archive::unpack(&bytes).with_context(|| format!("{} cannot be used", path.display()))?;
     Ok((meta, state, bytes))

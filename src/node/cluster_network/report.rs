@@ -11,6 +11,8 @@ use pannier_util::backoff::Backoff;
 impl ClusterNetwork {
     pub(super) async fn keep_reported(&self) {
         let (mut inputs, mut outcome, mut health) = (self.inputs.subscribe(), self.outcome.subscribe(), self.kernel.health());
+        // Only a registered node gets assignments. A clone must not replace the endpoints of the original.
+        let _ = inputs.wait_for(|inputs| inputs.is_on).await;
         let mut backoff = Backoff::new(RETRY_BASE, RETRY_MAX);
         let (mut sent, mut sent_repairs) = (None, 0);
         loop {

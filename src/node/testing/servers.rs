@@ -113,7 +113,7 @@ impl NodeLink for FakeServers {
             self.reach()?;
             *self.known.lock().unwrap() = true;
             self.registrations.send_modify(|count| *count += 1);
-            Ok(HeartbeatReply { ttl: Duration::from_millis(200), complete: true, interval: None })
+            Ok(HeartbeatReply { ttl: Duration::from_millis(200), complete: true, interval: None, boot: None })
         }
         .boxed()
     }
@@ -124,7 +124,7 @@ impl NodeLink for FakeServers {
             if !*self.known.lock().unwrap() {
                 return Err(LinkError::UnknownNode);
             }
-            Ok(HeartbeatReply { ttl: Duration::from_millis(200), complete: true, interval: None })
+            Ok(HeartbeatReply { ttl: Duration::from_millis(200), complete: true, interval: None, boot: None })
         }
         .boxed()
     }

@@ -336,7 +336,7 @@ mod tests {
         }
         let error = Rocks::open(directory.path()).err().unwrap();
         assert!(matches!(&error, RaftError::DamagedLog { reason, .. } if reason == "entry 4 is missing"), "{error}");
-        assert!(error.to_string().contains("restores its data directory from a backup"), "{error}");
+        assert!(error.to_string().contains("pannier operator recover"), "{error}");
     }
 
     #[test]

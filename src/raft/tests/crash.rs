@@ -141,7 +141,7 @@ async fn damage_amid_synced_entries_is_refused_not_skipped() {
     bytes[middle] ^= 0xff;
     fs::write(&wal, bytes).unwrap();
     let error = LogStore::open(&image).err().unwrap().to_string();
-    assert!(error.contains("is damaged") && error.contains("restores its data directory from a backup"), "{error}");
+    assert!(error.contains("is damaged") && error.contains("pannier operator recover"), "{error}");
 }
 
 fn newest_wal(directory: &Path) -> PathBuf {

@@ -143,7 +143,7 @@ impl Listing {
             is_alive: server.alive,
             is_voter: server.progress.voter,
         });
-        let observations = Observations { servers: servers.collect(), usage: server.node_usage() };
+        let observations = Observations { servers: servers.collect(), usage: server.node_usage(), clones: server.refused_clones() };
         let is_slow = last.as_ref().is_none_or(|last| last.took > SLOW_LISTING);
         let is_same = |last: &Self| last.index == state.index() && last.observations == observations;
         if let Some(last) = last.filter(|last| last.conditions.is_empty() && is_same(last) && last.at.elapsed() < CALM_INTERVAL) {

@@ -56,22 +56,17 @@ pub(super) fn after_report(
     let keys = |report: &NetworkReport| [report.key, report.next_key];
     let is_own = |key: &Option<PublicKey>| key.is_some() && keys(&report).contains(key);
     if let Some(other) = state.objects::<NetworkMember>().find(|other| other.node != node && keys(&other.report).iter().any(is_own)) {
-        return Err(format!("node {} has the same key: a data directory was copied; give this node a new one", other.node.short()));
+        return Err(format!(
+            "node {} has the same key: a data directory was copied; run `pannier node reset-identity`",
+            other.node.short()
+        ));
     }
     report.endpoints.truncate(MAX_ENDPOINTS);
     report.problems.truncate(MAX_PROBLEMS);
     for problem in &mut report.problems {
         problem.message = problem.message.chars().take(MAX_MESSAGE).collect::<String>().into();
     }
-    let mut member = state.object::<NetworkMember>(&node).map(|stored| NetworkMember::clone(stored)).unwrap_or_else(|| NetworkMember {
-        node,
-        blocks: Vec::new(),
-        report: NetworkReport::default(),
-        events: Vec::new(),
-        released_at: None,
-        create_index: 0,
-        modify_index: 0,
-    });
+    let mut member = state.object::<NetworkMember>(&node).map_or_else(|| new_member(node), |stored| NetworkMember::clone(stored));
     member.released_at = None;
     member.blocks.retain(|block| settings.has_block(*block));
     let wanted = usize::from(report.blocks).max(1);
@@ -86,6 +81,18 @@ pub(super) fn after_report(
         member.add_event(now, &event);
     }
     Ok(NetworkMember { report, ..member })
+}
+
+pub(super) fn new_member(node: NodeId) -> NetworkMember {
+    NetworkMember {
+        node,
+        blocks: Vec::new(),
+        report: NetworkReport::default(),
+        events: Vec::new(),
+        released_at: None,
+        create_index: 0,
+        modify_index: 0,
+    }
 }
 
 fn add_blocks(state: &State, settings: &Settings, member: &mut NetworkMember, wanted: usize, now: Timestamp) {

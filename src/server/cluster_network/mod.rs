@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `members` | reports of nodes, and their blocks |
 //! | `addresses` | the controller for the addresses of services, for nodes that have left, and for the end of a drain |
+//! | `recovery` | the members of a lost cluster, from its backup |
 //! | `derive` | the nodes' table, as a function of the state |
 //! | `feed` | keeps that table on every server, and sends its changes to nodes |
 
@@ -11,6 +12,7 @@ mod addresses;
 mod derive;
 mod feed;
 mod members;
+mod recovery;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +23,7 @@ use hyper::{Request, Response};
 pub(super) use addresses::NetworkAddresses;
 pub(super) use feed::{Feed, publish};
 pub(super) use members::drop_foreign_addresses;
+pub(super) use recovery::recovered_members;
 
 use super::node_link::LocalLink;
 use super::{Server, ServerError};

@@ -80,6 +80,17 @@ fn blocks_are_given_as_needed_and_reused_late() {
 }
 
 #[test]
+fn a_backup_without_members_shows_the_blocks_that_are_in_use() {
+    let mut state = cluster();
+    state.serve(job("web", None), 2, [10, 72, 1, 9]);
+    let blocks = |saved: State| {
+        super::recovered_members(&saved).iter().map(|row| format!("{} {}", { row.node.0 }, row.blocks[0])).collect::<Vec<_>>()
+    };
+    assert_eq!(blocks(state.for_backup()), ["1 10.72.0.0/24", "2 10.72.1.0/24"]);
+    assert_eq!(blocks(state.without_cluster_data()), ["2 10.72.1.0/24"]);
+}
+
+#[test]
 fn a_node_cannot_use_the_key_or_addresses_of_another() {
     let mut state = cluster();
     for (key, next_key) in [(1, 7), (2, 1)] {

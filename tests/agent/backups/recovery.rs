@@ -1,4 +1,4 @@
-//! Follows the manual's recovery: everything comes back from a bucket and one password.
+//! Everything comes back from a bucket and one password.
 
 use std::fs;
 use std::net::TcpStream;
@@ -60,9 +60,12 @@ fn everything_is_recovered_from_the_bucket_and_one_password() {
     wait_for_writes(&old);
     fs::write(data(&old, "db").join("old"), "").unwrap();
     old.cli_ok(&["volume", "backup", "db"]);
+    let reminder = format!("pannier operator backup enable {}", bucket.url);
+    assert!(old.cli_ok(&["status"]).contains(&reminder));
     let enabled = with_credentials(&old, &["operator", "backup", "enable", &bucket.url]);
     let password = enabled.lines().find_map(|line| line.strip_prefix("Password: ")).unwrap().to_owned();
     old.cli_ok(&["operator", "backup", "run"]);
+    assert!(!old.cli_ok(&["status"]).contains(&reminder));
     assert!(bucket.directory.path().join("acme/volumes/default/db/config").exists());
     assert!(!old.log().contains("hidden-secret") && !old.log().contains(&password));
     let lost_node = old.get("/v1/nodes")[0]["ID"].as_str().unwrap().to_owned();
