@@ -42,6 +42,13 @@ pub fn certificate(key: &str, added: &[String], now: Timestamp) -> Result<String
     Ok(params.self_signed(&key)?.pem())
 }
 
+/// Whether `now` is within the validity of the root's certificate.
+pub fn is_valid(certificate: &str, now: Timestamp) -> bool {
+    let Ok((_, pem)) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()) else { return false };
+    pem.parse_x509()
+        .is_ok_and(|root| (root.validity().not_before.timestamp()..root.validity().not_after.timestamp()).contains(&now.seconds()))
+}
+
 /// A certificate for `host`, with a new key.
 pub fn issue(root: &CertifiedKey, host: &str, now: Timestamp) -> Result<CertifiedKey, AcmeError> {
     let mut params = server_params(vec![host.to_owned()], now, HOST_DAYS)?;
@@ -102,5 +109,11 @@ pub(crate) mod tests {
         assert!(is_trusted(&wider, &wider, "a.example.org") && is_trusted(&wider, &wider, "203.0.113.7"));
         assert!(is_trusted(&first, &wider, "shop.internal"), "who trusts the first root notices no change");
         assert!(!is_trusted(&first, &wider, "a.example.org"));
+    }
+
+    #[test]
+    fn a_root_from_a_wrong_clock_is_not_valid() {
+        let (root, now) = (root(), Timestamp::now());
+        assert_eq!([now - DAY * 2, now, now + DAY * ROOT_DAYS].map(|at| is_valid(&root.chain, at)), [false, true, false]);
     }
 }

@@ -25,7 +25,7 @@ pub fn delayed_until(channel: &AlertChannel, conditions: &Conditions, state: &St
 }
 
 fn is_at_limit(channel: &AlertChannel, now: Timestamp) -> bool {
-    channel.record.sent.iter().filter(|at| now.since(**at) < channel.limit_period).count() >= channel.limit as usize
+    channel.record.sent.iter().filter(|at| now.waited_since(**at) < channel.limit_period).count() >= channel.limit as usize
 }
 
 fn due_message(channel: &AlertChannel, conditions: &Conditions, state: &State, now: Timestamp) -> Option<Message> {
@@ -36,7 +36,7 @@ fn due_message(channel: &AlertChannel, conditions: &Conditions, state: &State, n
         let current = conditions.get(&alert.condition.key()).filter(|current| is_alarming(channel, current));
         let shown =
             || Alert { condition: current.map_or_else(|| alert.condition.clone(), |found| narrowed(channel, found)), ..alert.clone() };
-        match alert.sent_at.map(|at| now.since(at)) {
+        match alert.sent_at.map(|at| now.waited_since(at)) {
             _ if alert.end.is_some() => ended.push(alert.clone()),
             _ if state.is_silenced(current.unwrap_or(&alert.condition), now) => {}
             None => new.push(shown()),
@@ -75,7 +75,7 @@ pub fn record_attempt(channel: &AlertChannel, message: &Message, failure: Option
             alert.sent_at = Some(now);
             alert.end.is_none()
         });
-        record.sent.retain(|at| now.since(*at) < channel.limit_period);
+        record.sent.retain(|at| now.waited_since(*at) < channel.limit_period);
         record.sent.push(now);
         record.changed_at = now;
     }

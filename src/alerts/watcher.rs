@@ -52,7 +52,7 @@ impl Watcher {
         for key in channel.record.alerts.iter().map(|alert| alert.condition.key()).filter(|key| conditions.get(key).is_none()) {
             note(&mut self.absent, key);
         }
-        self.present.retain(|_, seen| seen.last == now || now.since(seen.last) < channel.wait);
+        self.present.retain(|_, seen| seen.last == now || now.waited_since(seen.last) < channel.wait);
         self.absent.retain(|_, seen| seen.last == now);
     }
 

@@ -12,7 +12,7 @@ use rustic_core::{
 
 use crate::error::{BackupError, Result};
 use crate::progress::Progress;
-use crate::store::{Kind, Store};
+use crate::store::{Kind, Store, hash};
 
 /// A small blob is read with its neighbours, which are usually needed next. This saves a request for each file and directory.
 const WINDOW: u64 = 1 << 20;
@@ -29,6 +29,8 @@ pub struct Backend {
 struct State {
     config: Option<Bytes>,
     snapshots: Vec<(Id, Bytes)>,
+    /// An index file that the store does not have.
+    index: Option<(Id, Bytes)>,
     hidden: Vec<Id>,
     /// Parts of packs with their offsets, oldest first.
     cache: VecDeque<(Id, u64, Bytes)>,
@@ -59,6 +61,10 @@ impl Backend {
     /// Leaves these files out of lists.
     pub fn hide(&self, ids: &[Id]) {
         self.state().hidden.extend(ids);
+    }
+
+    pub fn add_index(&self, content: Bytes) {
+        self.state().index = Some((hash(&content), content));
     }
 
     /// Ends the operation. Damage only ends it if `rustic_core` fails: a backup can do without a damaged parent.
@@ -139,16 +145,19 @@ impl ReadBackend for Backend {
 
     fn list_with_size(&self, file_type: FileType) -> RusticResult<Vec<(Id, u32)>> {
         let Some(kind) = kind(file_type) else { return Ok(self.config().iter().map(|_| (Id::default(), 0)).collect()) };
-        let files = self.run(|| self.store.list(kind))?;
+        let mut files = self.run(|| self.store.list(kind))?;
         let state = self.state();
+        files.extend(state.index.iter().filter(|_| kind == Kind::Index).map(|(id, content)| (*id, content.len() as u64)));
         Ok(files.into_iter().filter(|(id, _)| !state.hidden.contains(id)).map(|(id, size)| (id, size as u32)).collect())
     }
 
     fn read_full(&self, file_type: FileType, id: &Id) -> RusticResult<Bytes> {
         let Some(kind) = kind(file_type) else { return Ok(self.config().unwrap_or_default()) };
-        if let Some((_, content)) = self.state().snapshots.iter().find(|(own, _)| own == id) {
+        let state = self.state();
+        if let Some((_, content)) = state.snapshots.iter().chain(&state.index).find(|(own, _)| own == id) {
             return Ok(content.clone());
         }
+        drop(state);
         self.run(|| self.store.load(kind, id)?.ok_or_else(|| kind.missing(id)))
     }
 

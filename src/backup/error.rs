@@ -32,6 +32,18 @@ pub enum BackupError {
     LockLost,
     #[error("the backups are damaged: {0}; `restic check --read-data` shows all damage and how to repair it")]
     Damaged(String),
+    #[error(
+        "the backups are damaged: {cause}. Nothing is pruned until the data is back, or `restic forget {}` removes those that need it",
+        ids.join(" ")
+    )]
+    LacksData { cause: String, ids: Vec<String> },
+    #[error("the backups are damaged: the file {0} cannot be read. Nothing is pruned until you replace or remove that file")]
+    UnreadableSnapshot(String),
+    #[error(
+        "the volume is empty, but its last backup has data, so nothing was saved or pruned. Mount its disk or restore it; if it was \
+         emptied on purpose, go on by a backup with -force"
+    )]
+    Emptied,
     #[error("cannot {action} {}: {reason}", path.display())]
     File { action: &'static str, path: PathBuf, reason: String },
     #[error("{0} files changed although their writers were paused: another process writes to the directory")]
@@ -43,6 +55,11 @@ pub enum BackupError {
 }
 
 impl BackupError {
+    /// Whether a file of the repository is lost or has changed.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Damaged(_) | Self::LacksData { .. } | Self::UnreadableSnapshot(_))
+    }
+
     pub(crate) fn file(action: &'static str, path: &Path, reason: &dyn Display) -> Self {
         Self::File { action, path: path.to_owned(), reason: reason.to_string() }
     }

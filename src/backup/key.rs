@@ -2,11 +2,12 @@
 
 use aes256ctr_poly1305aes::aead::{Aead as _, AeadInPlace as _};
 use aes256ctr_poly1305aes::{Aes256CtrPoly1305Aes, Nonce};
+use bytes::Bytes;
 use rustic_core::repofile::{KeyFile, MasterKey};
 use serde::Serialize;
 
 use crate::error::{BackupError, Result};
-use crate::store::{Kind, Store};
+use crate::store::{Kind, Store, hash};
 use pannier_util::random::random_u128;
 
 /// scrypt's N, r and p. They need 32 MiB, and are among the settings that OWASP recommends.
@@ -14,29 +15,56 @@ const COST: (u32, u32, u32) = if cfg!(test) { (1 << 4, 8, 1) } else { (1 << 15, 
 /// The largest N × r that is accepted from a key file: 1 GiB of memory.
 const MAX_BLOCKS: u64 = 1 << 23;
 const NONCE: usize = 16;
+/// A copy of the key file in use. It is not in `keys`, where it would keep a password valid that the user has changed.
+const SPARE: &str = "spare-key";
 
 #[derive(Clone)]
 pub struct Key(pub MasterKey);
 
-impl Key {
+/// A key with the file that it came from.
+pub struct StoredKey {
+    pub key: Key,
+    file: Bytes,
+    is_spare: bool,
+}
+
+impl StoredKey {
     /// `None`: no key file has this password.
     pub fn find(store: &(dyn Store + 'static), password: &str) -> Result<Option<Self>> {
-        let mut damage = None;
-        for (id, _) in store.list(Kind::Key)? {
-            let content = match store.load(Kind::Key, &id) {
-                Err(BackupError::Damaged(_)) => None,
-                content => content?,
-            };
-            let file = content.and_then(|content| serde_json::from_slice::<KeyFile>(&content).ok());
-            let Some(file) = file.filter(|file| file.n.is_power_of_two() && u64::from(file.n) * u64::from(file.r) <= MAX_BLOCKS) else {
-                damage = Some(Kind::Key.damaged(&id, "is not a valid key"));
-                continue;
-            };
-            if let Ok(key) = file.key_from_password(&password) {
-                return Ok(Some(Self::from_parts(key.to_keys())));
+        let parse = |content: &[u8]| {
+            let file = serde_json::from_slice::<KeyFile>(content).ok();
+            file.filter(|file| file.n.is_power_of_two() && u64::from(file.n) * u64::from(file.r) <= MAX_BLOCKS)
+        };
+        let open = |file: Bytes, is_spare| {
+            let key = Key::from_parts(parse(&file)?.key_from_password(&password).ok()?.to_keys());
+            Some(Self { key, file, is_spare })
+        };
+        let (listed, mut damage) = (store.list(Kind::Key)?, None);
+        for (id, _) in &listed {
+            let content = store.read(&Kind::Key.path(id), None)?.unwrap_or_default();
+            if hash(&content) != *id || parse(&content).is_none() {
+                damage = Some(Kind::Key.damaged(id, "is not a valid key"));
+            } else if let Some(found) = open(content, false) {
+                return Ok(Some(found));
             }
         }
+        if (listed.is_empty() || damage.is_some())
+            && let Some(found) = store.read(SPARE, None)?.and_then(|content| open(content, true))
+        {
+            return Ok(Some(found));
+        }
         damage.map_or(Ok(None), Err)
+    }
+
+    /// Writes the key file or its spare copy, whichever is wrong. Returns the key file's path if it was that one.
+    pub fn maintain(&self, store: &(dyn Store + 'static)) -> Result<Option<String>> {
+        if self.is_spare {
+            return Ok(Some(Kind::Key.path(&store.save(Kind::Key, self.file.to_vec())?)));
+        }
+        if store.read(SPARE, None)?.as_ref() != Some(&self.file) {
+            store.write(SPARE, self.file.clone())?;
+        }
+        Ok(None)
     }
 
     pub fn create(store: &(dyn Store + 'static), password: &str) -> Result<Self> {
@@ -45,11 +73,13 @@ impl Key {
         let mut file = KeyFile { hostname: None, username: None, created: None, kdf: "scrypt".to_owned(), n, r, p, data: Vec::new(), salt };
         let derived = file.kdf_key(&password).map_err(|error| BackupError::Incomplete(error.display_log()))?;
         let master = MasterKey::new();
-        file.data = Self::from_parts(derived.to_keys()).encrypt(&json(&master));
+        file.data = Key::from_parts(derived.to_keys()).encrypt(&json(&master));
         store.save(Kind::Key, json(&file))?;
-        Ok(Self(master))
+        Ok(Self { key: Key(master), file: json(&file).into(), is_spare: false })
     }
+}
 
+impl Key {
     fn from_parts((encrypt, k, r): (Vec<u8>, Vec<u8>, Vec<u8>)) -> Self {
         let mut key = MasterKey::new();
         (key.encrypt, key.mac.k, key.mac.r) = (encrypt, k, r);

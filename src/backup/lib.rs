@@ -9,7 +9,7 @@
 //! | [`save`] lists and opens the files | `rustic_core` skips unreadable files with a warning, and misses changes within one clock tick |
 //! | [`lock`] | it takes no locks |
 //! | [`key`] | its keys need 128 MiB of memory to open |
-//! | [`restore`], [`verify`] | it panics on damaged packs |
+//! | [`restore`], [`verify`], [`repair`] | it panics on damaged packs |
 //! | [`prune`] | it confuses a file and a directory that have the same hash, and then deletes one of them |
 
 mod backend;
@@ -17,9 +17,11 @@ mod error;
 mod key;
 mod lock;
 mod mode;
+mod pack;
 mod progress;
 mod prune;
 mod reader;
+mod repair;
 mod repository;
 mod restore;
 mod retention;
@@ -37,6 +39,6 @@ pub use prune::Pruned;
 pub use repository::Repository;
 pub use retention::Retention;
 pub use save::{Backup, BackupOptions, Pass};
-pub use snapshot::Snapshot;
+pub use snapshot::{Listing, Snapshot};
 pub use target::{S3Target, Target};
 pub use verify::{Share, Verified};

@@ -1,4 +1,7 @@
 //! restic's locks: any number of shared ones, or one that is exclusive.
+//!
+//! A cluster runs one backup of a repository at a time. So a backup that finds the lock of another one removes it: the cluster has given
+//! up its holder. That holder may only be cut off, and so it confirms its lock before each snapshot and before each removal of a file.
 
 use std::io::Read as _;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
@@ -31,6 +34,8 @@ static PROCESS: LazyLock<u64> = LazyLock::new(|| random_u128() as u64);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
+    /// Shared, for a restore. It may run beside a backup.
+    Reading,
     Shared,
     Exclusive,
 }
@@ -43,13 +48,23 @@ pub struct LockFile {
     pub pid: i32,
     #[serde(default)]
     pub pannier_process: u64,
+    /// The holder is a backup that stops when a later one removes its lock.
+    #[serde(default)]
+    pub pannier_writer: bool,
 }
 
 impl LockFile {
     pub fn new(access: Access) -> Self {
         let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned();
         let (time, pid) = (Timestamp::now().rfc3339(), std::process::id() as i32);
-        Self { time, exclusive: access == Access::Exclusive, hostname, pid, pannier_process: *PROCESS }
+        Self {
+            time,
+            exclusive: access == Access::Exclusive,
+            hostname,
+            pid,
+            pannier_process: *PROCESS,
+            pannier_writer: access != Access::Reading,
+        }
     }
 
     fn decode(key: &Key, content: &[u8]) -> Option<Self> {
@@ -62,8 +77,10 @@ impl LockFile {
         serde_json::from_slice(&text).ok()
     }
 
+    /// It counts in both directions: a lock that was written under a wrong clock would otherwise stay for years.
     fn age(&self) -> Duration {
-        Timestamp::from_rfc3339(&self.time).map_or(Duration::MAX, |time| Timestamp::now().since(time))
+        let now = Timestamp::now();
+        Timestamp::from_rfc3339(&self.time).map_or(Duration::MAX, |time| now.since(time).max(time.since(now)))
     }
 
     fn is_stale(&self, own: &Self) -> bool {
@@ -73,7 +90,8 @@ impl LockFile {
             }
             Pid::from_raw(self.pid.max(0)).is_some_and(|pid| test_kill_process(pid) == Err(Errno::SRCH))
         };
-        self.age() > EXPIRY || (self.hostname == own.hostname && has_ended())
+        let is_superseded = self.pannier_writer && own.pannier_writer && self.pannier_process != own.pannier_process;
+        is_superseded || self.age() > EXPIRY || (self.hostname == own.hostname && has_ended())
     }
 }
 
@@ -91,14 +109,15 @@ struct Held {
 }
 
 impl Lock {
-    /// Also removes stale locks, which would stop restic.
+    /// Also removes stale and damaged locks, which would stop restic.
     pub fn acquire(store: &Arc<dyn Store>, key: &Key, access: Access) -> Result<Self> {
         // Of two processes that write first and look afterwards, at least one sees the other.
         let own = LockFile::new(access);
         let own_id = store.save(Kind::Lock, key.encrypt(&json(&own)))?;
         let held = Arc::new(Held { store: store.clone(), key: key.clone(), access, file: Mutex::new((own_id, own)) });
         let mut lock = Self { held: held.clone(), renewal: None };
-        while !held.check_others(own_id)? {}
+        let mut handled = vec![own_id];
+        while !held.check_others(&mut handled)? {}
 
         let (stop, stopped) = mpsc::channel();
         let renew = move || {
@@ -118,6 +137,12 @@ impl Lock {
         self.held.confirm(&self.held.file.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
+    /// Removes a file of the repository if the lock is still held.
+    pub fn remove(&self, path: &str) -> Result<()> {
+        self.confirm()?;
+        self.held.store.remove(path)
+    }
+
     #[cfg(test)]
     pub fn renew(&self) -> Result<()> {
         self.held.renew()
@@ -125,10 +150,10 @@ impl Lock {
 }
 
 impl Held {
-    /// Returns false if a lock vanished meanwhile: its owner may have replaced it with one that was not listed.
-    fn check_others(&self, own_id: Id) -> Result<bool> {
+    /// Returns false if a lock has vanished or was removed: its owner may have replaced it with one that was not listed.
+    fn check_others(&self, handled: &mut Vec<Id>) -> Result<bool> {
         let own = LockFile::new(self.access);
-        for (id, _) in self.store.list(Kind::Lock)?.into_iter().filter(|(id, _)| *id != own_id) {
+        for (id, _) in self.store.list(Kind::Lock)?.into_iter().filter(|(id, _)| !handled.contains(id)) {
             let path = Kind::Lock.path(&id);
             let Some(content) = self.store.read(&path, None)? else {
                 if self.store.list(Kind::Lock)?.iter().any(|(listed, _)| *listed == id) {
@@ -136,13 +161,13 @@ impl Held {
                 }
                 return Ok(false);
             };
-            match LockFile::decode(&self.key, &content) {
-                None => tracing::warn!(path, "a damaged lock of the backups is ignored"),
-                Some(other) if other.is_stale(&own) => self.store.remove(&path)?,
-                Some(other) if other.exclusive || own.exclusive => {
-                    return Err(BackupError::Locked { hostname: other.hostname, pid: other.pid });
-                }
-                Some(_) => {}
+            let Some(other) = LockFile::decode(&self.key, &content).filter(|other| !other.is_stale(&own)) else {
+                self.store.remove(&path)?;
+                handled.push(id);
+                return Ok(false);
+            };
+            if other.exclusive || own.exclusive {
+                return Err(BackupError::Locked { hostname: other.hostname, pid: other.pid });
             }
         }
         Ok(true)
@@ -158,6 +183,8 @@ impl Held {
         self.confirm(&current)?;
         let file = LockFile::new(self.access);
         let id = self.store.save(Kind::Lock, self.key.encrypt(&json(&file)))?;
+        // A later backup may have removed the old file meanwhile, without seeing the new one.
+        self.confirm(&current).inspect_err(|_| drop(self.store.remove(&Kind::Lock.path(&id))))?;
         let (old, _) = std::mem::replace(&mut *current, (id, file));
         self.store.remove(&Kind::Lock.path(&old))
     }

@@ -1,5 +1,7 @@
 //! Decides which backups stay.
 
+use std::collections::HashSet;
+
 use jiff::Timestamp;
 use jiff::tz::Offset;
 use serde::{Deserialize, Serialize};
@@ -17,12 +19,12 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// Whether each backup stays. `times` is ascending. Every rule keeps the newest backup.
+    /// Whether each backup stays. `times` is in the order of the backups. Every rule keeps the newest backup.
     ///
     /// Backups from the future stay and do not count: after an error of the clock, they would displace all new ones.
     pub(crate) fn keeps(&self, times: &[Timestamp], now: Timestamp) -> Vec<bool> {
         let mut remaining = [self.last, self.hourly, self.daily, self.weekly, self.monthly, self.yearly];
-        let mut previous = [None; 6];
+        let mut counted = HashSet::new();
         let mut keeps: Vec<bool> = times.iter().map(|time| *time > now || *self == Self::default()).collect();
         for (position, time) in times.iter().enumerate().rev().filter(|(_, time)| **time <= now) {
             let date = Offset::UTC.to_datetime(*time);
@@ -31,9 +33,8 @@ impl Retention {
             // Day 0 is a Thursday.
             let periods = [position as i64, hour, day, (day + 3).div_euclid(7), year * 12 + i64::from(date.month()), year];
             for (rule, period) in periods.into_iter().enumerate() {
-                if remaining[rule] > 0 && previous[rule] != Some(period) {
+                if remaining[rule] > 0 && counted.insert((rule, period)) {
                     remaining[rule] -= 1;
-                    previous[rule] = Some(period);
                     keeps[position] = true;
                 }
             }

@@ -1,5 +1,9 @@
 //! The list of backups.
+//!
+//! Their order does not depend on a right clock. A backup whose time is not after its parent's has a later time in its label, which
+//! decides the order. Snapshots of other programs come first, so the last one is ours if there is any.
 
+use jiff::SignedDuration;
 use rustic_core::Id;
 use rustic_core::repofile::{SnapshotFile, SnapshotId};
 use serde::{Deserialize, Serialize};
@@ -8,6 +12,10 @@ use crate::error::{BackupError, Result};
 use crate::progress::Progress;
 use crate::repository::Repository;
 use crate::store::Kind;
+use pannier_util::sort::CompactSort;
+
+/// How the `program_version` of our snapshots begins.
+pub(crate) const PROGRAM: &str = "pannier ";
 
 /// A complete backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,12 +32,27 @@ pub struct Snapshot {
     pub added_bytes: u64,
 }
 
+#[derive(Debug)]
+pub struct Listing<T> {
+    /// Oldest first.
+    pub snapshots: Vec<T>,
+    /// Names a snapshot that cannot be read.
+    pub damage: Option<BackupError>,
+}
+
 /// What to do about a snapshot that is listed, but then not found.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Missing {
     /// A prune may have removed it meanwhile.
     Skip,
     Fail,
+}
+
+impl<T> Listing<T> {
+    /// Fails unless all snapshots were read.
+    pub fn complete(self) -> Result<Vec<T>> {
+        self.damage.map_or(Ok(self.snapshots), Err)
+    }
 }
 
 impl Snapshot {
@@ -48,38 +71,29 @@ impl Snapshot {
 }
 
 impl Repository {
-    /// Complete backups, oldest first.
+    /// Takes no lock.
+    pub fn list(&self) -> Result<Listing<Snapshot>> {
+        let Listing { snapshots, damage } = self.snapshot_files(Missing::Skip)?;
+        Ok(Listing { snapshots: snapshots.iter().map(Snapshot::of).collect(), damage })
+    }
+
+    /// The backups that can be read, oldest first.
     pub fn snapshots(&self) -> Result<Vec<Snapshot>> {
-        Ok(self.snapshot_files(Missing::Skip)?.iter().map(Snapshot::of).collect())
+        Ok(self.list()?.snapshots)
     }
 
-    /// Oldest first.
-    pub(crate) fn snapshot_files(&self, missing: Missing) -> Result<Vec<SnapshotFile>> {
-        let mut files = Vec::new();
+    pub(crate) fn snapshot_files(&self, missing: Missing) -> Result<Listing<SnapshotFile>> {
+        let (mut snapshots, mut damage) = (Vec::new(), None);
         for (id, _) in self.store.list(Kind::Snapshot)? {
             match self.snapshot_file(id) {
-                Ok(file) => {
-                    let position = files.partition_point(|other: &SnapshotFile| (&other.time, other.id) < (&file.time, file.id));
-                    files.insert(position, file);
-                }
+                Ok(file) => snapshots.push(file),
                 Err(error) if missing == Missing::Skip && error == Kind::Snapshot.missing(&id) => {}
+                Err(BackupError::Damaged(_)) => damage = Some(BackupError::UnreadableSnapshot(Kind::Snapshot.path(&id))),
                 Err(error) => return Err(error),
             }
         }
-        Ok(files)
-    }
-
-    /// The newest snapshot that can be read.
-    pub(crate) fn parent(&self) -> Result<Option<SnapshotId>> {
-        let mut newest = None;
-        for (id, _) in self.store.list(Kind::Snapshot)? {
-            match self.snapshot_file(id) {
-                Ok(file) => newest = newest.max(Some((file.time.timestamp(), file.id))),
-                Err(error @ BackupError::Damaged(_)) => tracing::warn!(%error, "a damaged backup is not used as the parent"),
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(newest.map(|(_, id)| id))
+        snapshots.compact_sort_by_key(|file| (file.program_version.starts_with(PROGRAM), ordering_time(file), file.id));
+        Ok(Listing { snapshots, damage })
     }
 
     pub(crate) fn find_snapshot(&self, prefix: &str) -> Result<SnapshotFile> {
@@ -97,4 +111,14 @@ impl Repository {
         let file: SnapshotFile = self.core(&backend)?.get_file(&SnapshotId::from(id)).map_err(|error| backend.explain(&error))?;
         Ok(SnapshotFile { id: id.into(), ..file })
     }
+}
+
+fn ordering_time(file: &SnapshotFile) -> jiff::Timestamp {
+    file.label.parse().unwrap_or_else(|_| file.time.timestamp())
+}
+
+/// The label that puts a backup of this time after its parent. `None` if it needs none.
+pub(crate) fn label_after(parent: &SnapshotFile, time: jiff::Timestamp) -> Option<String> {
+    let earliest = ordering_time(parent).checked_add(SignedDuration::from_nanos(1)).ok()?;
+    (time < earliest).then(|| earliest.to_string())
 }

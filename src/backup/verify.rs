@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::error::Result;
+use crate::lock::Access;
 use crate::progress::Progress;
 use crate::reader::Reader;
 use crate::repository::Repository;
@@ -23,11 +24,16 @@ pub struct Verified {
 }
 
 impl Repository {
+    /// Fails unless the index and the packs have all that this backup needs. It reads only the trees.
+    pub fn check_snapshot(&self, id: &str, progress: &Progress) -> Result<()> {
+        Reader::new(self, &self.backend(progress))?.used_blobs(&[self.find_snapshot(id)?.tree]).map(drop)
+    }
+
     /// Checks all snapshots, trees and index files and the sizes of all packs, and decrypts a share of the data.
     pub fn verify(&self, share: Share, progress: &Progress) -> Result<Verified> {
-        let _lock = self.lock_for_reading()?;
+        let _lock = self.lock(Access::Shared)?;
         // A concurrent backup writes packs, index and snapshot in this order, so they are listed in the reverse one.
-        let roots: Vec<_> = self.snapshot_files(Missing::Skip)?.iter().map(|snapshot| snapshot.tree).collect();
+        let roots: Vec<_> = self.snapshot_files(Missing::Skip)?.complete()?.iter().map(|snapshot| snapshot.tree).collect();
         let index_files = self.store.list(Kind::Index)?;
         let reader = Reader::new(self, &self.backend(progress))?;
         let mut used = reader.used_blobs(&roots)?;

@@ -12,6 +12,9 @@ pub fn ago(nanos: i64, now: Timestamp) -> String {
     if nanos <= 0 {
         return NEVER.to_owned();
     }
+    if Timestamp(nanos).is_ahead_of(now) {
+        return format!("{} in the future", span(Timestamp(nanos).since(now).as_secs()));
+    }
     format!("{} ago", span(now.since(Timestamp(nanos)).as_secs()))
 }
 
@@ -63,6 +66,7 @@ mod tests {
         {
             assert_eq!(span(seconds), text);
         }
+        assert_eq!(ago(3_600_000_000_000, Timestamp(0)), "1h in the future");
         assert_eq!(ago(0, Timestamp(5)), "N/A");
         assert_eq!(ago(1_000_000_000, Timestamp(91_000_000_000)), "1m30s ago");
     }

@@ -47,10 +47,10 @@ impl TokenUses {
         }
         {
             let mut attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
-            if attempts.get(&digest).is_some_and(|start| now.since(*start) < PRECISION) {
+            if attempts.get(&digest).is_some_and(|start| now.waited_since(*start) < PRECISION) {
                 return;
             }
-            attempts.retain(|_, start| now.since(*start) < PRECISION);
+            attempts.retain(|_, start| now.waited_since(*start) < PRECISION);
             attempts.insert(digest, now);
         }
         let (server, attempts) = (Arc::clone(server), Arc::clone(&self.attempts));
@@ -66,7 +66,7 @@ impl TokenUses {
 }
 
 fn is_due(token: &Token, now: Timestamp) -> bool {
-    token.is_valid(now) && token.last_used_at.is_none_or(|last| now.since(last) >= PRECISION)
+    token.is_valid(now) && token.last_used_at.is_none_or(|last| now.waited_since(last) >= PRECISION)
 }
 
 /// Serves a request for [`RECORD_TOKEN_USE`] here or on the leader. Its body is the digest of the token.

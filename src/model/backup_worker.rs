@@ -51,6 +51,8 @@ pub struct SaveTask {
     pub expectation: Expectation,
     /// Whether a last pass runs while the tasks are frozen or stopped.
     pub pauses: bool,
+    /// Whether the snapshot needs the parent's order even without a pause.
+    pub awaits_commit: bool,
     pub verify: bool,
     pub retention: Retention,
 }
@@ -58,10 +60,11 @@ pub struct SaveTask {
 /// What a backup expects to find at its target. It fails otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expectation {
-    /// No snapshots of another volume or cluster: the retention would remove them in favour of newer, possibly empty ones.
+    /// No snapshots of another volume or cluster: a restore would take the new, possibly empty one instead.
     Unused,
     /// A repository. A missing one may mean that a disk is not mounted.
     Existing,
+    /// The source may also have become empty.
     Anything,
 }
 

@@ -224,10 +224,13 @@ impl Backups {
     }
 
     /// When the next backup is due. Missed times result in one backup, and a failed one is repeated after a pause.
-    pub fn next_backup(&self) -> Option<Timestamp> {
-        let due = self.policy.as_ref().filter(|_| self.is_scheduled && !self.awaits_restore)?.next_after(self.settled_at)?;
+    ///
+    /// After the clock was set back, the age of the last backup is unknown, so one is due at once.
+    pub fn next_backup(&self, now: Timestamp) -> Option<Timestamp> {
+        let policy = self.policy.as_ref().filter(|_| self.is_scheduled && !self.awaits_restore)?;
+        let due = if self.settled_at.is_ahead_of(now) { now } else { policy.next_after(self.settled_at)? };
         let retry = |failure: &BackupFailure| failure.at + LONGEST_RETRY.min(FIRST_RETRY * (1 << failure.count.saturating_sub(1).min(10)));
-        Some(self.failure.as_ref().map_or(due, |failure| due.max(retry(failure))))
+        Some(self.failure.as_ref().filter(|failure| !failure.at.is_ahead_of(now)).map_or(due, |failure| due.max(retry(failure))))
     }
 
     /// A damaged repository is verified with every backup, until it is repaired.
@@ -235,8 +238,13 @@ impl Backups {
         match &self.verification {
             Some(last) if last.is_damaged => true,
             _ if policy.verify_interval.is_zero() => false,
-            last => last.as_ref().is_none_or(|last| now.since(last.at) >= policy.verify_interval),
+            last => last.as_ref().is_none_or(|last| now.waited_since(last.at) >= policy.verify_interval),
         }
+    }
+
+    /// Whether the last run has written its backup. A later step may have failed.
+    pub fn has_saved(&self) -> bool {
+        self.last_run.as_ref().is_some_and(|last| !last.is_restore && last.snapshot.is_some())
     }
 
     /// Whether no instance may use the volume.
@@ -248,14 +256,24 @@ impl Backups {
     /// Records the outcome of the run. A restore that succeeded goes on until the volume has switched to the new copy.
     pub fn record(&mut self, outcome: BackupOutcome, now: Timestamp) {
         let Some(mut run) = self.run.take() else { return };
-        let BackupOutcome { snapshot, snapshots, paused_for, verification, error } = outcome;
+        let BackupOutcome { snapshot, snapshots, paused_for, mut verification, error } = outcome;
         let is_own = run.repository == self.repository && self.policy.as_ref().is_none_or(|own| own.target == run.policy.target);
         if let Some(mut snapshots) = snapshots.filter(|_| is_own) {
+            // The newest backup is lost if an earlier one has taken its place.
+            if self.snapshots.iter().rev().skip(1).any(|earlier| Some(earlier) == snapshots.last())
+                && self.snapshots.last().is_some_and(|newest| !snapshots.contains(newest))
+            {
+                verification = Some(Verification { at: now, is_damaged: true });
+            }
             self.snapshots = snapshots.split_off(snapshots.len().saturating_sub(MAX_LISTED));
-            self.verification = verification.or(self.verification.take());
             self.policy.get_or_insert_with(|| Arc::clone(&run.policy));
         }
         let is_restore = run.is_restore();
+        if let Some(found) = verification.filter(|_| is_own) {
+            // A restore can find damage, but does not read all data. The node's clock may differ from that of the schedule.
+            let at = if is_restore { self.verification.as_ref().map(|last| last.at).unwrap_or_default() } else { now };
+            self.verification = Some(Verification { at, ..found });
+        }
         if !is_restore {
             if snapshot.is_some() {
                 (self.settled_at, self.paused_for) = (run.started_at, paused_for);

@@ -13,6 +13,9 @@ use tracing::{debug, warn};
 use super::Server;
 use pannier_util::clock::Timestamp;
 
+/// The wall clock can be set, or the machine suspended. So a controller that waits for a time decides again at least this often.
+pub(super) const MAX_SLEEP: Duration = Duration::from_secs(60);
+
 pub(super) trait Controller: Send + 'static {
     /// The name in logs and in the `controller` label of metrics.
     const NAME: &'static str;
@@ -92,10 +95,10 @@ pub(super) async fn changed<T>(receiver: &mut watch::Receiver<T>) {
     }
 }
 
-/// Resolves at this time of the wall clock; never for `None`.
+/// Resolves at this time of the wall clock, or after [`MAX_SLEEP`]; never for `None`.
 pub(super) async fn until(time: Option<Timestamp>) {
     match time {
-        Some(time) => tokio::time::sleep(time.since(Timestamp::now())).await,
+        Some(time) => tokio::time::sleep(time.since(Timestamp::now()).min(MAX_SLEEP)).await,
         None => std::future::pending().await,
     }
 }

@@ -93,7 +93,7 @@ impl MigrationLimit {
         let rows = || state.allocations_of_job(&row.job.key).filter(|other| other.group == row.group);
         let staying = rows().filter(|other| !other.is_terminal() && !other.desired_transition.migrate);
         let (healthy, later): (Vec<Timestamp>, Vec<Timestamp>) =
-            staying.filter_map(|other| healthy_from(state, other, &migrate)).partition(|at| *at <= now);
+            staying.filter_map(|other| healthy_from(state, other, &migrate, now)).partition(|at| *at <= now);
         let must_stay = group.count.saturating_sub(migrate.max_parallel.max(1)) as usize;
         let mut capacity = healthy.len().saturating_sub(must_stay);
         let is_on_its_way = |other: &Allocation| other.occupies() && other.desired_transition.migrate;
@@ -115,7 +115,7 @@ impl MigrationLimit {
 /// When a running instance counts as healthy: after all of its tasks have run for `min_healthy_time`, or at once if its deployment found it
 /// healthy. A deployment's verdict "unhealthy" is ignored, because it may only mean that the instance was late. `None`: not before
 /// something changes, for example a failing service check.
-pub(super) fn healthy_from(state: &State, row: &Allocation, migrate: &MigrateStrategy) -> Option<Timestamp> {
+pub(super) fn healthy_from(state: &State, row: &Allocation, migrate: &MigrateStrategy, now: Timestamp) -> Option<Timestamp> {
     if row.client_status != AllocClientStatus::Running {
         return None;
     }
@@ -124,7 +124,7 @@ pub(super) fn healthy_from(state: &State, row: &Allocation, migrate: &MigrateStr
         return None;
     }
     if row.health() == Some(true) {
-        return Some(row.create_time);
+        return Some(row.create_time.min(now));
     }
     let job = state.specification(&row.job)?;
     let tasks = &job.group(&row.group)?.tasks;
@@ -134,7 +134,8 @@ pub(super) fn healthy_from(state: &State, row: &Allocation, migrate: &MigrateStr
         since = since.max(task.started_at.filter(|_| task.state == TaskRunState::Running && !task.failed)?);
     }
     // The node's clock may be ahead of ours. The task cannot have started after the node reported it.
-    Some(since.min(row.modify_time) + migrate.min_healthy_time)
+    let started = since.min(row.modify_time);
+    Some(if started.is_ahead_of(now) { now } else { started + migrate.min_healthy_time })
 }
 
 fn job_type(state: &State, row: &Allocation) -> Option<JobType> {

@@ -9,11 +9,15 @@ use pannier_util::clock::Timestamp;
 /// Limits the size of one log entry.
 const MAX_WRITES: usize = 10_000;
 
-pub(super) fn removals(state: &State, now: Timestamp) -> Vec<Command> {
-    let earlier = state.security().api_tokens.values().filter(|token| !token.is_valid(now));
+/// Tokens that ended before `earliest` stay.
+pub(super) fn removals(state: &State, earliest: Timestamp, now: Timestamp) -> Vec<Command> {
+    let earlier = state.security().api_tokens.values().filter(|token| token.is_valid(earliest) && !token.is_valid(now));
     let mut commands: Vec<Command> =
         earlier.map(|token| Command::ChangeSecurity { change: SecurityChange::RevokeApiToken(token.id) }).collect();
-    let tokens = state.objects::<Token>().filter(|token| !token.is_valid(now)).map(|token| Write::<Token>::delete(token.digest).into());
+    let tokens = state
+        .objects::<Token>()
+        .filter(|token| token.is_valid(earliest) && !token.is_valid(now))
+        .map(|token| Write::<Token>::delete(token.digest).into());
     let one_time = state.objects::<OneTimeToken>().filter(|row| row.expires_at <= now);
     let writes: Vec<_> =
         tokens.chain(one_time.map(|row| Write::<OneTimeToken>::delete(row.token).if_index(Some(row.modify_index)).into())).collect();
@@ -46,11 +50,11 @@ mod tests {
             };
             state.must(Write::put(one_time).into());
         }
-        for command in removals(&state, Timestamp(5)) {
+        for command in removals(&state, Timestamp(0), Timestamp(5)) {
             state.must(command);
         }
         assert_eq!([1, 2, 3].map(|byte| state.token(&[byte; 32]).is_some()), [false, true, true]);
         assert_eq!(state.objects::<OneTimeToken>().count(), 2);
-        assert!(removals(&state, Timestamp(5)).is_empty());
+        assert!(removals(&state, Timestamp(0), Timestamp(5)).is_empty());
     }
 }

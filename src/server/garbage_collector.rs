@@ -42,16 +42,16 @@ impl Controller for GarbageCollector {
     }
 
     async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
-        let thresholds = match self.trigger {
+        let (thresholds, now) = match self.trigger {
             None => return Ok(()),
-            Some(Trigger::User) => server.config().garbage.everything(),
+            Some(Trigger::User) => (server.config().garbage.everything(), Timestamp::now()),
             Some(Trigger::Timer) => {
                 self.drop_abandoned_restore(server).await?;
-                server.config().garbage.clone()
+                (server.config().garbage.clone(), server.deletion_time())
             }
         };
         let state = server.store().load();
-        let collected = blocking::in_place(|| garbage::collect(&state, &thresholds, Timestamp::now()));
+        let collected = blocking::in_place(|| garbage::collect(&state, &thresholds, now));
         let parts = (collected.rows() > 0).then(|| collected.into_parts(MAX_COLLECTED));
         for collected in parts.into_iter().flatten() {
             let rows = collected.rows();
@@ -59,7 +59,10 @@ impl Controller for GarbageCollector {
             proposed.map_err(|error| RoundError::new("garbage could not be collected", error))?;
             info!(rows, "garbage collected");
         }
-        for command in expired_tokens::removals(&state, Timestamp::now()) {
+        // A token is normally removed in the round after its end. One that ended long ago suggests a start under a wrong clock.
+        let is_certain = matches!(self.trigger, Some(Trigger::User)) || server.deletion_clock.is_established();
+        let earliest = if is_certain { Timestamp(i64::MIN) } else { now - thresholds.interval * 3 };
+        for command in expired_tokens::removals(&state, earliest, now) {
             server.propose(command).await.map_err(|error| RoundError::new("expired tokens could not be removed", error))?;
         }
         Ok(())

@@ -34,7 +34,7 @@ impl Controller for SigningKeys {
 
     async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
         make_if_missing(server).await.map_err(|error| RoundError::new("identities cannot be signed yet", error))?;
-        let expired = expired_keys(&server.store().load(), Timestamp::now());
+        let expired = expired_keys(&server.store().load(), server.deletion_time());
         for id in expired {
             let proposed = server.propose(Command::RemoveSigningKey { id }).await;
             proposed.map_err(|error| RoundError::new(format!("the old key {id} for identities could not be removed yet"), error))?;

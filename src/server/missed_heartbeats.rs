@@ -116,7 +116,7 @@ fn extend_deadlines(server: &Server) {
 /// Disconnected nodes, with the time for which one of their allocations may still come back.
 fn disconnected_nodes(state: &State, now: Timestamp) -> Vec<(NodeId, Duration)> {
     let away = state.nodes().filter(|node| node.status == NodeStatus::Disconnected);
-    away.filter_map(|node| Some((node.id, (node.status_updated_at + longest_wait(state, node.id)?).since(now)))).collect()
+    away.filter_map(|node| Some((node.id, (node.status_updated_at.min(now) + longest_wait(state, node.id)?).since(now)))).collect()
 }
 
 async fn mark_unreachable(server: &Server, node: NodeId, now: Instant) {

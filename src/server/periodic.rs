@@ -2,10 +2,12 @@
 //!
 //! The state records up to which time each job's launches are done. A new leader continues from there, so no launch is lost or repeated. If
 //! several scheduled times passed without a leader, they result in one launch.
+//!
+//! If the recorded time is in the future, the schedule goes on from the present. The record changes only with the next launch, so a clock
+//! that is behind for a moment causes no run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::watch;
 use tracing::info;
@@ -16,8 +18,8 @@ use pannier_model::{Job, JobKey, JobStatus};
 use pannier_state::{Command, Rejection, State, Table};
 use pannier_util::clock::Timestamp;
 
-/// The wall clock can be changed, so the time is checked at least this often.
-const MAX_SLEEP: Duration = Duration::from_secs(60);
+/// The format level from which a launch can be before the previous one.
+const REWINDS_SINCE: u32 = 9;
 
 /// A launch that is due.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,6 +28,8 @@ struct Launch {
     scheduled: Timestamp,
     /// True if the job prohibits overlaps and an earlier launch still runs.
     is_skipped: bool,
+    /// See [`Command::LaunchPeriodic`].
+    rewinds: Option<Timestamp>,
 }
 
 /// The launches that are due, and the time of the next one.
@@ -46,6 +50,8 @@ struct Launcher {
 struct TrackedSchedule {
     job_modify_index: u64,
     settled: Timestamp,
+    /// `next` follows this time: `settled`, or the time at which that was found to be in the future.
+    from: Timestamp,
     next: Option<Timestamp>,
 }
 
@@ -56,14 +62,20 @@ impl Launcher {
         for (job, settled) in state.periodic_jobs() {
             let before =
                 self.known.get(&job.key).filter(|known| (known.job_modify_index, known.settled) == (job.job_modify_index, settled));
-            let current = before.copied().unwrap_or_else(|| TrackedSchedule {
+            let rewinds = settled.is_ahead_of(now).then_some(settled);
+            let from = match rewinds {
+                Some(_) => before.map(|known| known.from).filter(|from| !from.is_ahead_of(now)).unwrap_or(now),
+                None => settled,
+            };
+            let current = before.copied().filter(|known| known.from == from).unwrap_or_else(|| TrackedSchedule {
                 job_modify_index: job.job_modify_index,
                 settled,
-                next: job.periodic.as_ref().and_then(|periodic| periodic.next_launch(settled)),
+                from,
+                next: job.periodic.as_ref().and_then(|periodic| periodic.next_launch(from)),
             });
             known.insert(job.key.clone(), current);
             match current.next {
-                Some(due) if due <= now => step.due.push(launch(state, job, due, now)),
+                Some(due) if due <= now => step.due.push(launch(state, job, due, rewinds, now)),
                 Some(later) => step.next = step.next.into_iter().chain([later]).min(),
                 None => {}
             }
@@ -73,13 +85,13 @@ impl Launcher {
     }
 }
 
-fn launch(state: &State, job: &Arc<Job>, due: Timestamp, now: Timestamp) -> Launch {
+fn launch(state: &State, job: &Arc<Job>, due: Timestamp, rewinds: Option<Timestamp>, now: Timestamp) -> Launch {
     let periodic = job.periodic.as_ref();
     let missed_more = periodic.and_then(|periodic| periodic.next_launch(due)).is_some_and(|second| second <= now);
     let is_skipped =
         periodic.is_some_and(|periodic| periodic.prohibit_overlap) && state.children(&job.key).any(|child| child.status != JobStatus::Dead);
     let scheduled = if missed_more { Timestamp(now.seconds() * 1_000_000_000) } else { due };
-    Launch { parent: Arc::clone(job), scheduled, is_skipped }
+    Launch { parent: Arc::clone(job), scheduled, is_skipped, rewinds }
 }
 
 pub(super) struct PeriodicJobs {
@@ -101,7 +113,7 @@ impl Controller for PeriodicJobs {
         let now = Timestamp::now();
         let step = self.launcher.step(&server.store().load(), now);
         // After a launch, only another step finds the job's next time.
-        self.next = if step.due.is_empty() { step.next.map(|next| next.min(now + MAX_SLEEP)) } else { Some(now) };
+        self.next = if step.due.is_empty() { step.next } else { Some(now) };
         let mut outcome = Ok(());
         for launch in &step.due {
             if let Err(error) = execute(server, launch, now).await {
@@ -120,9 +132,12 @@ impl Controller for PeriodicJobs {
 }
 
 async fn execute(server: &Server, launch: &Launch, now: Timestamp) -> Result<(), ServerError> {
-    let Launch { parent, scheduled, is_skipped } = launch;
+    let Launch { parent, scheduled, is_skipped, rewinds } = launch;
+    if rewinds.is_some() && !Box::pin(server.raft().can_use_level(REWINDS_SINCE)).await {
+        return Err(ServerError::Invalid(vec!["its last run is in the future: upgrade all servers, or stop and start the job".to_owned()]));
+    }
     let child = (!is_skipped).then(|| Box::new(children::scheduled(parent, *scheduled, now)));
-    let command = Command::LaunchPeriodic { parent: parent.key.clone(), scheduled: *scheduled, child, at: now };
+    let command = Command::LaunchPeriodic { parent: parent.key.clone(), scheduled: *scheduled, child, at: now, rewinds: *rewinds };
     match server.propose(command).await {
         Ok(_) if *is_skipped => info!(job = %parent.key, %scheduled, "the previous run has not ended: this one is skipped"),
         Ok(_) => info!(job = %parent.key, %scheduled, "launched"),
@@ -135,6 +150,8 @@ async fn execute(server: &Server, launch: &Launch, now: Timestamp) -> Result<(),
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use pannier_model::job::{Parameterized, Periodic};
     use pannier_model::{Evaluation, JobType, fixtures};
@@ -155,7 +172,7 @@ mod tests {
 
     fn command(launch: &Launch, now: Timestamp) -> Command {
         let child = (!launch.is_skipped).then(|| Box::new(children::scheduled(&launch.parent, launch.scheduled, now)));
-        Command::LaunchPeriodic { parent: launch.parent.key.clone(), scheduled: launch.scheduled, child, at: now }
+        Command::LaunchPeriodic { parent: launch.parent.key.clone(), scheduled: launch.scheduled, child, at: now, rewinds: launch.rewinds }
     }
 
     /// Calls the launcher every `every` up to `until`, as a leader does, and returns the ids of the launched children.
@@ -197,7 +214,7 @@ mod tests {
         let parent = state.register(Job { parameterized: Some(parameterized), ..periodic(&["*/5 * * * *"]) }, minutes(1));
         assert!(lead(&mut state, minutes(1), minutes(11), MINUTE).is_empty());
         // A leader of the first release launches it. All servers must then have the same result.
-        state.must(command(&Launch { parent, scheduled: minutes(15), is_skipped: false }, minutes(15)));
+        state.must(command(&Launch { parent, scheduled: minutes(15), is_skipped: false, rewinds: None }, minutes(15)));
         assert_eq!(state.children(&JobKey::new("default", "backup")).count(), 1);
     }
 
@@ -286,5 +303,16 @@ mod tests {
         job.periodic = periodic(&["*/2 * * * *"]).periodic;
         state.register(job.clone(), minutes(9));
         assert_eq!(lead(&mut state, minutes(9), minutes(10), MINUTE), ["backup/periodic-600"]);
+    }
+
+    #[test]
+    fn a_schedule_goes_on_after_the_clock_was_set_back() {
+        let mut state = State::default();
+        state.register(periodic(&["*/5 * * * *"]), minutes(100));
+        assert!(lead(&mut state, minutes(1), minutes(4), MINUTE).is_empty());
+        assert!(lead(&mut state, minutes(101), minutes(104), MINUTE).is_empty(), "a clock that was behind causes no run");
+        assert_eq!(lead(&mut state, minutes(1_000_000), minutes(1_000_000), MINUTE).len(), 1);
+        assert_eq!(lead(&mut state, minutes(104), minutes(111), MINUTE), ["backup/periodic-6300", "backup/periodic-6600"]);
+        assert!(lead(&mut state, minutes(108), minutes(111), MINUTE).is_empty(), "a small correction repeats no run");
     }
 }

@@ -161,6 +161,9 @@ pub enum Command {
         /// `None`: the launch is skipped because an earlier one still runs.
         child: Option<Box<Child>>,
         at: Timestamp,
+        /// The recorded time of the last launch, if the clock was set back since. `scheduled` is then before it.
+        #[serde(default)]
+        rewinds: Option<Timestamp>,
     },
     /// Starts a child that a user asked for: a dispatch, or a forced launch.
     StartChild {

@@ -6,6 +6,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
+/// Clocks differ, and are corrected, by up to this much without being wrong.
+const TOLERANCE: Duration = Duration::from_secs(5 * 60);
+
 /// Nanoseconds since the Unix epoch (what the HTTP API calls `CreateTime`, `ModifyTime`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Timestamp(pub i64);
@@ -21,6 +24,17 @@ impl Timestamp {
     /// The time since `earlier`, zero when the clock went backwards.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0))
+    }
+
+    /// Whether this time of a past event lies well after `now`. The clock was wrong then, or is wrong now.
+    pub fn is_ahead_of(self, now: Self) -> bool {
+        self.since(now) > TOLERANCE
+    }
+
+    /// As [`Self::since`], but an event that [is ahead](Self::is_ahead_of) counts as long ago, so that a wrong clock prolongs no wait.
+    /// It must not decide a deletion of data.
+    pub fn waited_since(self, event: Self) -> Duration {
+        if event.is_ahead_of(self) { Duration::MAX } else { self.since(event) }
     }
 
     /// Whole seconds since the epoch.

@@ -4,6 +4,7 @@ use pannier_kit::preload::Preload;
 use pannier_kit::{TestAgent, is_alive};
 
 const HOUR: i64 = 3600;
+const YEAR: i64 = 365 * 24 * HOUR;
 
 fn job(name: &str, count: u32) -> String {
     format!(
@@ -81,4 +82,30 @@ fn a_wall_clock_that_is_set_back_or_forward_loses_and_doubles_nothing() {
     assert_eq!(agent.allocations("before").len(), 3, "none was replaced");
     assert!(tasks.iter().all(|pid| is_alive(*pid)));
     assert!(!agent.log().contains("panicked"), "{}", agent.log());
+}
+
+#[test]
+fn launches_and_reschedules_go_on_after_a_start_under_a_clock_that_was_ahead() {
+    let mut agent = TestAgent::new(&[]);
+    let preload = Preload::new(agent.dir.path());
+    preload.set_clock("agent", 2 * YEAR);
+    agent.env = preload.env("agent");
+    agent.launch();
+    let batch = |name, blocks: &str, command| {
+        let task = format!("task \"t\" {{\ndriver = \"raw_exec\"\nrestart {{ attempts = 0 }}\nconfig {{ command = \"{command}\" }}\n}}");
+        agent.run_job(&format!("job \"{name}\" {{\ntype = \"batch\"\n{blocks}\ngroup \"g\" {{\n{task}\n}}\n}}"));
+    };
+    batch("fails", "reschedule { delay = \"1h\" }", "/bin/false");
+    agent
+        .wait("the delay", || agent.allocations("fails").iter().any(|row| row["FollowupEvalID"].as_str().is_some_and(|id| !id.is_empty())));
+    batch("tick", "periodic { crons = [\"*/2 * * * * * *\"] }", "/bin/true");
+    let past = submitted(&agent, "tick") - YEAR;
+
+    preload.set_clock("agent", 0);
+    agent.run_job(&job("later", 1));
+    let is_present = |time: &serde_json::Value| time.as_i64().unwrap() / 1_000_000_000 < past;
+    agent.wait("a launch", || agent.get("/v1/jobs?prefix=tick/").as_array().unwrap().iter().any(|run| is_present(&run["SubmitTime"])));
+    agent.wait_count("fails", "failed", 2);
+    agent.wait_count("later", "running", 1);
+    assert!(is_present(&agent.allocations("later")[0]["TaskStates"]["t"]["Events"][0]["Time"]));
 }

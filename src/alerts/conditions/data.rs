@@ -41,7 +41,8 @@ fn backup_problem(row: &Backups) -> Option<String> {
         return Some(format!("it has no data: the restore has failed: {}", last.error.as_deref().unwrap_or_default()));
     }
     let damage = row.verification.as_ref().filter(|verification| verification.is_damaged).map(|_| "the repository is damaged".to_owned());
-    row.failure.as_ref().map(|failure| format!("the last backup has failed: {}", failure.message)).or(damage)
+    let result = if damage.is_some() && row.has_saved() { "has found damage" } else { "has failed" };
+    row.failure.as_ref().map(|failure| format!("the last backup {result}: {}", failure.message)).or(damage)
 }
 
 pub(super) fn add_certificates(found: &mut Conditions, state: &State, now: Timestamp) {

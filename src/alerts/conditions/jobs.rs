@@ -122,7 +122,9 @@ fn is_in_queue(state: &State, job: &Job) -> bool {
 }
 
 fn rollback(state: &State, job: &Job, now: Timestamp) -> Option<Condition> {
-    job.submitter.as_ref().filter(|submitter| submitter.kind == ActorKind::AutoRevert && now.since(job.submit_time) < EVENT_SHOWN)?;
+    job.submitter
+        .as_ref()
+        .filter(|submitter| submitter.kind == ActorKind::AutoRevert && now.waited_since(job.submit_time) < EVENT_SHOWN)?;
     let failed =
         state.deployments_of_job(&job.key).find(|row| row.status == DeploymentStatus::Failed && row.job.version + 1 == job.version)?;
     let cause = format!("the deployment of version {} failed ({})", failed.job.version, failed.status_description);
@@ -141,7 +143,7 @@ pub(super) fn add_images(found: &mut Conditions, state: &State, now: Timestamp) 
             }
             if let Some((since, cause)) = &tag.failure {
                 // One failed check is no alert. The second one follows after two intervals.
-                let importance = Harmless.when(now.since(*since) < image.settings.interval.saturating_mul(3));
+                let importance = Harmless.when(now.waited_since(*since) < image.settings.interval.saturating_mul(3));
                 let cause = format!("{}: {cause}", tag.name);
                 let failing = about_job(ConditionKind::ImageCheckFailing, &job.key, "cannot check its image", &cause, &commands);
                 found.add(Condition { since: Some(*since), importance, ..failing });
@@ -169,8 +171,8 @@ fn missed_run(state: &State, job: &Job, settled: Timestamp, now: Timestamp) -> O
     if let Some(due) = periodic.next_launch(settled).filter(|due| now.since(*due) > LAUNCH_DELAY) {
         return Some((due, "the run could not be started; the leader's log has the reason"));
     }
-    // Nothing was due since the job was registered.
-    if settled <= job.submit_time {
+    // Nothing was due since the job was registered, or since the clock was set back.
+    if settled <= job.submit_time || settled.is_ahead_of(now) {
         return None;
     }
     if periodic.prohibit_overlap && state.children(&job.key).any(|run| run.status != JobStatus::Dead && run.submit_time < settled) {

@@ -202,3 +202,11 @@ fn a_lost_volume_is_reported_with_its_restore_and_ends_with_the_place_of_the_old
     let text = text_at(&mut leader, 120);
     assert!(text.starts_with("Resolved: Node") && text.contains("keeps the old data"), "{text}");
 }
+
+#[test]
+fn messages_under_a_clock_that_was_ahead_do_not_count_for_the_limit() {
+    let mut leader = Leader::new(&["a"], AlertChannel { limit: 1, ..channel() });
+    leader.channel.record.sent.push(at(60_000_000));
+    crash(&mut leader.state, "a", 2);
+    assert_eq!(leader.run_until(50).len(), 1);
+}

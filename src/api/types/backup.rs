@@ -143,6 +143,9 @@ impl BackupStatus {
             Some(last) if self.awaits_restore && self.run.is_none() => {
                 Some(format!("it has no data: the restore has failed: {}", last.error))
             }
+            Some(last) if self.damaged && !last.restore && last.backup.is_some() && !self.error.is_empty() => {
+                Some(format!("the last backup has found damage: {}", self.error))
+            }
             _ if !self.error.is_empty() => Some(format!("the last backup has failed: {}", self.error)),
             _ => self.damaged.then(|| "the repository is damaged".to_owned()),
         }

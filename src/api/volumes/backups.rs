@@ -168,7 +168,9 @@ pub(crate) fn gauges(state: &State, now: Timestamp) -> Vec<(MetricKey, f64)> {
                 vec![("namespace", &*volume.namespace), ("volume", row.repository.rsplit('/').next().unwrap_or_default())]
             }
         };
-        let age = now.since(row.snapshots.last().map_or(row.settled_at, |newest| newest.time));
+        let newest = row.snapshots.last().map_or(row.settled_at, |newest| newest.time);
+        // A backup that was made under a wrong clock must not look fresh.
+        let age = if newest.is_ahead_of(now) { newest.since(now) } else { now.since(newest) };
         gauges.push((MetricKey::new("nomad.backup.age_seconds", &labels), age.as_secs() as f64));
         gauges.push((MetricKey::new("nomad.backup.failed", &labels), f64::from(u8::from(row.failure.is_some()))));
         gauges.push((MetricKey::new("nomad.backup.paused_seconds", &labels), row.paused_for.as_secs_f64()));

@@ -9,10 +9,10 @@ use std::collections::HashSet;
 use std::path::Path;
 
 use rustic_core::Id;
-use rustic_core::repofile::{IndexFile, IndexPack};
+use rustic_core::repofile::{IndexFile, IndexPack, SnapshotFile};
 use serde::{Deserialize, Serialize};
 
-use crate::error::Result;
+use crate::error::{BackupError, Result};
 use crate::key::json;
 use crate::lock::Access;
 use crate::progress::Progress;
@@ -38,33 +38,30 @@ pub struct Pruned {
 }
 
 impl Repository {
-    /// Removes the snapshots that the retention does not keep, and the data that only they used. The newest always stays. Nothing is
-    /// removed if a snapshot that would stay lacks data.
-    pub fn prune(&self, retention: &Retention, progress: &Progress) -> Result<Pruned> {
+    /// Removes the snapshots with this tag that the retention does not keep, and the data that only they used. The newest always stays.
+    /// Nothing is removed if a snapshot or an index file cannot be read, or if a snapshot that would stay lacks data.
+    pub fn prune(&self, tag: &str, retention: &Retention, progress: &Progress) -> Result<Pruned> {
         let lock = self.lock(Access::Exclusive)?;
         // The data of a snapshot that is skipped would count as unused.
-        let snapshots = self.snapshot_files(Missing::Fail)?;
-        let times: Vec<_> = snapshots.iter().map(|snapshot| snapshot.time.timestamp()).collect();
-        let (mut kept, mut removed) = (Vec::new(), Vec::new());
-        for (snapshot, stays) in snapshots.iter().zip(retention.keeps(&times, jiff::Timestamp::now())) {
-            let list = if stays { &mut kept } else { &mut removed };
-            list.push(snapshot);
-        }
+        let snapshots = self.snapshot_files(Missing::Fail)?.complete()?;
+        let is_own = |snapshot: &&SnapshotFile| snapshot.tags.iter().any(|found| found == tag);
+        let times: Vec<_> = snapshots.iter().filter(is_own).map(|snapshot| snapshot.time.timestamp()).collect();
+        let mut keeps = retention.keeps(&times, jiff::Timestamp::now()).into_iter();
+        let (kept, removed): (Vec<_>, Vec<_>) = snapshots.iter().partition(|snapshot| !is_own(snapshot) || keeps.next() != Some(false));
         let roots: Vec<_> = kept.iter().map(|snapshot| snapshot.tree).collect();
         let backend = self.backend(progress);
         let reader = Reader::new(self, &backend)?;
-        let mut used = reader.used_blobs(&roots)?;
+        let mut used = reader.used_blobs(&roots).map_err(|error| with_affected(error, &reader, &kept))?;
         let sizes = reader.pack_sizes()?;
-        lock.confirm()?;
         for snapshot in &removed {
-            self.store.remove(&Kind::Snapshot.path(&snapshot.id))?;
+            lock.remove(&Kind::Snapshot.path(&snapshot.id))?;
         }
 
         let size_of = |pack: &Id| sizes.get(pack).copied().unwrap_or(0);
         let merges = used.keys().filter(|pack| size_of(pack) < SMALL_PACK_BYTES).count() > MAX_SMALL_FILES;
         let to_repack: UsedBlobs = used
             .extract_if(|pack, blobs| {
-                repack::size(blobs) * 100 < size_of(pack) * MIN_USED_PERCENT || (merges && size_of(pack) < SMALL_PACK_BYTES)
+                crate::pack::size(blobs) * 100 < size_of(pack) * MIN_USED_PERCENT || (merges && size_of(pack) < SMALL_PACK_BYTES)
             })
             .collect();
         let (old_index, mut packs) = index_files_to_replace(&reader, &used)?;
@@ -72,6 +69,7 @@ impl Repository {
         let new_bytes: u64 = new_packs.iter().map(|pack| u64::from(pack.pack_size())).sum();
         packs.extend(new_packs);
         drop(reader);
+        lock.confirm()?;
         self.write_index(packs)?;
         if !old_index.is_empty() {
             backend.hide(&old_index);
@@ -85,10 +83,9 @@ impl Repository {
             let paths = self.store.files(kind.directory())?.into_iter().map(|(path, _)| path);
             obsolete.extend(paths.filter(|path| atomic_file::is_temporary(Path::new(path))));
         }
-        for paths in obsolete.chunks(100) {
+        for path in obsolete {
             progress.check()?;
-            lock.confirm()?;
-            paths.iter().try_for_each(|path| self.store.remove(path))?;
+            lock.remove(&path)?;
         }
         Ok(Pruned {
             kept: kept.into_iter().map(Snapshot::of).collect(),
@@ -97,7 +94,7 @@ impl Repository {
         })
     }
 
-    fn write_index(&self, mut packs: Vec<IndexPack>) -> Result<()> {
+    pub(crate) fn write_index(&self, mut packs: Vec<IndexPack>) -> Result<()> {
         while !packs.is_empty() {
             let (mut file, mut blobs) = (IndexFile::default(), 0);
             while blobs < BLOBS_PER_INDEX
@@ -110,6 +107,13 @@ impl Repository {
         }
         Ok(())
     }
+}
+
+/// Adds to an error about damage which of the snapshots lack data.
+fn with_affected(error: BackupError, reader: &Reader, snapshots: &[&SnapshotFile]) -> BackupError {
+    let BackupError::Damaged(cause) = error else { return error };
+    let affected = snapshots.iter().filter(|snapshot| reader.used_blobs(&[snapshot.tree]).is_err_and(|error| error.is_damage()));
+    BackupError::LacksData { cause, ids: affected.map(|snapshot| snapshot.id.to_hex()[..8].to_owned()).collect() }
 }
 
 /// Returns the index files that must go, and those of their packs that stay and are in no other index file.

@@ -48,7 +48,7 @@ impl Repository {
     pub fn restore(&self, id: &str, destination: &Path, progress: &Progress) -> Result<Snapshot> {
         let _lock = self.lock_for_reading()?;
         let snapshot = self.find_snapshot(id)?;
-        let reader = Reader::new(self, &self.backend(progress))?;
+        let reader = self.reader_of(&snapshot, progress)?;
         let (tree, root) = root(&reader, &snapshot)?;
         let failed = |error: &io::Error| BackupError::file("restore into", destination, error);
         DirBuilder::new().recursive(true).mode(0o700).create(destination).map_err(|error| failed(&error))?;
@@ -69,6 +69,18 @@ impl Repository {
         }
         syncfs(&directory).map_err(|error| failed(&error.into()))?;
         Ok(Snapshot::of(&snapshot))
+    }
+
+    /// A reader that finds all blobs of the snapshot, whatever has happened to the index.
+    fn reader_of(&self, snapshot: &SnapshotFile, progress: &Progress) -> Result<Reader> {
+        let checked = |reader: Reader| reader.used_blobs(&[snapshot.tree]).map(|_| reader);
+        match Reader::new(self, &self.backend(progress)).and_then(checked) {
+            // Only the first error names the file.
+            Err(first) if first.is_damage() => {
+                checked(self.corrected_reader(progress)?).map_err(|error| if error.is_damage() { first } else { error })
+            }
+            result => result,
+        }
     }
 }
 

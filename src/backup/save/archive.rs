@@ -11,6 +11,7 @@ use super::source::{Reading, Source};
 use super::{Backup, Pass};
 use crate::error::{BackupError, Result};
 use crate::reader::Reader;
+use crate::snapshot::Snapshot;
 use crate::store::hash;
 
 const EMPTY_TREE: &[u8] = b"{\"nodes\":[]}\n";
@@ -18,7 +19,15 @@ const EMPTY_TREE: &[u8] = b"{\"nodes\":[]}\n";
 impl Backup<'_> {
     /// Also returns the positions of the files that were shorter than listed. `root`: see [`Reading`].
     pub(super) fn archive(&mut self, root: Option<Arc<Root>>) -> Result<(Pass, Vec<usize>)> {
+        if self.is_emptied() && !self.options.allows_emptied {
+            return Err(BackupError::Emptied);
+        }
         let mut reader = Reader::new(self.repository, &self.backend)?;
+        let parent = self.parent.as_ref().filter(|_| !self.options.rereads);
+        if let Some(parent) = parent.filter(|_| self.draft.is_none()) {
+            // After the loss of an index file, `rustic_core` would upload its blobs again without a word.
+            reader.used_blobs(&[parent.tree])?;
+        }
         // Within one run, `rustic_core` stores a hash only once, even if both a tree and a file have it. `commit` would notice that.
         // Only the empty tree is a likely content of a file, so it gets a run of its own.
         let may_collide = self.entries.iter().any(|entry| entry.version.size == EMPTY_TREE.len() as u64);
@@ -29,7 +38,7 @@ impl Backup<'_> {
 
         self.backend.progress.start(self.entries.iter().map(|entry| entry.version.size).sum());
         let source = self.source(self.entries.clone(), root);
-        let mut snapshot = self.run(&reader, &source, self.draft.as_ref().map(|draft| draft.id).or(self.parent))?;
+        let mut snapshot = self.run(&reader, &source, self.draft.as_ref().or(parent).map(|earlier| earlier.id))?;
         let reading = source.0;
         let short_files = std::mem::take(&mut *reading.short_files.lock().unwrap_or_else(PoisonError::into_inner));
         let summary = snapshot.summary.get_or_insert_default();
@@ -48,6 +57,13 @@ impl Backup<'_> {
         self.draft = Some(snapshot);
         let (read_bytes, unsteady_files) = (reading.read_bytes.load(Ordering::Relaxed), reading.changed_files.load(Ordering::Relaxed));
         Ok((Pass { read_bytes, unsteady_files }, short_files))
+    }
+
+    /// Directories do not count: a new file system has `lost+found`, and programs create theirs.
+    fn is_emptied(&self) -> bool {
+        let has_files = self.entries.iter().any(|entry| entry.node_type != NodeType::Dir);
+        let has_bytes = self.entries.iter().any(|entry| entry.version.size > 0);
+        self.parent.as_ref().map(Snapshot::of).is_some_and(|parent| (parent.files > 0 && !has_files) || (parent.bytes > 0 && !has_bytes))
     }
 
     fn source(&self, entries: Arc<Vec<Entry>>, root: Option<Arc<Root>>) -> Source {

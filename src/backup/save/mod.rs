@@ -23,7 +23,7 @@ use crate::lock::{Access, Lock};
 use crate::progress::Progress;
 use crate::reader::Reader;
 use crate::repository::Repository;
-use crate::snapshot::Snapshot;
+use crate::snapshot::{Missing, PROGRAM, Snapshot, label_after};
 use crate::store::Kind;
 use crate::target::Target;
 use listing::{Entry, Root, Version};
@@ -44,6 +44,10 @@ pub struct BackupOptions {
     pub tags: Vec<String>,
     /// The snapshot's time.
     pub time: jiff::Timestamp,
+    /// Saves an empty source although the parent has data.
+    pub allows_emptied: bool,
+    /// Reads all files, because the parent may lack data.
+    pub rereads: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +67,7 @@ pub struct Backup<'a> {
     root: Arc<Root>,
     backend: Arc<Backend>,
     lock: Lock,
-    parent: Option<SnapshotId>,
+    parent: Option<SnapshotFile>,
     spool: Arc<Spool>,
     pub(crate) settle_time: Duration,
     /// The listing of the last pass.
@@ -82,7 +86,7 @@ enum Stage {
 }
 
 impl Repository {
-    /// Holds a shared lock until the result is dropped. The parent is the newest snapshot.
+    /// Holds a shared lock until the result is dropped. The parent is the newest snapshot that can be read.
     pub fn begin_backup(&self, options: BackupOptions, progress: &Progress) -> Result<Backup<'_>> {
         let unreadable = |error: io::Error| BackupError::file("read", &options.source, &error);
         let path = options.source.canonicalize().map_err(unreadable)?;
@@ -99,7 +103,7 @@ impl Repository {
             root: Arc::new(Root { path, directory }),
             backend: self.backend(progress),
             lock: self.lock(Access::Shared)?,
-            parent: self.parent()?,
+            parent: self.snapshot_files(Missing::Skip)?.snapshots.pop(),
             spool: Arc::new(spool),
             settle_time: if is_in_memory { Duration::MAX } else { SETTLE_TIME },
             entries: Arc::default(),
@@ -216,8 +220,9 @@ impl Backup<'_> {
         let mut snapshot = SnapshotFile {
             id: SnapshotId::default(),
             time: self.options.time.to_zoned(TimeZone::UTC),
-            program_version: concat!("pannier ", env!("CARGO_PKG_VERSION")).to_owned(),
-            parent: self.parent,
+            program_version: [PROGRAM, env!("CARGO_PKG_VERSION")].concat(),
+            parent: self.parent.as_ref().map(|parent| parent.id),
+            label: self.parent.as_ref().and_then(|parent| label_after(parent, self.options.time)).unwrap_or_default(),
             parents: Vec::new(),
             hostname: self.options.hostname.clone(),
             // A tree has no place for the owner and mode of its own directory.

@@ -77,7 +77,7 @@ fn backup_that_ends_at_any_step_leaves_no_snapshot() {
         assert_eq!((error, fixture.repository.snapshots().unwrap()), (full(), Vec::new()));
         unlock(&fixture);
         let snapshot = fixture.back_up();
-        fixture.repository.prune(&LAST, &Progress::default()).unwrap();
+        fixture.repository.prune(TAG, &LAST, &Progress::default()).unwrap();
         fixture.assert_restores_source(&snapshot);
     }
 }
@@ -91,10 +91,10 @@ fn prune_that_ends_at_any_step_loses_nothing() {
         fixture.back_up();
         fixture.write("changes", "second");
         let snapshot = fixture.back_up();
-        let result = Failing::repository(&fixture, changes).prune(&LAST, &Progress::default());
+        let result = Failing::repository(&fixture, changes).prune(TAG, &LAST, &Progress::default());
         unlock(&fixture);
         fixture.repository.verify(ALL, &Progress::default()).unwrap();
-        fixture.repository.prune(&LAST, &Progress::default()).unwrap();
+        fixture.repository.prune(TAG, &LAST, &Progress::default()).unwrap();
         fixture.repository.verify(ALL, &Progress::default()).unwrap();
         fixture.assert_restores_source(&snapshot);
         assert!(fixture.repository.store.list(Kind::Pack).unwrap().iter().map(|(_, size)| size).sum::<u64>() < 10_000);
@@ -113,7 +113,7 @@ fn prune_fails_if_a_listed_snapshot_is_not_found() {
     let mut repository = Repository::open(&fixture.target, PASSWORD).unwrap();
     let hidden = Kind::Snapshot.path(&id);
     repository.store = Arc::new(Failing { store: repository.store.clone(), changes: AtomicI32::new(i32::MAX), hidden });
-    assert_eq!(repository.prune(&LAST, &Progress::default()), Err(Kind::Snapshot.missing(&id)));
+    assert_eq!(repository.prune(TAG, &LAST, &Progress::default()), Err(BackupError::UnreadableSnapshot(Kind::Snapshot.path(&id))));
     fixture.assert_restores_source(&snapshot);
 }
 
@@ -141,8 +141,9 @@ fn damage_of_any_file_is_reported() {
             for damaged in [&flipped[..], &content[..40], &[]] {
                 fs::write(&path, damaged).unwrap();
                 let restored = fixture.repository.restore(&snapshot.id, tempfile::tempdir().unwrap().path(), &progress);
-                for error in [restored.unwrap_err(), fixture.repository.verify(ALL, &progress).unwrap_err()] {
-                    assert!(matches!(&error, BackupError::Damaged(text) if text.contains(&kind.path(&id))), "{error}");
+                assert_eq!(restored.is_ok(), kind == Kind::Index);
+                for error in restored.err().into_iter().chain([fixture.repository.verify(ALL, &progress).unwrap_err()]) {
+                    assert!(error.is_damage() && error.to_string().contains(&kind.path(&id)), "{error}");
                 }
             }
             fs::write(&path, content).unwrap();
@@ -153,18 +154,45 @@ fn damage_of_any_file_is_reported() {
 }
 
 #[test]
-fn missing_pack_fails_new_backups_and_keeps_old_ones() {
+fn nothing_is_pruned_until_a_missing_pack_is_back() {
     let fixture = Fixture::new();
     fixture.write("file", "first");
     fixture.back_up();
     fixture.write("file", noise(1, 8000));
-    fixture.back_up();
-    let (largest, _) = fixture.repository.store.list(Kind::Pack).unwrap().into_iter().max_by_key(|(_, size)| *size).unwrap();
-    fixture.repository.store.remove(&Kind::Pack.path(&largest)).unwrap();
-
+    let snapshot = fixture.back_up();
     let mut backup = fixture.begin();
     backup.pass().unwrap();
+    let (largest, _) = fixture.repository.store.list(Kind::Pack).unwrap().into_iter().max_by_key(|(_, size)| *size).unwrap();
+    let path = fixture.path("repository").join(Kind::Pack.path(&largest));
+    fs::rename(&path, fixture.path("aside")).unwrap();
+
+    assert_eq!(fixture.begin().pass(), Err(Kind::Pack.missing(&largest)));
     assert_eq!(backup.commit(), Err(Kind::Pack.missing(&largest)));
-    assert_eq!(fixture.repository.prune(&LAST, &Progress::default()), Err(Kind::Pack.missing(&largest)));
+    fixture.repository.repair(&Progress::default()).unwrap();
+    let refused = fixture.repository.prune(TAG, &LAST, &Progress::default());
+    assert!(matches!(&refused, Err(BackupError::LacksData { ids, .. }) if *ids == [&snapshot.id[..8]]), "{refused:?}");
     assert_eq!(fixture.repository.snapshots().unwrap().len(), 2);
+
+    fs::rename(fixture.path("aside"), path).unwrap();
+    fixture.assert_restores_source(&snapshot);
+    fixture.repository.repair(&Progress::default()).unwrap();
+    fixture.assert_valid();
+}
+
+#[test]
+fn repair_keeps_the_intact_blobs_of_a_damaged_pack() {
+    let fixture = Fixture::new();
+    fixture.write("stays", "content");
+    fixture.write("goes", noise(1, 8000));
+    fixture.back_up();
+    fs::remove_file(fixture.source.join("goes")).unwrap();
+    let (snapshot, store) = (fixture.back_up(), &fixture.repository.store);
+    let path = Kind::Pack.path(&store.list(Kind::Pack).unwrap().into_iter().max_by_key(|(_, size)| *size).unwrap().0);
+    let mut content = store.read(&path, None).unwrap().unwrap().to_vec();
+    content[4000] ^= 1;
+    store.write(&path, content.into()).unwrap();
+    fixture.repository.repair(&Progress::default()).unwrap();
+    fixture.repository.prune(TAG, &LAST, &Progress::default()).unwrap();
+    fixture.assert_restores_source(&snapshot);
+    fixture.assert_valid();
 }

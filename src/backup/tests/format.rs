@@ -86,12 +86,12 @@ fn repositories_of_restic_are_restored_continued_and_pruned() {
             target
         });
         write_every_kind(&fixture);
-        run(fixture.restic(&["backup", fixture.source.to_str().unwrap()]));
+        run(fixture.restic(&["backup", "--tag", TAG, fixture.source.to_str().unwrap()]));
         fixture.assert_restores_source(&fixture.repository.snapshots().unwrap()[0]);
 
         fixture.write("a/b/large", "small");
         let snapshot = fixture.back_up();
-        assert!(fixture.repository.prune(&LAST, &Progress::default()).unwrap().freed_bytes > 1_000_000);
+        assert!(fixture.repository.prune(TAG, &LAST, &Progress::default()).unwrap().freed_bytes > 1_000_000);
         fixture.assert_restores_source(&snapshot);
         fixture.assert_valid();
     }
@@ -113,7 +113,7 @@ fn prune_frees_space_at_once_and_merges_small_files() {
     let leftover = fixture.path("repository/index/interrupted.incomplete");
     fs::write(&leftover, "").unwrap();
     let retention = Retention { last: 2, ..LAST };
-    let pruned = fixture.repository.prune(&retention, &Progress::default()).unwrap();
+    let pruned = fixture.repository.prune(TAG, &retention, &Progress::default()).unwrap();
     assert_eq!((pruned.kept.len(), pruned.removed.len(), &pruned.removed[0]), (2, 19, &first));
     assert!(pruned.freed_bytes > 100_000 && !leftover.exists());
     let files = || [Kind::Pack, Kind::Index].map(|kind| fixture.repository.store.list(kind).unwrap());
@@ -122,7 +122,7 @@ fn prune_frees_space_at_once_and_merges_small_files() {
     fixture.assert_restores_source(&pruned.kept[1]);
     fixture.assert_valid();
 
-    fixture.repository.prune(&retention, &Progress::default()).unwrap();
+    fixture.repository.prune(TAG, &retention, &Progress::default()).unwrap();
     assert_eq!(files(), before);
 }
 
@@ -145,7 +145,9 @@ fn bad_input_has_its_own_errors() {
     assert!(matches!(begin(fixture.path("missing")), Some(BackupError::File { .. })));
     assert!(matches!(begin(fixture.source.join("file")), Some(BackupError::File { .. })));
 
-    fs::remove_file(fixture.path("repository/config")).unwrap();
+    // The key of another repository must not lead to a new configuration.
+    fs::rename(fixture.path("repository/keys"), fixture.path("keys")).unwrap();
+    fs::rename(Fixture::new().path("repository/keys"), fixture.path("repository/keys")).unwrap();
     assert!(matches!(Repository::open_or_create(&fixture.target, PASSWORD), Err(BackupError::Damaged(_))));
 }
 
@@ -155,4 +157,34 @@ fn interrupted_creation_is_continued_with_the_same_key() {
     fs::remove_file(fixture.path("repository/config")).unwrap();
     Repository::open_or_create(&fixture.target, PASSWORD).unwrap();
     assert_eq!(fixture.repository.store.list(Kind::Key).unwrap().len(), 1);
+}
+
+#[test]
+fn order_and_retention_do_not_follow_a_wrong_clock() {
+    let fixture = Fixture::new();
+    let made = [0, 20_000, 0, -400_000, 0].map(|hours| {
+        let options = BackupOptions { time: jiff::Timestamp::now() + jiff::SignedDuration::from_hours(hours), ..fixture.options() };
+        let mut backup = fixture.repository.begin_backup(options, &Progress::default()).unwrap();
+        backup.pass().unwrap();
+        backup.commit().unwrap()
+    });
+    assert_eq!(fixture.repository.snapshots().unwrap(), made);
+    let pruned = fixture.repository.prune(TAG, &Retention { last: 2, ..LAST }, &Progress::default()).unwrap();
+    assert_eq!(pruned.removed, [made[0].clone(), made[2].clone()]);
+    fixture.assert_valid();
+}
+
+#[test]
+fn spare_key_does_not_keep_a_changed_password_valid() {
+    if !has("restic") {
+        return;
+    }
+    let fixture = Fixture::new();
+    fixture.repository.maintain().unwrap();
+    fs::write(fixture.path("password"), "new").unwrap();
+    run(fixture.restic(&["key", "passwd", "--new-password-file", fixture.path("password").to_str().unwrap()]));
+    assert_eq!(Repository::open(&fixture.target, PASSWORD).err(), Some(BackupError::WrongPassword));
+    Repository::open(&fixture.target, "new").unwrap().maintain().unwrap();
+    fs::rename(fixture.path("repository/keys"), fixture.path("keys")).unwrap();
+    assert!(Repository::open(&fixture.target, PASSWORD).is_err() && Repository::open(&fixture.target, "new").is_ok());
 }

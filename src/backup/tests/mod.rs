@@ -21,6 +21,7 @@ use pannier_util::random::split_mix;
 use pannier_util::skipped::skipped;
 
 const PASSWORD: &str = "a password";
+const TAG: &str = "tag";
 const ALL: Share = Share { round: 0, parts: 1 };
 const LAST: Retention = Retention { last: 1, hourly: 0, daily: 0, weekly: 0, monthly: 0, yearly: 0 };
 
@@ -55,7 +56,15 @@ impl Fixture {
 
     fn options(&self) -> BackupOptions {
         let (source, spool) = (self.source.clone(), self.directory.path().to_owned());
-        BackupOptions { source, spool, hostname: "node".to_owned(), tags: vec!["tag".to_owned()], time: jiff::Timestamp::now() }
+        BackupOptions {
+            source,
+            spool,
+            hostname: "node".to_owned(),
+            tags: vec![TAG.to_owned()],
+            time: jiff::Timestamp::now(),
+            allows_emptied: true,
+            rereads: false,
+        }
     }
 
     fn begin(&self) -> Backup<'_> {

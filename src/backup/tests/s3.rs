@@ -59,7 +59,7 @@ fn backups_work_in_a_bucket() {
     fixture.back_up();
     fixture.write("changes", "second");
     let snapshot = fixture.back_up();
-    assert!(fixture.repository.prune(&LAST, &Progress::default()).unwrap().freed_bytes > 600_000);
+    assert!(fixture.repository.prune(TAG, &LAST, &Progress::default()).unwrap().freed_bytes > 600_000);
     fixture.assert_restores_source(&snapshot);
     fixture.assert_valid();
     assert_eq!(bucket.children().unwrap(), ["default", "many"]);

@@ -64,6 +64,9 @@ pub async fn execute(access: RepositoryAccess, task: WorkerTask) -> anyhow::Resu
     let mut worker = LineProcess::start(WORKER_MODE, serde_json::to_string(&WorkerRequest { access, task })?).await.context(FAILED)?;
     loop {
         if let WorkerEvent::Ended(outcome) = serde_json::from_str(&worker.receive().await.context(FAILED)?)? {
+            if outcome.error.is_none() && outcome.verification.as_ref().is_some_and(|found| found.is_damaged) {
+                crate::output::note(super::DAMAGE_WARNING);
+            }
             return outcome.error.clone().map_or(Ok(*outcome), |error| Err(anyhow!("{error}")));
         }
     }

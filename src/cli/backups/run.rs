@@ -38,7 +38,7 @@ pub struct BackupFlags {
     /// Read all saved data back afterwards, and check it
     #[arg(long)]
     verify: bool,
-    /// Go on if the repository is missing, or has the backups of an earlier volume or cluster
+    /// Go on if the repository is missing, or has the backups of an earlier volume or cluster, or if the volume has become empty
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -48,7 +48,11 @@ pub struct BackupFlags {
 impl BackupFlags {
     /// `volume`: empty for the cluster's state.
     pub async fn back_up(&self, client: &Client, volume: &str) -> Outcome {
-        self.waiting.follow(client, &client.start_backup(volume, self.verify, self.force).await?, None).await
+        let exit = self.waiting.follow(client, &client.start_backup(volume, self.verify, self.force).await?, None).await?;
+        if self.verify && !self.waiting.detach && client.backups(volume).await?.damaged {
+            bail!("the verification has found damaged files");
+        }
+        Ok(exit)
     }
 }
 
@@ -91,11 +95,19 @@ impl Waiting {
             show(self.json, &status, || line)?;
         }
         match (result.error.as_str(), result.restore) {
+            ("", true) if status.damaged => {
+                note(super::DAMAGE_WARNING);
+                Ok(Exit::Ok)
+            }
             ("", _) => Ok(Exit::Ok),
             (error, true) if status.awaits_restore => {
                 bail!("the restore has failed: {}\nNo task can use the empty {subject}: repeat the restore, or delete it", printable(error))
             }
             (error, true) => bail!("the restore has failed, and {subject} is unchanged: {}", printable(error)),
+            (error, false) if status.damaged && result.backup.is_some() => {
+                note(&format!("Warning: {}", printable(error)));
+                Ok(Exit::Ok)
+            }
             (error, false) => bail!("the backup has failed: {}", printable(error)),
         }
     }

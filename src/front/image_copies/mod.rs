@@ -68,7 +68,7 @@ pub async fn keep_image_copies(forwarder: Arc<Forwarder>, server: Arc<Server>) {
 
 /// Returns whether a node is copying.
 async fn round(forwarder: &Forwarder, server: &Server, sent: &mut Sent) -> bool {
-    for (before, after) in decide(&server.store().load(), Timestamp::now()) {
+    for (before, after) in decide(&server.store().load(), server.deletion_time()) {
         store(server, &before, after).await;
     }
     let state = server.store().load();

@@ -146,7 +146,7 @@ impl AllocRunner {
     /// Starts and ends checks with their tasks, probes where that is due, and restarts tasks whose checks failed for too long.
     pub(super) fn follow_checks(&mut self) {
         let wanted = self.wanted_checks();
-        let now = self.shared.now();
+        let now = self.clock.now();
         let is_same = |key: &CheckKey, check: &Check| wanted.get(key).is_some_and(|new| new.run == check.run && new.spec == check.spec);
         self.checks.0.retain(|key, check| is_same(key, check));
         for (key, DesiredCheck { spec, run, event_task, is_adopted }) in wanted {
@@ -217,7 +217,7 @@ impl AllocRunner {
     }
 
     pub(super) fn record_finding(&mut self, key: &CheckKey, probe: task::Id, finding: Finding) {
-        let now = self.shared.now();
+        let now = self.clock.now();
         let is_awaited = |check: &&mut Check| check.running_probe.as_ref().is_some_and(|running| running.id() == probe);
         let Some(check) = self.checks.0.get_mut(key).filter(is_awaited) else { return };
         let found = match finding.status {

@@ -62,7 +62,7 @@ impl AllocRunner {
             self.turn = None;
             return self.restart(&outdated);
         };
-        let now = self.shared.now();
+        let now = self.clock.now();
         let mut turn = self.turn.take().unwrap_or_else(|| self.new_turn(&update, now));
         if turn.phase != Phase::Holding {
             if outdated.is_empty() {
@@ -88,7 +88,7 @@ impl AllocRunner {
         let Some(update) = self.rolling_update().filter(|_| self.stop.is_none()) else { return };
         let events = self.tasks.slots.values().flat_map(|slot| &slot.machine.state().events);
         let restarted_at = events.filter(|event| EventCause::of(event) == Some(EventCause::TemplateChanged)).map(|event| event.time).max();
-        let now = self.shared.now();
+        let now = self.clock.now();
         if let Some(at) = restarted_at.filter(|at| now < *at + update.healthy_deadline) {
             let mut turn = self.new_turn(&update, now);
             turn.hold(at.min(now));

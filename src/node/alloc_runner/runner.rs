@@ -46,7 +46,7 @@ use pannier_model::{AllocClientStatus, AllocId, AllocationUpdate, MebiBytes, Tas
 use pannier_network::NetworkRequest;
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::TaskHandle;
-use pannier_util::clock::Timestamp;
+use pannier_util::clock::{SteadyClock, Timestamp};
 use pannier_util::random::random_u128;
 use pannier_util::sort::CompactSort;
 use pannier_util::tree::CollectTree as _;
@@ -69,6 +69,8 @@ pub enum RunnerExit {
 /// Owns one allocation on this node.
 pub struct AllocRunner {
     pub(super) shared: Arc<Shared>,
+    /// Its own, because the wall clock may have been corrected since the agent started.
+    pub(super) clock: SteadyClock,
     pub(super) assignment: Assignment,
     /// The assignment in the journal. It differs from `assignment` until the newest one has been written.
     journalled_assignment: Option<Assignment>,
@@ -163,7 +165,8 @@ impl AllocRunner {
     fn disconnect_deadline(&self) -> Option<Timestamp> {
         let after = self.group().filter(|_| self.stop.is_none() && !self.is_over())?.disconnect.stop_on_client_after?;
         // After a start, the servers are asked first, because they may not have replaced the allocation yet.
-        Some((self.shared.heard_at() + after.max(self.shared.ttl())).max(self.shared.started_at + FIRST_CONTACT_TIMEOUT))
+        let deadline = (self.shared.heard_at() + after.max(self.shared.ttl())).max(self.shared.started_at + FIRST_CONTACT_TIMEOUT);
+        Some(self.clock.now() + deadline.since(self.shared.now()))
     }
 
     /// When the allocation must stop because of `max_run_duration`.
@@ -173,10 +176,10 @@ impl AllocRunner {
     }
 
     fn tick(&mut self) {
-        if self.run_deadline().is_some_and(|at| at <= self.shared.now()) {
+        if self.run_deadline().is_some_and(|at| at <= self.clock.now()) {
             self.stop = Some(KillReason::RanTooLong);
         }
-        if self.disconnect_deadline().is_some_and(|at| at <= self.shared.now()) {
+        if self.disconnect_deadline().is_some_and(|at| at <= self.clock.now()) {
             tracing::warn!(alloc = %self.id(), "the servers have been unreachable for longer than stop_on_client_after; stopping the allocation");
             self.stop = Some(KillReason::DisconnectedTooLong);
         }
@@ -187,7 +190,7 @@ impl AllocRunner {
     }
 
     pub(super) fn feed(&mut self, name: &Text, input: TaskInput) {
-        let now = self.shared.now();
+        let now = self.clock.now();
         if let Some(slot) = self.tasks.slots.get_mut(name) {
             let effects = slot.machine.step(input, now, random());
             self.execute(name, effects);
@@ -197,13 +200,15 @@ impl AllocRunner {
     /// Makes all decisions that are due, and carries them out in the order that the module's documentation describes.
     async fn settle(&mut self) {
         self.ran_since = self.ran_since.or_else(|| self.tasks.slots.values().filter_map(|slot| slot.machine.state().started_at).min());
+        // The journal may have a time from a clock that was ahead.
+        self.ran_since = self.ran_since.map(|since| since.min(self.clock.now()));
         self.decide();
         self.follow_checks();
         self.roll_restarts();
         self.judge_health();
         if let Err(error) = self.journal().await {
             tracing::error!(alloc = %self.id(), %error, "cannot journal; nothing of this allocation starts until that works");
-            self.journal_retry = Some(self.shared.now() + JOURNAL_RETRY);
+            self.journal_retry = Some(self.clock.now() + JOURNAL_RETRY);
             self.fail_launches(&error.to_string());
             // The servers must learn of ended tasks all the same. Removing their allocations frees a full disk.
             self.report();
@@ -246,7 +251,7 @@ impl AllocRunner {
     }
 
     fn judge_health(&mut self) {
-        let now = self.shared.now();
+        let now = self.clock.now();
         // Tasks that are being stopped are not unhealthy, nor are those that a reboot ended and that may not start again yet.
         let is_wanted = self.stop.is_none() && self.may_start;
         self.health_due = match (&mut self.health, self.assignment.job.group(&self.assignment.allocation.group)) {
@@ -326,7 +331,7 @@ impl AllocRunner {
             let has_new_address = update.endpoints.cluster_addresses.len()
                 > self.last_report.as_ref().map_or(0, |last| last.endpoints.cluster_addresses.len());
             self.last_report = Some(update.clone());
-            self.shared.reports.push(AllocationUpdate { at: self.shared.now(), ..update });
+            self.shared.reports.push(AllocationUpdate { at: self.clock.now(), ..update });
             if is_awaited || advances || has_new_address {
                 self.shared.reports.hurry();
             }
@@ -415,7 +420,7 @@ impl AllocRunner {
             Ok(()) | Err(JournalError::Closed) => true,
             Err(error) => {
                 tracing::error!(alloc = %self.id(), %error, "cannot remove the allocation from the journal");
-                self.journal_retry = Some(self.shared.now() + JOURNAL_RETRY);
+                self.journal_retry = Some(self.clock.now() + JOURNAL_RETRY);
                 false
             }
         }
@@ -423,7 +428,7 @@ impl AllocRunner {
 
     /// The time until the next deadline.
     fn next_deadline(&self) -> Option<Duration> {
-        let now = self.shared.now();
+        let now = self.clock.now();
         let deadlines = [
             self.tasks.deadline(),
             self.checks.deadline(),

@@ -3,24 +3,16 @@
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
-use super::Link;
-use pannier_backup::{BackupError, BackupOptions, Repository, Retention, S3Target, Share, Snapshot, Target};
-use pannier_model::backup_policy::{self, BackupTarget};
-use pannier_model::backup_worker::{Expectation, RepositoryAccess, SaveTask, WorkerEvent, WorkerRequest, WorkerTask};
+use super::{Link, save};
+use pannier_backup::{BackupError, Repository, S3Target, Snapshot, Target};
+use pannier_model::backup_policy::BackupTarget;
+use pannier_model::backup_worker::{Expectation, RepositoryAccess, WorkerRequest, WorkerTask};
 use pannier_model::volume_backup::{BackupOutcome, BackupStep, SavedBackup, Verification};
 use pannier_util::clock::Timestamp;
-use pannier_util::sort::CompactSort;
-
-/// Each live pass leaves less to read in the pause. They end with the first one that is this short, or reads this little: the time of
-/// such a pass goes into listing the files, so another one would not be shorter.
-const SHORT_PASS: Duration = Duration::from_millis(500);
-const SMALL_PASS_BYTES: u64 = 16 << 20;
-const MAX_LIVE_PASSES: usize = 3;
 
 #[derive(Debug, thiserror::Error)]
-enum WorkError {
+pub(super) enum WorkError {
     #[error(transparent)]
     Repository(#[from] BackupError),
     #[error("cannot create {}: {source}", .path.display())]
@@ -32,10 +24,14 @@ enum WorkError {
     #[error("the repository with the earlier backups is missing. Mount its disk, or begin a new one by a backup with -force")]
     Missing,
     #[error(
-        "the repository has the backups of an earlier volume or cluster of this name, which the retention would remove in time. \
+        "the repository has the backups of an earlier volume or cluster of this name, and a new one would become the newest. \
          Restore the newest one, choose another target, or go on by a backup with -force"
     )]
     Foreign,
+    #[error("{0}. Other backups may be intact: choose one with -backup")]
+    Unrestorable(BackupError),
+    #[error("the repository was damaged, and is repaired: {0}. Check its storage; the next backup clears this message")]
+    Repaired(String),
 }
 
 pub(super) fn execute(request: WorkerRequest, link: &Link) -> BackupOutcome {
@@ -44,9 +40,15 @@ pub(super) fn execute(request: WorkerRequest, link: &Link) -> BackupOutcome {
     let result = match task {
         _ if access.secrets.password.is_empty() => Err(WorkError::NoPassword),
         WorkerTask::List => list(&access, &mut outcome).map(drop),
-        WorkerTask::Save(task) => save(&access, task, link, &mut outcome),
+        WorkerTask::Save(task) => open_for_backup(&access, task.expectation, &task.tag)
+            .and_then(|repository| save::execute(&repository, &task, link, &mut outcome)),
         WorkerTask::Restore { snapshot, destination } => restore(&access, &snapshot, &destination, link, &mut outcome),
     };
+    match &result {
+        Err(WorkError::Repository(error)) if error.is_damage() => note_damage(&mut outcome),
+        Err(WorkError::Unrestorable(_) | WorkError::Repaired(_)) => note_damage(&mut outcome),
+        _ => {}
+    }
     outcome.error = result.err().map(|error| match error {
         // These name the repository themselves.
         WorkError::Repository(BackupError::Target { .. } | BackupError::Full(_) | BackupError::NoRepository(_)) => error.to_string().into(),
@@ -55,9 +57,19 @@ pub(super) fn execute(request: WorkerRequest, link: &Link) -> BackupOutcome {
     outcome
 }
 
+pub(super) fn note_damage(outcome: &mut BackupOutcome) {
+    outcome.verification = Some(Verification { at: Timestamp::now(), is_damaged: true });
+}
+
 fn list(access: &RepositoryAccess, outcome: &mut BackupOutcome) -> Result<Repository, WorkError> {
     let repository = Repository::open(&target(access), &access.secrets.password)?;
-    outcome.snapshots = Some(repository.snapshots()?.iter().map(saved).collect());
+    let listing = repository.list()?;
+    match listing.damage {
+        Some(damage) if listing.snapshots.is_empty() => return Err(damage.into()),
+        Some(_) => note_damage(outcome),
+        None => {}
+    }
+    outcome.snapshots = Some(listing.snapshots.iter().map(saved).collect());
     Ok(repository)
 }
 
@@ -66,67 +78,11 @@ fn restore(access: &RepositoryAccess, id: &str, destination: &Path, link: &Link,
     let repository = list(access, &mut listed)?;
     let newest = listed.snapshots.iter().flatten().last().ok_or(WorkError::Empty)?;
     link.step(BackupStep::Restoring);
-    let restored = repository.restore(if id.is_empty() { &newest.id } else { id }, destination, &link.progress)?;
+    let restored = repository.restore(if id.is_empty() { &newest.id } else { id }, destination, &link.progress);
+    let restored = restored.map_err(|error| if error.is_damage() { WorkError::Unrestorable(error) } else { error.into() })?;
     // Only a restore that succeeds makes the repository the volume's own.
     *outcome = BackupOutcome { snapshot: Some(saved(&restored)), ..listed };
     Ok(())
-}
-
-fn save(access: &RepositoryAccess, task: SaveTask, link: &Link, outcome: &mut BackupOutcome) -> Result<(), WorkError> {
-    let SaveTask { source, spool, hostname, tag, expectation, pauses, verify, retention } = task;
-    let repository = open_for_backup(access, expectation, &tag)?;
-    let time = jiff::Timestamp::from_nanosecond(Timestamp::now().0.into()).unwrap_or_default();
-    let options = BackupOptions { source, spool, hostname: hostname.to_string(), tags: vec![tag.to_string()], time };
-    let written = write_snapshot(&repository, options, pauses, link);
-    // Damage in the previous backup makes the next one fail. A verification names the cause.
-    if matches!(written, Err(BackupError::Incomplete(_) | BackupError::Damaged(_))) {
-        outcome.snapshots =
-            repository.snapshots().ok().filter(|_| expectation == Expectation::Existing).map(|all| all.iter().map(saved).collect());
-        verify_all(&repository, link, outcome)?;
-    }
-    outcome.snapshot = Some(saved(&written?));
-    outcome.snapshots = Some(repository.snapshots()?.iter().map(saved).collect());
-    // A damaged repository is not pruned: an older backup may be the only complete one.
-    if verify {
-        verify_all(&repository, link, outcome)?;
-    }
-    link.step(BackupStep::Pruning);
-    let backup_policy::Retention { last, hourly, daily, weekly, monthly, yearly } = retention;
-    let pruned = repository.prune(&Retention { last, hourly, daily, weekly, monthly, yearly }, &link.progress)?;
-    let mut kept: Vec<SavedBackup> = pruned.kept.iter().map(saved).collect();
-    kept.compact_sort_by_key(|snapshot| snapshot.time);
-    outcome.snapshots = Some(kept);
-    Ok(())
-}
-
-fn write_snapshot(repository: &Repository, options: BackupOptions, pauses: bool, link: &Link) -> Result<Snapshot, BackupError> {
-    let mut backup = repository.begin_backup(options, &link.progress)?;
-    link.step(BackupStep::Copying);
-    for _ in 0..MAX_LIVE_PASSES {
-        let began = Instant::now();
-        let pass = backup.pass()?;
-        if !pauses || began.elapsed() < SHORT_PASS || pass.read_bytes < SMALL_PASS_BYTES {
-            break;
-        }
-    }
-    if pauses {
-        let ask = |event| if link.ask(event) { Ok(()) } else { Err(BackupError::Cancelled) };
-        ask(WorkerEvent::ReadyToPause)?;
-        // After a failure, too, the tasks must go on before anything else happens.
-        let passed = backup.final_pass();
-        link.step(BackupStep::Uploading);
-        ask(WorkerEvent::Resumed)?;
-        passed?;
-    }
-    backup.commit()
-}
-
-fn verify_all(repository: &Repository, link: &Link, outcome: &mut BackupOutcome) -> Result<(), BackupError> {
-    link.step(BackupStep::Verifying);
-    let verified = repository.verify(Share { round: 0, parts: 1 }, &link.progress);
-    let is_damaged = matches!(verified, Err(BackupError::Damaged(_)));
-    outcome.verification = (verified.is_ok() || is_damaged).then(|| Verification { at: Timestamp::now(), is_damaged });
-    verified.map(drop)
 }
 
 fn open_for_backup(access: &RepositoryAccess, expectation: Expectation, tag: &str) -> Result<Repository, WorkError> {
@@ -165,7 +121,7 @@ fn target(access: &RepositoryAccess) -> Target {
     base.join(&access.repository)
 }
 
-fn saved(snapshot: &Snapshot) -> SavedBackup {
+pub(super) fn saved(snapshot: &Snapshot) -> SavedBackup {
     let time = Timestamp(i64::try_from(snapshot.time.as_nanosecond()).unwrap_or_default());
     SavedBackup { id: snapshot.id.as_str().into(), time, files: snapshot.files, bytes: snapshot.bytes, added_bytes: snapshot.added_bytes }
 }

@@ -27,7 +27,11 @@ pub fn reschedule_decision(allocation: &Allocation, policy: &ReschedulePolicy, n
         return RescheduleDecision::Never;
     }
     let due = allocation.failed_at() + delay(allocation, policy);
-    if due <= now + NOW_WINDOW { RescheduleDecision::Now } else { RescheduleDecision::Later(due) }
+    if due <= now + NOW_WINDOW || allocation.failed_at().is_ahead_of(now) {
+        RescheduleDecision::Now
+    } else {
+        RescheduleDecision::Later(due)
+    }
 }
 
 /// The wait before the next try.
@@ -55,6 +59,8 @@ pub fn history(allocation: &Allocation, policy: &ReschedulePolicy, now: Timestam
         (age < MIN_ATTEMPTS - 1 || (!policy.unlimited && now.since(event.time) < policy.interval)).then(|| event.clone())
     };
     let mut events: Vec<RescheduleEvent> = allocation.history.reschedules.iter().rev().enumerate().filter_map(kept).collect();
+    // An attempt under a clock that was ahead would count as recent until that time.
+    events.retain(|event| !event.time.is_ahead_of(now));
     events.reverse();
     events.push(RescheduleEvent {
         time: now,

@@ -137,7 +137,7 @@ impl<'a> Rollout<'a> {
         let strategy = self.strategy.filter(|_| self.is_system)?;
         let replacements =
             allocations.iter().filter(|row| row.job == context.reference && row.history.previous.is_some() && !row.is_canary());
-        let newest = replacements.map(|row| row.create_time).max()?;
+        let newest = replacements.map(|row| row.create_time).filter(|at| !at.is_ahead_of(context.now)).max()?;
         Some(newest + strategy.stagger).filter(|at| *at > context.now)
     }
 

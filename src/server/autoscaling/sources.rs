@@ -31,7 +31,7 @@ fn warm_for(state: &State, row: &Allocation, now: Timestamp) -> Option<Duration>
     let warm_up = update.map_or(MEASURING_TIME, |update| update.min_healthy_time) + MEASURING_TIME;
     // The node's clock may be ahead of ours, or behind.
     let started_at = row.task_states.values().filter_map(|task| task.started_at).max()?.min(row.modify_time).max(row.create_time);
-    now.since(started_at).checked_sub(warm_up).filter(|_| row.client_status == AllocClientStatus::Running)
+    now.waited_since(started_at).checked_sub(warm_up).filter(|_| row.client_status == AllocClientStatus::Running)
 }
 
 pub async fn measure(server: &Server, fetcher: &Fetcher, job: &JobKey, group: &str, policy: &Policy) -> Vec<Sample> {

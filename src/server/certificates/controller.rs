@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use super::decision::{self, Context, Step};
 use super::order::{Connection, HostTask};
-use crate::controller::{Controller, OnError, RoundError, changed, until};
+use crate::controller::{Controller, MAX_SLEEP, OnError, RoundError, changed, until};
 use crate::ingress::{WantedCertificate, wanted_certificates};
 use crate::{Server, ServerError};
 use pannier_acme::{names, schedule};
@@ -26,9 +26,6 @@ pub(super) const MAX_WRITES: usize = 64;
 
 /// The most hosts that talk to the CA at once.
 const MAX_TASKS: usize = 8;
-
-/// The wall clock is read at least this often, because it may have been set, or the machine suspended.
-const MAX_SLEEP: Duration = Duration::from_secs(3600);
 
 /// How long a failed order waits after an ingress node has joined. Others often follow it.
 const JOIN_PAUSE: Duration = Duration::from_secs(5);
@@ -92,14 +89,14 @@ impl Controller for Certificates {
     async fn wait(&mut self, server: &Server) {
         let has_hosts = !self.wanted.is_empty();
         let has_variables = self.wanted.iter().any(|wanted| matches!(wanted.tls, TlsMode::Variable(_)));
-        let due_at = self.due_at.map(|due_at| due_at.min(Timestamp::now() + MAX_SLEEP));
+        let mut timer = std::pin::pin!(until(self.due_at));
         loop {
             let is_due = tokio::select! {
                 () = changed(&mut self.jobs) => wanted_certificates(&server.store().load(), &server.config) != self.wanted,
                 () = changed(&mut self.nodes), if has_hosts => server.live_ingresses().len() != self.ingresses,
                 () = changed(&mut self.variables), if has_variables => true,
                 () = changed(&mut self.rows) => true,
-                () = until(due_at) => true,
+                () = &mut timer => true,
                 Some(ended) = self.tasks.join_next() => {
                     let (host, next_check) = ended.unwrap_or_else(|error| std::panic::resume_unwind(Box::new(error)));
                     self.busy.remove(names::base(&host));
@@ -138,6 +135,11 @@ impl Certificates {
             let write = match (step, row.map(|row| (row, &row.source))) {
                 (Step::Store(next), _) => Write::put(*next),
                 (Step::Delete, _) => Write::delete(host),
+                // The clock for deletions lags after a jump of the wall clock.
+                (Step::Wait(Some(end)), Some((row, _))) if end <= now => {
+                    self.schedule(server, Some(&**row), Step::Wait(Some(now + MAX_SLEEP)), now);
+                    continue;
+                }
                 (Step::Obtain, Some((row, CertificateSource::Private))) => Write::put(server.signed_privately(row, now).await?),
                 (Step::Obtain, Some((row, CertificateSource::Variable { key, .. }))) => {
                     Write::put(server.imported(&state, row, key, now).await?)
@@ -170,7 +172,13 @@ impl Certificates {
         let row = |host: &Text| state.object::<Certificate>(host).map(|row| &**row);
         let used = self.wanted.iter().map(|wanted| (wanted.host.clone(), decision::for_wanted(wanted, row(&wanted.host), &context)));
         let is_unused = |row: &&Arc<Certificate>| self.wanted.binary_search_by(|wanted| wanted.host.cmp(&row.host)).is_err();
-        used.chain(state.objects::<Certificate>().filter(is_unused).map(|row| (row.host.clone(), decision::for_unused(row, now)))).collect()
+        used.chain(
+            state
+                .objects::<Certificate>()
+                .filter(is_unused)
+                .map(|row| (row.host.clone(), decision::for_unused(row, server.deletion_time()))),
+        )
+        .collect()
     }
 
     /// While a cluster is formed, a name may point to machines that have not joined yet. Its first order then gets another attempt.
@@ -186,7 +194,9 @@ impl Certificates {
         let uses_ca = matches!(row.source, CertificateSource::Acme(_)) && server.config.certificates.accept_terms;
         let times = match step {
             Step::Keep(renew_at) if uses_ca => {
-                let next_check = self.window_checks.get(&row.host).copied().filter(|at| *at > now);
+                // A later time is from before the clock was set back.
+                let latest = now + schedule::window_interval(Some(Duration::MAX));
+                let next_check = self.window_checks.get(&row.host).copied().filter(|at| *at > now && !at.is_ahead_of(latest));
                 if next_check.is_none()
                     && let Some(task) = self.claim(server, row)
                 {

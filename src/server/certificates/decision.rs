@@ -89,7 +89,10 @@ fn source_of(wanted: &WantedCertificate, context: &Context<'_>) -> CertificateSo
 /// Brings the row's failure up to date, and returns the step that follows.
 fn progress(row: &mut Certificate, context: &Context<'_>) -> Step {
     let now = context.now;
-    let current = row.issued.as_ref().filter(|issued| issued.source == row.source);
+    // A clock that was ahead leaves failures that it has caused, and private certificates that are not valid yet.
+    row.failure.take_if(|failure| failure.at.is_ahead_of(now));
+    let is_private = row.source == CertificateSource::Private;
+    let current = row.issued.as_ref().filter(|issued| issued.source == row.source && !(is_private && issued.not_before > now));
     if let Some(renew_at) = current.map(|issued| issued.renew_at).filter(|renew_at| renew_at.is_none_or(|at| at > now)) {
         (row.order, row.failure) = (None, None);
         return Step::Keep(renew_at);
@@ -247,5 +250,14 @@ mod tests {
         assert_eq!(for_unused(&unused(1), day(31)), Step::Delete);
         assert_eq!(for_unused(&unused(80), day(81)), Step::Wait(Some(day(90))));
         assert_eq!(settle(unused(1), TlsMode::Auto, &accepted(), true, day(2)), (from_ca(), Step::Keep(Some(day(60)))));
+    }
+
+    #[test]
+    fn a_clock_that_was_ahead_leaves_no_back_off_and_no_invalid_private_certificate() {
+        let failure = Some(CertificateFailure { message: "no".into(), at: day(700), count: 4, retry_at: Some(day(701)) });
+        assert_eq!(settle(Certificate { failure, ..from_ca() }, TlsMode::Auto, &accepted(), true, day(60)).1, Step::Obtain);
+        let private = Certificate { host: "shop.internal".into(), ..with_certificate(CertificateSource::Private) };
+        assert_eq!(settle(private, TlsMode::Private, &accepted(), true, day(-700)).1, Step::Obtain);
+        assert_eq!(settle(from_ca(), TlsMode::Auto, &accepted(), true, day(-700)).1, Step::Keep(Some(day(60))), "the CA's clock is right");
     }
 }

@@ -37,13 +37,17 @@ pub(super) fn issued(source: &CertificateSource, checked: CheckedChain, key: Sea
 }
 
 impl Server {
-    /// The private root, with the name constraints of the settings. It is created at the first call.
+    /// The private root, with the name constraints of the settings. It is created at the first call. If a wrong clock has made its
+    /// certificate invalid, it gets a new one for the same key.
     pub(super) async fn private_root(&self, now: Timestamp) -> Result<CertifiedKey, ServerError> {
         let (state, added) = (self.store().load(), &self.config.certificates.private_names);
         let (id, owner) = (IssuerId::Private, KeyOwner::Issuer(&IssuerId::Private));
         let row = state.object::<CertificateIssuer>(&id);
         let key = match row.and_then(|row| Some((row, self.open_private_key(&state, owner, &row.key)?))) {
-            Some((row, key)) if row.domains.iter().map(|domain| &**domain).eq(added.iter().map(String::as_str)) => {
+            Some((row, key))
+                if row.domains.iter().map(|domain| &**domain).eq(added.iter().map(String::as_str))
+                    && private_root::is_valid(&row.identity, now) =>
+            {
                 return Ok(CertifiedKey { chain: row.identity.to_string(), key });
             }
             Some((_, key)) => key,

@@ -277,7 +277,7 @@ fn the_verdict_of_a_deployment_counts_as_long_as_it_is_good() {
     let healthy_from = |healthy| {
         let mut row = Allocation::clone(row);
         row.deployment_health = Some(DeploymentHealth { healthy, canary: false, timestamp: at(31), modify_index: 1 });
-        healthy_from(&state, &row, &MigrateStrategy::default())
+        healthy_from(&state, &row, &MigrateStrategy::default(), row.modify_time)
     };
     let by_its_tasks = healthy_from(None);
     assert!(by_its_tasks.is_some_and(|from| from > at(31)));

@@ -67,7 +67,7 @@ fn progress(
         None => None,
         Some(new) if matches!(new.client_status, AllocClientStatus::Failed | AllocClientStatus::Lost) => return Stage::Failed,
         Some(new) if new.is_server_terminal() => return Stage::Skipped(Skip::Outdated),
-        Some(new) => healthy_from(state, new, &migrate),
+        Some(new) => healthy_from(state, new, &migrate, now),
     };
     let deadline = since + migrate.healthy_deadline;
     times.extend(healthy_at.into_iter().chain([deadline]));
@@ -103,7 +103,7 @@ fn start(state: &State, run: &mut Rebalance, moving: usize, now: Timestamp, time
             let is_draining = |other: &Allocation| other.occupies() && state.node(other.node_id).is_some_and(|node| node.drain.is_some());
             if state.allocations_of_job(&row.job).any(|other| other.group == row.group && is_draining(other)) { 0 } else { limit.capacity }
         });
-        if *limit == 0 || healthy_from(state, old, &migrate).is_none_or(|at| at > now) {
+        if *limit == 0 || healthy_from(state, old, &migrate, now).is_none_or(|at| at > now) {
             stalled.push((row, Skip::Unhealthy, run.updated_at + migrate.healthy_deadline));
             continue;
         }

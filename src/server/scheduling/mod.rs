@@ -24,7 +24,7 @@ use tracing::{debug, warn};
 use self::entries::Limits;
 use self::plan_pipeline::{PlanPipeline, Proposal, Step};
 use super::Server;
-use super::controller::{Controller, OnError, RoundError};
+use super::controller::{Controller, MAX_SLEEP, OnError, RoundError};
 use pannier_raft::ProposeError;
 use pannier_state::command::Request;
 use pannier_state::store::Publication;
@@ -82,7 +82,7 @@ impl Controller for Scheduler {
         if !self.is_idle {
             return;
         }
-        let next = self.pipeline.next_wait(&self.state).map(|at| at.since(Timestamp::now()));
+        let next = self.pipeline.next_wait(&self.state).map(|at| at.since(Timestamp::now()).min(MAX_SLEEP));
         tokio::select! {
             Some(outcome) = self.commits.next(), if !self.commits.is_empty() => self.settle(server, outcome).await,
             received = self.feed.recv() => match received {

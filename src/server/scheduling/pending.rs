@@ -29,6 +29,8 @@ pub struct Pending {
     touched: Touched,
     due: BTreeSet<EvalId>,
     waiting: BTreeSet<(Timestamp, EvalId)>,
+    /// The waiting evaluations but the timers of workflows, by creation time. They are due if the clock is set back before it.
+    follow_ups: BTreeSet<(Timestamp, EvalId)>,
     blocked: BTreeMap<EvalId, Seen>,
     unblocking: UnblockingChanges,
     /// Jobs whose priority was lowered. Their instances get the new priority one by one.
@@ -166,7 +168,12 @@ impl Pending {
 
     fn sort_in(&mut self, evaluation: &Arc<Evaluation>) {
         match (evaluation.status, evaluation.wait_until) {
-            (EvalStatus::Pending, Some(at)) => _ = self.waiting.insert((at, evaluation.id)),
+            (EvalStatus::Pending, Some(at)) => {
+                self.waiting.insert((at, evaluation.id));
+                if evaluation.previous.is_some() || evaluation.deployment_id.is_some() {
+                    self.follow_ups.insert((evaluation.create_time, evaluation.id));
+                }
+            }
             (EvalStatus::Pending, None) => _ = self.due.insert(evaluation.id),
             (EvalStatus::Blocked, _) => {
                 let index = evaluation.snapshot_index;
@@ -181,6 +188,7 @@ impl Pending {
         self.blocked.remove(&evaluation.id);
         if let Some(at) = evaluation.wait_until {
             self.waiting.remove(&(at, evaluation.id));
+            self.follow_ups.remove(&(evaluation.create_time, evaluation.id));
         }
     }
 
@@ -231,6 +239,9 @@ impl Pending {
         node_visits: usize,
         now: Timestamp,
     ) -> Vec<Arc<Evaluation>> {
+        while self.follow_ups.last().is_some_and(|(created, _)| created.is_ahead_of(now)) {
+            self.due.extend(self.follow_ups.pop_last().map(|(_, id)| id));
+        }
         while let Some((at, id)) = self.waiting.first().copied()
             && at <= now
         {

@@ -14,9 +14,10 @@ impl Transaction<'_> {
         scheduled: Timestamp,
         child: Option<&Child>,
         at: Timestamp,
+        rewinds: Option<Timestamp>,
     ) -> Result<(), Rejection> {
         let settled = self.state.launches.get(parent).copied().ok_or(Rejection::ParentGone)?;
-        if scheduled <= settled {
+        if scheduled <= settled && rewinds != Some(settled) {
             return Err(Rejection::AlreadyLaunched);
         }
         // If a user forced a launch in the same second, that launch counts.

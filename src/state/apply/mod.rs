@@ -192,8 +192,8 @@ impl Transaction<'_> {
             }
             Command::SetImageTag { key, tag } => self.set_image_tag(key, tag)?,
             Command::SetCanaryWeight { deployment, weight, at } => self.set_canary_weight(*deployment, *weight, *at)?,
-            Command::LaunchPeriodic { parent, scheduled, child, at } => {
-                self.launch_periodic(parent, *scheduled, child.as_deref(), *at)?;
+            Command::LaunchPeriodic { parent, scheduled, child, at, rewinds } => {
+                self.launch_periodic(parent, *scheduled, child.as_deref(), *at, *rewinds)?;
             }
             Command::StartChild { parent, idempotency_token, child, at } => {
                 self.start_child(parent, idempotency_token.as_ref(), child, *at)?;

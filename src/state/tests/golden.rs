@@ -99,7 +99,13 @@ fn samples() -> Vec<(&'static str, Command)> {
         ),
         (
             "launch-periodic",
-            Command::LaunchPeriodic { parent: JobKey::new("default", "golden"), scheduled: at, child: Some(child.clone()), at },
+            Command::LaunchPeriodic {
+                parent: JobKey::new("default", "golden"),
+                scheduled: at,
+                child: Some(child.clone()),
+                at,
+                rewinds: None,
+            },
         ),
         (
             "start-child",

@@ -154,7 +154,7 @@ fn command(state: &State, step: &Step, ordinal: u64) -> Option<Command> {
         }
         Step::Launch { job, minute, skipped } => {
             let child = (!skipped).then(|| child_of(*job, &format!("periodic-{minute}"), at));
-            Command::LaunchPeriodic { parent: job_key(*job), scheduled: Timestamp(i64::from(*minute)), child, at }
+            Command::LaunchPeriodic { parent: job_key(*job), scheduled: Timestamp(i64::from(*minute)), child, at, rewinds: None }
         }
         Step::Dispatch { job, token } => Command::StartChild {
             parent: job_key(*job),

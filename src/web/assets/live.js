@@ -13,7 +13,9 @@ const all = (selector) => [.../** @type {NodeListOf<HTMLElement>} */ (document.q
 
 /** @param {string} time */
 function ago(time) {
-  const seconds = Math.max(0, (Date.now() - Date.parse(time)) / 1000);
+  const passed = (Date.now() - Date.parse(time)) / 1000;
+  // A time from a clock that was ahead is shown as a date.
+  const seconds = passed < -5 * minute ? Infinity : Math.max(0, passed);
   if (seconds < minute) return Math.floor(seconds) + " s ago";
   if (seconds < hour) return Math.floor(seconds / minute) + " min ago";
   if (seconds < day) return Math.floor(seconds / hour) + " h ago";

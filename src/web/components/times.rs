@@ -31,6 +31,7 @@ fn until(at: Timestamp, now: Timestamp) -> String {
 
 fn ago(at: Timestamp, now: Timestamp) -> String {
     match now.since(at).as_secs() {
+        _ if at.is_ahead_of(now) => date(at),
         seconds @ 0..60 => format!("{seconds} s ago"),
         seconds @ 60..3_600 => format!("{} min ago", seconds / 60),
         seconds @ 3_600..86_400 => format!("{} h ago", seconds / 3_600),

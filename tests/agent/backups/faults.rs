@@ -13,7 +13,7 @@ const BACKUP: &[&str] = &["volume", "backup", "db"];
 /// The large file changes all the time, so the last pass has to read it.
 const TOUCHER: &str = "cd /data; test -e large || head -c 20000000 /dev/urandom > large; touch ready; while :; do touch large; done";
 
-fn files_below(directory: &Path) -> Vec<std::path::PathBuf> {
+pub(super) fn files_below(directory: &Path) -> Vec<std::path::PathBuf> {
     let entries = fs::read_dir(directory).expect("a directory").flatten().map(|entry| entry.path());
     entries.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
 }
@@ -78,9 +78,9 @@ fn a_bad_target_fails_the_backup_and_is_shown() {
         bytes[20] ^= 1;
         fs::write(&pack, bytes).unwrap();
     }
+    assert_fails(&["volume", "restore", "-yes", "db"], "is unchanged");
     assert_fails(&["volume", "backup", "-verify", "db"], "damaged");
     assert_eq!(status(agent)["Damaged"], true);
-    assert_fails(&["volume", "restore", "-yes", "db"], "is unchanged");
     assert_eq!(fs::read_to_string(data(agent, "db").join("rows")).unwrap(), "row\n");
 }
 

@@ -1,5 +1,6 @@
 //! Tests backups with SQLite under constant writes. restic and SQLite's own check judge them.
 
+mod damage;
 mod faults;
 mod recovery;
 

@@ -42,7 +42,7 @@ impl AllocRunner {
             AllocMessage::Handle { task, reply } => drop(reply.send(self.running_task(task))),
             AllocMessage::DiskUsage { used, limit, is_held, is_low } => self.judge_disk(used, limit, is_held, is_low),
             AllocMessage::Checks { reply } => drop(reply.send(self.checks.views())),
-            AllocMessage::PostponeChecks(until) => self.checks.postpone(until),
+            AllocMessage::PostponeChecks(until) => self.checks.postpone(self.clock.now() + until.since(self.shared.now())),
             AllocMessage::Checked { key, probe, finding } => self.record_finding(&key, probe, finding),
             AllocMessage::Task { task, start, report } => self.on_task(&task, start, report),
             AllocMessage::Turn { id, response } => self.on_turn_response(id, response),
@@ -73,7 +73,7 @@ impl AllocRunner {
         let updated = assignment.job.reference() != self.assignment.job.reference();
         self.assignment = assignment;
         self.note_desired();
-        let now = self.shared.now();
+        let now = self.clock.now();
         let Some(group) = self.group().cloned() else {
             return;
         };

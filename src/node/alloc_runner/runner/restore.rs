@@ -22,6 +22,7 @@ use pannier_model::{AllocClientStatus, JobType};
 use pannier_rpc::Assignment;
 use pannier_runtime::shim::identity::boot_id;
 use pannier_runtime::shim::record::{self, STATE_FILE, ShimState};
+use pannier_util::clock::SteadyClock;
 
 impl AllocRunner {
     /// Creates the runner of a new allocation. It starts no task until the allocation is admitted.
@@ -52,7 +53,7 @@ impl AllocRunner {
                 });
             join_all(lookups).await
         };
-        let now = runner.shared.now();
+        let now = runner.clock.now();
         let mut exits = Vec::new();
         for (name, recovered, has_rebooted) in found {
             if let Some(slot) = runner.tasks.slots.get_mut(&name) {
@@ -82,7 +83,8 @@ impl AllocRunner {
 
     pub(super) fn build(shared: Arc<Shared>, entry: JournalledAllocation) -> (Self, AllocRunnerHandle) {
         let JournalledAllocation { assignment, mut tasks } = entry;
-        let now = shared.now();
+        let clock = SteadyClock::start();
+        let now = clock.now();
         let (sender, messages) = mpsc::unbounded_channel();
         let dirs = AllocDir::new(&shared.config.alloc_root(), assignment.allocation.id);
         let empty = Coordinator::default();
@@ -97,6 +99,7 @@ impl AllocRunner {
         let (view, view_receiver) = watch::channel(initial);
         let mut runner = Self {
             journalled_assignment: Some(assignment.clone()),
+            clock,
             dirs,
             coordinator: empty,
             tasks: Tasks::default(),

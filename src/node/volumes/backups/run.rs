@@ -1,7 +1,7 @@
 //! One backup or restore, from the order to its report.
 
 use std::error::Error;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,6 @@ use crate::backup_worker::{Thaw, WorkerOrder, too_long};
 use crate::volumes::{Context, WorkReceiver};
 use pannier_model::backup_policy::{BackupTarget, Consistency};
 use pannier_model::backup_worker::{Expectation, SaveTask, WORKER_MODE, WorkerEvent, WorkerRequest, WorkerTask};
-use pannier_model::volume::MKDIR_PLUGIN;
 use pannier_model::volume_backup::{BackupOrder, BackupOutcome, BackupProgress, BackupReport, BackupStep, BackupTask, RunStatus};
 use pannier_model::{Text, Volume};
 use pannier_rpc::volumes::VolumeReport;
@@ -94,18 +93,16 @@ impl Run {
     async fn save(&self, tag: Text, expectation: Expectation, verify: bool, progress: &ProgressSender) -> Result<BackupOutcome, Failure> {
         let (context, policy) = (&self.context, &self.order.run.policy);
         let volume = self.volume().ok_or("the volume is not on this node")?;
-        let source = match volume.path() {
-            Some(path) if *volume.plugin != *MKDIR_PLUGIN => PathBuf::from(&**path),
-            _ => context.store.existing(volume.id, volume.copy)?,
-        };
+        let source = context.verified_path(&volume).await?;
         if !policy.action.is_empty() {
             set_step(progress, BackupStep::Action);
             tasks::run_action(context, volume.id, &policy.action).await?;
         }
         let (spool, hostname) = (context.shared.config.client_dir(), context.shared.node.load().name.clone());
         let (pauses, retention) = (policy.consistency != Consistency::Live, policy.retention);
-        let mut worker =
-            self.start(WorkerTask::Save(SaveTask { source, spool, hostname, tag, expectation, pauses, verify, retention })).await?;
+        let mut worker = self
+            .start(WorkerTask::Save(SaveTask { source, spool, hostname, tag, expectation, pauses, awaits_commit: true, verify, retention }))
+            .await?;
         let mut stopped_for = Duration::ZERO;
         loop {
             match receive(&mut worker).await? {
@@ -120,12 +117,18 @@ impl Run {
                         stopped_for = began.elapsed();
                     }
                     set_step(progress, BackupStep::Uploading);
-                    send(&mut worker, &WorkerOrder::Commit).await?;
+                    self.commit(&mut worker, &volume).await?;
                 }
-                WorkerEvent::Resumed => {}
+                WorkerEvent::Resumed => self.commit(&mut worker, &volume).await?,
                 WorkerEvent::Ended(outcome) => return Ok(BackupOutcome { paused_for: outcome.paused_for.max(stopped_for), ..*outcome }),
             }
         }
+    }
+
+    /// The disk may have been unmounted while the worker read it.
+    async fn commit(&self, worker: &mut LineProcess, volume: &Arc<Volume>) -> Result<(), Failure> {
+        self.context.verified_path(volume).await?;
+        send(worker, &WorkerOrder::Commit).await
     }
 
     /// Has the worker make its last pass while no task can write. Returns its outcome if it has failed.

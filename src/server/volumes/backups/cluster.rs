@@ -98,7 +98,8 @@ async fn save(server: &Server, run: &BackupRun, secrets: Option<BackupSecrets>) 
     written.await?.map_err(|error| format!("cannot write to {}: {error}", source.display()))?;
 
     let (spool, hostname, retention) = (staging.0.clone(), config.name.clone(), run.policy.retention);
-    let task = WorkerTask::Save(SaveTask { source, spool, hostname, tag, expectation, pauses: false, verify, retention });
+    let task =
+        WorkerTask::Save(SaveTask { source, spool, hostname, tag, expectation, pauses: false, awaits_commit: false, verify, retention });
     let worker_failed = |error| format!("the backup process has failed: {error}");
     let request = serde_json::to_string(&WorkerRequest { access: run.access(secrets), task })?;
     let mut worker = LineProcess::start(WORKER_MODE, request).await.map_err(worker_failed)?;

@@ -15,9 +15,6 @@ use pannier_state::objects::Write;
 use pannier_state::{Rejection, State, Table};
 use pannier_util::clock::Timestamp;
 
-/// The wall clock can be changed, so the time is checked at least this often.
-const MAX_SLEEP: Duration = Duration::from_secs(60);
-
 /// Jobs and nodes can change all the time. A round covers the changes of this period.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
 
@@ -43,7 +40,7 @@ impl Controller for BackupScheduler {
         self.tables.iter_mut().for_each(watch::Receiver::mark_unchanged);
         let (state, now) = (settled_state(server).await, Timestamp::now());
         let mut decision = decision::decide(&state, now);
-        self.next = decision.next.map(|next| next.min(now + MAX_SLEEP));
+        self.next = decision.next;
         self.watched = if state.volumes().next().is_none() { 2 } else { TABLES.len() - usize::from(!decision.awaits_users) };
         if decision.steps.is_empty() {
             decision.steps.extend(secrets::outdated_rows(server, &state).map(Step::Update));

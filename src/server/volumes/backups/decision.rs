@@ -89,7 +89,7 @@ impl Decision {
     }
 
     fn begin_if_due(&mut self, row: &Backups, now: Timestamp) -> Option<Step> {
-        let due = row.next_backup().filter(|_| row.run.is_none())?;
+        let due = row.next_backup(now).filter(|_| row.run.is_none())?;
         if due > now {
             self.next = Some(self.next.map_or(due, |next| next.min(due)));
         }
@@ -153,7 +153,7 @@ pub(super) fn backup_run(row: &Backups, node: Option<NodeId>, verify: bool, forc
 }
 
 /// The writes of a row and of its volume, which gets the lock that the row needs. They fail if either has changed since `state`.
-pub(super) fn writes(state: &State, row: Backups, volume: Option<Volume>, now: Timestamp) -> Vec<AnyWrite> {
+pub(in crate::volumes) fn writes(state: &State, row: Backups, volume: Option<Volume>, now: Timestamp) -> Vec<AnyWrite> {
     let mut writes = Vec::new();
     let is_ours = |volume: &Volume| matches!(volume.operation, None | Some(VolumeOperation::Backup | VolumeOperation::Restore));
     if let Some(mut volume) = volume.filter(is_ours) {
@@ -173,7 +173,7 @@ pub(super) fn writes(state: &State, row: Backups, volume: Option<Volume>, now: T
     writes
 }
 
-pub(super) fn volume_of<'a>(state: &'a State, row: &Backups) -> Option<&'a Arc<Volume>> {
+pub(in crate::volumes) fn volume_of<'a>(state: &'a State, row: &Backups) -> Option<&'a Arc<Volume>> {
     match row.subject {
         BackupSubject::Cluster => None,
         BackupSubject::Volume(id) => state.volume(id),

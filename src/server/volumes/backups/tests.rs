@@ -8,7 +8,7 @@ use super::node_choice::node_for_copy;
 use pannier_model::backup_policy::{BackupPolicy, BackupTarget};
 use pannier_model::group::VolumeRequest;
 use pannier_model::volume::{MKDIR_PLUGIN, VolumeOperation, VolumeStatus, plugin_attribute};
-use pannier_model::volume_backup::{BackupOutcome, BackupStep, BackupSubject, BackupTask, Backups, SavedBackup};
+use pannier_model::volume_backup::{BackupOutcome, BackupStep, BackupSubject, BackupTask, Backups, SavedBackup, Verification};
 use pannier_model::{Job, JobType, NodeId, Volume, VolumeId, fixtures};
 use pannier_state::objects::Write;
 use pannier_state::{Command, State};
@@ -166,5 +166,21 @@ fn a_volume_of_a_suspect_node_is_restored_where_its_job_can_run() {
         assert_eq!(choice(&state), Ok(NodeId(1)));
         state.must(Command::SetSuspectNodes { suspect: vec![NodeId(1)], recovered: Vec::new() });
         assert_eq!(choice(&state), Ok(NodeId(suitable)));
+    }
+}
+
+#[test]
+fn a_clock_that_was_ahead_delays_neither_backup_nor_retry_nor_verification() {
+    let verification = Some(Verification { at: minute(700 * DAY), is_damaged: false });
+    for outcome in [BackupOutcome { verification, ..saved() }, BackupOutcome::failed("no")] {
+        let mut state = scheduled();
+        assert!(round(&mut state, minute(700 * DAY)));
+        end(&mut state, outcome, minute(700 * DAY));
+        assert!(round(&mut state, minute(DAY)));
+        assert!(matches!(row(&state).run.unwrap().task, BackupTask::Save { verify: true, .. }));
+        end(&mut state, BackupOutcome::failed("no"), minute(DAY));
+        assert!(!round(&mut state, minute(DAY)) && round(&mut state, minute(DAY + 2)));
+        end(&mut state, saved(), minute(DAY + 2));
+        assert_eq!(decide(&state, minute(DAY + 2)).next, Some(minute(2 * DAY)));
     }
 }

@@ -26,7 +26,7 @@ pub(super) fn due_phase(state: &State, row: &VolumeMove, now: Timestamp) -> Opti
         return Some(MovePhase::Failed(reason.into()));
     }
     let is_used = || volumes(state, row).any(|volume| !state.volume_users(volume).is_empty());
-    let is_late = now.since(row.updated_at) >= TIMEOUT;
+    let is_late = now.waited_since(row.updated_at) >= TIMEOUT;
     let reason = match row.phase {
         MovePhase::Stopping if !is_used() => return Some(MovePhase::Finishing),
         MovePhase::Stopping if is_late => "its users did not stop within 10 minutes",
@@ -61,13 +61,13 @@ pub(super) fn after_report(state: &State, row: &VolumeMove, node: NodeId, event:
     Some(VolumeMove { progress, ..in_phase(row, phase, now) })
 }
 
-pub(super) fn in_phase(row: &VolumeMove, phase: MovePhase, now: Timestamp) -> VolumeMove {
+pub(in crate::volumes) fn in_phase(row: &VolumeMove, phase: MovePhase, now: Timestamp) -> VolumeMove {
     let held_at = row.held_at.or((phase == MovePhase::Stopping).then_some(now));
     VolumeMove { phase, held_at, updated_at: now, ..row.clone() }
 }
 
 /// The one write that stores `next`, and gives its volumes what its phase means for them. It is rejected if a row has changed since `state`.
-pub(super) fn write(state: &State, next: &VolumeMove) -> Command {
+pub(in crate::volumes) fn write(state: &State, next: &VolumeMove) -> Command {
     let before = state.object::<VolumeMove>(&next.number);
     let mut writes: Vec<AnyWrite> = vec![Write::put(next.clone()).if_index(Some(before.map_or(0, |row| row.modify_index))).into()];
     if before.is_some_and(|row| row.phase == next.phase) {
