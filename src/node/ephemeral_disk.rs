@@ -29,6 +29,13 @@ pub fn predecessor(assignment: &Assignment) -> Option<AllocId> {
 pub async fn begin(shared: &Shared, assignment: &Assignment, dirs: &AllocDir, events: &EventSink) {
     // First, because data is only fetched from another node as long as there are no directories.
     inherit(shared, assignment, dirs, events).await;
+    // The predecessor goes first, because a kept disk may be months old.
+    if is_sticky(assignment) {
+        let (kept, to, own) = (KeptDisks::of(&shared.config), dirs.clone(), assignment.clone());
+        if let Err(error) = pannier_util::blocking::run(move || kept.hand_over(&to, &own)).await.flatten() {
+            events.send_as(MIGRATION_FAILED, format!("Starting without the data that the node has kept: {error}"));
+        }
+    }
     if shared.config.enforce_ephemeral_disk
         && let Some(group) = assignment.job.group(&assignment.allocation.group)
     {
@@ -63,13 +70,6 @@ pub fn remove(dirs: &AllocDir) -> io::Result<()> {
 /// Gives an allocation the data of its predecessor, which has ended if it ran on this node. The journal must already have the allocation:
 /// otherwise a crash could lose the moved data.
 async fn inherit(shared: &Shared, assignment: &Assignment, dirs: &AllocDir, events: &EventSink) {
-    // A kept disk is newer than the predecessor of a restored state, so it goes first.
-    if is_sticky(assignment) {
-        let (kept, to, own) = (KeptDisks::of(&shared.config), dirs.clone(), assignment.clone());
-        if let Err(error) = pannier_util::blocking::run(move || kept.hand_over(&to, &own)).await.flatten() {
-            events.send_as(MIGRATION_FAILED, format!("Starting without the data that the node has kept: {error}"));
-        }
-    }
     let Some(predecessor) = predecessor(assignment) else { return };
     let from = AllocDir::new(&shared.config.alloc_root(), predecessor);
     let migrates = assignment.job.group(&assignment.allocation.group).is_some_and(|group| group.ephemeral_disk.migrate);

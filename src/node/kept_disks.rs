@@ -1,8 +1,9 @@
-//! Keeps the sticky disk of a running allocation that the servers no longer know, as after the restore of an older state.
+//! Keeps the sticky disk of an allocation that the servers no longer know, as after the restore of an older state.
 //!
 //! No later allocation names it as its predecessor. So the next one of the same instance on this node takes its files. A file
-//! `kept-disks/ALLOCATION` with the name of the instance marks the directory until then.
+//! `kept-disks/ALLOCATION` with its index and its instance marks the directory until then.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::PathBuf;
@@ -12,7 +13,7 @@ use super::alloc_runner::AllocView;
 use super::config::NodeConfig;
 use super::{ephemeral_disk, identity};
 use pannier_model::{AllocId, Allocation};
-use pannier_rpc::Assignment;
+use pannier_rpc::{Assignment, AssignmentBatch};
 
 pub struct KeptDisks {
     marks: PathBuf,
@@ -24,43 +25,51 @@ impl KeptDisks {
         Self { marks: config.client_dir().join("kept-disks"), alloc_root: config.alloc_root() }
     }
 
-    /// To be called before an allocation is forgotten. One that the servers have stopped is not kept.
-    pub fn keep(&self, view: &AllocView) {
+    /// To be called before an allocation that `batch` lacks is forgotten. One that has ended is usually just collected. It is kept only if
+    /// the servers have gone back to an earlier allocation of its instance.
+    pub fn keep(&self, view: &AllocView, batch: &AssignmentBatch) -> io::Result<()> {
         let allocation = &view.assignment.allocation;
         let directory = AllocDir::new(&self.alloc_root, allocation.id);
-        if view.over || allocation.is_terminal() || !ephemeral_disk::is_sticky(&view.assignment) || !directory.root().exists() {
-            return;
+        let is_earlier = |other: &Allocation| {
+            !other.is_terminal()
+                && other.create_index < allocation.create_index
+                && !allocation.is_canary()
+                && instance(other) == instance(allocation)
+        };
+        let is_needed = || !(view.over || allocation.is_terminal()) || batch.assignments.iter().any(|row| is_earlier(&row.allocation));
+        if ephemeral_disk::is_sticky(&view.assignment) && is_needed() && directory.root().exists() {
+            let (name, path) = (allocation.name(), directory.root().display());
+            tracing::warn!(%name, %path, "the servers do not know this allocation; its sticky disk is kept for its successor");
+            fs::create_dir_all(&self.marks)?;
+            identity::write_durably(
+                &self.marks,
+                &allocation.id.to_string(),
+                &format!("{}\n{}", allocation.create_index, instance(allocation)),
+            )?;
         }
-        let (name, path) = (allocation.name(), directory.root().display());
-        match fs::create_dir_all(&self.marks)
-            .and_then(|()| identity::write_durably(&self.marks, &allocation.id.to_string(), &instance(allocation)))
-        {
-            Ok(()) => tracing::warn!(%name, %path, "the servers do not know this allocation; its sticky disk is kept for its successor"),
-            Err(error) => {
-                tracing::error!(%name, %path, %error, "cannot keep the sticky disk of an allocation that the servers do not know")
-            }
-        }
+        Ok(())
     }
 
     pub fn has(&self, id: AllocId) -> bool {
         self.marks.join(id.to_string()).exists()
     }
 
-    /// Gives a new allocation the files that were last kept for its instance. Their allocation must have ended.
+    /// Fills the empty directories of a new allocation with the newest files that were kept for its instance. Their allocations must have
+    /// ended. Files that find no place stay where they are.
     pub fn hand_over(&self, to: &AllocDir, assignment: &Assignment) -> io::Result<()> {
         let wanted = instance(&assignment.allocation);
-        let marks = fs::read_dir(&self.marks).into_iter().flatten().flatten();
-        let own = marks.filter(|mark| fs::read_to_string(mark.path()).is_ok_and(|text| text == wanted));
-        let Some(mark) = own.max_by_key(|mark| mark.metadata().and_then(|found| found.modified()).ok()) else { return Ok(()) };
-        let Ok(id) = mark.file_name().to_string_lossy().parse() else { return Ok(()) };
-        let from = AllocDir::new(&self.alloc_root, id);
-        // The restore of a newer state brings the allocation itself back.
-        if from == *to {
-            return fs::remove_file(mark.path());
-        }
-        if ephemeral_disk::take_over(&from, to, assignment)? {
-            // The next start of the agent removes the rest, which the allocation's runner may still use now.
-            fs::remove_file(mark.path())?;
+        let read = |mark: fs::DirEntry| {
+            let text = fs::read_to_string(mark.path()).ok()?;
+            let (index, _) = text.split_once('\n').filter(|(_, instance)| *instance == wanted)?;
+            Some((index.parse().ok()?, mark.file_name().to_str()?.parse().ok()?))
+        };
+        let kept: BTreeSet<(u64, AllocId)> = fs::read_dir(&self.marks).into_iter().flatten().flatten().filter_map(read).collect();
+        for (_, id) in kept.into_iter().rev() {
+            // The restore of a newer state may bring the allocation itself back.
+            if id == assignment.allocation.id || ephemeral_disk::take_over(&AllocDir::new(&self.alloc_root, id), to, assignment)? {
+                // The next start of the agent removes the rest, which the allocation's runner may still use now.
+                fs::remove_file(self.marks.join(id.to_string()))?;
+            }
         }
         Ok(())
     }

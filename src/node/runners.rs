@@ -194,10 +194,10 @@ impl Runners {
             let is_own = ephemeral_disk::is_sticky(&view.assignment) && old.id != allocation.id && instance(old) == instance(allocation);
             is_own && KeptDisks::of(&self.shared.config).has(old.id)
         };
-        let predecessor = occupants.leaving().find(has_disk).and_then(|old| self.get(old.id)).or(predecessor);
+        let kept: Vec<AllocRunnerHandle> = occupants.leaving().filter(has_disk).filter_map(|old| self.get(old.id)).collect();
         let has_address = |old: &&Arc<Allocation>| crate::network_aliases::takes_address(&view.assignment.job, allocation, old);
         let predecessor = predecessor.or_else(|| self.get(occupants.leaving().find(has_address)?.id));
-        if view.has_started() || (in_the_way.is_empty() && predecessor.is_none()) {
+        if view.has_started() || (in_the_way.is_empty() && predecessor.is_none() && kept.is_empty()) {
             handle.send(AllocMessage::MayStart);
             return;
         }
@@ -214,7 +214,7 @@ impl Runners {
             })
             .collect();
         self.spawn_work(async move {
-            if let Some(mut predecessor) = predecessor {
+            for mut predecessor in predecessor.into_iter().chain(kept) {
                 predecessor.over().await;
             }
             while !occupants.in_the_way_of(&node, &allocation).is_empty()

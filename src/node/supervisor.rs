@@ -142,11 +142,14 @@ impl Supervisor {
                     self.runners.assign(assignment);
                 }
                 Action::Forget(id) => {
-                    if let Some(runner) = self.runners.get(id) {
-                        KeptDisks::of(&self.shared.config).keep(&runner.view());
-                    }
                     ending.insert(id);
-                    self.runners.send(id, AllocMessage::Forget);
+                    let message = match self.runners.view(id).map(|view| KeptDisks::of(&self.shared.config).keep(&view, batch)) {
+                        Some(Err(error)) => {
+                            AllocMessage::Stop(format!("the servers do not know it, and its disk cannot be marked: {error}"))
+                        }
+                        _ => AllocMessage::Forget,
+                    };
+                    self.runners.send(id, message);
                 }
                 Action::ReportEnd(allocation) => self.report_end(&allocation),
             }

@@ -161,7 +161,11 @@ impl State {
         if volume.is_deleted() {
             return newer.or(named.filter(|_| record.is_some_and(|record| record.outlives(volume))).map(Conflict::UsedAfterDeletion));
         }
-        let replaced = named.filter(|_| record.is_some_and(|record| record.replaced_by > generation)).map(Conflict::Replaced);
+        let replaced = named.zip(record.filter(|record| record.replaced_by > generation)).map(|(named, record)| {
+            // The successor has no record if its node has not heard of the switch.
+            let successor = self.copies_of_volume(volume.id).find(|other| other.copy.number == record.replaced_by && !other.is_discarded());
+            successor.map_or(Conflict::Replaced(named), Conflict::Newer)
+        });
         self.namesake(volume).map(Conflict::Namesake).or(newer).or(replaced)
     }
 

@@ -17,9 +17,9 @@ pub struct Protection {
 }
 
 impl Protection {
-    /// Blocks, because it resolves the links in the paths.
+    /// The paths must have no links. They are not resolved here, because a remote file system may hang.
     pub fn new(paths: impl IntoIterator<Item = PathBuf>) -> Self {
-        let paths: Arc<[PathBuf]> = paths.into_iter().map(|path| fs::canonicalize(&path).unwrap_or(path)).collect();
+        let paths: Arc<[PathBuf]> = paths.into_iter().collect();
         let mut all = PROTECTED.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|other| other.strong_count() > 0);
         all.extend((!paths.is_empty()).then(|| Arc::downgrade(&paths)));
@@ -125,8 +125,8 @@ mod tests {
         std::os::unix::fs::symlink(&outside, tree.join("a/link")).unwrap();
         std::os::unix::fs::symlink(&tree, outside.join("alias")).unwrap();
 
-        let protection = Protection::new([outside.join("alias/a/b")]);
-        assert_eq!(remove_tree(&tree).unwrap_err().kind(), io::ErrorKind::ResourceBusy);
+        let protection = Protection::new([tree.join("a/b").canonicalize().unwrap()]);
+        assert_eq!(remove_tree(outside.join("alias/a")).unwrap_err().kind(), io::ErrorKind::ResourceBusy);
         assert!(files.iter().all(|file| file.exists()));
         drop(protection);
         remove_tree(&tree).unwrap();

@@ -6,6 +6,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+
 use crate::error::{VolumeError, failed};
 use pannier_util::atomic_file::{self, Durability, Mode};
 
@@ -40,14 +42,19 @@ impl DiskGuard {
         write(&self.record, &format!("{next} {}", self.root.display()))
     }
 
+    /// Records that the directory must exist. This is for one that an earlier release has made, which has no counter.
+    pub fn expect_directory(&self) -> Result<(), VolumeError> {
+        write(&self.record, &format!("0 {}", self.root.display()))
+    }
+
     fn compare(&self) -> Result<bool, VolumeError> {
         let text = read(&self.record)?;
         let recorded = text.split_once(' ').filter(|(_, root)| Path::new(root) == self.root).and_then(|(count, _)| count.parse().ok());
         match recorded {
-            Some(count) if self.counter() < count => {
+            Some(count) if self.counter() < count || !self.root.is_dir() => {
                 Err(VolumeError::DiskMissing { path: self.root.parent().unwrap_or(&self.root).to_owned(), record: self.record.clone() })
             }
-            _ => Ok(recorded.is_some()),
+            _ => Ok(recorded > Some(0)),
         }
     }
 
@@ -73,12 +80,18 @@ pub fn check_mounted(path: &Path, record: &Path) -> Result<(), VolumeError> {
     }
 }
 
-/// The highest directory above `path` that is on the same device.
+/// The highest directory above `path` that is in the same mount. Before Linux 5.8, only the device tells that.
 pub(crate) fn mount_point(path: &Path) -> Option<PathBuf> {
-    let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
+    let mount = |path: &Path| {
+        let found =
+            statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID).ok().filter(|found| found.stx_mask & StatxFlags::MNT_ID.bits() != 0);
+        found.map(|found| found.stx_mnt_id).or_else(|| fs::metadata(path).ok().map(|found| found.dev()))
+    };
+    // Opening a directory triggers its automount.
+    let _open = fs::read_dir(path);
     let real = path.ancestors().filter_map(|part| fs::canonicalize(part).ok()).find(|real| real.is_dir())?;
-    let own = device(&real);
-    real.ancestors().take_while(|above| device(above) == own).last().map(Path::to_owned)
+    let own = mount(&real);
+    real.ancestors().take_while(|above| mount(above) == own).last().map(Path::to_owned)
 }
 
 /// A missing file is empty.

@@ -5,6 +5,7 @@
 //! ROOT/ID/3.staging          copy 3, while a move or a restore writes it
 //! ROOT/ID/2.replaces         has the number of the copy to retire when the restored copy 2 is in use
 //! ROOT/ID/1.retired-SECONDS  copy 1, replaced at this Unix time
+//! ROOT/ID/removing           a retired copy, while it is removed
 //! ROOT/records/ID.2          the record of copy 2, written before its first use
 //! ROOT/starts                tells this directory from a bare mount point
 //! ```
@@ -25,6 +26,7 @@ use pannier_util::removal::{protected_in, remove_tree};
 
 const STAGING: &str = ".staging";
 const RETIRED: &str = ".retired-";
+const REMOVING: &str = "removing";
 
 #[derive(Clone, Debug)]
 pub struct Store {
@@ -53,9 +55,10 @@ impl Store {
     }
 
     /// Records the disk at the start of the agent. An unused store is recorded only if it has a disk of its own.
-    pub fn open(&self) -> Result<(), VolumeError> {
+    pub fn open(&self, has_data: bool) -> Result<(), VolumeError> {
         match &self.guard {
             Some(guard) if self.root.is_dir() => guard.advance(),
+            Some(guard) if has_data && !guard.record.exists() => guard.expect_directory(),
             Some(guard) if mount_point(&self.root).is_some_and(|own| !guard.record.starts_with(own)) => self.make_root(),
             _ => Ok(()),
         }
@@ -242,9 +245,23 @@ impl Store {
         found
     }
 
+    /// The copy is renamed first, so that a part of it is never taken for the whole.
     pub fn remove_retired(&self, retired: &RetiredCopy) -> Result<(), VolumeError> {
-        remove(&retired.path)?;
-        self.remove_if_empty(retired.volume);
+        self.finish_removal(retired.volume)?;
+        if protected_in(&retired.path).is_none() && is_directory(&retired.path) {
+            fs::rename(&retired.path, self.directory(retired.volume).join(REMOVING)).map_err(failed("rename", &retired.path))?;
+            sync(&self.directory(retired.volume))?;
+        }
+        self.finish_removal(retired.volume)
+    }
+
+    /// Removes what an interrupted [`Self::remove_retired`] has left.
+    pub fn finish_removal(&self, id: VolumeId) -> Result<(), VolumeError> {
+        let path = self.directory(id).join(REMOVING);
+        if path.exists() {
+            remove(&path)?;
+            self.remove_if_empty(id);
+        }
         Ok(())
     }
 

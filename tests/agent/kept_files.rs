@@ -63,9 +63,14 @@ fn a_sticky_disk_outlasts_the_restore_of_a_state_without_its_allocation() {
     snapshot("restore", "old");
     let third = data(&agent, &[&first, &second]);
     assert!(third.join("file").exists());
+    agent.cli_ok(&["job", "stop", "app"]);
+    agent.wait_count("app", "running", 0);
+    snapshot("restore", "old");
+    let fourth = data(&agent, &[&first, &third]);
+    assert!(fourth.join("file").exists());
     snapshot("restore", "empty");
     agent.run_job(&job(sticky, 1000));
-    assert!(data(&agent, &[&third]).join("file").exists());
+    assert!(data(&agent, &[&fourth]).join("file").exists());
 }
 
 #[test]

@@ -48,16 +48,22 @@ impl VisibleState {
             (shown.state, shown.problem, shown.recoverable_until) = (state.to_owned(), conflict.message(), None);
         }
         let copies = self.state.copies_of_volume(volume.id).chain(self.state.unknown_copies_named(&volume.namespace, &volume.name));
-        shown.other_copies = copies.map(|listed| self.describe_copy(listed)).filter(|copy| copy.state != CopyState::InUse).collect();
+        shown.other_copies = copies.filter_map(|listed| self.show_copy(listed)).filter(|copy| copy.state != CopyState::InUse).collect();
         shown
     }
 
     /// The copies that the nodes have reported. Anybody's data may be in one without a name, so that needs the permission to register paths.
     pub fn volume_copies(&self) -> impl Iterator<Item = VolumeCopy> {
-        self.state.listed_copies().map(|listed| self.describe_copy(listed)).filter(|copy| match copy.name.is_empty() {
+        self.state.listed_copies().filter_map(|listed| self.show_copy(listed)).filter(|copy| match copy.name.is_empty() {
             true => self.allows(Capability::HostVolumeRegister, Resource::Namespace(&copy.namespace)),
             false => self.reads_volumes_of(&copy.namespace),
         })
+    }
+
+    /// Of a node that has left the cluster, only the copies with the newest data still matter.
+    fn show_copy(&self, listed: ListedCopy<'_>) -> Option<VolumeCopy> {
+        let has_node = self.state.node(listed.list.node).is_some();
+        Some(self.describe_copy(listed)).filter(|copy| has_node || copy.state == CopyState::Newest)
     }
 
     pub(crate) fn describe_copy(&self, listed: ListedCopy<'_>) -> VolumeCopy {

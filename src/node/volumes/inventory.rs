@@ -17,11 +17,14 @@ use pannier_util::removal::protected_in;
 const INTERVAL: Duration = Duration::from_secs(30);
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 
+/// An older leader refuses the report. New volumes wait only for this many attempts.
+const ATTEMPTS: u64 = 4;
+
 pub async fn run(context: Arc<Context>) {
     let volumes = &context.shared.volumes;
     let mut changes = volumes.work.subscribe();
     let _ = changes.wait_for(Option::is_some).await;
-    let mut backoff = Backoff::new(FIRST_RETRY, INTERVAL);
+    let (mut backoff, mut failures) = (Backoff::new(FIRST_RETRY, INTERVAL), 0_u64);
     loop {
         let work = changes.borrow_and_update().clone().unwrap_or_default();
         let is_older_server = work.copies.is_none() && !work.volumes.is_empty();
@@ -33,16 +36,20 @@ pub async fn run(context: Arc<Context>) {
             }
             Some(list(&own, &work, &orders.listed)).filter(|copies| *copies != orders.listed)
         });
-        let mut pause = INTERVAL;
+        let (mut pause, mut is_delivered) = (INTERVAL, true);
         if let Some(copies) = unreported.await.ok().flatten().filter(|_| !is_older_server) {
             if let Err(error) = context.report(VolumeReport::Copies(copies)).await {
                 tracing::debug!(%error, "cannot report the copies of volumes, will try again");
+                failures += 1;
+                is_delivered = false;
             }
             pause = backoff.next_delay();
         } else {
             backoff.reset();
         }
-        volumes.known.send_if_modified(|known| !std::mem::replace(&mut known.has_reported_copies, true));
+        if is_delivered || failures >= ATTEMPTS {
+            volumes.known.send_if_modified(|known| !std::mem::replace(&mut known.has_reported_copies, true));
+        }
         tokio::select! {
             _ = changes.changed() => {}
             () = volumes.copies_changed.notified() => {}
@@ -63,7 +70,8 @@ fn follow(context: &Context, work: &VolumeWork, orders: &CopyWork) -> Result<(),
     if store.check_disk().is_err() {
         return Ok(());
     }
-    let mut result: Result<(), Box<dyn Error>> = Ok(());
+    let mut result: Result<(), Box<dyn Error>> =
+        store.volumes().into_iter().try_for_each(|id| store.finish_removal(id)).map_err(Into::into);
     for (key, generation) in &orders.replaced {
         result = records.mark_replaced(*key, *generation).map_err(Into::into).and(result);
     }

@@ -70,7 +70,7 @@ struct Known {
     is_confirmed: bool,
     /// The index of the state that `volumes` are from.
     index: u64,
-    /// Whether the node has tried to report its copies since its start.
+    /// Whether the node has reported its copies since its start, or the servers do not take the report.
     has_reported_copies: bool,
     /// For the directories that pannier does not store itself.
     protection: Protection,
@@ -94,15 +94,16 @@ impl Persisted for StoredVolumes {
 impl NodeVolumes {
     /// Without a readable file, tasks with volumes wait for the servers.
     pub fn load(config: &NodeConfig) -> Self {
-        if let Err(error) = config.volume_store().open() {
-            tracing::warn!(%error, "cannot open the directory of the volumes");
-        }
         let file = config.client_dir().join(FILE);
         let stored = fs::read(&file).ok().and_then(|bytes| {
             let read = pannier_codec::decode::<StoredVolumes>(&bytes);
             read.inspect_err(|error| tracing::warn!(%error, "cannot read the stored list of volumes")).ok()
         });
         let (volumes, records) = (stored.map(|stored| stored.0).unwrap_or_default(), Arc::new(Records::new(config)));
+        let has_data = volumes.iter().any(|volume| *volume.plugin == *MKDIR_PLUGIN && volume.path().is_some());
+        if let Err(error) = config.volume_store().open(has_data) {
+            tracing::warn!(%error, "cannot open the directory of the volumes");
+        }
         Self {
             file,
             known: watch::Sender::new(Known { protection: protect(&volumes, &records), volumes, ..Known::default() }),
@@ -153,7 +154,7 @@ impl NodeVolumes {
 /// A restored state may lack a registered volume, so the records count, too.
 fn protect(volumes: &[Arc<Volume>], records: &Records) -> Protection {
     let all = volumes.iter().cloned().chain(records.external().into_iter().map(|record| record.volume));
-    Protection::new(all.filter_map(|volume| volume.registered_path.as_deref().map(PathBuf::from)))
+    Protection::new(all.filter_map(|volume| Some(PathBuf::from(&**volume.path().unwrap_or(volume.registered_path.as_ref()?)))))
 }
 
 /// Writes the record of a volume's copy, if this node has its data and agrees with the row. Returns whether it did. Blocks.
@@ -195,6 +196,23 @@ pub async fn fingerprint(config: &NodeConfig, node: &mut Node) {
 
 /// The worker. It must be cancelled before the runners are detached: a task without a runner would not count as a user of its volumes.
 pub async fn run(shared: Arc<Shared>) {
+    tokio::join!(examine_configured(Arc::clone(&shared)), work(shared));
+}
+
+/// Records the disks of the configured host volumes, whose tasks may run already. Nothing waits for this: a remote file system may hang.
+async fn examine_configured(shared: Arc<Shared>) -> Option<Protection> {
+    shared.config.host_volumes.first_key_value()?;
+    let examined = blocking::run(move || {
+        let volumes = &shared.config.host_volumes;
+        for error in volumes.keys().filter_map(|name| verify::configured(&shared.config, name).err()) {
+            tracing::warn!(%error, "a host volume cannot be used");
+        }
+        Protection::new(volumes.values().map(|volume| verify::real_path(PathBuf::from(&*volume.path))))
+    });
+    examined.await.ok()
+}
+
+async fn work(shared: Arc<Shared>) {
     let store = shared.config.volume_store();
     let mut work = shared.volumes.work.subscribe();
     if shared.volumes.known.borrow().volumes.is_empty()

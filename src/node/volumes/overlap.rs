@@ -67,6 +67,6 @@ impl Known {
 }
 
 /// A restored volume has an empty path until its node has reported one.
-fn overlap(one: &Path, other: &Path) -> bool {
+pub(super) fn overlap(one: &Path, other: &Path) -> bool {
     other.is_absolute() && (one.starts_with(other) || other.starts_with(one))
 }

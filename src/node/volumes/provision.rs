@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::overlap::{is_external, is_purging};
+use super::overlap::{is_external, is_purging, overlap};
 use super::verify::{identity_record, real_path};
 use super::{Context, on_disk};
 use pannier_isolation::disk_quota::Project;
@@ -184,7 +184,8 @@ impl Provisioner {
             // A plugin cleans up itself when it fails to make a volume.
             if let Some(path) = volume.path().filter(|_| is_external(volume)) {
                 let is_needed = self.context.shared.volumes.known.borrow().is_needed(volume, Path::new(&**path));
-                if is_needed {
+                let (checking, path_now) = (Arc::clone(&context), PathBuf::from(&**path));
+                if is_needed || on_disk(move || has_unknown_owner(&checking, &path_now)).await? {
                     tracing::warn!(id = %volume.id, %path, "the directory of a deleted volume stays, because another volume uses it");
                 } else {
                     self.context.shared.config.volume_plugins().delete(volume, path).await?;
@@ -205,6 +206,14 @@ impl Provisioner {
         let purged = purged.await.inspect_err(|error| tracing::warn!(id = %volume.id, %error, "cannot remove a deleted volume"));
         purged.is_ok().then_some(VolumeReport::Purged(volume.id))
     }
+}
+
+/// Whether a volume that the state lacks has data at a plugin's `path`. Fails while the disk of the volumes is missing.
+fn has_unknown_owner(context: &Context, path: &Path) -> Result<bool, VolumeError> {
+    context.store.check_disk()?;
+    let volumes = &context.shared.volumes;
+    let mut unknown = volumes.records.external().into_iter().map(|record| record.volume).filter(|other| volumes.volume(other.id).is_none());
+    Ok(unknown.any(|other| other.path().is_some_and(|theirs| overlap(path, Path::new(&**theirs)))))
 }
 
 /// Refuses an order that was given without knowledge of this node's newer data.

@@ -100,7 +100,10 @@ impl Controller for VolumeConflicts {
         self.volumes.mark_unchanged();
         self.copies.mark_unchanged();
         let (state, now) = (server.store().load(), Timestamp::now());
-        let gone = state.objects::<NodeCopies>().filter(|list| state.node(list.node).is_none() && !state.has_current_copies(list.node));
+        // What was discarded must stay so if the node returns.
+        let gone = state
+            .objects::<NodeCopies>()
+            .filter(|list| list.discarded.is_empty() && state.node(list.node).is_none() && !state.has_current_copies(list.node));
         let removals = gone.map(|list| Write::<NodeCopies>::delete(list.node).if_index(Some(list.modify_index)).into());
         let commands: Vec<Command> = state.volumes().filter_map(|volume| hold(&state, volume, now)).chain(removals).collect();
         let mut result = Ok(());

@@ -3,6 +3,7 @@
 pub mod backups;
 mod copies;
 mod grace;
+pub(super) mod interrupted;
 pub mod moves;
 mod purger;
 #[cfg(test)]

@@ -90,10 +90,12 @@ impl Kept {
     }
 
     fn expire(&self, state: &State, list: &NodeCopies) -> Option<Command> {
-        let is_over = |listed| period_of(listed).is_some_and(|(key, retired_at)| self.retired.is_over(key, retired_at));
-        let due = ListedCopy::all_of(list).filter(|listed| is_over(*listed) && state.is_expendable(*listed));
-        let added: Vec<Text> = due.map(|listed| listed.copy.path.clone()).filter(|path| !list.expired.contains(path)).collect();
-        let changed = (!added.is_empty()).then(|| NodeCopies { expired: [&list.expired[..], &added].concat(), ..list.clone() })?;
+        let is_over = |listed: ListedCopy<'_>| period_of(listed).is_some_and(|(key, retired_at)| self.retired.is_over(key, retired_at));
+        // The order is withdrawn if the copy is needed again before its node has removed it.
+        let is_due =
+            |listed: &ListedCopy<'_>| (is_over(*listed) || list.expired.contains(&listed.copy.path)) && state.is_expendable(*listed);
+        let expired: Vec<Text> = ListedCopy::all_of(list).filter(is_due).map(|listed| listed.copy.path.clone()).collect();
+        let changed = (expired != list.expired).then(|| NodeCopies { expired, ..list.clone() })?;
         Some(Write::put(changed).if_index(Some(list.modify_index)).into())
     }
 }

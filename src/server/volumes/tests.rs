@@ -42,7 +42,9 @@ async fn pass_a_day(state: &mut State) {
         assert_eq!(kept.due(state, NOW), []);
         tokio::time::advance(RECOVERABLE_FOR / 2).await;
     }
-    kept.due(state, NOW).into_iter().for_each(|command| _ = state.must(command));
+    for command in kept.due(state, NOW) {
+        state.must(command);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -48,11 +48,14 @@ pub fn make_writable(directory: &File, name: &OsStr) -> io::Result<()> {
     if is_root() { Ok(()) } else { Ok(chmodat(directory, name, Mode::RWXU, AtFlags::empty())?) }
 }
 
-/// Removes an entry with everything below it, if it exists.
+/// Removes an entry with everything below it, if it exists. Like `util::removal`, it enters no mount; unlike that, it needs no path.
 pub fn remove(directory: &File, name: &OsStr) -> io::Result<()> {
     match unlinkat(directory, name, AtFlags::empty()) {
         Ok(()) | Err(Errno::NOENT) => Ok(()),
         Err(Errno::ISDIR) => {
+            if let result @ (Ok(()) | Err(Errno::BUSY)) = unlinkat(directory, name, AtFlags::REMOVEDIR) {
+                return Ok(result?);
+            }
             make_writable(directory, name)?;
             let below = open(directory, name, OFlags::DIRECTORY)?;
             names(&below)?.iter().try_for_each(|name| remove(&below, name))?;

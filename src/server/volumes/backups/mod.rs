@@ -5,7 +5,7 @@
 
 mod cluster;
 mod controller;
-mod decision;
+pub(super) mod decision;
 mod node_choice;
 mod requests;
 mod secrets;

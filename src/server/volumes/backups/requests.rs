@@ -118,11 +118,7 @@ fn restore(server: &Server, state: &State, request: RestoreVolume, now: Timestam
     if replaced.is_none() {
         (volume.node, row.awaits_restore) = (node, true);
     }
-    // After the loss of all servers, a node that has not joined may have a higher generation than anybody knows. The time keeps the
-    // restored copy ahead of it, so that the return of that node stops nothing.
-    let is_unreported = replaced.is_some() && state.copies_of_volume(volume.id).next().is_none();
-    let least = if is_unreported { i32::try_from(now.seconds() / 2).unwrap_or(i32::MAX).unsigned_abs() } else { 0 };
-    let copy = state.last_generation(&volume).max(least).checked_add(1).ok_or_else(|| invalid("there is no number left for a copy"))?;
+    let copy = state.last_generation(&volume).checked_add(1).ok_or_else(|| invalid("there is no number left for a copy"))?;
     let task = BackupTask::Restore { snapshot, copy };
     row.run = Some(BackupRun { started_at: now, node: Some(node), policy, repository, task, progress: BackupProgress::default() });
     Ok((row, volume))

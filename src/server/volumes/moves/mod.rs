@@ -3,7 +3,7 @@
 //! Each step is one write of the move and its volumes, with check-and-set on all of them. `start` and `decision` are pure; this file
 //! proposes what they return.
 
-mod decision;
+pub(super) mod decision;
 pub(super) mod start;
 #[cfg(test)]
 mod tests;
