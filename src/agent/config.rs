@@ -190,6 +190,8 @@ pub struct ClusterSection {
     /// Servers to join, `host` or `host:port`: those in all blocks of the files, and those in flags.
     pub join: Vec<String>,
     pub join_token: Option<JoinTokenText>,
+    /// The id of the configured token if it is for the cluster that `operator recover` has replaced.
+    pub outdated_token: Option<u128>,
     /// The addresses in this server's certificate; empty if the data directory belongs to no cluster.
     pub known_by: Vec<IpAddr>,
 }

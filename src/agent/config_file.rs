@@ -65,6 +65,10 @@ pub fn load(args: &AgentArgs) -> Result<AgentConfig, AgentError> {
             return Err(AgentError::Configuration(vec![problem]));
         }
         let disabled = DisabledRoles { server: !with_all_roles.server.enabled, client: !with_all_roles.client.enabled };
+        if disabled.server && !config.server.enabled && data_dir.join(crate::cluster::recovery::FETCHED_STATE).exists() {
+            let problem = "`operator recover` has made this machine a server: remove `enabled = false` from its `server` block";
+            return Err(AgentError::Configuration(vec![problem.to_owned()]));
+        }
         roles::restore(&mut config, args, disabled, &data_dir);
         let credentials = Credentials::load(&data_dir.join("server/tls")).ok().flatten();
         config.cluster.known_by = credentials.map_or_else(Vec::new, |credentials| pannier_tls::addresses(&credentials.certificate));

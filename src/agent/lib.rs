@@ -93,7 +93,8 @@ pub enum AgentError {
     Join(String),
     #[error(
         "this machine is a clone: another one was found running with its identity, so this one runs nothing. To make it a new member, run \
-         `pannier node reset-identity -token TOKEN` here. If the other one is gone for good, run `pannier node reset-identity -keep`"
+         `pannier node reset-identity -token TOKEN` here. If this one is the original, or replaces it, switch the other one off for \
+         good, and run `pannier node reset-identity -keep`"
     )]
     Cloned,
     #[error("{0}")]

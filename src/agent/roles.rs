@@ -8,10 +8,14 @@ use super::cluster::recovery::FETCHED_STATE;
 use super::config::AgentConfig;
 use pannier_cli::AgentArgs;
 use pannier_model::security::Role;
+use pannier_util::atomic_file::{self, Durability, Mode};
 
 /// Exists while the node runs because of `-client`. The node's other files do not tell this from a role that was removed from the
 /// configuration on purpose.
 const CLIENT_FLAG: &str = "client/enabled-by-flag";
+
+/// The id of the token with which this machine had joined before a recovery made it a server. Its command line may still have it.
+const OUTDATED_TOKEN: &str = "server/outdated-token";
 
 /// The roles that the configuration files set to `enabled = false`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -23,10 +27,13 @@ pub struct DisabledRoles {
 /// Adds the remembered roles to those that files and flags enable.
 pub fn restore(config: &mut AgentConfig, args: &AgentArgs, disabled: DisabledRoles, data_dir: &Path) {
     let exists = |name: &str| data_dir.join(name).exists();
+    let is_outdated = |id: u128| fs::read_to_string(data_dir.join(OUTDATED_TOKEN)).is_ok_and(|text| text == id.to_string());
+    config.cluster.outdated_token =
+        config.cluster.join_token.take_if(|token| exists(FETCHED_STATE) || is_outdated(token.id)).map(|token| token.id);
     if exists(FETCHED_STATE) {
         // The configuration may still name the lost servers.
         config.cluster.join.clear();
-        (config.cluster.bootstrap, config.cluster.join_token, config.server.bootstrap_expect) = (true, None, 1);
+        (config.cluster.bootstrap, config.server.bootstrap_expect) = (true, 1);
     }
     let is_server = exists("server/tls/node.pem") || (exists("server/tls/alone-seal.key") && config.cluster.join.is_empty());
     if !config.server.enabled && !config.client.enabled {
@@ -44,6 +51,9 @@ pub fn restore(config: &mut AgentConfig, args: &AgentArgs, disabled: DisabledRol
 
 /// Records what [`restore`] needs at the next start.
 pub fn record(config: &AgentConfig, data_dir: &Path) -> io::Result<()> {
+    if let Some(id) = config.cluster.outdated_token.filter(|_| data_dir.join(FETCHED_STATE).exists()) {
+        atomic_file::write(&data_dir.join(OUTDATED_TOKEN), id.to_string().as_bytes(), Mode::Default, Durability::Synced)?;
+    }
     let path = data_dir.join(CLIENT_FLAG);
     match (config.client_by_flag, path.exists()) {
         (true, false) => File::create(path)?.sync_all(),

@@ -60,11 +60,16 @@ pub fn source_for_start(call: &Call, job: &Job, submission: &JobSubmission) -> O
     meta_notation::add(&mut value).then(|| format!("{value:#}"))
 }
 
+/// Whether the job has fields that Nomad's clients do not know.
+pub fn has_own_fields(job: &Job) -> bool {
+    meta_notation::add(&mut to_value(job))
+}
+
 /// The warning for a client that has read pannier's own fields from the JSON in `source`, and has sent none of them.
 pub fn dropped_fields(source: &str, job: &Job) -> Option<String> {
     let mut written: Value = serde_json::from_str(source).ok()?;
     let mut written = written.get_mut("Job").map(Value::take).unwrap_or(written);
-    (meta_notation::add(&mut written) && !meta_notation::add(&mut to_value(job))).then(|| {
+    (meta_notation::add(&mut written) && !has_own_fields(job)).then(|| {
         "the job's source has fields that only pannier knows, and your client has dropped them: \
          convert the file with `pannier job run -output -json FILE`, which copies them to `meta`"
             .to_owned()

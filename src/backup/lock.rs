@@ -90,7 +90,8 @@ impl LockFile {
             }
             Pid::from_raw(self.pid.max(0)).is_some_and(|pid| test_kill_process(pid) == Err(Errno::SRCH))
         };
-        let is_superseded = self.pannier_writer && own.pannier_writer && self.pannier_process != own.pannier_process;
+        // A prune is the end of a backup, so a lock that it finds belongs to a later one.
+        let is_superseded = self.pannier_writer && own.pannier_writer && !own.exclusive && self.pannier_process != own.pannier_process;
         is_superseded || self.age() > EXPIRY || (self.hostname == own.hostname && has_ended())
     }
 }

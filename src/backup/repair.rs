@@ -37,8 +37,17 @@ struct Corrections {
 impl Repository {
     /// Reads all data. Afterwards the index names exactly the blobs that are intact.
     pub fn repair(&self, progress: &Progress) -> Result<()> {
+        self.correct_index(PackCheck::Content, progress)
+    }
+
+    /// Like [`Self::repair`], but does not read the packs that have their indexed size.
+    pub fn repair_index(&self, progress: &Progress) -> Result<()> {
+        self.correct_index(PackCheck::Size, progress)
+    }
+
+    fn correct_index(&self, check: PackCheck, progress: &Progress) -> Result<()> {
         let lock = self.lock(Access::Shared)?;
-        let Corrections { wrong_files, mut unindexed, damaged } = self.corrections(PackCheck::Content, progress)?;
+        let Corrections { wrong_files, mut unindexed, damaged } = self.corrections(check, progress)?;
         for pack in damaged {
             progress.check()?;
             unindexed.extend(self.salvage(pack)?);

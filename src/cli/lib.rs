@@ -90,7 +90,7 @@ pub use bundle::BundleImages;
 pub use doctor::DoctorArgs;
 use exit::{Exit, Outcome};
 use job::validate::CheckDrivers;
-pub use pannier_installer::{DATA_DIR_ID, FATAL_PREFIX, SETTINGS as INSTALL_SETTINGS};
+pub use pannier_installer::{CONFIG_DIR, DATA_DIR_ID, FATAL_PREFIX, SETTINGS as INSTALL_SETTINGS};
 use stopped_agent::Repairs;
 
 /// A cluster scheduler in one binary, in the style of Nomad

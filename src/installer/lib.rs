@@ -7,6 +7,7 @@ mod config_files;
 mod error;
 mod installed;
 mod machine;
+mod mounts;
 mod nomad_link;
 mod plan;
 mod resolver;
@@ -21,7 +22,7 @@ use std::time::Duration;
 
 pub use error::InstallError;
 pub use installed::InstalledService;
-pub use plan::{DATA_DIR_ID, SETTINGS};
+pub use plan::{CONFIG_DIR, DATA_DIR_ID, SETTINGS};
 pub use service::FATAL_PREFIX;
 pub use settings::Settings;
 pub use subnet::{Subnet, SubnetError};

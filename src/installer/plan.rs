@@ -139,7 +139,10 @@ pub fn install(options: &InstallOptions, machine: &Machine) -> Result<Vec<Step>,
     ];
     steps.extend(files);
     steps.extend(first_start);
-    steps.extend((machine.manager == Manager::Systemd).then(|| required_mounts(&config)));
+    steps.extend(
+        (machine.manager == Manager::Systemd)
+            .then(|| Step::file(MOUNTS, format!("# {MARK}.\n{}", crate::mounts::unit_section(&config)), 0o644)),
+    );
     if !machine.is_packaged {
         let program = machine.installed_program();
         steps.push(Step::Directory { path: machine.bin_dir.clone(), mode: 0o755 });
@@ -167,17 +170,6 @@ fn config_with(machine: &Machine, files: &[Step]) -> ConfigFiles {
         }
     }
     config
-}
-
-/// systemd waits for a mount with `nofail` only in units that name it.
-fn required_mounts(config: &ConfigFiles) -> Step {
-    let mut text = format!("# {MARK}.\n[Unit]\n");
-    for path in std::iter::once(config.data_dir()).chain(config.volume_dirs()).filter(|path| path.is_absolute()) {
-        let path = path.to_string_lossy().replace('%', "%%");
-        let needs_quotes = path.contains(|c: char| c.is_whitespace() || "\"'\\".contains(c));
-        text += &if needs_quotes { format!("RequiresMountsFor={path:?}\n") } else { format!("RequiresMountsFor={path}\n") };
-    }
-    Step::file(MOUNTS, text, 0o644)
 }
 
 /// Whether it is certain that the agent cannot join. Configuration files may form a cluster without a token, and another data directory may
@@ -348,16 +340,6 @@ mod tests {
         };
         assert!(warns("server/tls/node.pem", true) && warns("client/tls/node.pem", true));
         assert!(!warns("server/tls/node.pem", false) && !warns("server/tls/alone-seal.key", true));
-    }
-
-    #[test]
-    fn the_service_waits_for_the_disks_of_data_and_volumes() {
-        let mut config = ConfigFiles::default();
-        let text = "data_dir = \"/mnt/a\"\nclient {\n host_volumes_dir = \"/mnt/b\"\n host_volume \"c\" {\n path = \"/mnt/5% c\"\n }\n}";
-        config.add(Path::new("local.hcl"), text.as_bytes());
-        let Step::File { content, .. } = required_mounts(&config) else { panic!("no file") };
-        let unit = String::from_utf8(content).unwrap();
-        assert!(["/mnt/a", "/mnt/b", "\"/mnt/5%% c\""].iter().all(|path| unit.contains(&format!("RequiresMountsFor={path}\n"))), "{unit}");
     }
 
     #[tokio::test]

@@ -37,6 +37,7 @@ struct Holder {
     /// Its last heartbeat. Without one, the beginning of this leadership.
     silent_since: Instant,
     interval: Duration,
+    ttl: Duration,
     has_same_address: bool,
 }
 
@@ -45,8 +46,8 @@ impl Clones {
         let key = (claim.identity, claim.boot);
         self.contests.retain(|_, contest| now - contest.began < MEMORY);
         // Two machines have the same address only behind different routers, so a reboot is much more likely then.
-        let missed_heartbeats = if holder.has_same_address { 1 } else { 2 };
-        if now - holder.silent_since >= (holder.interval + MARGIN) * missed_heartbeats {
+        let allowed_silence = if holder.has_same_address { holder.interval + MARGIN } else { holder.ttl };
+        if now - holder.silent_since >= allowed_silence {
             self.contests.remove(&key);
             return Ok(());
         }
@@ -77,7 +78,12 @@ impl Server {
             let pace = heartbeats.pace();
             // The node must not count as down because of this check.
             heartbeats.wait_until(node.id, now + pace.ttl);
-            Holder { silent_since: heartbeats.silent_since(node.id).unwrap_or(now), interval: pace.interval, has_same_address }
+            Holder {
+                silent_since: heartbeats.silent_since(node.id).unwrap_or(now),
+                interval: pace.interval,
+                ttl: pace.ttl,
+                has_same_address,
+            }
         });
         self.clones().judge(claim, holder, now)
     }
@@ -122,14 +128,22 @@ mod tests {
         let at = |time| start + Duration::from_millis(time);
         let ask = |now: u64| {
             let silent_since = at(*heartbeats.iter().rfind(|time| **time <= now).unwrap());
-            (clones.judge(&claim, Holder { silent_since, interval: Duration::from_secs(1), has_same_address }, at(now)), now - 10_000)
+            (
+                clones.judge(
+                    &claim,
+                    Holder { silent_since, interval: Duration::from_secs(1), ttl: Duration::from_secs(10), has_same_address },
+                    at(now),
+                ),
+                now - 10_000,
+            )
         };
         (10_000..20_000).step_by(100).map(ask).find(|(verdict, _)| *verdict != Err(LinkError::Contested)).unwrap()
     }
 
     #[test]
     fn only_heartbeats_that_go_on_prove_a_clone() {
-        assert_eq!(verdict(&[7_000], false), (Ok(()), 0), "a reboot of three seconds");
+        assert_eq!(verdict(&[7_000], false), (Ok(()), 7_000), "a quick reboot with another address");
+        assert_eq!(verdict(&[6_000, 14_000, 15_000], false), (Err(LinkError::Cloned), 5_000), "the original was paused for the copy");
         assert_eq!(verdict(&[9_000], true), (Ok(()), 500));
         assert_eq!(verdict(&[9_000, 10_100, 10_200], true), (Ok(()), 1_700), "delayed heartbeats");
         assert_eq!(verdict(&[9_500, 10_500, 11_500], true), (Err(LinkError::Cloned), 1_500));

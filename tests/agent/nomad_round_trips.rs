@@ -160,6 +160,10 @@ fn round_trips_change_nothing_and_removals_work() {
     assert!(!read().to_string().contains("9/saved"));
 
     let without_notation = first.to_string().replace(meta_notation::KEY, "other");
+    agent.run_job(&first.to_string());
+    assert!(nomad(&agent, "job run -detach -json", &without_notation, 1).contains("your client has dropped them"));
+    assert!(read().to_string().contains("9/saved"));
+    nomad(&agent, "job stop -detach -purge shop", "", 0);
     assert!(nomad(&agent, "job run -detach -json", &without_notation, 0).contains("your client has dropped them"));
 }
 

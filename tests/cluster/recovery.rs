@@ -82,6 +82,31 @@ fn instances_reach_each_other_at_each_step_of_a_recovery_from_a_backup() {
 }
 
 #[test]
+fn a_node_becomes_the_server_only_when_its_own_is_gone_and_stays_one_with_its_old_flags() {
+    let Some(mut cluster) = Cluster::new("promoted", &["s1", "c1"]) else { return };
+    cluster.bootstrap("s1");
+    cluster.rejoin_at("s1", "c1", &cluster.join_token("client", &[]));
+    cluster.run_job("web", 1);
+    cluster.wait("the job to run", |cluster| cluster.running("web").len() == 1);
+    let (kept, tasks) = (tempfile::tempdir().unwrap(), cluster.agent("c1").task_pids());
+    let [state, key] = ["state", "key"].map(|name| kept.path().join(name).to_str().unwrap().to_owned());
+    cluster.cli("s1", &["operator", "snapshot", "save", &state]);
+    fs::copy(cluster.agent("s1").data_dir().join("server/tls/seal.key"), &key).unwrap();
+    let (data_dir, token) = (cluster.agent("c1").data_dir(), cluster.join_token("client", &[]));
+    let command = recover(&data_dir, &["-seal-key", &key, &state]);
+    cluster.kill("c1");
+    assert!(cluster.cli_refused("c1", &command).contains("still runs"));
+    cluster.kill("s1");
+    cluster.cli("c1", &command);
+    for _ in ["the first start", "a restart"] {
+        cluster.launch("c1", &["-join", "127.0.0.1:1", "-token", &token]);
+        cluster.wait("the job", |cluster| cluster.agent("c1").try_get("/v1/job/web").is_some_and(|(status, _)| status == 200));
+        assert_eq!(cluster.agent("c1").task_pids(), tasks);
+        cluster.kill("c1");
+    }
+}
+
+#[test]
 fn an_installed_agent_does_not_start_without_its_data_disk() {
     let Some(mut cluster) = Cluster::new("data-disk", &["s1"]) else { return };
     let (data_dir, [config, disk]) = (cluster.agent("s1").data_dir(), ["etc", "disk"].map(|name| cluster.agent("s1").dir().join(name)));

@@ -5,7 +5,7 @@
 //! operator decides: otherwise it would take over with outdated data at the original's next reboot.
 
 use std::fs;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -129,7 +129,8 @@ pub fn addresses_of(servers: &[Channel]) -> Vec<String> {
 
 /// The addresses in a server's certificate that this machine does not have.
 pub fn former_addresses(known_by: &[IpAddr], port: u16) -> Vec<String> {
-    let foreign = known_by.iter().filter(|ip| !ip.is_loopback() && UdpSocket::bind((**ip, 0)).is_err());
+    let own = pannier_util::interfaces::list().unwrap_or_default();
+    let foreign = known_by.iter().filter(|ip| !ip.is_loopback() && own.iter().all(|interface| interface.ip() != **ip));
     foreign.map(|ip| SocketAddr::new(*ip, port).to_string()).collect()
 }
 

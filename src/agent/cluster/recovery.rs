@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use super::messages::{PEER_STATUS, PeerStatus};
+use super::messages::{PEER_STATUS, PeerStatus, SERVERS};
+use super::start::{SERVERS_FILE, remembered};
 use super::trust::TrustDirectory;
 use crate::AgentError;
 use crate::data_dir::{failed_in, make_private, set_aside};
+use crate::data_disk::DataDisk;
 use pannier_cli::stopped_agent::StateBackup;
 use pannier_model::security::Identity;
 use pannier_raft::{OpenedLog, Raft, RaftConfig, RaftError, ServerMember};
@@ -27,6 +29,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Makes this server the only one of its cluster. Returns the names of the others.
 pub async fn continue_alone(data_dir: &Path) -> Result<Vec<String>, AgentError> {
+    check_disk(data_dir)?;
     let no_server = || AgentError::DataDirectory {
         path: data_dir.to_owned(),
         reason: "it has no server of a cluster. Run this on a surviving server, or name the backups: `pannier operator recover TARGET`"
@@ -79,9 +82,30 @@ async fn check_majority_is_lost(own: u64, members: &[ServerMember], tls: &TlsCon
     Ok(())
 }
 
+/// The state on a disk that is only unmounted is newer than any backup.
+fn check_disk(data_dir: &Path) -> Result<(), AgentError> {
+    DataDisk::of_installation(&[pannier_cli::CONFIG_DIR.into()], data_dir).map_or(Ok(()), |disk| disk.check())
+}
+
+/// A node that became a server beside a running one would split its cluster.
+async fn check_servers_are_lost(data_dir: &Path) -> Result<(), AgentError> {
+    let Ok(Some(credentials)) = TrustDirectory::new(data_dir, "client").credentials() else { return Ok(()) };
+    let (tls, servers) = (TlsContext::new(credentials)?, remembered(&data_dir.join(SERVERS_FILE)));
+    let ask = async |address: &String| Channel::new(address, tls.clone(), None).call::<_, Vec<String>>(SERVERS, (), PROBE_TIMEOUT).await;
+    match servers.iter().zip(join_all(servers.iter().map(ask)).await).find(|(_, response)| response.is_ok()) {
+        Some((address, _)) => Err(AgentError::System(format!(
+            "this node's server at {address} still runs. If it has no leader, run `pannier operator recover` there. To use the backup \
+             instead, stop that server first"
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// Stores a backup for the next start. A node on this machine keeps its id and its tasks. Returns where the earlier state was moved to.
 pub async fn prepare(data_dir: &Path, backup: &StateBackup) -> Result<Option<PathBuf>, AgentError> {
     let (failed, directory) = (failed_in(data_dir), data_dir.join("server"));
+    check_disk(data_dir)?;
+    check_servers_are_lost(data_dir).await?;
     let key = SealKey::from_bytes(&backup.seal_key)?;
     if !opens_variables(&key, &backup.state).map_err(|error| AgentError::System(error.to_string()))? {
         return Err(AgentError::System(

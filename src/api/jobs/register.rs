@@ -32,7 +32,13 @@ async fn accept(call: &Call, request: JobRegisterRequest, id: Option<&str>) -> H
     }
     let mut warnings = parsed.warnings;
     let foreign = request.submission.as_ref().filter(|_| !is_own_client(&call.headers));
-    warnings.extend(foreign.and_then(|submission| job_json::dropped_fields(&submission.source, &parsed.job)));
+    if let Some(dropped) = foreign.and_then(|submission| job_json::dropped_fields(&submission.source, &parsed.job)) {
+        // The running job would lose what its source still has, such as a route or a backup.
+        if call.api.server.store().load().job(&parsed.job.key).is_some_and(|job| job_json::has_own_fields(job)) {
+            return Err(ApiError::bad_request(dropped));
+        }
+        warnings.push(dropped);
+    }
     let submission = request.submission.filter(|submission| {
         let fits = submission.source.len() + submission.variables.len() <= MAX_SUBMISSION;
         if !fits {

@@ -155,7 +155,8 @@ impl BackupStatus {
     pub fn left_copy_note(&self) -> Option<String> {
         let LeftCopy { node_name, path, .. } = self.left_copy.as_ref()?;
         Some(format!(
-            "The data from before the restore stays in {path} on {node_name}. No task uses it; remove it when you do not need it."
+            "The data from before the restore stays in {path} on {node_name}. No task uses it. `pannier volume copies` lists \
+             it, and `pannier volume discard` removes it."
         ))
     }
 

@@ -67,6 +67,14 @@ fn only_stale_locks_are_removed() {
 }
 
 #[test]
+fn prune_leaves_the_lock_of_a_later_backup() {
+    let repository = &Fixture::new().repository;
+    let file = LockFile { hostname: "elsewhere".to_owned(), pannier_process: 1, ..LockFile::new(Access::Shared) };
+    repository.store.save(Kind::Lock, repository.key.encrypt(&json(&file))).unwrap();
+    assert!(matches!(repository.prune(TAG, &LAST, &Progress::default()), Err(BackupError::Locked { .. })));
+}
+
+#[test]
 fn backup_whose_lock_was_removed_is_not_committed() {
     let fixture = Fixture::new();
     let mut backup = fixture.begin();

@@ -10,6 +10,7 @@ use crate::table::{Cell, Table};
 use crate::{nomad, time};
 use pannier_api::types::job::JobListStub;
 use pannier_api::types::status::{ConditionStatus, JobStatus, MemberStatus, NodeStatus};
+use pannier_model::condition::ConditionKind;
 use pannier_util::clock::Timestamp;
 
 /// Maximum number of jobs, and of nodes, whose problems are shown above the job list.
@@ -25,9 +26,14 @@ pub async fn render(session: &Session, jobs: &[JobListStub]) -> String {
         return table;
     }
     let backups = crate::backups::overview(&session.client, "", crate::backups::Reminder::Shown, session.style);
-    let (servers, nodes, of_jobs, backups) =
-        tokio::join!(server_problems(session), node_problems(session), problems_of(session, jobs), backups);
-    let problems = [servers, nodes, of_jobs].into_iter().filter(|text| !text.is_empty());
+    let (servers, nodes, data, of_jobs, backups) = tokio::join!(
+        server_problems(session),
+        node_problems(session),
+        Box::pin(data_problems(session)),
+        problems_of(session, jobs),
+        backups
+    );
+    let problems = [servers, nodes, data, of_jobs].into_iter().filter(|text| !text.is_empty());
     let problems = problems.collect::<Vec<_>>().join("\n");
     let heading = session.style.bold("Problems");
     let table = if backups.is_empty() { table } else { format!("{table}\n{backups}") };
@@ -64,6 +70,21 @@ async fn node_problems(session: &Session) -> String {
         format!("{}\n  pannier node status {}", session.style.paint(Paint::Bad, &line), short(&node.id))
     });
     lines.collect::<Vec<_>>().join("\n")
+}
+
+/// The conditions that put data at risk. They matter even while no job fails.
+async fn data_problems(session: &Session) -> String {
+    let kinds = [ConditionKind::VolumeConflict, ConditionKind::VolumeUnavailable, ConditionKind::NodeCloned].map(ConditionKind::name);
+    // Jobs are listed even if conditions cannot be.
+    let conditions = session.client.conditions().await.unwrap_or_default();
+    let mut found = conditions.iter().filter(|condition| kinds.contains(&condition.kind.as_str()) && !condition.minor);
+    let mut lines = Vec::new();
+    for condition in found.by_ref().take(MAX_LISTED) {
+        lines.push(session.style.paint(Paint::Bad, &printable(&condition.title)));
+        lines.extend([&condition.cause].into_iter().chain(&condition.commands).map(|line| format!("  {}", printable(line))));
+    }
+    lines.extend(found.next().map(|_| "`pannier alert list` shows more of these".to_owned()));
+    lines.join("\n")
 }
 
 /// The jobs whose problems still matter. Of the runs that have ended, that is the newest one of each job that is not stopped.

@@ -101,6 +101,10 @@ impl RecoverArgs {
                 bail!("this machine has a server's state, which may be newer. To use that, leave out the source; to replace it, add -yes");
             }
         }
+        let question = "Take this node out of its cluster, and make it the server of a new one?";
+        if !self.yes && data_dir.join("client/tls").exists() && stdin::ask(question).await? == Some(false) {
+            bail!("nothing was changed");
+        }
         let (moved_to, agent_started) = self.agent.while_stopped((repairs.prepare_recovery)(data_dir, &backup)).await?;
         Ok(Recovery { backup_time: Some(created), moved_to, agent_started, ..Recovery::default() })
     }

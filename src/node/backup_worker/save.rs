@@ -46,9 +46,16 @@ impl Save<'_> {
         // It counts only when it is known to be complete.
         let written = self.outcome.snapshot.take();
         self.link.step(BackupStep::Verifying);
-        self.repository.repair(&self.link.progress)?;
+        let (repository, progress) = (self.repository, &self.link.progress);
+        let is_complete = |id: &str| repository.check_snapshot(id, progress).is_ok();
+        // The damage of an older backup can last for months. Reading all data each time would not repair it.
+        if !self.task.verify && written.as_ref().is_some_and(|snapshot| is_complete(&snapshot.id)) {
+            repository.repair_index(progress)?;
+        } else {
+            repository.repair(progress)?;
+        }
         self.is_repaired = true;
-        self.outcome.snapshot = written.filter(|snapshot| self.repository.check_snapshot(&snapshot.id, &self.link.progress).is_ok());
+        self.outcome.snapshot = written.filter(|snapshot| is_complete(&snapshot.id));
         if self.outcome.snapshot.is_none() {
             self.write_snapshot()?;
         }
