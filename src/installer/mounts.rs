@@ -17,6 +17,9 @@ pub fn unit_section(config: &ConfigFiles) -> String {
     // `WantsMountsFor=` needs systemd 256. An order after a unit that does not exist has no effect.
     let mut units = BTreeSet::new();
     for directory in config.volume_dirs() {
+        if directory.starts_with(config.data_dir().join("client")) {
+            continue;
+        }
         units.extend(directory.ancestors().filter_map(mount_unit));
     }
     text.extend(units.iter().map(|unit| format!("After={unit}\n")));

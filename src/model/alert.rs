@@ -127,6 +127,15 @@ pub struct Silence {
     pub modify_index: u64,
 }
 
+impl Silence {
+    pub const LONGEST: Duration = Duration::from_secs(366 * 24 * 3600);
+
+    /// One that would last longer than any silence may was added under a wrong clock.
+    pub fn is_active(&self, now: Timestamp) -> bool {
+        now < self.until && !(self.until - Self::LONGEST).is_ahead_of(now)
+    }
+}
+
 impl WebhookFormat {
     pub const ALL: [Self; 4] = [Self::Json, Self::Slack, Self::Discord, Self::Ntfy];
 

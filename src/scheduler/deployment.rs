@@ -98,13 +98,14 @@ fn verdict(view: &dyn StateView, deployment: &Deployment, job: &Job, allocations
     Verdict::GoOn
 }
 
-/// Whether an unhealthy instance fails the deployment at once: the group has no progress deadline, or the instance
+/// Whether an unhealthy instance fails the deployment at once: the group has no usable progress deadline, or the instance
 /// has no reschedule attempt left before it.
 fn fails_deployment(deployment: &Deployment, job: &Job, allocations: &[Arc<Allocation>], row: &Allocation, now: Timestamp) -> bool {
     let Some(state) = deployment.groups.get(&row.group) else {
         return false;
     };
-    if state.progress_deadline.is_zero() {
+    let was_clock_wrong = state.require_progress_by.is_some_and(|due| (due - state.progress_deadline).is_ahead_of(now));
+    if state.progress_deadline.is_zero() || was_clock_wrong {
         return true;
     }
     let is_over = row.client_status == AllocClientStatus::Failed && row.history.next.is_none() && !row.is_server_terminal();

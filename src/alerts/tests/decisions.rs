@@ -137,6 +137,8 @@ fn a_silence_holds_back_an_alert_until_it_ends() {
     let mut leader = Leader::new(&["a", "web"], channel());
     let filter = AlertFilter { jobs: vec!["w*".into()], ..AlertFilter::default() };
     let silence = Silence { id: "1".into(), filter, until: at(200), comment: "".into(), creator: None, create_index: 0, modify_index: 0 };
+    let of_wrong_clock = Silence { id: "2".into(), until: at(0) + Silence::LONGEST * 2, ..silence.clone() };
+    leader.state.must(Write::put(of_wrong_clock).into());
     leader.state.must(Write::put(silence).into());
     crash(&mut leader.state, "a", 2);
     crash(&mut leader.state, "web", 2);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{YEAR, duration, filter, only_namespace};
+use super::{duration, filter, only_namespace};
 use crate::ApiError;
 use crate::call::{Call, HandlerResult, done};
 use crate::types::alert::{self as api, SilenceRequest};
@@ -29,14 +29,14 @@ pub async fn add(call: Call) -> HandlerResult {
     let asked: SilenceRequest = call.json()?;
     let (filter, now) = (filter(&asked.filter)?, Timestamp::now());
     require_rights(&call, &filter)?;
-    let until = now + duration("the time of a silence", &asked.duration, Duration::from_secs(1)..=YEAR)?;
+    let until = now + duration("the time of a silence", &asked.duration, Duration::from_secs(1)..=Silence::LONGEST)?;
     if asked.comment.len() > MAX_COMMENT {
         return Err(ApiError::bad_request(format!("the comment is longer than {MAX_COMMENT} bytes")));
     }
     let state = call.api.server.store().load();
-    let ended = state.objects::<Silence>().filter(|silence| silence.until <= now);
+    let ended = state.objects::<Silence>().filter(|silence| !silence.is_active(now));
     let mut writes: Vec<AnyWrite> = ended.map(|silence| Write::<Silence>::delete(silence.id.clone()).into()).collect();
-    let active = state.objects::<Silence>().filter(|silence| silence.until > now);
+    let active = state.objects::<Silence>().filter(|silence| silence.is_active(now));
     check_room(&active.map(|silence| only_namespace(&silence.filter)).collect::<Vec<_>>(), only_namespace(&filter))
         .map_err(ApiError::bad_request)?;
     let (id, comment) = (format!("{:08x}", random_u128() as u32).into(), asked.comment.into());

@@ -98,7 +98,7 @@ impl VisibleState {
         let now = Timestamp::now();
         self.state
             .objects::<Silence>()
-            .filter(|silence| now < silence.until && is_visible(silence))
+            .filter(|silence| silence.is_active(now) && is_visible(silence))
             .map(|silence| (&**silence).into())
             .collect()
     }

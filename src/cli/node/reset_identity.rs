@@ -18,9 +18,9 @@ use pannier_util::settings::HiddenText;
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  sudo pannier node reset-identity -token TOKEN
-  sudo pannier node reset-identity -join 10.0.0.1 -token @token.txt
-  sudo pannier node reset-identity -keep")]
+  pannier node reset-identity -token TOKEN
+  pannier node reset-identity -join 10.0.0.1 -token @token.txt
+  pannier node reset-identity -keep")]
 pub struct ResetIdentityArgs {
     /// Join token from `pannier token join create`, or @FILE to read it from a file
     #[arg(long, value_name = "TOKEN")]

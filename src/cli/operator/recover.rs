@@ -26,9 +26,9 @@ use pannier_util::removal::remove_tree;
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  sudo pannier operator recover
+  pannier operator recover
   sudo -E pannier operator recover -password-file password.txt s3://acme-backups
-  sudo pannier operator recover -seal-key seal.key backup.snap")]
+  pannier operator recover -seal-key seal.key backup.snap")]
 pub struct RecoverArgs {
     /// Target of `operator backup enable`, or a file of `operator snapshot save` [default: this server's own state]
     #[arg(value_name = "SOURCE")]

@@ -87,6 +87,6 @@ impl Object for Silence {
 
 impl State {
     pub fn is_silenced(&self, condition: &Condition, now: Timestamp) -> bool {
-        self.objects::<Silence>().any(|silence| now < silence.until && silence.filter.covers(condition))
+        self.objects::<Silence>().any(|silence| silence.is_active(now) && silence.filter.covers(condition))
     }
 }
