@@ -17,9 +17,6 @@ pub fn unit_section(config: &ConfigFiles) -> String {
     // `WantsMountsFor=` needs systemd 256. An order after a unit that does not exist has no effect.
     let mut units = BTreeSet::new();
     for directory in config.volume_dirs() {
-        if directory.starts_with(config.data_dir().join("client")) {
-            continue;
-        }
         units.extend(directory.ancestors().filter_map(mount_unit));
     }
     text.extend(units.iter().map(|unit| format!("After={unit}\n")));
@@ -47,7 +44,9 @@ mod tests {
         let mut config = ConfigFiles::default();
         let text = "data_dir = \"/5% a\"\nclient {\n host_volumes_dir = \"/mnt/b-1/\"\n host_volume \"c\" {\n path = \"/.c.d\"\n }\n}";
         config.add(Path::new("local.hcl"), text.as_bytes());
-        let expected = ["[Unit]", "RequiresMountsFor=\"/5%% a\"", r"After=\x2ec.d.mount", r"After=mnt-b\x2d1.mount", "After=mnt.mount"];
-        assert_eq!(unit_section(&config).lines().collect::<Vec<_>>(), expected);
+        let text = unit_section(&config);
+        assert!(text.starts_with("[Unit]\nRequiresMountsFor=\"/5%% a\"\nAfter=5\\x25\\x20a-client-volumes.mount\n"), "{text}");
+        assert!(text.ends_with("After=\\x2ec.d.mount\nAfter=mnt-b\\x2d1.mount\nAfter=mnt.mount\n"), "{text}");
+        assert_eq!(text.matches("Requires").count(), 1);
     }
 }

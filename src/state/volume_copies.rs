@@ -133,6 +133,13 @@ impl State {
         keys.filter(|(_, _, id, _)| self.volume(*id).is_none()).flat_map(|(_, _, id, node)| self.copies_on(*node, *id))
     }
 
+    /// The volume's own copy as another ready node reports it. That node has its disk, or a clone of it.
+    pub fn copy_on_other_node(&self, volume: &Volume) -> Option<ListedCopy<'_>> {
+        let is_other = |node| node != volume.node && self.node(node).is_some_and(|node| node.status == NodeStatus::Ready);
+        self.copies_of_volume(volume.id)
+            .find(|listed| listed.copy.number == volume.copy && listed.is_current() && is_other(listed.list.node))
+    }
+
     /// Whether no other copy of its volume was in use later.
     pub fn is_newest_copy(&self, listed: ListedCopy<'_>) -> bool {
         self.copies_of_volume(listed.copy.volume).all(|other| other.is_discarded() || other.copy.generation() <= listed.copy.generation())

@@ -22,12 +22,19 @@ pub enum VolumeError {
     )]
     Replaced { path: PathBuf, record: PathBuf },
     #[error(
-        "the volume's data is missing: the disk of {} is not mounted. Mount it; if it is lost, and the directory is to be used as it \
-         is, remove the file {} on the node",
+        "the volume's data is missing: the disk of {} is not mounted, or the directory is an outdated copy. Mount the right disk; if it \
+         is lost, and the directory is to be used as it is, remove the file {} on the node",
         path.display(),
         record.display()
     )]
     DiskMissing { path: PathBuf, record: PathBuf },
+    #[error(
+        "{} was replaced while a task used it, and lacks what that task has written since. Save the data from the running task or from \
+         the earlier directory, stop the job, and put the data there. Then remove the file {} on the node",
+        path.display(),
+        record.display()
+    )]
+    Relocated { path: PathBuf, record: PathBuf },
     #[error("the cluster's state is older than the data in {}: see `pannier volume status`", .0.display())]
     StateIsOlder(PathBuf),
     #[error("{} exists already", .0.display())]

@@ -8,6 +8,7 @@ mod error;
 pub mod identity;
 pub mod mkdir;
 pub mod plugin;
+mod relocation;
 mod store;
 #[cfg(test)]
 mod tests;

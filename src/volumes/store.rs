@@ -102,10 +102,16 @@ impl Store {
     /// As [`Self::existing`], for the copy that the servers name. The error names a newer copy, if there is one.
     pub fn in_use(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
         self.check_disk()?;
-        self.existing(id, copy).map_err(|missing| match self.copies(id).into_iter().max().filter(|newest| *newest > copy) {
+        let path = self.existing(id, copy).map_err(|missing| match self.copies(id).into_iter().max().filter(|newest| *newest > copy) {
             Some(newest) => VolumeError::Superseded { path: self.path(id, copy), newer: self.path(id, newest) },
             None => missing,
-        })
+        })?;
+        self.identities(id).map_or(Ok(()), |records| crate::relocation::check(&path, id, copy, &records))?;
+        Ok(path)
+    }
+
+    fn identities(&self, id: VolumeId) -> Option<PathBuf> {
+        Some(self.guard.as_ref()?.record.with_extension("copies").join(id.to_string()))
     }
 
     /// Where a copy is while it is written.
@@ -268,6 +274,7 @@ impl Store {
     /// Removes all copies of a volume, except those that are registered as other volumes.
     pub fn purge(&self, id: VolumeId) -> Result<(), VolumeError> {
         self.check_disk()?;
+        self.identities(id).map_or(Ok(()), |records| remove(&records))?;
         let directory = self.directory(id);
         let mut unused = names(&directory).into_iter().map(|name| directory.join(name)).filter(|path| protected_in(path).is_none());
         if protected_in(&directory).is_none() {

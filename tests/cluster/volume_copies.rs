@@ -55,6 +55,8 @@ fn an_older_state_starts_no_task_on_an_outdated_copy_even_while_the_newer_one_is
 
     snapshot(&ledger, "restore", "old");
     ledger.wait_for_problem(&format!("the newest data is on {second}"));
+    let older = ledger.list("/v1/volumes/copies").into_iter().find(|copy| copy["Path"] == outdated).unwrap();
+    assert!(ledger.attempt(&["volume", "adopt", &text(&older["ID"])]).unwrap_err().contains("has newer data"));
     ledger.cluster.start(second);
     assert!(comes_true(|| ledger.attempt(&["volume", "adopt", "rows"]).is_ok()));
     ledger.wait_for_writes();
@@ -144,5 +146,17 @@ fn a_node_without_its_disk_makes_no_volume_and_uses_no_old_copy_below_the_mount_
     assert!(is_refused() && ledger.attempt(&["volume", "backup", "rows"]).is_err());
     ledger.wait_for_problem("Volume rows is unavailable");
     ledger.cluster.agent(node).shell(&format!("umount {directory:?}"));
+    ledger.wait_for_writes();
+}
+
+#[test]
+fn a_directory_that_was_replaced_under_a_task_is_reported_and_not_saved() {
+    let Some(ledger) = running("relocated") else { return };
+    let [node, _] = ledger.nodes();
+    let shell = |script: &str| ledger.cluster.agent(node).shell(&format!("cd {:?} && {script}", ledger.volumes_dir(node)));
+    shell("cp -a _mkdir new && mv _mkdir old && mv new _mkdir");
+    assert!(comes_true(|| ledger.must(&["status"]).contains("was replaced while a task used it")));
+    assert!(ledger.attempt(&["volume", "backup", "rows"]).is_err());
+    shell("mv _mkdir new && mv old _mkdir");
     ledger.wait_for_writes();
 }

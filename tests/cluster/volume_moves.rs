@@ -131,9 +131,9 @@ fn a_database_moves_by_command_and_by_drain_and_stays_after_a_failure() {
     verify(&mut cluster, "c1");
 
     let disk = SmallDisk::at(cluster.agent("c2").data_dir().join("host_volumes"));
-    // The node takes another disk only without its record of the earlier one. The cancelled move has made that record.
+    // The node takes another disk only without its record of the earlier one. The cancelled move may have made that record.
     let record = cluster.agent("c2").data_dir().join("client/host-volumes-disk");
-    fs::remove_file(&record).expect("the record");
+    let _ = fs::remove_file(&record);
     let filler = disk.fill();
     let refusal = cluster.cli_refused("s1", &["volume", "move", "db", "c2"]);
     assert!(refusal.contains("make room") && latest(&cluster)["HoldTime"] == 0, "{refusal}");
@@ -145,7 +145,7 @@ fn a_database_moves_by_command_and_by_drain_and_stays_after_a_failure() {
     assert!(cluster.cli_refused("s1", &["volume", "move", "-monitor", "db"]).contains("the disk is full"));
     verify(&mut cluster, "c1");
     drop(disk);
-    fs::remove_file(&record).expect("the record");
+    let _ = fs::remove_file(&record);
 
     let output = cluster.cli("s1", &["volume", "move", "db", "c2"]);
     assert!(output.contains("Moved volume \"db\" to node \"c2\""), "{output}");

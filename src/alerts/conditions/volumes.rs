@@ -26,15 +26,21 @@ pub(super) fn add(found: &mut Conditions, state: &State, node: &Node, is_silence
             continue;
         }
         let (name, restore) = (&node.name, state.restore_command(volume));
-        let cause = match &restore {
+        let mut cause = match &restore {
             Some((_, time)) => format!(
                 "it is on {name}, which does not answer. Bring {name} back; or make sure that it is off, and restore the backup of {}",
                 whole_seconds(*time)
             ),
             None => format!("it is on {name}, which does not answer, and it has no backup that could replace it. Bring {name} back"),
         };
-        let is_explained = restore.is_none() || is_silenced || node.eligibility == Eligibility::Ineligible;
-        let commands: Vec<String> = restore.into_iter().map(|(command, _)| command).collect();
+        let other = state.copy_on_other_node(volume);
+        if let Some(other) = other {
+            let node = &other.list.node_name;
+            cause += &format!(". But the ready node {node} reports the same copy: if it has the original disk, adopt that instead");
+        }
+        let is_explained = (restore.is_none() && other.is_none()) || is_silenced || node.eligibility == Eligibility::Ineligible;
+        let commands: Vec<String> =
+            other.map(|other| other.command("adopt")).into_iter().chain(restore.map(|(command, _)| command)).collect();
         let subject = Subject::Volume { namespace: volume.namespace.clone(), id: volume.id };
         let title = format!("Volume {} is unavailable", volume.name);
         found.add(Condition {

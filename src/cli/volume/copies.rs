@@ -56,6 +56,9 @@ pub struct AdoptArgs {
     /// Another name for a volume that the cluster does not know
     #[arg(long = "as", value_name = "NAME")]
     name: Option<String>,
+    /// Use this copy even if a node reports newer data
+    #[arg(long)]
+    force: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -76,6 +79,11 @@ impl AdoptArgs {
         };
         if copy.state == CopyState::InUse {
             bail!("volume {} has this copy already", copy.name);
+        }
+        let all = session.client.list_volume_copies().await?;
+        let is_newer = |other: &&VolumeCopy| other.volume_id == copy.volume_id && other.state == CopyState::Newest;
+        if let Some(newer) = all.iter().find(is_newer).filter(|_| !self.force && copy.state != CopyState::Newest) {
+            bail!("{} has newer data: adopt the copy {} instead, or add -force to use the older data", newer.node_name, newer.id);
         }
         let adopted = session.client.in_namespace(&copy.namespace).adopt_volume_copy(&copy.id, &AdoptRequest { name: self.name }).await?;
         show(self.json, &adopted, || {

@@ -113,7 +113,8 @@ pub fn problem(wanted: &VolumeUse<'_>, name: &str, refusal: &Refusal) -> String 
         Refusal::Deleted(_) => format!("volume {name:?} was deleted, and its data can still be recovered"),
         Refusal::Configured(node) => format!("volume {name:?} is not created, because the configuration of {node} has one of this name"),
         Refusal::Held(volume) => match &volume.conflict {
-            Some(conflict) => format!("volume {name:?} is unavailable: {conflict}"),
+            // This text is stored with the evaluation. The copy to adopt may change with the next report of a node.
+            Some(_) => format!("volume {name:?} is unavailable: the cluster's state does not match its copies"),
             None => format!("volume {name:?} is held for a {}", volume.operation.map_or("while", VolumeOperation::name)),
         },
         Refusal::Unavailable(volume) => {

@@ -41,7 +41,9 @@ pub fn send_pass(shared: &Arc<Shared>, request: PassRequest) -> Result<File, Nod
     }
     let store = shared.config.volume_store();
     let root = store.path(volume, moved.source_copy);
-    store.check_disk().map_err(|error| NodeError::Directory { path: root.clone(), source: std::io::Error::other(error) })?;
+    store
+        .in_use(volume, moved.source_copy)
+        .map_err(|error| NodeError::Directory { path: root.clone(), source: std::io::Error::other(error) })?;
     let (shared, path) = (Arc::clone(shared), root.clone());
     let sending = transfer::piped(move |output| {
         let passes = &shared.volumes.sent_passes;
