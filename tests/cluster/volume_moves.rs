@@ -130,10 +130,11 @@ fn a_database_moves_by_command_and_by_drain_and_stays_after_a_failure() {
     fs::remove_file(gate).expect("the gate");
     verify(&mut cluster, "c1");
 
-    let disk = SmallDisk::at(cluster.agent("c2").data_dir().join("host_volumes"));
-    // The node takes another disk only without its record of the earlier one. The cancelled move may have made that record.
-    let record = cluster.agent("c2").data_dir().join("client/host-volumes-disk");
-    let _ = fs::remove_file(&record);
+    // The node takes another disk only with the files of the earlier one.
+    let directory = cluster.agent("c2").data_dir().join("host_volumes");
+    let counter = fs::read(directory.join("_mkdir/starts")).expect("the cancelled move has made it");
+    let disk = SmallDisk::at(directory.clone());
+    fs::create_dir(directory.join("_mkdir")).and_then(|()| fs::write(directory.join("_mkdir/starts"), counter)).expect("a copy");
     let filler = disk.fill();
     let refusal = cluster.cli_refused("s1", &["volume", "move", "db", "c2"]);
     assert!(refusal.contains("make room") && latest(&cluster)["HoldTime"] == 0, "{refusal}");
@@ -145,7 +146,6 @@ fn a_database_moves_by_command_and_by_drain_and_stays_after_a_failure() {
     assert!(cluster.cli_refused("s1", &["volume", "move", "-monitor", "db"]).contains("the disk is full"));
     verify(&mut cluster, "c1");
     drop(disk);
-    let _ = fs::remove_file(&record);
 
     let output = cluster.cli("s1", &["volume", "move", "db", "c2"]);
     assert!(output.contains("Moved volume \"db\" to node \"c2\""), "{output}");
