@@ -34,9 +34,10 @@ const LEVEL_3_RESPONSES: [(&str, &str); 2] = [("namespaces", "/v1/namespaces"), 
 const LEVEL_8_RESPONSES: [(&str, &str); 4] =
     [("policies", "/v1/acl/policies"), ("roles", "/v1/acl/roles"), ("quotas", "/v1/quotas"), ("volumes", "/v1/volumes?type=host")];
 
-/// Fields that change as soon as the agent runs: old deadlines have passed, and a periodic job is launched. A volume's usage is a
-/// measurement of its node, which is not stored.
-const MOVING: [&str; 8] = ["Allocated", "Index", "JobSummary", "Status", "StatusDescription", "ModifyIndex", "ModifyTime", "UsedBytes"];
+/// Fields that change as soon as the agent runs: old deadlines have passed, and a periodic job and a backup are due. A volume's usage
+/// is a measurement of its node, which is not stored.
+const MOVING: [&str; 9] =
+    ["Operation", "Allocated", "Index", "JobSummary", "Status", "StatusDescription", "ModifyIndex", "ModifyTime", "UsedBytes"];
 
 /// Whether `newer` contains everything in `older`. Additional fields and rows are allowed.
 fn has_all(newer: &Value, older: &Value) -> bool {
