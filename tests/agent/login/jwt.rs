@@ -115,6 +115,8 @@ fn a_pipeline_gets_the_rights_of_its_claims() {
     put_rule(&server, "ci", r#"value.id == "8""#, "role", "viewers");
     put_rule(&server, "ci", r#"value.id == "9""#, "management", "");
     put_rule(&server, "ci", r#"value.misspelt != "x""#, "management", "");
+    // The node's registration is a write, too.
+    server.wait("the node", || server.get("/v1/nodes")[0]["Status"] == "ready");
     server.token.clear();
 
     let token = |changes: Value| issuer.token("ES256", &changes);
