@@ -34,10 +34,9 @@ const LEVEL_3_RESPONSES: [(&str, &str); 2] = [("namespaces", "/v1/namespaces"), 
 const LEVEL_8_RESPONSES: [(&str, &str); 4] =
     [("policies", "/v1/acl/policies"), ("roles", "/v1/acl/roles"), ("quotas", "/v1/quotas"), ("volumes", "/v1/volumes?type=host")];
 
-/// Fields that change as soon as the agent runs: old deadlines have passed, and a periodic job and a backup are due. A volume's usage
-/// is a measurement of its node, which is not stored.
-const MOVING: [&str; 9] =
-    ["Operation", "Allocated", "Index", "JobSummary", "Status", "StatusDescription", "ModifyIndex", "ModifyTime", "UsedBytes"];
+/// Fields that change as soon as the agent runs: old deadlines have passed, and a periodic job is launched. A volume's usage is a
+/// measurement of its node, which is not stored.
+const MOVING: [&str; 8] = ["Allocated", "Index", "JobSummary", "Status", "StatusDescription", "ModifyIndex", "ModifyTime", "UsedBytes"];
 
 /// Whether `newer` contains everything in `older`. Additional fields and rows are allowed.
 fn has_all(newer: &Value, older: &Value) -> bool {
@@ -49,7 +48,11 @@ fn has_all(newer: &Value, older: &Value) -> bool {
             let has = |name: &str, value| own_version(name).or_else(|| newer.get(name)).is_some_and(|newer| has_all(newer, value));
             // A job's block `update` is now there without values, as in Nomad, where the first release had null.
             let is_empty_now = |name: &str, value: &Value| name == "Update" && value.is_null() && newer["Update"]["MaxParallel"] == 0;
-            older.iter().all(|(name, value)| MOVING.contains(&name.as_str()) || has(name, value) || is_empty_now(name, value))
+            // The scheduled backup of the released volume is due.
+            let is_due_backup = |name: &str| name == "Operation" && newer["Name"] == "site_data" && newer[name] == "backup";
+            older.iter().all(|(name, value)| {
+                MOVING.contains(&name.as_str()) || has(name, value) || is_empty_now(name, value) || is_due_backup(name)
+            })
         }
         (Value::Array(newer), Value::Array(older)) => older.iter().all(|older| newer.iter().any(|newer| has_all(newer, older))),
         _ => newer == older,
