@@ -59,7 +59,9 @@ impl ApiHost<'_> {
         let log_in = |origin: &str| {
             send("/ui/login", &["-c", &cookies, "-H", &format!("Origin: {origin}"), "-d", &format!("token={}", self.token)]).0
         };
-        assert_eq!((log_in("https://other.test"), log_in(&site)), (403, 303));
+        // The refusal may be ready before the body of the request has arrived.
+        (0..40).for_each(|_| assert_eq!(log_in("https://other.test"), 403));
+        assert_eq!(log_in(&site), 303);
         assert!(shows_job(&["-b", &cookies]));
 
         let json = |path: &str| serde_json::from_str::<Value>(&send(path, &["-H", &token]).1).expect("JSON");

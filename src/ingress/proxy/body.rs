@@ -14,6 +14,7 @@ use super::exchange::Exchange;
 use super::instance::{Connection, Lease};
 use super::limits::Timer;
 use super::lock;
+use super::read_ahead::ReadAhead;
 
 type Polled = Poll<Option<Result<Frame<Bytes>, BodyError>>>;
 
@@ -49,14 +50,14 @@ impl Upload {
 pub struct RequestBody(Option<Box<Uploading>>);
 
 struct Uploading {
-    body: Incoming,
+    body: ReadAhead,
     length: u64,
     limit: u64,
     upload: Arc<Upload>,
 }
 
 impl RequestBody {
-    pub fn new(body: Incoming, limit: Option<u64>) -> Self {
+    pub fn new(body: ReadAhead, limit: Option<u64>) -> Self {
         if body.is_end_stream() {
             return Self(None);
         }

@@ -21,6 +21,7 @@ mod outage;
 mod page;
 mod ports;
 mod rate_limit;
+mod read_ahead;
 mod request;
 mod rewrite;
 mod route;

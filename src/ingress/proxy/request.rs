@@ -17,6 +17,7 @@ use super::connection::Client;
 use super::exchange::Exchange;
 use super::headers::{self, FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PREFIX, FORWARDED_PROTO, REAL_IP};
 use super::page::Page;
+use super::read_ahead::ReadAhead;
 use super::route::Route;
 use super::tunnel;
 use super::upstream::{self, Plan};
@@ -43,6 +44,7 @@ pub fn handle(client: Arc<Client>, request: Request<Incoming>) -> impl Future<Ou
     let routed = find_route(&mut exchange, &mut head, is_empty);
     let client_side = head.extensions.remove::<OnUpgrade>();
     async move {
+        let body = ReadAhead::of(&head, body).await;
         let result = match routed {
             Ok(routed) => forward(&exchange, routed, head, body).await,
             Err(page) => Err(page),
@@ -192,7 +194,7 @@ fn sticky_key(route: &Route, head: &Parts, exchange: &Exchange, is_secure: bool)
     (key, None)
 }
 
-async fn forward(exchange: &Exchange, routed: Routed, mut head: Parts, body: Incoming) -> Result<Response<Content>, Page> {
+async fn forward(exchange: &Exchange, routed: Routed, mut head: Parts, body: ReadAhead) -> Result<Response<Content>, Page> {
     let (client, route) = (&exchange.client, &*routed.route);
     let options = &route.options;
     if let Some(limit) = options.max_body.filter(|limit| body.size_hint().lower() > *limit) {
