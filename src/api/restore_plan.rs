@@ -1,5 +1,7 @@
 //! Compares a snapshot with the state that it would replace.
 
+use std::collections::BTreeSet;
+
 use super::ApiError;
 use super::call::{Call, HandlerResult};
 use super::types::restore_plan::RestorePlan;
@@ -19,6 +21,7 @@ fn compare(current: &State, saved: &State) -> RestorePlan {
     for job in current.jobs().filter(|job| runs(job)) {
         let mut instances = current.allocations_of_job(&job.key).filter(|row| !row.is_terminal());
         let are_known = instances.all(|row| saved.allocation(row.id).is_some_and(|old| !old.is_terminal()));
+        plan.displaced_disks.extend(displaced_disks(current, saved, job));
         match saved.job(&job.key).filter(|old| runs(old)) {
             None => plan.stopped_jobs.push(name(&job.key.namespace, &job.key.id)),
             Some(old) if are_known && old.reference() == job.reference() => {}
@@ -42,6 +45,15 @@ fn compare(current: &State, saved: &State) -> RestorePlan {
         }
     }
     plan
+}
+
+fn displaced_disks(current: &State, saved: &State, job: &Job) -> Vec<String> {
+    let live = |state: &State| -> BTreeSet<_> {
+        let sticky =
+            state.allocations_of_job(&job.key).filter(|row| job.group(&row.group).is_some_and(|group| group.ephemeral_disk.sticky));
+        sticky.filter(|row| !row.is_terminal()).map(|row| (row.name(), row.node_id)).collect()
+    };
+    live(current).difference(&live(saved)).map(|(instance, _)| name(&job.key.namespace, instance)).collect()
 }
 
 fn runs(job: &Job) -> bool {

@@ -13,6 +13,9 @@ pub const DEFAULT_HTTP_PORT: u16 = 4646;
 /// The attribute that describes a problem with the node's disk. It is missing if there is none.
 pub const DISK_PROBLEM: &str = "unique.storage.problem";
 
+/// The attribute that names the sticky disks which a node keeps for allocations that the servers do not know.
+pub const KEPT_DISKS: &str = "unique.storage.kept_disks";
+
 /// The attribute that describes a problem with the networks of the node's allocations, and its remedy. It is missing if there is none.
 pub const NETWORK_PROBLEM: &str = "unique.network.problem";
 

@@ -50,6 +50,18 @@ impl KeptDisks {
         Ok(())
     }
 
+    /// The name and the directory of each kept disk that an operator has not removed.
+    pub fn list(&self) -> Vec<String> {
+        let describe = |mark: fs::DirEntry| {
+            let directory = AllocDir::new(&self.alloc_root, mark.file_name().to_str()?.parse().ok()?);
+            let text = fs::read_to_string(mark.path()).ok().filter(|_| directory.root().exists())?;
+            Some(format!("{} in {}", text.lines().last()?, directory.root().display()))
+        };
+        let mut kept: Vec<String> = fs::read_dir(&self.marks).into_iter().flatten().flatten().filter_map(describe).collect();
+        kept.sort();
+        kept
+    }
+
     pub fn has(&self, id: AllocId) -> bool {
         self.marks.join(id.to_string()).exists()
     }

@@ -68,13 +68,22 @@ pub struct Heartbeats {
     heard: BTreeMap<NodeId, Instant>,
     /// Nodes that came with a restored snapshot and never contacted this leader. They belong to a cluster whose servers were lost.
     orphans: BTreeSet<NodeId>,
+    /// Nodes that have not contacted the only surviving server since its recovery. They go down in the usual time, and still count here.
+    absent: BTreeSet<NodeId>,
     /// The time of the last call of [`Self::lead`].
     leads_since: Option<Instant>,
 }
 
 impl Heartbeats {
     pub fn new(config: HeartbeatConfig) -> Self {
-        Self { config, deadlines: BTreeMap::new(), heard: BTreeMap::new(), orphans: BTreeSet::new(), leads_since: None }
+        Self {
+            config,
+            deadlines: BTreeMap::new(),
+            heard: BTreeMap::new(),
+            orphans: BTreeSet::new(),
+            absent: BTreeSet::new(),
+            leads_since: None,
+        }
     }
 
     /// Records a heartbeat and returns the ttl: the node must send the next one within that time. The ttl grows with the number of nodes,
@@ -85,6 +94,7 @@ impl Heartbeats {
         self.deadlines.insert(node, now + ttl + self.config.heartbeat_grace);
         self.heard.insert(node, now);
         self.orphans.remove(&node);
+        self.absent.remove(&node);
         ttl
     }
 
@@ -126,10 +136,19 @@ impl Heartbeats {
     /// Forgets the orphans: another server may lead now and receive their heartbeats.
     pub fn step_down(&mut self) {
         self.orphans.clear();
+        self.absent.clear();
     }
 
     pub fn is_orphan(&self, node: NodeId) -> bool {
         self.orphans.contains(&node)
+    }
+
+    pub(super) fn recovered(&mut self, nodes: impl Iterator<Item = NodeId>) {
+        self.absent = nodes.filter(|node| !self.heard.contains_key(node)).collect();
+    }
+
+    pub(super) fn is_absent(&self, node: NodeId) -> bool {
+        self.absent.contains(&node)
     }
 
     /// Stops waiting for the node if it is an orphan.

@@ -2,7 +2,8 @@
 
 use super::snapshots::{internal, restore_commands};
 use super::volumes::interrupted::end_operations;
-use super::{ServerError, root_keys};
+use super::{Server, ServerError, root_keys};
+use pannier_model::NodeStatus;
 use pannier_raft::Raft;
 use pannier_state::command::Request;
 use pannier_state::{Command, State, snapshot};
@@ -39,4 +40,11 @@ pub async fn skip_lost_indexes(raft: &Raft) -> Result<(), ServerError> {
         raft.propose(command).await?;
     }
     Ok(())
+}
+
+/// Makes the surviving server create no volume for a job until each node has returned: a node may have volumes that its state lacks.
+pub fn await_nodes(server: &Server) {
+    let state = server.store().load();
+    let nodes = state.nodes().filter(|node| node.status != NodeStatus::Down).map(|node| node.id);
+    server.with_heartbeats(|heartbeats| heartbeats.recovered(nodes));
 }

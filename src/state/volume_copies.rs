@@ -99,7 +99,7 @@ impl<'a> Conflict<'a> {
         let (node, path) = (&self.copy().list.node_name, &self.copy().copy.path);
         match self {
             Self::Newer(_) => format!("the cluster's state names an outdated copy; the newest data is on {node}, in {path}"),
-            Self::Replaced(_) => format!("its copy on {node} is outdated, and no node reports the newer one; bring that node back"),
+            Self::Replaced(_) => format!("its copy on {node} is outdated, and no node reports the newer one; bring its node or disk back"),
             Self::Namesake(_) => format!("the cluster's state lacks another volume of this name, whose data is on {node}, in {path}"),
             Self::UsedAfterDeletion(_) => format!("it is deleted in the cluster's state, but was used afterwards on {node}, in {path}"),
         }

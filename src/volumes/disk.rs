@@ -19,7 +19,8 @@ static FILES: Mutex<()> = Mutex::new(());
 /// Recognises the directory of the store by a counter in it, which a record outside of it repeats.
 ///
 /// An inode would not do, because the directory may be moved to another disk. A fixed mark would not do either: an old copy of the
-/// directory may be left below the mount point. The counter grows with each start of the agent, so such a copy falls behind.
+/// directory may be left below the mount point. The counter grows with each start of the agent and each end of a writer, so such a
+/// copy falls behind.
 #[derive(Clone, Debug)]
 pub(crate) struct DiskGuard {
     pub root: PathBuf,

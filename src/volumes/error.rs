@@ -5,7 +5,11 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {
-    #[error("the volume's data is missing: there is no directory {}. Mount its disk again, or restore a backup", .0.display())]
+    #[error(
+        "the volume's data is missing: there is no directory {}. Mount its disk again, or restore a backup. If the volume was made or \
+         restored while that disk was away, its data is below the mount point: unmount the disk to reach it",
+        .0.display()
+    )]
     Missing(PathBuf),
     #[error(
         "the volume's data is missing: there is no directory {}, but the node has the newer copy {}, which the cluster's state does not \

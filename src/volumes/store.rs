@@ -54,7 +54,7 @@ impl Store {
         Self { guard: Some(DiskGuard { root: root.clone(), record }), root }
     }
 
-    /// Records the disk at the start of the agent. An unused store is recorded only if it has a disk of its own.
+    /// Records the disk as it is now. An unused store is recorded only if it has a disk of its own.
     pub fn open(&self, has_data: bool) -> Result<(), VolumeError> {
         match &self.guard {
             Some(guard) if self.root.is_dir() => guard.advance(),

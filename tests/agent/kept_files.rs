@@ -68,7 +68,10 @@ fn a_sticky_disk_outlasts_the_restore_of_a_state_without_its_allocation() {
     snapshot("restore", "old");
     let fourth = data(&agent, &[&first, &third]);
     assert!(fourth.join("file").exists());
+    let plan = agent.cli_ok(&["operator", "snapshot", "restore", "-dry-run", "-json", agent.dir.path().join("empty").to_str().unwrap()]);
+    assert!(plan.contains("[0]"), "{plan}");
     snapshot("restore", "empty");
+    agent.wait("the condition", || agent.cli_ok(&["status"]).contains("has sticky disks"));
     agent.run_job(&job(sticky, 1000));
     assert!(data(&agent, &[&fourth]).join("file").exists());
 }

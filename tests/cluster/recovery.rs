@@ -41,6 +41,26 @@ fn a_surviving_server_goes_on_although_the_node_has_seen_a_newer_state() {
 }
 
 #[test]
+fn a_surviving_server_makes_no_volume_while_a_node_is_absent() {
+    let Some(mut cluster) = Cluster::new("absent", &["s1", "c1", "c2"]) else { return };
+    cluster.bootstrap("s1");
+    cluster.join_clients(&["c1", "c2"]);
+    cluster.kill("s1");
+    cluster.kill("c2");
+    let data_dir = cluster.agent("s1").data_dir();
+    cluster.cli("s1", &recover(&data_dir, &[]));
+    cluster.start("s1");
+    let (file, on_c1) = (data_dir.join("job.hcl"), "constraint {\n attribute = \"${node.unique.name}\"\n value = \"c1\"\n}\ngroup");
+    fs::write(&file, pannier_kit::ledger::STORE.replace("group", on_c1)).unwrap();
+    cluster.wait_voters(1);
+    cluster.cli("s1", &["job", "run", "-detach", file.to_str().unwrap()]);
+    let volumes = |cluster: &Cluster| cluster.agent("s1").try_get("/v1/volumes").unwrap_or_default().1;
+    cluster.wait("the reason", |cluster| volumes(cluster).to_string().contains("c2 may have its data"));
+    cluster.start("c2");
+    cluster.wait("the volume", |cluster| volumes(cluster)[0]["State"] == "ready");
+}
+
+#[test]
 fn instances_reach_each_other_at_each_step_of_a_recovery_from_a_backup() {
     let Some(mut cluster) = network::is_possible().then(|| Cluster::new("recover", &["s1", "s2", "c1", "c2"])).flatten() else { return };
     cluster.bootstrap("s1");

@@ -160,3 +160,45 @@ fn a_directory_that_was_replaced_under_a_task_is_reported_and_not_saved() {
     shell("mv _mkdir new && mv old _mkdir");
     ledger.wait_for_writes();
 }
+
+#[test]
+fn a_copy_that_was_made_while_the_job_ran_is_not_used() {
+    let Some(ledger) = running("early-copy") else { return };
+    let [node, _] = ledger.nodes();
+    let shell = |script: &str| ledger.cluster.agent(node).shell(&format!("cd {:?} && {script}", ledger.volumes_dir(node)));
+    shell("cp -a _mkdir early");
+    ledger.wait_for_writes();
+    ledger.must(&["job", "stop", "store"]);
+    assert!(comes_true(|| shell("cat _mkdir/starts") != shell("cat early/starts")));
+    shell("mv _mkdir right && mv early _mkdir");
+    ledger.submit();
+    assert!(comes_true(|| ledger.must(&["status"]).contains("is an outdated copy")));
+    shell("mv _mkdir early && mv right _mkdir");
+    ledger.wait_for_writes();
+}
+
+#[test]
+fn an_earlier_copy_of_the_data_directory_is_used_only_after_an_adoption() {
+    let Some(mut ledger) = running("rolled-back") else { return };
+    let [node, _] = ledger.nodes();
+    let (data_dir, files) = (ledger.cluster.agent(node).data_dir(), ledger.file(""));
+    let boot_after = |ledger: &mut Ledger, script: &str| {
+        let machine = ledger.cluster.machine(node);
+        machine.shut_down();
+        machine.power_on();
+        machine.shell(&format!("cd {files} && D={data_dir:?} && {script}"));
+        ledger.cluster.start(node);
+    };
+    let is_held = |ledger: &Ledger| ledger.must(&["status"]).contains("is outdated") && ledger.cluster.running("store").is_empty();
+    boot_after(&mut ledger, "cp -a $D first && cp -a $D second");
+    ledger.wait_for_writes();
+    boot_after(&mut ledger, "mount --bind first $D");
+    assert!(comes_true(|| is_held(&ledger)));
+    boot_after(&mut ledger, "true");
+    ledger.wait_for_writes();
+
+    boot_after(&mut ledger, "mount --bind second $D");
+    assert!(comes_true(|| is_held(&ledger)));
+    ledger.must(&["volume", "adopt", &text(&ledger.list("/v1/volumes/copies")[0]["ID"])]);
+    assert!(comes_true(|| ledger.cluster.running("store").len() == 1));
+}

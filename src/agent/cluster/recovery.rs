@@ -18,12 +18,15 @@ use pannier_model::security::Identity;
 use pannier_raft::{OpenedLog, Raft, RaftConfig, RaftError, ServerMember};
 use pannier_rpc::{Channel, RpcError};
 use pannier_server::Server;
-use pannier_server::recovery::{opens_variables, skip_lost_indexes};
+use pannier_server::recovery::{await_nodes, opens_variables, skip_lost_indexes};
 use pannier_tls::seal::SealKey;
 use pannier_tls::{TlsContext, write_private};
 
 /// While this file is in the data directory, a start creates a cluster with the state in it.
 pub const FETCHED_STATE: &str = "server/recovered-state";
+
+/// This file tells the next start that the server has just become the only one.
+const SURVIVED: &str = "server/survived";
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -48,6 +51,7 @@ pub async fn continue_alone(data_dir: &Path) -> Result<Vec<String>, AgentError> 
     let skipped = skip_lost_indexes(&raft).await;
     raft.shutdown().await;
     skipped.map_err(|error| AgentError::System(format!("{error}: repeat the command")))?;
+    fs::write(data_dir.join(SURVIVED), "").map_err(failed_in(data_dir))?;
     Ok(members.into_iter().filter(|member| member.id != own).map(|member| member.name).collect())
 }
 
@@ -130,7 +134,10 @@ pub async fn prepare(data_dir: &Path, backup: &StateBackup) -> Result<Option<Pat
 }
 
 /// Runs before the node starts and the server answers. A node that saw the empty state would stop its tasks.
-pub async fn restore_fetched_state(server: &Server, data_dir: &Path) -> Result<(), AgentError> {
+pub async fn finish(server: &Server, data_dir: &Path) -> Result<(), AgentError> {
+    if fs::remove_file(data_dir.join(SURVIVED)).is_ok() {
+        await_nodes(server);
+    }
     let (failed, path) = (failed_in(data_dir), data_dir.join(FETCHED_STATE));
     if !path.exists() {
         return Ok(());

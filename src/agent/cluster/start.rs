@@ -122,7 +122,7 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     {
         initialize_security(&server, data_dir, authority, FirstSettings::of(config)).await?;
     }
-    Box::pin(recovery::restore_fetched_state(&server, data_dir)).await?;
+    Box::pin(recovery::finish(&server, data_dir)).await?;
 
     let link = LocalLink(Arc::clone(&server));
     // A server that has kept its address does not wait for the others, which may be booting, too.

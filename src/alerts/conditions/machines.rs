@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{Conditions, Observations, condition, jobs, volumes};
 use pannier_model::boot::RefusedClone;
 use pannier_model::condition::{Condition, ConditionKind, Importance, Subject};
-use pannier_model::node::DISK_PROBLEM;
+use pannier_model::node::{DISK_PROBLEM, KEPT_DISKS};
 use pannier_model::node_usage::NodeUsage;
 use pannier_model::{AllocClientStatus, Eligibility, JobKey, Node, NodeStatus};
 use pannier_state::State;
@@ -26,6 +26,11 @@ pub(super) fn add_nodes(found: &mut Conditions, state: &State, observations: &Ob
             let down = node_down(state, observations, node, &mut displaced);
             volumes::add(found, state, node, state.is_silenced(&down, now));
             found.add(down);
+        }
+        if let Some(disks) = node.attributes.get(KEPT_DISKS) {
+            let title = format!("Node {} has sticky disks that the cluster's state lacks", node.name);
+            let cause = format!("{disks}. An instance that starts on this node gets its disk; otherwise move the directory away");
+            found.add(about_node(ConditionKind::VolumeConflict, node, &title, &cause));
         }
         if let Some(condition) = disk_filling(observations, node) {
             found.add(condition);

@@ -14,6 +14,8 @@ pub struct RestorePlan {
     pub started_jobs: Vec<String>,
     /// The snapshot does not name their newest data. It stays, and their jobs wait until it is adopted.
     pub volumes_to_adopt: Vec<String>,
+    /// Instances whose sticky disk is on another node than in the snapshot. It stays there, and they may start without it.
+    pub displaced_disks: Vec<String>,
     /// The snapshot lacks them, or has other values.
     pub changed_variables: Vec<String>,
 }

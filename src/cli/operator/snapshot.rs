@@ -130,6 +130,7 @@ fn describe(meta: &ArchiveMeta, plan: &RestorePlan) -> String {
         ("These jobs start", &plan.started_jobs),
         ("These variables are removed, or get earlier values", &plan.changed_variables),
         ("These volumes keep their newer data, but their jobs wait for `pannier volume adopt NAME`", &plan.volumes_to_adopt),
+        ("The sticky disks of these instances stay on their nodes; on another node they start without them", &plan.displaced_disks),
     ] {
         lines.extend((!names.is_empty()).then(|| format!("{title}:")));
         lines.extend(names.iter().map(|name| format!("  {}", name.escape_debug())));

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use super::config::NodeConfig;
 use super::node_meta;
-use pannier_model::node::DISK_PROBLEM;
+use pannier_model::node::{DISK_PROBLEM, KEPT_DISKS};
 use pannier_model::{DriverInfo, Eligibility, Node, NodeId, NodeResources, NodeStatus, Text};
 use pannier_runtime::driver::TaskDriver;
 use pannier_util::clock::Timestamp;
@@ -97,7 +97,7 @@ pub fn refresh(node: &Node, config: &NodeConfig, drivers: &[Arc<dyn TaskDriver>]
         network::add(&mut facts, config);
         fresh.resources.networks = facts.resources.networks;
     }
-    fresh.attributes.retain(|name, _| !name.starts_with("driver.") && &**name != DISK_PROBLEM);
+    fresh.attributes.retain(|name, _| !name.starts_with("driver.") && ![DISK_PROBLEM, KEPT_DISKS].contains(&&**name));
     fresh.attributes.extend(facts.attributes);
     fresh.drivers = facts.drivers;
     fresh.meta = node_meta::effective(config);

@@ -7,8 +7,9 @@ use nix::sys::statvfs::statvfs;
 use super::{Facts, read};
 use crate::config::NodeConfig;
 use crate::disk_watch;
+use crate::kept_disks::KeptDisks;
 use pannier_model::MebiBytes;
-use pannier_model::node::DISK_PROBLEM;
+use pannier_model::node::{DISK_PROBLEM, KEPT_DISKS};
 
 pub fn add(facts: &mut Facts, config: &NodeConfig) {
     let root = config.alloc_root();
@@ -34,6 +35,10 @@ pub fn add(facts: &mut Facts, config: &NodeConfig) {
 pub fn add_problem(facts: &mut Facts, config: &NodeConfig) {
     if disk_watch::is_low(&config.alloc_root()) {
         facts.set(DISK_PROBLEM, "the disk is nearly full");
+    }
+    let kept = KeptDisks::of(config).list();
+    if !kept.is_empty() {
+        facts.set(KEPT_DISKS, &kept.join(", "));
     }
 }
 

@@ -78,10 +78,13 @@ pub async fn claim(shared: &Arc<Shared>, assignment: &Assignment, events: &Event
         });
         let Obstacle { reason, writer } = match result {
             Ok(claimed) => {
-                let (shared, assignment) = (Arc::clone(shared), assignment.clone());
-                let checked = blocking::run(move || check_disks(&shared, &assignment, &claimed).map(|()| claimed)).await;
+                let (own, assignment) = (Arc::clone(shared), assignment.clone());
+                let checked = blocking::run(move || check_disks(&own, &assignment, &claimed).map(|()| claimed)).await;
                 match checked.map_err(|error| error.to_string()).flatten() {
-                    Ok(claimed) => return claimed,
+                    Ok(claimed) => {
+                        shared.volumes.claimed.notify_one();
+                        return claimed;
+                    }
                     Err(reason) => Obstacle { reason, writer: None },
                 }
             }
@@ -202,6 +205,12 @@ impl NodeVolumes {
             known.runners = Arc::downgrade(runners);
             known.add_started_users();
         });
+        self.claimed.notify_one();
+    }
+
+    pub(super) fn writers(&self) -> Vec<AllocRunnerHandle> {
+        let known = self.known.borrow();
+        known.users.iter().filter(|user| user.writes).filter_map(|user| known.runner(user.allocation)).collect()
     }
 
     pub(super) fn users(&self, id: VolumeId) -> Vec<(AllocId, AllocRunnerHandle)> {

@@ -19,6 +19,7 @@ mod provision;
 mod records;
 mod upkeep;
 mod verify;
+mod writers;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -58,6 +59,8 @@ pub struct NodeVolumes {
     records: Arc<Records>,
     /// Wakes the inventory.
     copies_changed: Notify,
+    /// An allocation has got its volumes.
+    claimed: Notify,
     /// For the host volumes of the node's configuration.
     _configured: Protection,
 }
@@ -111,6 +114,7 @@ impl NodeVolumes {
             sent_passes: Default::default(),
             records,
             copies_changed: Notify::new(),
+            claimed: Notify::new(),
             _configured: Protection::new(config.host_volumes.values().map(|volume| PathBuf::from(&*volume.path))),
         }
     }
@@ -120,6 +124,12 @@ impl NodeVolumes {
         let Some(work) = batch.volumes.take().or_else(|| batch.complete.then(VolumeWork::default)) else { return };
         if self.work.borrow().as_deref() == Some(&work) {
             return;
+        }
+        if let Some(copies) = work.copies.as_ref().filter(|_| !self.known.borrow().is_confirmed) {
+            let (records, reported) = (Arc::clone(&self.records), copies.listed.clone());
+            if let Err(error) = blocking::run(move || records.mark_rolled_back(&reported)).await.flatten() {
+                tracing::warn!(%error, "cannot mark an outdated copy of a volume");
+            }
         }
         if self.known.borrow().volumes != work.volumes {
             let (file, volumes) = (self.file.clone(), StoredVolumes(work.volumes.clone()));
@@ -226,6 +236,7 @@ async fn work(shared: Arc<Shared>) {
     tokio::join!(
         Box::pin(provision::run(Arc::clone(&context))),
         Box::pin(inventory::run(Arc::clone(&context))),
+        Box::pin(writers::run(Arc::clone(&context))),
         Box::pin(upkeep::run(Arc::clone(&context))),
         Box::pin(moves::run(Arc::clone(&context), work.clone())),
         Box::pin(backups::run(Arc::clone(&context), work)),

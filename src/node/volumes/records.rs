@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::NodeConfig;
 use pannier_codec::Persisted;
 use pannier_model::volume::MKDIR_PLUGIN;
-use pannier_model::volume_copy::{CopyKey, CopyRecord};
+use pannier_model::volume_copy::{CopyKey, CopyRecord, VolumeCopy};
 use pannier_model::{Volume, VolumeId};
 use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_volumes::Store;
@@ -68,8 +68,25 @@ impl Records {
         // A restored row may be from before an adoption.
         let adopted_generation = volume.adopted_generation.max(before.as_ref().map_or(0, |before| before.volume.adopted_generation));
         let volume = Arc::new(Volume { adopted_generation, operation: None, is_held: false, ..volume.clone() });
+        let same_generation = before.as_ref().filter(|before| before.volume.generation() == volume.generation());
+        let seen_at = seen_at.max(same_generation.map_or(0, |before| before.seen_at));
         let record = CopyRecord { volume, seen_at, replaced_by: before.as_ref().map_or(0, |before| before.replaced_by) };
         if before.as_ref() == Some(&record) { Ok(()) } else { self.write(record) }
+    }
+
+    /// Marks the copies whose records are older than this node has reported them. Each start of the agent renews a record, so they are on
+    /// an earlier copy of the disk, such as the directory below a mount point.
+    pub fn mark_rolled_back(&self, reported: &[VolumeCopy]) -> io::Result<()> {
+        let age = |record: &CopyRecord| (record.volume.generation(), record.seen_at);
+        for (key, newer) in reported.iter().filter_map(|copy| Some((copy.key(), copy.record.as_ref()?))) {
+            if *newer.volume.plugin == *MKDIR_PLUGIN
+                && self.store.check_disk().is_ok()
+                && self.get(key).is_some_and(|own| age(&own) < age(newer))
+            {
+                self.mark_replaced(key, newer.volume.generation().saturating_add(1))?;
+            }
+        }
+        Ok(())
     }
 
     pub fn mark_replaced(&self, key: CopyKey, replaced_by: u32) -> io::Result<()> {

@@ -73,7 +73,8 @@ impl Server {
         if volume.path().is_some() || !volume.has_unique_name() {
             return None;
         }
-        let name = &state.nodes().find(|node| node.status == NodeStatus::Ready && self.is_orphan(node.id))?.name;
+        let is_absent = |node| node != volume.node && self.with_heartbeats(|heartbeats| heartbeats.is_absent(node));
+        let name = &state.nodes().find(|node| is_absent(node.id) || (node.status == NodeStatus::Ready && self.is_orphan(node.id)))?.name;
         let reason =
             format!("{name} may have its data, and has not joined since the recovery: join that node, or run `pannier node purge {name}`");
         Some(VolumeStatus::Failed { reason: reason.into() })

@@ -236,7 +236,10 @@ impl Ledger {
     }
 
     fn status(&self) -> String {
-        self.texts(&[&["volume", "status", "rows"], &["volume", "status", "-deleted", "rows"]])
+        let deleted = self.list("/v1/volumes?deleted=true");
+        let by_id =
+            deleted.iter().map(|volume| self.texts(&[&["volume", "status", "-deleted", volume["ID"].as_str().unwrap_or_default()]]));
+        by_id.chain([self.texts(&[&["volume", "status", "rows"]])]).collect()
     }
 
     fn texts(&self, commands: &[&[&str]]) -> String {
