@@ -31,7 +31,7 @@
 //! - [`raft`], [`rpc`], [`tls`], [`auth`]: consensus, transport and authentication between the members of a cluster.
 //! - [`agent`]: how all of it is put together in one process.
 //!
-//! `tests/layering.rs` lists the allowed dependencies between the crates. This crate exports them for the program, tests and benchmarks.
+//! `tests/layering.rs` checks the order of the layers. This crate exports their crates for the program, tests and benchmarks.
 
 pub use pannier_agent as agent;
 pub use pannier_api as api;
@@ -57,10 +57,10 @@ pub use pannier_scheduler as scheduler;
 pub use pannier_server as server;
 pub use pannier_state as state;
 pub use pannier_tls as tls;
-pub use pannier_util as util;
 pub use pannier_web as web;
 
 #[cfg(not(test))]
 pub mod allocator;
 #[cfg(test)]
 mod simulation;
+pub mod util;

@@ -29,6 +29,7 @@ fn main() -> ExitCode {
         [mode] if mode == WORKER_MODE => return ExitCode::from(pannier::node::backup_worker::main()),
         _ => {}
     }
+    pannier_manual::embed!();
     let exit = pannier::cli::main(
         pannier::agent::run,
         pannier::agent::doctor::run,

@@ -8,117 +8,22 @@ use std::process::Command;
 
 use serde::Deserialize;
 
-/// Each crate with the crates that it may use, without the prefix `pannier-`.
-const TABLE: &[(&str, &[&str])] = &[
-    ("util", &[]),
-    ("manual", &[]),
-    ("consul", &["util"]),
-    ("dns", &["util"]),
-    ("config", &["util"]),
-    ("download", &["util"]),
-    ("images", &["util", "download"]),
-    ("artifacts", &["util", "model", "download", "images"]),
-    ("backup", &["util", "download"]),
-    ("volumes", &["util", "model"]),
-    ("ingress", &["util"]),
-    ("installer", &["util", "config"]),
-    ("isolation", &["util"]),
-    ("network", &["util"]),
-    ("template", &["util", "config"]),
-    ("model", &["util"]),
-    ("history", &[]),
-    ("alerts", &["util", "model", "state", "download"]),
-    ("autoscale", &["util", "model"]),
-    ("overlay", &["util", "model", "rpc", "network"]),
-    ("gitops", &["util", "model", "config", "jobspec", "compose", "artifacts"]),
-    ("acme", &["util", "model", "download"]),
-    ("codec", &["util", "model"]),
-    ("jobspec", &["util", "model", "config", "template", "autoscale"]),
-    ("compose", &["util", "model", "config", "jobspec"]),
-    ("state", &["util", "model", "codec"]),
-    ("scheduler", &["util", "model"]),
-    ("tls", &["util", "model", "codec"]),
-    ("auth", &["util", "model", "config"]),
-    ("login", &["util", "model", "download"]),
-    ("rpc", &["util", "model", "codec", "tls"]),
-    ("raft", &["util", "model", "codec", "state", "rpc"]),
-    (
-        "server",
-        &[
-            "util",
-            "model",
-            "codec",
-            "state",
-            "scheduler",
-            "tls",
-            "auth",
-            "raft",
-            "rpc",
-            "acme",
-            "history",
-            "autoscale",
-            "download",
-            "alerts",
-        ],
-    ),
-    ("runtime", &["util", "model", "images", "isolation"]),
-    (
-        "node",
-        &[
-            "util",
-            "backup",
-            "model",
-            "codec",
-            "tls",
-            "rpc",
-            "runtime",
-            "isolation",
-            "network",
-            "overlay",
-            "template",
-            "artifacts",
-            "volumes",
-        ],
-    ),
-    ("api", &["util", "model", "jobspec", "state", "scheduler", "auth", "login", "history", "alerts", "config", "gitops"]),
-    ("web", &["util", "model", "manual", "jobspec", "state", "auth", "api"]),
-    (
-        "front",
-        &[
-            "util", "model", "state", "tls", "auth", "rpc", "raft", "server", "network", "runtime", "node", "api", "web", "history",
-            "config", "gitops",
-        ],
-    ),
-    ("cli", &["util", "model", "manual", "images", "installer", "compose", "config", "jobspec", "template", "api", "gitops"]),
-    (
-        "agent",
-        &[
-            "util",
-            "model",
-            "codec",
-            "consul",
-            "dns",
-            "artifacts",
-            "history",
-            "images",
-            "ingress",
-            "isolation",
-            "config",
-            "network",
-            "state",
-            "scheduler",
-            "tls",
-            "auth",
-            "rpc",
-            "raft",
-            "server",
-            "runtime",
-            "node",
-            "api",
-            "cli",
-            "front",
-        ],
-    ),
+/// The directories of `src/`, from the bottom. A crate may use those of its own layer and of lower ones.
+const LAYERS: &[&str] = &["base", "manual", "os", "remote", "formats", "cluster", "worker", "control", "interface", "agent"];
+
+/// What the order of the layers would allow, but the design does not.
+const SEPARATED: &[(&str, &[&str])] = &[
+    // Decisions need no I/O.
+    ("scheduler", &["state", "raft", "rpc", "node", "runtime"]),
+    // A node and the servers talk only through `rpc`.
+    ("node", &["state", "raft"]),
+    ("server", &["node", "runtime"]),
+    // Handlers reach them through traits.
+    ("api", &["server", "node", "raft"]),
+    ("web", &["server", "node", "raft"]),
+    ("cli", &["api", "server", "node", "raft"]),
+    ("client", &["state", "scheduler"]),
+    ("wire", &["state", "scheduler"]),
 ];
 
 /// Libraries that only certain crates may use.
@@ -170,18 +75,26 @@ fn packages() -> Vec<Package> {
     serde_json::from_slice::<Metadata>(&output.stdout).expect("cargo prints its metadata").packages
 }
 
+fn layer(name: &str) -> Option<usize> {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    LAYERS.iter().position(|layer| *layer == name || source.join(layer).join(name).join("Cargo.toml").exists())
+}
+
 /// Why the crate `user` must not depend on the package `used`.
 fn violation(user: &str, used: &str) -> Option<String> {
-    let Some((_, allowed)) = TABLE.iter().find(|(name, _)| *name == user) else { return Some(format!("{user} is not in the table")) };
+    if layer(user).is_none() {
+        return Some(format!("{user} is in no layer"));
+    }
     if let Some(used) = used.strip_prefix("pannier-") {
-        return (!allowed.contains(&used)).then(|| format!("{user} must not use {used}"));
+        let is_separated = SEPARATED.iter().any(|(name, others)| *name == user && others.contains(&used));
+        return (is_separated || layer(used).is_none() || layer(used) > layer(user)).then(|| format!("{user} must not use {used}"));
     }
     let (_, owners) = OWNED_LIBRARIES.iter().find(|(name, _)| *name == used)?;
     (!owners.contains(&user)).then(|| format!("{user} must not use {used}, only {owners:?} may"))
 }
 
 #[test]
-fn crates_use_only_what_the_table_allows() {
+fn no_crate_uses_a_higher_layer() {
     let packages = packages();
     let crates: Vec<_> = packages.iter().filter_map(|package| Some((package.name.strip_prefix("pannier-")?, package))).collect();
     let mut problems = Vec::new();
@@ -189,8 +102,6 @@ fn crates_use_only_what_the_table_allows() {
         let dependencies = package.dependencies.iter().filter(|dependency| dependency.kind != Some(DependencyKind::Dev));
         problems.extend(dependencies.filter_map(|dependency| violation(name, &dependency.name)));
     }
-    let gone = TABLE.iter().filter(|(listed, _)| !crates.iter().any(|(name, _)| name == listed));
-    problems.extend(gone.map(|(name, _)| format!("{name} is in the table, but is no crate")));
     assert!(problems.is_empty(), "\n{}", problems.join("\n"));
 }
 
@@ -198,7 +109,8 @@ fn crates_use_only_what_the_table_allows() {
 fn forbidden_dependencies_are_reported() {
     assert_eq!(violation("scheduler", "pannier-state").as_deref(), Some("scheduler must not use state"));
     assert_eq!(violation("server", "openraft").as_deref(), Some(r#"server must not use openraft, only ["raft"] may"#));
-    assert_eq!(violation("new", "serde").as_deref(), Some("new is not in the table"));
+    assert_eq!(violation("jobspec", "pannier-state").as_deref(), Some("jobspec must not use state"));
+    assert_eq!(violation("new", "serde").as_deref(), Some("new is in no layer"));
     assert_eq!(violation("scheduler", "pannier-model"), None);
 }
 

@@ -473,7 +473,7 @@ async fn a_shim_whose_run_directory_was_removed_goes_when_its_task_has() {
     let shim = bench.state("removed").shim_pid;
     drop(task);
     assert!(is_running(shim), "it waits to be released");
-    pannier_util::removal::remove_tree(bench.run_dir("removed")).unwrap();
+    pannier_files::removal::remove_tree(bench.run_dir("removed")).unwrap();
     eventually("the shim is gone", || !is_running(shim)).await;
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Run it with `scripts/bench-placement`. Each case prints a line of a table, or with `--json` a line of JSON. Times are CPU times of the
 //! thread, since other work on the machine affects them less. The result is the median of all rounds. The ratio compares it to the slow
-//! reference scheduler of the tests (`src/scheduler/packing/reference.rs`), which is measured with the same fleet in the same run.
+//! reference scheduler of the tests (`src/control/scheduler/packing/reference.rs`), which is measured with the same fleet in the same run.
 //!
 //! Criterion has the statistics, but neither the ratio within one run nor percentiles of complete evaluations.
 

@@ -10,7 +10,6 @@ use futures_util::future::BoxFuture;
 use super::cluster::rotation;
 use pannier_api::audit::AuditFilter;
 use pannier_api::handles::{ClusterHandle, ClusterHealth, NewApiToken, NewJoinToken, PendingResult, SavedState, ServerError, ServerHealth};
-use pannier_api::types::audit::AuditPage;
 use pannier_auth::{Secret, new_join_token};
 use pannier_front::Auditor;
 use pannier_model::autopilot::AutopilotConfig;
@@ -22,7 +21,7 @@ use pannier_tls::seal::SealKey;
 use pannier_tls::{TlsContext, fingerprint};
 use pannier_util::clock::Timestamp;
 use pannier_util::task::detach;
-use pannier_util::tree::CollectTree as _;
+use pannier_wire::types::audit::AuditPage;
 
 /// Changes the cluster through its [`Server`]. Requests are forwarded to the leader before they get here.
 pub struct LocalCluster {
@@ -184,7 +183,7 @@ impl ClusterHandle for LocalCluster {
     }
 
     fn builds(&self) -> BoxFuture<'_, BTreeMap<String, String>> {
-        async move { self.server.raft().builds().await.into_iter().map(|(id, build)| (id.to_string(), build)).collect_tree() }.boxed()
+        async move { self.server.raft().builds().await.into_iter().map(|(id, build)| (id.to_string(), build)).collect() }.boxed()
     }
 
     fn audit_records(&self, filter: AuditFilter) -> PendingResult<'_, AuditPage> {

@@ -14,7 +14,6 @@ use pannier_artifacts::ArtifactOptions;
 use pannier_network::{MTU_RANGE, NetworkConfig};
 use pannier_node::{GarbageOptions, NodeConfig, OfflineCacheOptions};
 use pannier_util::settings;
-use pannier_util::tree::CollectTree as _;
 
 settings! {
     pub struct ClientSection {
@@ -154,7 +153,7 @@ impl HostVolume {
 
 impl Device {
     fn check_ids(&self) -> Result<(), String> {
-        let distinct: BTreeSet<_> = self.ids.iter().collect_tree();
+        let distinct: BTreeSet<_> = self.ids.iter().collect();
         if distinct.is_empty() || distinct.len() != self.ids.len() || self.ids.iter().any(String::is_empty) {
             return Err("ids must name every device once, such as [\"0\", \"1\"]".to_owned());
         }

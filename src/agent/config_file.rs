@@ -15,7 +15,6 @@ use pannier_config::reading::{self, Step, WrongField};
 use pannier_config::{ConfigText, Diagnostic};
 use pannier_model::security::Role;
 use pannier_tls::Credentials;
-use pannier_util::sort::CompactSort;
 use pannier_util::text_file;
 
 /// At most this many mistakes are reported at once.
@@ -88,7 +87,7 @@ fn files_of(path: &Path) -> Result<Vec<PathBuf>, AgentError> {
     let entries = fs::read_dir(path).map_err(|error| wrong(path, &error.to_string()))?;
     let mut files: Vec<PathBuf> =
         entries.filter_map(|entry| Some(entry.ok()?.path())).filter(|file| text_file::has_extension(file, &["hcl", "json"])).collect();
-    files.compact_sort();
+    files.sort();
     Ok(files)
 }
 

@@ -15,7 +15,6 @@ use pannier_model::ingress::{PUBLIC_LISTENER, parse_network};
 use pannier_model::network::DYNAMIC_PORTS;
 use pannier_model::route_tags::{EntryPoint, EntryPoints};
 use pannier_util::settings;
-use pannier_util::tree::CollectTree as _;
 
 settings! {
     pub struct IngressSection {
@@ -107,7 +106,7 @@ impl IngressSection {
             let listener = entry.listener.as_deref()?.into();
             Some((name.to_ascii_lowercase(), EntryPoint { listener, is_tls: entry.tls, port: entry.port }))
         });
-        self.tags.then(|| entry_points.collect_tree())
+        self.tags.then(|| entry_points.collect())
     }
 
     /// On at free ports, so that several dev agents can run without root.
@@ -148,7 +147,7 @@ impl AgentConfig {
         let of_networks = self.client.host_network.values().flat_map(|network| &network.reserved_ports);
         let not_allowed = match &self.ingress.allowed_ports {
             Some(allowed) => {
-                let allowed: BTreeSet<u16> = allowed.iter().copied().collect_tree();
+                let allowed: BTreeSet<u16> = allowed.iter().copied().collect();
                 (0..=u16::MAX).filter(|port| !allowed.contains(port)).collect()
             }
             None => (0..1024).collect(),

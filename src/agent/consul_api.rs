@@ -19,7 +19,6 @@ use pannier_front::is_of_task;
 use pannier_model::NodeId;
 use pannier_node::FollowedData;
 use pannier_rpc::node_data::{CatalogueEntry, Data, Subject};
-use pannier_util::tree::CollectTree as _;
 
 /// How long a request may wait for the first response of a server.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -89,7 +88,7 @@ fn instance(entry: &CatalogueEntry) -> Instance {
         address: entry.address.to_string(),
         port: entry.port,
         status: entry.status.to_string(),
-        meta: entry.meta.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect_tree(),
+        meta: entry.meta.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
         datacenter: entry.datacenter.to_string(),
         node: entry.node.to_string(),
         node_id: entry.node_id.to_string(),

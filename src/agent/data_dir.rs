@@ -73,7 +73,7 @@ impl Drop for DataDir {
             return;
         }
         unmount_secrets(&NodeConfig::new(self.path.clone()).alloc_root());
-        if let Err(error) = pannier_util::removal::remove_tree(&self.path) {
+        if let Err(error) = pannier_files::removal::remove_tree(&self.path) {
             tracing::warn!(path = %self.path.display(), %error, "the temporary data directory could not be removed");
         }
     }

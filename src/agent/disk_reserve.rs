@@ -16,7 +16,6 @@ use nix::sys::statvfs::statvfs;
 use tracing::{info, warn};
 
 use pannier_util::byte_size::human_size;
-use pannier_util::sort::CompactSort;
 
 const DIRECTORY: &str = "reserve";
 
@@ -54,7 +53,7 @@ impl DiskReserve {
         let directory = data_dir.join(DIRECTORY);
         let Ok(disk) = Disk::of(data_dir) else { return Self { restoring: None } };
         let is_full = disk.free_files() < disk.reserve_files();
-        let is_released = is_full && count_files(&directory) > 0 && pannier_util::removal::remove_tree(&directory).is_ok();
+        let is_released = is_full && count_files(&directory) > 0 && pannier_files::removal::remove_tree(&directory).is_ok();
         if count_files(&directory) >= disk.reserve_files() {
             return Self { restoring: None };
         }
@@ -165,7 +164,7 @@ fn advice(data_dir: &Path, disk: Disk) -> String {
     let used = Disk::of(data_dir).map_or(0, |now| now.total_bytes.saturating_sub(now.free_bytes));
     let mut parts = vec![(used.saturating_sub(known), "in other files on this disk (`du -x` finds them)".to_owned())];
     parts.extend(inside.into_iter().filter(|(bytes, _)| *bytes > 0));
-    parts.compact_sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
+    parts.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
     let parts: Vec<String> = parts.into_iter().map(|(bytes, place)| format!("{} {place}", human_size(bytes))).collect();
     let wanted = 2 * disk.reserve_files();
     let amount = if disk.free_inodes < disk.reserve_files() {

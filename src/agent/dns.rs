@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -14,6 +15,7 @@ use super::config::AgentConfig;
 use pannier_dns::{Catalogue, DnsServer, Host, Lookup, NameServers, NodeRecord, Resolver, ServiceAddress, ServiceQuery, Settings};
 use pannier_node::FollowedData;
 use pannier_rpc::node_data::{CatalogueEntry, Data, NodeEntry, Subject};
+use pannier_util::sync::lock;
 
 /// Not normally reached: the resolver's own time-out ends a lookup earlier.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,6 +31,12 @@ pub struct Recursors {
 }
 
 impl Recursors {
+    /// A process without root cannot follow a file that only root may read. It gets the servers that the file has now.
+    pub fn without_root(&self) -> Self {
+        let is_private = std::fs::metadata(RESOLV_CONF).is_ok_and(|file| file.mode() & 0o004 == 0);
+        Self { configured: is_private.then(|| self.settings().upstream.addresses()).or_else(|| self.configured.clone()), own: self.own }
+    }
+
     pub fn settings(&self) -> Settings {
         let of_machine = || NameServers::File { path: RESOLV_CONF.into(), own: Some(self.own) };
         Settings { upstream: self.configured.clone().map_or_else(of_machine, NameServers::Fixed), ..Settings::default() }
@@ -109,7 +117,7 @@ impl Catalogue for Names {
         let subject = subject_of(&query);
         let data = self.followed.get(&subject)?;
         let key = (subject, query.tag.unwrap_or_default().to_owned(), query.datacenter.unwrap_or_default().to_owned());
-        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = lock(&self.cache);
         if let Some((known, addresses)) = cache.get(&key)
             && Arc::ptr_eq(known, &data)
         {

@@ -3,14 +3,15 @@
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use serde_json::{Map, Value};
 use tokio::sync::broadcast;
 use tracing::field::{Field, Visit};
-use tracing::{Event, Level, Subscriber};
+use tracing::{Event, Level, Subscriber, span};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
+use tracing_subscriber::registry::{LookupSpan, Scope};
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
@@ -18,6 +19,7 @@ use super::config::AgentConfig;
 use pannier_api::handles::{LogLevel, LogLine};
 use pannier_util::clock::Timestamp;
 use pannier_util::log_file::LogWriter;
+use pannier_util::sync::lock;
 
 /// How many lines a slow client may lag behind before it misses some.
 const MONITOR_CAPACITY: usize = 512;
@@ -49,7 +51,7 @@ struct RequestedLevels {
 
 impl MonitorFilter {
     fn change(&self, change: impl FnOnce(&mut RequestedLevels)) {
-        let mut wanted = self.wanted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut wanted = lock(&self.wanted);
         change(&mut wanted);
         let level = monitor_level(&wanted.own, wanted.watchers.iter().min().copied());
         // The level was already checked when the agent got it. Without the process's logger there is nothing to filter.
@@ -101,12 +103,12 @@ impl LogLines {
 
     /// Returns the newest lines, and a channel for later ones.
     pub fn subscribe(&self) -> (Vec<LogLine>, broadcast::Receiver<LogLine>) {
-        let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = lock(&self.recent);
         (recent.iter().cloned().collect(), self.live.subscribe())
     }
 
     fn push(&self, line: LogLine) {
-        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = lock(&self.recent);
         if recent.len() == RECENT_LINES {
             recent.pop_front();
         }
@@ -176,10 +178,21 @@ struct Monitor {
     lines: LogLines,
 }
 
-impl<S: Subscriber> Layer<S> for Monitor {
-    fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
+impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Monitor {
+    fn on_new_span(&self, attributes: &span::Attributes<'_>, id: &span::Id, context: Context<'_, S>) {
+        let mut fields = Fields::default();
+        attributes.record(&mut fields);
+        if let Some(span) = context.span(id) {
+            span.extensions_mut().insert(fields);
+        }
+    }
+
+    fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
         let level = level_of(*event.metadata().level());
         let mut fields = Fields::default();
+        for span in context.event_scope(event).into_iter().flat_map(Scope::from_root) {
+            fields.others.extend(span.extensions().get::<Fields>().into_iter().flat_map(|own| own.others.clone()));
+        }
         event.record(&mut fields);
         let time = Timestamp::now().rfc3339();
         let name = event.metadata().level().as_str();

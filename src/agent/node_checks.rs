@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use pannier_api::types::check::CheckResult;
-use pannier_api::types::status::{CheckMode, CheckStatus};
 use pannier_model::AllocId;
 use pannier_model::endpoint::ServiceStatus;
 use pannier_node::alloc_runner::CheckView;
-use pannier_util::tree::CollectTree as _;
+use pannier_wire::types::check::CheckResult;
+use pannier_wire::types::status::{CheckMode, CheckStatus};
 
 /// The results by id. `name` is the allocation's name.
 pub fn results(alloc: AllocId, name: &str, checks: Vec<CheckView>) -> BTreeMap<String, CheckResult> {
-    checks.into_iter().map(|check| result(alloc, name, check)).map(|check| (check.id.clone(), check)).collect_tree()
+    checks.into_iter().map(|check| result(alloc, name, check)).map(|check| (check.id.clone(), check)).collect()
 }
 
 fn result(alloc: AllocId, name: &str, check: CheckView) -> CheckResult {

@@ -21,10 +21,6 @@ use pannier_api::handles::{
     self, ByteStream, ExecInputs, ExecOutputs, ExecRequest, FileEvent, FileFrame, FileInfo, FrameStream, Instance, LogKind, LogRequest,
     NodeApi, NodeDirectory, NodeImages, Origin,
 };
-use pannier_api::types::check::CheckResult;
-use pannier_api::types::node::NodeMetaResponse;
-use pannier_api::types::stats::TaskResourceUsage;
-use pannier_api::types::stats::{AllocResourceUsage, HostStats};
 use pannier_model::cluster_network::{NodeNetwork, Probe, ProbeResult};
 use pannier_model::volume_move::PassRequest;
 use pannier_model::{AllocClientStatus, AllocId, JobKey, NodeId, Text};
@@ -34,7 +30,10 @@ use pannier_node::{NodeError, NodeHandle};
 use pannier_runtime::driver::TaskStats;
 use pannier_runtime::exec::ExecError;
 use pannier_util::metrics::MetricKey;
-use pannier_util::tree::CollectTree as _;
+use pannier_wire::types::check::CheckResult;
+use pannier_wire::types::node::NodeMetaResponse;
+use pannier_wire::types::stats::TaskResourceUsage;
+use pannier_wire::types::stats::{AllocResourceUsage, HostStats};
 
 /// Size of the pieces in which a file is read.
 const PIECE: usize = 64 * 1024;
@@ -111,7 +110,7 @@ impl NodeApi for LocalNode {
                 let usage = resource_usage(before.get(&name).unwrap_or(&stats), &stats, rate);
                 (name.to_string(), TaskResourceUsage { resource_usage: usage, timestamp: stats.at.0, pids: BTreeMap::new() })
             };
-            Ok(usage_of(stats.into_iter().map(usage).collect_tree()))
+            Ok(usage_of(stats.into_iter().map(usage).collect()))
         }
         .boxed()
     }
@@ -155,7 +154,7 @@ impl NodeApi for LocalNode {
 
     fn meta(&self) -> NodeMetaResponse {
         let (dynamic, fixed) = self.0.meta();
-        let fixed: BTreeMap<String, String> = fixed.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect_tree();
+        let fixed: BTreeMap<String, String> = fixed.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
         let mut meta = fixed.clone();
         for (key, value) in &dynamic {
             match value {
@@ -163,12 +162,12 @@ impl NodeApi for LocalNode {
                 None => _ = meta.remove(&**key),
             }
         }
-        let dynamic = dynamic.into_iter().map(|(key, value)| (key.to_string(), value.map(|value| value.to_string()))).collect_tree();
+        let dynamic = dynamic.into_iter().map(|(key, value)| (key.to_string(), value.map(|value| value.to_string()))).collect();
         NodeMetaResponse { meta, dynamic, r#static: fixed }
     }
 
     fn change_meta(&self, changes: BTreeMap<String, Option<String>>) -> Result<(), handles::NodeError> {
-        let changes = changes.into_iter().map(|(key, value)| (key.into(), value.map(Into::into))).collect_tree();
+        let changes = changes.into_iter().map(|(key, value)| (key.into(), value.map(Into::into))).collect();
         self.0.change_meta(changes).map_err(error_of)
     }
 

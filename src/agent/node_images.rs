@@ -11,11 +11,11 @@ use tokio::io::AsyncReadExt as _;
 use tokio::time::Instant;
 
 use pannier_api::handles::{ByteStream, ImageChunk, NodeError, NodeImages};
-use pannier_api::types::images::{ImageCopy, ImageCopyStatus, ImageDigest, ImageDigestRequest, ImagePruneResponse, NodeImage};
 use pannier_images::{Cause, Chunk, CopyState, Credentials, Digest, Image, ImageError, PullPolicy, PullRequest, PushedId, Reference};
 use pannier_model::pushed_image::parse_pushed_repository;
 use pannier_runtime::drivers::docker::Images;
 use pannier_util::blocking;
+use pannier_wire::types::images::{ImageCopy, ImageCopyStatus, ImageDigest, ImageDigestRequest, ImagePruneResponse, NodeImage};
 
 /// How long a response to the leader waits for copies, and how often it looks at them.
 const COPY_WAIT: Duration = Duration::from_secs(1);

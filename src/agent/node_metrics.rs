@@ -1,9 +1,9 @@
 //! The metrics of a node, with the names that dashboards for Nomad use.
 
-use pannier_api::types::stats::{AllocResourceUsage, HostStats};
 use pannier_model::{AllocClientStatus, Allocation, Job, MebiBytes, Node, ResourceRequest};
 use pannier_node::alloc_runner::AllocView;
 use pannier_util::metrics::MetricKey;
+use pannier_wire::types::stats::{AllocResourceUsage, HostStats};
 
 type Gauges = Vec<(MetricKey, f64)>;
 

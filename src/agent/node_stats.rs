@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pannier_api::types::stats::{AllocResourceUsage, CpuStats, HostCpuStats, HostDiskStats, HostMemoryStats, HostStats, MemoryStats};
-use pannier_api::types::stats::{ResourceUsage, TaskResourceUsage};
 use pannier_model::MegaHertz;
 use pannier_node::stats;
 use pannier_runtime::driver::{GuestMemory, TaskStats};
+use pannier_wire::types::stats::{AllocResourceUsage, CpuStats, HostCpuStats, HostDiskStats, HostMemoryStats, HostStats, MemoryStats};
+use pannier_wire::types::stats::{ResourceUsage, TaskResourceUsage};
 
 pub fn usage_of(tasks: BTreeMap<String, TaskResourceUsage>) -> AllocResourceUsage {
     let mut total = AllocResourceUsage::default();

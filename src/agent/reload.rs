@@ -1,6 +1,6 @@
 //! Handles SIGHUP: reads the configuration again, applies the settings that can change at run time, and logs those that need a restart.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use tracing::{error, info, warn};
 
@@ -9,6 +9,7 @@ use super::config_file;
 use super::logging::LogLevelHandle;
 use pannier_cli::AgentArgs;
 use pannier_util::settings;
+use pannier_util::sync::lock;
 
 pub struct Reload {
     args: AgentArgs,
@@ -33,7 +34,7 @@ impl Reload {
             Ok(config) => config,
             Err(problem) => return error!("SIGHUP: the configuration is wrong, and nothing has changed: {problem}"),
         };
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = lock(&self.running);
         if running.log_level != config.log_level {
             match self.log_level.set(&config.log_level) {
                 Ok(()) => {

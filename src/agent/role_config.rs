@@ -13,7 +13,6 @@ use pannier_node::config::{HostNetwork, Reserved};
 use pannier_server::{ServerConfig, garbage::GarbageConfig, heartbeats::HeartbeatConfig};
 use pannier_tls::seal::SealKey;
 use pannier_util::metrics::Registry;
-use pannier_util::tree::CollectTree as _;
 
 pub fn server_config(config: &AgentConfig, data_dir: &Path, seal_keys: Vec<Arc<SealKey>>, metrics: &Arc<Registry>) -> ServerConfig {
     let section = &config.server;
@@ -80,7 +79,7 @@ pub fn node_config(config: &AgentConfig, data_dir: &Path, address: SocketAddr) -
         },
         devices: section.device.iter().map(device_group).collect(),
         cdi_dirs: section.cdi_spec_dirs.clone().unwrap_or_else(|| defaults.cdi_dirs.clone()),
-        host_volumes: section.host_volume.iter().map(|(name, volume)| (name.as_str().into(), host_volume(volume))).collect_tree(),
+        host_volumes: section.host_volume.iter().map(|(name, volume)| (name.as_str().into(), host_volume(volume))).collect(),
         volumes_dir: section.host_volumes_dir.clone().unwrap_or_else(|| defaults.volumes_dir.clone()),
         volume_plugin_dir: section.host_volume_plugin_dir.clone().unwrap_or_else(|| defaults.volume_plugin_dir.clone()),
         cpu_total_compute: section.cpu_total_compute.map(MegaHertz),
@@ -98,7 +97,7 @@ pub fn node_config(config: &AgentConfig, data_dir: &Path, address: SocketAddr) -
 }
 
 fn texts(pairs: &BTreeMap<String, String>) -> BTreeMap<Text, Text> {
-    pairs.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect_tree()
+    pairs.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect()
 }
 
 fn host_network((name, network): (&String, &config_client::HostNetwork)) -> HostNetwork {

@@ -30,7 +30,7 @@ pub async fn remove_all(config: &AgentConfig) {
             tracing::debug!(path = %dir.display(), "its networks cannot be removed: {error}");
         }
         pannier_node::unmount_secrets(&node.alloc_root());
-        if let Err(error) = pannier_util::removal::remove_tree(&dir) {
+        if let Err(error) = pannier_files::removal::remove_tree(&dir) {
             tracing::warn!(path = %dir.display(), %error, "its directory cannot be removed");
         }
     }

@@ -2,7 +2,7 @@
 //! kept, so that a request need not wait for a second one. They are only taken while somebody asks for them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -13,6 +13,7 @@ use pannier_node::{NodeError, NodeHandle};
 use pannier_runtime::driver::TaskStats;
 use pannier_util::clock::Timestamp;
 use pannier_util::metrics::Registry;
+use pannier_util::sync::lock;
 
 /// Time between two rounds of measurements.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -60,13 +61,13 @@ impl Usage {
     }
 
     pub async fn host(&self) -> Result<Window<HostStats>, NodeError> {
-        self.samples().last_request = Some(Instant::now());
+        lock(&self.samples).last_request = Some(Instant::now());
         self.measure_host().await
     }
 
     async fn measure_host(&self) -> Result<Window<HostStats>, NodeError> {
         let first = self.node.host_stats()?;
-        let known = self.samples().host.clone();
+        let known = lock(&self.samples).host.clone();
         let (before, now) = match known {
             Some(kept) => (kept.compared_with(first.at), first),
             None => {
@@ -74,15 +75,15 @@ impl Usage {
                 (first, self.node.host_stats()?)
             }
         };
-        keep(&mut self.samples().host, &before, &now, now.at);
+        keep(&mut lock(&self.samples).host, &before, &now, now.at);
         Ok(Window { before, now })
     }
 
     pub async fn allocation(&self, id: AllocId) -> Result<Window<AllocStats>, NodeError> {
-        self.samples().last_request = Some(Instant::now());
+        lock(&self.samples).last_request = Some(Instant::now());
         let first = self.node.alloc_stats(id).await?;
         let at = Timestamp::now();
-        let known = self.samples().allocations.get(&id).cloned();
+        let known = lock(&self.samples).allocations.get(&id).cloned();
         let (before, now) = match known.map(|kept| kept.compared_with(at)) {
             // The earlier sample lacks tasks that were started after it.
             Some(before) if first.keys().all(|task| before.contains_key(task)) => (before, first),
@@ -91,7 +92,7 @@ impl Usage {
                 (first, self.node.alloc_stats(id).await?)
             }
         };
-        let mut samples = self.samples();
+        let mut samples = lock(&self.samples);
         let mut kept = samples.allocations.remove(&id);
         keep(&mut kept, &before, &now, at);
         samples.allocations.extend(kept.map(|kept| (id, kept)));
@@ -115,8 +116,8 @@ impl Usage {
                 }
             }
             running = still;
-            self.samples().allocations.retain(|id, _| running.contains(id));
-            if self.samples().keep_if_wanted(Instant::now()) {
+            lock(&self.samples).allocations.retain(|id, _| running.contains(id));
+            if lock(&self.samples).keep_if_wanted(Instant::now()) {
                 from = self.measure_round(&running, from).await;
             }
             tokio::time::sleep(INTERVAL).await;
@@ -131,17 +132,13 @@ impl Usage {
         let round: Vec<AllocId> = after.chain(running.range(..from).copied()).take(ROUND).collect();
         for id in &round {
             if let Ok(stats) = self.node.alloc_stats(*id).await {
-                let mut samples = self.samples();
+                let mut samples = lock(&self.samples);
                 let mut kept = samples.allocations.remove(id);
                 keep(&mut kept, &stats, &stats, Timestamp::now());
                 samples.allocations.extend(kept.map(|kept| (*id, kept)));
             }
         }
         round.last().map_or(AllocId(0), |id| AllocId(id.0.saturating_add(1)))
-    }
-
-    fn samples(&self) -> MutexGuard<'_, Samples> {
-        self.samples.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

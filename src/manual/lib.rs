@@ -2,7 +2,10 @@
 //!
 //! Pages state what is true now. The tests of `cli::docs` check the job files and commands in them.
 
-use flate2::read::DeflateDecoder;
+use std::sync::OnceLock;
+
+/// The name and the text of each page, from [`embed!`].
+pub static TEXTS: OnceLock<&[(&str, &str)]> = OnceLock::new();
 
 /// A page of the manual.
 #[derive(Debug, PartialEq, Eq)]
@@ -11,21 +14,27 @@ pub struct Page {
     pub name: &'static str,
     /// The heading under which it is listed.
     pub section: &'static str,
-    /// The text, as `build.rs` has compressed it.
-    compressed: &'static [u8],
 }
 
 macro_rules! pages {
     ($($section:tt: $($name:literal)+;)+) => {
-        &[$($(Page { name: $name, section: $section, compressed: include_bytes!(concat!(env!("OUT_DIR"), "/", $name, ".deflate")) },)+)+]
+        /// All pages, in the order in which a newcomer would read them.
+        pub const PAGES: &[Page] = &[$($(Page { name: $name, section: $section },)+)+];
+
+        /// Puts the pages into the program. `main` calls this, so that an edit of a page compiles no library again.
+        #[macro_export]
+        macro_rules! embed {
+            () => {
+                $crate::TEXTS.get_or_init(|| &[$($(($name, include_str!(concat!("manual/", $name, ".md"))),)+)+])
+            };
+        }
     };
 }
 
 /// The section that also lists the generated page about job files.
 pub const REFERENCE: &str = "Reference";
 
-/// All pages, in the order in which a newcomer would read them.
-pub const PAGES: &[Page] = pages! {
+pages! {
     "First steps": "first-site" "getting-started" "installation" "cluster";
     "Coming from other tools": "from-nomad" "from-docker" "from-kubernetes";
     "Jobs": "jobs" "compose" "containers" "downloads" "virtual-machines" "variables" "volumes" "placement" "workflows";
@@ -35,7 +44,7 @@ pub const PAGES: &[Page] = pages! {
     "Security and teams": "security" "access" "login" "audit" "namespaces" "quotas";
     REFERENCE: "commands" "configuration" "http-api" "glossary" "measurements";
     "For contributors": "architecture" "contributing";
-};
+}
 
 /// The heading and the pages of each section.
 pub fn sections() -> impl Iterator<Item = (&'static str, &'static [Page])> {
@@ -43,9 +52,13 @@ pub fn sections() -> impl Iterator<Item = (&'static str, &'static [Page])> {
 }
 
 impl Page {
-    /// Markdown. The first line is the title.
+    /// Markdown. The first line is the title. Tests and other programs without embedded pages read the sources.
     pub fn text(&self) -> String {
-        std::io::read_to_string(DeflateDecoder::new(self.compressed)).expect("a page is UTF-8, which a test checks")
+        match TEXTS.get().and_then(|texts| texts.iter().find(|(name, _)| *name == self.name)) {
+            Some((_, text)) => (*text).to_owned(),
+            None => std::fs::read_to_string(format!("{}/{}.md", env!("CARGO_MANIFEST_DIR"), self.name))
+                .unwrap_or_else(|error| format!("# {}\n\nThis program lacks the page: {error}\n", self.name)),
+        }
     }
 
     pub fn title(&self) -> String {

@@ -1,7 +1,7 @@
 //! Simulated nodes. They speak to the servers as real ones do, and their tasks take time, end and fail.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::runtime::Runtime;
@@ -17,6 +17,7 @@ use pannier_model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, 
 use pannier_rpc::volumes::VolumeWork;
 use pannier_rpc::{Assignment, AssignmentBatch, LinkError, NodeLink, RemoteLink};
 use pannier_util::clock::Timestamp;
+use pannier_util::sync::lock;
 
 /// How long a node waits before it repeats a failed request.
 const RETRY: Duration = Duration::from_millis(500);
@@ -115,10 +116,6 @@ impl Fleet {
         let tasks = lock(&self.nodes[number].tasks);
         tasks.instances.iter().filter(|(_, instance)| instance.status == AllocClientStatus::Running).map(|(id, _)| *id).collect()
     }
-}
-
-pub fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
-    value.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Registers the node and sends its heartbeats.

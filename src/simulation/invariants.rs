@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::TryRecvError;
 
-use super::fleet::{Fleet, lock, node_id};
+use super::fleet::{Fleet, node_id};
 use super::machine::Machine;
 use super::users::History;
 use super::{steps, volumes};
@@ -16,6 +16,7 @@ use pannier_model::{AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, 
 use pannier_server::Server;
 use pannier_state::store::Publication;
 use pannier_state::{Change, State};
+use pannier_util::sync::lock;
 
 /// How often whole states are compared.
 const COMPARISON: Duration = Duration::from_millis(200);

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use super::fleet::{Tasks, lock};
+use super::fleet::Tasks;
 use super::rng::Rng;
 use pannier_model::volume::{Volume, VolumeStatus};
 use pannier_model::volume_move::{MoveEvent, MovePhase, MoveReport, VolumeMove};
@@ -15,6 +15,7 @@ use pannier_rpc::{NodeLink as _, RemoteLink};
 use pannier_server::{Server, ServerError};
 use pannier_state::State;
 use pannier_state::requests::{MoveAction, MoveVolume};
+use pannier_util::sync::lock;
 
 /// The disks of all nodes. They survive crashes.
 #[derive(Default)]

@@ -15,6 +15,7 @@ use super::cluster::{Options, simulate};
 use super::os;
 use pannier_raft::DiskFault;
 use pannier_util::progress::bar;
+use pannier_util::sync::lock;
 
 const SEED: &str = "PANNIER_SIMULATION_SEED";
 const SEEDS: &str = "PANNIER_SIMULATION_SEEDS";
@@ -68,7 +69,7 @@ fn many() {
     let (began, done, failed) = (Instant::now(), AtomicU64::new(0), Mutex::new(Vec::new()));
     run_all(first..first + count, &[], |seed, seen| {
         let done = done.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut failed = failed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failed = lock(&failed);
         if !seen.held {
             let reason = seen.output.lines().find(|line| line.starts_with("seed ")).unwrap_or("it ended without a word");
             eprintln!("\rFAILED {reason}\n  scripts/simulate --seed {seed}");
@@ -155,7 +156,7 @@ fn run_all<T: Send>(seeds: Range<u64>, settings: &[(&str, &str)], look: impl Fn(
                     }
                     if let ControlFlow::Break(found) = look(seed, &run(seed, settings)) {
                         next.store(seeds.end, Ordering::Relaxed);
-                        enough.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(found);
+                        lock(&enough).get_or_insert(found);
                     }
                 }
             });

@@ -4,7 +4,7 @@
 //! at any time what the job must look like.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,7 @@ use pannier_raft::Consistency;
 use pannier_rpc::{Channel, RpcError};
 use pannier_server::{Drain, DrainNode, RegisterJob, ScaleJob, Server, ServerError, request_id};
 use pannier_state::State;
+use pannier_util::sync::lock;
 
 /// The path at which a server takes orders. A real server has the HTTP API instead.
 pub const PATH: &str = "/simulation/order";
@@ -155,7 +156,7 @@ impl History {
     }
 
     fn records(&self) -> MutexGuard<'_, Records> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

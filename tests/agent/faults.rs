@@ -285,7 +285,7 @@ fn a_read_only_data_directory_is_named() {
     let mut agent = TestAgent::start();
     agent.interrupt();
     let path = agent.dir.path().join("data");
-    pannier_util::removal::remove_tree(&path).expect("removed");
+    pannier_files::removal::remove_tree(&path).expect("removed");
     let Some(_disk) = Mounted::tmpfs(&path, "size=1m,ro") else {
         pannier::util::skipped::skipped("tmpfs cannot be mounted here");
         return;

@@ -33,6 +33,7 @@ mod hosts;
 mod idle;
 mod ingress;
 mod input_files;
+mod job_log;
 mod kept_files;
 mod launches;
 mod live;

@@ -151,6 +151,19 @@ fn a_container_resolves_names_behind_a_firewall_and_port_53_stays_free() {
 }
 
 #[test]
+fn the_name_server_has_no_privileges_and_its_errors_are_in_the_agents_log() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let node = Node::start();
+    let process = format!("/proc/{}", node.name_servers()[0]);
+    assert!(fs::read_to_string(format!("{process}/status")).unwrap().contains("CapPrm:\t0000000000000000"));
+    fs::write(format!("{process}/fd/2"), "last words\n").unwrap();
+    node.agent.wait("the line", || node.agent.log().contains("last words helper=\"name-server\""));
+    node.stop();
+}
+
+#[test]
 fn outside_names_are_resolved_while_the_agent_is_away() {
     if !can_run(&PROGRAMS) {
         return;

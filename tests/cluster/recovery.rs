@@ -50,6 +50,9 @@ fn a_surviving_server_makes_no_volume_while_a_node_is_absent() {
     let data_dir = cluster.agent("s1").data_dir();
     cluster.cli("s1", &recover(&data_dir, &[]));
     cluster.start("s1");
+    cluster.wait_voters(1);
+    cluster.kill("s1");
+    cluster.start("s1");
     let (file, on_c1) = (data_dir.join("job.hcl"), "constraint {\n attribute = \"${node.unique.name}\"\n value = \"c1\"\n}\ngroup");
     fs::write(&file, pannier_kit::ledger::STORE.replace("group", on_c1)).unwrap();
     cluster.wait_voters(1);

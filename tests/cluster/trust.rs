@@ -30,7 +30,7 @@ fn a_node_whose_certificate_expired_comes_back_by_itself_as_who_it_was() {
 
     // A new key under the same id is rejected.
     cluster.kill("c1");
-    pannier_util::removal::remove_tree(&directory).expect("its key is lost");
+    pannier_files::removal::remove_tree(&directory).expect("its key is lost");
     let token = cluster.join_token("client", &[]);
     let refused = cluster.refused_again("c1", &token);
     assert!(refused.contains("joined with another key"), "{refused}");

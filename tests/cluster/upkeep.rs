@@ -39,13 +39,13 @@ fn a_dead_server_leaves_by_itself_and_a_wiped_one_comes_back_as_another() {
 
     // Without its log, the server must not keep its id: it has lost entries that it had acknowledged.
     cluster.kill(&victim);
-    pannier_util::removal::remove_tree(cluster.agent(&victim).data_dir().join("server/raft")).expect("the log is removed");
-    pannier_util::removal::remove_tree(cluster.agent(&victim).data_dir().join("server/snapshots")).expect("the snapshots are removed");
+    pannier_files::removal::remove_tree(cluster.agent(&victim).data_dir().join("server/raft")).expect("the log is removed");
+    pannier_files::removal::remove_tree(cluster.agent(&victim).data_dir().join("server/snapshots")).expect("the snapshots are removed");
     let token = cluster.join_token("server", &[]);
     let refused = cluster.refused_again(&victim, &token);
     assert!(refused.contains("comes back as a new one"), "{refused}");
     // With an empty data directory, it joins as a new server.
-    pannier_util::removal::remove_tree(cluster.agent(&victim).data_dir()).expect("all of it is removed");
+    pannier_files::removal::remove_tree(cluster.agent(&victim).data_dir()).expect("all of it is removed");
     cluster.rejoin_at(&leader, &victim, &token);
     cluster.wait("the new server to vote and the old one to be out", |cluster| {
         let ids = raft_ids(cluster);

@@ -202,3 +202,21 @@ fn an_earlier_copy_of_the_data_directory_is_used_only_after_an_adoption() {
     ledger.must(&["volume", "adopt", &text(&ledger.list("/v1/volumes/copies")[0]["ID"])]);
     assert!(comes_true(|| ledger.cluster.running("store").len() == 1));
 }
+
+#[test]
+fn the_volumes_of_stopped_jobs_can_be_copied_to_another_disk_before_a_backup() {
+    let Some(mut ledger) = running("new-disk") else { return };
+    let [node, _] = ledger.nodes();
+    let directory = ledger.volumes_dir(node);
+    let shell = |ledger: &Ledger, script: &str| ledger.cluster.agent(node).shell(&format!("cd {directory:?} && {script}"));
+    let before = shell(&ledger, "cat _mkdir/starts");
+    ledger.must(&["job", "stop", "store"]);
+    assert!(comes_true(|| shell(&ledger, "cat _mkdir/starts") != before));
+    shell(&ledger, "cp -a _mkdir new");
+    ledger.must(&["volume", "backup", "rows"]);
+    assert!(comes_true(|| shell(&ledger, "cat _mkdir/records/* | cksum") != shell(&ledger, "cat new/records/* | cksum")));
+    shell(&ledger, "mv _mkdir old && mv new _mkdir");
+    ledger.cluster.reboot(node);
+    ledger.submit();
+    ledger.wait_for_writes();
+}

@@ -75,8 +75,8 @@ impl Seeds {
             self.write("json_job", &format!("wrapped-{number}.json"), serde_json::json!({ "Job": value }).to_string())?;
         }
         self.dictionary("json_job", fields.iter().map(|field| format!("\"{field}\":")))?;
-        let mut words = self.quoted_words("src/jobspec/decode")?;
-        words.extend(self.quoted_words("src/jobspec/hcl")?);
+        let mut words = self.quoted_words("src/formats/jobspec/decode")?;
+        words.extend(self.quoted_words("src/formats/jobspec/hcl")?);
         words.extend(
             ["${", "%{ if ", "%{ for ", "%{ endif }", "<<EOF\n", "<<-EOF\n", " ? ", "[*]", ".*.", "...", " => "].map(str::to_owned),
         );
@@ -91,7 +91,7 @@ impl Seeds {
         for (name, text) in self.texts("jobspecs")? {
             self.write("config_hcl", &name, text)?;
         }
-        self.dictionary("config_hcl", self.quoted_words("src/jobspec/hcl")?)
+        self.dictionary("config_hcl", self.quoted_words("src/formats/jobspec/hcl")?)
     }
 
     fn policies(&self) -> io::Result<()> {
@@ -104,7 +104,7 @@ impl Seeds {
         self.write("git", "listing", format!("ref: refs/heads/main\tHEAD\n{}\tHEAD\n", "a".repeat(40)))?;
         self.write("policy", "policy.hcl", hcl)?;
         self.write("policy", "policy.json", r#"{"namespace": [{"*": [{"policy": "write"}]}], "host_volume": {"a": {"policy": "read"}}}"#)?;
-        self.dictionary("policy", self.quoted_words("src/auth/policy")?)
+        self.dictionary("policy", self.quoted_words("src/cluster/auth/policy")?)
     }
 
     /// Stored commands, with and without their envelopes, and the state that results from them.
@@ -280,7 +280,7 @@ impl Seeds {
         for (number, template) in templates.iter().enumerate() {
             self.write("template", &number.to_string(), template)?;
         }
-        let functions = fs::read_dir(self.repository.join("src/template/functions"))?;
+        let functions = fs::read_dir(self.repository.join("src/formats/template/functions"))?;
         let mut words: BTreeSet<String> = ["{{", "}}", "{{- ", " -}}", " := ", "{{ end }}", "{{ else }}"].map(str::to_owned).into();
         for file in functions {
             let path = file?.path();
@@ -307,7 +307,7 @@ impl Seeds {
         for (number, expression) in expressions.iter().enumerate() {
             self.write("filter", &number.to_string(), expression)?;
         }
-        self.dictionary("filter", self.quoted_words("src/api/filter")?)?;
+        self.dictionary("filter", self.quoted_words("src/interface/api/filter")?)?;
         let claims = r#"{"iss": "issuer", "aud": ["pannier"], "exp": 9, "nbf": 0, "sub": "x", "groups": ["a"], "a": {"b": 1}}"#;
         self.write("login", "claims", format!("{claims}\0${{value.sub}}"))?;
         let key = "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo";
@@ -315,14 +315,14 @@ impl Seeds {
         self.write("login", "token", format!("{keys}\0eyJhbGciOiJFZERTQSJ9.e30.AAAA"))?;
         let pem = "MCowBQYDK2VwAyEA11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=";
         self.write("login", "pem", format!("-----BEGIN PUBLIC KEY-----\n{pem}\n-----END PUBLIC KEY-----\n"))?;
-        self.dictionary("login", self.quoted_words("src/login")?)?;
+        self.dictionary("login", self.quoted_words("src/remote/login")?)?;
         let queries =
             ["index=7&wait=1h30m&stale", "prefix=a%2Fb&per_page=5&next_token=x&reverse=true", "namespace=*&filter=ID+%3D%3D+a&pretty"];
         for (number, query) in queries.iter().enumerate() {
             self.write("http_path", &number.to_string(), format!("/v1/job/a%2Fb?{query}"))?;
         }
         self.write("http_path", "duration", "1h30m1.5s250ms7us3ns")?;
-        self.dictionary("http_path", self.quoted_words("src/api/query.rs")?)
+        self.dictionary("http_path", self.quoted_words("src/interface/api/query.rs")?)
     }
 
     /// Writes a message as JSON and as a frame.

@@ -3,8 +3,9 @@
 //! The log contains every server's address, but only a leader can update it. When all servers start with new addresses, for example after a
 //! power cut with addresses from DHCP, they tell each other directly. They can then elect a leader.
 
+use pannier_util::sync::lock;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 /// The addresses by server id.
 #[derive(Default)]
@@ -21,13 +22,13 @@ struct ServerAddress {
 impl Addresses {
     /// Records the address that a server announced.
     pub fn note(&self, server: u64, address: &str) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.0);
         known.entry(server).or_default().latest = address.to_owned();
     }
 
     /// Reads the addresses in the log. A logged address counts as new only if it differs from the previous one in the log.
     pub fn follow(&self, members: impl Iterator<Item = (u64, String)>) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.0);
         for (server, address) in members {
             let row = known.entry(server).or_default();
             let before = row.logged.replace(address.clone());
@@ -40,7 +41,7 @@ impl Addresses {
 
     /// The address for connecting to a server. `address` is used if no other one is known.
     pub fn of(&self, server: u64, address: &str) -> String {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = lock(&self.0);
         known.get(&server).map_or_else(|| address.to_owned(), |row| row.latest.clone())
     }
 }

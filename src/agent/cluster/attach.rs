@@ -17,9 +17,8 @@ use crate::clock::{ClockMonitor, ClockStatus};
 use pannier_front::Front;
 use pannier_rpc::{RemoteLink, RpcError};
 use pannier_tls::{NewKey, TlsContext, is_issued_by};
-use pannier_util::backoff::Backoff;
+use pannier_util::backoff::{Backoff, with_jitter};
 use pannier_util::clock::Timestamp;
-use pannier_util::random::random_u128;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -60,7 +59,7 @@ pub async fn keep_attached(link: Arc<RemoteLink>, front: Arc<Front>) {
                 link.move_on(&channel);
             }
         }
-        tokio::time::sleep(with_jitter(backoff.next_delay())).await;
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 
@@ -174,9 +173,4 @@ async fn renew(
     let credentials = key.certified(admission.certificate, admission.authorities);
     tls.replace(credentials.clone())?;
     Ok(trust.save(&credentials)?)
-}
-
-/// Returns a random duration between half of `delay` and all of it.
-fn with_jitter(delay: Duration) -> Duration {
-    delay.mul_f64(0.5 + (random_u128() % 512) as f64 / 1024.0)
 }

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use super::messages::{PEER_STATUS, PeerStatus};
 use pannier_rpc::{Channel, RpcError};
-use pannier_util::sort::CompactSort;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -41,7 +40,7 @@ impl Round {
     /// The ids of all servers that were found, in ascending order.
     pub fn found(&self, own: u64) -> Vec<u64> {
         let mut found: Vec<u64> = self.responses.keys().copied().chain([own]).collect();
-        found.compact_sort();
+        found.sort();
         found
     }
 

@@ -25,6 +25,7 @@ use pannier_rpc::node_link::CONTEST_INTERVAL;
 use pannier_rpc::{Channel, LinkError, RpcError};
 use pannier_runtime::shim::identity::boot_id;
 use pannier_tls::TlsContext;
+use pannier_util::errors::OrLog as _;
 
 /// Exists in the data directory of a refused clone. It lists the servers that are told about each further start.
 pub const REFUSAL_FILE: &str = "client/refused-clone";
@@ -86,7 +87,7 @@ impl CloneCheck {
             timeout = CALL_TIMEOUT;
         }
         // Without the file, the next start checks again.
-        let _ = fs::write(self.data_dir.join(BOOT_FILE), self.boot().to_string());
+        fs::write(self.data_dir.join(BOOT_FILE), self.boot().to_string()).or_log();
         Ok(())
     }
 
@@ -108,7 +109,7 @@ impl CloneCheck {
     /// Records that this machine is a clone, and tells the cluster.
     pub async fn refuse(&self, servers: &[String]) -> AgentError {
         remember(&self.data_dir.join(REFUSAL_FILE), servers);
-        let _ = fs::remove_file(self.data_dir.join(BOOT_FILE));
+        fs::remove_file(self.data_dir.join(BOOT_FILE)).or_log();
         first_response::<_, ()>(&self.dial(servers, None), REPORT_CLONE, &self.claim, CALL_TIMEOUT).await;
         AgentError::Cloned
     }

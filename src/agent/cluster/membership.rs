@@ -1,7 +1,7 @@
 //! The servers' side of joining, renewing certificates and announcing addresses.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::addresses::Addresses;
@@ -20,7 +20,7 @@ use pannier_tls::seal::SealKey;
 use pannier_tls::{TlsError, VALIDITY, is_issued_by, public_key_digest_of_request};
 use pannier_util::backoff::Backoff;
 use pannier_util::clock::Timestamp;
-use pannier_util::sort::CompactSort;
+use pannier_util::sync::lock;
 
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(10);
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -158,7 +158,7 @@ impl Membership {
     /// This server's response to others that want to form a cluster with it.
     pub fn peer_status(&self) -> PeerStatus {
         let raft = self.server.raft();
-        let found = self.found.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let found = lock(&self.found).clone();
         PeerStatus { id: raft.id(), is_member: !raft.members().is_empty(), found }
     }
 
@@ -255,7 +255,7 @@ pub async fn announce(
 fn issued_for(request: &JoinRequest) -> Vec<IpAddr> {
     let mut addresses = request.addresses.clone();
     addresses.extend(request.observed);
-    addresses.compact_sort();
+    addresses.sort();
     addresses.dedup();
     addresses
 }

@@ -12,9 +12,9 @@ use crate::AgentError;
 use crate::data_dir::{failed_in, make_private, set_aside};
 use pannier_auth::JoinTokenText;
 use pannier_cli::stopped_agent::Invitation;
+use pannier_files::removal::remove_tree;
 use pannier_model::security::{Identity, Role};
 use pannier_raft::OpenedLog;
-use pannier_util::removal::remove_tree;
 
 /// The new identity is made in this directory, so that a refused token changes nothing. A repeated command continues with its keys.
 const STAGING: &str = "client/new-identity";

@@ -9,7 +9,6 @@ use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::BindToDevice;
 use tracing::warn;
 
-use pannier_util::sort::CompactSort;
 use pannier_util::{default_route, interfaces};
 
 /// How long a server that can work alone waits for a network address.
@@ -43,7 +42,7 @@ pub fn own_ip_towards_anywhere() -> Option<IpAddr> {
 /// An address of this machine when it has no route to others. Addresses in `known_by` are preferred.
 fn any_ip(known_by: &[IpAddr]) -> IpAddr {
     let mut own: Vec<IpAddr> = own_addresses().into_iter().map(|(_, ip)| ip).collect();
-    own.compact_sort_by_key(IpAddr::is_ipv6);
+    own.sort_by_key(IpAddr::is_ipv6);
     let still_there = own.iter().find(|ip| known_by.contains(ip));
     let known = known_by.iter().find(|ip| is_useful(ip));
     still_there.or(own.first()).or(known).copied().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))

@@ -3,6 +3,7 @@
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -25,7 +26,7 @@ use pannier_tls::{TlsContext, write_private};
 /// While this file is in the data directory, a start creates a cluster with the state in it.
 pub const FETCHED_STATE: &str = "server/recovered-state";
 
-/// This file tells the next start that the server has just become the only one.
+/// The server has become the only one, and waits for the nodes in this file.
 const SURVIVED: &str = "server/survived";
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -134,10 +135,8 @@ pub async fn prepare(data_dir: &Path, backup: &StateBackup) -> Result<Option<Pat
 }
 
 /// Runs before the node starts and the server answers. A node that saw the empty state would stop its tasks.
-pub async fn finish(server: &Server, data_dir: &Path) -> Result<(), AgentError> {
-    if fs::remove_file(data_dir.join(SURVIVED)).is_ok() {
-        await_nodes(server);
-    }
+pub async fn finish(server: &Arc<Server>, data_dir: &Path) -> Result<(), AgentError> {
+    await_nodes(server, data_dir.join(SURVIVED));
     let (failed, path) = (failed_in(data_dir), data_dir.join(FETCHED_STATE));
     if !path.exists() {
         return Ok(());

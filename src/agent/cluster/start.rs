@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tracing::{info, warn};
@@ -39,6 +39,7 @@ use pannier_tls::{Credentials, TlsContext, write_private};
 use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::backoff::Backoff;
 use pannier_util::clock::Timestamp;
+use pannier_util::sync::lock;
 
 /// The servers that a member has last known, or has joined, below its data directory.
 pub const SERVERS_FILE: &str = "client/servers";
@@ -269,7 +270,7 @@ async fn form(
             initialize_security(server, &data_dir, authority.clone(), settings).await
         } else if raft.members().is_empty() {
             let round = Round::ask(own.id, &others, &dial).await;
-            *membership.found.lock().unwrap_or_else(PoisonError::into_inner) = round.found(own.id);
+            *lock(&membership.found) = round.found(own.id);
             let is_founder = round.must_bootstrap(own.id, expected);
             if round != reported {
                 round.report(expected);

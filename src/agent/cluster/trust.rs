@@ -8,6 +8,7 @@ use pannier_model::security::{Authority, ClusterSecurity, Identity};
 use pannier_tls::seal::SealKey;
 use pannier_tls::{CertificateAuthority, Credentials, NewKey, TlsError, VALIDITY, read, write_private};
 use pannier_util::clock::Timestamp;
+use pannier_util::errors::OrLog as _;
 
 /// The directory with an agent's keys.
 pub struct TrustDirectory {
@@ -82,7 +83,7 @@ impl TrustDirectory {
     }
 
     pub fn finish_bootstrap(&self) {
-        let _ = std::fs::remove_file(self.new_authority_path());
+        std::fs::remove_file(self.new_authority_path()).or_log();
     }
 
     fn new_authority_path(&self) -> PathBuf {
@@ -101,7 +102,7 @@ impl TrustDirectory {
     }
 
     pub fn joined(&self) {
-        let _ = std::fs::remove_file(self.joining_path());
+        std::fs::remove_file(self.joining_path()).or_log();
     }
 
     fn joining_path(&self) -> PathBuf {

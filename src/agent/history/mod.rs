@@ -5,7 +5,7 @@ mod requests;
 mod sampler;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
@@ -24,6 +24,7 @@ use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
 use pannier_util::metrics::Registry;
+use pannier_util::sync::lock;
 
 const INTERVAL: Duration = Duration::from_secs(pannier_history::INTERVAL as u64);
 
@@ -126,8 +127,4 @@ impl LocalHistory {
 fn until_next_slot(now: Timestamp) -> Duration {
     let passed = Duration::from_nanos(now.0.rem_euclid(INTERVAL.as_nanos() as i64) as u64);
     (INTERVAL + SLOT_MARGIN - passed).max(MIN_INTERVAL)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

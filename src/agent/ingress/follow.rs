@@ -1,7 +1,7 @@
 //! Fetches route tables, applies them, and reports to the leader (see `rpc::ingress`). Without servers, the proxy keeps its last table.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -18,7 +18,8 @@ use pannier_node::NodeHandle;
 use pannier_rpc::ingress::{IngressReport, REPORT_INTERVAL, RouteTable, TableVersion, VersionedTable};
 use pannier_rpc::{LinkError, NodeLink};
 use pannier_util::backoff::Backoff;
-use pannier_util::tree::CollectTree as _;
+use pannier_util::errors::OrLog as _;
+use pannier_util::sync::lock;
 
 /// The IDs of the instances that may have requests in flight. The next agent needs them to finish a drain.
 const INSTANCES_FILE: &str = "instances";
@@ -76,7 +77,7 @@ impl Follower {
 
     async fn apply(&self) {
         let file = self.ingress.settings.directory.join(INSTANCES_FILE);
-        let mut known: BTreeSet<String> = std::fs::read_to_string(&file).unwrap_or_default().lines().map(str::to_owned).collect_tree();
+        let mut known: BTreeSet<String> = std::fs::read_to_string(&file).unwrap_or_default().lines().map(str::to_owned).collect();
         let mut tables = self.tables.subscribe();
         loop {
             let newest = tables.borrow_and_update().clone();
@@ -87,11 +88,11 @@ impl Follower {
             let converted =
                 convert::table(&table, OwnNode { id: self.node, ports: &self.ingress.own_ports }, &self.ingress.settings.refused_ports);
             let current: BTreeSet<String> =
-                converted.routes.iter().flat_map(|route| &route.instances).map(|instance| instance.id.clone()).collect_tree();
+                converted.routes.iter().flat_map(|route| &route.instances).map(|instance| instance.id.clone()).collect();
             if !current.is_subset(&known) {
                 known.extend(current.iter().cloned());
                 // Without the file, a drain during a restart of the agent ends early.
-                let _ = std::fs::write(&file, known.iter().map(String::as_str).collect::<Vec<_>>().join("\n"));
+                std::fs::write(&file, known.iter().map(String::as_str).collect::<Vec<_>>().join("\n")).or_log();
             }
             let problems = match self.ingress.apply(converted).await {
                 Ok(problems) => by_route(&problems, &table),
@@ -103,7 +104,7 @@ impl Follower {
             };
             let has_problems = !problems.is_empty();
             self.set_problems(problems);
-            *self.ingress.table.lock().unwrap_or_else(PoisonError::into_inner) = table;
+            *lock(&self.ingress.table) = table;
             tokio::select! {
                 () = self.drain(version, &current, &mut known) => {}
                 _ = tables.changed() => {}

@@ -1,14 +1,14 @@
 //! The proxy's statistics as metrics of each route.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::LocalIngress;
 use pannier_ingress::{LATENCY_BOUNDS, RouteStatistics};
 use pannier_rpc::ingress::Route;
 use pannier_util::metrics::MetricKey;
-use pannier_util::tree::CollectTree as _;
+use pannier_util::sync::lock;
 
 /// The other metrics are still returned if the proxy does not answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,8 +49,8 @@ impl LocalIngress {
     pub async fn visit_statistics(&self, visit: &mut (dyn FnMut(&Route, &RouteStatistics) + Send)) -> bool {
         let Some(proxy) = self.proxy.get() else { return true };
         let Ok(Ok(statistics)) = tokio::time::timeout(TIMEOUT, proxy.statistics()).await else { return false };
-        let table = Arc::clone(&self.table.lock().unwrap_or_else(PoisonError::into_inner));
-        let routes: BTreeMap<&String, &Route> = table.routes.iter().map(|route| (&route.id, route)).collect_tree();
+        let table = Arc::clone(&lock(&self.table));
+        let routes: BTreeMap<&String, &Route> = table.routes.iter().map(|route| (&route.id, route)).collect();
         for seen in &statistics {
             if let Some(route) = routes.get(&seen.route) {
                 visit(route, seen);

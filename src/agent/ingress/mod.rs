@@ -8,7 +8,7 @@ mod metrics;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio::net::TcpSocket;
 use tokio::signal::unix::{SignalKind, signal};
@@ -24,6 +24,8 @@ use pannier_model::Text;
 use pannier_model::ingress::{LISTENERS_ATTRIBUTE, address_attribute};
 use pannier_rpc::ingress::RouteTable;
 use pannier_runtime::cgroup;
+use pannier_util::errors::OrLog as _;
+use pannier_util::sync::lock;
 
 pub struct LocalIngress {
     settings: Settings,
@@ -130,7 +132,7 @@ impl LocalIngress {
         if *is_stopped || (table.routes.is_empty() && !self.proxy.initialized()) {
             return Ok(Vec::new());
         }
-        self.reserved.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        lock(&self.reserved).clear();
         let proxy = self.proxy.get_or_try_init(|| Box::pin(start_proxy(&self.settings, self.cgroup.clone()))).await?;
         proxy.apply(table).await.map_err(|error| error.to_string())
     }
@@ -146,7 +148,7 @@ async fn start_proxy(settings: &Settings, group: Option<PathBuf>) -> Result<Ingr
     // If the move fails, the process works in the agent's cgroup as well.
     let on_spawn = move |pid: u32| {
         if let Some(group) = &group {
-            let _ = cgroup::enter(group, pid);
+            cgroup::enter(group, pid).or_log();
         }
     };
     Box::pin(Ingress::start(settings.clone(), on_spawn)).await.map_err(|error| error.to_string())

@@ -17,7 +17,7 @@ use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
@@ -31,6 +31,7 @@ pub(super) use self::supervisor::Supervisor;
 use pannier_api::ServeConfig;
 use pannier_network::{BridgeNetwork, NetworkConfig, NetworkError, Protocol, Redirect};
 use pannier_node::config::NetworkServices;
+use pannier_util::sync::lock;
 
 const DNS_PORT: u16 = 53;
 
@@ -88,7 +89,7 @@ impl BridgeServices {
                     warn!(%error, "running allocations may not resolve names");
                 }
             }
-            _ => supervisor::end_former(&config.state_dir).await,
+            _ => supervisor::end_former(&config.state_dir),
         }
         services
     }
@@ -152,7 +153,7 @@ impl BridgeServices {
     }
 
     fn networks(&self) -> MutexGuard<'_, BTreeMap<String, Arc<OnceCell<Attached>>>> {
-        self.networks.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.networks)
     }
 }
 

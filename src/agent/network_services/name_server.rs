@@ -1,31 +1,33 @@
 //! The process that answers DNS in all networks on the bridge. It is the agent's own program, and it outlives the agent.
 //!
-//! The agent sends a [`Command`] as a line of JSON to its standard input, and reads a line with a `Result` from its standard output. When
+//! Its standard input is a socket. The agent sends a [`Command`] to it, and gets a `Result`. The agent opens the sockets for DNS. When
 //! the input ends, the process continues until its networks are gone, or until the next agent connects to its socket. That agent has
 //! started its own process by then, so the commands need not be compatible between versions.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs::File;
+use std::io::{self};
 use std::net::SocketAddr;
-use std::os::fd::AsFd as _;
-use std::path::{Path, PathBuf};
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::net::UnixListener;
-use tokio::net::unix::pipe;
+use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::dns::Recursors;
 use pannier_dns::{AliasResponder, DnsServer, DnsSockets, Relay};
+use pannier_helper::{Helper, message};
 use pannier_network::{BridgeNetwork, service_names_file};
+use pannier_util::unix_socket;
 
 /// The first argument that starts the agent's program in this mode.
 pub const NAME_SERVER_MODE: &str = "name-server";
+
+pub(super) const NAME_SERVER: Helper = Helper { mode: NAME_SERVER_MODE, name: c"pannier-names", user: 65_527 };
 
 /// The directory with the sockets, below the state directory of the networks.
 pub(super) const DIRECTORY: &str = "names";
@@ -36,13 +38,16 @@ pub(super) const AGENT_SOCKET: &str = "agent.sock";
 /// A connection to this socket ends the process.
 pub(super) const END_SOCKET: &str = "end.sock";
 
+/// The name of that socket until the former process was told to end.
+pub(super) const NEXT_END_SOCKET: &str = "next.sock";
+
 /// Without an agent, the process looks this often whether its networks still exist.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a replaced process waits for a moment without unanswered queries.
 const DRAIN: Duration = Duration::from_secs(5);
 
-/// The first line of the input.
+/// The first message of the input.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Start {
     pub(super) recursors: Recursors,
@@ -52,9 +57,9 @@ pub(super) struct Start {
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Command {
+    /// Comes with the sockets.
     Listen {
         network: String,
-        address: SocketAddr,
     },
     Close {
         network: String,
@@ -63,76 +68,67 @@ pub(super) enum Command {
     TakeOver,
 }
 
-struct Process<'a> {
-    state_dir: &'a Path,
+struct Process {
     relay: Arc<Relay>,
     /// Each server runs until its set is dropped.
     networks: BTreeMap<String, JoinSet<()>>,
-    end: Option<UnixListener>,
+    outlives_agent: bool,
 }
 
 /// The argument is the state directory of the networks. Returns the exit code.
 pub fn name_server_main(arguments: &[String]) -> u8 {
-    let result = match arguments {
-        [state_dir] => {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            runtime.and_then(|runtime| runtime.block_on(run(Path::new(state_dir))))
-        }
-        _ => Err(io::Error::other("the argument must be a state directory")),
-    };
-    let Err(error) = result else { return 0 };
-    reply(Err(error));
-    1
+    NAME_SERVER.main(|| {
+        let [state_dir] = arguments else { return Err(io::Error::other("the argument must be a state directory")) };
+        std::env::set_current_dir(state_dir)?;
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(run())
+    })
 }
 
-async fn run(state_dir: &Path) -> io::Result<()> {
-    let input = pipe::Receiver::from_file(File::from(io::stdin().as_fd().try_clone_to_owned()?))?;
-    let mut lines = BufReader::new(input).lines();
-    let start: Start = serde_json::from_str(&lines.next_line().await?.unwrap_or_default())?;
-    let state_dir = std::path::absolute(state_dir)?;
-    // The path of a socket has 107 bytes at most.
-    std::env::set_current_dir(state_dir.join(DIRECTORY))?;
-    let relay = Arc::new(Relay::new(start.recursors.settings(), PathBuf::from(AGENT_SOCKET), start.bridge));
-    let mut process = Process { state_dir: &state_dir, relay, networks: BTreeMap::new(), end: None };
-    reply(Ok(()));
-    while let Ok(Some(line)) = lines.next_line().await {
-        reply(serde_json::from_str(&line).map_err(io::Error::from).and_then(|command| process.execute(command)));
+async fn run() -> io::Result<()> {
+    let mut agent = UnixStream::from_std(io::stdin().as_fd().try_clone_to_owned()?.into())?;
+    let directory = Path::new(DIRECTORY);
+    let end = UnixListener::from_std(unix_socket::bind(directory, File::open(directory)?, NEXT_END_SOCKET, 0o600)?)?;
+    NAME_SERVER.ready()?;
+    let (start, _) = message::receive::<Start>(&mut agent).await?;
+    let relay = Arc::new(Relay::new(start.recursors.settings(), directory.join(AGENT_SOCKET), start.bridge));
+    let (mut process, mut result) = (Process { relay, networks: BTreeMap::new(), outlives_agent: false }, Ok(()));
+    while message::send(&mut agent, &result, &[]).await.is_ok()
+        && let Ok((command, sockets)) = message::receive(&mut agent).await
+    {
+        result = process.execute(command, sockets).map_err(|error| error.to_string());
     }
-    process.outlive_agent().await;
+    if process.outlives_agent {
+        process.outlive_agent(&end).await;
+    }
     Ok(())
 }
 
-/// A write error means that the agent is gone.
-fn reply(result: io::Result<()>) {
-    let line = serde_json::to_string(&result.map_err(|error| error.to_string())).unwrap_or_default();
-    let _ = writeln!(io::stdout(), "{line}");
+/// Without root, the process cannot enter the directories above it.
+fn state_dir() -> &'static Path {
+    Path::new(".")
 }
 
-impl Process<'_> {
-    fn execute(&mut self, command: Command) -> io::Result<()> {
+impl Process {
+    fn execute(&mut self, command: Command, sockets: Vec<OwnedFd>) -> io::Result<()> {
         match command {
-            Command::Listen { network, address } => {
-                let found = BridgeNetwork::find(self.state_dir, &network).ok_or(io::ErrorKind::NotFound)?;
-                let sockets = found.listen(|| DnsSockets::shared(address)).map_err(io::Error::other)?;
+            Command::Listen { network } => {
+                let found = BridgeNetwork::find(state_dir(), &network).ok_or(io::ErrorKind::NotFound)?;
+                let sockets = DnsSockets::from_descriptors(sockets.try_into().map_err(|_| io::ErrorKind::InvalidData)?);
                 let mut serving = JoinSet::new();
-                let (service_names, namespace) = (service_names_file(self.state_dir), found.job_namespace);
+                let (service_names, namespace) = (service_names_file(state_dir()), found.job_namespace);
                 let responder = AliasResponder { file: found.aliases, service_names, namespace, relay: Arc::clone(&self.relay) };
                 serving.spawn(DnsServer::new(sockets, Arc::new(responder))?.run());
                 self.networks.insert(network, serving);
             }
             Command::Close { network } => drop(self.networks.remove(&network)),
-            Command::TakeOver => {
-                let _ = fs::remove_file(END_SOCKET);
-                self.end = Some(UnixListener::bind(END_SOCKET)?);
-            }
+            Command::TakeOver => self.outlives_agent = true,
         }
         Ok(())
     }
 
-    async fn outlive_agent(&mut self) {
-        let Some(end) = &self.end else { return };
+    async fn outlive_agent(&mut self, end: &UnixListener) {
         loop {
-            self.networks.retain(|network, _| BridgeNetwork::find(self.state_dir, network).is_some());
+            self.networks.retain(|network, _| BridgeNetwork::find(state_dir(), network).is_some());
             if self.networks.is_empty() || timeout(CHECK_INTERVAL, end.accept()).await.is_ok() {
                 break;
             }

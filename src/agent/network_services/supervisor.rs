@@ -1,34 +1,32 @@
 //! Keeps one name server process running while there are networks on the bridge.
 
 use std::collections::BTreeMap;
-use std::fs::{DirBuilder, File};
+use std::fs::{self, File, Permissions};
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use nix::sys::wait::waitpid;
-use nix::unistd::Pid;
 use serde::Serialize;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
+use tokio::io::AsyncReadExt as _;
 use tokio::net::{UnixListener, UnixStream};
-use tokio::process::{Child, ChildStdin, ChildStdout};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::DNS_PORT;
-use super::name_server::{AGENT_SOCKET, Command, DIRECTORY, END_SOCKET, NAME_SERVER_MODE, Start};
+use super::name_server::{AGENT_SOCKET, Command, DIRECTORY, END_SOCKET, NAME_SERVER, NEXT_END_SOCKET, Start};
 use crate::dns::Recursors;
-use pannier_dns::{Resolver, serve_relays};
-use pannier_network::NetworkConfig;
+use pannier_dns::{DnsSockets, Resolver, serve_relays};
+use pannier_helper::{OWN_PROGRAM, message};
+use pannier_network::{BridgeNetwork, NetworkConfig};
 use pannier_runtime::cgroup;
-use pannier_util::{crash, unix_socket};
+use pannier_util::backoff::Backoff;
+use pannier_util::{blocking, unix_socket};
 
 /// Time-out for the process's reply. It normally takes microseconds, but the machine may be busy.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -76,9 +74,8 @@ pub struct Supervisor {
 
 /// Dropping this leaves the process running.
 struct Process {
-    child: Child,
-    input: ChildStdin,
-    output: Lines<BufReader<ChildStdout>>,
+    helper: pannier_helper::Process,
+    connection: UnixStream,
     /// Answers the process's queries for the cluster's names.
     _answering: JoinSet<()>,
 }
@@ -92,23 +89,18 @@ impl Supervisor {
 
     /// Runs until the future is dropped.
     pub async fn run(mut self) {
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             let is_missing = self.process.is_none() && !self.networks.is_empty();
             tokio::select! {
                 Some((request, done)) = self.requests.recv() => drop(done.send(self.execute(request).await)),
-                status = ended(&mut self.process) => {
-                    warn!(?status, "the name server of the allocations has ended; starting another one");
-                    if let Some(mut process) = self.process.take() {
-                        end(&mut process.child).await;
-                    }
+                () = ended(&mut self.process) => {
+                    warn!("the name server of the allocations has ended; starting another one");
+                    self.process.take().inspect(|process| process.helper.reap_later());
                 }
-                () = sleep(pause), if is_missing => match self.listen(Vec::new()).await {
-                    Ok(()) => pause = FIRST_PAUSE,
-                    Err(error) => {
-                        warn!(%error, "allocations on the bridge resolve no names");
-                        pause = LONGEST_PAUSE.min(pause * 2);
-                    }
+                () = async { sleep(backoff.next_delay()).await }, if is_missing => match self.listen(Vec::new()).await {
+                    Ok(()) => backoff.reset(),
+                    Err(error) => warn!(%error, "allocations on the bridge resolve no names"),
                 },
             }
         }
@@ -119,11 +111,9 @@ impl Supervisor {
             Request::Listen(networks) => self.listen(networks).await,
             Request::Close(network) => {
                 self.networks.remove(&network);
-                let closed = self.tell(&Command::Close { network }).await;
-                if let Some(Process { mut child, input, .. }) = self.process.take_if(|_| self.networks.is_empty()) {
-                    drop(input);
-                    let _ = timeout(TIMEOUT, child.wait()).await;
-                    end(&mut child).await;
+                let closed = self.tell(&Command::Close { network }, &[]).await;
+                if self.networks.is_empty() {
+                    self.kill();
                 }
                 closed
             }
@@ -135,12 +125,12 @@ impl Supervisor {
         self.networks.extend(added.iter().cloned());
         let is_new = self.process.is_none();
         if is_new {
-            self.process = Some(self.spawn()?);
-            self.tell(&self.start.clone()).await?;
+            self.process = Some(self.spawn().await?);
+            self.tell(&Start { recursors: self.start.recursors.without_root(), ..self.start }, &[]).await?;
         }
         let mut result = Ok(());
         for (network, address) in if is_new { self.networks.clone().into_iter().collect() } else { added.clone() } {
-            match self.tell(&Command::Listen { network: network.clone(), address }).await {
+            match self.serve(network.clone(), address).await {
                 Err(error) if self.process.is_none() => return Err(error),
                 Err(error) if added.iter().any(|(name, _)| *name == network) => result = Err(error),
                 Err(error) => warn!(network, %error, "an allocation resolves no names"),
@@ -148,72 +138,75 @@ impl Supervisor {
             }
         }
         if is_new {
-            end_former(&self.state_dir).await;
-            self.tell(&Command::TakeOver).await?;
+            end_former(&self.state_dir);
+            let directory = self.state_dir.join(DIRECTORY);
+            fs::rename(directory.join(NEXT_END_SOCKET), directory.join(END_SOCKET))?;
+            self.tell(&Command::TakeOver, &[]).await?;
         }
         result
     }
 
-    fn spawn(&self) -> io::Result<Process> {
-        let directory = self.state_dir.join(DIRECTORY);
-        DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
-        let listener = UnixListener::from_std(unix_socket::bind(&directory, File::open(&directory)?, AGENT_SOCKET, 0o600)?)?;
-        // This path works even after an upgrade has replaced the program.
-        let mut command = tokio::process::Command::new("/proc/self/exe");
-        command.arg0("pannier").arg(NAME_SERVER_MODE).arg(&self.state_dir).env_clear();
-        // In its own process group, a signal from the terminal that ends the agent does not reach it.
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).process_group(0).spawn()?;
-        let (input, output) = child.stdin.take().zip(child.stdout.take()).ok_or(io::ErrorKind::BrokenPipe)?;
-        if let Some((group, pid)) = self.cgroup.clone().zip(child.id()) {
+    async fn serve(&mut self, network: String, address: SocketAddr) -> io::Result<()> {
+        let found = BridgeNetwork::find(&self.state_dir, &network).ok_or(io::ErrorKind::NotFound)?;
+        let sockets = blocking::run(move || found.listen(|| DnsSockets::shared(address))).await?.map_err(io::Error::other)?;
+        self.tell(&Command::Listen { network }, &sockets.descriptors()).await
+    }
+
+    async fn spawn(&self) -> io::Result<Process> {
+        let state_dir = std::path::absolute(&self.state_dir)?;
+        let directory = state_dir.join(DIRECTORY);
+        fs::create_dir_all(&directory)?;
+        BridgeNetwork::make_readable(&state_dir)?;
+        // The process starts in the state directory. Other users cannot enter its parent.
+        fs::set_permissions(&directory, Permissions::from_mode(0o711))?;
+        let listener = UnixListener::from_std(unix_socket::bind(&directory, File::open(&directory)?, AGENT_SOCKET, 0o666)?)?;
+        let (connection, input) = UnixStream::pair()?;
+        let input = OwnedFd::from(input.into_std()?);
+        let helper =
+            blocking::run(move || NAME_SERVER.start(OWN_PROGRAM, &directory, |command| command.arg(state_dir).stdin(input))).await??;
+        if let Some(group) = self.cgroup.clone() {
             // If the move fails, the process works in the agent's cgroup as well.
-            tokio::task::spawn_blocking(move || cgroup::enter(&group, pid));
+            tokio::task::spawn_blocking(move || cgroup::enter(&group, helper.pid));
         }
         let mut answering = JoinSet::new();
         answering.spawn(serve_relays(listener, Arc::clone(&self.resolver)));
-        Ok(Process { child, input, output: BufReader::new(output).lines(), _answering: answering })
+        Ok(Process { helper, connection, _answering: answering })
     }
 
     /// Sends a message and returns its result. A process that does not reply is killed.
-    async fn tell(&mut self, message: &(impl Serialize + Sync)) -> io::Result<()> {
+    async fn tell(&mut self, request: &(impl Serialize + Sync), sockets: &[BorrowedFd<'_>]) -> io::Result<()> {
         let process = self.process.as_mut().ok_or_else(|| io::Error::other("the name server does not run"))?;
         let exchange = async {
-            process.input.write_all((serde_json::to_string(message)? + "\n").as_bytes()).await?;
-            let line = process.output.next_line().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-            io::Result::Ok(serde_json::from_str::<Result<(), String>>(&line)?)
+            message::send(&mut process.connection, request, sockets).await?;
+            message::receive::<Result<(), String>>(&mut process.connection).await
         };
         match timeout(TIMEOUT, exchange).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-            Ok(result) => result.map_err(io::Error::other),
+            Ok((result, _)) => result.map_err(io::Error::other),
             Err(error) => {
-                end(&mut process.child).await;
-                self.process = None;
+                self.kill();
                 Err(io::Error::other(format!("the name server does not reply: {error}")))
             }
         }
     }
-}
 
-/// Kills the process unless it has ended, and reaps it.
-async fn end(child: &mut Child) {
-    let _ = child.start_kill();
-    if let Ok(status) = child.wait().await {
-        crash::report("name server of the allocations", status);
+    fn kill(&mut self) {
+        if let Some(Process { helper, .. }) = self.process.take() {
+            helper.kill();
+            helper.reap_later();
+        }
     }
 }
 
-async fn ended(process: &mut Option<Process>) -> io::Result<ExitStatus> {
+async fn ended(process: &mut Option<Process>) {
     match process {
-        Some(process) => process.child.wait().await,
+        Some(process) => drop(process.connection.read_u8().await),
         None => std::future::pending().await,
     }
 }
 
 /// Tells the process of an earlier agent to end, if there is one.
-pub(super) async fn end_former(state_dir: &Path) {
-    // The path of a socket has 107 bytes at most.
-    let Ok(directory) = File::open(state_dir.join(DIRECTORY)) else { return };
-    let Ok(former) = UnixStream::connect(format!("/proc/self/fd/{}/{END_SOCKET}", directory.as_raw_fd())).await else { return };
-    // After an upgrade in place, it is a child of this process, and has to be reaped.
-    if let Some(pid) = former.peer_cred().ok().and_then(|peer| peer.pid()).filter(|pid| *pid > 0) {
-        tokio::task::spawn_blocking(move || waitpid(Pid::from_raw(pid), None));
+pub(super) fn end_former(state_dir: &Path) {
+    if let Ok(former) = unix_socket::connect(&state_dir.join(DIRECTORY), END_SOCKET, TIMEOUT) {
+        NAME_SERVER.peer(&former).reap_later();
     }
 }

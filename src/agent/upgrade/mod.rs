@@ -14,7 +14,7 @@ pub use start::roll_back_unless_started;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -26,6 +26,7 @@ use self::backup::Backup;
 use super::AgentError;
 use pannier_api::handles::{ProgramContent, ProgramHandle, ProgramRefused, ProgramState};
 use pannier_util::executable::Checksum;
+use pannier_util::sync::lock;
 use pannier_util::task::detach;
 
 /// How long a new program may take until it is ready.
@@ -188,10 +189,6 @@ impl ProgramHandle for Upgrade {
     fn replace(&self, checksum: String, content: ProgramContent) -> BoxFuture<'_, Result<(), ProgramRefused>> {
         self.install(checksum, content).boxed()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The checksum of the running program. Empty if it cannot be read.

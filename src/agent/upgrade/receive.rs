@@ -14,6 +14,7 @@ use tokio::process::Command;
 
 use super::backup::Backup;
 use pannier_api::handles::{ProgramContent, ProgramRefused};
+use pannier_util::errors::OrLog as _;
 use pannier_util::executable::{Checksum, HEAD, processor};
 
 /// How long the new program may take to print its help.
@@ -118,7 +119,7 @@ impl UploadedFile {
         let directory = File::open(program.parent().unwrap_or(Path::new("/")))?;
         let lock = Flock::lock(directory, FlockArg::LockExclusiveNonblock).map_err(|(_, error)| error)?;
         let path = upload_path(program);
-        let _ = fs::remove_file(&path);
+        fs::remove_file(&path).or_log();
         let file = File::options().create_new(true).write(true).mode(0o700).open(&path)?;
         Ok((Self { path, _lock: lock }, file))
     }
@@ -138,7 +139,7 @@ impl UploadedFile {
 impl Drop for UploadedFile {
     fn drop(&mut self) {
         // This has no effect after the file was renamed.
-        let _ = fs::remove_file(&self.path);
+        fs::remove_file(&self.path).or_log();
     }
 }
 

@@ -7,8 +7,9 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{Upgrade, lock};
+use super::Upgrade;
 use pannier_util::open_files;
+use pannier_util::sync::lock;
 
 /// Set for an unconfirmed program: the path of the backup of the earlier one.
 const EARLIER_PROGRAM: &str = "PANNIER_EARLIER_PROGRAM";

@@ -193,7 +193,7 @@ impl Cluster {
         if !self.agents.contains_key(name) {
             self.add(name);
         }
-        let _ = pannier_util::removal::remove_tree(self.agent(name).data_dir());
+        let _ = pannier_files::removal::remove_tree(self.agent(name).data_dir());
         let _ = fs::remove_file(self.agent(name).log_path());
         let server = self.agents["s1"].ip.clone();
         self.launch(name, &["-join", &server, "-token", token]);

@@ -1,7 +1,0 @@
-//! The routes of the event stream.
-
-use crate::events;
-
-routes! {
-    Get "/v1/event/stream" EventsRead(Any) Server [index namespace topic stale] -> EventBatch = events::stream::stream => "Stream the cluster's events as lines of JSON";
-}

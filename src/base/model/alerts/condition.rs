@@ -1,0 +1,146 @@
+//! A condition is something that is wrong in the cluster. The overview shows conditions, and alerts report them.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{AllocId, JobKey, NodeId, Text, VolumeId};
+use pannier_util::clock::Timestamp;
+
+/// Each entry is `Variant "name" rank,`. Lists show lower ranks first: they are the causes of higher ones.
+macro_rules! kinds {
+    ($($variant:ident $name:literal $rank:literal,)*) => {
+        /// Stored with alerts: append only.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        pub enum ConditionKind {
+            $($variant,)*
+        }
+
+        impl ConditionKind {
+            pub const ALL: &[Self] = &[$(Self::$variant),*];
+
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)*
+                }
+            }
+
+            pub fn rank(self) -> u8 {
+                match self {
+                    $(Self::$variant => $rank,)*
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    NodeDown "node-down" 0,
+    ServerDown "server-down" 0,
+    QuorumAtRisk "quorum-at-risk" 1,
+    DiskFilling "disk-filling" 2,
+    OutOfMemory "out-of-memory" 3,
+    RestartLoop "restart-loop" 3,
+    JobFailed "job-failed" 3,
+    RunFailed "run-failed" 3,
+    NoCapacity "no-capacity" 4,
+    ChecksFailing "checks-failing" 4,
+    DeploymentFailed "deployment-failed" 5,
+    RolledBack "rolled-back" 6,
+    RunMissed "run-missed" 6,
+    BackupFailed "backup-failed" 6,
+    CertificateExpiring "certificate-expiring" 6,
+    ChannelFailing "channel-failing" 6,
+    ImageAvailable "image-available" 6,
+    ImageCheckFailing "image-check-failing" 6,
+    SyncFailed "sync-failed" 6,
+    VolumeUnavailable "volume-unavailable" 0,
+    VolumeConflict "volume-conflict" 0,
+    NodeCloned "node-cloned" 0,
+}
+
+impl ConditionKind {
+    /// The other kinds are warnings: nothing has stopped working yet.
+    pub fn is_critical(self) -> bool {
+        let is_about_image = matches!(self, Self::ImageAvailable | Self::ImageCheckFailing);
+        !is_about_image
+            && !matches!(self, Self::QuorumAtRisk | Self::DiskFilling | Self::RolledBack | Self::RunMissed | Self::CertificateExpiring)
+    }
+
+    /// Whether something has happened that does not pass by itself. Its alert has no waiting time.
+    pub fn is_immediate(self) -> bool {
+        matches!(self, Self::OutOfMemory | Self::RunFailed | Self::RolledBack | Self::BackupFailed | Self::NodeCloned)
+    }
+}
+
+/// What a condition is about.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Subject {
+    Cluster,
+    Node(NodeId),
+    /// By name, because a server that joins again gets a new id.
+    Server(Text),
+    /// The runs of a periodic or parameterized job count as that job.
+    Job(JobKey),
+    Volume {
+        namespace: Text,
+        id: VolumeId,
+    },
+    /// A host of the ingress.
+    Host(Text),
+    Channel(Text),
+    Source {
+        namespace: Text,
+        name: Text,
+    },
+}
+
+/// Conditions with the same key are one alert.
+pub type ConditionKey = (Subject, ConditionKind);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Condition {
+    pub kind: ConditionKind,
+    pub subject: Subject,
+    /// The name of the subject.
+    pub name: Text,
+    /// A sentence without a full stop, such as `Node n2 is down`.
+    pub title: String,
+    pub cause: String,
+    /// The commands that help next.
+    pub commands: Vec<String>,
+    /// The jobs that it affects, if the subject is no job.
+    pub jobs: Vec<JobKey>,
+    /// One affected instance. Its task is empty if no single task is the cause.
+    pub instance: Option<(AllocId, Text)>,
+    pub since: Option<Timestamp>,
+    pub importance: Importance,
+}
+
+/// An alert does not end while its condition lasts, whatever its importance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Importance {
+    /// It starts no alert.
+    Harmless,
+    /// Another condition explains it. It starts an alert only in a channel that names its kind.
+    Effect,
+    Serious,
+}
+
+impl Importance {
+    /// `self` if that applies, else [`Self::Serious`].
+    pub fn when(self, applies: bool) -> Self {
+        if applies { self } else { Self::Serious }
+    }
+}
+
+impl Condition {
+    pub fn is_minor(&self) -> bool {
+        self.importance != Importance::Serious
+    }
+
+    /// A crashing task is restarted, fails and is rescheduled in turn, so these kinds have one key.
+    pub fn key(&self) -> ConditionKey {
+        use ConditionKind::*;
+        let is_crash = matches!(self.kind, OutOfMemory | JobFailed | RunFailed);
+        (self.subject.clone(), if is_crash { RestartLoop } else { self.kind })
+    }
+}

@@ -1,0 +1,4 @@
+//! Conditions, and the channels that get them.
+
+pub mod alert;
+pub mod condition;

@@ -1,0 +1,372 @@
+//! An allocation: one instance of a group, bound to a node.
+
+use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::compact::{BoxedDefault, StaticDefault, ThinVec};
+use crate::endpoint::Endpoints;
+use crate::plan::PlacementMetrics;
+use crate::policy::ReschedulePolicy;
+use crate::workflow::Variables;
+use crate::{AllocId, AssignedDevice, AssignedPort, DeploymentId, EvalId, JobRef, NodeId, ResourceRequest, TaskEvent, Text};
+use pannier_util::clock::Timestamp;
+
+/// There may be a million allocations, so rows are small. A field that most rows do not need takes only a pointer,
+/// texts are shared between rows, and so is everything that allocations placed together have in common. The common
+/// fields can be read like fields of the row itself.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Allocation {
+    pub id: AllocId,
+    pub common: Arc<Common>,
+    pub node_id: NodeId,
+    pub node_name: Text,
+    /// 0..count. Together with job and group it forms the allocation's name.
+    pub index: u32,
+
+    pub ports: ThinVec<AssignedPort>,
+    pub cores: ThinVec<u16>,
+    pub devices: ThinVec<AssignedDevice>,
+
+    pub desired_status: AllocDesiredStatus,
+    pub desired_description: Text,
+    /// Asks the node to restart or the scheduler to move it.
+    pub desired_transition: DesiredTransition,
+
+    pub client_status: AllocClientStatus,
+    pub client_description: Text,
+    pub task_states: TaskStates,
+
+    pub deployment_health: Option<DeploymentHealth>,
+
+    pub history: BoxedDefault<History>,
+
+    pub modify_index: u64,
+    /// Index of the last change that the node must act on.
+    pub alloc_modify_index: u64,
+    pub modify_time: Timestamp,
+    #[serde(default)]
+    pub endpoints: BoxedDefault<Endpoints>,
+}
+
+/// The fields that are shared by all allocations that one decision placed.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Common {
+    pub eval_id: EvalId,
+    /// The specification that they run; the row itself is in the state's table of specifications.
+    pub job: JobRef,
+    pub group: Text,
+    /// The resources that each allocation takes from its node. They do not change after placement.
+    pub requested: ResourceRequest,
+    pub deployment: Option<DeploymentId>,
+    /// Why the allocations were placed on their nodes.
+    pub metrics: Arc<PlacementMetrics>,
+    pub create_index: u64,
+    pub create_time: Timestamp,
+    /// The outputs of earlier steps. `None` if the job has no steps.
+    #[serde(default)]
+    pub inputs: Option<Variables>,
+}
+
+impl Deref for Allocation {
+    type Target = Common;
+
+    fn deref(&self) -> &Common {
+        &self.common
+    }
+}
+
+/// A write gives the row a copy of its own if others share the common part.
+impl DerefMut for Allocation {
+    fn deref_mut(&mut self) -> &mut Common {
+        Arc::make_mut(&mut self.common)
+    }
+}
+
+/// How an allocation relates to others.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct History {
+    pub previous: Option<AllocId>,
+    pub next: Option<AllocId>,
+    pub reschedules: Vec<RescheduleEvent>,
+    pub follow_up_eval: Option<EvalId>,
+    pub preempted_by: Option<AllocId>,
+    /// Allocations that were evicted to free capacity for this one.
+    pub preempted: Vec<AllocId>,
+}
+
+impl StaticDefault for History {
+    fn static_default() -> &'static Self {
+        const BLANK: &History = &History {
+            previous: None,
+            next: None,
+            reschedules: Vec::new(),
+            follow_up_eval: None,
+            preempted_by: None,
+            preempted: Vec::new(),
+        };
+        BLANK
+    }
+}
+
+impl Allocation {
+    /// `job.group[index]`.
+    pub fn name(&self) -> String {
+        format!("{}.{}[{}]", self.job.key.id, self.group, self.index)
+    }
+
+    /// Whether the servers no longer want it to run.
+    pub fn is_server_terminal(&self) -> bool {
+        self.desired_status != AllocDesiredStatus::Run
+    }
+
+    /// Whether its node reports that it has ended.
+    pub fn is_client_terminal(&self) -> bool {
+        self.client_status.is_terminal()
+    }
+
+    /// Whether it is no longer wanted, or has ended according to its node.
+    pub fn is_terminal(&self) -> bool {
+        self.is_server_terminal() || self.is_client_terminal()
+    }
+
+    /// The original instance, if its node came back. It takes over when this replacement is stopped.
+    pub fn original(&self, get: impl Fn(AllocId) -> Option<Arc<Self>>) -> Option<Arc<Self>> {
+        let mut next = self.id;
+        let mut previous = self.history.previous;
+        while let Some(row) = previous.and_then(&get).filter(|row| row.history.next == Some(next)) {
+            if !row.is_terminal() {
+                return Some(row).filter(|row| row.client_status == AllocClientStatus::Running);
+            }
+            (next, previous) = (row.id, row.history.previous);
+        }
+        None
+    }
+
+    /// Whether it still holds its resources on the node. A stopped allocation holds them until the node reports its end: releasing them
+    /// earlier would oversubscribe the node while the task shuts down.
+    pub fn occupies(&self) -> bool {
+        !self.is_client_terminal()
+    }
+
+    /// Whether its resources count as taken. The resources of an evicted allocation belong to the allocation that preempted it. The node
+    /// starts nothing there before the evicted one has ended.
+    pub fn holds_capacity(&self) -> bool {
+        self.occupies() && self.desired_status != AllocDesiredStatus::Evict
+    }
+
+    /// Its health, as determined for the deployment that it belongs to.
+    pub fn health(&self) -> Option<bool> {
+        self.deployment_health.as_ref().and_then(|health| health.healthy)
+    }
+
+    /// Whether it runs beside an older version until it is promoted.
+    pub fn is_canary(&self) -> bool {
+        self.deployment_health.as_ref().is_some_and(|health| health.canary)
+    }
+
+    /// Whether this failed allocation may be rescheduled. Counts the attempts in the interval before the failure, not before now. So an
+    /// allocation without attempts left stays so, however late it is evaluated again.
+    pub fn has_attempts_left(&self, policy: &ReschedulePolicy) -> bool {
+        if policy.unlimited {
+            return true;
+        }
+        let failed_at = self.failed_at();
+        let recent = self.history.reschedules.iter().filter(|event| failed_at.since(event.time) < policy.interval).count();
+        recent < policy.attempts as usize
+    }
+
+    /// The latest end of a task, or the last report if no task ended or if the node's clock is ahead. If the node's clock is behind, the
+    /// result is not earlier than the creation of the allocation.
+    pub fn failed_at(&self) -> Timestamp {
+        let ended = self.task_states.values().filter_map(|state| state.finished_at).max();
+        ended.map_or(self.modify_time, |ended| ended.max(self.create_time).min(self.modify_time))
+    }
+
+    /// Whether every main task ended with success.
+    pub fn ran_successfully(&self) -> bool {
+        self.client_status == AllocClientStatus::Complete
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AllocDesiredStatus {
+    Run,
+    Stop,
+    Evict,
+}
+
+impl AllocDesiredStatus {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Run => "run",
+            Self::Stop => "stop",
+            Self::Evict => "evict",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum AllocClientStatus {
+    Pending,
+    Running,
+    Complete,
+    Failed,
+    Lost,
+    Unknown,
+}
+
+impl AllocClientStatus {
+    /// Whether the allocation has ended.
+    pub fn is_terminal(self) -> bool {
+        matches!(self, Self::Complete | Self::Failed | Self::Lost)
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Running => "running",
+            Self::Complete => "complete",
+            Self::Failed => "failed",
+            Self::Lost => "lost",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DesiredTransition {
+    /// Move it to another node (drain).
+    pub migrate: bool,
+    /// Reschedule it although its policy would wait (`alloc stop`, `job eval -force-reschedule`).
+    pub reschedule: bool,
+    pub force_reschedule: bool,
+    pub no_shutdown_delay: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeploymentHealth {
+    /// `None` until its node or an operator has decided.
+    pub healthy: Option<bool>,
+    /// Placed beside the older version, and not promoted yet.
+    pub canary: bool,
+    pub timestamp: Timestamp,
+    pub modify_index: u64,
+}
+
+/// An earlier attempt of the same instance.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RescheduleEvent {
+    pub time: Timestamp,
+    pub previous_alloc: AllocId,
+    pub previous_node: NodeId,
+    pub delay: std::time::Duration,
+}
+
+/// What a node reports of one of its allocations (batched).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AllocationUpdate {
+    pub id: AllocId,
+    pub client_status: AllocClientStatus,
+    pub client_description: Text,
+    pub task_states: TaskStates,
+    pub health: Option<HealthReport>,
+    pub at: Timestamp,
+    #[serde(default)]
+    pub endpoints: Endpoints,
+    /// Of a step that has succeeded.
+    #[serde(default)]
+    pub outputs: Variables,
+}
+
+/// The health of an allocation, as its node reports it. It names the deployment that the allocation was watched for, because
+/// the servers may have started a newer one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthReport {
+    pub deployment: DeploymentId,
+    pub healthy: bool,
+}
+
+/// The states of an allocation's tasks, by task name. Most allocations have one or two tasks; a map would take the memory of eleven.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskStates(
+    /// Sorted by name.
+    Box<[(Text, TaskState)]>,
+);
+
+impl TaskStates {
+    pub fn iter(&self) -> impl Iterator<Item = (&Text, &TaskState)> {
+        self.0.iter().map(|(name, state)| (name, state))
+    }
+
+    pub fn values(&self) -> impl Iterator<Item = &TaskState> {
+        self.0.iter().map(|(_, state)| state)
+    }
+
+    pub fn get(&self, task: &str) -> Option<&TaskState> {
+        self.0.iter().find(|(name, _)| &**name == task).map(|(_, state)| state)
+    }
+}
+
+impl std::ops::Index<&str> for TaskStates {
+    type Output = TaskState;
+
+    /// # Panics
+    /// If there is no such task.
+    fn index(&self, task: &str) -> &TaskState {
+        self.get(task).expect("a task of the allocation")
+    }
+}
+
+impl FromIterator<(Text, TaskState)> for TaskStates {
+    fn from_iter<I: IntoIterator<Item = (Text, TaskState)>>(states: I) -> Self {
+        let states: Vec<(Text, TaskState)> = states.into_iter().collect();
+        if states.is_sorted_by(|(before, _), (after, _)| before < after) {
+            return Self(states.into());
+        }
+        Self(BTreeMap::from_iter(states).into_iter().collect())
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TaskRunState {
+    #[default]
+    Pending,
+    Running,
+    Dead,
+}
+
+impl TaskRunState {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Running => "running",
+            Self::Dead => "dead",
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskState {
+    pub state: TaskRunState,
+    pub failed: bool,
+    pub restarts: u32,
+    pub last_restart: Option<Timestamp>,
+    pub started_at: Option<Timestamp>,
+    pub finished_at: Option<Timestamp>,
+    /// The newest ten, oldest first.
+    pub events: Vec<TaskEvent>,
+}
+
+impl TaskState {
+    /// Appends an event, keeping the newest ten.
+    pub fn push(&mut self, event: TaskEvent) {
+        const MAX_EVENTS: usize = 10;
+        self.events.push(event);
+        if self.events.len() > MAX_EVENTS {
+            self.events.remove(0);
+        }
+    }
+}

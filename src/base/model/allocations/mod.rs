@@ -1,0 +1,7 @@
+//! Allocations, and what happens to their tasks.
+
+pub mod allocation;
+pub mod endpoint;
+pub mod event_kind;
+pub mod stop_reason;
+pub mod task_event;

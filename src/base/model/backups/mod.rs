@@ -1,0 +1,5 @@
+//! Backups of volumes and of the cluster's state.
+
+pub mod policy;
+pub mod status;
+pub mod worker;

@@ -1,0 +1,4 @@
+//! Images that the cluster stores or follows.
+
+pub mod follow;
+pub mod pushed;

@@ -1,0 +1,265 @@
+//! The keys of each driver.
+
+use crate::driver_keys::Kind::{Blocks, Bool, Duration, Integer, Map, Text, TextMap, TextOrTexts, Texts};
+use crate::driver_keys::{Driver, Key, key};
+
+pub static DRIVERS: [Driver; 8] = [
+    Driver { name: "docker", keys: DOCKER, required: &[&["image"]] },
+    Driver { name: "exec", keys: EXEC, required: &[&["command"]] },
+    Driver { name: "java", keys: JAVA, required: &[&["jar_path", "class"]] },
+    Driver { name: "mock_driver", keys: MOCK, required: &[] },
+    // The same driver; jobs for Nomad's podman driver have other names for some keys.
+    Driver { name: "podman", keys: PODMAN, required: &[&["image"]] },
+    Driver { name: "qemu", keys: QEMU, required: &[&["image_path", "kernel"]] },
+    Driver { name: "raw_exec", keys: RAW_EXEC, required: &[&["command"]] },
+    // An alias for `qemu`.
+    Driver { name: "vm", keys: QEMU, required: &[&["image_path", "kernel"]] },
+];
+
+const RAW_EXEC: &[Key] = &[
+    key("command", Text, "Program to run: a path on the node or below the task's directory."),
+    key("args", Texts, "Arguments of the program."),
+    key("work_dir", Text, "Working directory of the program; by default the task's directory."),
+    key(
+        "oom_score_adj",
+        Integer,
+        "Priority for the kernel's out-of-memory killer, from -1000 to 1000. Tasks with a high score are killed first.",
+    ),
+    key("cpu_hard_limit", Bool, "Limit the task to its share of CPU time even if the node is idle."),
+    key("denied_envvars", Texts, "Environment variables of the agent that the task does not get, such as `AWS_*`."),
+    key("cgroup_v1_override", Map, "Cgroups (version 1) for the task, by controller. Not supported."),
+    key("cgroup_v2_override", Text, "Cgroup (version 2) for the task. Not supported."),
+];
+
+const EXEC: &[Key] =
+    &joined::<{ 1 + ISOLATED.len() }>(&[key("command", Text, "Program to run: a path in the task's file system.")], ISOLATED);
+
+const JAVA: &[Key] = &joined::<{ 4 + ISOLATED.len() }>(
+    &[
+        key("class", Text, "Class with the `main` method to run, if there is no `jar_path`."),
+        key("class_path", Text, "Search path for classes."),
+        key("jar_path", Text, "Path of the jar file to run, in the task's directory."),
+        key("jvm_options", Texts, "Options of the Java virtual machine, such as `-Xmx512m`."),
+    ],
+    ISOLATED,
+);
+
+const ISOLATED: &[Key] = &[
+    key("args", Texts, "Arguments of the program."),
+    key("pid_mode", Text, "`private`, or `host` to see the processes of the node."),
+    key("ipc_mode", Text, "`private`, or `host` to share memory with processes of the node."),
+    key("cap_add", Texts, "Capabilities to add, such as `net_raw`. The node must allow them."),
+    key("cap_drop", Texts, "Capabilities to remove; `all` removes every one."),
+    key("work_dir", Text, "Working directory of the program."),
+];
+
+const QEMU: &[Key] = &[
+    key("image_path", Text, "Disk image: a path in the task's directory, or in a directory that the node allows."),
+    key("accelerator", Text, "`kvm` or `tcg`; by default `kvm` if the node supports it."),
+    key("args", Texts, "Additional arguments for QEMU."),
+    key("cloud_init", Text, "Directory with `user-data` and other files for cloud-init, which reads them at the guest's first start."),
+    key("disks", Texts, "Additional disk images, such as files in the group's volumes. The guest writes to them."),
+    key("drive_interface", Text, "Interface of the disk: `ide`, `virtio`, `scsi`, ..."),
+    key("emulator", Text, "Emulator to run; by default `qemu-system-x86_64`, or `qemu-system-aarch64` on ARM."),
+    key("firmware", Text, "Firmware of the machine, such as `/usr/share/ovmf/OVMF.fd` for UEFI."),
+    key("graceful_shutdown", Bool, "Ask the guest to shut down before the machine is stopped."),
+    key("guest_agent", Bool, "Connect to the QEMU guest agent, which is used by `alloc exec` and to stop the machine."),
+    key("hugepages", Bool, "Use the node's huge pages for the guest's memory."),
+    key("initrd", Text, "Initial RAM disk for `kernel`."),
+    key("kernel", Text, "Kernel to boot directly, without the boot loader of a disk."),
+    key("kernel_args", Text, "Command line of `kernel`."),
+    key("machine_type", Text, "Type of the machine: `pc`, `q35`, `microvm`, ..."),
+    key("network_mode", Text, "`bridge` gives the machine its own address in a group with a bridge network; `user` shares the group's."),
+    key("port_map", Map, "Ports of the guest, by the label of the group's port."),
+    key("ports", Texts, "Labels of the group's ports that have the same numbers in the guest."),
+];
+
+const MOCK: &[Key] = &[
+    key("run_for", Duration, "How long the simulated task runs."),
+    key("exit_code", Integer, "Exit code of the task."),
+    key("exit_signal", Integer, "Signal that ends the task."),
+    key("exit_err_msg", Text, "Accepted for compatibility; has no effect."),
+    key("start_error", Text, "Error with which the start of the task fails."),
+    key("start_error_recoverable", Bool, "Whether the start is tried again after `start_error`."),
+    key("start_block_for", Duration, "How long the start of the task takes."),
+    key("kill_after", Duration, "How long the task continues after it is told to stop."),
+    key("stdout_string", Text, "Text that the task writes to its standard output."),
+    key("stdout_repeat", Integer, "Number of times that the text is written."),
+    key("stdout_repeat_duration", Duration, "Time between two writes."),
+    key("signal_error", Text, "Error with which signals to the task fail."),
+];
+
+const DOCKER: &[Key] = &[
+    key("image", Text, "Image to run, with its tag or digest."),
+    key("advertise_ipv6_address", Bool, "Not supported: containers get no IPv6 address from the node's bridge."),
+    key("args", Texts, "Arguments of the command, or of the image's entrypoint."),
+    key("auth", Blocks(AUTH), "Credentials for the image's registry."),
+    key("auth_soft_fail", Bool, "Pull the image without credentials if the configured ones fail."),
+    key("cap_add", Texts, "Capabilities to add, such as `net_raw`. The node must allow them."),
+    key("cap_drop", Texts, "Capabilities to remove; `all` removes every one."),
+    key("cgroupns", Text, "Cgroup namespace. Only `private` is supported."),
+    key("command", Text, "Program to run instead of the image's command."),
+    key("container_exists_attempts", Integer, "Accepted for compatibility; has no effect."),
+    key("cpu_cfs_period", Integer, "Period of `cpu_hard_limit` in microseconds."),
+    key("cpu_hard_limit", Bool, "Limit the task to its share of CPU time even if the node is idle."),
+    key("cpuset_cpus", Text, "CPUs to run on, such as `0-3`. `resources { cores }` reserves CPUs."),
+    key("devices", Blocks(DEVICE), "Device of the node for the container."),
+    key("dns_options", Texts, "Options of the resolver, such as `ndots:2`."),
+    key("dns_search_domains", Texts, "Search domains for short host names."),
+    key("dns_servers", Texts, "Name servers of the container."),
+    key("entrypoint", Texts, "Entrypoint to use instead of the image's."),
+    key("extra_hosts", Texts, "Lines for /etc/hosts, as `name:address`."),
+    key("force_pull", Bool, "Pull the image even if the node already has it."),
+    key("group_add", Texts, "Additional groups of the container's user."),
+    key("healthcheck", Blocks(HEALTHCHECK), "Health check that runs in the container and decides the health of the instance."),
+    key("healthchecks", Blocks(&[key("disable", Bool, "Do not run the image's own health check.")]), "The image's own health check."),
+    key("hostname", Text, "Host name of the container."),
+    key("image_pull_timeout", Duration, "Time limit for pulling the image."),
+    key("init", Bool, "Run an init process that forwards signals and reaps zombie processes."),
+    key("interactive", Bool, "Keep standard input open."),
+    key("ipc_mode", Text, "IPC namespace: `none`, `private`, `shareable` or `host`."),
+    key("ipv4_address", Text, "Not supported: the node assigns addresses."),
+    key("ipv6_address", Text, "Not supported: the node assigns addresses."),
+    key("isolation", Text, "Has no effect: only Windows containers have a choice."),
+    key("labels", TextMap, "Labels of the container."),
+    key("load", Text, "Image archive in the task's directory, which is loaded instead of pulling the image."),
+    key(
+        "logging",
+        Blocks(&[
+            key("type", Text, "Logging driver."),
+            key("driver", Text, "Another name for `type`."),
+            key("config", TextMap, "Options of the logging driver."),
+        ]),
+        "Settings for the container's output.",
+    ),
+    key("mac_address", Text, "Not supported: the node assigns addresses."),
+    key("memory_hard_limit", Integer, "Memory limit in MiB, above the reserved `memory`; -1 for none. See also `memory_max`."),
+    key("mount", Blocks(MOUNT), "Directory, volume or tmpfs to mount into the container."),
+    key("mounts", Blocks(MOUNT), "Another form of `mount`: a list of maps."),
+    key("network_aliases", Texts, "Not supported. Use `aliases` of the group's `network`, or a `service`."),
+    key("network_mode", Text, "`bridge`, `host`, `none` or `container:TASK`. A group network with a mode takes precedence."),
+    key(
+        "oom_score_adj",
+        Integer,
+        "Priority for the kernel's out-of-memory killer, from 0 to 1000. Tasks with a high score are killed first.",
+    ),
+    key("pid_mode", Text, "`host` shows the container all processes of the node."),
+    key("pids_limit", Integer, "Maximum number of processes and threads in the container."),
+    key("port_map", Map, "Deprecated: ports of the container by label. Use `to` in the group's `port` instead."),
+    key("ports", Texts, "Labels of the group's ports to publish for the container."),
+    key("privileged", Bool, "Give the container full access to the node. The node must allow it."),
+    key("keep_rootfs", Bool, "Keep the files that the container has written when its task restarts."),
+    key("readonly_rootfs", Bool, "Make the container's root file system read-only."),
+    key("runtime", Text, "Only `runc` and `nvidia`, without effect: the node selects the OCI runtime."),
+    key("security_opt", Texts, "Security options, such as `no-new-privileges` and `seccomp=unconfined`."),
+    key("shm_size", Integer, "Size of `/dev/shm` in bytes."),
+    key("storage_opt", TextMap, "Not supported. `ephemeral_disk` limits how much a task can write."),
+    key("sysctl", TextMap, "Kernel parameters of the container's namespaces."),
+    key("tty", Bool, "Give the container a terminal."),
+    key("ulimit", TextMap, "Limits by name, as a number or `soft:hard`, such as `nofile = \"2048:4096\"`."),
+    key("userns_mode", Text, "Only `host`: containers have no user namespaces."),
+    key("uts_mode", Text, "`host` uses the node's host name."),
+    key("volume_driver", Text, "Driver of the named volumes in `volumes`. Only `local` is supported."),
+    key("volumes", Texts, "Mounts, as `source:target` or `source:target:options`. Relative sources are below the task's directory."),
+    key("work_dir", Text, "Working directory of the program; by default the image's."),
+];
+
+/// Keys that Nomad's podman driver calls differently, or whose values have another type.
+const PODMAN_ALIASES: &[Key] = &[
+    key("apparmor_profile", Text, "Has no effect."),
+    key(
+        "auth",
+        Blocks(&[
+            key("username", Text, "User name for the registry."),
+            key("password", Text, "Password for the registry. Use a template or variable to keep it out of the job."),
+            key("tls_verify", Bool, "Has no effect: registries are always verified."),
+        ]),
+        "Credentials for the image's registry.",
+    ),
+    key("cgroup_namespace", Text, "Cgroup namespace. Only `private` is supported."),
+    key("devices", Texts, "Device of the node for the container."),
+    key("dns", Texts, "Name servers of the container."),
+    key("entrypoint", TextOrTexts, "Entrypoint to use instead of the image's."),
+    key("init_path", Text, "Has no effect."),
+    key(
+        "logging",
+        Blocks(&[key("driver", Text, "Another name for `type`."), key("options", TextMap, "Options of the logging driver.")]),
+        "Settings for the container's output.",
+    ),
+    key("memory_reservation", Text, "Has no effect. Use `memory` in `resources` instead."),
+    key("memory_swap", Text, "Has no effect."),
+    key("memory_swappiness", Integer, "Has no effect."),
+    key("selinux_opts", Texts, "Has no effect."),
+    key("shm_size", Text, "Size of `/dev/shm` in bytes."),
+    key("socket", Text, "Has no effect: no podman service is used."),
+    key("tmpfs", Texts, "Directories of the container to keep in memory."),
+    key("userns", Text, "Has no effect: containers have no user namespaces."),
+    key("working_dir", Text, "Working directory of the program; by default the image's."),
+];
+
+const PODMAN: &[Key] = &joined::<{ PODMAN_ALIASES.len() + DOCKER.len() }>(PODMAN_ALIASES, DOCKER);
+
+/// Concatenates two tables. If two keys have the same name, the first one applies.
+const fn joined<const N: usize>(first: &[Key], then: &[Key]) -> [Key; N] {
+    let mut keys = [first[0]; N];
+    let mut index = 0;
+    while index < N {
+        keys[index] = if index < first.len() { first[index] } else { then[index - first.len()] };
+        index += 1;
+    }
+    keys
+}
+
+const AUTH: &[Key] = &[
+    key("username", Text, "User name for the registry."),
+    key("password", Text, "Password for the registry. Use a template or variable to keep it out of the job."),
+    key("email", Text, "Email address, which some registries require."),
+    key("server_address", Text, "Address of the registry, if it differs from the image's."),
+];
+
+const HEALTHCHECK: &[Key] = &[
+    key("test", TextOrTexts, "A shell command, or a list that begins with `CMD`, `CMD-SHELL` or `NONE`; by default the image's."),
+    key("interval", Duration, "Time before the first probe and between two probes; by default the image's, or 30s."),
+    key("timeout", Duration, "Time limit of a probe; by default the image's, or 30s."),
+    key("retries", Integer, "Failures in a row that make the container unhealthy; by default the image's, or 3."),
+    key("start_period", Duration, "Time after the start in which failures do not count."),
+    key("start_interval", Duration, "Time between two probes during `start_period`; by default 5s."),
+];
+
+const DEVICE: &[Key] = &[
+    key("host_path", Text, "Path of the device on the node."),
+    key("container_path", Text, "Path in the container; by default the same as on the node."),
+    key("cgroup_permissions", Text, "Permissions for the device: `r` (read), `w` (write) and `m` (mknod)."),
+];
+
+const MOUNT: &[Key] = &[
+    key("type", Text, "`bind`, `volume` or `tmpfs`."),
+    key("target", Text, "Path in the container."),
+    key("source", Text, "Path on the node or in the task's directory, or the name of a volume."),
+    key("readonly", Bool, "Make the mount read-only."),
+    key(
+        "bind_options",
+        Blocks(&[key("propagation", Text, "Mount propagation: `rprivate`, `rslave`, `rshared`, ...")]),
+        "Options of a `bind` mount.",
+    ),
+    key(
+        "tmpfs_options",
+        Blocks(&[
+            key("size", Integer, "Maximum size in bytes."),
+            key("mode", Integer, "Permissions of the directory, as a decimal number: 493 is `0755`."),
+        ]),
+        "Options of a `tmpfs` mount.",
+    ),
+    key("volume_options", Blocks(VOLUME_OPTIONS), "Options of a `volume` mount."),
+];
+
+const VOLUME_OPTIONS: &[Key] = &[
+    key("no_copy", Bool, "Leave a new volume empty instead of copying the image's files to it."),
+    key("labels", TextMap, "Labels of a new volume."),
+    key("subpath", Text, "Directory in the volume to mount."),
+    key(
+        "driver_config",
+        Blocks(&[key("name", Text, "Name of the driver."), key("options", TextMap, "Options of the driver.")]),
+        "Driver of the volume.",
+    ),
+];

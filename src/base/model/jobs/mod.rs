@@ -1,0 +1,18 @@
+//! Jobs and their blocks.
+
+pub mod artifact_checksum;
+pub mod artifact_source;
+pub mod config_value;
+pub mod connect;
+pub mod constraint;
+pub mod driver_keys;
+pub mod group;
+pub mod job;
+pub mod neighbours;
+pub mod policy;
+pub mod report;
+pub mod result;
+pub mod task;
+pub mod version_tag;
+pub mod workflow;
+pub mod workload_identity;

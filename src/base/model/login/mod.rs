@@ -1,0 +1,4 @@
+//! Auth methods and sessions.
+
+pub mod auth_method;
+pub mod web_logout;

@@ -1,0 +1,110 @@
+//! Namespaces separate jobs, services and variables.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Job, Text, node_pool};
+use pannier_util::glob;
+
+/// This namespace always exists and cannot be deleted.
+pub const DEFAULT: &str = "default";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Namespace {
+    pub name: Text,
+    pub description: Text,
+    pub meta: BTreeMap<Text, Text>,
+    pub create_index: u64,
+    pub modify_index: u64,
+    #[serde(default)]
+    pub capabilities: Capabilities,
+    /// The name of a stored quota.
+    #[serde(default)]
+    pub quota: Option<Text>,
+    #[serde(default)]
+    pub node_pools: NodePoolRules,
+}
+
+/// The node pools that jobs of a namespace may use. The lists have globs, and only one of them is set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodePoolRules {
+    /// For jobs that name no pool. It is always allowed. `None`: the pool `default`.
+    pub default: Option<Text>,
+    /// `None`: all pools that are not denied.
+    pub allowed: Option<Vec<Text>>,
+    pub denied: Vec<Text>,
+}
+
+impl NodePoolRules {
+    pub fn default_pool(&self) -> &str {
+        self.default.as_deref().unwrap_or(node_pool::DEFAULT)
+    }
+
+    pub fn denies(&self, pool: &str) -> bool {
+        // A job in `all` could run in a denied pool.
+        self.denied.iter().any(|pattern| pool == node_pool::ALL || glob::matches(pattern, pool))
+    }
+
+    pub fn allows(&self, pool: &str) -> bool {
+        // A pattern such as `a*` does not mean every pool.
+        let matches =
+            |pattern: &Text| if pool == node_pool::ALL { ["*", pool].contains(&&**pattern) } else { glob::matches(pattern, pool) };
+        pool == self.default_pool() || (!self.denies(pool) && self.allowed.as_ref().is_none_or(|allowed| allowed.iter().any(matches)))
+    }
+}
+
+/// The drivers and network modes that jobs of a namespace may use.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Capabilities {
+    pub drivers: AllowedNames,
+    pub network_modes: AllowedNames,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AllowedNames {
+    /// If empty, all names are allowed that `disabled` does not contain.
+    pub enabled: Vec<Text>,
+    /// Takes precedence over `enabled`.
+    pub disabled: Vec<Text>,
+}
+
+impl AllowedNames {
+    pub fn allows(&self, name: &str) -> bool {
+        let is_in = |names: &[Text]| names.iter().any(|other| **other == *name);
+        (self.enabled.is_empty() || is_in(&self.enabled)) && !is_in(&self.disabled)
+    }
+}
+
+impl Namespace {
+    /// One message for each driver, network mode and node pool that the job uses and this namespace does not allow.
+    pub fn problems(&self, job: &Job) -> Vec<String> {
+        let refused = |what: &str, name: &str| format!("used {what} {name:?} is not allowed in namespace {:?}", &*self.name);
+        let drivers: BTreeSet<&str> = job.groups.iter().flat_map(|group| &group.tasks).map(|task| &*task.driver).collect();
+        let modes: BTreeSet<String> = job.groups.iter().flat_map(|group| &group.networks).map(|network| network.mode.name()).collect();
+        let drivers = drivers.into_iter().filter(|name| !self.capabilities.drivers.allows(name));
+        let modes = modes.iter().filter(|name| !self.capabilities.network_modes.allows(name));
+        let pool = (!self.node_pools.allows(&job.node_pool)).then(|| {
+            let default = self.node_pools.default_pool();
+            format!("{}; without node_pool, the job runs in {default:?}", refused("node pool", &job.node_pool))
+        });
+        drivers.map(|name| refused("task driver", name)).chain(modes.map(|name| refused("group network mode", name))).chain(pool).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rules_decide_which_node_pools_are_allowed() {
+        let texts = |names: &[&str]| names.iter().map(|name| Text::from(*name)).collect::<Vec<_>>();
+        let allowed = |rules: NodePoolRules| ["default", "own", "arm-1", "all"].map(|pool| rules.allows(pool));
+        let own = || NodePoolRules { default: Some("own".into()), ..NodePoolRules::default() };
+        assert_eq!(allowed(own()), [true; 4]);
+        assert_eq!(allowed(NodePoolRules { allowed: Some(Vec::new()), ..own() }), [false, true, false, false]);
+        assert_eq!(allowed(NodePoolRules { allowed: Some(texts(&["a*"])), ..own() }), [false, true, true, false]);
+        assert_eq!(allowed(NodePoolRules { allowed: Some(texts(&["*"])), ..own() }), [true; 4]);
+        assert_eq!(allowed(NodePoolRules { denied: texts(&["arm-*"]), ..own() }), [true, true, false, false]);
+    }
+}

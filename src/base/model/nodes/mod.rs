@@ -1,0 +1,8 @@
+//! Nodes, and what they offer.
+
+pub mod attributes;
+pub mod boot;
+pub mod device;
+pub mod node;
+pub mod pool;
+pub mod usage;

@@ -1,0 +1,93 @@
+//! A deployment: the roll-out of one version of a job.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{AllocId, DeploymentId, JobRef, Text};
+use pannier_util::clock::Timestamp;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Deployment {
+    pub id: DeploymentId,
+    pub job: JobRef,
+    pub job_create_index: u64,
+    pub groups: BTreeMap<Text, DeploymentGroup>,
+    pub status: DeploymentStatus,
+    pub status_description: Text,
+    pub create_index: u64,
+    pub modify_index: u64,
+    pub create_time: Timestamp,
+    pub modify_time: Timestamp,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeploymentGroup {
+    pub auto_revert: bool,
+    pub auto_promote: bool,
+    pub promoted: bool,
+    pub placed_canaries: Vec<AllocId>,
+    pub desired_canaries: u32,
+    pub desired_total: u32,
+    pub placed: u32,
+    pub healthy: u32,
+    pub unhealthy: u32,
+    pub progress_deadline: Duration,
+    pub require_progress_by: Option<Timestamp>,
+    /// The canaries' percentage of the requests, if an operator has replaced that of the job.
+    #[serde(default)]
+    pub canary_weight: Option<u8>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DeploymentStatus {
+    Running,
+    Paused,
+    Failed,
+    Successful,
+    Cancelled,
+}
+
+impl DeploymentGroup {
+    /// Whether canaries are wanted that have not been promoted yet.
+    pub fn awaits_promotion(&self) -> bool {
+        self.desired_canaries > 0 && !self.promoted
+    }
+
+    /// Whether as many instances as wanted have become healthy.
+    pub fn is_complete(&self) -> bool {
+        !self.awaits_promotion() && self.healthy >= self.desired_total.max(self.desired_canaries)
+    }
+}
+
+/// The texts of `StatusDescription`. Users and scripts match them.
+pub mod description {
+    pub const RUNNING: &str = "Deployment is running";
+    pub const NEEDS_PROMOTION: &str = "Deployment is running but requires manual promotion";
+    pub const AWAITS_AUTO_PROMOTION: &str = "Deployment is running pending automatic promotion";
+    pub const PAUSED: &str = "Deployment is paused";
+    pub const SUCCESSFUL: &str = "Deployment completed successfully";
+    pub const JOB_STOPPED: &str = "Cancelled because job is stopped";
+    pub const NEWER_JOB: &str = "Cancelled due to newer version of job";
+    pub const UNHEALTHY: &str = "Failed due to unhealthy allocations";
+    pub const NO_PROGRESS: &str = "Failed due to progress deadline";
+    pub const FAILED_BY_USER: &str = "Deployment marked as failed";
+    pub const CANARY_ERRORS: &str = "Failed due to errors of the canaries";
+}
+
+impl DeploymentStatus {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Paused => "paused",
+            Self::Failed => "failed",
+            Self::Successful => "successful",
+            Self::Cancelled => "cancelled",
+        }
+    }
+
+    pub fn is_active(self) -> bool {
+        matches!(self, Self::Running | Self::Paused)
+    }
+}

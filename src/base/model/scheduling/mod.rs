@@ -1,0 +1,8 @@
+//! The inputs and the results of the scheduler.
+
+pub mod config;
+pub mod deployment;
+pub mod evaluation;
+pub mod fit;
+pub mod plan;
+pub mod rebalance;

@@ -1,0 +1,90 @@
+//! The copies of volumes that the nodes have on their disks.
+//!
+//! The cluster's state can be older than the disks, because a snapshot may have replaced it. So each copy has a record on its disk, and
+//! each node reports its copies.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{NodeId, Text, Volume, VolumeId};
+use pannier_util::clock::Timestamp;
+
+/// A volume and the number of one of its copies.
+pub type CopyKey = (VolumeId, u32);
+
+/// What a node writes to its disk before a task may use a copy.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CopyRecord {
+    /// The volume as the node last saw it with this copy.
+    pub volume: Arc<Volume>,
+    /// The index of the state at that time.
+    pub seen_at: u64,
+    /// The generation that has taken the place of this copy; 0: the node knows of none.
+    pub replaced_by: u32,
+}
+
+/// One directory with the data of a volume.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct VolumeCopy {
+    pub volume: VolumeId,
+    pub number: u32,
+    pub path: Text,
+    /// When it was put aside for its removal.
+    pub retired_at: Option<Timestamp>,
+    /// `None`: it was never in use, or only before format level 9.
+    pub record: Option<CopyRecord>,
+}
+
+/// The last report of a node, and what the leader has decided about these copies. A node without copies has no row.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct NodeCopies {
+    pub node: NodeId,
+    /// A restored state may lack the node.
+    pub node_name: Text,
+    /// Sorted by volume.
+    pub copies: Vec<VolumeCopy>,
+    /// The copies that an operator has given up, alone or by the purge of their volume.
+    pub discarded: Vec<CopyKey>,
+    /// The paths of the retired copies whose day is over.
+    pub expired: Vec<Text>,
+    pub create_index: u64,
+    pub modify_index: u64,
+}
+
+impl VolumeCopy {
+    pub fn key(&self) -> CopyKey {
+        (self.volume, self.number)
+    }
+
+    pub fn recorded(&self) -> Option<&Arc<Volume>> {
+        self.record.as_ref().map(|record| &record.volume)
+    }
+
+    /// 0 without a record.
+    pub fn generation(&self) -> u32 {
+        self.recorded().map_or(0, |volume| volume.generation())
+    }
+
+    /// Whether its node knows that another copy was in use after it.
+    pub fn is_replaced(&self) -> bool {
+        self.record.as_ref().is_some_and(|record| record.replaced_by > record.volume.generation())
+    }
+}
+
+impl CopyRecord {
+    /// Whether the volume was in use after the deletion that `volume` shows.
+    pub fn outlives(&self, volume: &Volume) -> bool {
+        volume.is_deleted() && !self.volume.is_deleted() && self.seen_at > volume.modify_index
+    }
+}
+
+impl NodeCopies {
+    pub fn new(node: NodeId, node_name: Text) -> Self {
+        Self { node, node_name, copies: Vec::new(), discarded: Vec::new(), expired: Vec::new(), create_index: 0, modify_index: 0 }
+    }
+
+    pub fn of_volume(&self, id: VolumeId) -> impl Iterator<Item = &VolumeCopy> {
+        self.copies[self.copies.partition_point(|copy| copy.volume < id)..].iter().take_while(move |copy| copy.volume == id)
+    }
+}

@@ -1,0 +1,53 @@
+//! The replicated state as a value.
+//!
+//! [`State`] is a set of persistent maps. Cloning it is O(1), so queries, the scheduler and snapshots all read the same immutable value.
+//! Only [`State::apply`] makes a new state, from a [`Command`] that a quorum has committed. It reports what has changed as [`Changes`].
+//! Blocking queries, the event stream, the scheduler and the connections of nodes all listen to this feed (see [`store::Store`]).
+
+pub mod alert_requests;
+mod allocation_ids;
+mod allocation_table;
+mod apply;
+pub mod backup_requests;
+pub mod changes;
+mod cluster_network;
+pub mod command;
+pub mod condition;
+pub mod explanation;
+mod indexes;
+mod ingress;
+mod ingress_protection;
+mod job_status;
+mod namespace_usage;
+mod node_view;
+pub mod objects;
+mod ranges;
+pub mod requests;
+mod restore;
+mod services;
+mod sharing;
+pub mod snapshot;
+mod snapshot_allocations;
+pub mod store;
+pub mod summary;
+mod tables;
+mod text_interner;
+mod view;
+mod volumes;
+mod workflows;
+
+#[cfg(any(test, feature = "testing"))]
+mod testing;
+#[cfg(test)]
+mod tests;
+
+pub use changes::{Change, Changes};
+pub use command::{Command, Rejection, Reply};
+pub use ingress::{Clash, RoutedInstance};
+pub use objects::Table;
+pub use ranges::KeyRange;
+pub use services::FoundInstance;
+pub use store::Store;
+pub use tables::{State, Submission};
+pub use volumes::adoption as volume_adoption;
+pub use volumes::copies as volume_copies;

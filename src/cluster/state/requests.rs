@@ -1,0 +1,369 @@
+//! Requests to a server and their responses: one set of types from the HTTP API's routes to the server's functions.
+//!
+//! A write that needs no decision of the server is a plain [`Command`]. Every other write has a type in this file.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::alert_requests::{PutAlertChannel, TestAlertChannel};
+use super::backup_requests::{BackupsChanged, ChangeBackups};
+use super::{Command, Rejection, Submission};
+use pannier_model::actor::Actor;
+pub use pannier_model::job_report::{DeploymentChange, Registered};
+use pannier_model::rebalance::Rebalance;
+use pannier_model::signing_key::KeyId;
+use pannier_model::variable::{VariableKey, VariableRequest};
+use pannier_model::volume_move::VolumeMove;
+use pannier_model::{AllocId, ConfigValue, DeploymentId, Eligibility, EvalId, Job, JobKey, NodeId, Text, TokenId, VolumeId};
+
+/// A write that can be submitted to a server.
+pub trait Request: Send {
+    type Response: Send;
+
+    fn into_operation(self, responder: Responder<'_, Self::Response>) -> Operation<'_>;
+}
+
+/// Takes the response to one request. With it, one function executes requests of all types, and the compiler checks each response.
+pub struct Responder<'a, T>(&'a mut Option<T>);
+
+impl<'a, T> Responder<'a, T> {
+    pub fn new(response: &'a mut Option<T>) -> Self {
+        Self(response)
+    }
+
+    pub fn send(self, response: T) {
+        *self.0 = Some(response);
+    }
+}
+
+/// Each line is `Request -> Response`. A response of type `u64` is the index of the change.
+macro_rules! operations {
+    ($($request:ident -> $response:ty,)*) => {
+        /// A request of any type, with the receiver of its response.
+        pub enum Operation<'a> {
+            $($request(Box<$request>, Responder<'a, $response>),)*
+        }
+
+        $(impl Request for $request {
+            type Response = $response;
+
+            fn into_operation(self, responder: Responder<'_, $response>) -> Operation<'_> {
+                Operation::$request(Box::new(self), responder)
+            }
+        })*
+    };
+}
+
+operations! {
+    Command -> u64,
+    RegisterJob -> Registered,
+    DeregisterJob -> Registered,
+    EvaluateJob -> Registered,
+    RetryJob -> Registered,
+    ScaleJob -> Registered,
+    RevertJob -> Registered,
+    DispatchJob -> Dispatched,
+    ForcePeriodicJob -> Registered,
+    StopAllocation -> Registered,
+    DeleteEvaluations -> u64,
+    FailDeployment -> DeploymentChange,
+    PauseDeployment -> DeploymentChange,
+    PromoteDeployment -> DeploymentChange,
+    SetAllocationHealth -> DeploymentChange,
+    EvaluateNode -> NodeChange,
+    SetNodeEligibility -> NodeChange,
+    DrainNode -> NodeChange,
+    PurgeNode -> NodeChange,
+    MoveVolume -> VolumeMove,
+    ChangeRebalance -> Rebalance,
+    ChangeVariable -> u64,
+    PutAlertChannel -> u64,
+    TestAlertChannel -> Option<String>,
+    RotateRootKey -> KeyId,
+    RemoveRootKey -> u64,
+    AddRsaKey -> (),
+    CollectGarbage -> (),
+    ChangeBackups -> BackupsChanged,
+}
+
+/// Why a request failed. Nothing was changed, unless the variant says otherwise.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ServerError {
+    /// The state rejected the command.
+    #[error("{0}")]
+    Rejected(#[from] Rejection),
+    /// There is no leader: no writes, and no reads with the default consistency.
+    #[error("No cluster leader")]
+    NoLeader,
+    /// The request is well-formed but asks for something impossible; one text for each problem.
+    #[error("{}", .0.join("\n"))]
+    Invalid(Vec<String>),
+    /// The request names something that does not exist, such as `deployment not found`.
+    #[error("{0}")]
+    NotFound(Cow<'static, str>),
+    /// The operator disabled it (`RejectJobRegistration`).
+    #[error("{0}")]
+    Forbidden(Cow<'static, str>),
+    /// The outcome is unknown: the entry may still be committed.
+    #[error("the cluster did not answer in time")]
+    Timeout,
+    #[error("{0}")]
+    Internal(String),
+}
+
+/// A job to register. It is parsed and valid.
+#[derive(Clone, Debug)]
+pub struct RegisterJob {
+    pub job: Job,
+    pub submission: Option<Submission>,
+    /// Only if the job's `job_modify_index` is this; 0: only if there is no such job.
+    pub enforce_index: Option<u64>,
+    pub eval_priority: Option<u8>,
+    /// Keep the counts of existing groups.
+    pub preserve_counts: bool,
+    /// Keep the resources of existing tasks.
+    pub preserve_resources: bool,
+}
+
+/// A new count for a group.
+#[derive(Clone, Debug)]
+pub struct ScaleJob {
+    pub key: JobKey,
+    pub group: Text,
+    /// `None`: the count stays, and only the message is kept.
+    pub count: Option<u32>,
+    pub message: Text,
+    /// The message describes an error.
+    pub error: bool,
+    /// Kept with the event, for autoscalers.
+    pub meta: ConfigValue,
+    /// Only if the job's `job_modify_index` is this.
+    pub enforce_index: Option<u64>,
+    pub submitter: Option<Arc<Actor>>,
+}
+
+/// Starts a child of a parameterized job.
+#[derive(Clone, Debug)]
+pub struct DispatchJob {
+    pub key: JobKey,
+    pub input: DispatchInput,
+}
+
+/// The input of one run of a parameterized job.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DispatchInput {
+    pub payload: Vec<u8>,
+    pub meta: BTreeMap<Text, Text>,
+    /// Comes before the time in the child's id.
+    pub id_prefix: String,
+    pub priority: Option<u8>,
+    /// A second dispatch with this token returns the child of the first.
+    pub idempotency_token: Option<Text>,
+    pub submitter: Option<Arc<Actor>>,
+}
+
+/// Stops a job.
+#[derive(Clone, Debug)]
+pub struct DeregisterJob {
+    pub key: JobKey,
+    /// Remove the job at once instead of keeping it stopped.
+    pub purge: bool,
+    pub no_shutdown_delay: bool,
+    pub eval_priority: Option<u8>,
+    pub submitter: Option<Arc<Actor>>,
+}
+
+/// Evaluates an unchanged job again.
+#[derive(Clone, Debug)]
+pub struct EvaluateJob {
+    pub key: JobKey,
+    /// Replace failed instances without the delay of their policy.
+    pub force_reschedule: bool,
+}
+
+/// Repeats what has failed or was skipped.
+#[derive(Clone, Debug)]
+pub struct RetryJob {
+    pub key: JobKey,
+    pub submitter: Option<Arc<Actor>>,
+}
+
+/// Registers the specification of an earlier version again.
+#[derive(Clone, Debug)]
+pub struct RevertJob {
+    pub key: JobKey,
+    pub version: u64,
+    /// Only if this is the current version.
+    pub enforce_prior: Option<u64>,
+    pub submitter: Option<Arc<Actor>>,
+}
+
+/// Starts a child of a periodic job now.
+#[derive(Clone, Debug)]
+pub struct ForcePeriodicJob {
+    pub key: JobKey,
+    pub submitter: Option<Arc<Actor>>,
+}
+
+/// Stops an allocation. The scheduler replaces it.
+#[derive(Clone, Debug)]
+pub struct StopAllocation {
+    pub id: AllocId,
+    pub no_shutdown_delay: bool,
+    /// Replace it in the same way as after a failure.
+    pub reschedule: bool,
+}
+
+/// Deletes evaluations. The scheduler must be paused.
+#[derive(Clone, Debug)]
+pub struct DeleteEvaluations {
+    pub ids: Vec<EvalId>,
+}
+
+/// Fails a deployment. The job returns to its stable version if its `update` block has `auto_revert`.
+#[derive(Clone, Debug)]
+pub struct FailDeployment {
+    pub id: DeploymentId,
+}
+
+/// Pauses or resumes a deployment.
+#[derive(Clone, Debug)]
+pub struct PauseDeployment {
+    pub id: DeploymentId,
+    pub pause: bool,
+}
+
+/// Promotes the canaries of a deployment.
+#[derive(Clone, Debug)]
+pub struct PromoteDeployment {
+    pub id: DeploymentId,
+    /// `None`: all groups.
+    pub groups: Option<Vec<String>>,
+}
+
+/// Marks allocations of a deployment as healthy or unhealthy for an operator.
+#[derive(Clone, Debug)]
+pub struct SetAllocationHealth {
+    pub id: DeploymentId,
+    pub healthy: Vec<AllocId>,
+    pub unhealthy: Vec<AllocId>,
+}
+
+/// Evaluates the jobs that run on a node, and all system jobs.
+#[derive(Clone, Debug)]
+pub struct EvaluateNode {
+    pub id: NodeId,
+}
+
+/// Allows or forbids new allocations on a node.
+#[derive(Clone, Debug)]
+pub struct SetNodeEligibility {
+    pub id: NodeId,
+    pub eligibility: Eligibility,
+}
+
+/// Starts or ends the drain of a node.
+#[derive(Clone, Debug)]
+pub struct DrainNode {
+    pub id: NodeId,
+    /// `None` ends the drain.
+    pub drain: Option<Drain>,
+    /// The node accepts new allocations again when the drain is ended.
+    pub mark_eligible: bool,
+    /// Replaces the metadata of the drain that is ended, unless it is empty.
+    pub cancel_meta: BTreeMap<Text, Text>,
+    /// The token of the request.
+    pub accessor: Option<TokenId>,
+}
+
+/// Removes a node at once.
+#[derive(Clone, Debug)]
+pub struct PurgeNode {
+    pub id: NodeId,
+}
+
+/// Starts or cancels the move of a volume to another node.
+#[derive(Clone, Debug)]
+pub struct MoveVolume {
+    pub volume: VolumeId,
+    pub action: MoveAction,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum MoveAction {
+    /// Without a target, the server chooses one.
+    Start(Option<NodeId>),
+    /// Returns the move that would start, and changes nothing.
+    Check(Option<NodeId>),
+    Cancel,
+}
+
+/// Starts or cancels the rebalancing of the cluster. A run that is not stored has the `modify_index` 0.
+#[derive(Clone, Copy, Debug)]
+pub enum ChangeRebalance {
+    Start { packs: bool, is_dry_run: bool },
+    Cancel,
+}
+
+/// Writes, deletes or locks a variable. If nothing has to change, the response is the variable's index.
+#[derive(Clone)]
+pub struct ChangeVariable {
+    pub key: VariableKey,
+    pub change: VariableRequest,
+}
+
+/// Creates a new key for variables.
+#[derive(Clone, Debug)]
+pub struct RotateRootKey {
+    /// Encrypt existing variables with it, too.
+    pub full: bool,
+}
+
+/// Gives the key that signs identities an RSA pair, unless a key has one.
+#[derive(Clone, Debug)]
+pub struct AddRsaKey;
+
+impl AddRsaKey {
+    pub fn is_needed(state: &super::State) -> bool {
+        state.signing_keys().next().is_some() && state.signing_keys().all(|key| key.rsa.is_none())
+    }
+}
+
+/// Removes a key that no variable uses.
+#[derive(Clone, Debug)]
+pub struct RemoveRootKey {
+    pub id: KeyId,
+}
+
+/// Starts a collection of all garbage, independent of its age.
+#[derive(Clone, Debug)]
+pub struct CollectGarbage;
+
+/// The child that a dispatch started.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Dispatched {
+    pub job_id: Text,
+    pub job_create_index: u64,
+    /// `None` if an earlier dispatch with the same token started the child.
+    pub eval_id: Option<EvalId>,
+    pub index: u64,
+}
+
+/// The result of a change to a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeChange {
+    pub eval_ids: Vec<EvalId>,
+    pub index: u64,
+}
+
+/// How a node is drained.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Drain {
+    /// Allocations that are left after this time are stopped. Zero: at once; `None`: no deadline.
+    pub deadline: Option<Duration>,
+    pub ignore_system_jobs: bool,
+    /// Shown to operators who look at the node.
+    pub meta: BTreeMap<Text, Text>,
+}

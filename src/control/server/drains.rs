@@ -1,0 +1,230 @@
+//! Drains nodes. A pure function of the state and the time decides which allocations are migrated; the scheduler then places them on other
+//! nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tracing::info;
+
+use super::controller::{Controller, OnError, RoundError, changed, until};
+use super::{Server, ServerError, evaluation_of};
+use pannier_model::allocation::DesiredTransition;
+use pannier_model::endpoint::ServiceStatus;
+use pannier_model::node::{DrainStatus, NodeEventKind};
+use pannier_model::policy::{HealthCheck, MigrateStrategy};
+use pannier_model::{AllocClientStatus, AllocId, Allocation, Eligibility, EvalTrigger, JobKey, JobType, Node, NodeId, TaskRunState, Text};
+use pannier_state::{Command, State, Table};
+use pannier_util::blocking;
+use pannier_util::clock::Timestamp;
+
+/// The actions that are due for the draining nodes.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Step {
+    /// Allocations to migrate now.
+    leave: Vec<AllocId>,
+    /// Nodes whose drain is complete.
+    done: Vec<NodeId>,
+    /// The next deadline, or the next time at which an instance may count as healthy.
+    next: Option<Timestamp>,
+}
+
+/// Services are migrated at the rate of their `migrate` block, counted over all draining nodes. Batch jobs, and services whose volume is
+/// on the node, stay until the deadline. System jobs are stopped last.
+fn step(state: &State, now: Timestamp) -> Step {
+    let mut step = Step::default();
+    let draining: Vec<&Arc<Node>> = state.nodes().filter(|node| node.drain.is_some()).collect();
+    let draining_ids: BTreeSet<NodeId> = draining.iter().map(|node| node.id).collect();
+    let mut paces: BTreeMap<(JobKey, Text), MigrationLimit> = BTreeMap::new();
+    for node in draining {
+        let Some(drain) = &node.drain else { continue };
+        let forced = drain.force_at.is_some_and(|deadline| deadline <= now);
+        let remaining: Vec<&Arc<Allocation>> = state
+            .allocations_on_node(node.id)
+            .filter(|row| row.occupies())
+            .filter(|row| !(drain.ignore_system_jobs && is_system(state, row)))
+            .collect();
+        if remaining.is_empty() {
+            step.done.push(node.id);
+            continue;
+        }
+        if !forced {
+            step.next = step.next.into_iter().chain(drain.force_at).min();
+        }
+        let only_system_left = remaining.iter().all(|row| is_system(state, row));
+        for row in remaining.into_iter().filter(|row| !row.is_server_terminal() && !row.desired_transition.migrate) {
+            let may_leave = forced
+                || match job_type(state, row) {
+                    // It could start nowhere else. A move of the volume stops it.
+                    Some(JobType::Service) if is_bound(state, row) => false,
+                    Some(JobType::Service) | None => {
+                        let group = (row.job.key.clone(), row.group.clone());
+                        paces.entry(group).or_insert_with(|| MigrationLimit::of(state, &draining_ids, row, now)).take()
+                    }
+                    Some(JobType::Batch) => false,
+                    Some(JobType::System | JobType::SysBatch) => only_system_left,
+                };
+            if may_leave {
+                step.leave.push(row.id);
+            }
+        }
+    }
+    step.next = paces.values().filter_map(|pace| pace.next).chain(step.next).min();
+    step
+}
+
+/// How many instances of a task group may be migrated.
+pub(super) struct MigrationLimit {
+    /// Number of instances that may be migrated now.
+    pub capacity: usize,
+    /// When the next instance may count as healthy.
+    pub next: Option<Timestamp>,
+}
+
+impl MigrationLimit {
+    /// The group must keep at least `count` minus `max_parallel` healthy instances.
+    pub fn of(state: &State, draining: &BTreeSet<NodeId>, row: &Allocation, now: Timestamp) -> Self {
+        let Some(group) = state.job(&row.job.key).and_then(|job| job.group(&row.group)) else {
+            return Self { capacity: usize::MAX, next: None };
+        };
+        let migrate = group.migrate.clone().unwrap_or_default();
+        let rows = || state.allocations_of_job(&row.job.key).filter(|other| other.group == row.group);
+        let staying = rows().filter(|other| !other.is_terminal() && !other.desired_transition.migrate);
+        let (healthy, later): (Vec<Timestamp>, Vec<Timestamp>) =
+            staying.filter_map(|other| healthy_from(state, other, &migrate, now)).partition(|at| *at <= now);
+        let must_stay = group.count.saturating_sub(migrate.max_parallel.max(1)) as usize;
+        let mut capacity = healthy.len().saturating_sub(must_stay);
+        let is_on_its_way = |other: &Allocation| other.occupies() && other.desired_transition.migrate;
+        let is_elsewhere = |other: &Allocation| !other.is_terminal() && !draining.contains(&other.node_id);
+        if healthy.is_empty() && !rows().any(|other| is_on_its_way(other) || is_elsewhere(other)) {
+            // If no instance is healthy, they are migrated one at a time.
+            capacity = 1;
+        }
+        Self { capacity, next: later.into_iter().min() }
+    }
+
+    fn take(&mut self) -> bool {
+        let is_free = self.capacity > 0;
+        self.capacity = self.capacity.saturating_sub(1);
+        is_free
+    }
+}
+
+/// When a running instance counts as healthy: after all of its tasks have run for `min_healthy_time`, or at once if its deployment found it
+/// healthy. A deployment's verdict "unhealthy" is ignored, because it may only mean that the instance was late. `None`: not before
+/// something changes, for example a failing service check.
+pub(super) fn healthy_from(state: &State, row: &Allocation, migrate: &MigrateStrategy, now: Timestamp) -> Option<Timestamp> {
+    if row.client_status != AllocClientStatus::Running {
+        return None;
+    }
+    let is_passing = row.endpoints.services.iter().all(|service| service.status == ServiceStatus::Passing || service.is_tolerated);
+    if migrate.health_check == HealthCheck::Checks && !is_passing {
+        return None;
+    }
+    if row.health() == Some(true) {
+        return Some(row.create_time.min(now));
+    }
+    let job = state.specification(&row.job)?;
+    let tasks = &job.group(&row.group)?.tasks;
+    let mut since = row.create_time;
+    for task in tasks.iter().filter(|task| task.is_main() || task.is_sidecar()) {
+        let task = row.task_states.get(&task.name)?;
+        since = since.max(task.started_at.filter(|_| task.state == TaskRunState::Running && !task.failed)?);
+    }
+    // The node's clock may be ahead of ours. The task cannot have started after the node reported it.
+    let started = since.min(row.modify_time);
+    Some(if started.is_ahead_of(now) { now } else { started + migrate.min_healthy_time })
+}
+
+fn job_type(state: &State, row: &Allocation) -> Option<JobType> {
+    let job = state.specification(&row.job)?;
+    // A step that runs once may finish, like batch work.
+    Some(if job.group(&row.group).is_some_and(|group| group.run_once) { JobType::Batch } else { job.job_type })
+}
+
+/// Whether a volume keeps the instance on its node. With `same_node`, the volumes of the job's other instances do, too.
+fn is_bound(state: &State, row: &Allocation) -> bool {
+    let is_binding =
+        |other: &Arc<Allocation>| other.job.key == row.job.key && !other.is_terminal() && state.volume_that_binds(other).is_some();
+    let stays_together = state.job(&row.job.key).is_some_and(|job| job.same_node);
+    state.volume_that_binds(row).is_some() || (stays_together && state.allocations_on_node(row.node_id).any(is_binding))
+}
+
+fn is_system(state: &State, row: &Allocation) -> bool {
+    matches!(job_type(state, row), Some(JobType::System | JobType::SysBatch))
+}
+
+pub(super) struct Drainer {
+    nodes: watch::Receiver<u64>,
+    allocations: watch::Receiver<u64>,
+    is_draining: bool,
+    /// How long the last step took.
+    took: Duration,
+    next: Option<Timestamp>,
+}
+
+impl Controller for Drainer {
+    const NAME: &'static str = "drains";
+    const ON_ERROR: OnError = OnError::RETRY_SOON;
+
+    fn new(server: &Server) -> Self {
+        let (nodes, allocations) = (server.store().watch_table(Table::Nodes), server.store().watch_table(Table::Allocations));
+        Self { nodes, allocations, is_draining: false, took: Duration::ZERO, next: None }
+    }
+
+    async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
+        self.nodes.mark_unchanged();
+        self.allocations.mark_unchanged();
+        let state = server.store().load();
+        let now = Timestamp::now();
+        let began = tokio::time::Instant::now();
+        let step = blocking::in_place(|| step(&state, now));
+        (self.took, self.next) = (began.elapsed(), step.next);
+        self.is_draining = state.nodes().any(|node| node.drain.is_some());
+        execute(server, &state, &step, now).await.map_err(|error| RoundError::new("a drain cannot continue yet", error))
+    }
+
+    async fn wait(&mut self, _: &Server) {
+        // For large services a step takes long. The pause leaves half of the time to other work.
+        tokio::time::sleep(self.took).await;
+        tokio::select! {
+            () = changed(&mut self.nodes) => {}
+            () = changed(&mut self.allocations), if self.is_draining => {}
+            () = until(self.next) => {}
+        }
+    }
+}
+
+async fn execute(server: &Server, state: &State, step: &Step, now: Timestamp) -> Result<(), ServerError> {
+    if !step.leave.is_empty() {
+        let migrate = DesiredTransition { migrate: true, ..DesiredTransition::default() };
+        let transitions = step.leave.iter().map(|id| (*id, migrate)).collect();
+        let jobs: BTreeSet<&JobKey> = step.leave.iter().filter_map(|id| state.allocation(*id)).map(|row| &row.job.key).collect();
+        let evaluations =
+            jobs.into_iter().filter_map(|key| state.job(key)).map(|job| evaluation_of(job, EvalTrigger::NodeDrain, now)).collect();
+        server.propose(Command::SetDesiredTransitions { transitions, evaluations, at: now }).await?;
+    }
+    for node in &step.done {
+        // The operator may have ended this drain or started another one in the meantime.
+        let drain_in = |state: &State| state.node(*node).and_then(|row| row.drain.clone());
+        if drain_in(&server.store().load()) != drain_in(state) {
+            continue;
+        }
+        info!(%node, "drained");
+        let command = Command::SetNodeDrain {
+            node: *node,
+            drain: None,
+            eligibility: Eligibility::Ineligible,
+            evaluations: Vec::new(),
+            at: now,
+            event: Some(NodeEventKind::DrainCompleted),
+            record: state.node(*node).and_then(|row| row.ended_drain(DrainStatus::Complete, now)).map(Box::new),
+        };
+        server.propose(command).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

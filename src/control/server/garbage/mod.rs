@@ -1,0 +1,137 @@
+//! Decides which rows the garbage collection removes: a pure function of the state and the time.
+
+pub(crate) mod collector;
+mod results;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use pannier_model::{AllocClientStatus, AllocId, DeploymentStatus, EvalId, Job, JobKey, JobStatus, JobType, NodeStatus};
+use pannier_state::State;
+use pannier_state::command::Collected;
+use pannier_util::clock::Timestamp;
+
+/// How long a row is kept after it has ended. The thresholds are Nomad's.
+#[derive(Clone, Debug)]
+pub struct GarbageConfig {
+    pub interval: Duration,
+    pub eval_threshold: Duration,
+    pub batch_eval_threshold: Duration,
+    pub job_threshold: Duration,
+    pub node_threshold: Duration,
+    pub deployment_threshold: Duration,
+}
+
+impl Default for GarbageConfig {
+    fn default() -> Self {
+        let hour = Duration::from_secs(3600);
+        Self {
+            interval: Duration::from_secs(300),
+            eval_threshold: hour,
+            batch_eval_threshold: 24 * hour,
+            job_threshold: 4 * hour,
+            node_threshold: 24 * hour,
+            deployment_threshold: hour,
+        }
+    }
+}
+
+impl GarbageConfig {
+    /// Thresholds for `system gc`: everything that has ended is collected, independent of its age.
+    pub fn everything(&self) -> Self {
+        Self {
+            interval: self.interval,
+            eval_threshold: Duration::ZERO,
+            batch_eval_threshold: Duration::ZERO,
+            job_threshold: Duration::ZERO,
+            node_threshold: Duration::ZERO,
+            deployment_threshold: Duration::ZERO,
+        }
+    }
+}
+
+/// The rows to remove. A job is removed with all of its evaluations and allocations. Any other allocation is removed when it is terminal
+/// for server and client, old enough, and not needed by a reschedule policy or a batch job.
+pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collected {
+    let mut collected = Collected::default();
+    let is_older = |time: Timestamp, threshold: Duration| now.since(time) >= threshold;
+    let is_dead = |key| state.job(key).is_none_or(|job| job.status == JobStatus::Dead && (job.stop || job.job_type.is_batch()));
+    let is_over = |job: &Job| job.status == JobStatus::Dead && (job.stop || (job.job_type.is_batch() && !job.is_template()));
+    // The result of a job is needed as long as another one depends on it.
+    for job in state.jobs().filter(|job| is_over(job) && (job.stop || !state.is_awaited(&job.key)) && !has_run_once(state, job)) {
+        let is_quiet = state.evaluations_of_job(&job.key).all(|row| row.is_terminal() && is_older(row.modify_time, config.job_threshold))
+            && state.allocations_of_job(&job.key).all(|row| !row.occupies() && is_older(row.modify_time, config.job_threshold));
+        if is_quiet && is_older(job.submit_time, config.job_threshold) {
+            collected.jobs.push(job.key.clone());
+        }
+    }
+    // `collected.jobs` is in the order of the state, which is sorted by key.
+    let with_its_job = |jobs: &[JobKey], key: &JobKey| jobs.binary_search(key).is_ok();
+    let remembered = done_work(state);
+    for row in state.allocations().filter(|row| row.is_terminal() && !row.occupies()) {
+        let job = state.job(&row.job.key);
+        let is_batch = job.is_some_and(|job| job.job_type.is_batch());
+        let threshold = if is_batch { config.batch_eval_threshold } else { config.eval_threshold };
+        let is_wanted = remembered.contains(&row.id);
+        let has_failed = row.client_status == AllocClientStatus::Failed && !job.is_some_and(|job| state.is_superseded(job, row));
+        let may_be_replaced = has_failed && !row.is_server_terminal() && row.history.next.is_none() && !is_dead(&row.job.key);
+        let is_over = !is_wanted && !may_be_replaced && is_older(row.modify_time, threshold);
+        if is_over || with_its_job(&collected.jobs, &row.job.key) {
+            collected.allocations.push(row.id);
+        }
+    }
+    let kept = |id: &pannier_model::AllocId| collected.allocations.binary_search(id).is_err();
+    let with_allocations: BTreeSet<EvalId> = state.allocations().filter(|row| kept(&row.id)).map(|row| row.eval_id).collect();
+    for row in state.evaluations().filter(|row| row.is_terminal()) {
+        let threshold = if row.job_type.is_batch() { config.batch_eval_threshold } else { config.eval_threshold };
+        let is_over = is_older(row.modify_time, threshold) || with_its_job(&collected.jobs, &row.job);
+        if is_over && !with_allocations.contains(&row.id) {
+            collected.evaluations.push(row.id);
+        }
+    }
+    let referred: BTreeSet<_> = state.allocations().filter(|row| !row.is_terminal()).filter_map(|row| row.deployment).collect();
+    for row in state.deployments().filter(|row| !row.status.is_active() && is_older(row.modify_time, config.deployment_threshold)) {
+        // The latest deployment of a live job is kept. Without it, a version that failed would be rolled out again.
+        let is_latest = || state.latest_deployment(&row.job.key).is_some_and(|latest| latest.id == row.id);
+        // As long as a job can be reverted to a version, users must be able to see that its deployment did not succeed.
+        let is_warning = || row.status != DeploymentStatus::Successful && state.specification(&row.job).is_some();
+        let is_remembered = state.job(&row.job.key).is_some_and(|job| job.status != JobStatus::Dead) && (is_latest() || is_warning());
+        if !is_remembered && !referred.contains(&row.id) {
+            collected.deployments.push(row.id);
+        }
+    }
+    for node in state.nodes().filter(|node| node.status == NodeStatus::Down && is_older(node.status_updated_at, config.node_threshold)) {
+        // A node is removed together with its last allocations, or later. It stays as long as it has the data of a volume.
+        let has_data = state.volumes_of_node(node.id).next().is_some() || state.has_current_copies(node.id);
+        if state.allocations_on_node(node.id).all(|row| !kept(&row.id)) && !has_data {
+            collected.nodes.push(node.id);
+        }
+    }
+    results::add(state, &mut collected, now);
+    collected
+}
+
+/// Whether the job has the result of a `run_once` step. Without the job, its next start would repeat the step, so only a purge removes it.
+fn has_run_once(state: &State, job: &Job) -> bool {
+    let mut steps = job.groups.iter().filter(|group| group.run_once).filter_map(|group| state.step(&job.key, &group.name));
+    steps.any(|step| step.ended.count() > step.failed.count() || step.stable.is_some())
+}
+
+/// For each instance name of a batch job, the newest allocation that was stopped and the newest one that was not. The scheduler needs them
+/// to know which work is done, even after the whole job has finished.
+fn done_work(state: &State) -> BTreeSet<AllocId> {
+    let mut remembered = BTreeSet::new();
+    for job in state.jobs().filter(|job| job.job_type.is_batch() && !job.stop) {
+        let mut newest = BTreeMap::new();
+        for row in state.allocations_of_job(&job.key).filter(|row| row.history.next.is_none()) {
+            let name = if job.job_type == JobType::SysBatch { row.node_id.0 } else { row.index.into() };
+            let age = newest.entry((row.group.clone(), name, row.is_server_terminal())).or_insert((0, row.id));
+            *age = (row.create_index, row.id).max(*age);
+        }
+        remembered.extend(newest.into_values().map(|(_, id)| id));
+    }
+    remembered
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,274 @@
+//! Operations on jobs.
+
+pub(crate) mod children;
+pub(crate) mod periodic;
+pub(crate) mod retry;
+pub(crate) mod steps;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{RegisterJob, Registered, ScaleJob, Server, ServerError, View, check_registration, evaluation_of};
+use pannier_model::actor::Actor;
+use pannier_model::scaling::ScalingEvent;
+use pannier_model::{Deployment, DeploymentStatus, EvalTrigger, Evaluation, Job, JobKey, TaskGroup, Text};
+use pannier_scheduler::{DryRun, Explanation, dry_run, explain};
+use pannier_state::{Command, State, Submission};
+use pannier_util::clock::Timestamp;
+
+impl Server {
+    pub async fn register_job(&self, request: RegisterJob) -> Result<Registered, ServerError> {
+        check_registration(&self.store().load())?;
+        let mut job = request.job;
+        if job.followed_images().any(|image| image.digest.is_empty()) {
+            Box::pin(self.pin_new_tags(&mut job)).await;
+        }
+        let state = self.store().load();
+        let mut enforce_index = request.enforce_index;
+        if let Some(current) = state.job(&job.key) {
+            if job.keep_image_digests(current) || request.preserve_counts || request.preserve_resources {
+                // If the job is scaled or gets a new digest in the meantime, the registration fails instead of undoing that.
+                enforce_index = enforce_index.or(Some(current.job_modify_index));
+            }
+            keep(&mut job.groups, &current.groups, request.preserve_counts, request.preserve_resources);
+        }
+        self.register(job, request.submission, enforce_index, request.eval_priority, EvalTrigger::JobRegister).await
+    }
+
+    pub(super) async fn register(
+        &self,
+        mut job: Job,
+        submission: Option<Submission>,
+        enforce_index: Option<u64>,
+        eval_priority: Option<u8>,
+        trigger: EvalTrigger,
+    ) -> Result<Registered, ServerError> {
+        job.submitter = self.storable(job.submitter.take()).await;
+        let now = Timestamp::now();
+        let key = job.key.clone();
+        let evaluation = self.evaluation_for(&job, trigger, eval_priority, now);
+        let eval_id = evaluation.as_ref().map(|evaluation| evaluation.id);
+        let submission = submission.map(Arc::new);
+        let reply = self.propose(Command::RegisterJob { job: Arc::new(job), submission, enforce_index, evaluation, at: now }).await?;
+        let job_modify_index = self.store().load().job(&key).map_or(reply.index, |job| job.job_modify_index);
+        Ok(Registered { eval_id, index: reply.index, job_modify_index })
+    }
+
+    /// `None` while a server does not know submitters: the request must not fail because of that.
+    pub(super) async fn storable(&self, submitter: Option<Arc<Actor>>) -> Option<Arc<Actor>> {
+        let submitter = submitter?;
+        Box::pin(self.raft().can_use_level(Actor::SINCE)).await.then_some(submitter)
+    }
+
+    /// The evaluation for a registration. A periodic or parameterized job has no instances and needs none, unless it still has instances
+    /// from before it became one; these have to be stopped.
+    fn evaluation_for(&self, job: &Job, trigger: EvalTrigger, priority: Option<u8>, now: Timestamp) -> Option<Box<Evaluation>> {
+        let is_idle = job.is_template() && self.store().load().allocations_of_job(&job.key).all(|row| row.is_terminal());
+        let evaluation = evaluation_of(job, trigger, now);
+        (!is_idle).then(|| Box::new(Evaluation { priority: priority.unwrap_or(evaluation.priority), ..evaluation }))
+    }
+
+    /// Stops a job. Its allocations are stopped; its record is kept unless `purge` is set.
+    pub async fn deregister_job(
+        &self,
+        key: JobKey,
+        purge: bool,
+        no_shutdown_delay: bool,
+        eval_priority: Option<u8>,
+        submitter: Option<Arc<Actor>>,
+    ) -> Result<Registered, ServerError> {
+        let submitter = self.storable(submitter).await;
+        let now = Timestamp::now();
+        if let Some(before) = self.registered_before(&key) {
+            return Ok(before);
+        }
+        let job = self.existing_job(&key)?;
+        let evaluation = self.evaluation_for(&job, EvalTrigger::JobDeregister, eval_priority, now);
+        let eval_id = evaluation.as_ref().map(|evaluation| evaluation.id);
+        let reply = self.propose(Command::DeregisterJob { key, purge, evaluation, no_shutdown_delay, at: now, submitter }).await?;
+        Ok(Registered { eval_id, index: reply.index, job_modify_index: reply.index })
+    }
+
+    /// Sets a group's count, or only records the message if there is no count. Both appear in the job's scaling events.
+    pub async fn scale_job(&self, request: ScaleJob) -> Result<Registered, ServerError> {
+        let submitter = self.storable(request.submitter).await;
+        let key = request.key.clone();
+        let now = Timestamp::now();
+        if let Some(before) = self.registered_before(&key) {
+            return Ok(before);
+        }
+        check_registration(&self.store().load())?;
+        let current = self.existing_job(&key)?;
+        if current.stop && request.count.is_some() {
+            return Err(ServerError::Invalid(vec!["job is stopped: start it before scaling".to_owned()]));
+        }
+        let latest = self.store().load().latest_deployment(&key).cloned();
+        if request.count.is_some() && latest.is_some_and(|row| row.status.is_active() && row.job_create_index == current.create_index) {
+            // Autoscalers recognize this text and retry. A new job version would end the deployment.
+            return Err(ServerError::Invalid(vec![
+                "job scaling blocked due to active deployment; wait for it, or end it: pannier deployment fail".to_owned(),
+            ]));
+        }
+        let mut job = Job { submitter, ..Job::clone(&current) };
+        let target = job.groups.iter_mut().find(|row| row.name == request.group);
+        let target = target.ok_or_else(|| ServerError::Invalid(vec![format!("task group {:?} does not exist in job", request.group)]))?;
+        let previous_count = target.count;
+        let mut event = ScalingEvent {
+            at: now,
+            count: request.count,
+            previous_count,
+            error: request.error,
+            message: request.message,
+            meta: request.meta,
+            eval_id: None,
+            create_index: 0,
+        };
+        let command = match request.count {
+            None => Command::ScaleJob {
+                key: key.clone(),
+                group: request.group,
+                event: Box::new(event),
+                job: None,
+                submission: None,
+                enforce_index: None,
+                evaluation: None,
+                at: now,
+            },
+            Some(count) => {
+                check_bounds(target, count)?;
+                target.count = count;
+                self.too_many(&job).map_or(Ok(()), |problem| Err(ServerError::Invalid(vec![problem])))?;
+                let evaluation = (!job.is_template()).then(|| Box::new(evaluation_of(&job, EvalTrigger::JobScaling, now)));
+                event.eval_id = evaluation.as_ref().map(|evaluation| evaluation.id);
+                let submission = self.store().load().submission(&current.reference()).cloned();
+                Command::ScaleJob {
+                    key: key.clone(),
+                    group: request.group,
+                    event: Box::new(event),
+                    job: Some(Arc::new(job)),
+                    submission,
+                    // Prevents a lost update: a registration by somebody else in the meantime causes a conflict.
+                    enforce_index: request.enforce_index.or(Some(current.job_modify_index)),
+                    evaluation,
+                    at: now,
+                }
+            }
+        };
+        let eval_id = match &command {
+            Command::ScaleJob { event, .. } => event.eval_id,
+            _ => None,
+        };
+        let reply = self.propose(command).await?;
+        let job_modify_index = self.store().load().job(&key).map_or(reply.index, |job| job.job_modify_index);
+        Ok(Registered { eval_id, index: reply.index, job_modify_index })
+    }
+
+    /// Registers an earlier version as a new version.
+    pub async fn revert_job(
+        &self,
+        key: JobKey,
+        version: u64,
+        enforce_prior: Option<u64>,
+        submitter: Option<Arc<Actor>>,
+    ) -> Result<Registered, ServerError> {
+        if let Some(before) = self.registered_before(&key) {
+            return Ok(before);
+        }
+        check_registration(&self.store().load())?;
+        let current = self.existing_job(&key)?;
+        if let Some(expected) = enforce_prior.filter(|expected| *expected != current.version) {
+            return Err(ServerError::Invalid(vec![format!("Current job has version {}; enforcing version {expected}", current.version)]));
+        }
+        if version == current.version {
+            return Err(ServerError::Invalid(vec![format!("can't revert to current version {version}")]));
+        }
+        let state = self.store().load();
+        let earlier = state.job_versions(&key).into_iter().find(|job| job.version == version);
+        let earlier = earlier.ok_or(ServerError::NotFound("job version not found".into()))?;
+        let submission = state.submission(&earlier.reference()).map(|row| Submission::clone(row));
+        // If there is a source, every server knows the field.
+        let is_revert = state.source_of(&key).is_some();
+        let submitter = submitter.map(|actor| Arc::new(Actor { is_revert, ..Actor::clone(&actor) }));
+        let job = Job { stop: false, submitter, ..Job::clone(&earlier) };
+        // The namespace may have been restricted since that version was registered.
+        let problems = state.namespace(&key.namespace).map(|namespace| namespace.problems(&job)).unwrap_or_default();
+        if !problems.is_empty() {
+            return Err(ServerError::Invalid(problems));
+        }
+        let has_failed = |row: &Arc<Deployment>| row.job == current.reference() && row.status == DeploymentStatus::Failed;
+        if current.same_specification(&job) && state.latest_deployment(&key).is_some_and(has_failed) {
+            // A rollback has failed. A registration would change nothing.
+            return self.redeploy(&current, job.submitter).await;
+        }
+        self.register(job, submission, Some(current.job_modify_index), None, EvalTrigger::JobRegister).await
+    }
+
+    pub(super) async fn redeploy(&self, job: &Job, submitter: Option<Arc<Actor>>) -> Result<Registered, ServerError> {
+        let submitter = self.storable(submitter).await;
+        let now = Timestamp::now();
+        let evaluation = self.evaluation_for(job, EvalTrigger::JobRegister, None, now);
+        let eval_id = evaluation.as_ref().map(|evaluation| evaluation.id);
+        let command = Command::RedeployJob { key: job.key.clone(), enforce_index: job.job_modify_index, evaluation, at: now, submitter };
+        let reply = self.propose(command).await?;
+        Ok(Registered { eval_id, index: reply.index, job_modify_index: reply.index })
+    }
+
+    /// Computes what registering `job` would do now. Changes nothing.
+    pub fn plan_job(&self, job: &Job) -> DryRun {
+        Self::plan_job_in(&self.store().load(), job)
+    }
+
+    /// The same in a state that need not be the cluster's.
+    pub fn plan_job_in(state: &State, job: &Job) -> DryRun {
+        let now = Timestamp::now();
+        if job.has_steps() || state.has_steps(&job.key) { steps::plan(state, job, now) } else { dry_run(&View(state), job, now) }
+    }
+
+    /// Explains why the job's instances are on their nodes, or why they are not placed.
+    pub fn explain_job(&self, key: &JobKey) -> Result<Explanation, ServerError> {
+        let state = self.store().load();
+        explain(&View(&state), key, Timestamp::now()).ok_or(ServerError::NotFound("job not found".into()))
+    }
+
+    /// An error text if the job has more instances than this server allows.
+    pub fn too_many(&self, job: &Job) -> Option<String> {
+        let (total, most) = (job.groups.iter().map(|group| u64::from(group.max_count())).sum::<u64>(), self.config().job_max_count);
+        let problem = || format!("the groups ask for {total} instances together; {most} is the most (server.job_max_count)");
+        (most > 0 && total > most).then(problem)
+    }
+
+    pub(super) fn existing_job(&self, key: &JobKey) -> Result<Arc<Job>, ServerError> {
+        self.store().load().job(key).cloned().ok_or(ServerError::NotFound("job not found".into()))
+    }
+}
+
+fn check_bounds(group: &TaskGroup, count: u32) -> Result<(), ServerError> {
+    if group.scales_on_requests() {
+        let problem =
+            "the count of this group follows its requests: change `min` and `max` in its `scaling` block, or set `enabled = false`";
+        return Err(ServerError::Invalid(vec![problem.to_owned()]));
+    }
+    let Some(scaling) = group.scaling.as_ref().filter(|scaling| !(scaling.min..=scaling.max).contains(&count)) else { return Ok(()) };
+    let problem = format!("group count {count} must be between the scaling policy's minimum {} and maximum {}", scaling.min, scaling.max);
+    Err(ServerError::Invalid(vec![problem]))
+}
+
+/// Keeps the counts or resources that were changed on the running job since its last registration.
+fn keep(groups: &mut [TaskGroup], current: &[TaskGroup], counts: bool, resources: bool) {
+    let current: BTreeMap<&Text, &TaskGroup> = current.iter().map(|group| (&group.name, group)).collect();
+    for group in groups {
+        let Some(known) = current.get(&group.name) else { continue };
+        if counts {
+            // The count must be within the new scaling limits.
+            group.count =
+                group.scaling.as_ref().map_or(known.count, |scaling| known.count.clamp(scaling.min, scaling.max.max(scaling.min)));
+        }
+        if resources {
+            for task in &mut group.tasks {
+                if let Some(known) = known.task(&task.name) {
+                    task.resources = known.resources.clone();
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Runs the controllers while this server leads.
+
+use std::sync::Arc;
+
+use tokio::task::JoinSet;
+use tracing::{error, info};
+
+use super::Server;
+use super::alerts::Alerts;
+use super::autopilot::AutopilotController;
+use super::autoscaling::PolicyScaler;
+use super::certificates::Certificates;
+use super::cluster_network::NetworkAddresses;
+use super::controller::run;
+use super::deployments::DeploymentWatcher;
+use super::drains::Drainer;
+use super::follow_image::ImageFollower;
+use super::heartbeats::Heartbeats;
+use super::ingress::{CanaryWatcher, RequestScaler};
+use super::keyring::SigningKeys;
+use super::rebalance::Rebalancer;
+use super::scheduling::Scheduler;
+use super::volumes::backups::{BackupScheduler, ClusterBackup};
+use super::volumes::moves::VolumeMover;
+use super::volumes::{VolumeConflicts, VolumePurger};
+use crate::garbage::collector::GarbageCollector;
+use crate::jobs::periodic::PeriodicJobs;
+use crate::nodes::missed_heartbeats::DownNodes;
+use crate::nodes::suspect_nodes::SuspectNodes;
+use crate::variables::root_keys::RootKeys;
+use pannier_model::NodeStatus;
+
+fn start_controllers(server: &Arc<Server>) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    tasks.spawn(run::<Scheduler>(Arc::clone(server)));
+    tasks.spawn(run::<DownNodes>(Arc::clone(server)));
+    tasks.spawn(run::<SuspectNodes>(Arc::clone(server)));
+    tasks.spawn(run::<Drainer>(Arc::clone(server)));
+    tasks.spawn(run::<Rebalancer>(Arc::clone(server)));
+    tasks.spawn(run::<VolumeMover>(Arc::clone(server)));
+    tasks.spawn(run::<DeploymentWatcher>(Arc::clone(server)));
+    tasks.spawn(run::<PeriodicJobs>(Arc::clone(server)));
+    tasks.spawn(run::<GarbageCollector>(Arc::clone(server)));
+    tasks.spawn(run::<VolumeConflicts>(Arc::clone(server)));
+    tasks.spawn(run::<VolumePurger>(Arc::clone(server)));
+    tasks.spawn(run::<BackupScheduler>(Arc::clone(server)));
+    tasks.spawn(run::<ClusterBackup>(Arc::clone(server)));
+    tasks.spawn(run::<SigningKeys>(Arc::clone(server)));
+    tasks.spawn(run::<RootKeys>(Arc::clone(server)));
+    tasks.spawn(run::<Certificates>(Arc::clone(server)));
+    tasks.spawn(run::<Alerts>(Arc::clone(server)));
+    tasks.spawn(run::<RequestScaler>(Arc::clone(server)));
+    tasks.spawn(run::<PolicyScaler>(Arc::clone(server)));
+    tasks.spawn(run::<ImageFollower>(Arc::clone(server)));
+    tasks.spawn(run::<CanaryWatcher>(Arc::clone(server)));
+    tasks.spawn(run::<NetworkAddresses>(Arc::clone(server)));
+    tasks.spawn(run::<AutopilotController>(Arc::clone(server)));
+    tasks
+}
+
+/// Follows leadership until the server shuts down. Also returns if a controller panics, which stops the agent.
+pub(super) async fn lead(server: Arc<Server>) {
+    let mut leadership = server.raft().watch_leader();
+    let mut replacements = server.store().watch_replacements();
+    loop {
+        if leadership.wait_for(|leads| *leads).await.is_err() {
+            return;
+        }
+        info!("this server is now the leader");
+        replacements.mark_unchanged();
+        server.restart_turns.step_up(server.store().load().index());
+        let mut controllers = start_controllers(&server);
+        tokio::select! {
+            biased;
+            stepped_down = leadership.wait_for(|leads| !*leads) => {
+                if stepped_down.is_err() {
+                    return;
+                }
+                info!("this server is no longer the leader");
+                server.with_heartbeats(Heartbeats::step_down);
+                server.restart_turns.step_down();
+            }
+            // The controllers have cached data from the replaced state, so they are restarted.
+            Ok(()) = replacements.changed() => {
+                info!("the state was restored from a snapshot");
+                let state = server.store().load();
+                let nodes = state.nodes().filter(|node| node.status != NodeStatus::Down).map(|node| node.id);
+                server.with_heartbeats(|heartbeats| heartbeats.restored(nodes));
+            }
+            Some(Err(error)) = controllers.join_next() => {
+                error!(%error, "a controller has failed");
+                return;
+            }
+        }
+        // Waits for their end, so that no controller ever runs twice.
+        controllers.shutdown().await;
+    }
+}

@@ -1,0 +1,466 @@
+//! The server's side of node connections: a direct link for the node in the same process, and RPC for all others.
+//!
+//! Nodes may ask any server. A server forwards changes to the leader, at most once. It answers assignments from its own state, and first
+//! waits for that state to catch up where an old one would do harm.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use hyper::{Request, Response};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::Instant;
+
+use crate::{Server, ServerError, cluster_network};
+use pannier_model::cluster_network::NetworkReport;
+use pannier_model::node_usage::NodeUsage;
+use pannier_model::security::Identity;
+use pannier_model::{AllocId, Allocation, AllocationUpdate, Node, NodeId, NodeStatus};
+use pannier_raft::{Consistency, LEADER_WAIT};
+use pannier_rpc::cluster_network::{FeedVersion, NetworkUpdate};
+use pannier_rpc::ingress::{IngressReport, TableVersion, VersionedTable};
+use pannier_rpc::node_data::{DataBatch, Followed};
+use pannier_rpc::node_link::path;
+use pannier_rpc::restart_turn::TurnRequest;
+use pannier_rpc::volumes::VolumeReport;
+use pannier_rpc::{
+    Assignment, AssignmentBatch, Body, HeartbeatReply, Inbound, LinkError, MAX_MESSAGE, NodeLink, PackedBatch, RpcError, TokenRequest,
+    WorkloadToken,
+};
+use pannier_state::{State, Table};
+use pannier_util::random::random_u128;
+
+/// Size limit of a registration or a list of followed subjects, in bytes. A registration has a few kilobytes.
+const MAX_MESSAGE_SIZE: usize = 1 << 20;
+
+/// How long a request for assignments waits for a change.
+const POLL: Duration = Duration::from_secs(60);
+
+/// Time-out for requests that are forwarded to the leader.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// How often a heartbeat that waits for a leader is tried again.
+const LEADER_RETRY: Duration = Duration::from_millis(200);
+
+/// How long a leader may take to regain its lease. A busy leader may briefly miss answers of its followers.
+const LEASE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long this server may take to catch up with a state that the node has seen on another server.
+const CATCH_UP: Duration = Duration::from_secs(5);
+
+/// The link of the node in this process.
+#[derive(Clone)]
+pub struct LocalLink(pub Arc<Server>);
+
+impl NodeLink for LocalLink {
+    fn relay_servers(&self) -> Vec<pannier_rpc::Channel> {
+        self.0.raft().new_channels()
+    }
+
+    fn register(&self, node: Node) -> BoxFuture<'_, Result<HeartbeatReply, LinkError>> {
+        async move {
+            if !self.0.raft().is_leader() {
+                return self.forward(path::REGISTER, node).await;
+            }
+            let id = node.id;
+            let complete = self.0.register_node(node).await.map_err(link_error)?;
+            Ok(HeartbeatReply { complete, ..self.granted(id) })
+        }
+        .boxed()
+    }
+
+    fn heartbeat(&self, node: NodeId) -> BoxFuture<'_, Result<HeartbeatReply, LinkError>> {
+        async move {
+            // The heartbeat waits for an election. An error would make every node move to another server.
+            let deadline = Instant::now() + LEADER_WAIT;
+            loop {
+                match self.try_heartbeat(node).await {
+                    Err(LinkError::NoLeader) if Instant::now() < deadline => tokio::time::sleep(LEADER_RETRY).await,
+                    result => return result,
+                }
+            }
+        }
+        .boxed()
+    }
+
+    fn assignments(&self, node: NodeId, after: u64) -> BoxFuture<'_, Result<AssignmentBatch, LinkError>> {
+        async move {
+            // Boxed, so that its memory is free while the request waits.
+            Box::pin(self.catch_up(after)).await?;
+            let store = self.0.store();
+            let mut changed = store.watch_node(node);
+            let deadline = Instant::now() + POLL;
+            loop {
+                changed.mark_unchanged();
+                if has_changes(&store.load(), node, after) {
+                    // When thousands of nodes have updates, each waits for its turn and then gets everything that came in the meantime.
+                    self.0.push_turn().await;
+                    return Ok(assignments_since(&self.0, &store.load(), node, after));
+                }
+                match tokio::time::timeout_at(deadline, changed.changed()).await {
+                    Ok(Ok(())) => {}
+                    Ok(Err(_)) => return Err(LinkError::Unreachable("the server is shutting down".to_owned())),
+                    Err(_) => return Ok(assignments_since(&self.0, &store.load(), node, after)),
+                }
+            }
+        }
+        .boxed()
+    }
+
+    fn follow(&self, node: NodeId, followed: Followed) -> BoxFuture<'_, Result<DataBatch, LinkError>> {
+        self.0.follow(node, followed).boxed()
+    }
+
+    fn token(&self, node: NodeId, request: TokenRequest) -> BoxFuture<'_, Result<WorkloadToken, LinkError>> {
+        async move {
+            if self.0.lacks_key_for(node, &request) && !self.0.raft().is_leader() {
+                return self.forward(path::TOKEN, (node, request)).await;
+            }
+            self.0.sign_token(node, &request).await
+        }
+        .boxed()
+    }
+
+    fn restart_turn(&self, node: NodeId, request: TurnRequest) -> BoxFuture<'_, Result<bool, LinkError>> {
+        async move {
+            if !self.0.raft().is_leader() {
+                return self.forward(path::RESTART_TURN, (node, request)).await;
+            }
+            self.0.restart_turn(node, request).await
+        }
+        .boxed()
+    }
+
+    fn route_table(&self, node: NodeId, known: TableVersion) -> BoxFuture<'_, Result<Option<VersionedTable>, LinkError>> {
+        async move {
+            Box::pin(self.catch_up(known.index)).await?;
+            self.0.next_route_table(node, known).await
+        }
+        .boxed()
+    }
+
+    fn report_ingress(&self, node: NodeId, report: IngressReport) -> BoxFuture<'_, Result<(), LinkError>> {
+        async move {
+            if !self.0.raft().is_leader() {
+                return self.forward(path::INGRESS_REPORT, (node, report)).await;
+            }
+            self.0.record_ingress_report(node, report)
+        }
+        .boxed()
+    }
+
+    fn is_drained(&self, node: NodeId, allocation: AllocId) -> BoxFuture<'_, Result<bool, LinkError>> {
+        async move {
+            if !self.0.raft().is_leader() {
+                return self.forward(path::DRAINED, (node, allocation)).await;
+            }
+            Ok(self.0.is_drained(allocation).await)
+        }
+        .boxed()
+    }
+
+    fn report_usage(&self, node: NodeId, usage: NodeUsage) -> BoxFuture<'_, Result<(), LinkError>> {
+        async move {
+            if !self.0.raft().is_leader() {
+                return self.forward(path::USAGE_REPORT, (node, usage)).await;
+            }
+            self.0.record_usage(node, usage);
+            Ok(())
+        }
+        .boxed()
+    }
+
+    fn network_update(&self, node: NodeId, known: FeedVersion) -> BoxFuture<'_, Result<NetworkUpdate, LinkError>> {
+        async move {
+            Box::pin(self.catch_up(known.index)).await?;
+            self.0.next_network_update(node, known).await
+        }
+        .boxed()
+    }
+
+    fn report_network(&self, node: NodeId, report: NetworkReport) -> BoxFuture<'_, Result<(), LinkError>> {
+        async move {
+            if !self.0.raft().is_leader() {
+                return self.forward(path::NETWORK_REPORT, (node, report)).await;
+            }
+            self.0.record_network_report(node, report).await.map_err(link_error)
+        }
+        .boxed()
+    }
+
+    fn report_volumes(&self, node: NodeId, report: VolumeReport) -> BoxFuture<'_, Result<(), LinkError>> {
+        async move {
+            if !self.0.raft().is_leader() {
+                return self.forward(path::VOLUME_REPORT, (node, report)).await;
+            }
+            self.0.record_volume_report(node, report).await.map_err(link_error)
+        }
+        .boxed()
+    }
+
+    fn update_allocations(&self, node: NodeId, updates: Vec<AllocationUpdate>) -> BoxFuture<'_, Result<(), LinkError>> {
+        async move {
+            if !self.0.raft().is_leader() {
+                return self.forward(path::UPDATE, (node, updates)).await;
+            }
+            self.0.report(self.own(node, updates)).await.map_err(link_error)
+        }
+        .boxed()
+    }
+}
+
+impl LocalLink {
+    /// Answers a request to a path below `/v1/node/`. A client may speak only for itself; a server forwards requests of its clients.
+    pub async fn handle(&self, caller: Identity, request: Request<impl Inbound>) -> Response<Body> {
+        let may_speak_for = move |node: NodeId| match caller.node() {
+            Some(own) if own != node => Err(RpcError::Forbidden(format!("{caller} may not speak for node {node}"))),
+            _ => Ok(()),
+        };
+        // A forwarded request is not forwarded again. Otherwise it could circulate while leadership changes.
+        let passed_on = caller.is_server();
+        let here = move |link: &Self| if passed_on && !link.0.raft().is_leader() { Err(LinkError::NoLeader) } else { Ok(()) };
+        // The large futures are boxed. Otherwise the requests that wait for a minute would have their size.
+        match request.uri().path() {
+            path::REGISTER => {
+                let register = |node: Node| async move {
+                    may_speak_for(node.id)?;
+                    let claim = node.boot_claim().filter(|_| self.0.raft().is_leader());
+                    Ok(match here(self).and_then(|()| claim.map_or(Ok(()), |claim| self.0.check_boot(&claim))) {
+                        Ok(()) => self.register(node).await,
+                        Err(error) => Err(error),
+                    })
+                };
+                Box::pin(pannier_rpc::respond(request, MAX_MESSAGE_SIZE, register)).await
+            }
+            path::HEARTBEAT => {
+                let heartbeat = |node: NodeId| async move {
+                    may_speak_for(node)?;
+                    Ok(match here(self) {
+                        Ok(()) if passed_on => self.try_heartbeat(node).await,
+                        Ok(()) => self.heartbeat(node).await,
+                        Err(error) => Err(error),
+                    })
+                };
+                Box::pin(pannier_rpc::respond(request, 1024, heartbeat)).await
+            }
+            path::ASSIGNMENTS => {
+                let level = pannier_rpc::level_of_caller(&request);
+                let assignments = |(node, after): (NodeId, u64)| async move {
+                    may_speak_for(node)?;
+                    let batch = match self.assignments(node, after).await {
+                        Ok(batch) => batch,
+                        Err(error) => return Ok(Err(error)),
+                    };
+                    Ok(Ok(PackedBatch::new(batch, |job| self.0.packed_job(job, level))?))
+                };
+                pannier_rpc::respond(request, 1024, assignments).await
+            }
+            path::DATA => {
+                let follow = |(node, followed): (NodeId, Followed)| async move {
+                    may_speak_for(node)?;
+                    Ok(self.follow(node, followed).await)
+                };
+                pannier_rpc::respond(request, MAX_MESSAGE_SIZE, follow).await
+            }
+            path::TOKEN => {
+                let token = |(node, request): (NodeId, TokenRequest)| async move {
+                    may_speak_for(node)?;
+                    Ok(match here(self) {
+                        Ok(()) => self.token(node, request).await,
+                        Err(error) => Err(error),
+                    })
+                };
+                pannier_rpc::respond(request, 4096, token).await
+            }
+            path::RESTART_TURN => {
+                let turn = |(node, request): (NodeId, TurnRequest)| async move {
+                    may_speak_for(node)?;
+                    Ok(match here(self) {
+                        Ok(()) => self.restart_turn(node, request).await,
+                        Err(error) => Err(error),
+                    })
+                };
+                pannier_rpc::respond(request, 1024, turn).await
+            }
+            path::ROUTE_TABLE => {
+                let table = |(node, known): (NodeId, TableVersion)| async move {
+                    may_speak_for(node)?;
+                    Ok(self.route_table(node, known).await)
+                };
+                pannier_rpc::respond(request, 1024, table).await
+            }
+            path::INGRESS_REPORT => {
+                let report = |(node, report): (NodeId, IngressReport)| async move {
+                    may_speak_for(node)?;
+                    Ok(match here(self) {
+                        Ok(()) => self.report_ingress(node, report).await,
+                        Err(error) => Err(error),
+                    })
+                };
+                pannier_rpc::respond(request, MAX_MESSAGE_SIZE, report).await
+            }
+            path::DRAINED => {
+                let drained = |(node, allocation): (NodeId, AllocId)| async move {
+                    may_speak_for(node)?;
+                    Ok(match here(self) {
+                        Ok(()) => self.is_drained(node, allocation).await,
+                        Err(error) => Err(error),
+                    })
+                };
+                pannier_rpc::respond(request, 1024, drained).await
+            }
+            path::USAGE_REPORT => {
+                let report = |(node, usage): (NodeId, NodeUsage)| async move {
+                    may_speak_for(node)?;
+                    Ok(match here(self) {
+                        Ok(()) => self.report_usage(node, usage).await,
+                        Err(error) => Err(error),
+                    })
+                };
+                Box::pin(pannier_rpc::respond(request, 1024, report)).await
+            }
+            path::NETWORK_UPDATE | path::NETWORK_REPORT => Box::pin(self.handle_network(caller, request)).await,
+            path::VOLUME_REPORT => {
+                let report = |(node, report): (NodeId, VolumeReport)| async move {
+                    may_speak_for(node)?;
+                    Ok(match here(self) {
+                        Ok(()) => self.report_volumes(node, report).await,
+                        Err(error) => Err(error),
+                    })
+                };
+                Box::pin(pannier_rpc::respond(request, MAX_MESSAGE_SIZE, report)).await
+            }
+            path::UPDATE => {
+                let update = |(node, updates): (NodeId, Vec<AllocationUpdate>)| async move {
+                    may_speak_for(node)?;
+                    Ok(match here(self) {
+                        Ok(()) => self.update_allocations(node, updates).await,
+                        Err(error) => Err(error),
+                    })
+                };
+                pannier_rpc::respond(request, MAX_MESSAGE, update).await
+            }
+            other => pannier_rpc::rejection(&RpcError::Unknown(other.to_owned())),
+        }
+    }
+
+    async fn forward<Q, A>(&self, path: &str, message: Q) -> Result<A, LinkError>
+    where
+        Q: Serialize + DeserializeOwned,
+        A: Serialize + DeserializeOwned,
+    {
+        let raft = self.0.raft();
+        let (id, address) = raft.leader().ok_or(LinkError::NoLeader)?;
+        let leader = raft.channel_to(id, &address).ok_or(LinkError::NoLeader)?;
+        let response = tokio::select! {
+            biased;
+            response = leader.call(path, message, FORWARD_TIMEOUT) => response,
+            // A dead machine closes no connection.
+            () = raft.leader_is_gone(id, Instant::now() + FORWARD_TIMEOUT) => return Err(LinkError::NoLeader),
+        };
+        response.map_err(|error| match error {
+            RpcError::Failed(reason) => LinkError::Refused(reason),
+            error @ RpcError::Unknown(_) => LinkError::Refused(format!("the leader: {error}")),
+            // This includes a revoked server: its nodes have to find another one.
+            _ => LinkError::NoLeader,
+        })?
+    }
+
+    /// Waits until this server's state is recent enough for the node. An old state without the newest allocations would make the node stop
+    /// them, and what the node has seen on another server must be here as well.
+    async fn catch_up(&self, after: u64) -> Result<(), LinkError> {
+        if after == 0 {
+            return self.0.raft().read_barrier(Consistency::Lease).await.map_err(|_| LinkError::NoLeader);
+        }
+        let mut applied = self.0.store().watch_applied();
+        let caught_up = tokio::time::timeout(CATCH_UP, applied.wait_for(|index| *index >= after)).await;
+        match caught_up {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(LinkError::Unreachable("this server has fallen behind".to_owned())),
+        }
+    }
+
+    async fn try_heartbeat(&self, node: NodeId) -> Result<HeartbeatReply, LinkError> {
+        if !self.0.raft().is_leader() {
+            return self.forward(path::HEARTBEAT, node).await;
+        }
+        // A leader that is cut off still believes that it leads. Its nodes must learn that they are cut off, too.
+        if !self.0.raft().regains_lease(LEASE_TIMEOUT).await {
+            return Err(LinkError::NoLeader);
+        }
+        match self.0.store().load().node(node).map(|row| row.status) {
+            // A node that was marked as down or disconnected must register again, so that its jobs are evaluated again.
+            Some(NodeStatus::Down | NodeStatus::Disconnected) | None => Err(LinkError::UnknownNode),
+            Some(_) => Ok(self.granted(node)),
+        }
+    }
+
+    /// Records a heartbeat, and tells the node when to send the next one.
+    fn granted(&self, node: NodeId) -> HeartbeatReply {
+        let (now, jitter) = (Instant::now(), (random_u128() % 1024) as f64 / 1024.0);
+        let state = self.0.store().load();
+        let boot = state.node(node).and_then(|row| row.boot());
+        if !state.node(node).is_some_and(|row| row.follows_heartbeat_interval) {
+            let ttl = self.0.with_heartbeats(|heartbeats| heartbeats.record_heartbeat(node, now, jitter));
+            // An older leader may have dropped the field from the registration. Older nodes ignore `complete` in a heartbeat.
+            return HeartbeatReply { ttl, complete: self.0.raft().is_standalone(), interval: None, boot };
+        }
+        // The jitter goes into the interval instead of the ttl, so that a dead node is down after a fixed time.
+        let (ttl, pace) = self.0.with_heartbeats(|heartbeats| (heartbeats.record_heartbeat(node, now, 0.0), heartbeats.pace()));
+        self.0.with_suspicion(|suspicion| suspicion.record_heartbeat(node, pace, now));
+        HeartbeatReply { ttl, complete: true, interval: Some(pace.interval.mul_f64(1.0 - jitter / 10.0)), boot }
+    }
+
+    /// Keeps only reports on the node's own allocations.
+    fn own(&self, node: NodeId, mut updates: Vec<AllocationUpdate>) -> Vec<AllocationUpdate> {
+        let state = self.0.store().load();
+        let before = updates.len();
+        if state.allocations_with_ids(updates.iter().map(|update| update.id)).flatten().any(|row| row.node_id != node) {
+            updates.retain(|update| state.allocation(update.id).is_none_or(|row| row.node_id == node));
+        }
+        updates.iter_mut().for_each(|update| cluster_network::drop_foreign_addresses(&state, node, &mut update.endpoints));
+        if updates.len() < before {
+            tracing::warn!(%node, dropped = before - updates.len(), "a node reported on allocations of other nodes");
+        }
+        updates
+    }
+}
+
+/// Whether [`assignments_since`] would return any assignment, or the work on volumes.
+fn has_changes(state: &State, node: NodeId, after: u64) -> bool {
+    after == 0
+        || state.last_collection(node) > after
+        || state.volume_work_index() > after
+        || state.table_index(Table::ClusterNetworks) > after
+        || state.allocations_changed_on_node(node, after).next().is_some()
+}
+
+/// The assignments that changed for the node after index `after`. When the node starts or one of its allocations was collected, this is the
+/// complete list, including ended allocations: their files are kept until they are collected. Otherwise it holds what plans and operators
+/// changed, but not the node's own reports.
+fn assignments_since(server: &Server, state: &State, node: NodeId, after: u64) -> AssignmentBatch {
+    let complete = after == 0 || state.last_collection(node) > after;
+    let no_reasons = Arc::default();
+    let assignment = |row: &Arc<Allocation>| {
+        let mut allocation = Allocation::clone(row);
+        // The placement metrics are most of a row's bytes, and nodes only use them for a rare warning.
+        if row.metrics.left_volumes.is_empty() {
+            allocation.metrics = Arc::clone(&no_reasons);
+        }
+        Some(Assignment { allocation: Arc::new(allocation), job: crate::jobs::steps::job_for_node(state.specification(&row.job)?, row) })
+    };
+    let changed = state.allocations_changed_on_node(node, if complete { 0 } else { after });
+    let assignments = changed.filter_map(assignment).collect();
+    let volumes = (complete || state.volume_work_index() > after).then(|| server.volume_work(state, node));
+    let volumes = volumes.filter(|work| !(complete && work.is_empty()));
+    AssignmentBatch { index: state.index(), complete, assignments, volumes, cluster_network: state.network_settings().is_some() }
+}
+
+fn link_error(error: ServerError) -> LinkError {
+    match error {
+        ServerError::NoLeader => LinkError::NoLeader,
+        other => LinkError::Refused(other.to_string()),
+    }
+}

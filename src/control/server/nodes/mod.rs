@@ -1,0 +1,13 @@
+//! The servers' side of the links to nodes, and the liveness of nodes.
+
+pub(crate) mod clones;
+pub(crate) mod data;
+pub mod heartbeats;
+pub mod link;
+pub(crate) mod missed_heartbeats;
+pub(crate) mod packed_jobs;
+pub(crate) mod polls;
+pub(crate) mod push_limiter;
+pub(crate) mod reports;
+pub(crate) mod suspect_nodes;
+pub(crate) mod suspicion;

@@ -1,0 +1,84 @@
+//! Continues a cluster whose servers were lost from a state that may be older than what its nodes have seen.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::snapshots::{internal, restore_commands};
+use super::volumes::interrupted::end_operations;
+use super::{Server, ServerError};
+use crate::variables::root_keys;
+use pannier_model::NodeStatus;
+use pannier_raft::Raft;
+use pannier_state::command::Request;
+use pannier_state::{Command, State, snapshot};
+use pannier_tls::seal::SealKey;
+use pannier_util::atomic_file::{self, Durability, Mode};
+use pannier_util::errors::OrLog as _;
+use pannier_util::random::random_u128;
+use pannier_util::task;
+
+/// More entries than the lost servers can plausibly have written after the recovered state.
+const LOST_INDEXES: u64 = 10_000_000;
+
+/// Whether `saved` is the state of another cluster. A cluster creates its first signing key at its start.
+pub(super) fn is_of_other_cluster(saved: &State, current: &State) -> bool {
+    saved.signing_keys().all(|key| current.signing_keys().all(|own| own.id != key.id))
+}
+
+/// Whether `key` is the sealing key of the cluster that has saved this state.
+pub fn opens_variables(key: &SealKey, saved: &[u8]) -> Result<bool, ServerError> {
+    let state = snapshot::decode(saved).map_err(|error| ServerError::Invalid(vec![format!("the state cannot be read: {error}")]))?;
+    Ok(state.root_keys().next_back().is_none_or(|row| root_keys::open(key, row).is_ok()))
+}
+
+/// Encodes the state with an index that no node has seen. Nodes wait for a newer index than they know, and would miss changes otherwise.
+pub(super) fn encode_after_gap(state: &State) -> Result<Vec<u8>, ServerError> {
+    let mut state = state.without_cluster_data();
+    end_operations(&mut state);
+    let _ = state.apply(state.index() + LOST_INDEXES, &Request { id: 0, command: Command::Noop });
+    snapshot::encode(&state).map_err(internal)
+}
+
+/// Makes the only surviving server skip the indexes that the lost ones may have used. Each node then gets all of its assignments again.
+pub async fn skip_lost_indexes(raft: &Raft) -> Result<(), ServerError> {
+    let bytes = encode_after_gap(&raft.store().load())?;
+    let (pieces, restore) = restore_commands(random_u128(), &bytes);
+    for command in pieces.into_iter().chain([restore]) {
+        raft.propose(command).await?;
+    }
+    Ok(())
+}
+
+/// Makes the surviving server create no volume for a job until each node has returned: a node may have volumes that its state lacks.
+/// `file` keeps the absent nodes across restarts. It is empty at first, and is removed in the end.
+pub fn await_nodes(server: &Arc<Server>, file: PathBuf) {
+    let Ok(mut stored) = fs::read_to_string(&file) else { return };
+    let state = server.store().load();
+    let nodes = state
+        .nodes()
+        .filter(|node| if stored.is_empty() { node.status != NodeStatus::Down } else { stored.contains(&node.id.to_string()) });
+    server.with_heartbeats(|heartbeats| heartbeats.recovered(nodes.map(|node| node.id)));
+    let server = Arc::downgrade(server);
+    // The task ends with the last absent node, or with the server.
+    task::detach(async move {
+        while let Some(absent) = server.upgrade().as_deref().map(absent_nodes) {
+            if absent.is_empty() {
+                return fs::remove_file(file).or_log();
+            }
+            if absent != stored {
+                atomic_file::write(&file, absent.as_bytes(), Mode::Private, Durability::Synced).or_log();
+            }
+            stored = absent;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    });
+}
+
+fn absent_nodes(server: &Server) -> String {
+    let state = server.store().load();
+    server.with_heartbeats(|heartbeats| {
+        state.nodes().filter(|node| heartbeats.is_absent(node.id)).map(|node| node.id.to_string() + "\n").collect()
+    })
+}

@@ -1,0 +1,184 @@
+//! Decides what is due, as a function of the state and the time.
+
+use std::sync::Arc;
+
+use pannier_model::backup_policy::{BackupPolicy, volume_repository};
+use pannier_model::backup_worker::Expectation;
+use pannier_model::volume::{VolumeOperation, VolumeStatus};
+use pannier_model::volume_backup::{BackupProgress, BackupRun, BackupStep, BackupSubject, BackupTask, Backups, LeftCopy};
+use pannier_model::{NodeId, NodeStatus, Volume};
+use pannier_state::State;
+use pannier_state::objects::{AnyWrite, Write};
+use pannier_util::clock::Timestamp;
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Step {
+    /// The volume is gone.
+    Remove(BackupSubject),
+    /// A block was added, changed or removed.
+    Update(Backups),
+    Begin(Backups),
+    Fail(Backups, &'static str),
+    /// The volume begins to use the restored copy.
+    Switch(Backups, Box<Volume>),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Decision {
+    pub steps: Vec<Step>,
+    pub next: Option<Timestamp>,
+    /// A restore waits for the end of allocations.
+    pub awaits_users: bool,
+}
+
+pub(super) fn decide(state: &State, now: Timestamp) -> Decision {
+    let mut decision = Decision::default();
+    for volume in state.volumes().filter(|volume| state.object::<Backups>(&BackupSubject::Volume(volume.id)).is_none()) {
+        decision.steps.extend(current_row(state, BackupSubject::Volume(volume.id), now).map(Step::Update));
+    }
+    for row in state.objects::<Backups>() {
+        let step = match (row.subject, volume_of(state, row)) {
+            (BackupSubject::Cluster, _) => decision.begin_if_due(row, now),
+            (BackupSubject::Volume(_), None) => Some(Step::Remove(row.subject)),
+            (BackupSubject::Volume(_), Some(volume)) => decision.of_volume(state, row, volume, now),
+        };
+        decision.steps.extend(step);
+    }
+    decision
+}
+
+impl Decision {
+    fn of_volume(&mut self, state: &State, row: &Backups, volume: &Volume, now: Timestamp) -> Option<Step> {
+        if let Some(run) = &row.run {
+            return self.of_run(state, row, run, volume);
+        }
+        match policy_of(state, volume) {
+            Some(policy) if !row.is_scheduled || row.policy.as_ref() != Some(&policy) => {
+                let mut row = row.clone();
+                row.schedule(policy, now);
+                Some(Step::Update(row))
+            }
+            None if row.is_scheduled => Some(Step::Update(Backups { is_scheduled: false, failure: None, ..row.clone() })),
+            _ if volume.operation.is_some() || volume.status == VolumeStatus::Pending => None,
+            _ => self.begin_if_due(row, now),
+        }
+    }
+
+    fn of_run(&mut self, state: &State, row: &Backups, run: &BackupRun, volume: &Volume) -> Option<Step> {
+        if volume.is_deleted() {
+            return Some(Step::Fail(row.clone(), "the volume was deleted"));
+        }
+        let Some(node) = run.node.filter(|node| is_up(state, *node)) else {
+            let reason = match run.task {
+                BackupTask::Restore { .. } => "the node is down; repeat the command to restore on another node",
+                _ => "the node is down",
+            };
+            return Some(Step::Fail(row.clone(), reason));
+        };
+        let (BackupTask::Restore { copy, .. }, BackupStep::Switching) = (&run.task, run.progress.step) else { return None };
+        // Users on a node that is down keep the old copy, which is not used again.
+        if is_up(state, volume.node) && !state.volume_users(volume).is_empty() {
+            self.awaits_users = true;
+            return None;
+        }
+        // The node reports the new path. With a status that has none, it would make the volume.
+        let status = VolumeStatus::Ready { path: volume.path().cloned().unwrap_or_default(), size: volume.size() };
+        let volume = Volume { node, copy: *copy, status, ..volume.clone() };
+        Some(Step::Switch(row.clone(), Box::new(volume)))
+    }
+
+    fn begin_if_due(&mut self, row: &Backups, now: Timestamp) -> Option<Step> {
+        let due = row.next_backup(now).filter(|_| row.run.is_none())?;
+        if due > now {
+            self.next = Some(self.next.map_or(due, |next| next.min(due)));
+        }
+        (due <= now).then(|| Step::Begin(row.clone()))
+    }
+}
+
+/// What stays behind when a restore switches to `restored`. `None` if the volume stays on its node.
+pub(super) fn left_copy(state: &State, row: &Backups, restored: &Volume, now: Timestamp) -> Option<LeftCopy> {
+    let before = state.volume(restored.id).filter(|before| before.node != restored.node && !row.awaits_restore)?;
+    let backup_time = row.last_run.as_ref()?.snapshot.as_ref()?.time;
+    Some(LeftCopy { node: before.node, path: before.path()?.clone(), left_at: now, backup_time, was_lost: !is_up(state, before.node) })
+}
+
+/// The row as it will be when the controller has seen the newest block.
+pub(super) fn current_row(state: &State, subject: BackupSubject, now: Timestamp) -> Option<Backups> {
+    let stored = state.object::<Backups>(&subject).map(|row| Backups::clone(row));
+    let BackupSubject::Volume(id) = subject else { return stored };
+    let volume = state.volume(id)?;
+    let Some(policy) = policy_of(state, volume) else { return stored };
+    let mut row = stored.unwrap_or_else(|| new_row(state, volume, now));
+    row.schedule(policy, now);
+    Some(row)
+}
+
+/// The block of the volume's specification, or else that of a job. The job that has made the volume goes first.
+fn policy_of(state: &State, volume: &Volume) -> Option<Arc<BackupPolicy>> {
+    if volume.is_deleted() {
+        return None;
+    }
+    volume.backup.clone().or_else(|| {
+        let mut jobs = state.jobs_of_volume(volume);
+        jobs.sort_by_key(|job| (volume.creator.as_ref().is_none_or(|creator| creator.job != job.key.id), job.parent_id.is_some()));
+        let requests = jobs.iter().flat_map(|job| &job.groups).flat_map(|group| group.volumes.values());
+        requests.filter(|request| request.names(&volume.name)).find_map(|request| request.backup.clone())
+    })
+}
+
+/// Volumes of one name on several nodes must not share a repository, so all but the oldest have their id in its name.
+pub(super) fn new_row(state: &State, volume: &Volume, now: Timestamp) -> Backups {
+    let plain = volume_repository(&volume.namespace, &volume.name);
+    let mut others = state.volumes_named(&volume.namespace, &volume.name).filter(|other| other.id != volume.id && !other.is_deleted());
+    let is_taken = others.any(|other| match state.object::<Backups>(&BackupSubject::Volume(other.id)) {
+        Some(row) => row.repository == plain,
+        None => (other.create_index, other.id) < (volume.create_index, volume.id),
+    });
+    let repository = if is_taken { format!("{plain}@{}", volume.id.short()).into() } else { plain };
+    Backups::new(BackupSubject::Volume(volume.id), repository, format!("volume:{}", volume.id).into(), now)
+}
+
+/// The run of a backup by the row's policy.
+pub(super) fn backup_run(row: &Backups, node: Option<NodeId>, verify: bool, force: bool, now: Timestamp) -> Option<BackupRun> {
+    let policy = row.policy.clone()?;
+    let expectation = match (force, row.snapshots.is_empty()) {
+        (true, _) => Expectation::Anything,
+        (false, true) => Expectation::Unused,
+        (false, false) => Expectation::Existing,
+    };
+    let task = BackupTask::Save { tag: row.tag.clone(), expectation, verify: verify || row.needs_verification(&policy, now) };
+    Some(BackupRun { started_at: now, node, policy, repository: row.repository.clone(), task, progress: BackupProgress::default() })
+}
+
+/// The writes of a row and of its volume, which gets the lock that the row needs. They fail if either has changed since `state`.
+pub(in crate::volumes) fn writes(state: &State, row: Backups, volume: Option<Volume>, now: Timestamp) -> Vec<AnyWrite> {
+    let mut writes = Vec::new();
+    let is_ours = |volume: &Volume| matches!(volume.operation, None | Some(VolumeOperation::Backup | VolumeOperation::Restore));
+    if let Some(mut volume) = volume.filter(is_ours) {
+        volume.operation = match &row.run {
+            Some(run) if !run.is_restore() => Some(VolumeOperation::Backup),
+            Some(_) => Some(VolumeOperation::Restore),
+            None => None,
+        };
+        volume.is_held = row.holds_volume() || volume.conflict.is_some();
+        if state.volume(volume.id).is_none_or(|stored| **stored != volume) {
+            let index = volume.modify_index;
+            writes.push(Write::put(Volume { modify_time: now, ..volume }).if_index(Some(index)).into());
+        }
+    }
+    let index = row.modify_index;
+    writes.push(Write::put(row).if_index(Some(index)).into());
+    writes
+}
+
+pub(in crate::volumes) fn volume_of<'a>(state: &'a State, row: &Backups) -> Option<&'a Arc<Volume>> {
+    match row.subject {
+        BackupSubject::Cluster => None,
+        BackupSubject::Volume(id) => state.volume(id),
+    }
+}
+
+pub(super) fn is_up(state: &State, node: NodeId) -> bool {
+    state.node(node).is_some_and(|node| !matches!(node.status, NodeStatus::Down | NodeStatus::Disconnected))
+}

@@ -1,0 +1,180 @@
+//! Decides whether a move can start: which volumes go together, and whether the target can take them and run their jobs.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::decision;
+use crate::view::View;
+use pannier_model::plan::{PlacementMetrics, Plan, Stop};
+use pannier_model::volume::{MKDIR_PLUGIN, Volume, VolumeStatus};
+use pannier_model::volume_move::{MovePhase, MoveProgress, MovedVolume, VolumeMove};
+use pannier_model::{AllocClientStatus, AllocDesiredStatus, Job, JobKey, JobStatus, Node, NodeId, NodeStatus};
+use pannier_scheduler::{MISSING_VOLUMES, dry_run, node_for_volume};
+use pannier_state::command::Request;
+use pannier_state::objects::Write;
+use pannier_state::{Command, State};
+use pannier_util::clock::Timestamp;
+
+/// How many nodes are tried if the request names none. Each one takes a run of the scheduler.
+const MAX_CANDIDATES: usize = 32;
+
+const SUSPECT: &str = "the node is suspect, because its heartbeats are missing; wait for it, or choose another one";
+
+/// The move of `volume` to `target`, or to the suitable node with the largest disk. The error is for the user.
+pub(super) fn new_move(state: &State, volume: &Arc<Volume>, target: Option<NodeId>, now: Timestamp) -> Result<VolumeMove, String> {
+    let volumes = used_together(state, volume);
+    for other in &volumes {
+        let together = if other.id == volume.id { String::new() } else { format!(", which is used together with {:?},", volume.name) };
+        check_movable(state, other).map_err(|reason| format!("volume {:?}{together} cannot be moved: {reason}", other.name))?;
+    }
+    let target = match target {
+        Some(id) => {
+            let node = state.node(id).ok_or_else(|| format!("there is no node {id}"))?;
+            // A running move is not checked for this: it goes on when an agent restarts.
+            let checked = if node.is_suspect { Err(SUSPECT.to_owned()) } else { check_target(state, &volumes, node, now) };
+            checked.map_err(|reason| format!("volume {:?} cannot be moved to node {:?}: {reason}", volume.name, node.name))?;
+            id
+        }
+        None => pick_target(state, &volumes, now).map_err(|reason| format!("no node can take volume {:?}: {reason}", volume.name))?,
+    };
+    let numbers = state.objects::<VolumeMove>().map(|row| row.number).chain(volumes.iter().map(|volume| state.last_generation(volume)));
+    let number = numbers.max().unwrap_or(0).checked_add(1).ok_or("there is no number left for a copy")?;
+    Ok(VolumeMove {
+        number,
+        namespace: volume.namespace.clone(),
+        volumes: volumes.iter().map(|volume| MovedVolume { id: volume.id, name: volume.name.clone(), source_copy: volume.copy }).collect(),
+        source: volume.node,
+        target,
+        phase: MovePhase::Copying,
+        progress: MoveProgress::default(),
+        is_cleaned_up: false,
+        started_at: now,
+        held_at: None,
+        updated_at: now,
+        create_index: 0,
+        modify_index: 0,
+    })
+}
+
+/// Whether the target of a running move is still suitable.
+pub(super) fn check_again(state: &State, row: &VolumeMove, now: Timestamp) -> Result<(), String> {
+    let target = state.node(row.target).ok_or("the target has left the cluster")?;
+    let volumes: Vec<&Arc<Volume>> = decision::volumes(state, row).collect();
+    check_target(state, &volumes, target, now).map_err(|reason| format!("node {:?} is no longer suitable: {reason}", target.name))
+}
+
+/// `first`, and every volume of its node that an instance needs beside one of the result.
+fn used_together<'a>(state: &'a State, first: &'a Arc<Volume>) -> Vec<&'a Arc<Volume>> {
+    let is_neighbour = |other: &&Arc<Volume>| other.namespace == first.namespace && !other.is_deleted() && other.id != first.id;
+    let mut others: Vec<&Arc<Volume>> = state.volumes_of_node(first.node).filter(is_neighbour).collect();
+    let (mut together, mut position) = (vec![first], 0);
+    while let Some(volume) = together.get(position).copied() {
+        for group in state.jobs_of_volume(volume).into_iter().flat_map(|job| &job.groups) {
+            for request in group.volumes.values().filter(|request| request.names(&volume.name)) {
+                let instance = request.instance_of(&volume.name);
+                together.extend(others.extract_if(.., |other| {
+                    let mut requests = group.volumes.values();
+                    requests
+                        .any(|request| instance.map_or_else(|| request.names(&other.name), |index| request.source_of(index) == other.name))
+                }));
+            }
+        }
+        position += 1;
+    }
+    together
+}
+
+fn check_movable(state: &State, volume: &Volume) -> Result<(), String> {
+    Err(if volume.is_deleted() {
+        "it is deleted".to_owned()
+    } else if *volume.plugin != *MKDIR_PLUGIN {
+        "pannier moves only the volumes that it stores itself, those of the plugin mkdir; copy its data into a new volume".to_owned()
+    } else if volume.is_per_node() {
+        "a system job has made it for its node".to_owned()
+    } else if let Some(operation) = volume.operation {
+        format!("a {} is running; try again after it", operation.name())
+    } else if let Some(conflict) = state.volume_conflict(volume) {
+        conflict.message()
+    } else if volume.is_held {
+        "it waits for a restore".to_owned()
+    } else if !matches!(volume.status, VolumeStatus::Ready { .. }) {
+        format!("it is {}; see `pannier volume status`", volume.status.name())
+    } else if state.node(volume.node).is_none_or(|node| node.status != NodeStatus::Ready) {
+        "its node is not ready; wait for it, or restore a backup on another node".to_owned()
+    } else {
+        return Ok(());
+    })
+}
+
+fn pick_target(state: &State, volumes: &[&Arc<Volume>], now: Timestamp) -> Result<NodeId, String> {
+    let mut nodes: Vec<&Arc<Node>> =
+        state.nodes().filter(|node| node.is_placeable() && !node.is_suspect && node.id != volumes[0].node).collect();
+    nodes.sort_by_cached_key(|node| {
+        let used = state.usage_of(node.id).map_or(0, |usage| usage.requested.disk.0);
+        Reverse(node.resources.available().disk.0.saturating_sub(used))
+    });
+    let mut first_reason = None;
+    for node in nodes.into_iter().take(MAX_CANDIDATES) {
+        match check_target(state, volumes, node, now) {
+            Ok(()) => return Ok(node.id),
+            Err(reason) => _ = first_reason.get_or_insert_with(|| format!("for example, node {:?}: {reason}", node.name)),
+        }
+    }
+    Err(first_reason.unwrap_or_else(|| "no other node is ready and eligible, and not suspect".to_owned()))
+}
+
+fn check_target(state: &State, volumes: &[&Arc<Volume>], target: &Node, now: Timestamp) -> Result<(), String> {
+    if volumes.iter().any(|volume| volume.node == target.id) {
+        return Err("it is there already".to_owned());
+    }
+    if !target.is_placeable() {
+        return Err("the node must be ready and eligible".to_owned());
+    }
+    for volume in volumes {
+        node_for_volume(&View(state), volume, Some(target.id))?;
+    }
+    let after = as_if_moved(state, volumes, target.id, now)?;
+    let is_wanted = |job: &&Arc<Job>| !job.stop && job.status != JobStatus::Dead;
+    let jobs: BTreeMap<&JobKey, &Arc<Job>> =
+        volumes.iter().flat_map(|volume| state.jobs_of_volume(volume)).filter(is_wanted).map(|job| (&job.key, job)).collect();
+    for job in jobs.into_values() {
+        // The children of a periodic or parameterized job need the same as this job would.
+        let job = Job { periodic: None, parameterized: None, ..Job::clone(job) };
+        let failed_before = dry_run(&View(state), &job, now).failed;
+        for (group, metrics) in dry_run(&View(&after), &job, now).failed {
+            if failed_before.get(&group).is_none_or(|before| before.coalesced_failures < metrics.coalesced_failures) {
+                return Err(format!("group {group:?} of job {:?} could not run there: {}", job.key.id, reasons(&metrics)));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A copy of the state in which the users of the volumes have stopped, and the volumes are on the target.
+pub(in crate::volumes) fn as_if_moved(state: &State, volumes: &[&Arc<Volume>], target: NodeId, now: Timestamp) -> Result<State, String> {
+    let users = volumes.iter().flat_map(|volume| state.volume_users(volume));
+    let stops = users.map(|user| Stop {
+        alloc: user.id,
+        desired: AllocDesiredStatus::Stop,
+        description: "".into(),
+        client_status: Some(AllocClientStatus::Complete),
+        follow_up_eval: None,
+        preempted_by: None,
+    });
+    let plan = Box::new(Plan { created_at: now, stops: stops.collect(), ..Plan::default() });
+    let writes = volumes.iter().map(|volume| Write::put(Volume { node: target, ..Volume::clone(volume) }).into()).collect();
+    let mut after = state.clone();
+    for command in [Command::ApplyPlan { plan }, Command::WriteObjects { writes }] {
+        after.apply(after.index() + 1, &Request { id: 0, command }).0.map_err(|rejection| rejection.to_string())?;
+    }
+    Ok(after)
+}
+
+fn reasons(metrics: &PlacementMetrics) -> String {
+    let exhausted = metrics.dimension_exhausted.keys().map(|dimension| format!("not enough {dimension}"));
+    // The source lacks the volumes now, so that reason says nothing about the target.
+    let unmet = metrics.constraint_filtered.keys().filter(|reason| ***reason != *MISSING_VOLUMES).map(ToString::to_string);
+    let reasons: Vec<String> = if metrics.dimension_exhausted.is_empty() { unmet.collect() } else { exhausted.collect() };
+    if reasons.is_empty() { "it needs another datacenter, node pool or host volume".to_owned() } else { reasons.join("; ") }
+}

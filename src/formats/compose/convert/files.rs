@@ -1,0 +1,235 @@
+//! Files that travel with the job, as templates: the content of binds, `configs` and `secrets`.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use pannier_util::suggest::did_you_mean;
+use pannier_util::text_file;
+
+use super::mounts::Mount;
+use super::{Context, Group};
+use crate::field::{Field, Fields};
+use crate::hcl::{Block, Expression, quoted};
+use crate::text::{Text, is_secret_name, spelled_password};
+
+pub const SEND_LESS: &str = "put large files into the image or a named volume; `develop.watch` copies source code to a running container";
+/// What each file and directory counts beside its content: about the size of its block.
+const ENTRY_BYTES: usize = 200;
+/// A deeper directory is probably a cycle of links.
+const MAX_DEPTH: usize = 30;
+/// Pairs of delimiters, for a text that has `{{`.
+const DELIMITERS: [(&str, &str); 3] = [("[[", "]]"), ("<%%", "%%>"), ("<<<pannier", "pannier>>>")];
+
+/// Sends a file or a directory of the project.
+pub fn send(context: &Context<'_>, mount: &Mount<'_>, path: &Path, group: &mut Group<'_>) {
+    let destination = destination_of(mount);
+    if send_entry(context, mount, path, &destination, 0, group).is_none() {
+        return;
+    }
+    if !mount.is_read_only {
+        let message = format!("the container gets a copy of {}; what it writes there is lost", context.sources.name(path));
+        mount.field.warn(message, "add `:ro` if it only reads; use a named volume for data");
+    }
+    let hidden = below_secrets(&destination);
+    mount.bind(if group.templates.contains_key(&hidden) { &hidden } else { &destination }, group);
+}
+
+pub fn inline(context: &Context<'_>, mount: &Mount<'_>, content: &Text, group: &mut Group<'_>) {
+    let destination = if content.has_secret() { below_secrets(&destination_of(mount)) } else { destination_of(mount) };
+    let bytes = content.value.as_bytes();
+    if charge(context, mount.field, bytes.len() as u64).is_some() {
+        let template = template(&destination, bytes, content.has_secret(), group).with("perms", "0755");
+        group.templates.insert(destination.clone(), template.at(mount.field.place));
+        mount.bind(&destination, group);
+    }
+}
+
+/// One name for the whole target, so that a mount inside another one has its own files.
+fn destination_of(mount: &Mount<'_>) -> String {
+    format!("local/binds/{}", mount.target.trim_matches('/').replace('_', "__").replace('/', "_"))
+}
+
+/// `alloc fs` does not show the files there.
+fn below_secrets(destination: &str) -> String {
+    destination.replacen("local/", "secrets/", 1)
+}
+
+fn charge(context: &Context<'_>, field: Field<'_>, bytes: u64) -> Option<()> {
+    let left = usize::try_from(bytes).ok().and_then(|bytes| context.bytes_left.get().checked_sub(bytes.saturating_add(ENTRY_BYTES)));
+    if left.is_none() {
+        field.error("with this, the files that are sent with the job are larger than 1 MiB", SEND_LESS);
+    }
+    left.map(|left| context.bytes_left.set(left))
+}
+
+fn send_entry(context: &Context<'_>, mount: &Mount<'_>, path: &Path, destination: &str, depth: usize, group: &mut Group<'_>) -> Option<()> {
+    let (sources, field) = (context.sources, mount.field);
+    let failed = |error: std::io::Error| field.error(format!("cannot read {}: {error}", sources.name(path)), "use a named volume for data");
+    sources.check_inside(path, field.place)?;
+    let metadata = fs::metadata(path).map_err(failed).ok()?;
+    charge(context, field, if metadata.is_file() { metadata.len() } else { 0 })?;
+    if depth > MAX_DEPTH || destination.contains("${") || path.to_str().is_none() {
+        field.error(format!("{} cannot be sent: its path is too deep, or has `${{` or is not UTF-8", sources.name(path)), "rename it");
+        return None;
+    }
+    if !metadata.is_dir() {
+        let bytes = sources.read_inside(path, field.place)?;
+        let is_executable = metadata.permissions().mode() & 0o100 != 0;
+        let is_secret = is_secret_file(path, &bytes);
+        if metadata.permissions().mode() & 0o004 == 0 {
+            let message = format!("every user of the container can read the copy of {}, unlike the file", sources.name(path));
+            field.warn(message, "an entry of `secrets` can have a `mode` and a `uid`");
+        }
+        let stored = if is_secret { below_secrets(destination) } else { destination.to_owned() };
+        if !is_secret {
+            warn_of_password(field, path, &bytes);
+        } else if depth > 0 {
+            // The directory gets an empty file, and the secret is mounted on it.
+            let empty = template(destination, b"", false, group).at(field.place);
+            group.templates.insert(destination.to_owned(), empty);
+            let below = destination.strip_prefix(&destination_of(mount)).unwrap_or_default();
+            let options = if mount.is_read_only { ":ro" } else { "" };
+            group.binds.push(quoted(&format!("{stored}:{}{below}{options}", mount.target.trim_end_matches('/'))));
+        }
+        let mut template = template(&stored, &bytes, is_secret, group).at(field.place);
+        if is_executable {
+            template.set("perms", "0755");
+        }
+        group.templates.insert(stored, template);
+        return Some(());
+    }
+    // The limit ends the listing of a huge directory.
+    let entries = fs::read_dir(path).map_err(failed).ok()?.take(context.bytes_left.get() / ENTRY_BYTES + 1);
+    let mut names: Vec<_> = entries.map(|entry| entry.map(|entry| entry.file_name())).collect::<Result<_, _>>().map_err(failed).ok()?;
+    names.sort();
+    for name in names {
+        send_entry(context, mount, &path.join(&name), &format!("{destination}/{}", name.display()), depth + 1, group)?;
+    }
+    Some(())
+}
+
+fn is_secret_file(path: &Path, bytes: &[u8]) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let is_plain = path.extension().is_none() || text_file::has_extension(path, &["txt", "key"]);
+    name.starts_with(".env")
+        || name.ends_with(".env")
+        || is_plain && is_secret_name(&name)
+        || std::str::from_utf8(bytes).is_ok_and(|text| text.contains("PRIVATE KEY-----"))
+}
+
+fn warn_of_password(field: Field<'_>, path: &Path, bytes: &[u8]) {
+    let is_setting = |line: &str| {
+        let (name, value) = line.trim().split_once([':', '=', ' ']).unwrap_or_default();
+        let (name, value) = (name.trim_matches('"').to_ascii_lowercase(), value.trim_matches([' ', '=', '"', '\'', ',']));
+        (name.ends_with("password") || name == "requirepass") && !value.is_empty() && !value.starts_with(['$', '{'])
+    };
+    let has_password = |line: &str| is_setting(line) || spelled_password(line).is_some_and(|found| !found.is_empty());
+    if let Some(index) = std::str::from_utf8(bytes).unwrap_or_default().lines().position(has_password) {
+        let message =
+            format!("line {} of {} seems to have a password, which becomes a part of the job", index + 1, field.sources.name(path));
+        field.warn(message, "whoever may read the job can see it; an entry of `secrets` stays out of the job");
+    }
+}
+
+/// A template that writes exactly `bytes`.
+fn template(destination: &str, bytes: &[u8], is_secret: bool, group: &mut Group<'_>) -> Block {
+    let block = Block::new("template").with("destination", destination).with("change_mode", "noop");
+    let text = std::str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
+    if is_secret && !bytes.is_empty() {
+        let name = format!("file_{}", destination.rsplit('/').next().unwrap_or_default());
+        let item = group.references.store(&name, &text.map_or_else(|| STANDARD.encode(bytes), str::to_owned));
+        let action = if text.is_some() { format!(".{item}") } else { format!(".{item} | base64Decode") };
+        return block.with("data", from_variable(&group.references.path, &action).as_str());
+    }
+    let text = text.filter(|text| !text.is_empty());
+    match (text, DELIMITERS.into_iter().find(|(left, _)| text.is_some_and(|text| !text.contains(left)))) {
+        (Some(text), _) if !text.contains("{{") => block.with("data", Expression::document(text)),
+        (Some(text), Some((left, right))) => {
+            block.with("left_delimiter", left).with("right_delimiter", right).with("data", Expression::document(text))
+        }
+        _ => block.with("data", format!("{{{{ base64Decode \"{}\" }}}}", STANDARD.encode(bytes)).as_str()),
+    }
+}
+
+fn from_variable(path: &str, action: &str) -> String {
+    format!("{{{{ with nomadVar {path:?} }}}}{{{{ {action} }}}}{{{{ end }}}}")
+}
+
+/// The `secrets` and `configs` of a service.
+pub fn grants(context: &Context<'_>, service: &Fields<'_>, group: &mut Group<'_>) {
+    for (key, declared) in [("secrets", &context.secrets), ("configs", &context.configs)] {
+        for item in service.items(key) {
+            grant(context, item, declared, group);
+        }
+    }
+}
+
+fn grant(context: &Context<'_>, item: Field<'_>, declared: &[Field<'_>], group: &mut Group<'_>) -> Option<()> {
+    let is_secret = item.key == "secrets";
+    let (name, target, mode, owners) = if item.is_map() {
+        let fields = item.fields();
+        let (target, mode) = (fields.text("target"), fields.get("mode").and_then(|mode| mode.mode()));
+        let owners = ["uid", "gid"].map(|key| Some((key, fields.get(key)?.count()?)));
+        (fields.require("source")?.text()?, target, mode, owners)
+    } else {
+        (item.text()?, None, None, [None; 2])
+    };
+    let Some(declaration) = declared.iter().find(|known| known.key == name) else {
+        let help = did_you_mean(name, declared.iter().map(|known| known.key));
+        item.error(format!("{name:?} is not declared"), help.unwrap_or_else(|| format!("add it to `{}` at the top of the file", item.key)));
+        return None;
+    };
+    let target = Path::new(if is_secret { "/run/secrets" } else { "/" }).join(target.unwrap_or(name)).display().to_string();
+    let destination = match target.strip_prefix("/run/secrets") {
+        Some(rest) if is_secret => format!("secrets{rest}"),
+        _ if is_secret => format!("secrets/files{target}"),
+        _ => format!("local/configs{target}"),
+    };
+    let mut template = content(context, *declaration, &destination, is_secret, group)?.at(item.place);
+    template.set("perms", format!("{:04o}", mode.unwrap_or(0o444)).as_str());
+    owners.into_iter().flatten().for_each(|(key, id)| template.set(key, i64::from(id)));
+    group.binds.push(quoted(&format!("{destination}:{target}:ro")));
+    group.templates.insert(destination, template);
+    Some(())
+}
+
+/// The template for an entry of the top-level `secrets` or `configs`.
+fn content(context: &Context<'_>, declaration: Field<'_>, destination: &str, is_secret: bool, group: &mut Group<'_>) -> Option<Block> {
+    let fields = declaration.fields();
+    fields.unsupported(&["driver", "driver_opts", "template_driver"], "use `file`, `environment` or `external`");
+    fields.without_effect(&["labels"], "remove it");
+    let name = fields.text("name").unwrap_or(declaration.key);
+    let is_external = fields.get("external").is_some_and(|external| external.is_map() || external.flag() == Some(true));
+    let (bytes, has_secret) = match (fields.get("file"), fields.get("environment"), fields.get("content")) {
+        (None, None, None) if is_external => {
+            let path = format!("nomad/jobs/{}", group.service.job);
+            let help = format!("the service waits for it: `pannier var put {path} {name}=@FILE`");
+            declaration.warn(format!("{name:?} is read from the variable {path}"), help);
+            let data = from_variable(&path, &format!("index . {name:?}"));
+            return Some(Block::new("template").with("destination", destination).with("data", data.as_str()));
+        }
+        (Some(file), None, None) => {
+            let path = file.path()?;
+            let bytes = context.sources.read_inside(&path, file.place)?;
+            let has_secret = is_secret_file(&path, &bytes);
+            if !is_secret && !has_secret {
+                warn_of_password(file, &path, &bytes);
+            }
+            (bytes, has_secret)
+        }
+        (None, Some(variable), None) => {
+            let value = context.sources.scope(variable.place).variables.get(variable.text()?).map(|text| text.value.clone());
+            if value.is_none() {
+                variable.error(format!("the variable {} needs a value", variable.text()?), "set it in `.env` or in the shell");
+            }
+            (value?.into_bytes(), true)
+        }
+        (None, None, Some(content)) => content.marked().map(|text| (text.value.clone().into_bytes(), text.has_secret()))?,
+        _ => return declaration.expected("a mapping with one of `file`, `environment`, `content` and `external`"),
+    };
+    charge(context, declaration, bytes.len() as u64)?;
+    Some(template(destination, &bytes, is_secret || has_secret, group))
+}

@@ -1,0 +1,150 @@
+//! What services say about each other: profiles, `depends_on` and `links`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pannier_util::suggest::did_you_mean;
+
+use crate::field::Field;
+use crate::hcl::Block;
+use crate::project::Project;
+use crate::sources::Place;
+use crate::yaml::Tag;
+
+/// A service's relations to the others.
+#[derive(Default)]
+pub struct Role {
+    pub job: String,
+    pub is_global: bool,
+    /// Its `depends_on` blocks.
+    pub dependencies: Vec<Block>,
+    /// Another service depends on it.
+    pub is_needed: bool,
+    /// Another service waits for its end.
+    pub must_end: bool,
+    /// Another service waits for its health check.
+    pub must_be_healthy: bool,
+    /// The names that `links` give it.
+    pub aliases: Vec<String>,
+}
+
+/// A key of a service that has not been read as a whole.
+pub fn peek<'a>(parent: Field<'a>, key: &'static str) -> Option<Field<'a>> {
+    parent.node.get(key).filter(|node| node.tag != Tag::Reset).map(|node| Field::new(key, node, parent.sources))
+}
+
+/// The services without profiles, and those with a chosen one. A service that the command names chooses its own profiles.
+pub fn active<'a>(services: &[Field<'a>], chosen: &BTreeSet<String>, named: &[String]) -> Vec<Field<'a>> {
+    let profiles = |service: &Field<'a>| peek(*service, "profiles").map(|field| field.texts()).unwrap_or_default();
+    let mut chosen: BTreeSet<&str> = chosen.iter().map(String::as_str).collect();
+    chosen.extend(services.iter().filter(|service| named.iter().any(|name| name == service.key)).flat_map(profiles));
+    let is_active = |service: &&Field<'a>| {
+        let profiles = profiles(service);
+        profiles.is_empty() || chosen.contains("*") || profiles.iter().any(|profile| chosen.contains(profile))
+    };
+    services.iter().filter(is_active).copied().collect()
+}
+
+struct Dependency<'a> {
+    name: &'a str,
+    condition: &'static str,
+    is_required: bool,
+    place: Place,
+}
+
+/// The role of each of the active `services`.
+pub fn roles(services: &[Field<'_>], all: &[Field<'_>], project: &str) -> Vec<Role> {
+    let indexes: BTreeMap<&str, usize> = services.iter().enumerate().map(|(index, service)| (service.key, index)).collect();
+    let role = |service: &Field<'_>| {
+        let mode = peek(*service, "deploy").and_then(|deploy| peek(deploy, "mode")?.node.text());
+        let is_global = mode == Some("global");
+        Role { job: Project::job_ids(project)[usize::from(is_global)].clone(), is_global, ..Role::default() }
+    };
+    let mut roles: Vec<Role> = services.iter().map(role).collect();
+    let mut edges = vec![Vec::new(); services.len()];
+    for (index, service) in services.iter().enumerate() {
+        let mut dependencies: Vec<_> = peek(*service, "depends_on").iter().flat_map(Field::entries).map(dependency).collect();
+        for link in peek(*service, "links").iter().flat_map(Field::items) {
+            let Some(text) = link.text() else { continue };
+            let (name, alias) = text.split_once(':').unwrap_or((text, text));
+            if let Some(linked) = indexes.get(name) {
+                roles[*linked].aliases.push(alias.to_owned());
+            }
+            if dependencies.iter().all(|known| known.name != name) {
+                dependencies.push(Dependency { name, condition: "started", is_required: true, place: link.place });
+            }
+        }
+        for Dependency { name, condition, is_required, place } in dependencies {
+            let Some(&other) = indexes.get(name) else {
+                let is_inactive = all.iter().any(|known| known.key == name);
+                let help = if is_inactive {
+                    Some("choose its profile with --profile".to_owned())
+                } else {
+                    did_you_mean(name, indexes.keys().copied())
+                };
+                if is_required {
+                    service.sources.error(
+                        place,
+                        format!("{:?} depends on {name:?}, which does not run", service.key),
+                        help.unwrap_or_default(),
+                    );
+                }
+                continue;
+            };
+            roles[other].is_needed = true;
+            if roles[index].is_global {
+                service.sources.warn(place, "a global service does not wait for others", "let it try again until they answer");
+                continue;
+            }
+            roles[other].must_end |= condition == "succeeded";
+            roles[other].must_be_healthy |= condition == "healthy";
+            let mut block = Block::labelled("depends_on", name).at(place).with("condition", condition);
+            if roles[other].job != roles[index].job {
+                block.set("job", roles[other].job.as_str());
+            }
+            roles[index].dependencies.push(block);
+            edges[index].push((other, place));
+        }
+    }
+    report_cycle(services, &edges);
+    roles
+}
+
+fn dependency(field: Field<'_>) -> Dependency<'_> {
+    let fields = field.fields();
+    let condition =
+        fields.get("condition").and_then(|field| field.choice(&["service_started", "service_healthy", "service_completed_successfully"]));
+    let condition = match condition {
+        Some("service_healthy") => "healthy",
+        Some("service_completed_successfully") => "succeeded",
+        _ => "started",
+    };
+    if fields.is_true("restart") {
+        fields.without_effect(&["restart"], "a service is not restarted with another one, whose name and address stay the same");
+    }
+    let is_required = fields.get("required").and_then(|field| field.flag()).unwrap_or(true);
+    Dependency { name: field.key, condition, is_required, place: field.place }
+}
+
+fn report_cycle(services: &[Field<'_>], edges: &[Vec<(usize, Place)>]) {
+    let mut is_done = vec![false; edges.len()];
+    // The next edge of each service. A service on the path has begun, and is not done.
+    let mut next = vec![0_usize; edges.len()];
+    for start in 0..edges.len() {
+        let mut path = vec![start];
+        while let Some(&current) = path.last() {
+            let Some(&(other, place)) = edges[current].get(next[current]) else {
+                is_done[current] = true;
+                path.pop();
+                continue;
+            };
+            next[current] += 1;
+            if !is_done[other] && next[other] > 0 {
+                let names: Vec<&str> =
+                    path.iter().skip_while(|index| **index != other).chain([&other]).map(|index| services[*index].key).collect();
+                let message = format!("the services depend on each other: {}", names.join(" -> "));
+                return services[current].sources.error(place, message, "remove one of these dependencies");
+            }
+            path.push(other);
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! Makes jobs of the merged tree. Each module reads some keys of a service, and adds to its [`Group`].
+
+mod build;
+mod container;
+mod environment;
+mod files;
+mod graph;
+mod mounts;
+mod network;
+mod policy;
+mod references;
+mod routes;
+mod volumes;
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use pannier_jobspec::{Diagnostic, MAX_SOURCE, Severity, VariableSources};
+use pannier_model::variable;
+
+use self::graph::Role;
+use self::references::References;
+use self::volumes::VolumeUse;
+use crate::document::Document;
+use crate::field::{Field, Fields};
+use crate::hcl::{Block, Expression, escaped, quoted};
+use crate::project::{Project, Service, Variable};
+use crate::sources::{Place, Sources};
+
+/// A job is searched for this many passwords.
+const MAX_SEARCHES: usize = 1000;
+
+/// What all services share.
+struct Context<'a> {
+    document: &'a Document,
+    sources: &'a Sources,
+    volumes: BTreeMap<&'a str, volumes::Declaration<'a>>,
+    networks: Vec<Field<'a>>,
+    secrets: Vec<Field<'a>>,
+    configs: Vec<Field<'a>>,
+    /// What the files that are sent with the job may still use.
+    bytes_left: Cell<usize>,
+}
+
+/// A service while it is converted.
+struct Group<'a> {
+    place: Place,
+    service: Service,
+    role: Role,
+    count: u32,
+    block: Block,
+    network: Block,
+    task: Block,
+    config: Block,
+    /// The values are HCL text.
+    env: Vec<(String, String)>,
+    /// For `volumes` of the driver.
+    binds: Vec<String>,
+    /// By destination.
+    templates: BTreeMap<String, Block>,
+    volumes: Vec<VolumeUse<'a>>,
+    references: References,
+    /// The ports of the container that the file names.
+    exposed: Vec<u16>,
+    is_on_bridge: bool,
+}
+
+pub fn project(document: &Document, named_services: &[String], sources: &Sources) -> Project {
+    let root = Field::new("compose.yaml", &document.root, sources).fields();
+    // The name was read before the interpolation, and Compose ignores the version, too.
+    let _ = (root.text("name"), root.get("version"));
+    root.unsupported(&["models"], "run the model's server as a service");
+    let context = Context {
+        document,
+        sources,
+        volumes: root.entries("volumes").into_iter().map(|field| (field.key, volumes::declare(field, &document.name))).collect(),
+        networks: root.entries("networks"),
+        secrets: root.entries("secrets"),
+        configs: root.entries("configs"),
+        bytes_left: Cell::new(MAX_SOURCE),
+    };
+    let all = root.entries("services");
+    let services = graph::active(&all, &document.profiles, named_services);
+    if services.is_empty() {
+        let help = if all.is_empty() { "write them below `services`" } else { "choose a profile with --profile" };
+        root.parent.error("the project has no service to run", help);
+    }
+    let roles = graph::roles(&services, &all, &document.name);
+    network::check_networks(&context, &services);
+    let mut groups: Vec<Group<'_>> = services.iter().zip(roles).map(|(service, role)| convert(&context, *service, role)).collect();
+    network::check_ports(&context, &groups);
+    let volumes = volumes::attach(&context, &mut groups);
+
+    let placement = policy::placement(&root.fields("x-pannier"));
+    let mut project = Project {
+        name: document.name.clone(),
+        directory: document.scope.directory.clone(),
+        services: Vec::new(),
+        volumes,
+        variables: Vec::new(),
+        warnings: Vec::new(),
+        files: Vec::new(),
+        jobs: Vec::new(),
+    };
+    let [main, global] = Project::job_ids(&document.name).map(|id| placement.clone().relabelled(&id).at(root.parent.place));
+    let mut jobs = [(main.with("same_node", true), false), (global.with("type", "system"), false)];
+    for (job, _) in &mut jobs {
+        job.push_pairs("meta", vec![(Project::META_KEY, quoted(&document.name))]);
+        job.push(policy::job_update());
+    }
+    let passwords: BTreeMap<String, String> = groups.iter().flat_map(|group| group.references.passwords.clone()).collect();
+    for group in groups {
+        let (job, is_used) = &mut jobs[usize::from(group.role.is_global)];
+        *is_used = true;
+        job.push(finish(group, &mut project, sources));
+    }
+    project.jobs = jobs.into_iter().filter(|(_, is_used)| *is_used).map(|(job, _)| job).collect();
+    let has_errors = sources.has_errors();
+    project.jobs.iter().for_each(|job| validate(job, has_errors, &passwords, sources));
+    project
+}
+
+fn convert<'a>(context: &Context<'a>, field: Field<'a>, role: Role) -> Group<'a> {
+    let name = field.key;
+    if name.is_empty() || !name.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter)) {
+        field.error(format!("{name:?} is not a valid name for a service"), "use letters, digits, `.`, `_` and `-`");
+    }
+    let mut group = Group {
+        place: field.place,
+        service: Service { name: name.to_owned(), job: role.job.clone(), ..Service::default() },
+        references: References::new(format!("nomad/jobs/{}/{name}", role.job)),
+        role,
+        count: 1,
+        block: Block::labelled("group", name).at(field.place),
+        network: Block::new("network"),
+        task: Block::labelled("task", name).with("driver", "docker"),
+        config: Block::new("config"),
+        env: Vec::new(),
+        binds: Vec::new(),
+        templates: BTreeMap::new(),
+        volumes: Vec::new(),
+        exposed: Vec::new(),
+        is_on_bridge: true,
+    };
+    let fields: Fields<'a> = field.fields();
+    // `graph` has read them.
+    let _ = (fields.get("profiles"), fields.get("depends_on"), fields.get("links"));
+    let extension = fields.fields("x-pannier");
+    build::convert(context, &fields, &mut group);
+    build::follow_image(&extension, &mut group);
+    environment::convert(&fields, &mut group);
+    container::convert(&fields, &mut group);
+    network::convert(context, &fields, &mut group);
+    routes::convert(context, &fields, &extension, &mut group);
+    mounts::convert(context, &fields, &mut group);
+    files::grants(context, &fields, &mut group);
+    policy::convert(&fields, &extension, &mut group);
+    build::keep_files(&mut group);
+    build::warn_of_database(&fields, &group);
+    group
+}
+
+/// Puts the blocks together, in the order in which people write them.
+fn finish(group: Group<'_>, project: &mut Project, sources: &Sources) -> Block {
+    let Group { mut block, mut task, mut config, references, .. } = group;
+    if !group.binds.is_empty() {
+        config.set("volumes", Expression::List(group.binds));
+    }
+    task.push(config);
+    task.push_pairs("env", group.env.iter().map(|(name, value)| (name.as_str(), value.clone())).collect());
+    references.declare(&mut task);
+    group.templates.into_values().for_each(|template| task.push(template));
+    task.sort(&["config", "follow_image", "env", "secret", "meta", "volume_mount", "resources", "logs", "template"]);
+    group.role.dependencies.into_iter().chain([group.network, task]).for_each(|inner| block.push(inner));
+    block.sort(&["depends_on", "constraint", "spread", "network", "volume", "service", "restart", "reschedule", "update", "task"]);
+    if !references.items.is_empty() {
+        if let Err(problem) = variable::check_path(&references.path).and_then(|()| variable::check_items(&references.items)) {
+            let message = format!("the secrets of {:?} cannot be stored: {problem}", group.service.name);
+            sources.error(group.place, message, "the secrets of one service can have 64 KiB; keep larger files in a volume");
+        }
+        project.variables.push(Variable { path: references.path, items: references.items });
+    }
+    project.services.push(group.service);
+    block
+}
+
+/// Reports the problems of a jobspec at the places that its lines came from. After other errors, a job is incomplete: only what is wrong
+/// in a line with a place of its own is then reported.
+fn validate(job: &Block, has_errors: bool, passwords: &BTreeMap<String, String>, sources: &Sources) {
+    let (text, places) = job.render();
+    if text.len() > MAX_SOURCE {
+        let message = format!("the job {:?} with the files that it sends is larger than 1 MiB", job.label());
+        return sources.error(places.first().copied().unwrap_or_default(), message, files::SEND_LESS);
+    }
+    for (value, name) in passwords.iter().filter(|(value, _)| references::is_distinctive(value)).take(MAX_SEARCHES) {
+        let Some(at) = text.find(&escaped(value)).or_else(|| text.find(value.as_str())) else { continue };
+        let place = places.get(text[..at].matches('\n').count()).copied().unwrap_or_default();
+        let message = format!("the value of {name} is also in the job, from line {} or below; the job's readers can see it", place.line);
+        // A warning with a line would show that line.
+        sources.warn(Place { line: 0, column: 0, ..place }, message, "in `environment` and commands, use a variable of `.env`");
+    }
+    let problems = match pannier_jobspec::parse_hcl(&text, "", &VariableSources::default()) {
+        Ok(parsed) => parsed.locate(&pannier_jobspec::validate(&parsed.job)).into_iter().chain(parsed.warnings).collect(),
+        Err(problems) => problems,
+    };
+    for Diagnostic { severity, message, position, help, .. } in problems {
+        let place = places.get(position.map_or(0, |position| position.line.saturating_sub(1))).copied().unwrap_or_default();
+        if !(has_errors && (severity == Severity::Warning || sources.has_error_at(place) || message.contains("depends_on"))) {
+            sources.report(severity, place, message, help.unwrap_or_default());
+        }
+    }
+}

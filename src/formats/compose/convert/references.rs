@@ -1,0 +1,110 @@
+//! Writes the texts of `env` and `config`. Secrets become references to the service's variable, and `${` is kept from the node, which
+//! would replace it.
+
+use std::collections::BTreeMap;
+
+use crate::hcl::{Block, escaped, quoted};
+use crate::text::{Text, is_secret_name, spelled_password};
+
+/// The node has no escape for `${`, but it does not read a replacement again.
+const DOLLAR: &str = "${NOMAD_META_dollar}";
+/// More names than this are not tried before an item gets the number of all items.
+const MAX_SUFFIX: usize = 10;
+/// Limits the time of the search for passwords.
+const MAX_PASSWORDS: usize = 100;
+
+pub struct References {
+    pub path: String,
+    pub items: BTreeMap<String, String>,
+    /// The stored values whose names suggest a secret, with those names.
+    pub passwords: BTreeMap<String, String>,
+    has_secret: bool,
+    has_dollar: bool,
+}
+
+/// Whether a password is unlikely to be in a text by chance, unlike `postgres` or `3600`.
+pub fn is_distinctive(value: &str) -> bool {
+    let is_simple = value.bytes().all(|byte| byte.is_ascii_lowercase()) || value.bytes().all(|byte| byte.is_ascii_digit());
+    value.len() >= if is_simple { 12 } else { 6 }
+}
+
+impl References {
+    pub fn new(path: String) -> Self {
+        Self { path, items: BTreeMap::new(), passwords: BTreeMap::new(), has_secret: false, has_dollar: false }
+    }
+
+    /// Stores a value, and returns the name of its item.
+    pub fn store(&mut self, name: &str, value: &str) -> String {
+        let mut name: String = name.chars().map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '_' }).collect();
+        if !name.starts_with(|first: char| first.is_ascii_alphabetic()) {
+            name.insert_str(0, "item_");
+        }
+        let mut numbered = (2..MAX_SUFFIX).chain(self.items.len()..).map(|number| format!("{name}_{number}"));
+        let is_free = |key: &String| self.items.get(key).is_none_or(|known| known == value);
+        let key = if is_free(&name) { name.clone() } else { numbered.find(is_free).unwrap_or_default() };
+        self.items.insert(key.clone(), value.to_owned());
+        key
+    }
+
+    /// A quoted text that is one secret.
+    pub fn secret(&mut self, name: &str, value: &str) -> String {
+        self.text(&Text::marked(value, name, true))
+    }
+
+    /// A quoted text with references for its secret variables, and for the passwords that it spells out.
+    pub fn text(&mut self, text: &Text) -> String {
+        let mut secrets: Vec<_> =
+            text.marks.iter().filter(|mark| mark.is_secret).map(|mark| (mark.range.clone(), mark.name.as_str())).collect();
+        let mut start = 0;
+        while let Some(found) = spelled_password(&text.value[start..]) {
+            secrets.push((start + found.start..start + found.end, "password"));
+            start += found.end;
+        }
+        let known = self.passwords.clone();
+        for (value, name) in &known {
+            let is_argument = |at: usize| text.value == *value || ["-p", "-p ", "-a "].iter().any(|flag| text.value[..at].ends_with(flag));
+            let found = text.value.match_indices(value.as_str()).filter(|(at, _)| is_distinctive(value) || is_argument(*at));
+            secrets.extend(found.map(|(at, _)| (at..at + value.len(), name.as_str())));
+        }
+        secrets.sort_by_key(|(range, _)| range.start);
+        let (mut result, mut done) = (String::from('"'), 0);
+        for (range, name) in secrets {
+            let start = range.start.max(done);
+            if start < range.end {
+                self.literal(&text.value[done..start], true, &mut result);
+                let value = &text.value[start..range.end];
+                result.extend(["${secret.env.", self.store(name, value).as_str(), "}"]);
+                if is_secret_name(name) && (4..=256).contains(&value.len()) && self.passwords.len() < MAX_PASSWORDS {
+                    self.passwords.entry(value.to_owned()).or_insert_with(|| name.to_owned());
+                }
+                (self.has_secret, done) = (true, range.end);
+            }
+        }
+        self.literal(&text.value[done..], false, &mut result);
+        result + "\""
+    }
+
+    /// Dollar signs before a reference are replaced, too: HCL reads `$${` as an escape.
+    fn literal(&mut self, text: &str, precedes_reference: bool, result: &mut String) {
+        let mut rest = text;
+        while let Some(start) = rest.find('$') {
+            let after = rest[start..].trim_start_matches('$');
+            let count = rest.len() - start - after.len();
+            let is_replaced = after.starts_with('{') || after.is_empty() && precedes_reference;
+            self.has_dollar |= is_replaced;
+            result.extend([escaped(&rest[..start]), if is_replaced { DOLLAR } else { "$" }.repeat(count)]);
+            rest = after;
+        }
+        result.push_str(&escaped(rest));
+    }
+
+    /// Adds the blocks that the references need.
+    pub fn declare(&self, task: &mut Block) {
+        if self.has_secret {
+            task.push(Block::labelled("secret", "env").with("provider", "nomad").with("path", self.path.as_str()));
+        }
+        if self.has_dollar {
+            task.push_pairs("meta", vec![("dollar", quoted("$"))]);
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! `PUT /v1/apply/plan`: what writing several objects would change.
+//!
+//! Each object passes the checks of its own route, and is then written to a copy of the state. So a job can be planned in a namespace, or
+//! on a volume, that the same request creates.
+
+mod counts;
+mod jobs;
+mod objects;
+mod removals;
+mod volumes;
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::sync::Semaphore;
+
+use crate::call::{Call, HandlerResult};
+use crate::handles::ServerError;
+use crate::{ApiError, PERMISSION_DENIED};
+use pannier_auth::{Capability, Resource};
+use pannier_config::reading::{self, WrongField};
+use pannier_config::{ConfigText, Diagnostic};
+use pannier_gitops::plan::{Action, ApplyObject, ApplyPlanRequest, ApplyPlanResponse, Kind, Step, StepError};
+use pannier_jobspec::json::unknown;
+use pannier_state::command::Request;
+use pannier_state::{Command, State};
+use pannier_wire::specification::is_api_json;
+
+/// A large request takes seconds and much memory.
+static PLANNING: Semaphore = Semaphore::const_new(2);
+
+/// How often jobs that were refused are tried in all. A job may take over a host from one that comes later, or depend on its new group.
+const MAX_ROUNDS: usize = 4;
+
+pub async fn plan(call: Call) -> HandlerResult {
+    call.api.server.read_barrier(false).await?;
+    let turn = PLANNING.acquire().await;
+    // Other threads than those of heartbeats do the work.
+    let planning = tokio::task::spawn_blocking(move || -> HandlerResult {
+        let _turn = turn;
+        let ApplyPlanRequest { objects, dry_run, source, path } = call.json()?;
+        let before = call.api.server.store().load();
+        let mut trial = Trial { call: &call, state: State::clone(&before), dry_run, files: BTreeMap::new() };
+        let mut steps = trial.steps(&objects);
+        let source = trial.source(source.as_deref(), &path, &steps)?;
+        let removed = trial.removals(&before, source, &mut steps);
+        call.plain(&ApplyPlanResponse { steps, removed })
+    });
+    planning.await.map_err(|error| ApiError::internal(format!("the plan could not be made: {error}")))?
+}
+
+/// The state with the writes that were planned so far.
+struct Trial<'a> {
+    call: &'a Call,
+    state: State,
+    dry_run: bool,
+    /// The file of each object so far, by its identity. Jobs are not listed: the check index refuses a repeated one.
+    files: BTreeMap<String, String>,
+}
+
+/// Why an object cannot be written.
+struct Refusal(Vec<StepError>);
+
+impl Trial<'_> {
+    fn steps(&mut self, objects: &[ApplyObject]) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for kind in Kind::ALL {
+            let mut waiting: Vec<usize> = (0..objects.len()).filter(|at| objects[*at].kind == kind).collect();
+            for round in 1..=MAX_ROUNDS {
+                let (index, mut refused) = (self.state.index(), Vec::new());
+                for at in waiting {
+                    let step = self.step(at, &objects[at]);
+                    if step.errors.is_empty() { &mut steps } else { &mut refused }.push(step);
+                }
+                if kind != Kind::Job || round == MAX_ROUNDS || self.state.index() == index {
+                    steps.append(&mut refused);
+                    break;
+                }
+                waiting = refused.iter().map(|step| step.object).collect();
+            }
+        }
+        steps
+    }
+
+    fn step(&mut self, at: usize, object: &ApplyObject) -> Step {
+        let mut step = Step { object: at, kind: object.kind, file: object.file.clone(), ..Step::default() };
+        let result = match object.kind {
+            Kind::NodePool => self.node_pool(object, &mut step),
+            Kind::Namespace => self.namespace(object, &mut step),
+            Kind::Policy => self.policy(object, &mut step),
+            Kind::Volume => self.volume(object, &mut step),
+            Kind::Job => self.job(object, &mut step),
+        };
+        if let Err(Refusal(errors)) = result {
+            (step.action, step.diff, step.errors) = (Action::None, Value::Null, errors);
+        }
+        step
+    }
+
+    /// Whether the caller has a right that only a real run needs. In a dry run, a missing one is a warning.
+    fn check_right(&self, capability: Capability, resource: Resource<'_>, step: &mut Step) -> Result<bool, Refusal> {
+        match self.call.require(capability, resource) {
+            Ok(()) => Ok(true),
+            Err(denial) if self.dry_run => {
+                step.warnings.push(format!("applying this needs {}", denial.missing_capability.unwrap_or_default()));
+                Ok(false)
+            }
+            Err(denial) => Err(denial.into()),
+        }
+    }
+
+    /// Refuses a second file for one object.
+    fn claim(&mut self, identity: &str, step: &Step) -> Result<(), Refusal> {
+        match self.files.insert(format!("{} {identity}", step.kind.noun()), step.file.clone()) {
+            Some(first) => Err(Refusal::of(format!("{} is also defined in {first}; remove one of the files", step.subject()))),
+            None => Ok(()),
+        }
+    }
+
+    fn write(&mut self, command: Command) -> Result<(), Refusal> {
+        let (result, _) = self.state.apply(self.state.index() + 1, &Request { id: 0, command });
+        result.map(drop).map_err(|rejection| ApiError::from(ServerError::Rejected(rejection)).into())
+    }
+}
+
+impl Refusal {
+    fn of(message: String) -> Self {
+        Self(vec![StepError { message, line: 0 }])
+    }
+}
+
+impl From<ApiError> for Refusal {
+    fn from(error: ApiError) -> Self {
+        match error.missing_capability {
+            Some(missing) if error.message == PERMISSION_DENIED => Self::of(format!("{PERMISSION_DENIED}: this needs {missing}")),
+            // Each line is a problem.
+            _ if error.status == StatusCode::BAD_REQUEST => {
+                Self(error.message.split('\n').map(|line| StepError { message: line.to_owned(), line: 0 }).collect())
+            }
+            _ => Self::of(error.message),
+        }
+    }
+}
+
+impl From<Vec<Diagnostic>> for Refusal {
+    fn from(problems: Vec<Diagnostic>) -> Self {
+        let error = |problem: &Diagnostic| StepError {
+            message: crate::jobs::json::line_of(problem),
+            line: problem.position.as_ref().map_or(0, |position| position.line),
+        };
+        Self(problems.iter().map(error).collect())
+    }
+}
+
+/// Reads a specification in HCL, which `parse` and `convert` handle, or in the API's JSON.
+fn read<Blocks: DeserializeOwned, T: DeserializeOwned>(
+    object: &ApplyObject,
+    parse: fn(&str, &str) -> Result<Value, Vec<Diagnostic>>,
+    convert: fn(Blocks) -> Result<T, WrongField>,
+    step: &mut Step,
+) -> Result<T, Refusal> {
+    let text = ConfigText::read(&object.text, &object.file)?;
+    let result = if is_api_json(&object.text) {
+        unknown::read_noting(&serde_json::from_str::<Value>(&object.text).unwrap_or_default(), &[]).map(|(read, warnings)| {
+            step.warnings.extend(warnings);
+            read
+        })
+    } else {
+        reading::read_weakly(&parse(&object.text, &object.file)?).and_then(convert)
+    };
+    result.map_err(|wrong| vec![text.diagnostic(&wrong)].into())
+}
+
+/// Sets the action and the diff of an object that is no job. Returns whether it differs.
+fn compare(old: Option<Value>, new: &Value, step: &mut Step) -> bool {
+    if old.as_ref() == Some(new) {
+        return false;
+    }
+    step.action = if old.is_some() { Action::Update } else { Action::Create };
+    step.diff = serde_json::json!(pannier_jobspec::diff::object_diff(&step.name, old.as_ref(), new));
+    true
+}
+
+/// The JSON of an object, without what only the cluster sets.
+fn fields(mut object: Value, left_out: &[&str]) -> Value {
+    if let Value::Object(fields) = &mut object {
+        fields.retain(|name, _| !["CreateIndex", "ModifyIndex"].contains(&name.as_str()) && !left_out.contains(&name.as_str()));
+    }
+    object
+}

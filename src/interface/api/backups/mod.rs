@@ -1,0 +1,181 @@
+//! Backups and restores of volumes, scheduled backups of the cluster's state, and their metrics.
+
+pub(crate) mod routes;
+
+use std::sync::Arc;
+
+use crate::ApiError;
+use crate::call::{Call, HandlerResult, done};
+use crate::volumes::find;
+use pannier_auth::{Capability, Resource};
+use pannier_jobspec::json::types::ApiBackup;
+use pannier_model::backup_policy::{BackupPolicy, BackupSecrets, volume_repository};
+use pannier_model::volume::check_name;
+use pannier_model::volume_backup::{BackupSubject, Backups};
+use pannier_model::{Text, Volume, VolumeId};
+use pannier_state::backup_requests::{ChangeBackups, RestoreVolume};
+use pannier_state::objects::Write;
+use pannier_state::{State, Table};
+use pannier_util::clock::Timestamp;
+use pannier_util::metrics::MetricKey;
+use pannier_wire::types::backup::{BackupStarted, BackupStatus, ClusterBackupRequest, RestoreRequest};
+
+const TABLES: &[Table] = &[Table::Backups, Table::Volumes];
+
+const NO_CLUSTER_BACKUPS: &str = "the cluster's state has no backups: see `pannier operator backup enable`";
+
+pub async fn list(call: Call) -> HandlerResult {
+    let view = call.view_of_tables(TABLES).await?;
+    let (state, namespace, job) = (view.state.unfiltered(), call.query.namespace(), call.query.get("job"));
+    let is_wanted = |status: &BackupStatus| match status.volume_id.parse().ok().and_then(|id| state.volume(id)) {
+        Some(volume) if namespace.includes(&volume.namespace) => {
+            job.is_none_or(|job| state.jobs_of_volume(volume).iter().any(|found| *found.key.id == *job))
+        }
+        Some(_) => false,
+        None => job.is_none(),
+    };
+    let mut found = view.state.backups();
+    found.retain(is_wanted);
+    call.found(&view, &found)
+}
+
+pub async fn read(call: Call) -> HandlerResult {
+    let view = call.view_of_tables(TABLES).await?;
+    let volume = find(&call, view.state.unfiltered(), Capability::HostVolumeRead)?;
+    let (volume_id, namespace, name) = (volume.id.to_string(), volume.namespace.to_string(), volume.name.to_string());
+    call.found(&view, &view.state.backups_of(Some(volume.id)).unwrap_or(BackupStatus { volume_id, namespace, name, ..Default::default() }))
+}
+
+pub async fn start(call: Call) -> HandlerResult {
+    let volume = find(&call, &call.api.server.store().load(), Capability::HostVolumeWrite)?;
+    submit(&call, save_request(&call, BackupSubject::Volume(volume.id))?).await
+}
+
+pub async fn cancel(call: Call) -> HandlerResult {
+    let volume = find(&call, &call.api.server.store().load(), Capability::HostVolumeWrite)?;
+    call.api.server.submit(ChangeBackups::Cancel(volume.id)).await?;
+    Ok(done())
+}
+
+pub async fn restore(call: Call) -> HandlerResult {
+    let request = restore_request(&call, &call.api.server.store().load())?;
+    submit(&call, ChangeBackups::Restore(request)).await
+}
+
+pub async fn read_cluster(call: Call) -> HandlerResult {
+    let view = call.view_of_tables(TABLES).await?;
+    call.found(&view, &view.state.backups_of(None).ok_or_else(|| ApiError::not_found(NO_CLUSTER_BACKUPS))?)
+}
+
+pub async fn schedule_cluster(call: Call) -> HandlerResult {
+    let ClusterBackupRequest { policy, password, access_key_id, secret_access_key, session_token } = call.json()?;
+    if policy.variable.is_some() || policy.consistency.is_some() || policy.action.is_some() || policy.max_pause.is_some() {
+        return Err(ApiError::bad_request("Variable, Consistency, Action and MaxPause are only for the backups of volumes"));
+    }
+    let secrets = BackupSecrets { password, access_key_id, secret_access_key, session_token };
+    call.api.server.submit(ChangeBackups::ScheduleCluster { policy: valid_policy(policy)?, secrets }).await?;
+    Ok(done())
+}
+
+pub async fn start_cluster(call: Call) -> HandlerResult {
+    submit(&call, save_request(&call, BackupSubject::Cluster)?).await
+}
+
+/// The backups at the target stay.
+pub async fn disable_cluster(call: Call) -> HandlerResult {
+    if call.api.server.store().load().object::<Backups>(&BackupSubject::Cluster).is_none() {
+        return Err(ApiError::not_found(NO_CLUSTER_BACKUPS));
+    }
+    call.api.server.submit(Write::<Backups>::delete(BackupSubject::Cluster)).await?;
+    Ok(done())
+}
+
+fn save_request(call: &Call, subject: BackupSubject) -> Result<ChangeBackups, ApiError> {
+    Ok(ChangeBackups::Save { subject, verify: call.query.flag("verify", false)?, force: call.query.flag("force", false)? })
+}
+
+async fn submit(call: &Call, request: ChangeBackups) -> HandlerResult {
+    let changed = call.api.server.submit(request).await?;
+    let volume_id = match changed.subject {
+        BackupSubject::Volume(id) => id.to_string(),
+        BackupSubject::Cluster => String::new(),
+    };
+    call.plain(&BackupStarted { volume_id, start_time: changed.at.0 })
+}
+
+fn valid_policy(api: ApiBackup) -> Result<Arc<BackupPolicy>, ApiError> {
+    pannier_jobspec::json::backup::policy(api).map(Arc::new).map_err(|problems| ApiError::bad_request(problems.join("\n")))
+}
+
+/// The policy of a block from a request. As for a job, the caller must be allowed to read its variable.
+pub(crate) fn permitted_policy(call: &Call, namespace: &str, api: ApiBackup) -> Result<Arc<BackupPolicy>, ApiError> {
+    let policy = valid_policy(api)?;
+    call.require(Capability::VariablesReadByJob, Resource::Variable { namespace, path: &policy.variable })?;
+    Ok(policy)
+}
+
+fn restore_request(call: &Call, state: &State) -> Result<RestoreVolume, ApiError> {
+    let RestoreRequest { name, backup, into, node_id, from, replace } = call.json()?;
+    let namespace = call.one_namespace()?;
+    call.require(Capability::HostVolumeWrite, Resource::Namespace(&namespace))?;
+    if backup.len() > 64 || !backup.chars().all(|digit| digit.is_ascii_hexdigit()) {
+        return Err(ApiError::bad_request(format!("{backup:?} is not the id of a backup: see `pannier volume backups`")));
+    }
+    let row_of = |volume: &Volume| state.object::<Backups>(&BackupSubject::Volume(volume.id));
+    // The repositories of several volumes of one name end in `@` and the beginning of an id.
+    let plain = name.split_once('@').filter(|(_, id)| id.chars().all(|digit| digit.is_ascii_hexdigit())).map_or(&*name, |(plain, _)| plain);
+    let (policy, repository, capacity) = match from {
+        Some(from) => {
+            check_name(plain).map_err(ApiError::bad_request)?;
+            (permitted_policy(call, &namespace, from)?, volume_repository(&namespace, &name), 0)
+        }
+        None => {
+            let saved = existing(state, &namespace, &name)?.ok_or_else(|| ApiError::not_found("volume not found"))?;
+            let known = row_of(saved).and_then(|row| Some((row.policy.clone()?, row.repository.clone(), saved.capacity_min)));
+            known.ok_or_else(|| ApiError::bad_request("the volume has no `backup` block: name the target with -from"))?
+        }
+    };
+    let destination = if into.is_empty() { plain } else { &into };
+    let replaced = existing(state, &namespace, destination)?;
+    match replaced {
+        Some(volume) if !replace && !row_of(volume).is_some_and(|row| row.awaits_restore) => {
+            return Err(ApiError::bad_request(format!("the volume {:?} exists: set Replace to replace its data", volume.name)));
+        }
+        Some(_) => {}
+        None => check_name(destination).map_err(ApiError::bad_request)?,
+    }
+    let node = (!node_id.is_empty()).then(|| node_id.parse().map_err(|_| ApiError::not_found("node not found"))).transpose()?;
+    let (replaced, snapshot) = (replaced.map(|volume| volume.id), Text::from(backup.to_ascii_lowercase()));
+    Ok(RestoreVolume { namespace, replaced, name: destination.into(), node, capacity, policy, repository, snapshot })
+}
+
+/// The volume of this id or name, unless it is deleted.
+fn existing<'a>(state: &'a State, namespace: &str, name: &str) -> Result<Option<&'a Arc<Volume>>, ApiError> {
+    let by_id = name.parse::<VolumeId>().ok().and_then(|id| state.volume(id)).filter(|volume| *volume.namespace == *namespace);
+    let mut found = by_id.into_iter().chain(state.volumes_named(namespace, name)).filter(|volume| !volume.is_deleted());
+    match (found.next(), found.next()) {
+        (Some(_), Some(_)) => Err(ApiError::bad_request(format!("several volumes are called {name:?}: use an id"))),
+        (first, _) => Ok(first),
+    }
+}
+
+/// The series of the cluster's state have no labels. Without a backup, the age is that of the schedule.
+pub(crate) fn gauges(state: &State, now: Timestamp) -> Vec<(MetricKey, f64)> {
+    let mut gauges = Vec::new();
+    for row in state.objects::<Backups>().filter(|row| row.is_scheduled) {
+        let labels = match row.subject {
+            BackupSubject::Cluster => Vec::new(),
+            BackupSubject::Volume(id) => {
+                let Some(volume) = state.volume(id) else { continue };
+                vec![("namespace", &*volume.namespace), ("volume", row.repository.rsplit('/').next().unwrap_or_default())]
+            }
+        };
+        let newest = row.snapshots.last().map_or(row.settled_at, |newest| newest.time);
+        // A backup that was made under a wrong clock must not look fresh.
+        let age = if newest.is_ahead_of(now) { newest.since(now) } else { now.since(newest) };
+        gauges.push((MetricKey::new("nomad.backup.age_seconds", &labels), age.as_secs() as f64));
+        gauges.push((MetricKey::new("nomad.backup.failed", &labels), f64::from(u8::from(row.failure.is_some()))));
+        gauges.push((MetricKey::new("nomad.backup.paused_seconds", &labels), row.paused_for.as_secs_f64()));
+    }
+    gauges
+}

@@ -1,0 +1,8 @@
+//! The routes of the event stream.
+
+use crate::events;
+use crate::routes::routes;
+
+routes! {
+    Get "/v1/event/stream" EventsRead(Any) Server [index namespace topic stale] -> EventBatch = events::stream::stream => "Stream the cluster's events as lines of JSON";
+}

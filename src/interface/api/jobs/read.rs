@@ -1,0 +1,81 @@
+//! One job with its allocations, evaluations and deployments.
+
+use super::{existing_job, index_of_job};
+use crate::VisibleState;
+use crate::allocations::convert::StubFields;
+use crate::call::{Call, HandlerResult};
+use crate::page::Page;
+use pannier_model::JobKey;
+use pannier_state::Table;
+use pannier_wire::types::deployment::Deployment;
+use pannier_wire::types::evaluation::Evaluation;
+
+pub async fn read(call: Call) -> HandlerResult {
+    let key = call.job_key()?;
+    let view = call.view(&[Table::Jobs], |state| index_of_job(state, &key)).await?;
+    let job = existing_job(&view.state, &key)?;
+    call.found(&view, &crate::jobs::json::for_round_trip(&call, view.state.job_in_full(job)))
+}
+
+pub async fn summary(call: Call) -> HandlerResult {
+    let key = call.job_key()?;
+    let view = call.view_of_tables(&super::list::TABLES).await?;
+    let job = existing_job(&view.state, &key)?;
+    let mut summary = view.state.job_summary(job);
+    summary.modify_index = view.index;
+    call.found(&view, &summary)
+}
+
+/// `all=true` adds those of an earlier job with the same id.
+pub async fn allocations(call: Call) -> HandlerResult {
+    let key = call.job_key()?;
+    let all = call.query.flag("all", false)?;
+    let view = call.view_of_tables(&[Table::Allocations]).await?;
+    call.rendered(&view, move |state| {
+        let rows = state.allocations_of_job(&key).filter(|row| all || is_of_current(state, &key, row.job.modify_index));
+        let fields = StubFields { resources: false, task_states: true };
+        let mut stubs: Vec<_> = rows.map(|row| state.allocation_stub(row, fields)).collect();
+        stubs.sort_by(|a, b| (a.create_index, &a.id).cmp(&(b.create_index, &b.id)));
+        Ok(Page { rows: stubs, next_token: None })
+    })
+    .await
+}
+
+pub async fn evaluations(call: Call) -> HandlerResult {
+    let key = call.job_key()?;
+    let view = call.view_of_tables(&[Table::Evaluations]).await?;
+    call.rendered(&view, move |state| {
+        let mut rows: Vec<Evaluation> = state.evaluations_of_job(&key).map(|row| (&**row).into()).collect();
+        rows.sort_by(|a, b| (b.create_index, &b.id).cmp(&(a.create_index, &a.id)));
+        Ok(Page { rows, next_token: None })
+    })
+    .await
+}
+
+/// `all=true` adds those of an earlier job with the same id.
+pub async fn deployments(call: Call) -> HandlerResult {
+    let key = call.job_key()?;
+    let all = call.query.flag("all", false)?;
+    let view = call.view_of_tables(&[Table::Deployments]).await?;
+    call.rendered(&view, move |state| {
+        let rows = state.deployments_of_job(&key).filter(|row| all || is_of_current(state, &key, row.job.modify_index));
+        let mut rows: Vec<Deployment> = rows.map(|row| (&**row).into()).collect();
+        rows.sort_by(|a, b| (b.create_index, &b.id).cmp(&(a.create_index, &a.id)));
+        Ok(Page { rows, next_token: None })
+    })
+    .await
+}
+
+/// The newest deployment, or `null`.
+pub async fn latest_deployment(call: Call) -> HandlerResult {
+    let key = call.job_key()?;
+    let view = call.view_of_tables(&[Table::Deployments]).await?;
+    let latest = view.state.latest_deployment(&key);
+    let latest = latest.filter(|row| is_of_current(&view.state, &key, row.job.modify_index));
+    call.found(&view, &latest.map(|row| Deployment::from(&**row)))
+}
+
+/// Whether a specification that was registered at `index` belongs to the current job, and not to a purged one with the same id.
+fn is_of_current(state: &VisibleState, key: &JobKey, index: u64) -> bool {
+    state.job(key).is_none_or(|job| index >= job.create_index)
+}

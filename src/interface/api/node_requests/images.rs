@@ -1,0 +1,61 @@
+//! `/v1/client/images`: the container images of a node.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::{asked_node, named};
+use crate::call::{Call, HandlerResult, done};
+use crate::handles::{ImageChunk, NodeImages};
+use crate::{ApiError, framing};
+use pannier_wire::types::images::{ImageImportRequest, ImagePullRequest};
+
+fn images(call: &Call) -> Result<Arc<dyn NodeImages>, ApiError> {
+    asked_node(call)?.images().ok_or_else(|| ApiError::bad_request("this node runs no containers"))
+}
+
+pub async fn list(call: Call) -> HandlerResult {
+    call.plain(&images(&call)?.list().await?)
+}
+
+pub async fn pull(call: Call) -> HandlerResult {
+    let request: ImagePullRequest = call.json()?;
+    call.plain(&images(&call)?.pull(request.image).await?)
+}
+
+pub async fn digest(call: Call) -> HandlerResult {
+    call.plain(&images(&call)?.digest(call.json()?).await)
+}
+
+pub async fn import(call: Call) -> HandlerResult {
+    let request: ImageImportRequest = call.json()?;
+    let path = PathBuf::from(request.path);
+    if !path.is_absolute() {
+        return Err(ApiError::bad_request("Path must be absolute, on the node"));
+    }
+    call.plain(&images(&call)?.import(path, named(Some(&request.name))).await?)
+}
+
+/// Removes every image that no task uses.
+pub async fn prune(call: Call) -> HandlerResult {
+    call.plain(&images(&call)?.prune().await?)
+}
+
+pub async fn missing(call: Call) -> HandlerResult {
+    call.plain(&images(&call)?.missing(call.parameter(), call.json()?)?)
+}
+
+pub async fn upload(call: Call) -> HandlerResult {
+    let upload = call.query.number("upload")?.ok_or_else(|| ApiError::bad_request("upload must be a random number"))?;
+    let (offset, digest) = (call.query.number("offset")?.unwrap_or(0), named(call.query.get("digest")));
+    let chunk = ImageChunk { namespace: call.parameter().to_owned(), upload, offset, digest, bytes: call.body.clone() };
+    images(&call)?.upload(chunk).await?;
+    Ok(done())
+}
+
+pub async fn hold(call: Call) -> HandlerResult {
+    call.plain(&images(&call)?.hold(call.json()?).await?)
+}
+
+pub async fn blob(call: Call) -> HandlerResult {
+    Ok(framing::bytes(images(&call)?.blob(call.parameter(), call.query.get("digest").unwrap_or_default())?))
+}

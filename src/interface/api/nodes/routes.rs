@@ -1,0 +1,14 @@
+//! The routes of nodes.
+
+use crate::nodes;
+use crate::routes::routes;
+
+routes! {
+    Get "/v1/nodes" NodeList(Any) Server [blocking list os resources] -> Vec<NodeListStub> = nodes::list => "List nodes";
+    Get "/v1/node/{id}" NodeList(Node) Server [blocking] -> Node = nodes::read => "Read a node";
+    Get "/v1/node/{id}/allocations" ReadJob(Node) Server [blocking jobs] -> Vec<Allocation> = nodes::allocations => "List a node's allocations in full";
+    Put "/v1/node/{id}/evaluate" NodeWrite(Node) Leader -> NodeUpdateResponse = nodes::evaluate => "Evaluate every job on a node again";
+    Put "/v1/node/{id}/eligibility" NodeWrite(Node) Leader (NodeEligibilityRequest) -> NodeUpdateResponse = nodes::set_eligibility => "Allow or prevent new allocations on a node";
+    Put "/v1/node/{id}/drain" NodeWrite(Node) Leader [enable] (NodeDrainRequest) -> NodeUpdateResponse = nodes::drain => "Start or stop a drain, which moves a node's allocations to other nodes";
+    Put "/v1/node/{id}/purge" NodeWrite(Node) Leader -> NodeUpdateResponse = nodes::purge => "Delete a node";
+}

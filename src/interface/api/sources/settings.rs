@@ -1,0 +1,106 @@
+//! Checks the settings of a source, and converts sources to their JSON form.
+
+use std::time::Duration;
+
+use pannier_gitops::git::{GitError, Reference, Signers, Url};
+use pannier_model::Text;
+use pannier_model::source::{GitReference, SourceSettings};
+use pannier_model::variable::check_path;
+use pannier_util::go_duration;
+use pannier_wire::types::source as api;
+
+const MAX_NAME: usize = 64;
+const MAX_TEXT: usize = 1024;
+const MAX_VARIABLE_FILES: usize = 32;
+const MAX_SIGNERS: usize = 64 << 10;
+
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(60);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+
+pub(super) fn check_name(name: &str) -> Result<(), String> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    if name.is_empty() || name.len() > MAX_NAME || name.starts_with('-') || !name.bytes().all(is_allowed) {
+        return Err(format!("the name of a source has 1 to {MAX_NAME} letters, digits, - and _, and does not begin with -"));
+    }
+    Ok(())
+}
+
+pub(super) fn parse(asked: &api::SourceSettings) -> Result<SourceSettings, String> {
+    let message = |error: GitError| error.to_string();
+    asked.url.parse::<Url>().map_err(message)?;
+    let reference = match (asked.branch.as_str(), asked.tag.as_str()) {
+        ("", "") => GitReference::DefaultBranch,
+        (branch, "") => Reference::Branch(branch).check().map(|()| GitReference::Branch(branch.into())).map_err(message)?,
+        ("", tag) => Reference::Tag(tag).check().map(|()| GitReference::Tag(tag.into())).map_err(message)?,
+        _ => return Err("a source follows either a branch or a tag: leave one out".to_owned()),
+    };
+    let interval = if asked.interval.is_empty() { Some(DEFAULT_INTERVAL) } else { go_duration::parse(&asked.interval).ok() };
+    let interval = interval.filter(|interval| (MIN_INTERVAL..=MAX_INTERVAL).contains(interval));
+    let interval = interval.ok_or_else(|| format!("the interval must be a time from 1s to 24h, not {:?}", asked.interval))?;
+    if asked.var_files.len() > MAX_VARIABLE_FILES {
+        return Err(format!("a source has at most {MAX_VARIABLE_FILES} variable files"));
+    }
+    let mut variable_files = Vec::new();
+    for file in &asked.var_files {
+        variable_files.push(Some(inner_path(file)?).filter(|file| !file.is_empty()).ok_or("the name of a variable file is empty")?);
+    }
+    let credentials = Some(asked.credentials.as_str()).filter(|path| !path.is_empty());
+    credentials.map(check_path).transpose().map_err(|problem| format!("the credentials must be the path of a variable: {problem}"))?;
+    if asked.allowed_signers.len() > MAX_SIGNERS {
+        return Err(format!("the allowed signers have more than {MAX_SIGNERS} bytes"));
+    }
+    if !asked.allowed_signers.is_empty() {
+        asked.allowed_signers.parse::<Signers>().map_err(message)?;
+    }
+    Ok(SourceSettings {
+        url: asked.url.as_str().into(),
+        reference,
+        path: inner_path(&asked.path)?,
+        variable_files,
+        interval,
+        credentials: credentials.map(Text::from),
+        allowed_signers: asked.allowed_signers.as_str().into(),
+        corrects_drift: asked.correct_drift,
+        prunes: asked.prune,
+    })
+}
+
+/// A path in the repository, without `.` and empty parts.
+fn inner_path(path: &str) -> Result<Text, String> {
+    let parts: Vec<&str> = path.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
+    if path.len() > MAX_TEXT || path.starts_with('/') || path.contains(char::is_control) || parts.contains(&"..") {
+        return Err(format!("{path:?} is no path in the repository: write it relative to the repository's root, without `..`"));
+    }
+    Ok(parts.join("/").into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_get_defaults_and_bad_ones_are_named() {
+        let base = api::SourceSettings { url: "https://a.example/b".to_owned(), path: "./deploy//live/".to_owned(), ..Default::default() };
+        let settings = parse(&base).unwrap();
+        assert_eq!(
+            (&*settings.path, settings.interval, settings.reference),
+            ("deploy/live", DEFAULT_INTERVAL, GitReference::DefaultBranch)
+        );
+        let text = str::to_owned;
+        for (asked, expected) in [
+            (api::SourceSettings { branch: text("a"), tag: text("b"), ..base.clone() }, "either"),
+            (api::SourceSettings { url: text("file:///srv/b"), ..base.clone() }, "URL is not valid"),
+            (api::SourceSettings { url: text("/srv/b"), ..base.clone() }, "URL is not valid"),
+            (api::SourceSettings { branch: text("-x"), ..base.clone() }, "not a valid name"),
+            (api::SourceSettings { tag: text("v*"), ..base.clone() }, "not a valid name"),
+            (api::SourceSettings { path: text("a/../.."), ..base.clone() }, "no path"),
+            (api::SourceSettings { var_files: vec![text("/etc/a")], ..base.clone() }, "no path"),
+            (api::SourceSettings { interval: text("10ms"), ..base.clone() }, "1s to 24h"),
+            (api::SourceSettings { credentials: text("a b"), ..base.clone() }, "path of a variable"),
+            (api::SourceSettings { allowed_signers: text("# nobody\n"), ..base.clone() }, "allowed signers"),
+        ] {
+            assert!(parse(&asked).unwrap_err().contains(expected), "{asked:?}");
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Describes backups. A principal sees those of the volumes that it may read, and those of the cluster's state with `OperatorRead`.
+
+use std::time::Duration;
+
+use super::VisibleState;
+use pannier_auth::{Capability, Resource};
+use pannier_model::VolumeId;
+use pannier_model::volume_backup::{BackupSubject, Backups};
+use pannier_util::clock::Timestamp;
+use pannier_wire::types::backup::{Backup, BackupResult, BackupRun, BackupStatus, LeftCopy};
+
+/// How long lists name the copy that a restore has left on another node.
+const LEFT_COPY_LISTED: Duration = Duration::from_secs(7 * 24 * 3600);
+
+impl VisibleState {
+    /// The backups of the cluster's state and of the volumes that exist, each with only its newest backup.
+    pub fn backups(&self) -> Vec<BackupStatus> {
+        let shown = self.state.objects::<Backups>().filter(|row| row.is_scheduled || row.awaits_restore);
+        shown.filter_map(|row| self.describe_backups(row, 1)).collect()
+    }
+
+    /// `None` if it has never had a `backup` block or a restore.
+    pub fn backups_of(&self, volume: Option<VolumeId>) -> Option<BackupStatus> {
+        self.describe_backups(self.state.object::<Backups>(&volume.map_or(BackupSubject::Cluster, BackupSubject::Volume))?, usize::MAX)
+    }
+
+    fn describe_backups(&self, row: &Backups, listed: usize) -> Option<BackupStatus> {
+        let (volume_id, namespace, name) = match row.subject {
+            BackupSubject::Cluster => self.allows(Capability::OperatorRead, Resource::Cluster).then(Default::default)?,
+            BackupSubject::Volume(id) => {
+                let volume = self.state.volume(id).filter(|volume| !volume.is_deleted())?;
+                let may_read = self.allows(Capability::HostVolumeRead, Resource::Namespace(&volume.namespace));
+                may_read.then(|| (id.to_string(), volume.namespace.to_string(), volume.name.to_string()))?
+            }
+        };
+        let policy = row.policy.as_deref();
+        let generated = policy.filter(|_| row.has_generated_password).map(|policy| policy.generated_variable().to_string());
+        let left = row.left_copy.as_ref().filter(|left| listed > 1 || Timestamp::now().since(left.left_at) < LEFT_COPY_LISTED);
+        Some(BackupStatus {
+            left_copy: left.and_then(|left| {
+                let node_name = self.state.node(left.node)?.name.to_string();
+                Some(LeftCopy { node_name, path: left.path.to_string(), restore_time: left.left_at.0 })
+            }),
+            volume_id,
+            namespace,
+            name,
+            policy: policy.map(pannier_jobspec::json::backup::to_api),
+            repository: policy.map(|policy| policy.target.location(&row.repository)).unwrap_or_default(),
+            generated_password_variable: generated.unwrap_or_default(),
+            next_time: row.next_backup(Timestamp::now()).map_or(0, |time| time.0),
+            backups: row.snapshots[row.snapshots.len().saturating_sub(listed)..].iter().map(Backup::from).collect(),
+            error: row.failure.as_ref().map(|failure| failure.message.to_string()).unwrap_or_default(),
+            verify_time: row.verification.as_ref().map_or(0, |verification| verification.at.0),
+            damaged: row.verification.as_ref().is_some_and(|verification| verification.is_damaged),
+            paused_for: u64::try_from(row.paused_for.as_nanos()).unwrap_or(u64::MAX),
+            awaits_restore: row.awaits_restore,
+            run: row.run.as_ref().map(|run| BackupRun {
+                start_time: run.started_at.0,
+                restore: run.is_restore(),
+                step: run.progress.step.name().to_owned(),
+                bytes: run.progress.bytes,
+                total_bytes: run.progress.total_bytes,
+            }),
+            last_run: row.last_run.as_ref().map(|run| BackupResult {
+                start_time: run.started_at.0,
+                restore: run.is_restore,
+                backup: run.snapshot.as_ref().map(Backup::from),
+                error: run.error.as_deref().unwrap_or_default().to_owned(),
+            }),
+        })
+    }
+}

@@ -1,0 +1,47 @@
+//! Selects sources, and their jobs.
+
+use super::VisibleState;
+use pannier_auth::{Capability, Resource};
+use pannier_model::JobKey;
+use pannier_model::source::{Source, SourceJob};
+use pannier_wire::types::source as api;
+
+impl VisibleState {
+    /// By name. Their jobs have no diffs.
+    pub fn sources(&self) -> Vec<api::Source> {
+        self.state.objects::<Source>().filter_map(|source| self.describe_source(source, false)).collect()
+    }
+
+    pub fn source(&self, name: &str) -> Option<api::Source> {
+        self.describe_source(self.state.named::<Source>(name)?, true)
+    }
+
+    /// The name of the source that a job belongs to, and the job's status there.
+    pub fn source_of_job(&self, key: &JobKey) -> Option<(&str, &SourceJob)> {
+        let is_visible = self.reads_job(key) && self.allows(Capability::SourceRead, Resource::Namespace(&key.namespace));
+        let mut sources = self.state.objects::<Source>().filter(|source| is_visible && source.namespace == key.namespace);
+        sources.find_map(|source| Some((&*source.name, source.status.jobs.get(&key.id)?)))
+    }
+
+    fn describe_source(&self, source: &Source, with_diffs: bool) -> Option<api::Source> {
+        if !self.allows(Capability::SourceRead, Resource::Namespace(&source.namespace)) {
+            return None;
+        }
+        let mut shown = api::Source::from(source);
+        for (id, job) in &source.status.jobs {
+            let key = JobKey::new(source.namespace.clone(), id.clone());
+            if !self.reads_job(&key) {
+                continue;
+            }
+            let shows_diff = with_diffs && !job.diff.is_empty() && self.allows(Capability::RegisterJob, Resource::Job(&key));
+            shown.jobs.push(api::SourceJob {
+                id: id.to_string(),
+                file: job.file.to_string(),
+                commit: job.commit.to_string(),
+                status: job.state.name().to_owned(),
+                diff: shows_diff.then(|| serde_json::from_str(&job.diff).ok()).flatten(),
+            });
+        }
+        Some(shown)
+    }
+}

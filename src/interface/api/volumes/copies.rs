@@ -1,0 +1,79 @@
+//! Lists, adopts and discards the copies that the nodes have reported.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::ApiError;
+use crate::call::{Call, HandlerResult};
+use pannier_auth::{Capability, Resource, authorize};
+use pannier_model::volume::check_name;
+use pannier_state::requests::ServerError;
+use pannier_state::volume_adoption::{Adoption, CopyRefusal};
+use pannier_state::volume_copies::ListedCopy;
+use pannier_state::{Command, Rejection, State, Table};
+use pannier_util::clock::Timestamp;
+use pannier_wire::types::volume_copy::{AdoptRequest, AdoptResponse};
+
+/// How long an adoption waits for instances to stop. It must end before a forwarded request times out.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+pub async fn list(call: Call) -> HandlerResult {
+    let namespace = call.query.namespace();
+    let view = call.view_of_tables(&[Table::Volumes, Table::NodeCopies]).await?;
+    call.found(&view, &view.state.volume_copies().filter(|copy| namespace.includes(&copy.namespace)).collect::<Vec<_>>())
+}
+
+pub async fn adopt(call: Call) -> HandlerResult {
+    let AdoptRequest { name } = call.json_or_default()?;
+    name.as_deref().map_or(Ok(()), check_name).map_err(ApiError::bad_request)?;
+    let (server, deadline) = (&call.api.server, Instant::now() + STOP_TIMEOUT);
+    loop {
+        let (state, has_time) = (server.store().load(), Instant::now() < deadline);
+        match state.adopt_copy(find(&call, &state)?, name.as_deref().map(Into::into), Timestamp::now()) {
+            Err(CopyRefusal::Stopping) if has_time => {}
+            Err(refusal) => return Err(ApiError::bad_request(refusal.to_string())),
+            Ok(Adoption { volume, renamed, writes }) => {
+                // A block from a node's disk needs the same permission as one from a specification.
+                if let Some(policy) = volume.backup.as_ref().filter(|_| state.volume(volume.id).is_none()) {
+                    call.require(
+                        Capability::VariablesReadByJob,
+                        Resource::Variable { namespace: &volume.namespace, path: &policy.variable },
+                    )?;
+                }
+                match server.submit(Command::WriteObjects { writes }).await {
+                    Err(ServerError::Rejected(Rejection::ObjectConflict { .. })) if has_time => {}
+                    result => {
+                        let (index, after) = (result?, server.store().load());
+                        let volume =
+                            call.visible(Arc::clone(&after)).describe_volume(after.volume(volume.id).map_or(&volume, |stored| stored));
+                        return call.written(index, &AdoptResponse { volume, renamed: renamed.iter().map(ToString::to_string).collect() });
+                    }
+                }
+            }
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+pub async fn discard(call: Call) -> HandlerResult {
+    let state = call.api.server.store().load();
+    let write = state.discard_copy(find(&call, &state)?);
+    let index = call.api.server.submit(write.map_err(|refusal| ApiError::bad_request(refusal.to_string()))?).await?;
+    call.written(index, &serde_json::json!({}))
+}
+
+fn find<'a>(call: &Call, state: &'a Arc<State>) -> Result<ListedCopy<'a>, ApiError> {
+    let is_allowed = |listed: &ListedCopy<'_>| {
+        let namespace = call.visible(Arc::clone(state)).describe_copy(*listed).namespace;
+        call.query.namespace().includes(&namespace)
+            && authorize(&call.principal, Capability::HostVolumeWrite, Resource::Namespace(&namespace))
+    };
+    state
+        .listed_copies()
+        .filter(|listed| listed.id() == call.parameter())
+        .find(is_allowed)
+        .ok_or_else(|| ApiError::not_found("copy not found"))
+}

@@ -1,0 +1,236 @@
+//! `apply`: make the cluster match a directory.
+
+mod report;
+
+use std::io::IsTerminal as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use clap::Args;
+
+use self::report::Report;
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::follow;
+use crate::jobs::jobspec_input;
+use crate::output::{self, is_closed_pipe, note, print, print_json};
+use crate::style::printable;
+use pannier_client::{ApiRequest, Client, ClientError};
+use pannier_gitops::apply::{self, Api, Failure, Method, Plan, Request, Response, Written};
+use pannier_gitops::directory::{self, Options, Shell};
+use pannier_gitops::plan::Action;
+
+/// Apply all job, Compose, volume, namespace, node pool and policy files of a directory
+#[derive(Args)]
+#[command(after_help = "\
+The command shows one plan, writes what differs, and follows the deployments. If a file has an error, nothing is written.
+It deletes nothing. `pannier docs gitops` says how files are recognised.
+
+Exit codes:
+  0    done; with -dry-run: nothing would change
+  1    an error, or a deployment failed; with -dry-run: something would change
+  2    applied, but allocations could not be placed
+  255  with -dry-run: an error
+
+Examples:
+  pannier apply deploy
+  pannier apply -dry-run -var-file prod.vars.hcl deploy
+  pannier apply -dry-run -markdown -source shop deploy
+  pannier apply -start-empty deploy
+  pannier apply -namespace shop -var image=web:2 -detach deploy")]
+pub struct ApplyArgs {
+    /// The directory, which is read with its subdirectories
+    #[arg(value_name = "DIRECTORY")]
+    directory: PathBuf,
+    /// Only show the plan
+    #[arg(long)]
+    dry_run: bool,
+    /// Print the plan as Markdown for a pull request; needs -dry-run
+    #[arg(long, requires = "dry_run", conflicts_with = "json")]
+    markdown: bool,
+    /// Show what this source would prune; by default, the source with this path and one of these jobs
+    #[arg(long, value_name = "NAME", requires = "dry_run")]
+    source: Option<String>,
+    /// Let jobs start on empty volumes in place of volumes with data, which are kept
+    #[arg(long)]
+    start_empty: bool,
+    /// Print the plan and the result as JSON; implies -detach
+    #[arg(long)]
+    json: bool,
+    /// Set an input variable of the jobs that declare it; may be given several times
+    #[arg(long, value_name = "NAME=VALUE")]
+    var: Vec<String>,
+    /// Read input variables from a file; may be given several times
+    #[arg(long, value_name = "FILE")]
+    var_file: Vec<PathBuf>,
+    /// Files may only read what is in this directory; by default the Git repository, or else DIRECTORY
+    #[arg(long, value_name = "DIRECTORY")]
+    root: Option<PathBuf>,
+    /// Return as soon as the jobs are accepted
+    #[arg(long)]
+    detach: bool,
+    /// Also show unchanged objects, defaults, and ids in full
+    #[arg(long)]
+    verbose: bool,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl ApplyArgs {
+    pub async fn run(self) -> Outcome {
+        match Box::pin(self.apply()).await {
+            // A reader that has left must not make unfinished work look like a success.
+            Err(error) if is_closed_pipe(&error) => Ok(Exit::Interrupted),
+            Err(error) if self.dry_run => {
+                output::report(&error);
+                Ok(Exit::PlanError)
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn apply(&self) -> Outcome {
+        let session = self.connection.open()?;
+        let directory = directory::read(&self.options(&session.client)?);
+        let api = ClientApi(&session.client);
+        let mut plan = match apply::plan(&api, &directory, self.dry_run, self.source.clone()).await {
+            Ok(plan) => plan,
+            // The errors of the files need no agent.
+            Err(_) if directory.has_errors() => Plan { problems: directory.problems.clone(), ..Plan::default() },
+            Err(Failure { status: Some(404), .. }) => bail!("the servers run an earlier release, which has no `apply`: upgrade them"),
+            Err(failure) => return Err(failure.into()),
+        };
+        if !self.start_empty {
+            plan.refuse_empty_volumes("if the job is meant to start without that data, add -start-empty");
+        }
+        // The command itself prunes nothing.
+        if !self.dry_run {
+            plan.removed.clear();
+        }
+        let report = Report { directory: &directory, plan: &plan, verbose: self.verbose };
+        let mut written = Vec::new();
+        let mut result = self.show(&report, &session);
+        if result.is_ok() && !self.dry_run {
+            result = self.write(&api, &report, &mut written).await;
+        }
+        if self.json {
+            print_json(&report.json(&written, result.as_ref().err()))?;
+        }
+        result?;
+        if self.dry_run {
+            return Ok(if plan.changes().next().is_some() || report.prunes() > 0 { Exit::Changes } else { Exit::Ok });
+        }
+        if self.detach || self.json { Ok(Exit::Ok) } else { self.follow(&session, &plan, &written).await }
+    }
+
+    fn options(&self, client: &Client) -> anyhow::Result<Options> {
+        let real = |path: &Path| path.canonicalize().with_context(|| format!("cannot read {:?}", path.display()));
+        let directory = real(&self.directory)?;
+        ensure!(directory.is_dir(), "{:?} is not a directory; `pannier job run` takes a single file", self.directory.display());
+        let root = match &self.root {
+            Some(root) => real(root)?,
+            None => directory.ancestors().find(|ancestor| ancestor.join(".git").exists()).unwrap_or(&directory).to_owned(),
+        };
+        let path = directory.strip_prefix(&root).map_err(|_| anyhow!("-root must name a directory that contains the other"))?.to_owned();
+        let environment = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+        let environment: std::collections::BTreeMap<String, String> = environment.collect();
+        let (variables, flags) = jobspec_input::variables_of(&self.var, environment.clone().into_iter())?;
+        Ok(Options {
+            root,
+            path,
+            namespace: client.namespace().filter(|name| *name != "*").unwrap_or_default().to_owned(),
+            variable_files: self.var_file.iter().map(std::path::absolute).collect::<Result<_, _>>()?,
+            shell: Some(Shell { environment, variables, flags }),
+            ..Options::default()
+        })
+    }
+
+    /// Prints the problems and the plan. Fails if the plan must not be applied.
+    fn show(&self, report: &Report<'_>, session: &Session) -> anyhow::Result<()> {
+        for skipped in &report.directory.skipped {
+            note(&printable(&format!("Skipped {}: {}", skipped.file, skipped.reason)));
+        }
+        let colour = std::io::stderr().is_terminal();
+        report.plan.problems.iter().for_each(|problem| note(&problem.render(colour)));
+        if self.markdown {
+            print(&report.markdown())?;
+        } else if report.plan.has_errors() {
+            report.removed().for_each(|line| note(&line));
+        }
+        ensure!(!report.plan.has_errors(), "{}, so nothing was applied", report.error_count());
+        ensure!(!report.plan.steps.is_empty(), "{:?} has no file that describes an object", self.directory.display());
+        if !self.markdown && !self.json {
+            print(&report.text(session.style))?;
+        }
+        Ok(())
+    }
+
+    /// `written` gets the result of each change, in the order of the plan.
+    async fn write(&self, api: &dyn Api, report: &Report<'_>, written: &mut Vec<Written>) -> anyhow::Result<()> {
+        let total = report.plan.changes().count();
+        for step in report.plan.changes() {
+            let done = written.len();
+            let result = apply::write(api, report.directory, step).await.map_err(|failure| {
+                let rest = format!("{done} of {total} changes were applied; run the command again for the others");
+                anyhow!("{}: {} could not be written: {}\n{rest}", step.file, step.subject(), failure.message.trim())
+            })?;
+            if !self.json {
+                let verb = if step.action == Action::Create { "Created" } else { "Updated" };
+                let is_shown = self.detach && !result.evaluation.is_empty();
+                let evaluation = if is_shown { format!(", evaluation {}", result.evaluation) } else { String::new() };
+                // A closed output must not stop the writes halfway.
+                let _ = print(&format!("{verb} {}{evaluation}", step.subject()));
+            }
+            written.push(result);
+        }
+        Ok(())
+    }
+
+    /// The deployments run at the same time, and are shown one after the other.
+    async fn follow(&self, session: &Session, plan: &Plan, written: &[Written]) -> Outcome {
+        let mut worst = Exit::Ok;
+        let mut failed = Vec::new();
+        for (step, written) in plan.changes().zip(written).filter(|(_, written)| !written.evaluation.is_empty()) {
+            print(&format!("\n{}", session.style.bold(&format!("Following {}", step.subject()))))?;
+            let session = Session { client: session.client.in_namespace(&step.namespace), style: session.style };
+            let exit = Box::pin(follow::evaluation(&session, &written.evaluation, self.verbose)).await?;
+            if exit != Exit::Ok {
+                failed.push(step.subject());
+                worst = if worst == Exit::DeploymentFailed { worst } else { exit };
+            }
+        }
+        if !failed.is_empty() {
+            note(&format!("\nApplied, but not deployed: {}", failed.join(", ")));
+        }
+        Ok(worst)
+    }
+}
+
+struct ClientApi<'a>(&'a Client);
+
+impl Api for ClientApi<'_> {
+    fn send(&self, Request { method, target, body }: Request) -> Response<'_> {
+        let method = match method {
+            Method::Get => hyper::Method::GET,
+            Method::Put => hyper::Method::PUT,
+            Method::Delete => hyper::Method::DELETE,
+        };
+        Box::pin(async move {
+            let mut response = self.0.open(ApiRequest::raw(method, target).bytes(body)).await.map_err(failure)?;
+            let mut bytes = Vec::new();
+            while let Some(part) = response.next().await.map_err(failure)? {
+                bytes.extend_from_slice(&part);
+            }
+            Ok(bytes)
+        })
+    }
+}
+
+fn failure(error: ClientError) -> Failure {
+    let status = match error {
+        ClientError::Status { code, .. } => Some(code),
+        ClientError::Denied { .. } | ClientError::InvalidToken { .. } => Some(403),
+        _ => None,
+    };
+    Failure { status, message: error.to_string() }
+}

@@ -1,0 +1,108 @@
+//! A project as the cluster has it: its jobs and their allocations.
+
+use anyhow::bail;
+use serde_json::Value;
+
+use pannier_client::{Client, ClientError};
+use pannier_compose::Project;
+use pannier_wire::types::allocation::AllocationListStub;
+use pannier_wire::types::job_fields::JobDocument;
+use pannier_wire::types::status::{ClientStatus, DesiredStatus};
+
+pub struct DeployedProject {
+    pub name: String,
+    /// Stopped ones included.
+    pub jobs: Vec<JobDocument>,
+}
+
+impl DeployedProject {
+    /// Without a job of the project, `jobs` is empty.
+    ///
+    /// # Errors
+    /// When another job has the project's name.
+    pub async fn find(client: &Client, name: &str) -> anyhow::Result<Self> {
+        let mut jobs = Vec::new();
+        for id in Project::job_ids(name) {
+            match job(client, &id).await {
+                Ok(Some(job)) if job.json()["Meta"][Project::META_KEY] == name => jobs.push(job),
+                Ok(Some(_)) if id == name => return Err(foreign(&id)),
+                Ok(_) => {}
+                // Few projects have the job for global services, so a token may be for the main one alone.
+                Err(error) if id != name && error.is_denied() => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(Self { name: name.to_owned(), jobs })
+    }
+
+    /// Like [`Self::find`], for a project that must exist and have these services.
+    pub async fn require(client: &Client, name: &str, services: &[String]) -> anyhow::Result<Self> {
+        let project = Self::find(client, name).await?;
+        if project.jobs.is_empty() {
+            bail!("the cluster has no project {name:?}; `pannier compose up` starts it");
+        }
+        let known: Vec<&str> = project.jobs.iter().flat_map(|job| &job.task_groups).map(|group| group.name.as_str()).collect();
+        if let Some(unknown) = services.iter().find(|service| !known.contains(&service.as_str())) {
+            bail!("project {name:?} has no service {unknown:?}, only {}", known.join(", "));
+        }
+        Ok(project)
+    }
+
+    pub fn job(&self, id: &str) -> Option<&JobDocument> {
+        self.jobs.iter().find(|job| job.id == id)
+    }
+
+    /// The containers of `services`, or of all services if none is named: see [`containers`].
+    pub async fn containers(&self, client: &Client, services: &[String]) -> Result<Vec<AllocationListStub>, ClientError> {
+        let mut all = Vec::new();
+        for job in &self.jobs {
+            let mut rows = client.job_allocations(&job.id, false).await?;
+            rows.retain(|row| job.task_groups.iter().any(|group| group.name == row.task_group));
+            rows.retain(|row| services.is_empty() || services.contains(&row.task_group));
+            all.extend(containers(&rows));
+        }
+        Ok(all)
+    }
+}
+
+pub fn foreign(id: &str) -> anyhow::Error {
+    anyhow::anyhow!("job {id:?} was not made from this Compose project, so it is left alone; choose another name with `-p NAME`")
+}
+
+pub async fn job(client: &Client, id: &str) -> Result<Option<JobDocument>, ClientError> {
+    match client.job(id).await {
+        Err(error) if error.is_not_found() => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// The allocations that have not ended, and the newest one of each service without such. Ordered by name.
+fn containers(rows: &[AllocationListStub]) -> Vec<AllocationListStub> {
+    let is_shown = |row: &&AllocationListStub| {
+        let is_preferred = |other: &AllocationListStub| !other.client_status.is_terminal() || other.create_index > row.create_index;
+        !row.client_status.is_terminal() || !rows.iter().any(|other| other.task_group == row.task_group && is_preferred(other))
+    };
+    let mut shown: Vec<_> = rows.iter().filter(is_shown).cloned().collect();
+    shown.sort_by(|a, b| (&a.task_group, number(a), &a.node_name).cmp(&(&b.task_group, number(b), &b.node_name)));
+    shown
+}
+
+pub fn is_running(row: &AllocationListStub) -> bool {
+    row.client_status == ClientStatus::Running && row.desired_status == DesiredStatus::Run
+}
+
+/// Compose numbers the containers of a service from 1.
+pub fn number(row: &AllocationListStub) -> u32 {
+    let index = row.name.rsplit_once('[').and_then(|(_, index)| index.trim_end_matches(']').parse::<u32>().ok());
+    index.unwrap_or(0).saturating_add(1)
+}
+
+/// Such as `web-1`.
+pub fn container_name(row: &AllocationListStub) -> String {
+    format!("{}-{}", row.task_group, number(row))
+}
+
+/// The elements of a list in a job's JSON.
+pub fn items<'a>(object: &'a Value, field: &str) -> &'a [Value] {
+    object[field].as_array().map_or(&[], Vec::as_slice)
+}

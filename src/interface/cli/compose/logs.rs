@@ -1,0 +1,130 @@
+//! `compose logs`: the output of a project's containers.
+
+use clap::Args;
+use futures_util::future::try_join_all;
+
+use super::ProjectFlags;
+use super::deployed::{DeployedProject, container_name};
+use super::service_state::task;
+use crate::allocations::merged::{self, Selection};
+use crate::allocations::tail::From;
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::{note, print_bytes};
+use crate::resolve::JobTarget;
+use crate::style::{Paint, printable};
+use pannier_client::{Client, ClientError, LogRequest};
+use pannier_wire::log_lines::{LogLine, LogLines};
+use pannier_wire::types::allocation::AllocationListStub;
+
+const STREAMS: [&str; 2] = ["stdout", "stderr"];
+
+/// Print the output of a project's containers
+#[derive(Args)]
+#[command(mut_arg("file", |file| file.short(None)), after_help = "\
+Examples:
+  pannier compose logs
+  pannier compose -p shop logs -f --tail 20 web")]
+pub struct LogsArgs {
+    /// Only these services
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+    /// Keep printing new lines, also those of containers that start later
+    #[arg(short = 'f', long)]
+    follow: bool,
+    /// Begin this number of lines before the end
+    #[arg(short = 'n', long, value_name = "LINES", default_value = "all", value_parser = parse_tail)]
+    tail: From,
+    #[command(flatten)]
+    project: ProjectFlags,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+fn parse_tail(text: &str) -> Result<From, String> {
+    match text {
+        "all" => Ok(From::Start),
+        _ => text.parse().map(From::LastLines).map_err(|_| "expected a number or `all`".to_owned()),
+    }
+}
+
+impl LogsArgs {
+    pub async fn run(self) -> Outcome {
+        let (name, _) = self.project.name()?;
+        let session = self.connection.open()?;
+        let project = DeployedProject::require(&session.client, &name, &self.services).await?;
+        if self.follow {
+            follow(&session, &project, &self.services, self.tail).await?;
+        } else {
+            print_sorted(&session, &project.containers(&session.client, &self.services).await?, self.tail).await?;
+        }
+        Ok(Exit::Ok)
+    }
+}
+
+/// Prints the output of `services`, or of all, until the project is stopped.
+pub async fn follow(session: &Session, project: &DeployedProject, services: &[String], from: From) -> anyhow::Result<()> {
+    let (ended, live): (Vec<_>, Vec<_>) =
+        project.containers(&session.client, services).await?.into_iter().partition(|row| row.client_status.is_terminal());
+    if !live.is_empty() {
+        // `merged` leaves out what has ended while anything runs.
+        print_sorted(session, &ended, from).await?;
+    }
+    let mut sources = Vec::new();
+    for job in &project.jobs {
+        let named = job.task_groups.iter().filter(|group| services.contains(&group.name)).map(|group| Some(group.name.clone()));
+        for task in named.chain(services.is_empty().then_some(None)) {
+            let selection = Selection { group: None, task, streams: STREAMS.to_vec(), from, prefix: Some(container_name) };
+            sources.push((JobTarget { client: session.client.clone(), id: job.id.clone() }, selection));
+        }
+    }
+    let following: Vec<_> = sources.iter().map(|(target, selection)| merged::follow(target, session.style, selection)).collect();
+    try_join_all(following).await.map(drop)
+}
+
+async fn print_sorted(session: &Session, rows: &[AllocationListStub], from: From) -> anyhow::Result<()> {
+    let mut lines = Vec::new();
+    for row in rows {
+        let name = container_name(row);
+        let prefix = session.style.paint(Paint::Name(merged::colour(row)), &format!("{name} |"));
+        match read(&session.client, row, from).await {
+            Ok(own) => lines.extend(own.into_iter().map(|line| LogLine { text: format!("{prefix} {}\n", line.text), ..line })),
+            Err(error) => note(&format!("{name}: {error}")),
+        }
+    }
+    sort(&mut lines);
+    Ok(print_bytes(lines.into_iter().map(|line| line.text).collect::<String>().as_bytes())?)
+}
+
+/// The end of a container's output, as a paragraph of an error. Empty if there is none.
+pub async fn last_lines(client: &Client, row: &AllocationListStub, count: usize) -> String {
+    let lines = read(client, row, From::LastLines(count)).await.unwrap_or_default();
+    let text: String = lines.iter().map(|line| format!("\n  {}", printable(&line.text))).collect();
+    if text.is_empty() { text } else { format!("\n\nIts last output:{text}") }
+}
+
+/// Both streams of a container, ordered by time.
+async fn read(client: &Client, row: &AllocationListStub, from: From) -> Result<Vec<LogLine>, ClientError> {
+    let mut all = Vec::new();
+    let has_run = task(row).is_some_and(|task| task.started_at.is_some());
+    for stream in STREAMS.into_iter().filter(|_| has_run) {
+        let request =
+            LogRequest { task: row.task_group.clone(), stream, follow: false, bytes_from_end: from.bytes_from_end(), times: true };
+        let mut frames = client.logs(&row.id, &request).await?;
+        let mut lines = LogLines::default();
+        while let Some(frame) = frames.next().await? {
+            all.extend(lines.push(&frame));
+        }
+        all.extend(lines.rest());
+    }
+    sort(&mut all);
+    if let From::LastLines(count) = from {
+        all.drain(..all.len().saturating_sub(count));
+    }
+    Ok(all)
+}
+
+/// A stable sort keeps the order of lines within a stream.
+fn sort(lines: &mut [LogLine]) {
+    lines.sort_by_key(|line| line.at);
+}

@@ -1,0 +1,259 @@
+//! Follows submitted jobs, and prints each change of a service until all have reached the goal or one has failed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::deployed::{container_name, is_running, items};
+use super::logs;
+use super::service_state::{Health, State, task};
+use crate::connection::Session;
+use crate::jobs::failures;
+use crate::output::note;
+use crate::progress::{evaluation_ended, is_unplaced};
+use crate::style::{Paint, printable};
+use crate::wait::retry;
+use pannier_client::{Client, ClientError};
+use pannier_wire::types::allocation::AllocationListStub;
+use pannier_wire::types::deployment::Deployment;
+use pannier_wire::types::job_fields::JobDocument;
+use pannier_wire::types::status::{ClientStatus, DeploymentStatus, DesiredStatus, JobType, StepState};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A place may become free at any moment, as when another job is stopping.
+const PLACEMENT_PATIENCE: Duration = Duration::from_secs(3);
+
+/// A service that is awaited has failed when it has restarted this often.
+const MAX_RESTARTS: u64 = 3;
+
+/// The number of log lines in an error.
+const LAST_LINES: usize = 15;
+
+#[derive(Clone, Copy)]
+pub struct Goal {
+    /// Whether all services must be healthy. Otherwise they must have started.
+    pub needs_health: bool,
+    pub timeout: Option<Duration>,
+}
+
+impl Goal {
+    pub const STARTED: Self = Self { needs_health: false, timeout: None };
+}
+
+pub struct SubmittedJob {
+    pub job: JobDocument,
+    pub evaluation: String,
+}
+
+/// Why a service has no container of the submitted version.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Absence {
+    /// The scheduler has not seen the version yet, or the cluster has left it. Nothing is printed.
+    Undecided,
+    Waiting,
+    /// A container of an earlier version runs.
+    Outdated,
+    /// A step that has succeeded earlier.
+    HasRun,
+}
+
+/// One container, or a service that lacks containers.
+struct Entry {
+    name: String,
+    service: String,
+    container: Option<(AllocationListStub, State)>,
+    absence: Option<Absence>,
+    /// The services that it depends on.
+    dependencies: Vec<String>,
+    /// Whether a running deployment still waits for its health.
+    is_unconfirmed: bool,
+}
+
+impl Entry {
+    fn has_run_before(&self) -> bool {
+        self.absence == Some(Absence::HasRun)
+    }
+
+    fn has_started(&self) -> bool {
+        self.has_run_before()
+            || self
+                .container
+                .as_ref()
+                .is_some_and(|(_, state)| matches!(state, State::Running(_) | State::Restarting(_) | State::Exited(_)))
+    }
+
+    fn is_healthy(&self) -> bool {
+        let is_well = |state: &State| matches!(state, State::Running(Health::Unchecked | Health::Healthy) | State::Exited(_));
+        self.has_run_before() || (!self.is_unconfirmed && self.container.as_ref().is_some_and(|(_, state)| is_well(state)))
+    }
+
+    fn text(&self) -> String {
+        let waiting = if self.absence == Some(Absence::Outdated) { "running, not updated yet" } else { "waiting" };
+        match &self.container {
+            Some((_, state)) => state.to_string(),
+            None if self.has_run_before() => "has run before".to_owned(),
+            None if self.dependencies.is_empty() => waiting.to_owned(),
+            None => format!("{waiting} (depends on {})", self.dependencies.join(", ")),
+        }
+    }
+
+    /// `is_awaited`: whether `up` cannot end before this container is healthy.
+    fn failure(&self, is_awaited: bool) -> Option<String> {
+        let (row, state) = self.container.as_ref()?;
+        let restarts = task(row).map_or(0, |task| task.restarts);
+        match state {
+            State::Failed(reason) => Some(format!("has failed: {reason}")),
+            // The first attempt can fail for a port that its predecessor is giving up.
+            State::CannotStart(reason) if restarts > 1 => Some(format!("cannot start: {reason}")),
+            State::Restarting(reason) if is_awaited && restarts >= MAX_RESTARTS => Some(format!("ends again and again: {reason}")),
+            State::Running(Health::Unhealthy(output)) if is_awaited && output.is_empty() => Some("is unhealthy".to_owned()),
+            State::Running(Health::Unhealthy(output)) if is_awaited => Some(format!("is unhealthy; its check says: {output}")),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Default)]
+struct Snapshot {
+    entries: Vec<Entry>,
+    /// It has failed or was cancelled.
+    ended_deployment: Option<Deployment>,
+    /// Why services have no place.
+    unplaced: Option<String>,
+}
+
+/// Returns why the goal is not reached, if so.
+///
+/// # Errors
+/// When the agent cannot be asked.
+pub async fn follow(session: &Session, jobs: &[SubmittedJob], goal: Goal) -> anyhow::Result<Option<String>> {
+    let began = Instant::now();
+    let mut placed_at = began;
+    let mut shown: BTreeMap<String, String> = BTreeMap::new();
+    loop {
+        let Snapshot { entries, ended_deployment, unplaced } = retry(|| snapshot(&session.client, jobs)).await?;
+        let is_ready = |entry: &Entry| if goal.needs_health { entry.is_healthy() } else { entry.has_started() };
+        let width = entries.iter().map(|entry| entry.name.len()).max().unwrap_or(0);
+        for entry in entries.iter().filter(|entry| entry.absence != Some(Absence::Undecided)) {
+            let text = printable(&entry.text());
+            let key = entry.container.as_ref().map_or(&entry.name, |(row, _)| &row.id);
+            if shown.insert(key.clone(), text.clone()).as_ref() != Some(&text) {
+                let text = session.style.paint(if entry.is_healthy() { Paint::Good } else { Paint::Waiting }, &text);
+                note(&format!("{:>6.1}s  {:width$}  {text}", began.elapsed().as_secs_f64(), entry.name));
+            }
+        }
+        // A service may crash until the others run, so its health counts only then, or if another one waits for it.
+        let have_all_started = entries.iter().all(Entry::has_started);
+        for entry in &entries {
+            let is_dependency = entries
+                .iter()
+                .any(|other| other.container.is_none() && !other.has_run_before() && other.dependencies.contains(&entry.service));
+            let is_awaited = is_dependency || (goal.needs_health && have_all_started);
+            if let Some(((row, _), failure)) = entry.container.as_ref().zip(entry.failure(is_awaited)) {
+                let lines = logs::last_lines(&session.client, row, LAST_LINES).await;
+                return Ok(Some(format!("service {:?} {}{lines}", entry.service, printable(&failure))));
+            }
+        }
+        if let Some(Deployment { job_id, status, status_description, .. }) = ended_deployment {
+            let text = format!("the deployment has ended: {status_description}; `pannier job status {job_id}` says more");
+            // Someone else has changed or stopped the job, and that must not be undone.
+            anyhow::ensure!(status == DeploymentStatus::Failed, text);
+            return Ok(Some(text));
+        }
+        let open: Vec<String> =
+            entries.iter().filter(|entry| !is_ready(entry)).map(|entry| format!("{} is {}", entry.name, entry.text())).collect();
+        if open.is_empty() {
+            return Ok(None);
+        }
+        if let Some(timeout) = goal.timeout.filter(|timeout| began.elapsed() >= *timeout) {
+            return Ok(Some(format!("the project is not ready after {} s: {}", timeout.as_secs(), printable(&open.join(", ")))));
+        }
+        match unplaced {
+            Some(reasons) if placed_at.elapsed() >= PLACEMENT_PATIENCE => {
+                return Ok(Some(format!("no node can run the project\n{reasons}")));
+            }
+            Some(_) => {}
+            None => placed_at = Instant::now(),
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn snapshot(client: &Client, jobs: &[SubmittedJob]) -> Result<Snapshot, ClientError> {
+    let mut snapshot = Snapshot::default();
+    for SubmittedJob { job, evaluation } in jobs {
+        let is_evaluated = match client.evaluation(evaluation).await {
+            Err(error) if error.is_not_found() => true,
+            other => evaluation_ended(&other?),
+        };
+        let steps = client.job_summary(&job.id).await?.steps;
+        let deployment = client.job_deployments(&job.id, false).await?.into_iter().find(|deployment| deployment.job_version == job.version);
+        let is_deploying = !is_evaluated || deployment.as_ref().is_some_and(|deployment| deployment.status != DeploymentStatus::Successful);
+        if let Some(ended) = deployment.filter(|row| matches!(row.status, DeploymentStatus::Failed | DeploymentStatus::Cancelled)) {
+            snapshot.ended_deployment = Some(ended);
+        }
+        let mut rows = client.job_allocations(&job.id, false).await?;
+        let is_superseded = snapshot.ended_deployment.is_some() || rows.iter().any(|row| row.job_version > job.version);
+        let outdated: Vec<String> =
+            rows.iter().filter(|row| row.job_version < job.version && is_running(row)).map(|row| row.task_group.clone()).collect();
+        rows.retain(|row| row.job_version == job.version && row.next_allocation.is_empty());
+        rows.retain(|row| {
+            row.desired_status == DesiredStatus::Run || (row.client_status == ClientStatus::Failed && snapshot.ended_deployment.is_some())
+        });
+        rows.sort_by(|a, b| a.name.cmp(&b.name));
+        let before = snapshot.entries.len();
+        for group in items(job.json(), "TaskGroups") {
+            let service = group["Name"].as_str().unwrap_or_default();
+            let is_step = group["RunOnce"] == true;
+            let entry = |name: String, container, absence, is_unconfirmed| Entry {
+                name,
+                service: service.to_owned(),
+                container,
+                absence,
+                dependencies: dependencies(group),
+                is_unconfirmed,
+            };
+            let mut found = 0;
+            for row in rows.iter().filter(|row| row.task_group == service) {
+                let is_confirmed = row.deployment_status.as_ref().is_some_and(|status| status.healthy == Some(true));
+                let container = (row.clone(), State::fetch(client, row).await);
+                snapshot.entries.push(entry(container_name(row), Some(container), None, is_deploying && !is_step && !is_confirmed));
+                found += 1;
+            }
+            let wanted = if job.r#type == JobType::System { 1 } else { group["Count"].as_u64().unwrap_or(1) };
+            let absence = if !is_evaluated || is_superseded {
+                Absence::Undecided
+            } else if is_step && steps.iter().any(|step| step.group == service && step.state == StepState::Succeeded) {
+                Absence::HasRun
+            } else if outdated.iter().any(|group| group == service) {
+                Absence::Outdated
+            } else {
+                Absence::Waiting
+            };
+            // The allocation of a finished step may have been collected.
+            if found < wanted && (is_deploying || !is_step || absence == Absence::HasRun) {
+                snapshot.entries.push(entry(service.to_owned(), None, Some(absence), false));
+            }
+        }
+        if is_evaluated && snapshot.entries[before..].iter().any(|entry| entry.container.is_none() && !entry.has_run_before()) {
+            snapshot.unplaced = snapshot.unplaced.or(unplaced(client, &job.id).await?);
+        }
+    }
+    Ok(snapshot)
+}
+
+fn dependencies(group: &Value) -> Vec<String> {
+    items(group, "DependsOn").iter().filter_map(|dependency| dependency["Name"].as_str()).map(str::to_owned).collect()
+}
+
+async fn unplaced(client: &Client, id: &str) -> Result<Option<String>, ClientError> {
+    if !client.job_summary(id).await?.condition.unwrap_or_default().problems.iter().any(is_unplaced) {
+        return Ok(None);
+    }
+    let evaluations = client.job_evaluations(id).await?;
+    let newest = evaluations.iter().filter(|row| !row.failed_tg_allocs.is_empty()).max_by_key(|row| row.modify_index);
+    Ok(newest.map(|evaluation| failures::render(&evaluation.failed_tg_allocs)))
+}

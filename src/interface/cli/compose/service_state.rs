@@ -1,0 +1,139 @@
+//! The state of a container in Compose's terms, from its allocation and its checks.
+
+use std::fmt;
+
+use pannier_client::Client;
+use pannier_model::event_kind;
+use pannier_wire::types::allocation::AllocationListStub;
+use pannier_wire::types::check::CheckResult;
+use pannier_wire::types::status::{CheckMode, CheckStatus, ClientStatus, TaskRunState};
+use pannier_wire::types::task::TaskState;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum State {
+    /// With what the node is doing, such as pulling the image.
+    Starting(String),
+    Running(Health),
+    /// With the reason.
+    Restarting(String),
+    /// The node could not start it, and tries again.
+    CannotStart(String),
+    /// It has ended without an error, or was stopped. With its exit code, if that is known.
+    Exited(String),
+    Failed(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Health {
+    Unchecked,
+    Starting,
+    Healthy,
+    /// With the output of the check.
+    Unhealthy(String),
+}
+
+impl State {
+    /// Asks the node for the checks of a running container. Without an answer, its health is not known yet.
+    pub async fn fetch(client: &Client, row: &AllocationListStub) -> Self {
+        match Self::of(row) {
+            Self::Running(_) => {
+                let checks = tokio::time::timeout(std::time::Duration::from_secs(2), client.allocation_checks(&row.id)).await;
+                Self::Running(checks.ok().and_then(Result::ok).map_or(Health::Starting, |checks| Health::of(checks.into_values())))
+            }
+            other => other,
+        }
+    }
+
+    fn of(row: &AllocationListStub) -> Self {
+        let Some(task) = task(row) else { return Self::Starting(String::new()) };
+        let problem = task.events.iter().rfind(|event| !event_kind::is_routine(&event.r#type) && event.r#type != event_kind::CHECK);
+        let reason = problem.map_or_else(|| row.client_description.clone(), |event| event.display_message.clone());
+        match (&row.client_status, &task.state) {
+            (ClientStatus::Complete, _) => {
+                let end = task.events.iter().rfind(|event| event.r#type == event_kind::TERMINATED);
+                Self::Exited(end.map(|event| event.exit_code.to_string()).unwrap_or_default())
+            }
+            (ClientStatus::Failed, _) => Self::Failed(reason),
+            (ClientStatus::Lost | ClientStatus::Unknown, _) => Self::Failed(format!("its node {} does not answer", row.node_name)),
+            (_, TaskRunState::Running) => Self::Running(Health::Unchecked),
+            _ if task.restarts == 0 => {
+                let doing = task.events.last().filter(|event| !event_kind::is_preparation(&event.r#type));
+                Self::Starting(doing.map(|event| event.display_message.clone()).unwrap_or_default())
+            }
+            _ if problem.is_none_or(|event| event.r#type == event_kind::TERMINATED) => Self::Restarting(reason),
+            _ => Self::CannotStart(reason),
+        }
+    }
+
+    /// The word of `docker compose ps`.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Starting(_) => "starting",
+            Self::Running(_) => "running",
+            Self::Restarting(_) | Self::CannotStart(_) => "restarting",
+            Self::Exited(_) | Self::Failed(_) => "exited",
+        }
+    }
+
+    pub fn health(&self) -> &'static str {
+        match self {
+            Self::Running(Health::Starting) => "starting",
+            Self::Running(Health::Healthy) => "healthy",
+            Self::Running(Health::Unhealthy(_)) => "unhealthy",
+            _ => "",
+        }
+    }
+}
+
+impl fmt::Display for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let detail = match self {
+            Self::Starting(text) | Self::Restarting(text) | Self::CannotStart(text) | Self::Exited(text) | Self::Failed(text) => {
+                text.as_str()
+            }
+            Self::Running(Health::Starting) => "health: starting",
+            Self::Running(_) => self.health(),
+        };
+        if detail.is_empty() { f.write_str(self.name()) } else { write!(f, "{} ({detail})", self.name()) }
+    }
+}
+
+impl Health {
+    fn of(checks: impl Iterator<Item = CheckResult>) -> Self {
+        let checks: Vec<CheckResult> = checks.collect();
+        let failed = checks.iter().find(|check| check.status == CheckStatus::Failure);
+        match failed {
+            // The image's own check probes early, so that its first failures say nothing.
+            Some(check) if check.mode != CheckMode::Readiness => Self::Unhealthy(check.output.trim().to_owned()),
+            _ if checks.is_empty() => Self::Unchecked,
+            _ if checks.iter().all(|check| check.status == CheckStatus::Success) => Self::Healthy,
+            _ => Self::Starting,
+        }
+    }
+}
+
+/// A service's task has the name of its group.
+pub fn task(row: &AllocationListStub) -> Option<&TaskState> {
+    row.task_states.get(&row.task_group)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_crash_differs_from_a_start_that_fails() {
+        let state = |status: &str, restarts: u32, kind: &str| {
+            let task = json!({"State": "pending", "Restarts": restarts, "Events": [{"Type": kind, "DisplayMessage": "why"}]});
+            State::of(&serde_json::from_value(json!({"TaskGroup": "db", "ClientStatus": status, "TaskStates": {"db": task}})).unwrap())
+        };
+        assert_eq!(state("pending", 0, "Received").to_string(), "starting");
+        assert_eq!(state("pending", 0, "Driver").to_string(), "starting (why)");
+        assert_eq!(state("pending", 1, "Terminated"), State::Restarting("why".to_owned()));
+        assert_eq!(state("pending", 1, "Driver Failure"), State::CannotStart("why".to_owned()));
+        assert_eq!(state("complete", 0, "Terminated").to_string(), "exited (0)");
+        assert_eq!(state("failed", 0, "Terminated").to_string(), "exited (why)");
+    }
+}

@@ -1,0 +1,101 @@
+//! Stores the variables with a project's passwords. `project_variables` explains how a changed one replaces its service.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, bail};
+use serde_json::Value;
+
+use super::deployed::items;
+use crate::output::note;
+use pannier_client::{Client, VariableChanged};
+use pannier_gitops::project_variables;
+use pannier_model::workflow::VARIABLE_INDEX_KEY;
+use pannier_wire::types::variable::Variable;
+
+type Items = BTreeMap<String, String>;
+
+/// The variables that one command has stored.
+#[derive(Default)]
+pub struct StoredVariables {
+    /// Modify indexes by path.
+    indexes: BTreeMap<String, u64>,
+    /// The former content of the changed ones.
+    replaced: Vec<(String, Items)>,
+    created: Vec<String>,
+}
+
+impl StoredVariables {
+    /// Writes the variables that differ from the cluster's.
+    ///
+    /// # Errors
+    /// When one cannot be read or written. [`Self::undo`] then restores the others.
+    pub async fn store(&mut self, client: &Client, variables: &[pannier_compose::Variable]) -> anyhow::Result<()> {
+        for pannier_compose::Variable { path, items } in variables {
+            let former = match client.variable(path).await {
+                Err(error) if error.is_not_found() => None,
+                other => Some(other.with_context(|| format!("cannot read the variable {path}"))?),
+            };
+            let index = former.as_ref().map_or(0, |former| former.modify_index);
+            let former = former.map(|former| former.items.unwrap_or_default());
+            if former.as_ref() == Some(items) {
+                self.indexes.insert(path.clone(), index);
+                continue;
+            }
+            self.write(client, path, items.clone(), index).await?;
+            match former {
+                Some(former) => self.replaced.push((path.clone(), former)),
+                None => self.created.push(path.clone()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::store`], but writes nothing. A variable that would change gets the index 0, so that a plan replaces its service.
+    pub async fn preview(&mut self, client: &Client, variables: &[pannier_compose::Variable]) -> anyhow::Result<()> {
+        for pannier_compose::Variable { path, items } in variables {
+            let index = match client.variable(path).await {
+                Ok(stored) if stored.items.as_ref() == Some(items) => stored.modify_index,
+                Err(error) if !error.is_not_found() => return Err(error).context(format!("cannot read the variable {path}")),
+                _ => 0,
+            };
+            self.indexes.insert(path.clone(), index);
+        }
+        Ok(())
+    }
+
+    /// Restores what [`Self::store`] has changed.
+    pub async fn undo(&mut self, client: &Client) -> anyhow::Result<()> {
+        for (path, former) in std::mem::take(&mut self.replaced) {
+            let index = self.indexes.get(&path).copied().unwrap_or_default();
+            self.write(client, &path, former, index).await?;
+        }
+        for path in std::mem::take(&mut self.created) {
+            match client.delete_variable(&path, self.indexes.remove(&path)).await {
+                // The former version does not read it, so the rollback goes on.
+                Err(error) if error.is_denied() => note(&format!("The new variable {path} stays, because this token may not delete it.")),
+                other => drop(other?),
+            }
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, client: &Client, path: &str, items: Items, check_index: u64) -> anyhow::Result<()> {
+        let variable = Variable { path: path.to_owned(), items: Some(items), ..Variable::default() };
+        match client.write_variable(&variable, Some(check_index)).await.with_context(|| format!("cannot store the variable {path}"))? {
+            VariableChanged::Done(stored) => self.indexes.insert(path.to_owned(), stored.modify_index),
+            VariableChanged::Conflict(_) => bail!("the variable {path} was changed by someone else at the same time; try again"),
+        };
+        Ok(())
+    }
+
+    /// Writes the modify indexes into the tasks of a job.
+    pub fn mark(&self, job: &mut Value) {
+        project_variables::mark(job, &self.indexes);
+    }
+}
+
+/// The paths of the variables that were stored for a job.
+pub fn paths(job: &Value) -> Vec<String> {
+    let has_variable = |group: &&Value| items(group, "Tasks").iter().any(|task| task["Meta"][VARIABLE_INDEX_KEY].is_string());
+    items(job, "TaskGroups").iter().filter(has_variable).map(|group| project_variables::path(&job["ID"], group)).collect()
+}

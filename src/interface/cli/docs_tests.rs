@@ -1,0 +1,165 @@
+//! Checks that the jobs and commands in the manual and the README are valid.
+
+use clap::CommandFactory as _;
+use clap::error::ErrorKind;
+
+use super::*;
+use crate::{Cli, argv};
+use pannier_jobspec::VariableSources;
+
+const README: &str = include_str!("../../../README.md");
+
+/// The texts that are checked, with their names.
+fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
+    PAGES.iter().map(|page| (page.name, &*page.text().leak())).chain([("README", README)])
+}
+
+/// The code blocks of a language, each with the number of its first line.
+fn blocks(text: &str, language: &str) -> Vec<(usize, String)> {
+    let mut found = Vec::new();
+    let mut lines = text.lines().zip(1..);
+    while let Some((line, number)) = lines.next() {
+        let Some(opened) = line.trim_start().strip_prefix("```") else { continue };
+        let block: Vec<&str> = lines.by_ref().map(|(line, _)| line).take_while(|line| !line.trim_start().starts_with("```")).collect();
+        if opened == language {
+            found.push((number + 1, block.join("\n")));
+        }
+    }
+    found
+}
+
+/// The pannier commands in a shell script, each split into words.
+fn commands(script: &str) -> Vec<Vec<String>> {
+    let mut found: Vec<Vec<String>> = Vec::new();
+    for line in script.replace("\\\n", " ").lines() {
+        let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
+        let mut end_command = |words: &mut Vec<String>| {
+            let command: Vec<String> = words.drain(..).skip_while(|word| word == "sudo").collect();
+            if command.first().is_some_and(|word| word == "pannier" || word == "./pannier") {
+                found.push(command);
+            }
+        };
+        for letter in line.chars().chain([' ']) {
+            match (quote, letter) {
+                (Some(open), _) if open == letter => quote = None,
+                (None, '\'' | '"') => quote = Some(letter),
+                (None, '#') if word.is_empty() => break,
+                (None, ' ' | '|' | '&' | ';' | '<' | '>' | '(' | ')') => {
+                    if !word.is_empty() {
+                        words.push(std::mem::take(&mut word));
+                    }
+                    if letter != ' ' {
+                        end_command(&mut words);
+                    }
+                }
+                _ => word.push(letter),
+            }
+        }
+        end_command(&mut words);
+    }
+    found
+}
+
+fn parse(words: &[String]) -> Result<(), clap::Error> {
+    let argv = argv::normalize(&Cli::command(), words.iter().map(Into::into));
+    Cli::command().try_get_matches_from(argv).map(|_| ())
+}
+
+#[test]
+fn jobs_in_the_manual_are_valid() {
+    let mut count = 0;
+    for (name, text) in texts() {
+        for (line, source) in blocks(text, "hcl") {
+            if !source.lines().any(|line| line.starts_with("job \"")) {
+                continue;
+            }
+            count += 1;
+            let at = format!("{name}.md:{line}");
+            let parsed = pannier_jobspec::parse_hcl(&source, &at, &VariableSources::default());
+            let parsed = parsed.unwrap_or_else(|problems| panic!("{}", problems[0].render(false)));
+            let problems = [parsed.warnings.clone(), parsed.locate(&pannier_jobspec::validate(&parsed.job))].concat();
+            assert!(problems.is_empty(), "{at}: {}", problems[0].render(false));
+        }
+    }
+    assert!(count >= 5, "only {count} jobs were found");
+}
+
+#[test]
+fn commands_in_the_manual_exist() {
+    let mut count = 0;
+    for (name, text) in texts() {
+        for (line, script) in blocks(text, "sh") {
+            for words in commands(&script) {
+                count += 1;
+                parse(&words).unwrap_or_else(|error| panic!("{name}.md:{line}: {}: {error}", words.join(" ")));
+            }
+        }
+        // Commands in inline code may omit arguments.
+        for span in text.split('`').skip(1).step_by(2).filter(|span| span.starts_with("pannier ") && !span.contains('\n')) {
+            let words = commands(span);
+            let Err(error) = parse(&words[0]) else { continue };
+            let incomplete = [
+                ErrorKind::MissingRequiredArgument,
+                ErrorKind::MissingSubcommand,
+                ErrorKind::DisplayHelp,
+                ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
+            ];
+            assert!(incomplete.contains(&error.kind()), "{name}.md: {span}: {error}");
+        }
+    }
+    assert!(count >= 20, "only {count} commands were found");
+}
+
+#[test]
+fn shell_lines_are_split_into_commands() {
+    let script = "cat a | pannier job run -var 'a=b c' - > x # pannier no\nX=$(pannier var get a) && pannier \\\n  status\nsystemctl restart pannier";
+    let expected = [vec!["pannier", "job", "run", "-var", "a=b c", "-"], vec!["pannier", "var", "get", "a"], vec!["pannier", "status"]];
+    assert_eq!(commands(script), expected);
+}
+
+#[test]
+fn the_contents_name_every_page() {
+    let contents = contents();
+    assert!(PAGES.iter().all(|page| contents.contains(&page.title())), "{contents}");
+    assert!(contents.contains(reference::TITLE), "{contents}");
+    for page in PAGES {
+        assert!(README.contains(&format!("(src/manual/{}.md)", page.name)), "the README does not link to {}", page.name);
+    }
+}
+
+/// The help of `command` and of all commands below it. Flags of the connection are the same everywhere, and are left out.
+fn write_reference(page: &mut String, path: &str, command: &clap::Command) {
+    let commands = command.get_subcommands().filter(|command| !command.is_hide_set());
+    for command in commands {
+        let path = format!("{path} {}", command.get_name());
+        if command.has_subcommands() {
+            write_reference(page, &path, command);
+            continue;
+        }
+        let hide = |flag: clap::Arg| if flag.get_help_heading() == Some("Connection") { flag.hide(true) } else { flag };
+        let mut shown = command.clone().mut_args(hide).disable_help_flag(true).bin_name(&path).term_width(120);
+        page.push_str(&format!("\n## {path}\n\n{}", code_block(&mut shown)));
+    }
+}
+
+fn code_block(command: &mut clap::Command) -> String {
+    let help = command.render_help().to_string();
+    format!("```text\n{}\n```\n", help.trim().lines().map(str::trim_end).collect::<Vec<_>>().join("\n"))
+}
+
+#[test]
+fn the_command_reference_is_up_to_date() {
+    let connection = clap::Command::new("pannier").disable_help_flag(true).help_template("{all-args}").term_width(120);
+    let mut page = format!(
+        "# Commands and their flags\n\n\
+         This page is generated from the help of each command. Long flags take one dash or two. Commands that talk to an agent\n\
+         also have these flags:\n\n{}",
+        code_block(&mut <crate::connection::Connection as clap::Args>::augment_args(connection))
+    );
+    write_reference(&mut page, "pannier", &Cli::command());
+    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../manual/commands.md");
+    if std::env::var_os("PANNIER_BLESS").is_some() {
+        std::fs::write(&path, &page).unwrap();
+    }
+    assert!(std::fs::read_to_string(path).unwrap() == page, "src/manual/commands.md is out of date (PANNIER_BLESS=1 writes it)");
+}

@@ -1,0 +1,469 @@
+//! Follows an evaluation until it ends, and prints its progress. This module fetches the states that [`Progress`] turns into lines.
+
+use std::io;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::connection::Session;
+use super::exit::{Exit, Outcome};
+use super::nomad;
+use super::output::print;
+use super::progress::{Line, Progress, deployment_ended_or_waits, evaluation_ended, is_unplaced, lacks_only_capacity, settled};
+use super::style::Style;
+use super::time;
+use crate::jobs::condition::{self, Problems};
+use crate::jobs::failing_checks::FailingChecks;
+use crate::jobs::steps::StepChanges;
+use pannier_client::{Client, ClientError, Indexed};
+use pannier_util::clock::Timestamp;
+use pannier_wire::types::deployment::{Deployment, DeploymentState};
+use pannier_wire::types::evaluation::Evaluation;
+use pannier_wire::types::job::{JobCondition, JobProblem};
+use pannier_wire::types::status::{ClientStatus, ConditionStatus, DeploymentStatus, DesiredStatus, EvalStatus, JobType};
+
+/// Duration of a blocking query.
+const WAIT: Duration = Duration::from_secs(30);
+/// Duration of a blocking query while allocations start or a deployment runs. It is short, so that problems are reported soon.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+/// Minimum time between two queries, in case the agent answers a blocking query at once.
+const PAUSE: Duration = Duration::from_millis(100);
+/// How long to follow a deployment that only lacks capacity. In this time, a node may join or another job may end.
+const CAPACITY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of polls for the deployment of a rollback. That deployment is created within milliseconds.
+const MAX_ROLLBACK_POLLS: u32 = 50;
+
+/// How long a deployment is followed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Until {
+    /// Until it has ended, is paused, waits for promotion, or has lacked capacity for too long.
+    EndedOrWaiting,
+    /// Until it has ended. Scripts for Nomad take exit code 0 to mean that the new version is deployed.
+    Ended,
+}
+
+impl Until {
+    fn of_program() -> Self {
+        if nomad::is_active() { Self::Ended } else { Self::EndedOrWaiting }
+    }
+}
+
+/// [`evaluation_until`] the point that the program's name determines.
+pub fn evaluation<'a>(session: &'a Session, evaluation_id: &'a str, full_ids: bool) -> impl Future<Output = Outcome> + 'a {
+    evaluation_until(session, evaluation_id, full_ids, Until::of_program())
+}
+
+/// Follows `evaluation_id` until its allocations run or have failed, and then its deployment, if any. A deployment may wait
+/// [`CAPACITY_TIMEOUT`] for capacity. Returns [`Exit::DeploymentFailed`] for a failed deployment, and [`Exit::NotAchieved`] if allocations
+/// remain unplaced.
+///
+/// # Errors
+/// When the agent cannot be asked, or the evaluation fails.
+pub async fn evaluation_until(session: &Session, evaluation_id: &str, full_ids: bool, until: Until) -> Outcome {
+    let mut follower = Follower { until, ..Follower::new(session, full_ids, Some(CAPACITY_TIMEOUT)) };
+    let evaluation = follower.until_complete(evaluation_id).await?;
+    let verdict = follower.progress.verdict(&evaluation);
+    let placed = evaluation.failed_tg_allocs.is_empty();
+    if until == Until::EndedOrWaiting && matches!(evaluation.r#type, JobType::Service | JobType::System) {
+        follower.until_settled(&evaluation).await?;
+    }
+    follower.print(verdict)?;
+    if evaluation.r#type == JobType::Batch {
+        follower.print_steps(&evaluation.job_id).await?;
+    }
+    if evaluation.deployment_id.is_empty() || follower.deployment_ended_earlier(&evaluation).await? {
+        return Ok(if placed { Exit::Ok } else { Exit::NotAchieved });
+    }
+    follower.until_deployed(&evaluation.deployment_id).await
+}
+
+/// Follows the evaluation that stops a job. Its last line says "complete" only if the tasks have ended. `still_stopping` is awaited after
+/// the evaluation, and gives the number of allocations that have not ended; this number is returned.
+///
+/// # Errors
+/// When the agent cannot be asked, or the evaluation fails.
+pub async fn stop(
+    session: &Session,
+    evaluation_id: &str,
+    full_ids: bool,
+    still_stopping: impl Future<Output = anyhow::Result<usize>>,
+) -> anyhow::Result<usize> {
+    let mut follower = Follower::new(session, full_ids, None);
+    let evaluation = follower.until_complete(evaluation_id).await?;
+    let count = still_stopping.await?;
+    let shown = follower.progress.id(&evaluation.id);
+    follower.print(match count {
+        0 => follower.progress.verdict(&evaluation),
+        1 => vec![Line::Headline(format!("Evaluation {shown:?} finished, but 1 allocation is still stopping"))],
+        _ => vec![Line::Headline(format!("Evaluation {shown:?} finished, but {count} allocations are still stopping"))],
+    })?;
+    Ok(count)
+}
+
+/// Whether following failed only because the agent was away, or because the followed object was garbage-collected.
+pub fn is_interrupted(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<ClientError>().is_some_and(|error| error.is_transient() || error.is_not_found())
+}
+
+/// Follows a deployment: see [`Until`]. If it fails, also follows the rollback. There is no time limit for missing capacity.
+///
+/// # Errors
+/// When the agent cannot be asked.
+pub async fn deployment(session: &Session, id: &str, full_ids: bool) -> Outcome {
+    Follower::new(session, full_ids, None).until_deployed(id).await
+}
+
+/// Waits until no allocation that an evaluation placed is pending. Returns the id of one that is neither running nor complete, if any.
+///
+/// # Errors
+/// When the agent cannot be asked.
+pub async fn until_running(client: &Client, evaluation: &str) -> anyhow::Result<Option<String>> {
+    let mut evaluation = client.await_evaluation(evaluation, 0, WAIT).await?.value;
+    // The evaluation was merged into another evaluation of the same job.
+    while evaluation.status == EvalStatus::Canceled && !evaluation.next_eval.is_empty() {
+        evaluation = client.await_evaluation(&evaluation.next_eval, 0, WAIT).await?.value;
+    }
+    let mut index = 0;
+    loop {
+        let response = client.await_evaluation_allocations(&evaluation.id, index, WAIT).await?;
+        if settled(&response.value) {
+            let mut wanted = response.value.into_iter().filter(|row| row.desired_status == DesiredStatus::Run);
+            return Ok(wanted.find(|row| !matches!(row.client_status, ClientStatus::Running | ClientStatus::Complete)).map(|row| row.id));
+        }
+        index = next_index(index, &response).await;
+    }
+}
+
+struct Follower<'a> {
+    client: &'a Client,
+    style: Style,
+    progress: Progress,
+    steps: StepChanges,
+    /// How long a deployment may wait for capacity. `None` means until the deployment's own deadline.
+    capacity_timeout: Option<Duration>,
+    until: Until,
+}
+
+impl<'a> Follower<'a> {
+    fn new(session: &'a Session, full_ids: bool, capacity_timeout: Option<Duration>) -> Self {
+        Self {
+            client: &session.client,
+            style: session.style,
+            progress: Progress::new(full_ids),
+            steps: StepChanges::default(),
+            capacity_timeout,
+            until: Until::of_program(),
+        }
+    }
+
+    /// Whether the deployment had ended before the evaluation was created. Its result then does not concern the current request.
+    async fn deployment_ended_earlier(&self, evaluation: &Evaluation) -> anyhow::Result<bool> {
+        let deployment = self.client.deployment(&evaluation.deployment_id).await?;
+        let is_over = deployment.status.is_terminal();
+        Ok(is_over && deployment.modify_index < evaluation.create_index)
+    }
+
+    /// Follows an evaluation and those that it is merged into. Fails unless the last one is complete.
+    async fn until_complete(&mut self, evaluation_id: &str) -> anyhow::Result<Evaluation> {
+        let shown = self.progress.id(evaluation_id).to_owned();
+        self.print(vec![Line::Headline(format!("Monitoring evaluation {shown:?}"))])?;
+        let mut evaluation = self.until_evaluated(evaluation_id).await?;
+        while evaluation.status == EvalStatus::Canceled && !evaluation.next_eval.is_empty() {
+            // The evaluation was merged into another evaluation of the same job.
+            let next = evaluation.next_eval;
+            evaluation = self.until_evaluated(&next).await?;
+        }
+        if evaluation.status != EvalStatus::Complete {
+            self.print(self.progress.verdict(&evaluation))?;
+            if !evaluation.next_eval.is_empty() {
+                let next = self.progress.id(&evaluation.next_eval).to_owned();
+                self.print(vec![Line::Headline(format!("It will be tried again by evaluation {next:?}"))])?;
+            }
+            anyhow::bail!("evaluation {shown:?} ended as {}", evaluation.status);
+        }
+        Ok(evaluation)
+    }
+
+    async fn until_evaluated(&mut self, id: &str) -> anyhow::Result<Evaluation> {
+        let mut index = 0;
+        loop {
+            let response = self.client.await_evaluation(id, index, WAIT).await?;
+            let lines = self.progress.evaluation(&response.value);
+            self.print(lines)?;
+            let allocations = self.client.evaluation_allocations(id).await?;
+            let lines = self.progress.allocations(&allocations, response.value.create_index);
+            self.print(lines)?;
+            if evaluation_ended(&response.value) {
+                return Ok(response.value);
+            }
+            index = next_index(index, &response).await;
+        }
+    }
+
+    async fn until_settled(&mut self, evaluation: &Evaluation) -> anyhow::Result<()> {
+        let mut index = 0;
+        loop {
+            let response = self.client.await_evaluation_allocations(&evaluation.id, index, POLL_INTERVAL).await?;
+            let lines = self.progress.allocations(&response.value, evaluation.create_index);
+            self.print(lines)?;
+            if settled(&response.value) {
+                return Ok(());
+            }
+            // Nothing changed during the query. The allocations may be stuck, for instance on missing template data.
+            if response.index == index {
+                self.print_problems(&evaluation.job_id).await?;
+                // They also stay pending after their deployment has failed.
+                if !evaluation.deployment_id.is_empty() {
+                    let deployment = self.client.deployment(&evaluation.deployment_id).await?;
+                    if deployment.status.is_terminal() && deployment.modify_index >= evaluation.create_index {
+                        return Ok(());
+                    }
+                }
+            }
+            index = next_index(index, &response).await;
+        }
+    }
+
+    async fn until_deployed(&mut self, id: &str) -> Outcome {
+        let deployment = self.watch_deployment(id).await?;
+        let shown = self.progress.id(id).to_owned();
+        match deployment.status {
+            DeploymentStatus::Failed => {
+                self.print(vec![Line::Headline(format!("Deployment {shown:?} failed: {}", deployment.status_description))])?;
+                if self.was_reverted(&deployment).await?
+                    && let Some(rollback) = self.next_deployment(&deployment).await?
+                {
+                    self.watch_deployment(&rollback).await?;
+                }
+                Ok(Exit::DeploymentFailed)
+            }
+            DeploymentStatus::Cancelled => {
+                self.print(vec![Line::Headline(format!("Deployment {shown:?} was cancelled: {}", deployment.status_description))])?;
+                Ok(Exit::DeploymentFailed)
+            }
+            DeploymentStatus::Successful => Ok(Exit::Ok),
+            _ if !deployment_ended_or_waits(&deployment) => {
+                self.print_missing_capacity(&deployment).await?;
+                Ok(Exit::NotAchieved)
+            }
+            _ => {
+                self.print(vec![Line::Headline(format!("Deployment {shown:?} waits: {}", deployment.status_description))])?;
+                Ok(Exit::Ok)
+            }
+        }
+    }
+
+    async fn watch_deployment(&mut self, id: &str) -> anyhow::Result<Deployment> {
+        let shown = self.progress.id(id).to_owned();
+        self.print(vec![Line::Headline(format!("Monitoring deployment {shown:?}"))])?;
+        let mut index = 0;
+        let mut checks = FailingChecks::default();
+        let mut unplaced_since: Option<Instant> = None;
+        loop {
+            let response = self.client.await_deployment(id, index, POLL_INTERVAL).await?;
+            let problems = self.print_problems(&response.value.job_id).await?;
+            let lines = self.progress.deployment(&response.value);
+            let has_changed = !lines.is_empty();
+            self.print(lines)?;
+            if has_changed && response.value.task_groups.values().any(|group| group.unhealthy_allocs > 0) {
+                let allocations = self.client.deployment_allocations(id).await?;
+                let lines = self.progress.unhealthy(&allocations);
+                self.print(lines)?;
+            }
+            let may_return_early = self.until == Until::EndedOrWaiting;
+            if response.value.status.is_terminal() || may_return_early && deployment_ended_or_waits(&response.value) {
+                if nomad::is_active() {
+                    let facts = nomad::deployment::facts(&response.value, shown == id);
+                    print(&format!("\n{}", nomad::deployment::render(&response.value, &facts, self.style)))?;
+                }
+                return Ok(response.value);
+            }
+            self.print(checks.news(self.client, &response.value).await)?;
+            // Missing capacity can be temporary: a node may be about to join, or another job may end.
+            unplaced_since = problems.iter().any(is_unplaced).then(|| unplaced_since.unwrap_or_else(Instant::now));
+            let waited = unplaced_since.map(|since| since.elapsed());
+            let has_waited = self.capacity_timeout.zip(waited).is_some_and(|(timeout, waited)| waited >= timeout);
+            if may_return_early && has_waited && !has_changed && lacks_only_capacity(&response.value, &problems) {
+                return Ok(response.value);
+            }
+            index = next_index(index, &response).await;
+        }
+    }
+
+    /// Prints which capacity a deployment lacks. Only the user, a new node or the end of another job can provide it.
+    async fn print_missing_capacity(&self, deployment: &Deployment) -> io::Result<()> {
+        let shown = self.progress.id(&deployment.id);
+        let count = |of: fn(&DeploymentState) -> u64| deployment.task_groups.values().map(of).sum::<u64>();
+        let (healthy, wanted) = (count(|group| group.healthy_allocs), count(|group| group.desired_total));
+        self.print(vec![Line::Headline(format!("Deployment {shown:?} waits for room: {healthy} of {wanted} allocations are healthy"))])?;
+        let mut condition = self.condition(&deployment.job_id).await.unwrap_or_default();
+        condition.problems.retain(is_unplaced);
+        let problems = Problems::of(self.client, &condition).await;
+        if !problems.is_empty() {
+            print(&problems.render(None, self.style))?;
+        }
+        let namespace = match self.client.namespace() {
+            None | Some("default") => String::new(),
+            Some(other) => format!(" -namespace {other}"),
+        };
+        print(&format!(
+            "The others start as soon as there is room. This waits for them:\n  pannier deployment status{namespace} -monitor {shown}"
+        ))
+    }
+
+    /// `None` if the agent is too old to report a condition, or if the request fails, for instance because the job was deleted.
+    async fn condition(&self, job: &str) -> Option<JobCondition> {
+        self.client.job_summary(job).await.ok()?.condition
+    }
+
+    /// Prints what is new about the job's steps, or that the job waits for earlier runs. Returns its [`Self::condition`].
+    async fn print_steps(&mut self, job: &str) -> io::Result<Option<JobCondition>> {
+        let Ok(summary) = self.client.job_summary(job).await else { return Ok(None) };
+        if let Some(waiting) = summary.condition.as_ref().filter(|condition| condition.status == ConditionStatus::Waiting) {
+            print(&format!("Job {job:?} is {}", condition::sentence(waiting)))?;
+        } else if let Some(text) = self.steps.report(&summary, self.style) {
+            print(&text)?;
+        }
+        Ok(summary.condition)
+    }
+
+    /// Prints the job's problems that have not been printed yet. Returns all of its problems.
+    async fn print_problems(&mut self, job: &str) -> io::Result<Vec<JobProblem>> {
+        let Some(condition) = self.print_steps(job).await? else { return Ok(Vec::new()) };
+        let unreported = JobCondition { problems: self.progress.new_problems(&condition.problems), ..condition };
+        let problems = Problems::of(self.client, &unreported).await;
+        if !problems.is_empty() {
+            print(&problems.render(None, self.style))?;
+        }
+        Ok(condition.problems)
+    }
+
+    /// Whether the job was reverted to its last stable version. A revert creates a new version, so the version number has increased.
+    async fn was_reverted(&self, failed: &Deployment) -> anyhow::Result<bool> {
+        if !failed.task_groups.values().any(|group| group.auto_revert) {
+            return Ok(false);
+        }
+        Ok(self.client.job(&failed.job_id).await?.version > failed.job_version)
+    }
+
+    /// The deployment created after `failed`. `None` if none appears in time.
+    async fn next_deployment(&self, failed: &Deployment) -> anyhow::Result<Option<String>> {
+        for _ in 0..MAX_ROLLBACK_POLLS {
+            let latest = self.client.latest_deployment(&failed.job_id).await?;
+            if let Some(latest) = latest.filter(|latest| latest.create_index > failed.create_index) {
+                return Ok(Some(latest.id));
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        Ok(None)
+    }
+
+    fn print(&self, lines: Vec<Line>) -> io::Result<()> {
+        for line in lines {
+            let moment = time::at(Timestamp::now().0);
+            match line {
+                Line::Headline(text) => print(&self.style.bold(&format!("==> {moment}: {text}")))?,
+                Line::Detail(text) => print(&format!("    {moment}: {text}"))?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The index for the next blocking query. It is reset to 0 if the agent's index went backwards.
+async fn next_index<T>(asked: u64, response: &Indexed<T>) -> u64 {
+    if response.index <= asked {
+        tokio::time::sleep(PAUSE).await;
+    }
+    if response.index < asked { 0 } else { response.index.max(1) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pannier_client::ClientOptions;
+    use pannier_client::loopback::{FakeResponse, agent};
+
+    async fn follow(response: fn(&str) -> FakeResponse) -> Outcome {
+        let (address, _) = agent(response).await;
+        let options = ClientOptions { address, token: None, namespace: None, region: None, tls: None };
+        let session = Session { client: Client::new(options), style: Style::PLAIN };
+        evaluation(&session, "e1", false).await
+    }
+
+    fn running(path: &str) -> FakeResponse {
+        match path {
+            "/v1/evaluation/e1" => (200, vec![r#"{"ID":"e1","Type":"service","Status":"complete","DeploymentID":"d1"}"#]),
+            "/v1/evaluation/e1/allocations" => (200, vec![r#"[{"ID":"a1","DesiredStatus":"run","ClientStatus":"running"}]"#]),
+            "/v1/deployment/d1" => (200, vec![r#"{"ID":"d1","Status":"successful"}"#]),
+            _ => (404, vec!["not found"]),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_running_job_exits_ok() {
+        assert_eq!(follow(running).await.unwrap(), Exit::Ok);
+    }
+
+    #[tokio::test]
+    async fn missing_capacity_has_its_own_exit_code() {
+        let outcome = follow(|path| match path {
+            "/v1/evaluation/e1" => {
+                (200, vec![r#"{"ID":"e1","Type":"batch","Status":"complete","FailedTGAllocs":{"g":{"NodesEvaluated":1}}}"#])
+            }
+            "/v1/evaluation/e1/allocations" => (200, vec!["null"]),
+            _ => (404, vec!["not found"]),
+        });
+        assert_eq!(outcome.await.unwrap(), Exit::NotAchieved);
+    }
+
+    #[tokio::test]
+    async fn a_later_placement_exits_ok() {
+        let outcome = follow(|path| match path {
+            "/v1/evaluation/e1" => (
+                200,
+                vec![
+                    r#"{"ID":"e1","Type":"service","Status":"complete","DeploymentID":"d1","BlockedEval":"e2","FailedTGAllocs":{"g":{"NodesEvaluated":0}}}"#,
+                ],
+            ),
+            "/v1/evaluation/e1/allocations" => (200, vec!["null"]),
+            _ => running(path),
+        });
+        assert_eq!(outcome.await.unwrap(), Exit::Ok);
+    }
+
+    #[tokio::test]
+    async fn failures_have_an_exit_and_broken_evaluations_are_errors() {
+        let deployment = follow(|path| match path {
+            "/v1/deployment/d1" => (200, vec![r#"{"ID":"d1","Status":"failed","StatusDescription":"Failed due to progress deadline"}"#]),
+            _ => running(path),
+        });
+        assert_eq!(deployment.await.unwrap(), Exit::DeploymentFailed);
+        let canceled = follow(|path| match path {
+            "/v1/evaluation/e1" => (200, vec![r#"{"ID":"e1","Status":"canceled"}"#]),
+            _ => running(path),
+        });
+        assert_eq!(canceled.await.unwrap_err().to_string(), "evaluation \"e1\" ended as canceled");
+    }
+
+    #[tokio::test]
+    async fn a_failed_deployment_ends_the_wait_for_pending_allocations() {
+        let outcome = follow(|path| match path {
+            "/v1/evaluation/e1/allocations" => (200, vec![r#"[{"ID":"a1","DesiredStatus":"run","ClientStatus":"pending"}]"#]),
+            "/v1/deployment/d1" => (200, vec![r#"{"ID":"d1","Status":"failed"}"#]),
+            _ => running(path),
+        });
+        assert_eq!(outcome.await.unwrap(), Exit::DeploymentFailed);
+    }
+
+    #[tokio::test]
+    async fn a_merged_evaluation_is_followed_to_its_successor() {
+        let merged = follow(|path| match path {
+            "/v1/evaluation/e0" => (200, vec![r#"{"ID":"e0","Status":"complete","FailedTGAllocs":{"g":{"NodesEvaluated":1}}}"#]),
+            "/v1/evaluation/e1" => (200, vec![r#"{"ID":"e1","Status":"canceled","NextEval":"e0"}"#]),
+            "/v1/evaluation/e0/allocations" => (200, vec!["null"]),
+            _ => running(path),
+        });
+        assert_eq!(merged.await.unwrap(), Exit::NotAchieved);
+    }
+}

@@ -1,0 +1,149 @@
+//! Renders the condition of a job, its problems and the commands that help with them.
+
+use std::time::Duration;
+
+use super::failures::plural;
+use crate::allocations::tail;
+use crate::style::{Paint, Style, printable};
+use pannier_client::{Client, LogRequest};
+use pannier_wire::types::job::{JobCondition, JobProblem};
+use pannier_wire::types::status::{ConditionStatus, ProblemKind};
+
+/// Number of lines shown from a failing task's standard error.
+const LINES: usize = 3;
+
+/// Time limit for fetching a log, so that an unresponsive node does not block the other output.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Standard error is fetched only for this many problems of a job.
+const MAX_FETCHED: usize = 3;
+
+/// Number of a job's problems that are shown. A workflow may have one for each step.
+const MAX_SHOWN: usize = 20;
+
+/// The condition in short form, such as `restarting (1 of 2 run)`. Normal states such as `running` have no counts.
+pub fn brief(condition: &JobCondition) -> String {
+    let status = &condition.status;
+    match status {
+        ConditionStatus::Running
+        | ConditionStatus::Asleep
+        | ConditionStatus::Complete
+        | ConditionStatus::Stopped
+        | ConditionStatus::Waiting
+        | ConditionStatus::Template => status.to_string(),
+        _ => format!("{status} ({} run)", condition.counts()),
+    }
+}
+
+/// The condition in long form, such as `running: 2 instances`.
+pub fn sentence(condition: &JobCondition) -> String {
+    let JobCondition { status, wanted, complete, .. } = condition;
+    let running = condition.running_without_canaries();
+    let canaries = condition.and_canaries();
+    let instances = format!("{wanted} instance{}", plural(u64::from(*wanted)));
+    match status {
+        ConditionStatus::Stopped | ConditionStatus::Template => status.to_string(),
+        ConditionStatus::Asleep => "asleep: the next request starts an instance".to_owned(),
+        ConditionStatus::Waiting => "waiting: it starts when earlier runs have ended (max_running)".to_owned(),
+        ConditionStatus::Complete => format!("complete: {complete} of {instances} finished"),
+        ConditionStatus::Running if running == *wanted => format!("running: {instances}{canaries}"),
+        _ => format!("{status}: {running} of {instances}{canaries} run"),
+    }
+}
+
+/// A job's problems, each with the last lines of the affected task's standard error.
+pub struct Problems(Vec<(JobProblem, String)>);
+
+impl Problems {
+    /// Fetches the tasks' standard error from the nodes.
+    pub async fn of(client: &Client, condition: &JobCondition) -> Self {
+        let mut problems = Vec::new();
+        for (index, problem) in condition.problems.iter().enumerate() {
+            let has_errors = index < MAX_FETCHED && matches!(problem.kind, ProblemKind::Failed | ProblemKind::Restarting);
+            let errors = if has_errors { last_errors(client, problem).await } else { String::new() };
+            problems.push((problem.clone(), errors));
+        }
+        Self(problems)
+    }
+
+    pub fn none() -> Self {
+        Self(Vec::new())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// `job_name` is the prefix of each problem. It is set when several jobs are listed.
+    pub fn render(&self, job_name: Option<&str>, style: Style) -> String {
+        let mut lines = Vec::new();
+        for (problem, errors) in self.0.iter().take(MAX_SHOWN) {
+            let prefix = match (job_name, problem.group.as_str()) {
+                (Some(job), "") => format!("{job}: "),
+                (Some(job), group) => format!("{job}/{group}: "),
+                (None, "") => String::new(),
+                (None, group) => format!("{group}: "),
+            };
+            let count = if problem.count > 1 { format!("{} instances ", problem.count) } else { String::new() };
+            lines.push(style.paint(Paint::Bad, &printable(&format!("{prefix}{count}{}", problem.message))));
+            lines.extend(errors.lines().map(|line| format!("  | {}", printable(line))));
+            lines.extend(problem.commands.iter().map(|command| format!("  {command}")));
+        }
+        if self.0.len() > MAX_SHOWN {
+            lines.push(format!("... and {} more", self.0.len() - MAX_SHOWN));
+        }
+        lines.join("\n")
+    }
+}
+
+async fn last_errors(client: &Client, problem: &JobProblem) -> String {
+    if problem.alloc_id.is_empty() || problem.task.is_empty() {
+        return String::new();
+    }
+    let from = tail::From::LastLines(LINES);
+    let request =
+        LogRequest { task: problem.task.clone(), stream: "stderr", follow: false, bytes_from_end: from.bytes_from_end(), times: false };
+    let read = async {
+        let mut frames = client.logs(&problem.alloc_id, &request).await.ok()?;
+        tail::last_text(&mut frames, LINES).await.ok()
+    };
+    tokio::time::timeout(RESPONSE_TIMEOUT, read).await.ok().flatten().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn condition(status: &str, running: u32) -> JobCondition {
+        JobCondition { status: status.into(), wanted: 2, running, ..Default::default() }
+    }
+
+    #[test]
+    fn conditions_show_instance_counts() {
+        assert_eq!(brief(&condition("running", 2)), "running");
+        assert_eq!(brief(&condition("restarting", 1)), "restarting (1 of 2 run)");
+        assert_eq!(sentence(&condition("running", 2)), "running: 2 instances");
+        assert_eq!(sentence(&condition("failed", 0)), "failed: 0 of 2 instances run");
+        let with_canary = JobCondition { canaries: 1, ..condition("running", 3) };
+        assert_eq!(sentence(&with_canary), "running: 2 instances and 1 canary");
+        assert_eq!(brief(&JobCondition { status: "unhealthy".into(), ..with_canary }), "unhealthy (2 of 2 and 1 canary run)");
+    }
+
+    #[test]
+    fn problems_come_with_errors_and_commands() {
+        let problem = JobProblem {
+            group: "web".into(),
+            count: 2,
+            message: "restarted 5 times: it ended with exit code 1".into(),
+            commands: vec!["pannier alloc logs -stderr 0a1b2c3d".into()],
+            ..Default::default()
+        };
+        let text = Problems(vec![(problem, "cannot listen\n".into())]).render(Some("shop"), Style::PLAIN);
+        let lines = [
+            "shop/web: 2 instances restarted 5 times: it ended with exit code 1",
+            "  | cannot listen",
+            "  pannier alloc logs -stderr 0a1b2c3d",
+        ];
+        assert_eq!(text, lines.join("\n"));
+    }
+}

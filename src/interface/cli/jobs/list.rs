@@ -1,0 +1,194 @@
+//! `job status` without a job: the problems of the cluster, and the table of jobs.
+
+use std::collections::BTreeMap;
+
+use crate::connection::Session;
+use crate::jobs::condition::{self, Problems};
+use crate::progress::short;
+use crate::style::{Paint, printable};
+use crate::table::{Cell, Table};
+use crate::{nomad, time};
+use pannier_model::condition::ConditionKind;
+use pannier_util::clock::Timestamp;
+use pannier_wire::types::job::JobListStub;
+use pannier_wire::types::status::{ConditionStatus, JobStatus, MemberStatus, NodeStatus};
+
+/// Maximum number of jobs, and of nodes, whose problems are shown above the job list.
+const MAX_LISTED: usize = 10;
+
+/// A job that is still starting this many seconds after it was submitted is listed as a problem, for instance because a template's data is
+/// missing.
+const USUAL_START: i64 = 60;
+
+pub async fn render(session: &Session, jobs: &[JobListStub]) -> String {
+    let table = job_table(jobs, session.client.namespace() == Some("*")).render_or("No running jobs", session.style);
+    if nomad::is_active() {
+        return table;
+    }
+    let backups = crate::backups::overview(&session.client, "", crate::backups::Reminder::Shown, session.style);
+    let (servers, nodes, data, of_jobs, backups) = tokio::join!(
+        server_problems(session),
+        node_problems(session),
+        Box::pin(data_problems(session)),
+        problems_of(session, jobs),
+        backups
+    );
+    let problems = [servers, nodes, data, of_jobs].into_iter().filter(|text| !text.is_empty());
+    let problems = problems.collect::<Vec<_>>().join("\n");
+    let heading = session.style.bold("Problems");
+    let table = if backups.is_empty() { table } else { format!("{table}\n{backups}") };
+    if problems.is_empty() { table } else { format!("{heading}\n{problems}\n\n{table}") }
+}
+
+/// Reports failed servers, and a cluster of two servers, which tolerates no failure.
+async fn server_problems(session: &Session) -> String {
+    // Jobs are listed even if servers cannot be.
+    let members = session.client.server_members().await.map(|found| found.members).unwrap_or_default();
+    let bad = |text: &str| session.style.paint(Paint::Bad, &printable(text));
+    let failed_servers = members.iter().filter(|member| member.status == MemberStatus::Failed);
+    let failed_servers: Vec<String> =
+        failed_servers.map(|member| bad(&format!("server {} at {} does not answer: start its agent", member.name, member.addr))).collect();
+    if failed_servers.is_empty() && members.len() == 2 {
+        let problem = bad("the cluster has only 2 servers and stops if one fails: start the missing one, or add another");
+        return format!("{problem}\n  pannier token join create -role server");
+    }
+    failed_servers.join("\n")
+}
+
+/// Nodes that do not answer or report a problem.
+async fn node_problems(session: &Session) -> String {
+    // Jobs are listed even if nodes cannot be.
+    let nodes = session.client.list_nodes("").await.unwrap_or_default();
+    let troubled = nodes
+        .iter()
+        .filter(|node| !matches!(node.status, NodeStatus::Ready | NodeStatus::Initializing) || !node.status_description.is_empty());
+    let lines = troubled.take(MAX_LISTED).map(|node| {
+        let why = if node.status_description.is_empty() { String::new() } else { format!(": {}", node.status_description) };
+        let is_unreachable = matches!(node.status, NodeStatus::Down | NodeStatus::Disconnected);
+        let advice = if is_unreachable { "; start its agent, or check its connection to the servers" } else { "" };
+        let line = printable(&format!("node {} at {} is {}{why}{advice}", node.name, node.address, node.status));
+        format!("{}\n  pannier node status {}", session.style.paint(Paint::Bad, &line), short(&node.id))
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// The conditions that put data at risk. They matter even while no job fails.
+async fn data_problems(session: &Session) -> String {
+    let kinds = [ConditionKind::VolumeConflict, ConditionKind::VolumeUnavailable, ConditionKind::NodeCloned].map(ConditionKind::name);
+    // Jobs are listed even if conditions cannot be.
+    let conditions = session.client.conditions().await.unwrap_or_default();
+    let mut found = conditions.iter().filter(|condition| kinds.contains(&condition.kind.as_str()) && !condition.minor);
+    let mut lines = Vec::new();
+    for condition in found.by_ref().take(MAX_LISTED) {
+        lines.push(session.style.paint(Paint::Bad, &printable(&condition.title)));
+        lines.extend([&condition.cause].into_iter().chain(&condition.commands).map(|line| format!("  {}", printable(line))));
+    }
+    lines.extend(found.next().map(|_| "`pannier alert list` shows more of these".to_owned()));
+    lines.join("\n")
+}
+
+/// The jobs whose problems still matter. Of the runs that have ended, that is the newest one of each job that is not stopped.
+fn current(jobs: &[JobListStub]) -> Vec<&JobListStub> {
+    let has_ended = |job: &JobListStub| !job.parent_id.is_empty() && job.status == JobStatus::Dead;
+    // The `create_index` of the last run, by namespace and id of its parent.
+    let mut last_runs: BTreeMap<(&str, &str), u64> = BTreeMap::new();
+    for parent in jobs.iter().filter(|job| !job.stop && (job.periodic || job.parameterized_job)) {
+        last_runs.insert((parent.namespace.as_str(), parent.id.as_str()), 0);
+    }
+    for run in jobs.iter().filter(|job| has_ended(job) && !job.stop) {
+        if let Some(last) = last_runs.get_mut(&(run.namespace.as_str(), run.parent_id.as_str())) {
+            *last = run.create_index.max(*last);
+        }
+    }
+    let is_last = |run: &JobListStub| last_runs.get(&(run.namespace.as_str(), run.parent_id.as_str())).copied() == Some(run.create_index);
+    jobs.iter().filter(|job| !has_ended(job) || is_last(job)).collect()
+}
+
+/// The problems of all these jobs.
+async fn problems_of(session: &Session, jobs: &[JobListStub]) -> String {
+    let mut texts = Vec::new();
+    for job in current(jobs) {
+        let condition = job.job_summary.as_ref().and_then(|summary| summary.condition.as_ref());
+        let is_new = Timestamp::now().seconds() - Timestamp(job.submit_time).seconds() < USUAL_START;
+        let is_usual = |status: &ConditionStatus| *status == ConditionStatus::Waiting || (*status == ConditionStatus::Starting && is_new);
+        let Some(condition) = condition.filter(|condition| !condition.problems.is_empty() && !is_usual(&condition.status)) else {
+            continue;
+        };
+        if texts.len() == MAX_LISTED {
+            texts.push("...".to_owned());
+            break;
+        }
+        texts.push(Problems::of(&session.client, condition).await.render(Some(&job.id), session.style));
+    }
+    texts.join("\n")
+}
+
+pub fn job_table(jobs: &[JobListStub], with_namespace: bool) -> Table {
+    if with_namespace {
+        let mut table = Table::new(["ID", "Namespace", "Type", "Priority", "Status", "Submit Date"]);
+        for job in jobs {
+            let submitted = time::at(job.submit_time);
+            table.row([(&job.id).into(), (&job.namespace).into(), kind(job).into(), job.priority.into(), status(job), submitted.into()]);
+        }
+        return table;
+    }
+    let mut table = Table::new(["ID", "Type", "Priority", "Status", "Submit Date"]);
+    for job in jobs {
+        table.row([(&job.id).into(), kind(job).into(), job.priority.into(), status(job), time::at(job.submit_time).into()]);
+    }
+    table
+}
+
+fn kind(job: &JobListStub) -> String {
+    let mut kind = job.r#type.to_string();
+    if job.periodic {
+        kind.push_str("/periodic");
+    }
+    if job.parameterized_job {
+        kind.push_str("/parameterized");
+    }
+    kind
+}
+
+fn status(job: &JobListStub) -> Cell {
+    let condition = job.job_summary.as_ref().and_then(|summary| summary.condition.as_ref());
+    match condition {
+        _ if job.stop => format!("{} (stopped)", job.status).into(),
+        Some(condition) if condition.status != ConditionStatus::Template && !nomad::is_active() => {
+            Cell::status(&condition.status).with_text(&condition::brief(condition))
+        }
+        _ => Cell::status(&job.status),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::style::Style;
+
+    #[test]
+    fn of_the_runs_that_have_ended_only_the_newest_can_be_a_problem() {
+        let jobs: Vec<JobListStub> = serde_json::from_value(json!([
+            {"ID": "a", "Periodic": true, "Status": "running"},
+            {"ID": "a/1", "ParentID": "a", "Status": "running", "CreateIndex": 1},
+            {"ID": "a/2", "ParentID": "a", "Status": "dead", "CreateIndex": 2},
+            {"ID": "a/3", "ParentID": "a", "Status": "dead", "CreateIndex": 3},
+            {"ID": "b", "Periodic": true, "Status": "dead", "Stop": true},
+            {"ID": "b/1", "ParentID": "b", "Status": "dead", "CreateIndex": 4},
+        ]))
+        .unwrap();
+        assert_eq!(current(&jobs).iter().map(|job| &job.id).collect::<Vec<_>>(), ["a", "a/1", "a/3", "b"]);
+    }
+
+    #[test]
+    fn the_list_shows_job_kinds_and_stopped_jobs() {
+        let jobs: Vec<JobListStub> = serde_json::from_value(json!([
+            {"ID": "cron", "Type": "batch", "Periodic": true, "Priority": 50, "Status": "dead", "Stop": true, "Namespace": "ops"},
+        ]))
+        .unwrap();
+        let text = job_table(&jobs, true).render(Style::PLAIN);
+        assert_eq!(text.lines().nth(1).unwrap(), "cron  ops        batch/periodic  50        dead (stopped)  N/A");
+    }
+}

@@ -1,0 +1,131 @@
+//! `job stop`: stop jobs and follow the resulting evaluations.
+
+use std::time::Duration;
+
+use anyhow::anyhow;
+use clap::Args;
+
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::{is_closed_pipe, note, print};
+use crate::resolve::JobTarget;
+use crate::wait::stop::{StoppingJob, describe_runs, open_runs};
+use crate::{follow, resolve};
+use pannier_client::StopOptions;
+use pannier_util::go_duration;
+
+/// Most tasks end within this time, so that the command can report their end even without `-wait`.
+const USUAL_STOP: Duration = Duration::from_secs(2);
+
+/// Stop one job or several
+#[derive(Args)]
+#[command(after_help = "\
+Examples:
+  pannier job stop web
+  pannier job stop -wait -timeout 2m web
+  pannier job stop -purge -detach web api")]
+pub struct StopArgs {
+    /// Ids of the jobs, or the beginnings of them
+    #[arg(value_name = "JOB", required = true)]
+    jobs: Vec<String>,
+    /// Delete the job at once instead of keeping it as dead
+    #[arg(long)]
+    purge: bool,
+    /// Stop a multi-region job in all of its regions
+    #[arg(long)]
+    global: bool,
+    /// Stop tasks at once, without their shutdown delay
+    #[arg(long)]
+    no_shutdown_delay: bool,
+    /// Return as soon as the request is accepted, printing the evaluation's id
+    #[arg(long)]
+    detach: bool,
+    /// Return only when all tasks have ended, including those of the runs that the job has launched
+    #[arg(long, conflicts_with = "detach")]
+    wait: bool,
+    /// Stop waiting after this time, with an error
+    #[arg(long, value_name = "DURATION", requires = "wait", value_parser = go_duration::parse)]
+    timeout: Option<Duration>,
+    /// Show ids in full
+    #[arg(long)]
+    verbose: bool,
+    /// Do not ask for confirmation when only the beginning of the id is given
+    #[arg(long)]
+    yes: bool,
+    /// Priority of the evaluation; the job's own by default
+    #[arg(long, value_name = "PRIORITY")]
+    eval_priority: Option<i64>,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl StopArgs {
+    pub async fn run(self) -> Outcome {
+        let session = self.connection.open()?;
+        let options = StopOptions {
+            purge: self.purge,
+            global: self.global,
+            no_shutdown_delay: self.no_shutdown_delay,
+            eval_priority: self.eval_priority,
+        };
+        // All jobs are resolved before the first is stopped, so that a misspelt name stops nothing.
+        let mut targets = Vec::new();
+        for prefix in &self.jobs {
+            let Some(target) = resolve::confirmed_job(&session, prefix, "stop", self.yes).await? else {
+                return Ok(Exit::Ok);
+            };
+            targets.push(target);
+        }
+        let mut stopping = Vec::new();
+        for target in &targets {
+            let mut job = if self.detach { None } else { Some(StoppingJob::observe(target).await?) };
+            let response = target.client.stop_job(&target.id, &options).await?;
+            match self.report(&session, target, &response.eval_id, job.as_mut()).await {
+                Err(error) if !(is_closed_pipe(&error) || (self.wait && follow::is_interrupted(&error))) => return Err(error),
+                _ => stopping.extend(job),
+            }
+        }
+        if !self.wait {
+            return Ok(Exit::Ok);
+        }
+        let waiting = async {
+            for job in stopping {
+                job.until_ended().await?;
+            }
+            anyhow::Ok(())
+        };
+        let late = |_| anyhow!("the tasks have not ended in time; they are still being stopped");
+        tokio::time::timeout(self.timeout.unwrap_or(Duration::MAX), waiting).await.map_err(late)??;
+        print("All tasks have ended")?;
+        Ok(Exit::Ok)
+    }
+
+    /// `job` is `None` with `-detach`.
+    async fn report(
+        &self,
+        session: &Session,
+        target: &JobTarget,
+        evaluation: &str,
+        job: Option<&mut StoppingJob<'_>>,
+    ) -> anyhow::Result<()> {
+        if evaluation.is_empty() {
+            print(&format!("Job {:?} stopped", target.id))?;
+            let runs = if self.wait || self.detach { Vec::new() } else { open_runs(target).await? };
+            if !runs.is_empty() {
+                note(&describe_runs(target, &runs));
+            }
+            return Ok(());
+        }
+        let Some(job) = job else { return Ok(print(evaluation)?) };
+        let still_stopping = async {
+            let limit = self.timeout.map_or(USUAL_STOP, |timeout| timeout.min(USUAL_STOP));
+            tokio::time::timeout(limit, job.until_none_is_live()).await.unwrap_or(Ok(()))?;
+            anyhow::Ok(job.live())
+        };
+        let session = Session { client: target.client.clone(), style: session.style };
+        if follow::stop(&session, evaluation, self.verbose, still_stopping).await? > 0 && !self.wait {
+            note(&format!("Tasks of job {:?} are still stopping; -wait waits until they have ended", target.id));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,95 @@
+//! Turns each new state of a drain into the lines to print. This module does no I/O.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::progress::short;
+use crate::time;
+use pannier_wire::types::allocation::Allocation;
+use pannier_wire::types::node::Node;
+use pannier_wire::types::status::{ClientStatus, DesiredStatus};
+
+#[derive(Debug, Default)]
+pub struct DrainProgress {
+    full_ids: bool,
+    is_started: bool,
+    /// For each allocation seen: its client status, and whether it has to leave the node.
+    seen: BTreeMap<String, (ClientStatus, bool)>,
+    remaining: usize,
+}
+
+impl DrainProgress {
+    pub fn new(full_ids: bool) -> Self {
+        Self { full_ids, ..Self::default() }
+    }
+
+    /// How long to wait for the next change of an allocation. It is short when none remain, because the end of the drain changes none.
+    pub fn timeout(&self) -> Duration {
+        if self.is_started && self.remaining == 0 { Duration::from_millis(200) } else { Duration::MAX }
+    }
+
+    pub fn update(&mut self, node: &Node, allocations: &[Allocation]) -> Vec<String> {
+        let mut lines = Vec::new();
+        if !self.is_started
+            && let Some(drain) = &node.drain_strategy
+        {
+            self.is_started = true;
+            lines.push(match drain.force_deadline.as_deref() {
+                Some(deadline) if !deadline.starts_with("0001-") => format!("what is left at {} is stopped", time::at_text(Some(deadline))),
+                _ => "nothing is stopped by force".to_owned(),
+            });
+        }
+        let is_terminal = |row: &Allocation| row.client_status.is_terminal();
+        for row in allocations {
+            let id = if self.full_ids { row.id.as_str() } else { short(&row.id) };
+            let leaves = row.desired_transition.migrate.unwrap_or(false) || row.desired_status != DesiredStatus::Run;
+            match self.seen.get(&row.id) {
+                None if is_terminal(row) => {}
+                None if leaves => lines.push(format!("allocation {id:?} of job {:?} leaves", row.job_id)),
+                None => lines.push(format!("allocation {id:?} of job {:?} is {}", row.job_id, row.client_status)),
+                Some((status, left)) => {
+                    if leaves && !left && !is_terminal(row) {
+                        lines.push(format!("allocation {id:?} of job {:?} leaves", row.job_id));
+                    }
+                    if *status != row.client_status {
+                        lines.push(format!("allocation {id:?} status changed: {status:?} -> {:?}", row.client_status));
+                    }
+                }
+            }
+            self.seen.insert(row.id.clone(), (row.client_status.clone(), leaves));
+        }
+        self.remaining = allocations.iter().filter(|row| !is_terminal(row)).count();
+        lines
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn row(status: &str, migrate: bool) -> Vec<Allocation> {
+        serde_json::from_value(json!([{"ID": "aaaaaaaa-1", "JobID": "web", "ClientStatus": status, "DesiredStatus": "run",
+            "DesiredTransition": {"Migrate": migrate}}]))
+        .unwrap()
+    }
+
+    #[test]
+    fn each_change_is_reported_once() {
+        let node: Node =
+            serde_json::from_value(json!({"ID": "n", "DrainStrategy": {"ForceDeadline": "2026-11-21T15:00:00.123456789Z"}})).unwrap();
+        let mut progress = DrainProgress::new(false);
+        assert_eq!(
+            progress.update(&node, &row("running", false)),
+            ["what is left at 2026-11-21T15:00:00Z is stopped", "allocation \"aaaaaaaa\" of job \"web\" is running"]
+        );
+        assert!(progress.update(&node, &row("running", false)).is_empty());
+        assert_eq!(progress.update(&node, &row("running", true)), ["allocation \"aaaaaaaa\" of job \"web\" leaves"]);
+        assert_eq!(progress.timeout(), Duration::MAX);
+        assert_eq!(progress.update(&node, &row("complete", true)), ["allocation \"aaaaaaaa\" status changed: \"running\" -> \"complete\""]);
+        assert!(progress.timeout() < Duration::from_secs(1), "the end of the drain is near");
+        let mut late = DrainProgress::new(true);
+        assert!(late.update(&Node::default(), &row("complete", false)).is_empty(), "allocations that had already ended are not reported");
+    }
+}

@@ -1,0 +1,156 @@
+//! `operator recover`: continues a cluster that has lost all of its servers, or most of them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail};
+use clap::Args;
+use serde::Serialize;
+
+use super::backup::ClusterRepository;
+use crate::backups::repository::GivenSecrets;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::show;
+use crate::stopped_agent::{LocalAgent, Repairs, StateBackup};
+use crate::{stdin, time};
+use pannier_files::removal::remove_tree;
+use pannier_model::backup_policy::SEAL_KEY_FILE;
+use pannier_util::random::random_u128;
+
+/// Continue a cluster that has lost all of its servers, or most of them
+///
+/// Without a source, run it on a surviving server. That becomes the only server, and the nodes return by themselves. With a source, this
+/// machine becomes the server of a new cluster with the saved state, and the nodes join it with a token. In both cases, tasks keep running
+/// and keep their addresses. An installed agent is restarted; stop any other one first.
+#[derive(Args)]
+#[command(after_help = "\
+Examples:
+  pannier operator recover
+  sudo -E pannier operator recover -password-file password.txt s3://acme-backups
+  pannier operator recover -seal-key seal.key backup.snap")]
+pub struct RecoverArgs {
+    /// Target of `operator backup enable`, or a file of `operator snapshot save` [default: this server's own state]
+    #[arg(value_name = "SOURCE")]
+    source: Option<String>,
+    /// Id of the backup [default: the newest]
+    #[arg(long, value_name = "ID", requires = "source")]
+    backup: Option<String>,
+    /// Region of the bucket, if it cannot be detected
+    #[arg(long, value_name = "REGION", requires = "source")]
+    bucket_region: Option<String>,
+    /// For a snapshot file: the copy of server/tls/seal.key
+    #[arg(long, value_name = "FILE", requires = "source", conflicts_with_all = ["backup", "bucket_region"])]
+    seal_key: Option<PathBuf>,
+    #[command(flatten)]
+    secrets: GivenSecrets,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    agent: LocalAgent,
+}
+
+#[derive(Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Recovery {
+    /// In RFC 3339. `None` for a surviving server.
+    backup_time: Option<String>,
+    removed_servers: Vec<String>,
+    /// Where the machine's earlier state is now.
+    moved_to: Option<PathBuf>,
+    agent_started: bool,
+}
+
+impl RecoverArgs {
+    pub async fn run(self, repairs: Repairs) -> Outcome {
+        let data_dir = self.agent.data_dir()?;
+        let recovery = match &self.source {
+            Some(source) => self.use_backup(source, &data_dir, repairs).await?,
+            None => self.use_own_state(&data_dir, repairs).await?,
+        };
+        show(self.json, &recovery, || describe(&recovery))?;
+        Ok(Exit::Ok)
+    }
+
+    async fn use_own_state(&self, data_dir: &Path, repairs: Repairs) -> anyhow::Result<Recovery> {
+        if self.secrets.password_file.is_some() {
+            bail!("-password-file is for backups: name their target, too");
+        }
+        if nodes_of_working_cluster(data_dir).await.is_some() {
+            bail!("no recovery is needed: the cluster has a leader");
+        }
+        if !self.yes && stdin::ask("Remove all other servers from the cluster for good?").await? == Some(false) {
+            bail!("nothing was changed");
+        }
+        let (removed_servers, agent_started) = self.agent.while_stopped((repairs.continue_alone)(data_dir)).await?;
+        Ok(Recovery { removed_servers, agent_started, ..Recovery::default() })
+    }
+
+    async fn use_backup(&self, source: &str, data_dir: &Path, repairs: Repairs) -> anyhow::Result<Recovery> {
+        if nodes_of_working_cluster(data_dir).await.is_some_and(|nodes| nodes > 1) {
+            bail!("this machine's cluster has a leader. To take it back to an earlier state, use `pannier operator snapshot restore`");
+        }
+        let (created, backup) = self.fetch(source).await?;
+        if !self.yes && data_dir.join("server/raft").exists() {
+            let question = format!("Replace this server's state with the backup of {}?", time::at_text(Some(&created)));
+            if stdin::ask(&question).await? != Some(true) {
+                bail!("this machine has a server's state, which may be newer. To use that, leave out the source; to replace it, add -yes");
+            }
+        }
+        let question = "Take this node out of its cluster, and make it the server of a new one?";
+        if !self.yes && data_dir.join("client/tls").exists() && stdin::ask(question).await? == Some(false) {
+            bail!("nothing was changed");
+        }
+        let (moved_to, agent_started) = self.agent.while_stopped((repairs.prepare_recovery)(data_dir, &backup)).await?;
+        Ok(Recovery { backup_time: Some(created), moved_to, agent_started, ..Recovery::default() })
+    }
+
+    /// Also returns when the state was saved.
+    async fn fetch(&self, source: &str) -> anyhow::Result<(String, StateBackup)> {
+        let read = |path: &Path| fs::read(path).with_context(|| format!("cannot read {}", path.display()));
+        if self.seal_key.is_some() || Path::new(source).is_file() {
+            let key = self.seal_key.as_ref().context("a snapshot file lacks the key of its variables: add -seal-key FILE")?;
+            let (meta, state, _) = super::snapshot::read(Path::new(source))?;
+            return Ok((meta.created, StateBackup { state, seal_key: read(key)? }));
+        }
+        let directory = std::env::temp_dir().join(format!("pannier-recovery-{:032x}", random_u128()));
+        let repository = ClusterRepository::new(source, self.bucket_region.clone(), &self.secrets)?;
+        let fetched = repository.fetch(self.backup.as_deref(), &directory).await;
+        let seal_key = read(&directory.join(SEAL_KEY_FILE));
+        let _ = remove_tree(&directory);
+        let (meta, state) = fetched?;
+        Ok((meta.created, StateBackup { state, seal_key: seal_key? }))
+    }
+}
+
+/// `None` if this machine's agent does not run, or reaches no leader.
+async fn nodes_of_working_cluster(data_dir: &Path) -> Option<usize> {
+    Some(Connection::for_root(data_dir).open().ok()?.client.list_nodes("").await.ok()?.len())
+}
+
+fn describe(recovery: &Recovery) -> String {
+    let mut lines = Vec::new();
+    if let Some(created) = &recovery.backup_time {
+        lines.push(format!("This machine is the server of a new cluster with the state of {}.", time::at_text(Some(created))));
+        lines.extend(recovery.moved_to.iter().map(|path| format!("Its earlier state and keys are in {}.", path.display())));
+        lines.extend(
+            (!recovery.agent_started)
+                .then(|| "Start its agent now: `pannier install`, or `pannier agent`. With -client, it also runs a node.".to_owned()),
+        );
+        lines.push("Join the surviving nodes within 10 minutes of the agent's start, in any order. Their tasks keep running:".to_owned());
+        lines.push("  here:          pannier token join create -role client -uses COUNT".to_owned());
+        lines.push("  on each node:  pannier install -join ADDRESS -token TOKEN".to_owned());
+    } else {
+        lines.push("This server is now the only one of its cluster. The nodes return by themselves.".to_owned());
+        lines.extend(
+            recovery.removed_servers.iter().map(|name| format!("The server {name} was removed. Do not start it with its old state.")),
+        );
+        lines.extend((!recovery.agent_started).then(|| "Start the agent now.".to_owned()));
+    }
+    lines.push("To add servers: pannier token join create -role server -uses 2".to_owned());
+    lines.join("\n")
+}

@@ -1,0 +1,149 @@
+//! Lists the members of the cluster in the order of an upgrade, each with the status of its program.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use anyhow::bail;
+use futures_util::future::join_all;
+
+use pannier_client::{Client, ClientError};
+use pannier_wire::KnownError;
+use pannier_wire::types::program::AgentProgram;
+use pannier_wire::types::status::NodeStatus;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    Follower,
+    Leader,
+    Node,
+}
+
+/// Whether a member needs the new program, and can receive it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MemberStatus {
+    Current,
+    Pending,
+    OtherProcessor(String),
+    /// This command cannot upgrade the member. Contains the reason.
+    Skipped(String),
+}
+
+#[derive(Clone, Debug)]
+pub struct Member {
+    pub kind: Kind,
+    pub id: String,
+    pub name: String,
+    pub status: MemberStatus,
+}
+
+impl fmt::Display for Member {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = if self.kind == Kind::Node { "node" } else { "server" };
+        write!(f, "{kind} {}", self.name)
+    }
+}
+
+impl Member {
+    /// The query parameter that selects this member: its name and its value.
+    pub fn address(&self) -> (&'static str, &str) {
+        (if self.kind == Kind::Node { "node_id" } else { "server_id" }, &self.id)
+    }
+
+    pub async fn is_leader(&self, client: &Client) -> bool {
+        let leads = |health: pannier_wire::types::operator::AutopilotHealth| {
+            health.servers.iter().any(|server| server.leader && server.id == self.id)
+        };
+        client.autopilot_health().await.is_ok_and(leads)
+    }
+
+    /// Whether the member runs the program and is healthy.
+    pub async fn is_upgraded(&self, client: &Client, checksum: &str) -> Result<bool, RolledBack> {
+        let (by, id) = self.address();
+        // The member does not answer while it restarts.
+        let Ok(program) = client.agent_program(by, id).await else { return Ok(false) };
+        if !program.taken_back.is_empty() && program.sha256 != checksum {
+            return Err(RolledBack { reason: program.taken_back });
+        }
+        if program.sha256 != checksum || !program.ready {
+            return Ok(false);
+        }
+        Ok(self.kind == Kind::Node || client.autopilot_health().await.is_ok_and(|health| health.healthy))
+    }
+}
+
+/// A member has returned to its earlier program.
+pub struct RolledBack {
+    pub reason: String,
+}
+
+/// Returns the followers, then the leader, then the nodes. An agent that is server and node counts as a server.
+pub async fn all(client: &Client, checksum: &str, processor: &str) -> anyhow::Result<Vec<Member>> {
+    let health = client.autopilot_health().await?;
+    if let Some(server) = health.servers.iter().find(|server| !server.healthy) {
+        bail!(
+            "server {} is not healthy: look at `pannier operator autopilot health`, and upgrade when all servers are healthy",
+            server.name
+        );
+    }
+    let servers = health.servers.iter().map(|server| {
+        let kind = if server.leader { Kind::Leader } else { Kind::Follower };
+        (kind, server.id.clone(), server.name.clone(), true)
+    });
+    let nodes = client.list_nodes("").await?;
+    let nodes = nodes.iter().map(|node| (Kind::Node, node.id.clone(), node.name.clone(), node.status == NodeStatus::Ready));
+    let asked = servers.chain(nodes).map(|(kind, id, name, is_up)| async move {
+        let mut member =
+            Member { kind, id, name, status: MemberStatus::Skipped("it is down: run the command again when it is back".to_owned()) };
+        let mut own_node = String::new();
+        if is_up {
+            let (by, id) = member.address();
+            let program = client.agent_program(by, id).await;
+            own_node = program.as_ref().map(|program| program.node_id.clone()).unwrap_or_default();
+            member.status = member_status(program, checksum, processor);
+        }
+        (member, own_node)
+    });
+    let found = join_all(asked).await;
+    let nodes_of_servers: BTreeSet<String> =
+        found.iter().filter(|(member, _)| member.kind != Kind::Node).map(|(_, node)| node.clone()).collect();
+    let is_distinct = |member: &Member| member.kind != Kind::Node || !nodes_of_servers.contains(&member.id);
+    let mut members: Vec<Member> = found.into_iter().map(|(member, _)| member).filter(is_distinct).collect();
+    members.sort_by(|one, other| (one.kind, &one.name).cmp(&(other.kind, &other.name)));
+    Ok(members)
+}
+
+fn member_status(program: Result<AgentProgram, ClientError>, checksum: &str, processor: &str) -> MemberStatus {
+    match program {
+        Ok(program) if program.sha256 == checksum => MemberStatus::Current,
+        Ok(program) if program.processor != processor => MemberStatus::OtherProcessor(program.processor),
+        Ok(program) if !program.problem.is_empty() => MemberStatus::Skipped(program.problem),
+        Ok(_) => MemberStatus::Pending,
+        Err(error) if error.is_transient() => MemberStatus::Skipped(format!("it does not answer: {error}")),
+        Err(error) if error.known() == Some(KnownError::NoPathToNode) => {
+            MemberStatus::Skipped("it does not answer: run the command again when it does".to_owned())
+        }
+        Err(_) => MemberStatus::Skipped("its release is too old for that: replace its program and restart it".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pannier_wire::NO_PATH_TO_NODE;
+
+    #[test]
+    fn only_members_that_can_receive_the_program_are_pending() {
+        let program = |sha256: &str, processor: &str, problem: &str| {
+            let program =
+                AgentProgram { sha256: sha256.into(), processor: processor.into(), problem: problem.into(), ..Default::default() };
+            member_status(Ok(program), "new", "x86_64")
+        };
+        assert_eq!(program("new", "x86_64", "a package"), MemberStatus::Current);
+        assert_eq!(program("old", "x86_64", ""), MemberStatus::Pending);
+        assert_eq!(program("old", "aarch64", ""), MemberStatus::OtherProcessor("aarch64".into()));
+        assert_eq!(program("old", "x86_64", "a package"), MemberStatus::Skipped("a package".into()));
+        let refused = |code, message: &str| member_status(Err(ClientError::Status { code, message: message.into() }), "new", "x86_64");
+        assert!(matches!(refused(403, "a node answers for its allocations only"), MemberStatus::Skipped(why) if why.contains("too old")));
+        assert!(matches!(refused(404, NO_PATH_TO_NODE), MemberStatus::Skipped(why) if why.contains("does not answer")));
+    }
+}

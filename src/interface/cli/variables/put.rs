@@ -1,0 +1,178 @@
+//! `var put`: write a variable.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, bail};
+use clap::{Args, ValueEnum};
+
+use super::conflict;
+use super::format::FormatArgs;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::nomad;
+use crate::output::{note, print};
+use crate::{specification, stdin};
+use pannier_client::VariableChanged;
+use pannier_util::text_file;
+use pannier_wire::types::variable::Variable;
+
+/// Write a variable; an existing one is changed only with -force or -check-index
+#[derive(Args)]
+#[command(after_help = "\
+Examples:
+  pannier var put nomad/jobs/web user=web password=@password.txt
+  pannier var put -force nomad/jobs/web user=web
+  pannier var put @web.nv.hcl password=new
+  pannier var put nomad/jobs/web @items.nv.hcl
+  cat password.txt | pannier var put nomad/jobs/web password=-
+  pannier var get -out=json app/db | pannier var put - port=5433
+
+The items are printed only with -out or -template.")]
+pub struct PutArgs {
+    /// The variable's path, or its specification: @FILE, or - for standard input
+    #[arg(value_name = "PATH")]
+    target: String,
+    /// Items of the variable. KEY=@FILE and KEY=- read the value from a file or standard input, KEY= removes an item of the
+    /// specification. After a path, the first one may be a specification
+    #[arg(value_name = "KEY=VALUE")]
+    items: Vec<String>,
+    /// Overwrite an existing variable
+    #[arg(long, conflicts_with = "check_index")]
+    force: bool,
+    /// Write only if the variable was last changed at this index; 0: only if there is none
+    #[arg(long, value_name = "INDEX")]
+    check_index: Option<u64>,
+    /// Format of the specification [default: by its content]
+    #[arg(long, value_name = "FORMAT", value_enum)]
+    r#in: Option<Input>,
+    #[command(flatten)]
+    format: FormatArgs,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
+enum Input {
+    Json,
+    Hcl,
+}
+
+impl PutArgs {
+    pub async fn run(self) -> Outcome {
+        let reads_stdin = |argument: &&String| [Some("-"), Some("@-")].contains(&argument.splitn(2, '=').last());
+        if self.items.iter().chain([&self.target]).filter(reads_stdin).count() > 1 {
+            bail!("only one argument can read standard input");
+        }
+        let (mut variable, changes) = self.specified()?;
+        if variable.path.is_empty() {
+            bail!("the specification has no path: add `path` to it, or write the path before it");
+        }
+        let items = variable.items.get_or_insert_default();
+        change(items, changes).await?;
+        if items.is_empty() {
+            bail!("nothing to write: add KEY=VALUE");
+        }
+        let check_index = if self.force { None } else { Some(self.check_index.unwrap_or(variable.modify_index)) };
+        let session = self.connection.open()?;
+        let client = match variable.namespace.as_str() {
+            "" => session.client,
+            // As for jobs, the namespace in the file takes precedence.
+            namespace => session.client.in_namespace(namespace),
+        };
+        let mut written = match client.write_variable(&variable, check_index).await? {
+            VariableChanged::Done(written) => written,
+            VariableChanged::Conflict(present) => return Err(conflict(check_index, &present)),
+        };
+        // Redirected output often ends up in the log of a pipeline.
+        if self.format.requested().is_none() && !nomad::is_active() {
+            written.items = None;
+        }
+        match self.format.chosen() {
+            Some(format) => self.format.print(format, &written, session.style)?,
+            None => {
+                let verb = if written.create_index == written.modify_index { "Created" } else { "Updated" };
+                print(&format!("{verb} variable {:?} with modify index {}", written.path, written.modify_index))?;
+            }
+        }
+        Ok(Exit::Ok)
+    }
+
+    /// The variable that the path and the specification describe, and the remaining arguments.
+    fn specified(&self) -> anyhow::Result<(Variable, &[String])> {
+        let read = |file| specification::read::<Variable>(file, self.r#in == Some(Input::Json));
+        if let Some(file) = file_of(&self.target) {
+            return Ok((read(file)?, &self.items));
+        }
+        let path = self.target.clone();
+        // A key may begin with `@`.
+        let is_item = |file: &str| file.contains('=') && !std::path::Path::new(file).exists();
+        let Some(file) = self.items.first().and_then(|first| file_of(first)).filter(|file| !is_item(file)) else {
+            return Ok((Variable { path, ..Variable::default() }, &self.items));
+        };
+        let specified = read(file)?;
+        // The index of another variable says nothing about this one.
+        let is_copy = !specified.path.is_empty() && specified.path != path;
+        let modify_index = if is_copy { 0 } else { specified.modify_index };
+        Ok((Variable { path, modify_index, ..specified }, &self.items[1..]))
+    }
+}
+
+/// The file that `@FILE` or `-` names.
+fn file_of(argument: &str) -> Option<&str> {
+    if argument == "-" { Some(argument) } else { argument.strip_prefix('@') }
+}
+
+async fn change(items: &mut BTreeMap<String, String>, changes: &[String]) -> anyhow::Result<()> {
+    for change in changes {
+        let Some((key, value)) = change.split_once('=').filter(|(key, _)| !key.is_empty()) else {
+            // The argument may contain a secret, so the error does not include it.
+            bail!("items are written as KEY=VALUE; a specification comes before them");
+        };
+        let value = match (file_of(value), value.strip_prefix(r"\@")) {
+            (Some(file), _) => read_value(key, file).await?,
+            (_, Some(literal)) => format!("@{literal}"),
+            _ => value.to_owned(),
+        };
+        if value.is_empty() {
+            items.remove(key);
+        } else {
+            items.insert(key.to_owned(), value);
+        }
+    }
+    Ok(())
+}
+
+/// Reads a value. Its line ends stay as they are, also the last one.
+async fn read_value(key: &str, file: &str) -> anyhow::Result<String> {
+    let is_stdin = file == "-";
+    let origin = if is_stdin { "standard input".to_owned() } else { format!("{file:?}") };
+    let bytes = if is_stdin { stdin::read_to_end().await } else { std::fs::read(file) };
+    let value = bytes.and_then(|bytes| Ok(text_file::decode(&bytes)?)).with_context(|| format!("cannot read {key:?} from {origin}"))?;
+    if value.is_empty() {
+        // The program before the pipe has probably failed.
+        anyhow::ensure!(!is_stdin, "standard input has no value for {key:?}, so nothing was written");
+        note(&format!("{origin} is empty, so the variable gets no item {key:?}"));
+    }
+    Ok(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn items_are_added_replaced_and_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("secret");
+        std::fs::write(&file, "from a file").unwrap();
+        let mut items = BTreeMap::from([("old".to_owned(), "1".to_owned()), ("gone".to_owned(), "1".to_owned())]);
+        let changes = ["old=2=3", "gone=", &format!("file=@{}", file.display()), r"at=\@home"].map(str::to_owned);
+        change(&mut items, &changes).await.unwrap();
+        let expected = [("at", "@home"), ("file", "from a file"), ("old", "2=3")];
+        assert_eq!(items, expected.map(|(key, value)| (key.to_owned(), value.to_owned())).into());
+        for bad in ["password", "=x"] {
+            let problem = change(&mut items, &[bad.to_owned()]).await.unwrap_err().to_string();
+            assert!(!problem.contains("password"), "{problem}");
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! `volume backup`: saves a volume now.
+
+use clap::Args;
+
+use crate::backups::run::BackupFlags;
+use crate::connection::Connection;
+use crate::exit::{Exit, Outcome};
+use crate::output::{note, print};
+use crate::style::printable;
+use pannier_client::Client;
+use pannier_model::backup_policy::BackupSecrets;
+
+/// Save a volume now, as its backup block says
+#[derive(Args)]
+#[command(after_help = "\
+Examples:
+  pannier volume backup shop-db
+  pannier volume backup -verify shop-db
+  pannier volume backup -cancel shop-db")]
+pub struct BackupArgs {
+    /// Name or id of the volume
+    #[arg(value_name = "VOLUME")]
+    volume: String,
+    /// End the backup or restore that is in progress
+    #[arg(long, conflicts_with_all = ["verify", "force", "detach", "json"])]
+    cancel: bool,
+    #[command(flatten)]
+    flags: BackupFlags,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl BackupArgs {
+    pub async fn run(self) -> Outcome {
+        let super::VolumeTarget { client, volume } = super::find(&self.connection.open()?, &self.volume).await?;
+        if self.cancel {
+            client.cancel_backup(&volume.id).await?;
+            print("Cancelled")?;
+            return Ok(Exit::Ok);
+        }
+        let exit = self.flags.back_up(&client, &volume.id).await?;
+        remind_of_password(&client, &volume.id).await;
+        Ok(exit)
+    }
+}
+
+/// Shows a generated password with the first backup, on a terminal only: other output may end up in a log.
+async fn remind_of_password(client: &Client, volume: &str) {
+    let status = client.backups(volume).await.unwrap_or_default();
+    let Some(reminder) = status.password_reminder() else { return };
+    if status.backups.len() <= 1
+        && std::io::IsTerminal::is_terminal(&std::io::stderr())
+        && let Ok(variable) = client.variable(&status.generated_password_variable).await
+        && let Some(password) = variable.items.as_ref().and_then(|items| items.get(BackupSecrets::PASSWORD))
+    {
+        note(&format!("Password: {}", printable(password)));
+        note(&reminder);
+    }
+}

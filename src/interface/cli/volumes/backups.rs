@@ -1,0 +1,112 @@
+//! `volume backups`: the backups of one volume, or the last one of each.
+
+use clap::Args;
+
+use crate::backups::repository::{self, GivenSecrets};
+use crate::backups::{Reminder, details, summary, table};
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::show;
+use pannier_jobspec::json::types::ApiBackup;
+use pannier_model::backup_policy::{BackupSecrets, volume_repository};
+use pannier_model::backup_worker::{RepositoryAccess, WorkerTask};
+use pannier_wire::types::backup::Backup;
+
+/// List the backups of a volume; without a volume, the last backup of each
+///
+/// With -from, this machine reads the target itself. Without a password for the command, it uses the secrets in the variable.
+#[derive(Args)]
+#[command(after_help = "\
+Examples:
+  pannier volume backups
+  pannier volume backups shop-db
+  pannier volume backups -from s3://acme-backups shop-db")]
+pub struct BackupsArgs {
+    /// Name or id of the volume
+    #[arg(value_name = "VOLUME")]
+    volume: Option<String>,
+    #[command(flatten)]
+    source: Source,
+    #[command(flatten)]
+    secrets: GivenSecrets,
+    /// Show ids in full
+    #[arg(long)]
+    verbose: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// A target instead of that of the volume's block.
+#[derive(Args)]
+pub struct Source {
+    /// Target of the backups, for a volume that the cluster does not have, or that was saved elsewhere
+    #[arg(long, value_name = "TARGET", requires = "volume")]
+    from: Option<String>,
+    /// Region of the bucket, if it cannot be detected
+    #[arg(long, value_name = "REGION", requires = "from")]
+    bucket_region: Option<String>,
+    /// Variable with the password and the credentials [default: backup]
+    #[arg(long, value_name = "PATH", requires = "from")]
+    variable: Option<String>,
+}
+
+impl Source {
+    pub fn block(&self) -> Option<ApiBackup> {
+        let (region, variable) = (self.bucket_region.clone(), self.variable.clone());
+        self.from.is_some().then(|| ApiBackup { target: self.from.clone(), region, variable, ..ApiBackup::default() })
+    }
+
+    /// See [`repository::with_target_advice`].
+    pub fn with_advice(&self, error: anyhow::Error, session: &Session, volume: &str) -> anyhow::Error {
+        let path = volume_repository(session.client.namespace().unwrap_or("default"), volume);
+        repository::with_target_advice(error, self.from.as_deref().unwrap_or_default(), &path)
+    }
+}
+
+impl BackupsArgs {
+    pub async fn run(self) -> Outcome {
+        let session = self.connection.open()?;
+        match (&self.volume, self.source.block()) {
+            (Some(name), Some(block)) => self.list_target(&session, name, block).await?,
+            _ if self.secrets.password_file.is_some() => anyhow::bail!("-password-file is only for -from"),
+            (Some(name), None) => {
+                let super::VolumeTarget { client, volume } = super::find(&session, name).await?;
+                let status = client.backups(&volume.id).await?;
+                show(self.json, &status, || details(&status, self.verbose, session.style))?;
+            }
+            (None, _) => {
+                let all = session.client.list_backups("").await?;
+                let text = || {
+                    if all.is_empty() {
+                        "No backups are scheduled".to_owned()
+                    } else {
+                        summary(&all, Reminder::Omitted, session.style).trim().to_owned()
+                    }
+                };
+                show(self.json, &all, text)?;
+            }
+        }
+        Ok(Exit::Ok)
+    }
+
+    async fn list_target(&self, session: &Session, name: &str, block: ApiBackup) -> anyhow::Result<()> {
+        let policy = repository::policy(block)?;
+        let mut secrets = self.secrets.read()?;
+        for path in [policy.variable.clone(), policy.generated_variable()] {
+            if secrets.password.is_empty()
+                && let Ok(variable) = session.client.variable(&path).await
+            {
+                let stored = BackupSecrets::of_items(&variable.items.unwrap_or_default());
+                secrets = if stored.access_key_id.is_empty() { BackupSecrets { password: stored.password, ..secrets } } else { stored };
+            }
+        }
+        let path = volume_repository(session.client.namespace().unwrap_or("default"), name);
+        let listed = repository::execute(RepositoryAccess::new(&policy, path, secrets), WorkerTask::List).await;
+        let outcome = listed.map_err(|error| self.source.with_advice(error, session, name))?;
+        let backups: Vec<Backup> = outcome.snapshots.iter().flatten().map(Backup::from).collect();
+        show(self.json, &backups, || table(&backups, self.verbose, session.style))
+    }
+}

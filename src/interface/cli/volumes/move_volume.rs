@@ -1,0 +1,178 @@
+//! `volume move`: moves a volume to another node, and follows the progress. `node drain -move-volumes` does it for a whole node.
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use clap::Args;
+
+use super::{VolumeTarget, find};
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::{print, print_json, show};
+use crate::resolve;
+use crate::style::printable;
+use crate::wait::retry::retry;
+use pannier_client::{Client, VolumeQuery};
+use pannier_util::byte_size::human_size;
+use pannier_util::progress::bar;
+use pannier_wire::types::volume_move::{MovePhase, VolumeMove, VolumeMoveRequest};
+
+/// Duration of a blocking query.
+const WAIT: Duration = Duration::from_secs(30);
+
+/// Move a volume to another node, with the jobs that use it
+#[derive(Args)]
+#[command(after_help = "\
+The data is copied while the jobs run. They stop only for the changes since then. Volumes that one instance uses move together.
+
+Examples:
+  pannier volume move shop-db worker-2
+  pannier volume move -detach -json shop-db
+  pannier volume move -monitor shop-db
+  pannier volume move -cancel shop-db")]
+pub struct MoveArgs {
+    /// Name or id of the volume
+    #[arg(value_name = "VOLUME")]
+    volume: String,
+    /// Name or id of the target; without it, the suitable node with the most free disk
+    #[arg(value_name = "NODE", conflicts_with_all = ["cancel", "monitor"])]
+    node: Option<String>,
+    /// Return as soon as the move has started
+    #[arg(long, conflicts_with_all = ["cancel", "monitor"])]
+    detach: bool,
+    /// Follow a move that has already started, or show how the last one ended
+    #[arg(long, conflicts_with = "cancel")]
+    monitor: bool,
+    /// Cancel the move; the volume stays where it is
+    #[arg(long)]
+    cancel: bool,
+    /// Print the move as JSON instead of its progress
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl MoveArgs {
+    pub async fn run(self) -> Outcome {
+        let session = self.connection.open()?;
+        let VolumeTarget { client, volume } = find(&session, &self.volume).await?;
+        let row = if self.cancel {
+            client.cancel_volume_move(&volume.id).await?
+        } else if self.monitor {
+            let latest = client.await_volume_moves(&volume.id, 0, WAIT).await?.value.into_iter().next();
+            latest.with_context(|| format!("volume {:?} has not been moved in the last day", volume.name))?
+        } else {
+            let node_id = match &self.node {
+                Some(node) => resolve::node(&session, node).await?,
+                None => String::new(),
+            };
+            client.move_volume(&volume.id, &VolumeMoveRequest { node_id, dry_run: false }).await?
+        };
+        if self.cancel || self.detach {
+            show(self.json, &row, || if self.cancel { status(&row) } else { headline(&row) })?;
+        } else {
+            follow(&client, row, self.json).await?;
+        }
+        Ok(Exit::Ok)
+    }
+}
+
+/// Moves the volumes of a node to others, one after the other. Nothing starts if one of them cannot be moved.
+pub async fn move_all(session: &Session, node_id: &str) -> anyhow::Result<()> {
+    let everywhere = session.client.in_namespace("*");
+    loop {
+        // Listed again after each move, which may have taken several volumes. Jobs may also have made new ones.
+        let mut volumes = everywhere.list_volumes(&VolumeQuery { node_id, ..VolumeQuery::default() }).await?;
+        volumes.retain(|volume| !volume.per_node);
+        for volume in &volumes {
+            let check = VolumeMoveRequest { dry_run: true, ..VolumeMoveRequest::default() };
+            session.client.in_namespace(&volume.namespace).move_volume(&volume.id, &check).await?;
+        }
+        let Some(volume) = volumes.first() else { return Ok(()) };
+        let client = session.client.in_namespace(&volume.namespace);
+        follow(&client, client.move_volume(&volume.id, &VolumeMoveRequest::default()).await?, false).await?;
+    }
+}
+
+/// Prints each phase until the move has ended. It is an error unless the volumes have moved.
+async fn follow(client: &Client, mut row: VolumeMove, as_json: bool) -> anyhow::Result<()> {
+    let id = row.volume_ids.first().cloned().unwrap_or_default();
+    let has_bar = !as_json && io::stderr().is_terminal();
+    let (mut index, mut printed) = (0, None);
+    if !as_json && !row.phase.has_ended() {
+        print(&format!("{}. Ctrl-C stops monitoring, but the move continues", headline(&row)))?;
+    }
+    while !row.phase.has_ended() {
+        if !as_json && printed.replace(row.phase) != Some(row.phase) {
+            redraw(has_bar, "");
+            print(&format!("    {}", status(&row)))?;
+        }
+        redraw(has_bar, &progress(&row));
+        let moves = retry(|| client.await_volume_moves(&id, index, WAIT)).await?;
+        index = moves.index;
+        row = moves.value.into_iter().find(|other| other.number == row.number).context("the servers no longer know the move")?;
+    }
+    redraw(has_bar, "");
+    if as_json {
+        print_json(&row)?;
+    }
+    if row.phase != MovePhase::Done {
+        bail!("{}", status(&row));
+    }
+    if as_json { Ok(()) } else { Ok(print(&status(&row))?) }
+}
+
+/// Replaces the last line of the terminal.
+fn redraw(has_bar: bool, line: &str) {
+    if has_bar {
+        let _ = write!(io::stderr(), "\r\x1b[K{line}");
+    }
+}
+
+fn subject(row: &VolumeMove) -> String {
+    let names: Vec<String> = row.volume_names.iter().map(|name| format!("{name:?}")).collect();
+    format!("volume{} {}", if names.len() == 1 { "" } else { "s" }, names.join(", "))
+}
+
+fn headline(row: &VolumeMove) -> String {
+    format!("Moving {} from node {:?} to {:?}", subject(row), row.source_node_name, row.target_node_name)
+}
+
+fn progress(row: &VolumeMove) -> String {
+    if row.pass == 0 || row.phase == MovePhase::Stopping {
+        return String::new();
+    }
+    let (done, total) = (row.done_bytes, row.total_bytes);
+    format!("    {} {} of {}, pass {}", bar(done, total.max(1)), human_size(done), human_size(total), row.pass)
+}
+
+fn status(row: &VolumeMove) -> String {
+    let (subject, source, target) = (subject(row), &row.source_node_name, &row.target_node_name);
+    match row.phase {
+        MovePhase::Copying => "copying the data while it is in use".to_owned(),
+        MovePhase::Stopping => "stopping the allocations that use it".to_owned(),
+        MovePhase::Finishing => "copying the last changes".to_owned(),
+        MovePhase::Done => {
+            let (size, seconds) = (human_size(row.total_bytes), (row.modify_time - row.hold_time).max(0) as f64 / 1e9);
+            let skipped = if row.skipped == 0 { String::new() } else { format!(" Sockets and devices left out: {}.", row.skipped) };
+            format!("Moved {subject} to node {target:?}: {size}, held for {seconds:.1}s.{skipped} Node {source:?} keeps its copy for a day")
+        }
+        MovePhase::Failed => format!("The move of {subject} failed, and the data stays on node {source:?}: {}", printable(&row.error)),
+        MovePhase::Cancelled => format!("The move of {subject} was cancelled, and the data stays on node {source:?}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bar_shows_the_current_pass() {
+        let mut row = VolumeMove::default();
+        assert_eq!(progress(&row), "");
+        (row.pass, row.done_bytes, row.total_bytes) = (2, 1 << 29, 1 << 30);
+        assert_eq!(progress(&row), "    [##########..........] 512.0 MiB of 1.0 GiB, pass 2");
+    }
+}

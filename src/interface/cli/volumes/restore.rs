@@ -1,0 +1,105 @@
+//! `volume restore`: makes a new volume of a backup, or replaces the data of one.
+
+use anyhow::bail;
+use clap::Args;
+
+use super::backups::Source;
+use crate::backups::run::Waiting;
+use crate::connection::Connection;
+use crate::exit::Outcome;
+use crate::{resolve, stdin};
+use pannier_client::Client;
+use pannier_wire::types::backup::RestoreRequest;
+
+/// Restore a backup into a new volume, or replace the data of a volume by it
+///
+/// The backup is written beside the data in use. Only when it is complete are the volume's tasks stopped, and started on it. The replaced
+/// data stays on its node for a day. If the volume's node is down, the volume moves to another one, and the old data stays until you
+/// remove it.
+#[derive(Args)]
+#[command(after_help = "\
+Examples:
+  pannier volume restore -into shop-db-copy shop-db
+  pannier volume restore -backup 4f2a9c1e shop-db
+  pannier volume restore -node worker-2 -yes shop-db
+  pannier volume restore -from s3://acme-backups shop-db")]
+pub struct RestoreArgs {
+    /// Name or id of the volume that was saved
+    #[arg(value_name = "VOLUME")]
+    volume: String,
+    /// Id of the backup [default: the newest]
+    #[arg(long, value_name = "ID")]
+    backup: Option<String>,
+    /// Name of the volume that gets the data [default: the one that was saved]
+    #[arg(long, value_name = "NAME")]
+    into: Option<String>,
+    /// Node for the data [default: that of the volume if it is up, else any]
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+    #[command(flatten)]
+    source: Source,
+    /// Replace the data of a volume without asking
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    waiting: Waiting,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl RestoreArgs {
+    pub async fn run(self) -> Outcome {
+        let session = self.connection.open()?;
+        let from = self.source.block();
+        let (client, name) = match from {
+            Some(_) => (session.client.clone(), self.volume.clone()),
+            None => super::find(&session, &self.volume).await.map(|found| (found.client, found.volume.id))?,
+        };
+        let node_id = match &self.node {
+            Some(node) => resolve::node(&session, node).await?,
+            None => String::new(),
+        };
+        let destination = self.into.as_deref().or(name.split('@').next()).unwrap_or_default();
+        let replace = self.yes || Box::pin(self.confirm(&client, destination)).await?;
+        let retired = Box::pin(retired_note(&client, destination)).await;
+        let (backup, into) = (self.backup.clone().unwrap_or_default(), self.into.clone().unwrap_or_default());
+        let started = client.restore_volume(&RestoreRequest { name, backup, into, node_id, from, replace }).await?;
+        self.waiting.follow(&client, &started, retired).await.map_err(|error| self.source.with_advice(error, &session, &self.volume))
+    }
+
+    /// Whether the user agrees to replace data. `false` if there is none.
+    async fn confirm(&self, client: &Client, destination: &str) -> anyhow::Result<bool> {
+        let status = match client.backups(destination).await {
+            Ok(status) if !status.awaits_restore => status,
+            Err(error) if !error.is_not_found() => return Err(error.into()),
+            _ => return Ok(false),
+        };
+        let is_own = self.into.is_none() && self.source.block().is_none();
+        let asked = self.backup.as_deref().unwrap_or_default();
+        let backup = match status.backups.iter().rfind(|backup| is_own && backup.id.starts_with(asked)) {
+            Some(backup) if asked.is_empty() => format!("its newest backup (the last known one is of {})", crate::time::at(backup.time)),
+            Some(backup) => format!("its backup of {}", crate::time::at(backup.time)),
+            None => "the backup".to_owned(),
+        };
+        let effect = format!("the data of volume {:?} by {backup}", status.name);
+        match stdin::ask(&format!("Replace {effect}? Its tasks restart without the changes since then.")).await? {
+            Some(true) => Ok(true),
+            Some(false) => bail!("nothing was restored"),
+            None => bail!("this replaces {effect}: confirm with -yes, or restore into a new volume with -into NAME"),
+        }
+    }
+}
+
+/// Where the volume's node will keep the data that a restore replaces. `None` if there is no data, or the volume cannot be read.
+async fn retired_note(client: &Client, destination: &str) -> Option<String> {
+    let volume = client.volume(destination, 0).await.ok()?.value;
+    if volume.state != "ready" {
+        return None;
+    }
+    // The name ends with the time at which the node retires the copy, which it does not report.
+    let (directory, _) = volume.host_path.rsplit_once('/')?;
+    Some(format!(
+        "The data from before the restore stays for a day on {}, in {directory}/NUMBER.retired-TIME with the latest TIME.",
+        volume.node_name
+    ))
+}

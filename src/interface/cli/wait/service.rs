@@ -1,0 +1,211 @@
+//! Waits until a service or system job is healthy.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::watch::{Observation, Watch};
+use super::{AwaitedJob, WaitFlags, has_ended, keep_exit, retry};
+use crate::connection::Session;
+use crate::exit::{Exit, Outcome};
+use crate::follow;
+use crate::jobs::condition;
+use crate::jobs::jobspec_input::JobspecInput;
+use crate::output::{is_closed_pipe, print, print_json};
+use crate::progress::deployment_ended_or_waits;
+use pannier_client::{Client, ClientError};
+use pannier_model::policy::UpdateStrategy;
+use pannier_wire::types::deployment::Deployment;
+use pannier_wire::types::job::{JobCondition, JobRegisterResponse};
+use pannier_wire::types::status::{ConditionStatus, DeploymentStatus};
+
+/// How far the awaited version is deployed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Rollout {
+    InProgress,
+    /// Also if there is no deployment. Healthy canaries that wait for their promotion count, as without `-wait`.
+    Done,
+    Failed {
+        version: u64,
+    },
+}
+
+/// Applies `min_healthy_time` and `healthy_deadline` of the groups with `max_parallel = 0`, for which no deployment does that.
+#[derive(Default)]
+struct HealthTimer {
+    min_healthy_time: Duration,
+    healthy_deadline: Option<Duration>,
+    started: Option<Instant>,
+    healthy_since: Option<Instant>,
+}
+
+impl WaitFlags {
+    /// Waits until the registered version is deployed and all of its instances are healthy, or until that has failed.
+    ///
+    /// # Errors
+    /// When the agent cannot be asked, or the timeout expires.
+    pub async fn until_healthy(
+        &self,
+        session: &Session,
+        input: &JobspecInput,
+        registered: &JobRegisterResponse,
+        full_ids: bool,
+    ) -> Outcome {
+        let id = input.id();
+        let awaited = AwaitedJob { id, index: registered.job_modify_index };
+        let mut watch = Watch::new(session, awaited);
+        let mut timer = HealthTimer::new(input, registered.is_unchanged());
+        let waiting = async {
+            if !self.result_json {
+                show_progress(session, &registered.eval_id, full_ids).await?;
+            }
+            loop {
+                let condition = match watch.next().await? {
+                    Observation::BeingScheduled => continue,
+                    Observation::Settled(condition) => condition,
+                    // Only a stopped service is collected.
+                    Observation::Collected(result) => return Ok((Exit::DeploymentFailed, result.condition, Rollout::Done)),
+                };
+                let rollout = match retry(|| rollout(&session.client, awaited)).await {
+                    Err(error) if error.is_not_found() => continue,
+                    rollout => rollout?,
+                };
+                if let Some(exit) = timer.verdict(&condition, rollout, Instant::now()) {
+                    return Ok((exit, condition, rollout));
+                }
+            }
+        };
+        let (exit, condition, rollout) = self.in_time(session, id, "is not healthy", waiting).await?;
+        let printed = if self.result_json {
+            let status = if matches!(rollout, Rollout::Failed { .. }) { &ConditionStatus::Failed } else { &condition.status };
+            print_json(&serde_json::json!({ "JobID": id, "Status": status, "Running": condition.running, "Wanted": condition.wanted }))
+        } else {
+            let failure = match rollout {
+                Rollout::Failed { version } => format!(", but version {version} was not deployed"),
+                _ if exit != Exit::Ok && !has_ended(&condition) => ", and its healthy_deadline has passed".to_owned(),
+                _ => String::new(),
+            };
+            print(&format!("Job {id:?} is {}{failure}", condition::sentence(&condition))).map_err(Into::into)
+        };
+        keep_exit(exit, printed)
+    }
+}
+
+/// The result does not depend on the progress, so the wait continues if the reader, the agent or the evaluation goes away.
+async fn show_progress(session: &Session, evaluation: &str, full_ids: bool) -> anyhow::Result<()> {
+    match follow::evaluation_until(session, evaluation, full_ids, follow::Until::EndedOrWaiting).await {
+        Err(error) if !is_closed_pipe(&error) && !follow::is_interrupted(&error) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// A revert makes a newer version healthy, which is no success of the awaited one.
+async fn rollout(client: &Client, job: AwaitedJob<'_>) -> Result<Rollout, ClientError> {
+    let deployments = client.job_deployments(job.id, false).await?.into_iter();
+    if let Some(deployment) = deployments.filter(|row| row.job_spec_modify_index == job.index).max_by_key(|row| row.create_index) {
+        return Ok(Rollout::of(&deployment));
+    }
+    let current = client.job(job.id).await?;
+    if current.job_modify_index == job.index {
+        return Ok(Rollout::Done);
+    }
+    // The deployment of a replaced version can be collected. The version is stable if that deployment was successful.
+    let versions = client.job_versions(job.id, false).await?.versions;
+    Ok(match versions.iter().find(|version| version.job_modify_index <= job.index) {
+        Some(awaited) if awaited.stable && awaited.job_modify_index == job.index => Rollout::Done,
+        Some(awaited) => Rollout::Failed { version: awaited.version },
+        None => Rollout::Failed { version: current.version.saturating_sub(1) },
+    })
+}
+
+impl Rollout {
+    fn of(deployment: &Deployment) -> Self {
+        match deployment.status {
+            DeploymentStatus::Failed | DeploymentStatus::Cancelled => Self::Failed { version: deployment.job_version },
+            DeploymentStatus::Paused => Self::InProgress,
+            _ if deployment_ended_or_waits(deployment) => Self::Done,
+            _ => Self::InProgress,
+        }
+    }
+}
+
+impl HealthTimer {
+    /// The instances of an unchanged job need not prove their health again.
+    fn new(input: &JobspecInput, is_unchanged: bool) -> Self {
+        let (job, defaults) = (&input.as_written, UpdateStrategy::default());
+        let mut timer = Self::default();
+        // The model keeps no `update` block with `max_parallel = 0`.
+        for group in
+            input.model.groups.iter().filter(|group| !group.run_once && group.update.as_ref().is_none_or(|update| update.max_parallel == 0))
+        {
+            let written = job.task_groups.iter().flatten().find(|written| written.name.as_deref() == Some(&*group.name));
+            let blocks = || written.and_then(|group| group.update.as_ref()).into_iter().chain(&job.update);
+            let min_healthy_time = blocks().find_map(|update| update.min_healthy_time).map_or(defaults.min_healthy_time, |time| time.0);
+            let deadline = blocks().find_map(|update| update.healthy_deadline).map_or(defaults.healthy_deadline, |time| time.0);
+            if !is_unchanged {
+                timer.min_healthy_time = timer.min_healthy_time.max(min_healthy_time);
+            }
+            timer.healthy_deadline = timer.healthy_deadline.max((!deadline.is_zero()).then_some(deadline));
+        }
+        timer
+    }
+
+    /// `None` while the result is open.
+    fn verdict(&mut self, condition: &JobCondition, rollout: Rollout, now: Instant) -> Option<Exit> {
+        match rollout {
+            Rollout::InProgress => return None,
+            Rollout::Done if !has_ended(condition) => {}
+            Rollout::Done | Rollout::Failed { .. } => return Some(Exit::DeploymentFailed),
+        }
+        if condition.status == ConditionStatus::Asleep {
+            return Some(Exit::Ok);
+        }
+        let started = *self.started.get_or_insert(now);
+        if condition.status == ConditionStatus::Running && condition.running >= condition.wanted {
+            return (now - *self.healthy_since.get_or_insert(now) >= self.min_healthy_time).then_some(Exit::Ok);
+        }
+        self.healthy_since = None;
+        self.healthy_deadline.is_some_and(|deadline| now - started >= deadline).then_some(Exit::DeploymentFailed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn condition(status: &str, running: u32) -> JobCondition {
+        JobCondition { status: status.into(), running, wanted: 2, ..Default::default() }
+    }
+
+    #[test]
+    fn only_a_deployed_and_healthy_job_is_a_success() {
+        for (status, running, deployment, expected) in [
+            ("running", 2, "successful", Some(Exit::Ok)),
+            ("running", 1, "successful", None),
+            ("asleep", 0, "successful", Some(Exit::Ok)),
+            ("running", 2, "running", None),
+            ("running", 2, "paused", None),
+            ("unhealthy", 1, "successful", None),
+            ("running", 2, "failed", Some(Exit::DeploymentFailed)),
+            ("failed", 0, "successful", Some(Exit::DeploymentFailed)),
+            ("stopped", 0, "successful", Some(Exit::DeploymentFailed)),
+        ] {
+            let rollout = Rollout::of(&Deployment { status: deployment.into(), ..Default::default() });
+            let verdict = HealthTimer::default().verdict(&condition(status, running), rollout, Instant::now());
+            assert_eq!(verdict, expected, "{status} {running} {deployment}");
+        }
+    }
+
+    #[test]
+    fn without_a_deployment_health_must_last_and_come_in_time() {
+        let start = Instant::now();
+        let verdicts = |polls: &[(u64, &str)]| -> Vec<_> {
+            let (min_healthy_time, healthy_deadline) = (Duration::from_secs(10), Some(Duration::from_secs(60)));
+            let mut timer = HealthTimer { min_healthy_time, healthy_deadline, ..Default::default() };
+            polls.iter().map(|(at, status)| timer.verdict(&condition(status, 2), Rollout::Done, start + Duration::from_secs(*at))).collect()
+        };
+        let recovers = [(0, "running"), (5, "unhealthy"), (6, "running"), (15, "running"), (16, "running")];
+        assert_eq!(verdicts(&recovers), [None, None, None, None, Some(Exit::Ok)]);
+        assert_eq!(verdicts(&[(0, "starting"), (59, "unhealthy"), (60, "unhealthy")]), [None, None, Some(Exit::DeploymentFailed)]);
+    }
+}

@@ -1,0 +1,199 @@
+//! Errors of requests to an agent.
+
+use std::io;
+
+use hyper::{HeaderMap, StatusCode};
+use rustls::CertificateError::{ExpiredContext, NotValidYetContext};
+
+use super::address::Address;
+use pannier_model::node::DEFAULT_HTTP_PORT;
+use pannier_util::clock::Timestamp;
+use pannier_wire::TOKEN_NOT_FOUND;
+use pannier_wire::{INVALID_TOKEN_HEADER, KnownError, MISSING_CAPABILITY_HEADER, PERMISSION_DENIED};
+
+const NEW_TOKEN: &str = "get a new one with `pannier login` or from an operator, and put it into NOMAD_TOKEN or -token";
+
+const MORE_RIGHTS: &str = "; `pannier acl explain` shows which rule decides. Ask an operator for a policy that allows it";
+
+/// A failed request. The text is for users, and never contains the token.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientError {
+    #[error("invalid address {address:?}: {reason}")]
+    InvalidAddress { address: String, reason: &'static str },
+
+    #[error("TLS cannot be set up: {0}")]
+    Tls(String),
+
+    #[error("invalid {what}: it cannot be sent in an HTTP header")]
+    InvalidHeader { what: &'static str },
+
+    #[error("invalid request path {path:?}")]
+    InvalidPath { path: String },
+
+    #[error("{}", connect_text(address, reason))]
+    Connect { address: Address, reason: io::Error },
+
+    #[error("the connection to the agent at {address} broke: {source}")]
+    Transport {
+        address: Address,
+        #[source]
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
+
+    /// The agent sent an error response.
+    #[error("{} ({code}){}", message.trim(), way_out(message))]
+    Status { code: u16, message: String },
+
+    /// The agent responded that the cluster has no leader. The explanation names the servers that are missing.
+    #[error("{explanation} (503)")]
+    NoLeader { explanation: String },
+
+    /// The agent has denied the request, and named the capability and the resource.
+    #[error("{PERMISSION_DENIED} (403): the request needs {missing_capability}{}", way_out_of_denial(*has_token))]
+    Denied { missing_capability: String, has_token: bool },
+
+    /// The agent has denied the request, and does not accept its token at all.
+    #[error("{} (403): the token is unknown, was deleted or has expired; {NEW_TOKEN}", message.trim())]
+    InvalidToken { message: String },
+
+    #[error("the agent ended the connection, because the token is no longer valid: it was deleted or has expired; {NEW_TOKEN}")]
+    TokenEnded,
+
+    #[error("the agent's answer to {path} is not what was expected: {source}")]
+    Decode { path: String, source: serde_json::Error },
+
+    #[error("a line of the stream from {path} is longer than {limit} bytes")]
+    OversizedRecord { path: String, limit: usize },
+}
+
+impl ClientError {
+    /// The error for a response with the text `message`.
+    pub fn of_response(status: StatusCode, headers: &HeaderMap, message: String, has_token: bool) -> Self {
+        // Other texts name another reason, such as a failed login.
+        if headers.contains_key(INVALID_TOKEN_HEADER) && [PERMISSION_DENIED, TOKEN_NOT_FOUND, "Forbidden"].contains(&message.trim()) {
+            return Self::InvalidToken { message };
+        }
+        match headers.get(MISSING_CAPABILITY_HEADER).filter(|_| KnownError::of(&message) == Some(KnownError::PermissionDenied)) {
+            Some(value) => Self::Denied { missing_capability: String::from_utf8_lossy(value.as_bytes()).into_owned(), has_token },
+            None => Self::Status { code: status.as_u16(), message },
+        }
+    }
+
+    /// Whether the requested object does not exist.
+    pub fn is_not_found(&self) -> bool {
+        matches!(self, Self::Status { code: 404, .. })
+    }
+
+    /// Whether the caller lacks a right for the request.
+    pub fn is_denied(&self) -> bool {
+        matches!(self, Self::Denied { .. })
+    }
+
+    /// The error that the agent reported, if clients recognise it.
+    pub fn known(&self) -> Option<KnownError> {
+        match self {
+            Self::Status { message, .. } | Self::InvalidToken { message } => KnownError::of(message),
+            Self::NoLeader { .. } => Some(KnownError::NoLeader),
+            Self::Denied { .. } => Some(KnownError::PermissionDenied),
+            _ => None,
+        }
+    }
+
+    /// Whether the cluster has no leader.
+    pub fn lacks_leader(&self) -> bool {
+        matches!(self, Self::NoLeader { .. } | Self::Status { code: 503, .. }) && self.known() == Some(KnownError::NoLeader)
+    }
+
+    /// Whether a later attempt can succeed.
+    pub fn is_transient(&self) -> bool {
+        match self {
+            Self::Connect { .. } | Self::Transport { .. } | Self::NoLeader { .. } => true,
+            Self::Status { code, .. } => matches!(code, 429 | 500 | 502..=504),
+            _ => false,
+        }
+    }
+}
+
+fn way_out_of_denial(has_token: bool) -> &'static str {
+    if has_token { MORE_RIGHTS } else { way_out(PERMISSION_DENIED) }
+}
+
+fn way_out(message: &str) -> &'static str {
+    match KnownError::of(message) {
+        Some(KnownError::PermissionDenied) => {
+            "; `pannier acl token self` shows whether your token is valid, and what it allows. The operator's token (in \
+             server/operator-token on the server that founded the cluster) goes into NOMAD_TOKEN or -token, or run this as root on a server"
+        }
+        Some(KnownError::NoPathToNode) => {
+            "; the node's agent does not run, or does not reach the servers: `pannier node status` lists the nodes"
+        }
+        Some(KnownError::NoServer) => {
+            "; changes, waiting for results and the state of the cluster need the servers. Root on this machine can still see and reach its \
+             tasks, starting with `sudo pannier job status`"
+        }
+        Some(KnownError::UnknownAllocation) => {
+            "; its node has not received it yet, or has deleted its files after its end. `client.gc_max_allocs` sets how many ended \
+             allocations a node keeps"
+        }
+        _ => "",
+    }
+}
+
+fn connect_text(address: &Address, reason: &io::Error) -> String {
+    let text = match reason.kind() {
+        io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
+        io::ErrorKind::TimedOut => "no answer in time".to_owned(),
+        io::ErrorKind::NotFound if matches!(address, Address::Unix { .. }) => "there is no such socket".to_owned(),
+        _ => reason.to_string(),
+    };
+    let tls_error = reason.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    if let Some(rustls::Error::InvalidCertificate(ExpiredContext { .. } | NotValidYetContext { .. })) = tls_error {
+        return format!(
+            "cannot reach the agent at {address}: its certificate is not valid by this machine's clock, which shows {}; `pannier doctor \
+             -join ADDRESS` compares the clock with a server's",
+            Timestamp::now()
+        );
+    }
+    let way_out = match address {
+        Address::Https { .. } if matches!(tls_error, Some(rustls::Error::InvalidCertificate(_))) => {
+            "name the cluster's authority (server/tls/ca.pem on a server) by -ca-cert FILE or NOMAD_CACERT; for a host of the \
+             ingress, the authority of that host's certificate"
+        }
+        // The other side speaks TLS, and a token must not go there without it.
+        Address::Https { .. } if matches!(tls_error, Some(rustls::Error::AlertReceived(_))) => {
+            "it refuses the connection; an ingress does so while it has no certificate for this name"
+        }
+        Address::Https { .. } if reason.kind() == io::ErrorKind::InvalidData => "an agent that does not use TLS is reached by http://",
+        Address::Https { .. } => "set NOMAD_ADDR or -address",
+        _ => "start one with `pannier agent -dev` or set NOMAD_ADDR / -address",
+    };
+    let may_be_wrong_port = matches!(tls_error, None | Some(rustls::Error::InvalidCertificate(_))) && is_name_with_default_port(address);
+    let port = if may_be_wrong_port { ". If the name is the agents' `-api-host`, write its port: `https://NAME:443`" } else { "" };
+    format!("cannot reach the agent at {address}: {text}; {way_out}{port}")
+}
+
+/// A browser takes port 443 for `https://NAME`, and this client takes the agent's port.
+fn is_name_with_default_port(address: &Address) -> bool {
+    let Address::Https { authority } = address else { return false };
+    authority.rsplit_once(':').is_some_and(|(host, port)| host.ends_with(char::is_alphabetic) && port.parse() == Ok(DEFAULT_HTTP_PORT))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_port_of_the_ingress_is_proposed_for_a_name_without_a_port() {
+        let proposes = |address: &str| connect_text(&address.parse().unwrap(), &io::ErrorKind::TimedOut.into()).contains("NAME:443");
+        assert!(proposes("https://api.example"));
+        assert!(!proposes("https://api.example:443") && !proposes("https://10.0.0.1") && !proposes("http://api.example"));
+    }
+
+    #[test]
+    fn plain_http_is_only_proposed_for_a_server_without_tls() {
+        let address = "https://api.example".parse().unwrap();
+        let text = |error: rustls::Error| connect_text(&address, &io::Error::new(io::ErrorKind::InvalidData, error));
+        assert!(text(rustls::InvalidMessage::InvalidContentType.into()).ends_with("http://"));
+        assert!(text(rustls::Error::AlertReceived(rustls::AlertDescription::AccessDenied)).ends_with("no certificate for this name"));
+    }
+}

@@ -1,0 +1,169 @@
+//! The controller that keeps the copies of pushed images. It is in this crate because it sends requests to nodes.
+//!
+//! The state says which node should hold which image. The leader sends each holder its whole list, and records the response.
+
+mod decision;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::{Method, StatusCode};
+use futures_util::future::join_all;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::Forwarder;
+use pannier_api::MAX_BODY;
+use pannier_model::NodeId;
+use pannier_model::pushed_image::{CopyStatus, PushedImage, can_hold_images};
+use pannier_server::Server;
+use pannier_server::controller::{Controller, OnError, RoundError, changed, while_leading};
+use pannier_state::objects::{Object as _, Write};
+use pannier_state::requests::{Request as _, Responder};
+use pannier_state::{State, Table};
+use pannier_util::clock::Timestamp;
+use pannier_wire::types::images::{ImageCopy, ImageCopyStatus};
+
+/// The time between rounds while there are images. A round finds lost nodes, and images that no job names any more.
+const ROUND_INTERVAL: Duration = Duration::from_secs(5);
+const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How often a node whose copies are complete is asked whether it still has them.
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
+
+const NODE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The repositories that a node was last sent, and when it is due again.
+type Sent = BTreeMap<NodeId, (Vec<String>, Instant)>;
+
+/// Runs for as long as the server does. Without pushed images, it only waits.
+pub async fn keep_image_copies(forwarder: Arc<Forwarder>, server: Arc<Server>) {
+    while_leading::<ImageCopies, _>(&server, &(forwarder, Arc::clone(&server))).await;
+}
+
+struct ImageCopies {
+    forwarder: Arc<Forwarder>,
+    images: watch::Receiver<u64>,
+    sent: Sent,
+    /// `None` without images.
+    pause: Option<Duration>,
+}
+
+impl Controller<(Arc<Forwarder>, Arc<Server>)> for ImageCopies {
+    const NAME: &'static str = "image_copies";
+    const ON_ERROR: OnError = OnError::Wait;
+
+    fn new((forwarder, server): &(Arc<Forwarder>, Arc<Server>)) -> Self {
+        Self { forwarder: Arc::clone(forwarder), images: server.store().watch_table(Table::PushedImages), sent: Sent::new(), pause: None }
+    }
+
+    async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
+        self.images.mark_unchanged();
+        self.pause = server.store().load().objects::<PushedImage>().next().map(|_| ROUND_INTERVAL);
+        // A leader with an old state must not make nodes remove images.
+        if self.pause.is_some()
+            && crate::forwarding::read_barrier(server).await.is_ok()
+            && Box::pin(round(&self.forwarder, server, &mut self.sent)).await
+        {
+            self.pause = Some(MIN_ROUND_INTERVAL);
+        }
+        Ok(())
+    }
+
+    async fn wait(&mut self, _server: &Server) {
+        tokio::select! {
+            () = changed(&mut self.images) => {}
+            () = sleep(self.pause.unwrap_or_default()), if self.pause.is_some() => {}
+        }
+    }
+}
+
+/// Returns whether a node is copying.
+async fn round(forwarder: &Forwarder, server: &Server, sent: &mut Sent) -> bool {
+    for (before, after) in decide(&server.store().load(), server.deletion_time()) {
+        store(server, &before, after).await;
+    }
+    let state = server.store().load();
+    let mut lists: BTreeMap<NodeId, (Vec<String>, bool)> = BTreeMap::new();
+    for image in state.objects::<PushedImage>() {
+        for holder in image.holders.iter().filter(|holder| state.node(holder.node).is_some_and(|node| can_hold_images(node))) {
+            let (repositories, is_urgent) = lists.entry(holder.node).or_default();
+            repositories.extend((holder.status != CopyStatus::Removing).then(|| image.repository()));
+            *is_urgent |= matches!(holder.status, CopyStatus::Copying | CopyStatus::Removing);
+        }
+    }
+    sent.retain(|node, _| lists.contains_key(node));
+    lists.retain(|node, (list, is_urgent)| *is_urgent || sent.get(node).is_none_or(|(last, due)| last != list || *due <= Instant::now()));
+    let responses = join_all(lists.iter().map(|(node, (list, _))| send(forwarder, *node, list))).await;
+    let mut reports = BTreeMap::new();
+    for ((node, (list, _)), copies) in lists.into_iter().zip(responses) {
+        let is_complete = copies.as_ref().is_some_and(|copies| copies.iter().all(|copy| copy.status == ImageCopyStatus::Complete));
+        reports.insert(node, copies.map(|copies| list.iter().cloned().zip(copies).collect::<BTreeMap<_, _>>()));
+        sent.insert(node, (list, Instant::now() + if is_complete { CHECK_INTERVAL } else { ROUND_INTERVAL }));
+    }
+    for image in state.objects::<PushedImage>() {
+        if !store(server, image, with_reports(image, &reports)).await {
+            sent.clear();
+        }
+    }
+    reports.values().flatten().flat_map(BTreeMap::values).any(|copy| copy.status == ImageCopyStatus::Copying)
+}
+
+fn decide(state: &State, now: Timestamp) -> Vec<(Arc<PushedImage>, PushedImage)> {
+    let has_name = |image: &PushedImage| !image.names.is_empty() && state.has_namespace(&image.namespace);
+    let users = if state.objects::<PushedImage>().all(|image| has_name(image)) { BTreeMap::new() } else { state.users_of_pushed_images() };
+    let is_wanted = |image: &PushedImage| has_name(image) || image.kept_until > now || users.contains_key(&(&*image.namespace, &*image.id));
+    state.objects::<PushedImage>().map(|image| (Arc::clone(image), decision::with_holders(state, image, is_wanted(image)))).collect()
+}
+
+/// `reports`: for each node that was asked, its copies by repository, or `None` if it has not answered.
+fn with_reports(image: &PushedImage, reports: &BTreeMap<NodeId, Option<BTreeMap<String, ImageCopy>>>) -> PushedImage {
+    let (repository, mut image) = (image.repository(), image.clone());
+    image.holders.retain_mut(|holder| {
+        let copies = match reports.get(&holder.node) {
+            Some(Some(copies)) => copies,
+            Some(None) if holder.status == CopyStatus::Copying => {
+                holder.status = CopyStatus::Failed("the node does not answer".into());
+                return true;
+            }
+            _ => return true,
+        };
+        let Some(copy) = copies.get(&repository) else { return holder.status != CopyStatus::Removing };
+        match copy.status {
+            ImageCopyStatus::Complete => holder.status = CopyStatus::Complete,
+            ImageCopyStatus::Failed => holder.status = CopyStatus::Failed(copy.error.as_str().into()),
+            // A failed copy stays failed while the node tries again.
+            _ if holder.status == CopyStatus::Complete => holder.status = CopyStatus::Copying,
+            _ => {}
+        }
+        if image.size == 0 {
+            image.size = copy.size.unwrap_or(0);
+        }
+        true
+    });
+    image
+}
+
+/// Returns false if the write has failed. The next round repeats it.
+async fn store(server: &Server, before: &PushedImage, after: PushedImage) -> bool {
+    let write = match after {
+        _ if after.holders.is_empty() && after.names.is_empty() => Write::<PushedImage>::delete(before.key()),
+        _ if after == *before => return true,
+        _ => Write::put(after),
+    };
+    let mut index = None;
+    let written = Box::pin(server.execute(write.if_index(Some(before.modify_index)).into_operation(Responder::new(&mut index)))).await;
+    written.inspect_err(|error| tracing::debug!(%error, "cannot record the holders of a pushed image")).is_ok()
+}
+
+/// The node waits a moment for its copies before it responds.
+async fn send(forwarder: &Forwarder, node: NodeId, repositories: &[String]) -> Option<Vec<ImageCopy>> {
+    let body = serde_json::to_vec(repositories).ok()?;
+    let exchange = async {
+        let response = forwarder.request(Method::PUT, &format!("/v1/client/images/hold?node_id={node}"), body).await;
+        let response = Some(response).filter(|response| response.status() == StatusCode::OK)?;
+        serde_json::from_slice::<Vec<ImageCopy>>(&axum::body::to_bytes(response.into_body(), MAX_BODY).await.ok()?).ok()
+    };
+    timeout(NODE_TIMEOUT, exchange).await.ok()?.filter(|copies| copies.len() == repositories.len())
+}

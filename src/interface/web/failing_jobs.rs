@@ -1,0 +1,52 @@
+//! The number of failing jobs, which the navigation shows on every page.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use crate::page_context::PageContext;
+use pannier_api::VisibleState;
+use pannier_auth::{Capability, Principal, Resource};
+use pannier_model::{Job, JobKey, JobStatus};
+use pannier_util::sync::lock;
+use pannier_wire::types::status::ConditionStatus;
+
+/// A list is used for this many times as long as it took to compute. So it is current in a small cluster, and takes at most 2 % of a core
+/// in a large one.
+const LIFETIME_FACTOR: u32 = 50;
+
+/// The failing jobs of the whole cluster, and the time until which the list is used.
+#[derive(Default)]
+pub struct FailingJobs(Mutex<(Vec<JobKey>, Option<Instant>)>);
+
+impl FailingJobs {
+    /// Counts those that the viewer may list, in the chosen namespace.
+    pub fn count(&self, context: &PageContext) -> usize {
+        let mut cached = lock(&self.0);
+        let started = Instant::now();
+        if cached.1.is_none_or(|until| until <= started) {
+            let state = VisibleState::new(context.site.store.load(), Principal::Root);
+            let failing = without_earlier_runs(&state).filter(|job| is_failing(&state.job_condition(job).status));
+            *cached = (failing.map(|job| job.key.clone()).collect(), Some(started + started.elapsed() * LIFETIME_FACTOR));
+        }
+        let is_shown = |key: &&JobKey| context.shows(&key.namespace) && context.state.allows(Capability::ListJobs, Resource::Job(key));
+        cached.0.iter().filter(is_shown).count()
+    }
+}
+
+/// All jobs and runs. Of the runs of a job that have ended, only the newest one counts, as in alerts.
+pub fn without_earlier_runs(state: &VisibleState) -> impl Iterator<Item = &Arc<Job>> {
+    let ended_run_of = |job: &Job| job.parent().filter(|_| job.status == JobStatus::Dead);
+    let mut newest: BTreeMap<JobKey, u64> = BTreeMap::new();
+    for job in state.jobs().filter(|job| !job.stop) {
+        if let Some(parent) = ended_run_of(job) {
+            let index = newest.entry(parent).or_default();
+            *index = job.create_index.max(*index);
+        }
+    }
+    state.jobs().filter(move |job| ended_run_of(job).is_none_or(|parent| newest.get(&parent) == Some(&job.create_index)))
+}
+
+pub fn is_failing(status: &ConditionStatus) -> bool {
+    matches!(status, ConditionStatus::Failed | ConditionStatus::Restarting | ConditionStatus::Unplaced | ConditionStatus::Unhealthy)
+}

@@ -1,0 +1,232 @@
+//! The context of a request for a page: the state, the viewer and the HTTP API.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{Extensions, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
+use futures_util::future::BoxFuture;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use sha2::{Digest as _, Sha256};
+
+use crate::failing_jobs::FailingJobs;
+use crate::restarts::Restart;
+use pannier_api::{MISSING_CAPABILITY_HEADER, Remote, VisibleState};
+use pannier_auth::Principal;
+use pannier_model::JobKey;
+use pannier_state::Store;
+use pannier_util::clock::Timestamp;
+use pannier_util::query_string;
+use pannier_util::sync::lock;
+
+/// Handles a request to the HTTP API, including the check of permissions.
+pub type ApiHandler = Arc<dyn Fn(Request<Body>) -> BoxFuture<'static, Response<Body>> + Send + Sync>;
+
+/// The minimum age of the state: the time since the last contact with a leader, or for a leader, with the other servers.
+pub type Staleness = Arc<dyn Fn() -> Duration + Send + Sync>;
+
+/// Maximum size of an API response that a page uses, in bytes.
+const MAX_RESPONSE_SIZE: usize = 32 << 20;
+
+/// The data that all requests share.
+pub struct Site {
+    pub store: Arc<Store>,
+    pub api: ApiHandler,
+    pub staleness: Staleness,
+    /// The key for [`PageContext::form_proof`]. It is the same on all servers.
+    pub form_key: [u8; 32],
+    /// Restarts of jobs that this agent carries out.
+    pub restarts: Mutex<BTreeMap<JobKey, Restart>>,
+    pub(crate) failing_jobs: FailingJobs,
+}
+
+impl Site {
+    pub fn new(store: Arc<Store>, api: ApiHandler, staleness: Staleness, form_key: [u8; 32]) -> Arc<Self> {
+        Arc::new(Self { store, api, staleness, form_key, restarts: Mutex::default(), failing_jobs: FailingJobs::default() })
+    }
+}
+
+/// The user of a page.
+#[derive(Clone)]
+pub struct Viewer {
+    pub principal: Principal,
+    /// The token for requests to the API.
+    pub token: Option<String>,
+    /// Whether the user has logged in, and can log out.
+    pub has_session: bool,
+}
+
+impl Viewer {
+    pub fn without_token(principal: Principal) -> Self {
+        Self { principal, token: None, has_session: false }
+    }
+
+    /// By a login, or in the request, as `pannier ui -authenticate` sends it.
+    pub fn has_token(&self) -> bool {
+        self.has_session || self.token.is_some()
+    }
+
+    /// Whether the viewer has the rights of the policy `anonymous`.
+    pub(crate) fn has_anonymous_policy(&self) -> bool {
+        matches!(&self.principal, Principal::Client(client) if client.is_anonymous)
+    }
+
+    pub(crate) fn of(extensions: &Extensions) -> Self {
+        extensions.get().cloned().unwrap_or_else(|| Self::without_token(Principal::Anonymous))
+    }
+}
+
+/// The context of a request.
+#[derive(Clone)]
+pub struct PageContext {
+    pub site: Arc<Site>,
+    pub state: VisibleState,
+    pub viewer: Viewer,
+    /// The name of the action that redirected here.
+    pub done: String,
+    parameters: Vec<(String, String)>,
+    /// Whether a user waits for the page. Updates in the background have more time.
+    is_navigation: bool,
+    remote: Option<Remote>,
+}
+
+/// An error of the API.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct RequestError {
+    pub status: StatusCode,
+    pub message: String,
+}
+
+impl RequestError {
+    pub fn bad(message: impl Into<String>) -> Self {
+        Self { status: StatusCode::BAD_REQUEST, message: message.into() }
+    }
+
+    pub fn timeout() -> Self {
+        Self { status: StatusCode::GATEWAY_TIMEOUT, message: "the node does not answer; try again later".to_owned() }
+    }
+}
+
+impl FromRequestParts<Arc<Site>> for PageContext {
+    type Rejection = std::convert::Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, site: &Arc<Site>) -> Result<Self, Self::Rejection> {
+        let query = parts.uri.query().unwrap_or_default();
+        let viewer = Viewer::of(&parts.extensions);
+        Ok(Self {
+            site: Arc::clone(site),
+            state: VisibleState::new(site.store.load(), viewer.principal.clone()),
+            viewer,
+            done: query_string::raw_value(query, "done").unwrap_or_default().to_owned(),
+            parameters: query_string::parse(query).unwrap_or_default(),
+            is_navigation: parts.headers.get("sec-fetch-dest").is_some_and(|destination| destination == "document"),
+            remote: parts.extensions.get().cloned(),
+        })
+    }
+}
+
+impl PageContext {
+    /// A parameter of the page's address. Empty if it is not there.
+    pub fn parameter(&self, name: &str) -> &str {
+        self.parameters.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
+    }
+
+    /// The namespace that the viewer has chosen. `None` means all; links to Nomad's interface have `*` for that.
+    pub fn namespace(&self) -> Option<&str> {
+        Some(self.parameter("namespace")).filter(|name| !["", "*"].contains(name))
+    }
+
+    /// Whether lists have the objects of this namespace.
+    pub fn shows(&self, namespace: &str) -> bool {
+        self.namespace().is_none_or(|chosen| chosen == namespace)
+    }
+
+    /// Sends a request to the API, and parses the response. `path` must be percent-encoded.
+    pub async fn call<T: DeserializeOwned>(&self, method: Method, path: &str, body: &impl Serialize) -> Result<T, RequestError> {
+        let response = self.open(method, path, body).await?;
+        let bytes = axum::body::to_bytes(response.into_body(), MAX_RESPONSE_SIZE).await;
+        let bytes =
+            bytes.map_err(|error| RequestError { status: StatusCode::BAD_GATEWAY, message: format!("the answer broke off: {error}") })?;
+        // Some responses are empty.
+        let bytes = if bytes.is_empty() { b"null".as_slice() } else { &bytes };
+        serde_json::from_slice(bytes)
+            .map_err(|error| RequestError { status: StatusCode::BAD_GATEWAY, message: format!("unexpected answer: {error}") })
+    }
+
+    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
+        self.call(Method::GET, path, &()).await
+    }
+
+    /// Like [`Self::get`], for details that come from other machines. One that does not answer must not hold up the page.
+    pub async fn get_soon<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
+        self.get_within(Duration::from_millis(if self.is_navigation { 500 } else { 2000 }), path).await
+    }
+
+    pub async fn get_within<T: DeserializeOwned>(&self, limit: Duration, path: &str) -> Result<T, RequestError> {
+        tokio::time::timeout(limit, self.get(path)).await.unwrap_or_else(|_| Err(RequestError::timeout()))
+    }
+
+    /// Like [`Self::call`], but returns the response with its body as a stream.
+    pub async fn open(&self, method: Method, path: &str, body: &impl Serialize) -> Result<Response<Body>, RequestError> {
+        let body = if method == Method::PUT {
+            serde_json::to_vec(body).map_err(|error| RequestError::bad(error.to_string()))?
+        } else {
+            Vec::new()
+        };
+        let mut request = Request::new(Body::from(body));
+        *request.method_mut() = method;
+        *request.uri_mut() = path.parse().map_err(|error| RequestError::bad(format!("{error}")))?;
+        request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        // The API then refuses what it tolerates only for Nomad's clients, such as an empty policy.
+        request.headers_mut().insert(header::USER_AGENT, HeaderValue::from_static("pannier/web"));
+        self.send(request).await
+    }
+
+    /// Sends a request to the API with the viewer's token.
+    pub async fn send(&self, mut request: Request<Body>) -> Result<Response<Body>, RequestError> {
+        if let Some(token) = &self.viewer.token
+            && let Ok(mut value) = HeaderValue::from_str(token)
+        {
+            value.set_sensitive(true);
+            request.headers_mut().insert(HeaderName::from_static("x-nomad-token"), value);
+        }
+        // The viewer may be behind a proxy on this machine, and must not get the rights of loopback.
+        if self.viewer.has_anonymous_policy() {
+            request.headers_mut().insert(header::FORWARDED, HeaderValue::from_static("for=unknown"));
+        }
+        if let Some(remote) = self.remote.clone() {
+            request.extensions_mut().insert(remote);
+        }
+        let response = (self.site.api)(request).await;
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        let status = response.status();
+        let missing = response.headers().get(MISSING_CAPABILITY_HEADER).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+        let text = axum::body::to_bytes(response.into_body(), MAX_RESPONSE_SIZE).await.unwrap_or_default();
+        let mut message = String::from_utf8_lossy(&text).trim().to_owned();
+        if let Some(missing) = missing.filter(|missing| !message.contains(missing.as_str())) {
+            message = format!("{message}: the request needs {missing}");
+        }
+        Err(RequestError { status, message: if message.is_empty() { status.to_string() } else { message } })
+    }
+
+    /// Every form contains this value. Pages of other sites cannot read it, so they cannot submit our forms.
+    pub fn form_proof(&self) -> String {
+        // Anybody can read the value of anonymous viewers, so it differs from that of this machine's users.
+        let token = self.viewer.token.as_deref().unwrap_or(if self.viewer.has_anonymous_policy() { "anonymous" } else { "" });
+        let digest = Sha256::new().chain_update(self.site.form_key).chain_update(token).finalize();
+        hex::encode(&digest[..16])
+    }
+
+    /// The restart of a job that is in progress, or has just ended.
+    pub fn restart_of(&self, key: &JobKey) -> Option<Restart> {
+        let restarts = lock(&self.site.restarts);
+        restarts.get(key).filter(|restart| restart.is_shown(Timestamp::now())).cloned()
+    }
+}

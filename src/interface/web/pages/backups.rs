@@ -1,0 +1,64 @@
+//! The backups of a volume.
+
+use maud::{Markup, html};
+
+use crate::components::{self, Severity};
+use pannier_util::byte_size::human_size;
+use pannier_util::clock::Timestamp;
+use pannier_wire::types::backup::BackupStatus;
+
+/// The state of the last backup, for a cell.
+pub fn summary(status: Option<&BackupStatus>) -> Markup {
+    html! {
+        @match status.map(|status| (status, status.backups.last())) {
+            None => { (Severity::Over.label("no backups")) }
+            Some((status, _)) if status.run.is_some() => { (Severity::Busy.label("in progress")) }
+            Some((status, _)) if status.problem().is_some() => { (Severity::Bad.label("backup failed")) }
+            Some((_, None)) => { (Severity::Over.label("none yet")) }
+            Some((_, Some(last))) => { (components::state("saved")) span class="quiet" { " · " (components::time(Timestamp(last.time))) } }
+        }
+    }
+}
+
+/// `arguments` select the volume on the command line.
+pub fn section(status: Option<&BackupStatus>, arguments: &str) -> Markup {
+    let Some(status) = status else {
+        let help = html! { p { "A " a href="/ui/docs/backup" { code { "backup" } " block" } " saves it on a schedule." } };
+        return components::section("Backups", "", &html! {}, &components::empty("This volume has no backups.", &help));
+    };
+    let time = |at: i64, show: fn(Timestamp) -> Markup| {
+        if at > 0 {
+            show(Timestamp(at))
+        } else {
+            html! {}
+        }
+    };
+    let facts = [
+        ("Last backup", html! { (summary(Some(status))) @if let Some(problem) = status.problem() { p { (problem) } } }),
+        ("In progress", html! { @if let Some(run) = &status.run { @if run.restore { "a restore: " } @else { "a backup: " } (run.step) } }),
+        ("Next backup", time(status.next_time, components::future_time)),
+        ("Verified", time(status.verify_time, components::time)),
+        ("Old data", html! { @if let Some(note) = status.left_copy_note() { (note) } }),
+        ("Repository", html! { code { (status.repository) } }),
+        ("Password", html! { @if let Some(reminder) = status.password_reminder() { @for line in reminder.lines() { p { (line) } } } }),
+    ];
+    let headings = html! { th { "Backup" } th { "Made" } th class="number wide" { "Files" } th class="number" { "Size" } th class="number" { "Added" } };
+    let content = html! {
+        (components::pairs(&facts))
+        @if !status.backups.is_empty() {
+            (components::table(&headings, &html! {
+                @for backup in status.backups.iter().rev() {
+                    tr {
+                        td { code { (backup.id.get(..8).unwrap_or(&backup.id)) } }
+                        td { (components::time(Timestamp(backup.time))) }
+                        td class="number wide" { (backup.files) }
+                        td class="number" { (human_size(backup.bytes)) }
+                        td class="number" { (human_size(backup.added_bytes)) }
+                    }
+                }
+            }))
+        }
+        (components::command(&format!("pannier volume backup {arguments}")))
+    };
+    components::section("Backups", "", &html! {}, &content)
+}

@@ -1,0 +1,71 @@
+//! The addresses that the ingress serves.
+
+use maud::{Markup, html};
+
+use crate::page_context::PageContext;
+use crate::{components, layout};
+use pannier_api::VisibleState;
+use pannier_model::{Job, JobKey};
+use pannier_util::clock::Timestamp;
+use pannier_wire::types::ingress::{IngressCertificate, IngressRoute};
+
+pub const ADDRESS: &str = "/ui/routes";
+
+/// Largest number of instances that are shown for each route.
+const MAX_SHOWN: usize = 5;
+
+pub async fn render(context: &PageContext) -> Markup {
+    // Only the leader knows what the nodes report. Without it, this server's state is shown.
+    let of_leader = context.get_soon::<Vec<IngressRoute>>("/v1/ingress/routes?namespace=*").await;
+    let mut routes = of_leader.unwrap_or_else(|_| context.state.ingress_routes(&|_| true));
+    routes.retain(|route| route.is_of_api() || context.shows(&route.namespace));
+    let headings = html! { th { "Address" } th { "Job" } th class="wide" { "Service" } th { "Instances" } th { "Certificate" } };
+    let content = html! {
+        (components::title("Routes", &html! {}, &html! {}))
+        @if routes.is_empty() {
+            (components::empty("There are no routes.", &html! {
+                p { "A service with an " a href="/ui/docs/ingress" { code { "ingress" } " block" } " gets a public address and a certificate." }
+            }))
+        } @else { (components::table(&headings, &html! { @for route in &routes { (row(route)) } })) }
+    };
+    layout::page(context, "Routes", ADDRESS, &content)
+}
+
+/// The routes of a job that are served.
+pub fn of_job(state: &VisibleState, job: &Job) -> Vec<IngressRoute> {
+    let mut routes = if job.is_routed() { state.ingress_routes(&|other| other.key == job.key) } else { Vec::new() };
+    routes.retain(|route| !route.is_disabled());
+    routes
+}
+
+pub fn address(route: &IngressRoute) -> Markup {
+    let can_be_opened = route.address.starts_with("http") && !route.host.starts_with('*');
+    html! { @if can_be_opened { a href=(route.address) rel="noreferrer" { (route.address.trim_start_matches("https://")) } } @else { (route.address) } }
+}
+
+pub fn certificate(certificate: &IngressCertificate) -> Markup {
+    let end = certificate.expires_at.as_deref().and_then(Timestamp::from_rfc3339).filter(|end| *end > Timestamp::now());
+    html! { (components::state(&certificate.status)) @if let Some(end) = end { span class="quiet" { " · expires " (components::future_time(end)) } } }
+}
+
+fn row(route: &IngressRoute) -> Markup {
+    html! {
+        tr {
+            td class="wraps" { (address(route)) }
+            td { @if !route.is_of_api() { (components::job_name(&JobKey::new(route.namespace.as_str(), route.job_id.as_str()))) } }
+            td class="wide" { (route.service_name) }
+            td class="text" {
+                @if route.is_of_api() { "the agents" }
+                @else if route.instances.is_empty() { (components::state(if route.asleep { "asleep" } else { "none" })) }
+                @else { (components::Severity::Good.label(&format!("{} healthy", route.instances.len()))) " " }
+                @for instance in route.instances.iter().take(MAX_SHOWN) {
+                    @if let Ok(id) = instance.alloc_id.parse() { span class="chip" { (components::allocation(id)) } }
+                    @if instance.canary { " " span class="tag" { "canary" } }
+                    " "
+                }
+            }
+            td { @if let Some(own) = &route.certificate { (certificate(own)) @if !own.issuer.is_empty() { span class="quiet" { " · " (own.issuer) } } } }
+        }
+        @for error in route.errors() { tr.continued { td colspan="5" { (components::state("failed")) " " (error) } } }
+    }
+}

@@ -1,0 +1,135 @@
+//! The actions on a job and on its deployment.
+
+use maud::{Markup, html};
+
+use crate::action::{Action, field};
+use crate::components::{self, job_arguments};
+use crate::page_context::PageContext;
+use pannier_auth::{Capability, Resource};
+use pannier_model::{Deployment, DeploymentGroup, DeploymentStatus, Job, JobType, TaskGroup};
+use pannier_util::shell::quoted;
+use pannier_wire::types::job::JobCondition;
+use pannier_wire::types::status::ProblemKind;
+
+pub fn of_job(context: &PageContext, job: &Job, condition: &JobCondition) -> Markup {
+    let (namespace, id) = (&*job.key.namespace, &*job.key.id);
+    let hidden = [("namespace", namespace), ("job", id)];
+    let arguments = job_arguments(&job.key);
+    let action = |name, capability, label, effect: String, command: &str| Action {
+        name,
+        target: id,
+        label,
+        effect,
+        command: format!("pannier job {command} {arguments}"),
+        hidden: &hidden,
+        inputs: None,
+        needs: (capability, Resource::Job(&job.key)),
+    };
+    let instances = |count: u32| if count == 1 { "1 instance".to_owned() } else { format!("{count} instances") };
+    let is_troubled = condition
+        .problems
+        .iter()
+        .any(|problem| matches!(problem.kind, ProblemKind::Failed | ProblemKind::Unplaced | ProblemKind::Restarting));
+    let has_steps = job.has_steps();
+    let can_retry =
+        has_steps && condition.problems.iter().any(|problem| problem.kind == ProblemKind::Failed && problem.next_try.is_empty());
+    // A workflow may have a thousand steps.
+    let can_scale = |group: &&TaskGroup| !(group.scales_on_requests() || (has_steps && job.runs_to_end(group)));
+    let scalable: Vec<&TaskGroup> = job.groups.iter().filter(can_scale).collect();
+    html! {
+        @if context.state.allows(Capability::RegisterJob, Resource::Job(&job.key)) {
+            a class="button" href={ "/ui/jobs/run?from=" (components::encoded_segment(&format!("{id}@{namespace}"))) } { "Edit" }
+        }
+        @if job.stop {
+            (action("start-job", Capability::RegisterJob, "Start…", "Runs the job again as it was before it was stopped.".to_owned(), "start").render(context))
+            (action("purge-job", Capability::PurgeJob, "Purge…", "Deletes the job with its versions and its history. This cannot be undone.".to_owned(), "stop -purge").render(context))
+        } @else {
+            // The job is stopped first.
+            @if job.job_type.is_batch() && condition.finished_at != 0 && context.state.allows(Capability::DeregisterJob, Resource::Job(&job.key)) {
+                (action("start-job", Capability::RegisterJob, "Run again…", "Runs the job once more, without changes.".to_owned(), "start").render(context))
+            }
+            @if job.is_template() {
+                @if job.periodic.is_some() {
+                    (action("launch-job", Capability::ForcePeriodicJob, "Launch now…", "Launches the job once, in addition to its schedule.".to_owned(), "periodic force").render(context))
+                }
+            } @else {
+                @if condition.running > 0 {
+                    (action("restart-job", Capability::AllocLifecycle, "Restart…", format!("Restarts {} in place, one at a time.", instances(condition.running)), "restart").render(context))
+                }
+                @if can_retry {
+                    (action("retry-steps-job", Capability::EvaluateJob, "Retry…", "Repeats what has failed or was skipped.".to_owned(), "retry").render(context))
+                } @else if is_troubled {
+                    (action("retry-job", Capability::EvaluateJob, "Reschedule now…", "Replaces failed instances immediately, without the delay of the reschedule policy.".to_owned(), "eval -force-reschedule").render(context))
+                }
+                @if matches!(job.job_type, JobType::Service | JobType::Batch) { (scale(context, job, &scalable)) }
+            }
+            (action("stop-job", Capability::DeregisterJob, "Stop…", format!("Stops {}. The job stays in the list and can be started again.", instances(condition.running)), "stop").render(context))
+        }
+    }
+}
+
+/// One form for all groups. Empty if there is none.
+fn scale(context: &PageContext, job: &Job, groups: &[&TaskGroup]) -> Markup {
+    let Some(first) = groups.first() else { return html! {} };
+    let is_single = groups.len() == 1;
+    let choice =
+        html! { select name="group" { @for group in groups { option value=(group.name) { (group.name) ", now " (group.count) } } } };
+    let inputs = html! {
+        @if is_single { input type="hidden" name="group" value=(first.name); } @else { (field("Group", &choice)) }
+        (field("Instances", &html! { input type="number" name="count" min="0" value=[is_single.then_some(first.count)] required; }))
+    };
+    let is_deployed = context.state.latest_deployment(&job.key).is_some_and(|deployment| deployment.status.is_active());
+    let effect = match (is_deployed, is_single) {
+        (true, _) => "A deployment is in progress. The job cannot be scaled until it ends.".to_owned(),
+        (false, true) => format!("The count is {} now. If it decreases, the instances with the highest indexes are stopped.", first.count),
+        (false, false) => "If the count decreases, the instances with the highest indexes are stopped.".to_owned(),
+    };
+    let action = Action {
+        name: "scale-job",
+        target: &job.key.id,
+        label: "Scale…",
+        effect,
+        command: format!("pannier job scale {} {} COUNT", job_arguments(&job.key), quoted(if is_single { &first.name } else { "GROUP" })),
+        hidden: &[("namespace", &*job.key.namespace), ("job", &*job.key.id)],
+        inputs: Some(inputs),
+        needs: (Capability::ScaleJob, Resource::Job(&job.key)),
+    };
+    action.render(context)
+}
+
+pub fn of_deployment(context: &PageContext, deployment: &Deployment) -> Markup {
+    if !deployment.status.is_active() {
+        return html! {};
+    }
+    let id = deployment.id.to_string();
+    let short = deployment.id.short();
+    let action = |name, capability, label, effect: String| {
+        let needs = (capability, Resource::Job(&deployment.job.key));
+        let command = format!("pannier deployment {name} {short}");
+        Action { name, target: &id, label, effect, command, hidden: &[("deployment", &id)], inputs: None, needs }.render(context)
+    };
+    let replaced: u32 = deployment.groups.values().map(|group| group.desired_total.saturating_sub(group.desired_canaries)).sum();
+    let promotes = format!("Keeps the canaries, and replaces {replaced} more instances with version {}.", deployment.job.version);
+    let reverts = deployment.groups.values().any(|group| group.auto_revert);
+    let fails = if reverts {
+        "Ends the deployment, and reverts the job to its last stable version."
+    } else {
+        "Ends the deployment. The instances that it has placed keep running."
+    };
+    html! {
+        @if is_ready(deployment) { (action("promote", Capability::PromoteDeployment, "Promote…", promotes)) }
+        @if deployment.status == DeploymentStatus::Paused {
+            (action("resume", Capability::PauseDeployment, "Resume…", "Goes on replacing instances.".to_owned()))
+        } @else if !is_ready(deployment) {
+            (action("pause", Capability::PauseDeployment, "Pause…", "Replaces no more instances until you resume the deployment.".to_owned()))
+        }
+        (action("fail", Capability::FailDeployment, if reverts { "Roll back…" } else { "Fail…" }, fails.to_owned()))
+    }
+}
+
+/// Whether all canaries are healthy, and the deployment has to be promoted by hand.
+pub fn is_ready(deployment: &Deployment) -> bool {
+    let waiting = || deployment.groups.values().filter(|group| group.awaits_promotion() && !group.auto_promote);
+    let is_healthy = |group: &DeploymentGroup| group.healthy >= group.desired_canaries;
+    deployment.status.is_active() && waiting().next().is_some() && waiting().all(is_healthy)
+}

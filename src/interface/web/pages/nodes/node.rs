@@ -1,0 +1,130 @@
+//! The page of a node: its resources, instances, volumes, addresses, events and attributes.
+
+use futures_util::future::join4;
+use maud::{Markup, html};
+
+use crate::action::{Action, field};
+use crate::charts::{Range, usage};
+use crate::components::{self, Severity};
+use crate::layout;
+use crate::page_context::PageContext;
+use crate::pages::{events, migrations, nodes};
+use pannier_auth::{Capability, Resource};
+use pannier_model::{Eligibility, Node};
+use pannier_wire::types::history::GroupBy;
+use pannier_wire::types::volume::HostVolume;
+
+pub async fn render(context: &PageContext, id: &str) -> Option<Markup> {
+    let node = context.state.node(id.parse().ok()?)?;
+    let address = format!("{}/{}", nodes::ADDRESS, node.id);
+    let (tab, content) = match context.parameter("tab") {
+        "events" => ("Events", events::of_node(context, node.id, &format!("{address}?tab=events&"))),
+        "attributes" => ("Attributes", crate::pages::nodes::details::attributes(node)),
+        _ => ("Summary", summary(context, node, &address).await),
+    };
+    let tabs =
+        [("Summary", address.clone()), ("Events", format!("{address}?tab=events")), ("Attributes", format!("{address}?tab=attributes"))];
+    // Hidden instances count, too: the node must not be shut down while they run.
+    let remaining = context.state.load_of(node).instances;
+    let content = html! {
+        (components::title(&node.name, &nodes::status(node), &actions(context, node, remaining)))
+        (facts(node))
+        (components::tabs(&tabs, tab))
+        (notice(node, remaining))
+        (content)
+    };
+    Some(layout::page(context, &node.name, nodes::ADDRESS, &content))
+}
+
+async fn summary(context: &PageContext, node: &Node, address: &str) -> Markup {
+    let range = Range::of(context.parameter("range"));
+    let requests = [
+        crate::pages::nodes::resources::over(range, node.id.to_string()),
+        crate::pages::nodes::resources::present(GroupBy::Node, node.id.to_string()),
+        crate::pages::nodes::resources::present(GroupBy::Allocation, node.id.to_string()),
+    ];
+    let has_volumes = context.state.volumes_of_node(node.id).next().is_some();
+    // Only the leader knows their usage.
+    let path = "/v1/volumes?type=host&namespace=*";
+    let volumes = async { if has_volumes { context.get_soon::<Vec<HostVolume>>(path).await.unwrap_or_default() } else { Vec::new() } };
+    let [past, present, each] = requests.each_ref().map(|request| usage::fetch(context, request));
+    let (past, present, each, volumes) = join4(past, present, each, volumes).await;
+    let amounts = crate::pages::nodes::resources::amounts(&context.state, node, present.history.series.first());
+    let figures = html! { div class="card cells" { @for amount in &amounts { (amount.figure()) } } };
+    html! {
+        (components::section("Resources", "new instances are placed by what is reserved", &html! {}, &figures))
+        (past.section("History", range, address, &[past.cpu(&[]), past.memory(&[]), past.disk(&[])]))
+        (crate::pages::nodes::details::instances(context, node, &each.history, address))
+        (migrations::render(&context.state, node))
+        div class="split" { (crate::pages::nodes::details::volumes(context, node, &volumes)) (crate::pages::nodes::details::addresses(node)) }
+        (crate::pages::nodes::details::drivers(node))
+    }
+}
+
+fn facts(node: &Node) -> Markup {
+    let attribute = |name: &str| node.attributes.get(name).map_or("", |value| &**value);
+    let system = [format!("{} {}", attribute("os.name"), attribute("os.version")).trim().to_owned(), attribute("cpu.arch").to_owned()];
+    components::facts(&[
+        ("Host", html! { (attribute("unique.hostname")) }),
+        ("System", html! { (system.join(", ").trim_matches([',', ' '])) }),
+        ("Datacenter", html! { (node.datacenter) }),
+        ("Pool", html! { (node.pool) }),
+        ("Class", html! { (node.class) }),
+        ("Version", html! { (node.version) }),
+        ("ID", html! { span class="id" title=(node.id) { (node.id.short()) } }),
+    ])
+}
+
+/// What matters now: missing heartbeats, a problem of the machine, or a drain.
+fn notice(node: &Node, remaining: usize) -> Markup {
+    let card = |severity, heading: &str, note: Markup| components::lead(severity, heading, &note, &html! {}, &html! {});
+    html! {
+        @if node.is_suspect { (card(Severity::Attention, "The node does not answer", html! { (node.description()) })) }
+        @else if nodes::is_silent(node) {
+            (card(Severity::Bad, &format!("The node is {}", node.status.name()), html! { "Noticed " (components::time(node.status_updated_at)) "." }))
+        } @else if !node.description().is_empty() { (card(Severity::Attention, "The node has a problem", html! { (node.description()) })) }
+        @if let Some(drain) = &node.drain {
+            (card(Severity::Busy, "Draining", html! {
+                @if remaining == 0 { "The drain is complete: the node can be shut down." }
+                @else { (remaining) @if remaining == 1 { " instance is" } @else { " instances are" } " still running." }
+                @if let Some(force_at) = drain.force_at { " Remaining instances are stopped " (components::future_time(force_at)) "." }
+            }))
+        } @else if remaining == 0 && !node.is_placeable() && !nodes::is_silent(node) {
+            (card(Severity::Over, "The node can be shut down", html! { "Nothing is running here, and nothing new is placed." }))
+        }
+    }
+}
+
+fn actions(context: &PageContext, node: &Node, live: usize) -> Markup {
+    let id = node.id.to_string();
+    let short = node.id.short();
+    let action = |name, label, effect: String, command: &str, inputs| {
+        let command = format!("pannier node {command} {short}");
+        Action {
+            name,
+            target: &id,
+            label,
+            effect,
+            command,
+            hidden: &[("node", &id)],
+            inputs,
+            needs: (Capability::NodeWrite, Resource::Node(node.id)),
+        }
+        .render(context)
+    };
+    let drained =
+        format!("Moves the instances ({live}) to other nodes, as the migrate blocks of their jobs say, and places nothing new here.");
+    let deadline = html! { input name="deadline" value="1h" size="6" required; };
+    html! {
+        @if node.drain.is_some() {
+            (action("undrain-node", "Cancel the drain…", "The remaining instances stay, and new ones may be placed here again.".to_owned(), "drain -disable", None))
+        } @else {
+            (action("drain-node", "Drain…", drained, "drain -enable -deadline 1h", Some(field("Stop remaining instances after", &deadline))))
+            @if node.eligibility == Eligibility::Eligible {
+                (action("disable-node", "Make ineligible…", "Nothing new is placed here. Running instances stay.".to_owned(), "eligibility -disable", None))
+            } @else {
+                (action("enable-node", "Make eligible…", "New instances may be placed here again.".to_owned(), "eligibility -enable", None))
+            }
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! The main numbers of the overview, and its lists of recent deployments and backups.
+
+use std::ops::Bound::Unbounded;
+
+use maud::{Markup, html};
+
+use super::{nodes, volumes};
+use crate::charts::current;
+use crate::charts::usage::{self, Usage};
+use crate::components::{self, Severity, figure};
+use crate::failing_jobs::{is_failing, without_earlier_runs};
+use crate::page_context::PageContext;
+use pannier_api::VisibleState;
+use pannier_auth::{Capability, Resource};
+use pannier_model::{DeploymentStatus, NodeStatus};
+use pannier_util::byte_size::human_size;
+use pannier_util::clock::Timestamp;
+use pannier_wire::types::backup::BackupStatus;
+use pannier_wire::types::history::Metric;
+use pannier_wire::types::status::ConditionStatus;
+
+/// Rows in each list.
+const MAX_RECENT: usize = 4;
+
+/// Features that the cluster does not use have no figure.
+pub fn figures(context: &PageContext, usage: &Usage) -> Markup {
+    let state = &context.state;
+    let figures = html! {
+        @if state.allows(Capability::NodeRead, Resource::Any) { (of_nodes(state)) }
+        @if state.allows(Capability::ReadJob, Resource::Any) { (of_jobs(state)) }
+        (of_requests(usage))
+        (of_backups(&state.backups()))
+        (of_certificates(state))
+    };
+    html! { @if !figures.0.is_empty() { section { dl class="card cells figures" { (figures) } } } }
+}
+
+fn of_nodes(state: &VisibleState) -> Markup {
+    let ready = state.nodes().filter(|node| node.status == NodeStatus::Ready && !node.is_suspect).count();
+    let silent: Vec<_> = state.nodes().filter(|node| nodes::is_silent(node)).collect();
+    let note = match silent[..] {
+        [] => html! { (state.nodes().filter(|node| node.is_placeable()).count()) " open for new work" },
+        [node] if node.is_suspect => Severity::Attention.label(&format!("{} suspect", node.name)),
+        [node] => Severity::Bad.label(&format!("{} {}", node.name, node.status.name())),
+        _ => Severity::Bad.label(&format!("{} do not answer", silent.len())),
+    };
+    figure("Nodes", &ready, &format!("of {} ready", state.nodes().count()), &note)
+}
+
+fn of_jobs(state: &VisibleState) -> Markup {
+    let [mut jobs, mut failing, mut idle, mut running, mut wanted, mut canaries] = [0_u64; 6];
+    for job in without_earlier_runs(state) {
+        let condition = state.job_condition(job);
+        let is_active = is_failing(&condition.status) || matches!(condition.status, ConditionStatus::Running | ConditionStatus::Starting);
+        if !is_active {
+            idle += 1;
+            continue;
+        }
+        jobs += 1;
+        failing += u64::from(is_failing(&condition.status));
+        running += u64::from(condition.running_without_canaries());
+        wanted += u64::from(condition.wanted.saturating_sub(condition.complete));
+        canaries += u64::from(condition.canaries);
+    }
+    let of_jobs = if failing > 0 {
+        Severity::Bad.label(&format!("{failing} failing"))
+    } else {
+        html! { (idle) " idle or ended" }
+    };
+    let of_instances = html! {
+        @if running < wanted { (wanted - running) " failing or starting" }
+        @else if canaries > 0 { "and " (canaries) " as canary" }
+        @else { "none is missing" }
+    };
+    html! {
+        (figure("Jobs", &(jobs - failing), &format!("of {jobs} healthy"), &of_jobs))
+        (figure("Instances", &running, &format!("of {wanted} healthy"), &of_instances))
+    }
+}
+
+fn of_requests(usage: &Usage) -> Markup {
+    let now = |metric| current(&usage::values(usage.history.series.first(), metric));
+    let Some(requests) = now(Metric::Requests).filter(|requests| *requests > 0.0) else { return html! {} };
+    let share = now(Metric::Errors).unwrap_or(0.0) * 100.0 / requests;
+    let note = if share >= 1.0 {
+        Severity::Attention.label("answered with 5xx")
+    } else {
+        html! { "answered with 5xx" }
+    };
+    figure("Failed requests", &format!("{share:.1}"), "%", &note)
+}
+
+fn newest_backup(status: &BackupStatus) -> i64 {
+    status.backups.last().map_or(0, |backup| backup.time)
+}
+
+fn of_backups(all: &[BackupStatus]) -> Markup {
+    let Some(newest) = all.iter().map(newest_backup).max() else { return html! {} };
+    let failing = all.iter().filter(|status| status.problem().is_some()).count();
+    let saved = all.iter().filter(|status| status.problem().is_none() && !status.backups.is_empty()).count();
+    let note = html! {
+        @if failing > 0 { (Severity::Bad.label(&format!("{failing} failing"))) }
+        @else if newest > 0 { "newest " (components::time(Timestamp(newest))) }
+        @else { "none is due yet" }
+    };
+    figure("Backups", &saved, &format!("of {} saved", all.len()), &note)
+}
+
+fn of_certificates(state: &VisibleState) -> Markup {
+    let mut routes = state.ingress_routes(&|_| true);
+    routes.retain(|route| route.certificate.is_some());
+    routes.dedup_by(|one, other| one.host == other.host);
+    let valid = || routes.iter().filter_map(|route| route.certificate.as_ref()).filter(|certificate| certificate.status == "valid");
+    let first_end = valid().filter_map(|certificate| Timestamp::from_rfc3339(certificate.expires_at.as_ref()?)).min();
+    let note = html! { @if let Some(end) = first_end { "first expiry " (components::future_time(end)) } };
+    html! { @if !routes.is_empty() { (figure("Certificates", &valid().count(), &format!("of {} valid", routes.len()), &note)) } }
+}
+
+pub fn recent_deployments(state: &VisibleState) -> Markup {
+    let rows = html! {
+        @for row in state.deployments_by_creation((Unbounded, Unbounded)).rev().take(MAX_RECENT) {
+            @let (healthy, total) = row.groups.values().fold((0, 0), |sum, group| (sum.0 + group.healthy, sum.1 + group.desired_total));
+            tr {
+                td { (components::job_name(&row.job.key)) span class="quiet" { " v" (row.job.version) } }
+                td {
+                    @if row.status == DeploymentStatus::Running { (Severity::Busy.label(&format!("{healthy} of {total} updated"))) }
+                    @else { (components::state(row.status.name())) }
+                }
+                td class="number" { (components::time(row.modify_time)) }
+            }
+        }
+    };
+    let headings = html! { th { "Job" } th { "Outcome" } th class="number" { "When" } };
+    list("Recent deployments", &html! { a href="/ui/events?kind=deployments" { "All deployments" } }, &headings, &rows)
+}
+
+pub fn recent_backups(state: &VisibleState) -> Markup {
+    let all = state.backups();
+    let mut newest = std::collections::BTreeMap::new();
+    newest.extend(all.iter().enumerate().map(|(at, status)| ((newest_backup(status), at), status)));
+    let rows = html! {
+        @for status in newest.values().rev().take(MAX_RECENT) {
+            @let last = status.backups.last();
+            tr {
+                td {
+                    @if status.volume_id.is_empty() { b { "Cluster state" } }
+                    @else { a class="name" href={ (volumes::ADDRESS) "/" (status.volume_id) } { (status.name) } }
+                }
+                td { (components::state(if status.problem().is_some() { "failed" } else if last.is_some() { "saved" } else { "scheduled" })) }
+                td class="number wide" { @if let Some(last) = last { (human_size(last.bytes)) } }
+                td class="number" { @if let Some(last) = last { (components::time(Timestamp(last.time))) } }
+            }
+        }
+    };
+    let headings = html! { th { "Data" } th { "Outcome" } th class="number wide" { "Size" } th class="number" { "When" } };
+    let link = html! { @if state.allows(Capability::HostVolumeRead, Resource::Any) { a href=(volumes::ADDRESS) { "All volumes" } } };
+    list("Recent backups", &link, &headings, &rows)
+}
+
+/// Empty without rows.
+fn list(heading: &str, link: &Markup, headings: &Markup, rows: &Markup) -> Markup {
+    html! { @if !rows.0.is_empty() { (components::section(heading, "", link, &components::table(headings, rows))) } }
+}

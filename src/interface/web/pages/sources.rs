@@ -1,0 +1,155 @@
+//! The list of sources, and the page of one with the commit and the drift of each job.
+
+use maud::{Markup, html};
+
+use crate::action::Action;
+use crate::components::{self, Severity};
+use crate::layout;
+use crate::page_context::PageContext;
+use crate::pages::jobs::difference;
+use pannier_auth::{Capability, Resource};
+use pannier_model::JobKey;
+use pannier_model::source::SourceJobState;
+use pannier_util::clock::Timestamp;
+use pannier_wire::types::source::Source;
+use pannier_wire::types::source_text::short_commit;
+
+pub const ADDRESS: &str = "/ui/sources";
+
+pub fn address(name: &str) -> String {
+    format!("{ADDRESS}/{}", components::encoded_segment(name))
+}
+
+pub fn list(context: &PageContext) -> Markup {
+    let mut sources = context.state.sources();
+    sources.retain(|source| context.shows(&source.settings.namespace));
+    let headings = html! {
+        th { "Source" } th { "State" } th { "Commit" } th class="extra" { "Repository" } th class="number wide" { "Jobs" } th class="number" { "Applied" }
+    };
+    let rows = html! {
+        @for source in &sources {
+            tr {
+                td class="wraps" {
+                    a class="name" href=(address(&source.name)) { (source.name) }
+                    @if source.settings.namespace != "default" { span class="quiet" { " " (source.settings.namespace) } }
+                }
+                td { (components::state(&source.status)) }
+                td class="text" { (commit(source)) }
+                td class="extra wraps" { (source.settings.url) }
+                td class="number wide" { (source.jobs.len()) }
+                td class="number" { (applied(source)) }
+            }
+            @if let Some(failure) = &source.failure { tr.continued { td colspan="6" { (failure.message.lines().next().unwrap_or_default()) } } }
+        }
+    };
+    let content = html! {
+        (components::title("Sources", &html! {}, &html! {}))
+        @if sources.is_empty() {
+            (components::empty("There are no sources.", &html! {
+                p { "With a " a href="/ui/docs/gitops" { "source" } ", the cluster applies a directory of a Git repository after each push." }
+                (components::command("pannier source create shop -url URL -path deploy"))
+            }))
+        } @else { (components::table(&headings, &rows)) }
+    };
+    layout::page(context, "Sources", ADDRESS, &content)
+}
+
+pub fn one(context: &PageContext, name: &str) -> Option<Markup> {
+    let source = &context.state.source(name)?;
+    let settings = source.facts().map(|(name, value)| (name, html! { (value) }));
+    let author = html! { @if let Some(commit) = &source.commit { (commit.author) } };
+    let content = html! {
+        (components::title(&source.name, &components::state(&source.status), &actions(context, source)))
+        (components::facts(&[("Commit", commit(source)), ("Author", author), ("Applied", applied(source))]))
+        @if let Some(failure) = &source.failure {
+            @let message = html! { div class="pad" { pre class="output" tabindex="0" { (failure.message) } } };
+            @let since = html! { "first " (components::time(Timestamp(failure.since))) };
+            (components::lead(Severity::Bad, &failure.heading(), &since, &html! {}, &message))
+        }
+        (drift(source))
+        div class="split" {
+            (components::section("Jobs", "", &html! {}, &jobs(context, source)))
+            (components::section("Settings", "", &html! {}, &components::pairs(&settings)))
+        }
+        @if !source.notes.is_empty() {
+            @let notes = html! { div class="card pad" { pre class="output" tabindex="0" { (source.notes.join("\n")) } } };
+            (components::section("Notes", "warnings and skipped files", &html! {}, &notes))
+        }
+    };
+    Some(layout::page(context, &source.name, ADDRESS, &content))
+}
+
+/// The source and the commit of a job, for its header. Empty if it has none.
+pub fn of_job(context: &PageContext, key: &JobKey) -> Markup {
+    html! {
+        @if let Some((name, job)) = context.state.source_of_job(key) {
+            a href=(address(name)) { (name) } " " code { (short_commit(&job.commit)) }
+            @if job.state != SourceJobState::Synced { " " (components::state(job.state.name())) }
+        }
+    }
+}
+
+fn commit(source: &Source) -> Markup {
+    html! { @if let Some(commit) = &source.commit { code { (short_commit(&commit.id)) } " " (commit.subject) } }
+}
+
+fn applied(source: &Source) -> Markup {
+    html! { @if let Some(commit) = &source.commit { (components::time(Timestamp(commit.apply_time))) } }
+}
+
+fn drift(source: &Source) -> Markup {
+    html! {
+        @for job in &source.jobs {
+            @if let Some(advice) = job.advice(&source.name) {
+                @let changes = job.changes().as_ref().map(difference::render).unwrap_or_default();
+                (components::lead(Severity::Attention, &format!("{} is {}", job.id, job.status), &html! { (advice) }, &html! {}, &changes))
+            }
+        }
+        @if !source.drifted_objects.is_empty() {
+            @let names = html! { (source.drifted_objects.join(", ")) };
+            (components::lead(Severity::Attention, "Other objects differ from their files", &names, &html! {}, &html! {}))
+        }
+    }
+}
+
+fn jobs(context: &PageContext, source: &Source) -> Markup {
+    if source.jobs.is_empty() {
+        return components::empty("The source has no jobs yet.", &html! {});
+    }
+    let rows = html! {
+        @for job in &source.jobs {
+            @let key = JobKey::new(source.settings.namespace.as_str(), job.id.as_str());
+            tr {
+                td class="wraps" {
+                    @if context.state.job(&key).is_some() { a class="name" href=(components::job_address(&key)) { (job.id) } } @else { b { (job.id) } }
+                }
+                td { (components::state(&job.status)) }
+                td { code { (short_commit(&job.commit)) } }
+                td class="wide wraps" { (job.file) }
+            }
+        }
+    };
+    components::table(&html! { th { "Job" } th { "State" } th { "Commit" } th class="wide" { "File" } }, &rows)
+}
+
+fn actions(context: &PageContext, source: &Source) -> Markup {
+    let action = |name, label, effect: &str, verb: &str, capability| {
+        let (target, hidden) = (source.name.as_str(), [("name", source.name.as_str())]);
+        let needs = (capability, Resource::Namespace(&source.settings.namespace));
+        let command = format!("pannier source {verb} {target}");
+        Action { name, target, label, effect: effect.to_owned(), command, hidden: &hidden, inputs: None, needs }.render(context)
+    };
+    html! {
+        @if source.paused {
+            (action("resume-source", "Resume…", "The newest commit is applied, and the repository is polled again.", "resume", Capability::SourceSync))
+        } @else {
+            (action("sync-source", "Sync…", "The repository is polled now, and a new commit is applied.", "sync", Capability::SourceSync))
+            @if source.status != "synced" {
+                @let effect = "All files are applied, also of an older commit. This undoes reverts, and changes from outside of the repository.";
+                (action("force-source", "Force sync…", effect, "sync -force", Capability::SourceWrite))
+            }
+            (action("pause-source", "Pause…", "Nothing is applied until the source is resumed. Its jobs keep running.", "pause", Capability::SourceSync))
+        }
+        (action("delete-source", "Delete…", "The cluster no longer follows the repository. The jobs keep running.", "delete", Capability::SourceWrite))
+    }
+}

@@ -1,0 +1,152 @@
+//! The list of volumes, and the page of one.
+
+use maud::{Markup, html};
+
+use super::backups;
+use crate::components::Severity;
+use crate::page_context::PageContext;
+use crate::{components, layout};
+use pannier_auth::{Capability, Resource};
+use pannier_model::JobKey;
+use pannier_util::shell::quoted;
+use pannier_wire::types::backup::BackupStatus;
+use pannier_wire::types::volume::HostVolume;
+use pannier_wire::types::volume_copy::{CopyState, VolumeCopy};
+
+pub const ADDRESS: &str = "/ui/volumes";
+
+pub async fn list(context: &PageContext) -> Markup {
+    let state = &context.state;
+    let stored = |is_deleted| -> Vec<HostVolume> {
+        state.volumes().filter(|volume| volume.is_deleted() == is_deleted).map(|volume| state.describe_volume(volume)).collect()
+    };
+    // Only the leader knows the usage. Without it, this server's state is shown.
+    let mut volumes = context.get_soon::<Vec<HostVolume>>("/v1/volumes?type=host&namespace=*").await.unwrap_or_else(|_| stored(false));
+    let mut deleted = stored(true);
+    for list in [&mut volumes, &mut deleted] {
+        list.retain(|volume| context.shows(&volume.namespace));
+        list.sort_by(|a, b| (&a.namespace, &a.name).cmp(&(&b.namespace, &b.name)));
+    }
+    let copies: Vec<VolumeCopy> =
+        state.volume_copies().filter(|copy| copy.state != CopyState::InUse && context.shows(&copy.namespace)).collect();
+    let content = html! {
+        (components::title("Volumes", &html! {}, &html! {}))
+        @if volumes.is_empty() {
+            (components::empty("There are no volumes.", &html! {
+                p { "A volume keeps data when instances are replaced. A job gets one with " a href="/ui/docs/volumes" { code { "create = true" } } "." }
+            }))
+        } @else { (table(context, &volumes)) }
+        @if !deleted.is_empty() { (components::section("Deleted", "their data is kept for a day", &html! {}, &table(context, &deleted))) }
+        (unused_copies(&copies))
+    };
+    layout::page(context, "Volumes", ADDRESS, &content)
+}
+
+fn table(context: &PageContext, volumes: &[HostVolume]) -> Markup {
+    let headings =
+        html! { th { "Volume" } th { "State" } th { "Used" } th class="wide" { "Node" } th { "Jobs" } th class="number" { "Last backup" } };
+    let rows = html! {
+        @for volume in volumes {
+            @let status = volume.id.parse().ok().and_then(|id| context.state.backups_of(Some(id)));
+            tr {
+                td class="wraps" {
+                    a class="name" href={ (ADDRESS) "/" (volume.id) } { (volume.name) }
+                    @if volume.namespace != "default" { span class="quiet" { " " (volume.namespace) } }
+                }
+                td { (state(volume)) }
+                td { (usage(volume)) }
+                td class="wide" { (node(context, volume)) }
+                td class="text" { (jobs(volume)) }
+                td class="number" { (backups::summary(status.as_ref())) }
+            }
+            @if !volume.problem.is_empty() { tr.continued { td colspan="6" { (volume.problem) } } }
+            @if let Some(problem) = status.as_ref().and_then(BackupStatus::problem) { tr.continued { td colspan="6" { (problem) } } }
+        }
+    };
+    components::table(&headings, &rows)
+}
+
+pub async fn one(context: &PageContext, id: &str) -> Option<Markup> {
+    let id: pannier_model::VolumeId = id.parse().ok()?;
+    let Some(stored) = context.state.volumes().find(|volume| volume.id == id).cloned() else {
+        // The condition of a volume that the state lacks links here.
+        let has_copies = context.state.volume_copies().any(|copy| copy.volume_id == id.to_string());
+        return if has_copies { Some(list(context).await) } else { None };
+    };
+    let of_leader = context.get_soon::<HostVolume>(&format!("/v1/volume/host/{id}?namespace=*")).await;
+    let volume = of_leader.unwrap_or_else(|_| context.state.describe_volume(&stored));
+    let users = context.state.volume_users(&stored);
+    let namespace = if volume.namespace == "default" { String::new() } else { format!("-namespace {} ", quoted(&volume.namespace)) };
+    let content = html! {
+        (components::title(&volume.name, &state(&volume), &html! {}))
+        (components::facts(&[
+            ("Node", node(context, &volume)),
+            ("Used", html! { (usage(&volume)) }),
+            ("Jobs", jobs(&volume)),
+            ("Namespace", html! { (volume.namespace) }),
+            ("Created", components::time(stored.create_time)),
+        ]))
+        @if !volume.problem.is_empty() { (components::lead(Severity::Bad, "No task can use it", &html! { (volume.problem) }, &html! {}, &html! {})) }
+        @if let Some(until) = &volume.recoverable_until {
+            @let note = html! { "The data is removed at " time datetime=(until) data-plain { (until) } ". Until then, this brings the volume back:" };
+            @let command = components::command(&format!("pannier volume recover {namespace}{}", id.short()));
+            (components::lead(Severity::Attention, "Deleted", &note, &html! {}, &html! { div class="pad" { (command) } }))
+        }
+        div class="split" {
+            (components::section("Instances", "", &html! {}, &html! {
+                @if users.is_empty() { (components::empty("No instance uses the volume.", &html! {})) }
+                @else {
+                    (components::table(&html! { th { "Instance" } th { "ID" } th { "State" } }, &html! {
+                        @for user in &users {
+                            tr {
+                                td class="wraps" { b { (user.name) } }
+                                td { @if let Ok(id) = user.id.parse() { (components::allocation(id)) } }
+                                td { (components::state(user.client_status.as_str())) }
+                            }
+                        }
+                    }))
+                }
+            }))
+            (components::section("Storage", "", &html! {}, &components::pairs(&[
+                ("Path", html! { code { (volume.host_path) } }),
+                ("Plugin", html! { @if volume.plugin_id.is_empty() { "none: it was registered" } @else { (volume.plugin_id) } }),
+                ("ID", html! { code { (volume.id) } }),
+            ])))
+        }
+        (unused_copies(&volume.other_copies))
+        (backups::section(context.state.backups_of(Some(id)).as_ref(), &format!("{namespace}{}", quoted(&volume.name))))
+    };
+    Some(layout::page(context, &volume.name, ADDRESS, &content))
+}
+
+fn unused_copies(copies: &[VolumeCopy]) -> Markup {
+    let headings = html! { th { "Volume" } th { "State" } th { "Node" } th { "Copy" } };
+    let rows = html! {
+        @for copy in copies {
+            tr { td class="wraps" { b { (copy.name) } } td { (copy.state.name()) } td { (copy.node_name) } td class="wraps" { code { (copy.id) } } }
+        }
+    };
+    let note = "pannier volume adopt COPY uses one";
+    html! { @if !copies.is_empty() { (components::section("Other copies", note, &html! {}, &components::table(&headings, &rows))) } }
+}
+
+fn state(volume: &HostVolume) -> Markup {
+    html! { (components::state(&volume.state)) @if !volume.operation.is_empty() { span class="quiet" { " " (volume.operation) " in progress" } } }
+}
+
+fn node(context: &PageContext, volume: &HostVolume) -> Markup {
+    html! {
+        @if volume.node_name.is_empty() { span class="id" { (volume.node_id) } }
+        @else if context.state.allows(Capability::NodeRead, Resource::Any) { a href={ "/ui/clients/" (volume.node_id) } { (volume.node_name) } }
+        @else { (volume.node_name) }
+    }
+}
+
+fn usage(volume: &HostVolume) -> Markup {
+    let percent = volume.used_bytes.and_then(|used| used.saturating_mul(100).checked_div(volume.capacity_bytes));
+    html! { @if let Some(percent) = percent { (components::bar(percent)) } span { @if volume.used_bytes.is_none() && volume.capacity_bytes == 0 { "–" } @else { (volume.usage()) } } }
+}
+
+fn jobs(volume: &HostVolume) -> Markup {
+    html! { @for job in &volume.jobs { (components::job(&JobKey::new(volume.namespace.as_str(), job.as_str()))) " " } }
+}

@@ -1,0 +1,42 @@
+//! The API's form of the result of a job.
+
+use crate::convert::time_or_never;
+use crate::types::job::{JobCondition, JobProblem};
+use crate::types::job_result::{JobResult, TaskResult};
+use crate::types::status::{ConditionStatus, ProblemKind};
+use pannier_model::job_result::{self, JobOutcome};
+
+impl From<&job_result::JobResult> for JobResult {
+    fn from(result: &job_result::JobResult) -> Self {
+        let (status, cause) = match &result.outcome {
+            JobOutcome::Complete => (ConditionStatus::Complete, ""),
+            JobOutcome::Failed { cause } => (ConditionStatus::Failed, &**cause),
+            JobOutcome::Stopped => (ConditionStatus::Stopped, ""),
+        };
+        let problem = || JobProblem { kind: ProblemKind::Failed, message: format!("failed: {cause}"), ..JobProblem::default() };
+        let task = |task: &job_result::TaskResult| TaskResult {
+            alloc_id: task.allocation.to_string(),
+            instance: format!("{}.{}[{}]", result.key.id, task.group, task.index),
+            task: task.task.to_string(),
+            exit_code: task.exit_code,
+            started_at: Some(time_or_never(task.started_at)),
+            finished_at: Some(time_or_never(task.finished_at)),
+        };
+        Self {
+            job_id: result.key.id.to_string(),
+            namespace: result.key.namespace.to_string(),
+            create_index: result.create_index,
+            job_modify_index: result.job_modify_index,
+            submit_time: result.submit_time.0,
+            condition: JobCondition {
+                status,
+                wanted: result.wanted,
+                complete: result.complete,
+                finished_at: result.finished_at.map_or(0, |at| at.0),
+                problems: (!cause.is_empty()).then(problem).into_iter().collect(),
+                ..JobCondition::default()
+            },
+            tasks: result.tasks.iter().map(task).collect(),
+        }
+    }
+}

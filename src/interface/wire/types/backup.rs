@@ -1,0 +1,173 @@
+//! Backups of volumes and of the cluster's state. Times are Unix times in nanoseconds.
+
+use serde::{Deserialize, Serialize};
+
+use pannier_jobspec::json::types::ApiBackup;
+use pannier_model::volume_backup::SavedBackup;
+
+/// The backups of one volume, or of the cluster's state.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct BackupStatus {
+    /// Empty for the cluster's state, as the next two.
+    #[serde(rename = "VolumeID")]
+    pub volume_id: String,
+    pub namespace: String,
+    pub name: String,
+    pub policy: Option<ApiBackup>,
+    /// As `restic -r` takes it.
+    pub repository: String,
+    /// The variable with the generated password. Empty if the user has given one.
+    pub generated_password_variable: String,
+    /// 0 if none is scheduled.
+    pub next_time: i64,
+    /// Oldest first. Lists of several volumes have only the newest.
+    pub backups: Vec<Backup>,
+    /// Why the last backup has failed.
+    pub error: String,
+    /// When all data was last read back; 0: never.
+    pub verify_time: i64,
+    pub damaged: bool,
+    /// How long the last backup froze or stopped the tasks, in nanoseconds.
+    pub paused_for: u64,
+    /// The volume was made for a restore that has not succeeded. No task can use it.
+    pub awaits_restore: bool,
+    pub run: Option<BackupRun>,
+    pub last_run: Option<BackupResult>,
+    /// Lists of several volumes have it for a week.
+    pub left_copy: Option<LeftCopy>,
+}
+
+/// The data that stayed on a node when the volume was restored on another one.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct LeftCopy {
+    pub node_name: String,
+    pub path: String,
+    pub restore_time: i64,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Backup {
+    /// restic's id of the snapshot.
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub time: i64,
+    pub files: u64,
+    pub bytes: u64,
+    /// By how much the repository grew.
+    pub added_bytes: u64,
+}
+
+/// A backup or a restore in progress.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct BackupRun {
+    /// It identifies the run.
+    pub start_time: i64,
+    pub restore: bool,
+    /// `starting`, `action`, `copying`, `stopping`, `uploading`, `verifying`, `pruning`, `restoring` or `switching`.
+    pub step: String,
+    pub bytes: u64,
+    /// 0 while it is not known.
+    pub total_bytes: u64,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct BackupResult {
+    pub start_time: i64,
+    pub restore: bool,
+    /// What was written or restored. It can exist although a later step has failed.
+    pub backup: Option<Backup>,
+    pub error: String,
+}
+
+/// The response to a request that starts a run.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct BackupStarted {
+    #[serde(rename = "VolumeID")]
+    pub volume_id: String,
+    pub start_time: i64,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RestoreRequest {
+    /// The name or id of the volume that was saved. With `From`, it need not exist.
+    pub name: String,
+    /// The id of a backup, or its beginning. Empty: the newest.
+    pub backup: String,
+    /// The name of the volume that gets the data. Empty: the one that was saved.
+    pub into: String,
+    #[serde(rename = "NodeID")]
+    pub node_id: String,
+    /// The target, region and variable, instead of those of the volume's block.
+    pub from: Option<ApiBackup>,
+    /// Allows to replace the data of a volume that exists.
+    pub replace: bool,
+}
+
+/// Schedules backups of the cluster's state. Empty secrets stay as they are.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ClusterBackupRequest {
+    pub policy: ApiBackup,
+    pub password: String,
+    #[serde(rename = "AccessKeyID")]
+    pub access_key_id: String,
+    pub secret_access_key: String,
+    pub session_token: String,
+}
+
+impl From<&SavedBackup> for Backup {
+    fn from(saved: &SavedBackup) -> Self {
+        Self { id: saved.id.to_string(), time: saved.time.0, files: saved.files, bytes: saved.bytes, added_bytes: saved.added_bytes }
+    }
+}
+
+impl BackupStatus {
+    /// What a user has to attend to.
+    pub fn problem(&self) -> Option<String> {
+        match &self.last_run {
+            Some(last) if self.awaits_restore && self.run.is_none() => {
+                Some(format!("it has no data: the restore has failed: {}", last.error))
+            }
+            Some(last) if self.damaged && !last.restore && last.backup.is_some() && !self.error.is_empty() => {
+                Some(format!("the last backup has found damage: {}", self.error))
+            }
+            _ if !self.error.is_empty() => Some(format!("the last backup has failed: {}", self.error)),
+            _ => self.damaged.then(|| "the repository is damaged".to_owned()),
+        }
+    }
+
+    /// Where the data is that a restore on another node has replaced.
+    pub fn left_copy_note(&self) -> Option<String> {
+        let LeftCopy { node_name, path, .. } = self.left_copy.as_ref()?;
+        Some(format!(
+            "The data from before the restore stays in {path} on {node_name}. No task uses it. `pannier volume copies` lists \
+             it, and `pannier volume discard` removes it."
+        ))
+    }
+
+    /// The reminder for a password that only the cluster has.
+    pub fn password_reminder(&self) -> Option<String> {
+        let Self { namespace, generated_password_variable: path, .. } = self;
+        (!path.is_empty()).then(|| {
+            format!(
+                "Keep a copy of the generated password outside of the cluster: without it, no backup can be read.\n\
+                 Show it with: pannier var get -namespace {namespace} {path}"
+            )
+        })
+    }
+}

@@ -1,0 +1,82 @@
+//! Runs of parameterized and periodic jobs.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::types::null_as_default;
+
+/// Body of `PUT /v1/job/:id/dispatch`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct JobDispatchRequest {
+    #[serde(rename = "JobID", deserialize_with = "null_as_default")]
+    pub job_id: String,
+    #[cfg_attr(feature = "schema", schemars(with = "String", extend("contentEncoding" = "base64", "format" = "byte")))]
+    #[serde(with = "crate::types::base64_bytes")]
+    pub payload: Vec<u8>,
+    #[serde(deserialize_with = "null_as_default")]
+    pub meta: BTreeMap<String, String>,
+    #[serde(deserialize_with = "null_as_default")]
+    pub id_prefix_template: String,
+    pub priority: i64,
+    /// A second dispatch with the token of an earlier one answers with that one's child.
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "String::is_empty")]
+    pub idempotency_token: String,
+}
+
+/// Body of `PUT /v1/job/:id/dispatch/batch` (pannier's own).
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct JobDispatchBatchRequest {
+    pub dispatches: Vec<JobDispatchRequest>,
+}
+
+/// Answer to many dispatches, in their order.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct JobDispatchBatchResponse {
+    pub dispatched: Vec<DispatchOutcome>,
+    pub index: u64,
+}
+
+/// What became of one of many dispatches.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct DispatchOutcome {
+    #[serde(rename = "DispatchedJobID")]
+    pub dispatched_job_id: String,
+    #[serde(rename = "EvalID")]
+    pub eval_id: String,
+    /// Why there is no job; empty: there is.
+    pub error: String,
+}
+
+/// Answer to launching a periodic job out of turn.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PeriodicForceResponse {
+    #[serde(rename = "EvalID", deserialize_with = "null_as_default")]
+    pub eval_id: String,
+    pub eval_create_index: u64,
+    pub index: u64,
+}
+
+/// Answer to dispatching a parameterized job.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct JobDispatchResponse {
+    #[serde(rename = "DispatchedJobID", deserialize_with = "null_as_default")]
+    pub dispatched_job_id: String,
+    #[serde(rename = "EvalID", deserialize_with = "null_as_default")]
+    pub eval_id: String,
+    pub eval_create_index: u64,
+    pub job_create_index: u64,
+    pub index: u64,
+}

@@ -1,0 +1,61 @@
+//! The versions of a job, and their names.
+
+use serde::{Deserialize, Serialize};
+
+use crate::types::null_as_default;
+
+/// Answer to `GET /v1/job/:id/versions`, newest first.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct JobVersionsResponse {
+    #[cfg_attr(feature = "schema", schemars(with = "Vec<pannier_jobspec::json::types::ApiJob>"))]
+    #[serde(deserialize_with = "null_as_default")]
+    pub versions: Vec<serde_json::Value>,
+    #[serde(deserialize_with = "null_as_default")]
+    pub diffs: Vec<serde_json::Value>,
+}
+
+/// The name of a version.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct JobVersionTag {
+    pub name: String,
+    #[serde(deserialize_with = "null_as_default")]
+    pub description: String,
+    /// Unix time in nanoseconds.
+    pub tagged_time: i64,
+}
+
+/// Body of `PUT /v1/job/:id/versions/:name/tag`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct JobTagRequest {
+    pub version: u64,
+    #[serde(deserialize_with = "null_as_default")]
+    pub description: String,
+}
+
+/// Answer to giving a version a name, or taking it away.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct JobTagResponse {
+    pub name: String,
+    pub description: String,
+    pub tagged_time: i64,
+    pub index: u64,
+}
+
+/// Body of `PUT /v1/job/:id/revert`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct JobRevertRequest {
+    #[serde(rename = "JobID", deserialize_with = "null_as_default")]
+    pub job_id: String,
+    pub job_version: u64,
+    pub enforce_prior_version: Option<u64>,
+}

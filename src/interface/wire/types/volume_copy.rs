@@ -1,0 +1,66 @@
+//! The copies of volumes on the nodes' disks.
+
+use serde::{Deserialize, Serialize};
+
+/// A directory with data of a volume, as its node has last reported it.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct VolumeCopy {
+    #[serde(rename = "ID")]
+    pub id: String,
+    #[serde(rename = "VolumeID")]
+    pub volume_id: String,
+    /// Empty if neither the cluster nor the disk knows the volume's name.
+    pub name: String,
+    pub namespace: String,
+    #[serde(rename = "NodeID")]
+    pub node_id: String,
+    pub node_name: String,
+    pub path: String,
+    /// Of two copies of one volume, the one with the higher generation was in use later.
+    pub generation: u32,
+    pub state: CopyState,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "kebab-case")]
+pub enum CopyState {
+    InUse,
+    /// It has the newest data, but the cluster's state does not use it.
+    Newest,
+    /// It stays until it is discarded, or its volume is purged.
+    #[default]
+    Unused,
+    /// It is removed after a day.
+    Retired,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AdoptRequest {
+    /// Another name for a volume that the cluster does not know.
+    pub name: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AdoptResponse {
+    pub volume: super::volume::HostVolume,
+    /// The new names of the volumes that had its name. They keep their data.
+    pub renamed: Vec<String>,
+}
+
+impl CopyState {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::InUse => "in use",
+            Self::Newest => "newest",
+            Self::Unused => "unused",
+            Self::Retired => "retired",
+        }
+    }
+}

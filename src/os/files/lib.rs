@@ -1,0 +1,5 @@
+//! Opens, copies and deletes files that tasks and users control.
+
+pub mod confined;
+pub mod file_stream;
+pub mod removal;

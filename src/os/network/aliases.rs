@@ -1,0 +1,188 @@
+//! Short names by which the groups of one job find each other on the node's bridge.
+//!
+//! Programs such as nginx resolve a name only when they start. So each group with aliases gets its address with the job's first network on
+//! the node, and an instance keeps its address until the job's last network is gone. The name server reads one file per network, with lines
+//! as in `/etc/hosts`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use crate::error::{Attempt as _, NetworkError};
+use pannier_util::atomic_file::{self, Durability, Mode};
+use pannier_util::errors::OrLog as _;
+
+/// The directory below the state directory.
+const DIRECTORY: &str = "aliases";
+
+/// No network's name begins with a dot.
+const RECORDS: &str = ".jobs.json";
+
+/// An instance of a job that has aliases.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Member {
+    /// Unique in the cluster.
+    pub job: String,
+    /// The aliases of the job's highest version apply to all of its networks.
+    pub version: u64,
+    /// In lower case, by group.
+    pub aliases: BTreeMap<String, Vec<String>>,
+    pub group: String,
+    pub index: u32,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct JobRecord {
+    version: u64,
+    aliases: BTreeMap<String, Vec<String>>,
+    /// By [`instance`].
+    reserved: BTreeMap<String, Ipv4Addr>,
+    /// The group and the address of each network.
+    networks: BTreeMap<String, (String, Ipv4Addr)>,
+}
+
+impl JobRecord {
+    /// A group has the addresses of its networks. Without any, it has the address that its first instance will get.
+    fn names(&self) -> Vec<(String, Ipv4Addr)> {
+        let mut names = Vec::new();
+        for (group, aliases) in &self.aliases {
+            let mut addresses: Vec<Ipv4Addr> =
+                self.networks.values().filter(|(own, _)| own == group).map(|(_, address)| *address).collect();
+            if addresses.is_empty() {
+                addresses.extend(self.reserved.get(&instance(group, 0)));
+            }
+            names.extend(aliases.iter().flat_map(|alias| addresses.iter().map(move |address| (alias.clone(), *address))));
+        }
+        names
+    }
+}
+
+fn instance(group: &str, index: u32) -> String {
+    format!("{group}[{index}]")
+}
+
+/// The file with the names that a network resolves.
+pub fn file(state_dir: &Path, network: &str) -> PathBuf {
+    state_dir.join(DIRECTORY).join(network)
+}
+
+/// The records of all jobs with aliases on a node.
+#[derive(Debug)]
+pub struct Aliases {
+    state_dir: PathBuf,
+    jobs: BTreeMap<String, JobRecord>,
+}
+
+impl Aliases {
+    /// Reads the records of an earlier agent, and forgets the networks that do not exist. Records are only damaged by a power failure,
+    /// which also ends all networks.
+    pub fn load(state_dir: &Path, exists: &dyn Fn(&str) -> bool) -> Result<Self, NetworkError> {
+        let jobs = fs::read(file(state_dir, RECORDS)).ok().and_then(|text| serde_json::from_slice(&text).ok());
+        let mut aliases = Self { state_dir: state_dir.to_owned(), jobs: jobs.unwrap_or_default() };
+        let gone: Vec<String> = aliases.jobs.values().flat_map(|job| job.networks.keys()).filter(|name| !exists(name)).cloned().collect();
+        gone.iter().try_for_each(|network| aliases.leave(network))?;
+        Ok(aliases)
+    }
+
+    /// The addresses that no other network may get.
+    pub fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
+        self.jobs.values().flat_map(|job| job.reserved.values().copied().chain(job.networks.values().map(|(_, address)| *address)))
+    }
+
+    pub fn address_of(&self, network: &str) -> Option<Ipv4Addr> {
+        self.jobs.values().find_map(|job| Some(job.networks.get(network)?.1))
+    }
+
+    /// Any address that is kept for the job.
+    pub fn address_of_job(&self, job: &str) -> Option<Ipv4Addr> {
+        self.jobs.get(job)?.reserved.values().next().copied()
+    }
+
+    /// The address that is kept for the instance, and whether a network has it now.
+    pub fn reservation(&self, member: &Member) -> Option<(Ipv4Addr, bool)> {
+        let job = self.jobs.get(&member.job)?;
+        let address = *job.reserved.get(&instance(&member.group, member.index))?;
+        Some((address, job.networks.values().any(|(_, used)| *used == address)))
+    }
+
+    /// Adds a network to its job. Returns the groups that need [`Self::reserve`]. [`Self::publish`] has to follow.
+    pub fn join(&mut self, network: &str, member: &Member, address: Ipv4Addr) -> Vec<String> {
+        let job = self.jobs.entry(member.job.clone()).or_default();
+        if member.version >= job.version {
+            (job.version, job.aliases) = (member.version, member.aliases.clone());
+        }
+        if job.networks.insert(network.to_owned(), (member.group.clone(), address)).is_none() {
+            job.reserved.insert(instance(&member.group, member.index), address);
+        }
+        job.aliases.keys().filter(|group| !job.reserved.contains_key(&instance(group, 0))).cloned().collect()
+    }
+
+    /// Keeps an address for the first instance of a group.
+    pub fn reserve(&mut self, job: &str, group: &str, address: Ipv4Addr) {
+        if let Some(job) = self.jobs.get_mut(job) {
+            job.reserved.insert(instance(group, 0), address);
+        }
+    }
+
+    /// Does nothing for a network without aliases.
+    pub fn leave(&mut self, network: &str) -> Result<(), NetworkError> {
+        let Some((name, job)) = self.jobs.iter_mut().find(|(_, job)| job.networks.contains_key(network)) else { return Ok(()) };
+        let name = name.clone();
+        job.networks.remove(network);
+        self.jobs.retain(|_, job| !job.networks.is_empty());
+        fs::remove_file(file(&self.state_dir, network)).or_log();
+        self.publish(&name).map(drop)
+    }
+
+    /// Writes the records, and the names for each network of a job. Returns these names.
+    pub fn publish(&self, job: &str) -> Result<Vec<(String, Ipv4Addr)>, NetworkError> {
+        let job = self.jobs.get(job);
+        let names = job.map(JobRecord::names).unwrap_or_default();
+        let text: String = names.iter().map(|(name, address)| format!("{address} {name}\n")).collect();
+        let write = |name: &str, bytes: &[u8]| atomic_file::write(&file(&self.state_dir, name), bytes, Mode::Default, Durability::Unsynced);
+        let write_all = || -> io::Result<()> {
+            fs::create_dir_all(self.state_dir.join(DIRECTORY))?;
+            write(RECORDS, &serde_json::to_vec(&self.jobs)?)?;
+            job.into_iter().flat_map(|job| job.networks.keys()).try_for_each(|network| write(network, text.as_bytes()))
+        };
+        write_all().attempt(|| format!("write the files in {}", self.state_dir.join(DIRECTORY).display()))?;
+        Ok(names)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lease::{Leases, Pool};
+
+    #[test]
+    fn an_instance_has_its_address_before_its_start_and_after_its_replacement() {
+        let directory = tempfile::tempdir().unwrap();
+        let subnet = Pool::Bridge("10.0.0.0/24".parse().unwrap());
+        let aliases = BTreeMap::from(["db", "web"].map(|group| (group.to_owned(), vec![group.to_owned()])));
+        let start = |leases: &mut Leases, network: &str, group: &str, may_move: bool| {
+            let member = Member { job: "shop".to_owned(), version: 1, aliases: aliases.clone(), group: group.to_owned(), index: 0 };
+            leases.join(network, &member, may_move, subnet).unwrap()?;
+            Some(leases.assign(network, &[], "", subnet).unwrap().address.octets()[3])
+        };
+        let names = || fs::read_to_string(file(directory.path(), "web1")).unwrap();
+        let mut leases = Leases::load(directory.path()).unwrap();
+        assert_eq!(start(&mut leases, "web1", "web", false), Some(2));
+        assert_eq!(names(), "10.0.0.3 db\n10.0.0.2 web\n");
+        assert_eq!(leases.assign("stranger", &[], "", subnet).unwrap().address.octets()[3], 4);
+        assert_eq!(start(&mut leases, "db1", "db", false), Some(3));
+        assert_eq!(start(&mut leases, "db2", "db", false), None, "the predecessor has the address");
+        leases.release("db1").unwrap();
+        let mut leases = Leases::load(directory.path()).unwrap();
+        assert_eq!(start(&mut leases, "db2", "db", false), Some(3));
+        assert_eq!(start(&mut leases, "canary", "db", true), Some(5));
+        leases.release("db2").unwrap();
+        assert_eq!(names(), "10.0.0.5 db\n10.0.0.2 web\n");
+        ["web1", "canary"].iter().for_each(|network| leases.release(network).unwrap());
+        assert_eq!(Aliases::load(directory.path(), &|_| true).unwrap().addresses().count(), 0);
+    }
+}

@@ -1,0 +1,295 @@
+//! Records the address and the published ports of each allocation. Each has its own small file, so that a crash loses nothing and a removal
+//! leaves nothing behind.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs;
+use std::io;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use ipnet::Ipv4Net;
+use serde::{Deserialize, Serialize};
+
+use crate::aliases::{Aliases, Member};
+use crate::error::{Attempt as _, NetworkError};
+use crate::request::PortMapping;
+use pannier_util::atomic_file::{self, Durability, Mode};
+
+/// The directory below the state directory.
+pub(crate) const DIRECTORY: &str = "leases";
+
+/// Stores the address that was assigned last. A freed address is reused as late as possible, because peers may still send packets to it.
+const LAST: &str = "last-address";
+
+/// The address and the ports of one allocation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lease {
+    pub address: Ipv4Addr,
+    pub ports: Vec<PortMapping>,
+    /// Addresses of virtual machines, by name.
+    #[serde(default)]
+    pub guests: BTreeMap<String, Ipv4Addr>,
+    /// The namespace of the allocation's job. Set if and only if the addresses are in the cluster network.
+    #[serde(default)]
+    pub job_namespace: Option<String>,
+}
+
+/// Where addresses are taken from.
+#[derive(Debug, Clone, Copy)]
+pub enum Pool<'a> {
+    Bridge(Ipv4Net),
+    /// The node's blocks of the cluster network.
+    Cluster(&'a [Ipv4Net]),
+}
+
+/// The leases of a node, by allocation.
+#[derive(Debug)]
+pub struct Leases {
+    directory: PathBuf,
+    by_alloc: BTreeMap<String, Lease>,
+    last: Option<Ipv4Addr>,
+    aliases: Aliases,
+}
+
+impl Lease {
+    pub fn is_routed(&self) -> bool {
+        self.job_namespace.is_some()
+    }
+
+    /// Its own address, then those of its virtual machines.
+    pub fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
+        [self.address].into_iter().chain(self.guests.values().copied())
+    }
+}
+
+impl Leases {
+    /// Reads the leases of an earlier agent. An unreadable file was truncated by a power failure, which also ended the allocation's
+    /// network, so it is ignored.
+    pub fn load(state_dir: &Path) -> Result<Self, NetworkError> {
+        let directory = state_dir.join(DIRECTORY);
+        let context = || format!("read the leases in {}", directory.display());
+        fs::create_dir_all(&directory).attempt(context)?;
+        let mut by_alloc = BTreeMap::new();
+        for entry in fs::read_dir(&directory).attempt(context)? {
+            let path = entry.attempt(context)?.path();
+            if atomic_file::is_temporary(&path) {
+                fs::remove_file(&path).attempt(context)?;
+                continue;
+            }
+            let Some(alloc) = path.file_name().and_then(|name| name.to_str()).and_then(|name| name.strip_suffix(".json")) else { continue };
+            match serde_json::from_slice(&fs::read(&path).attempt(context)?) {
+                Ok(lease) => {
+                    by_alloc.insert(alloc.to_owned(), lease);
+                }
+                Err(error) => tracing::warn!(path = %path.display(), %error, "ignoring an unreadable lease of an address"),
+            }
+        }
+        let last = fs::read_to_string(directory.join(LAST)).ok().and_then(|text| text.parse().ok());
+        let aliases = Aliases::load(state_dir, &|alloc| by_alloc.contains_key(alloc))?;
+        Ok(Self { directory, by_alloc, last, aliases })
+    }
+
+    /// Reads a single lease, for the proxy process.
+    pub fn read(state_dir: &Path, alloc: &str) -> io::Result<Lease> {
+        let text = fs::read(state_dir.join(DIRECTORY).join(format!("{alloc}.json")))?;
+        Ok(serde_json::from_slice(&text)?)
+    }
+
+    /// The addresses in the readable leases. Changes nothing, so another process may be using them.
+    pub fn addresses(state_dir: &Path) -> Vec<Ipv4Addr> {
+        let files = fs::read_dir(state_dir.join(DIRECTORY)).into_iter().flatten().flatten();
+        files.filter_map(|file| serde_json::from_slice::<Lease>(&fs::read(file.path()).ok()?).ok()).map(|lease| lease.address).collect()
+    }
+
+    pub fn get(&self, alloc: &str) -> Option<&Lease> {
+        self.by_alloc.get(alloc)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&String, &Lease)> {
+        self.by_alloc.iter()
+    }
+
+    /// The address that `alloc` has or will get. Else one of `job`, whose networks must all be of the same kind.
+    pub fn address_near(&self, alloc: &str, job: Option<&str>) -> Option<Ipv4Addr> {
+        self.get(alloc).map(|lease| lease.address).or_else(|| self.aliases.address_of(alloc)).or_else(|| self.aliases.address_of_job(job?))
+    }
+
+    /// The other allocation that publishes a port which overlaps with `mapping`.
+    pub fn publisher(&self, mapping: &PortMapping, alloc: &str) -> Option<&str> {
+        let mut others = self.by_alloc.iter().filter(|(other, _)| *other != alloc);
+        others.find(|(_, lease)| lease.ports.iter().any(|port| port.overlaps(mapping))).map(|(other, _)| other.as_str())
+    }
+
+    /// Assigns an address of `pool` to `alloc`, or keeps its current one, and records its ports.
+    pub fn assign(&mut self, alloc: &str, ports: &[PortMapping], job_namespace: &str, pool: Pool<'_>) -> Result<Lease, NetworkError> {
+        let (address, guests) = match self.by_alloc.get(alloc) {
+            Some(lease) if lease.ports == ports => return Ok(lease.clone()),
+            Some(lease) => (lease.address, lease.guests.clone()),
+            None => (self.aliases.address_of(alloc).map_or_else(|| self.new_address(pool), Ok)?, BTreeMap::new()),
+        };
+        let job_namespace = matches!(pool, Pool::Cluster(_)).then(|| job_namespace.to_owned());
+        self.note(alloc, Lease { address, ports: ports.to_vec(), guests, job_namespace })
+    }
+
+    /// Gives `alloc` the address of its instance, for [`Self::assign`], and returns the names of its job. If another network still has that
+    /// address, `alloc` gets a new one with `may_move`; otherwise the result is `None`.
+    pub fn join(
+        &mut self,
+        alloc: &str,
+        member: &Member,
+        may_move: bool,
+        pool: Pool<'_>,
+    ) -> Result<Option<Vec<(String, Ipv4Addr)>>, NetworkError> {
+        let address = match (self.address_near(alloc, None), self.aliases.reservation(member)) {
+            (Some(address), _) | (None, Some((address, false))) => address,
+            (None, Some(_)) if !may_move => return Ok(None),
+            (None, _) => self.new_address(pool)?,
+        };
+        for group in self.aliases.join(alloc, member, address) {
+            let address = self.new_address(pool)?;
+            self.aliases.reserve(&member.job, &group, address);
+        }
+        self.aliases.publish(&member.job).map(Some)
+    }
+
+    /// Returns the lease of `alloc` and the address of one of its virtual machines, which is assigned first if necessary. `None`: `alloc` has no
+    /// lease.
+    pub fn assign_guest(&mut self, alloc: &str, guest: &str, pool: Pool<'_>) -> Result<Option<(Lease, Ipv4Addr)>, NetworkError> {
+        let Some(mut lease) = self.by_alloc.get(alloc).cloned() else { return Ok(None) };
+        if let Some(address) = lease.guests.get(guest).copied() {
+            return Ok(Some((lease, address)));
+        }
+        let address = self.new_address(pool)?;
+        lease.guests.insert(guest.to_owned(), address);
+        Ok(Some((self.note(alloc, lease)?, address)))
+    }
+
+    fn note(&mut self, alloc: &str, lease: Lease) -> Result<Lease, NetworkError> {
+        let text = serde_json::to_vec(&lease).map_err(io::Error::from);
+        let written = text.and_then(|text| write_atomically(&self.file(alloc), &text));
+        written.attempt(|| format!("write {}", self.file(alloc).display()))?;
+        self.by_alloc.insert(alloc.to_owned(), lease.clone());
+        Ok(lease)
+    }
+
+    /// Removes the lease of `alloc`. Does nothing if there is none.
+    pub fn release(&mut self, alloc: &str) -> Result<(), NetworkError> {
+        match fs::remove_file(self.file(alloc)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                return Err(error).attempt(|| format!("remove {}", self.file(alloc).display()));
+            }
+            _ => {}
+        }
+        self.by_alloc.remove(alloc);
+        self.aliases.leave(alloc)
+    }
+
+    fn new_address(&mut self, pool: Pool<'_>) -> Result<Ipv4Addr, NetworkError> {
+        let used = self.by_alloc.values().flat_map(Lease::addresses).chain(self.aliases.addresses()).collect();
+        let address = match pool {
+            Pool::Bridge(subnet) => {
+                next_address(&[subnet], self.last, &used).ok_or(NetworkError::AddressesExhausted { subnet: subnet.into() })
+            }
+            Pool::Cluster(blocks) => next_address(blocks, self.last, &used).ok_or(NetworkError::BlocksExhausted),
+        }?;
+        let file = self.directory.join(LAST);
+        write_atomically(&file, address.to_string().as_bytes()).attempt(|| format!("write {}", file.display()))?;
+        self.last = Some(address);
+        Ok(address)
+    }
+
+    fn file(&self, alloc: &str) -> PathBuf {
+        self.directory.join(format!("{alloc}.json"))
+    }
+}
+
+/// The first free address after `last`, continuing at the start of the subnets. The first address of each belongs to the node.
+fn next_address(subnets: &[Ipv4Net], last: Option<Ipv4Addr>, used: &HashSet<Ipv4Addr>) -> Option<Ipv4Addr> {
+    let first_free = |start: u32| {
+        let candidates = |subnet: &Ipv4Net| (subnet.network().to_bits() + 2).max(start)..subnet.broadcast().to_bits();
+        subnets.iter().filter_map(|subnet| candidates(subnet).map(Ipv4Addr::from_bits).find(|address| !used.contains(address))).min()
+    };
+    last.and_then(|last| first_free(last.to_bits() + 1)).or_else(|| first_free(0))
+}
+
+/// Replaces a file atomically. It is not synced, because a network does not survive a power failure anyway.
+pub fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
+    atomic_file::write(path, content, Mode::Default, Durability::Unsynced)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn subnet() -> Pool<'static> {
+        Pool::Bridge("10.0.0.0/29".parse().unwrap())
+    }
+
+    #[test]
+    fn all_blocks_are_used_before_an_address_is_given_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut leases = Leases::load(directory.path()).unwrap();
+        let blocks = ["10.72.5.0/30", "10.72.1.0/30"].map(|block| block.parse().unwrap());
+        let assign =
+            |leases: &mut Leases, alloc: &str| leases.assign(alloc, &[], "shop", Pool::Cluster(&blocks)).map(|lease| lease.address);
+        assert_eq!(assign(&mut leases, "a").unwrap(), Ipv4Addr::new(10, 72, 1, 2));
+        leases.release("a").unwrap();
+        assert_eq!(assign(&mut leases, "b").unwrap(), Ipv4Addr::new(10, 72, 5, 2));
+        assert_eq!(assign(&mut leases, "c").unwrap(), Ipv4Addr::new(10, 72, 1, 2));
+        assert!(matches!(assign(&mut leases, "d"), Err(NetworkError::BlocksExhausted)));
+    }
+
+    #[test]
+    fn a_freed_address_is_the_last_to_be_given_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut leases = Leases::load(directory.path()).unwrap();
+        let assign = |leases: &mut Leases, alloc: &str| leases.assign(alloc, &[], "", subnet()).map(|lease| lease.address.octets()[3]);
+        assert_eq!(assign(&mut leases, "a").unwrap(), 2);
+        assert_eq!(assign(&mut leases, "b").unwrap(), 3);
+        leases.release("a").unwrap();
+        // The addresses are the same after a restart.
+        leases = Leases::load(directory.path()).unwrap();
+        assert_eq!(assign(&mut leases, "b").unwrap(), 3);
+        for (alloc, address) in [("c", 4), ("d", 5), ("e", 6), ("f", 2)] {
+            assert_eq!(assign(&mut leases, alloc).unwrap(), address);
+        }
+        let error = assign(&mut leases, "g").unwrap_err();
+        assert!(error.to_string().starts_with("all addresses of 10.0.0.0/29 are in use"), "{error}");
+        leases.release("c").unwrap();
+        assert_eq!(assign(&mut leases, "g").unwrap(), 4);
+    }
+
+    #[test]
+    fn a_guest_keeps_its_own_address() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut leases = Leases::load(directory.path()).unwrap();
+        assert_eq!(leases.assign_guest("a", "vm", subnet()).unwrap(), None);
+        leases.assign("a", &[], "", subnet()).unwrap();
+        let address = |leases: &mut Leases, guest: &str| leases.assign_guest("a", guest, subnet()).unwrap().unwrap().1.octets()[3];
+        assert_eq!((address(&mut leases, "vm"), address(&mut leases, "other")), (3, 4));
+        leases = Leases::load(directory.path()).unwrap();
+        leases.assign("a", &[PortMapping { host_ip: None, host_port: 80, port: 8080 }], "", subnet()).unwrap();
+        assert_eq!((address(&mut leases, "vm"), address(&mut leases, "new")), (3, 5));
+    }
+
+    #[test]
+    fn a_lease_that_was_cut_off_is_ignored() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir(directory.path().join(DIRECTORY)).unwrap();
+        fs::write(directory.path().join(DIRECTORY).join("a.json"), "{\"addr").unwrap();
+        let mut leases = Leases::load(directory.path()).unwrap();
+        assert_eq!(leases.get("a"), None);
+        leases.assign("a", &[], "", subnet()).unwrap();
+        assert!(Leases::load(directory.path()).unwrap().get("a").is_some());
+    }
+
+    #[test]
+    fn the_publisher_of_a_port_is_found() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut leases = Leases::load(directory.path()).unwrap();
+        let mapping = PortMapping { host_ip: None, host_port: 80, port: 8080 };
+        leases.assign("a", &[mapping], "", subnet()).unwrap();
+        assert_eq!(leases.publisher(&mapping, "b"), Some("a"));
+        assert_eq!(leases.publisher(&mapping, "a"), None);
+    }
+}

@@ -1,0 +1,237 @@
+//! The interface for the node's allocation runners.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::{Notify, oneshot};
+use tokio::task;
+use tokio::time::Instant;
+
+use crate::aliases::Member;
+use crate::cluster::{ClusterHandle, SharedState};
+use crate::cni::Cni;
+use crate::config::NetworkConfig;
+use crate::dhcp;
+use crate::error::NetworkError;
+use crate::firewall::NftSupport;
+use crate::guest::{Guest, GuestRequest};
+use crate::inspect::{self, Inspection};
+use crate::namespace::{self, namespace_path};
+use crate::probe;
+use crate::request::{AllocNetwork, Mode, NetworkRequest, check_alloc};
+use crate::steps::{Node, Repaired};
+use crate::udp_flows;
+use crate::watch::Watch;
+use pannier_util::sync::lock;
+use pannier_util::task::OwnedTask;
+
+/// How often [`NetworkManager::join`] looks whether an address is free.
+const JOIN_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Creates, repairs and removes the networks of a node's allocations. Each node has one manager.
+///
+/// After a crash at any point, or if its future was dropped, every call can be repeated and completes the earlier one. Calls for different
+/// allocations may run concurrently. Calls for the same allocation must not.
+#[derive(Debug, Clone)]
+pub struct NetworkManager {
+    pub(crate) config: NetworkConfig,
+    cni: Cni,
+    pub(crate) cluster: Arc<SharedState>,
+    /// Opened by the first call.
+    node: Arc<Mutex<Option<Node>>>,
+    removals: Arc<Mutex<Vec<Removal>>>,
+    /// DHCP servers of virtual machines, by allocation and name.
+    guests: Arc<Mutex<BTreeMap<(String, String), OwnedTask>>>,
+    /// Notified when an allocation needs the bridge.
+    pub(crate) bridge_needed: Arc<Notify>,
+}
+
+/// An allocation, and the channel that is notified when its network is removed.
+type Removal = (String, oneshot::Sender<Result<(), NetworkError>>);
+
+impl NetworkManager {
+    /// Changes nothing on the machine.
+    pub fn new(config: NetworkConfig) -> Self {
+        Self {
+            cni: Cni::new(&config),
+            config,
+            cluster: Arc::default(),
+            node: Arc::default(),
+            removals: Arc::default(),
+            guests: Arc::default(),
+            bridge_needed: Arc::default(),
+        }
+    }
+
+    /// Changes nothing on the machine.
+    pub fn cluster(&self) -> ClusterHandle {
+        ClusterHandle(self.clone())
+    }
+
+    /// Checks whether bridge networks work on this machine. `Err` contains the reason if they do not. The check runs in a temporary
+    /// namespace and does not change the machine.
+    pub async fn check(&self) -> Result<NftSupport, NetworkError> {
+        let config = self.config.clone();
+        blocking(move || probe::check(config)).await
+    }
+
+    /// Examines the machine's interfaces, routes and firewalls, and changes nothing. Fails if the bridge's name or subnet is in use.
+    pub async fn inspect(&self) -> Result<Inspection, NetworkError> {
+        let config = self.config.clone();
+        blocking(move || inspect::inspect(&config)).await
+    }
+
+    /// Restores the bridge and the rules whenever other programs change them. Does nothing until the bridge is needed, and never returns.
+    /// `report` is called when the node's problem changes: what the operator has to do, or `None`.
+    pub async fn watch(&self, report: impl Fn(Option<String>)) {
+        if !inspect::prevents_routing(&self.config) {
+            self.bridge_needed.notified().await;
+        }
+        let mut watch = Watch::start(&self.config);
+        let mut reported = None;
+        loop {
+            let started = Instant::now();
+            let result = self.with_node(|node| Ok((node.maintain()?, node.obstacles().to_vec()))).await;
+            let problem = match &result {
+                Ok((repaired, obstacles)) => {
+                    if *repaired != Repaired::default() {
+                        tracing::info!(rules = repaired.rules, connected = ?repaired.connected, "restored what another program removed from the network");
+                    }
+                    obstacles.iter().map(ToString::to_string).reduce(|all, next| format!("{all}; {next}"))
+                }
+                Err(error) => Some(format!("the bridge cannot be restored: {error}")),
+            };
+            if problem != reported {
+                match &problem {
+                    Some(problem) => tracing::warn!("allocations may not reach the outside, nor be reached: {problem}"),
+                    None => tracing::info!("the problem with the network of allocations is solved"),
+                }
+                report(problem.clone());
+                reported = problem;
+            }
+            watch.next(started.elapsed(), result.is_err(), &self.cluster.proxy_ended).await;
+        }
+    }
+
+    /// Call this before [`Self::create`] for an instance of a job with aliases. Returns the job's names. The instance waits this long for
+    /// the address of its predecessor, and then takes another one.
+    pub async fn join(&self, alloc: &str, member: &Member, patience: Duration) -> Result<Vec<(String, Ipv4Addr)>, NetworkError> {
+        check_alloc(alloc)?;
+        let deadline = Instant::now() + patience;
+        loop {
+            let (alloc, member, may_move) = (alloc.to_owned(), member.clone(), Instant::now() >= deadline);
+            if let Some(names) = self.with_node(move |node| node.join(&alloc, &member, may_move)).await? {
+                return Ok(names);
+            }
+            tokio::time::sleep(JOIN_INTERVAL).await;
+        }
+    }
+
+    /// Creates the network of an allocation, or completes it. Further calls return the same result; other ports replace the previous ones.
+    /// A failed call leaves nothing behind.
+    pub async fn create(&self, request: &NetworkRequest) -> Result<AllocNetwork, NetworkError> {
+        let shared = request.clone();
+        let is_new = !namespace::exists(&namespace_path(&self.config.state_dir, &request.alloc));
+        let mut network = self.with_node(move |node| node.create(&shared)).await?;
+        if request.mode == Mode::Bridge {
+            self.bridge_needed.notify_one();
+        }
+        if let Mode::Cni { name, arguments } = &request.mode {
+            // Plugins may take long, so this runs without the lock, and other allocations need not wait.
+            let interface = self.cni.create(&request.alloc, &network.namespace, name, arguments, &request.ports).await;
+            if interface.is_err() && is_new {
+                self.remove(&request.alloc).await?;
+            }
+            network.interface = Some(interface?);
+        }
+        Ok(network)
+    }
+
+    /// Connects a virtual machine to its allocation's network. Can be repeated, with the same result. [`Self::remove`] also removes this connection.
+    /// After a restart of the agent, this must be called for running machines too: their DHCP servers ended with the former agent.
+    pub async fn connect_guest(&self, request: &GuestRequest) -> Result<Guest, NetworkError> {
+        let key = (request.alloc.clone(), request.name.clone());
+        let is_served = lock(&self.guests).get(&key).is_some_and(|serving| !serving.is_finished());
+        let shared = request.clone();
+        let (guest, asked) = self.with_node(move |node| node.connect_guest(&shared, is_served)).await?;
+        if let Some((socket, offer)) = asked {
+            let serving = OwnedTask::spawn(dhcp::serve(socket, offer));
+            lock(&self.guests).insert(key, serving);
+        }
+        Ok(guest)
+    }
+
+    /// Removes the network of an allocation. Does nothing if there is none. Processes that are still in the namespace lose their
+    /// connections.
+    pub async fn remove(&self, alloc: &str) -> Result<(), NetworkError> {
+        check_alloc(alloc)?;
+        // An open socket would keep the namespace alive.
+        lock(&self.guests).retain(|(owner, _), _| owner != alloc);
+        let ports_of_plugins = self.cni.ports(alloc);
+        self.cni.remove(alloc, &namespace_path(&self.config.state_dir, alloc)).await?;
+        udp_flows::forget_ports(ports_of_plugins, &self.config);
+        let (done, result) = oneshot::channel();
+        lock(&self.removals).push((alloc.to_owned(), done));
+        let removals = Arc::clone(&self.removals);
+        // The call that gets the lock first also removes the networks of all other waiting calls.
+        let work = move |node: &mut Node| {
+            let (allocs, waiting): (Vec<String>, Vec<_>) = std::mem::take(&mut *lock(&removals)).into_iter().unzip();
+            for (done, result) in waiting.into_iter().zip(node.remove(&allocs)) {
+                let _ = done.send(result);
+            }
+            Ok(())
+        };
+        self.with_node(work).await?;
+        result.await.unwrap_or(Err(NetworkError::ShuttingDown))
+    }
+
+    /// Restores everything that other programs removed: the bridge, firewall rules, published ports. Removes the networks of allocations
+    /// that are not in `known`, except those that this manager created. Call this at the start of the agent, before the first `create`.
+    pub async fn repair(&self, known: &[NetworkRequest]) -> Result<Repaired, NetworkError> {
+        if known.iter().any(|request| request.mode == Mode::Bridge) {
+            self.bridge_needed.notify_one();
+        }
+        let requests = known.to_vec();
+        let strangers = self.with_node(move |node| node.leftovers(&requests)).await?;
+        let mut removed = Vec::new();
+        for alloc in strangers {
+            match self.remove(&alloc).await {
+                Ok(()) => removed.push(alloc),
+                // The other allocations are still processed.
+                Err(error) => tracing::warn!(alloc, %error, "cannot remove the network of a former allocation"),
+            }
+        }
+        let repaired = self.with_node(Node::repair).await?;
+        Ok(Repaired { removed, ..repaired })
+    }
+
+    async fn with_node<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Node) -> Result<T, NetworkError> + Send + 'static,
+    ) -> Result<T, NetworkError> {
+        let manager = self.clone();
+        blocking(move || work(manager.open(&mut lock(&manager.node))?)).await
+    }
+
+    /// Blocks.
+    pub(crate) fn with_locked_node(&self, work: &mut dyn FnMut(&mut Node) -> Result<(), NetworkError>) -> Result<(), NetworkError> {
+        work(self.open(&mut lock(&self.node))?)
+    }
+
+    fn open<'a>(&self, node: &'a mut Option<Node>) -> Result<&'a mut Node, NetworkError> {
+        match node {
+            Some(node) => Ok(node),
+            closed => Ok(closed.insert(Node::open(self.config.clone(), Arc::clone(&self.cluster))?)),
+        }
+    }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, NetworkError> + Send + 'static) -> Result<T, NetworkError> {
+    match task::spawn_blocking(work).await {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        Err(_) => Err(NetworkError::ShuttingDown),
+    }
+}

@@ -1,0 +1,114 @@
+//! The proxy process.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::net::SocketAddr;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net;
+use std::path::Path;
+use std::sync::Arc;
+
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, UdpSocket, UnixListener, UnixStream};
+use tokio::sync::watch;
+
+use super::{DIRECTORY, HAND_OVER, ONLY_IPV6, PROXY, Scope, connect, routes, tcp, udp};
+use crate::lease::{Lease, Leases};
+use pannier_helper::{Described, message};
+use pannier_util::errors::OrLog as _;
+use pannier_util::sync::lock;
+use pannier_util::task::TaskSet;
+use pannier_util::{accept, unix_socket};
+
+/// The targets with their UDP clients. The sockets are a TCP and a UDP listener for each target, and then one for each client.
+type Ports = (Vec<(SocketAddr, Vec<udp::Peer>)>, Vec<OwnedFd>);
+
+/// Runs a proxy until the agent stops it. The arguments are `<state directory> <allocation> [ipv6]`. Returns the exit code.
+pub fn proxy_main(arguments: &[String]) -> u8 {
+    PROXY.main(|| match arguments {
+        [state_dir, alloc] => run(Path::new(state_dir), alloc, Scope::All),
+        [state_dir, alloc, scope] if scope == ONLY_IPV6 => run(Path::new(state_dir), alloc, Scope::Ipv6),
+        _ => Err(io::Error::other("the arguments must be a state directory and an allocation")),
+    })
+}
+
+fn run(state_dir: &Path, alloc: &str, scope: Scope) -> io::Result<()> {
+    let lease = scope.select(&Leases::read(state_dir, alloc)?);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (directory, name) = (state_dir.join(DIRECTORY), format!("{alloc}.sock"));
+    let mut former = connect(state_dir, &name).map(|(former, _)| former);
+    let ports = match &mut former {
+        Some(former) => {
+            let kept = directory.join(format!("{alloc}.{}", PROXY.peer(former).pid));
+            // An earlier attempt may have left it.
+            fs::remove_file(&kept).or_log();
+            fs::hard_link(directory.join(&name), kept)?;
+            former.write_all(&[HAND_OVER]).and_then(|()| message::receive_blocking(former))?
+        }
+        None => bind(&lease)?,
+    };
+    let control = unix_socket::bind(&directory, File::open(&directory)?, &name, 0o600)?;
+    PROXY.ready()?;
+    former.map_or(Ok(()), |mut former| former.write_all(&[HAND_OVER]))?;
+    let agent = runtime.block_on(serve(control, ports, &lease))?;
+    // The agent waits until this connection is closed, and may then reuse the ports. The listening sockets are therefore closed first.
+    drop(runtime);
+    drop(agent);
+    Ok(())
+}
+
+fn bind(lease: &Lease) -> io::Result<Ports> {
+    let (mut targets, mut sockets) = Ports::default();
+    for (listen, target) in routes(lease) {
+        match tcp::bind(listen).and_then(|tcp| Ok([tcp, udp::bind(listen)?])) {
+            Ok(pair) => {
+                targets.push((target, Vec::new()));
+                sockets.extend(pair.map(OwnedFd::from));
+            }
+            // On a node without IPv6, listening on IPv4 is enough.
+            Err(error)
+                if matches!(error.raw_os_error(), Some(libc::EAFNOSUPPORT | libc::EADDRNOTAVAIL)) && listen.ip().is_unspecified() => {}
+            Err(error) => return Err(io::Error::new(error.kind(), format!("cannot listen at {listen}: {error}"))),
+        }
+    }
+    Ok((targets, sockets))
+}
+
+/// Returns the connection on which the agent asked the proxy to end.
+async fn serve(control: net::UnixListener, (targets, mut sockets): Ports, lease: &Lease) -> io::Result<Option<UnixStream>> {
+    let (control, listeners, replaced) = (UnixListener::from_std(control)?, TaskSet::default(), watch::Sender::new(()));
+    let (mut of_clients, mut served) = (sockets.split_off(sockets.len().min(2 * targets.len())).into_iter(), Vec::new());
+    for ((target, clients), [tcp, udp]) in targets.iter().zip(sockets.as_chunks().0) {
+        let sessions = udp::Sessions::default();
+        for (client, socket) in clients.iter().zip(&mut of_clients) {
+            lock(&sessions).insert(*client, UdpSocket::from_std(socket.into())?.into());
+        }
+        served.push((*target, Arc::clone(&sessions)));
+        listeners.spawn(tcp::serve(TcpListener::from_std(tcp.try_clone()?.into())?, *target, replaced.subscribe()));
+        listeners.spawn(udp::serve(UdpSocket::from_std(udp.try_clone()?.into())?.into(), *target, sessions, replaced.subscribe()));
+    }
+    let description = serde_json::to_string(&Described::new(lease))? + "\n";
+    loop {
+        let mut caller = tokio::select! {
+            (caller, _) = accept::retrying(|| control.accept()) => caller,
+            () = replaced.closed(), if !targets.is_empty() => return Ok(None),
+        };
+        let Ok(()) = caller.write_all(description.as_bytes()).await else { continue };
+        let Ok(request) = caller.read_u8().await else { continue };
+        if request != HAND_OVER {
+            return Ok(Some(caller));
+        }
+        let (mut list, mut open) = (Vec::new(), Vec::new());
+        for (target, sessions) in &served {
+            let (clients, sockets): (Vec<_>, Vec<_>) = lock(sessions).clone().into_iter().unzip();
+            list.push((target, clients));
+            open.extend(sockets);
+        }
+        let descriptors: Vec<_> = sockets.iter().map(AsFd::as_fd).chain(open.iter().map(AsFd::as_fd)).collect();
+        let sent = message::send(&mut caller, &list, &descriptors).await;
+        if sent.is_ok() && caller.read_u8().await.is_ok() {
+            sockets.clear();
+            replaced.send_replace(());
+        }
+    }
+}

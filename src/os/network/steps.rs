@@ -1,0 +1,475 @@
+//! The networks of one node. This implements [`NetworkManager`](crate::NetworkManager), one call at a time, in a thread that may block.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::sync::Arc;
+
+use crate::aliases::Member;
+use crate::attach::{INTERFACE, attach, is_port_name, port_name};
+use crate::bridge;
+use crate::cluster::{Cluster, ClusterSettings, LINK_GROUP, SharedState, veth};
+use crate::config::NetworkConfig;
+use crate::dhcp::Offer;
+use crate::error::{Attempt as _, NetworkError};
+use crate::firewall::{Firewall, Nft, Obstacle, Published};
+use crate::forwarding::{self, Forwarding};
+use crate::guest::{self, Guest, GuestRequest};
+use crate::host_ports;
+use crate::lease::{Lease, Leases, Pool};
+use crate::mac::Mac;
+use crate::namespace::{self, Namespace, namespace_path};
+use crate::netlink::{Link, Netlink};
+use crate::proxy::{Proxies, Scope};
+use crate::request::{AllocNetwork, Interface, Mode, NetworkRequest, PortMapping};
+use crate::udp_flows;
+use crate::uplink::{USUAL_MTU, Uplink};
+
+/// The repairs that [`NetworkManager::repair`](crate::NetworkManager::repair) made.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Repaired {
+    /// Whether firewall rules or published ports were restored.
+    pub rules: bool,
+    /// Allocations whose connection to the bridge was restored.
+    pub connected: Vec<String>,
+    /// Allocations whose leftover networks were removed.
+    pub removed: Vec<String>,
+}
+
+#[derive(Debug)]
+pub struct Node {
+    config: NetworkConfig,
+    netlink: Netlink,
+    /// `None` without the program `nft`.
+    firewall: Option<Firewall>,
+    proxies: Proxies,
+    forwarding: Forwarding,
+    leases: Leases,
+    /// `None`: the node has no part of the cluster network.
+    cluster: Option<Cluster>,
+    shared: Arc<SharedState>,
+    /// The MTU of the allocations' interfaces.
+    mtu: u32,
+    /// Firewalls that the operator has to open.
+    obstacles: Vec<Obstacle>,
+    /// Whether this process has already set up the bridge and the rules.
+    ready: bool,
+    /// Allocations whose networks this process created. `repair` does not remove them, because its list of known allocations may be older.
+    made: BTreeSet<String>,
+}
+
+impl Node {
+    pub fn open(config: NetworkConfig, shared: Arc<SharedState>) -> Result<Self, NetworkError> {
+        config.check()?;
+        let firewall = Firewall::new(&config);
+        let scope = if firewall.is_none() {
+            tracing::warn!("the program nft was not found: allocations with a bridge network do not reach the outside; install nftables");
+            Scope::All
+        } else if firewall.as_ref().is_some_and(|firewall| !firewall.has_maps) {
+            tracing::info!("nft is older than 1.0, so proxy processes publish the ports of allocations");
+            Scope::All
+        } else if config.subnet_v6.is_none() {
+            Scope::Ipv6
+        } else {
+            Scope::Nothing
+        };
+        Ok(Self {
+            netlink: Netlink::open().attempt(|| "open a netlink socket".to_owned())?,
+            firewall,
+            proxies: Proxies::new(config.proxy.clone(), config.state_dir.clone(), scope, Arc::clone(&shared)),
+            forwarding: Forwarding::default(),
+            mtu: USUAL_MTU,
+            obstacles: Vec::new(),
+            leases: Leases::load(&config.state_dir)?,
+            cluster: Cluster::load(&config.state_dir),
+            shared,
+            config,
+            ready: false,
+            made: BTreeSet::new(),
+        })
+    }
+
+    pub fn create(&mut self, request: &NetworkRequest) -> Result<AllocNetwork, NetworkError> {
+        request.check()?;
+        self.made.insert(request.alloc.clone());
+        let namespace = namespace_path(&self.config.state_dir, &request.alloc);
+        if request.mode != Mode::Bridge {
+            // If there is an interface, CNI plugins create it; the caller runs them.
+            namespace::open_or_create(&namespace, true)?;
+            return Ok(AllocNetwork { namespace, interface: None, cluster_address: None });
+        }
+        let former = self.leases.get(&request.alloc).cloned();
+        let bridge = self.bridge()?;
+        let pool = pool(&self.config, self.cluster.as_ref(), self.leases.address_near(&request.alloc, None))?;
+        let is_private =
+            |mapping: &PortMapping| matches!(pool, Pool::Cluster(_)) && request.cluster.private_ports.contains(&mapping.host_port);
+        let ports: Vec<PortMapping> = request.ports.iter().copied().filter(|mapping| !is_private(mapping)).collect();
+        self.check_ports(&request.alloc, &ports, former.as_ref())?;
+        let lease = self.leases.assign(&request.alloc, &ports, &request.cluster.job_namespace, pool)?;
+        let connected = self.connect(&request.alloc, &lease, former.as_ref(), &bridge);
+        if connected.is_err() && former.is_none() {
+            // Removes the incomplete network. If this also fails, `repair` removes it later.
+            for error in self.remove(std::slice::from_ref(&request.alloc)).into_iter().filter_map(Result::err) {
+                tracing::warn!(alloc = request.alloc, %error, "cannot remove an unfinished network");
+            }
+        }
+        connected?;
+        Ok(AllocNetwork { namespace, interface: Some(self.interface(&lease)), cluster_address: lease.is_routed().then_some(lease.address) })
+    }
+
+    /// See [`Leases::join`].
+    pub fn join(&mut self, alloc: &str, member: &Member, may_move: bool) -> Result<Option<Vec<(String, Ipv4Addr)>>, NetworkError> {
+        let pool = pool(&self.config, self.cluster.as_ref(), self.leases.address_near(alloc, Some(&member.job)))?;
+        self.leases.join(alloc, member, may_move, pool)
+    }
+
+    /// Connects a virtual machine. Also returns what its DHCP server needs, unless it has one (`is_served`).
+    pub fn connect_guest(&mut self, request: &GuestRequest, is_served: bool) -> Result<(Guest, Option<(UdpSocket, Offer)>), NetworkError> {
+        let nft = Nft::new(self.config.nft.clone().ok_or(NetworkError::NoGuests)?);
+        if request.is_running && !self.leases.get(&request.alloc).is_some_and(|lease| lease.guests.contains_key(&request.name)) {
+            return Err(NetworkError::NoGuests);
+        }
+        let pool = pool(&self.config, self.cluster.as_ref(), self.leases.address_near(&request.alloc, None))?;
+        let assigned = self.leases.assign_guest(&request.alloc, &request.name, pool)?;
+        let (lease, address) = assigned.ok_or(NetworkError::NoGuests)?;
+        let guest = Guest::at(address);
+        let namespace = namespace_path(&self.config.state_dir, &request.alloc);
+        let socket = guest::connect(&namespace, &guest, request, lease.address, &nft, !is_served)?;
+        if lease.is_routed() {
+            let bridge = self.bridge()?;
+            self.reattach(&request.alloc, &lease, &bridge)?;
+            self.follow_leases();
+        }
+        let cluster = self.cluster.as_ref().filter(|_| lease.is_routed()).map(|cluster| &cluster.settings);
+        let asked = socket.map(|socket| (socket, guest.offer(request, &lease, &self.config, cluster)));
+        Ok((guest, asked))
+    }
+
+    /// Removes the networks of several allocations. This takes hardly longer than for one. The results are in the same order.
+    pub fn remove(&mut self, allocs: &[String]) -> Vec<Result<(), NetworkError>> {
+        // From now on, `repair` may remove what this call leaves behind.
+        self.made.retain(|alloc| !allocs.contains(alloc));
+        match self.disconnect(allocs) {
+            // A failure for one allocation must not affect the others, so they are removed one by one.
+            Err(_) if allocs.len() > 1 => allocs.iter().flat_map(|alloc| self.remove(std::slice::from_ref(alloc))).collect(),
+            Err(error) => vec![Err(error)],
+            Ok(()) => {
+                let results = allocs.iter().map(|alloc| self.forget(alloc)).collect();
+                self.follow_leases();
+                results
+            }
+        }
+    }
+
+    fn disconnect(&mut self, allocs: &[String]) -> Result<(), NetworkError> {
+        let leases: Vec<&Lease> = allocs.iter().filter_map(|alloc| self.leases.get(alloc)).collect();
+        let ports: Vec<Published> = leases.iter().flat_map(|lease| published(&self.config, lease)).collect();
+        for alloc in allocs {
+            self.proxies.withdraw(alloc)?;
+        }
+        let removing = self.firewall.as_ref().filter(|_| !ports.is_empty()).map(|firewall| firewall.start_removing(&ports)).transpose()?;
+        let links: Vec<String> = leases.iter().map(|lease| port_name(lease.address)).collect();
+        if !links.is_empty() {
+            self.netlink.delete_links(&links).attempt(|| format!("remove the interfaces {}", links.join(", ")))?;
+        }
+        if removing.is_some_and(|removing| removing.finish().is_err()) {
+            // Another program removed the ports or the whole table.
+            self.replace_rules(allocs)?;
+        }
+        self.forget_flows(ports.iter().map(|port| port.mapping).collect());
+        Ok(())
+    }
+
+    fn forget(&mut self, alloc: &str) -> Result<(), NetworkError> {
+        namespace::remove(&namespace_path(&self.config.state_dir, alloc))?;
+        self.leases.release(alloc)
+    }
+
+    /// Sets up the cluster network, or changes its settings.
+    pub fn enter_cluster(&mut self, settings: &ClusterSettings) -> Result<(), NetworkError> {
+        if self.cluster.as_ref().is_some_and(|cluster| cluster.settings.range != settings.range) {
+            self.leave_cluster()?;
+        }
+        match &mut self.cluster {
+            Some(cluster) => cluster.change(settings.clone(), &self.config)?,
+            missing => *missing = Some(Cluster::new(settings.clone(), &mut self.netlink, &self.config, &self.shared)?),
+        }
+        let result = self.restore(false);
+        // The caller may take a failure to mean that new allocations get the bridge.
+        if result.is_err() && self.cluster_addresses().is_empty() {
+            self.leave_cluster()?;
+        }
+        result.map(drop)
+    }
+
+    /// The leases stay until their allocations have ended.
+    pub fn leave_cluster(&mut self) -> Result<(), NetworkError> {
+        let links: Vec<String> =
+            self.leases.iter().filter(|(_, lease)| lease.is_routed()).map(|(_, lease)| port_name(lease.address)).collect();
+        let Some(cluster) = &self.cluster else { return Ok(()) };
+        self.netlink.delete_links(&links).attempt(|| format!("remove the interfaces {}", links.join(", ")))?;
+        cluster.remove(&mut self.netlink, &self.config, &self.shared)?;
+        self.cluster = None;
+        // Their published ports would lead out by the default route.
+        if links.is_empty() || !self.ready { Ok(()) } else { self.replace_rules(&[]) }
+    }
+
+    pub fn cluster_addresses(&self) -> Vec<(String, Vec<Ipv4Addr>)> {
+        self.leases
+            .iter()
+            .filter(|(_, lease)| lease.is_routed())
+            .map(|(alloc, lease)| (alloc.clone(), lease.addresses().collect()))
+            .collect()
+    }
+
+    /// A failure means that another program has removed the table. The next repair writes these elements too.
+    fn follow_leases(&self) {
+        if let Some(Err(error)) = self.cluster.as_ref().map(|_| self.shared.follow(&self.leases)) {
+            tracing::debug!(%error, "the sets of the cluster network are out of date");
+        }
+    }
+
+    /// The settings of the cluster network, if a lease with this address is in it.
+    fn cluster_of(&self, address: Ipv4Addr) -> Option<&ClusterSettings> {
+        self.cluster.as_ref().map(|cluster| &cluster.settings).filter(|settings| settings.range.contains(&address))
+    }
+
+    /// Allocations with leftover networks that are neither in `known` nor created by this process.
+    pub fn leftovers(&self, known: &[NetworkRequest]) -> Result<Vec<String>, NetworkError> {
+        let is_known = |alloc: &String| self.made.contains(alloc) || known.iter().any(|request| request.alloc == *alloc);
+        Ok(self.present()?.into_iter().filter(|alloc| !is_known(alloc)).collect())
+    }
+
+    /// Restores the bridge, its connections and the published ports.
+    pub fn repair(&mut self) -> Result<Repaired, NetworkError> {
+        self.remove_stray_links()?;
+        if self.leases.iter().next().is_none() {
+            return Ok(Repaired::default());
+        }
+        self.restore(true)
+    }
+
+    /// Like [`Self::repair`], but quick: it does not look into the namespaces of allocations whose ports of the bridge are as they should be.
+    pub fn maintain(&mut self) -> Result<Repaired, NetworkError> {
+        if self.ready || self.leases.iter().next().is_some() {
+            return self.restore(false);
+        }
+        // This agent does not use the bridge, and another one may. But the node must not become a router.
+        let (Some(firewall), Some(bridge)) = (&mut self.firewall, bridge::find(&mut self.netlink, &self.config.bridge)?) else {
+            return Ok(Repaired::default());
+        };
+        firewall.set_isolation(self.forwarding.isolation(&mut self.netlink, &bridge, &self.config)?);
+        let rules = firewall.lacks_isolation()?;
+        if rules {
+            firewall.replace(&[])?;
+        }
+        Ok(Repaired { rules, ..Repaired::default() })
+    }
+
+    /// The firewalls that dropped packets of allocations at the last repair.
+    pub fn obstacles(&self) -> &[Obstacle] {
+        &self.obstacles
+    }
+
+    fn restore(&mut self, is_thorough: bool) -> Result<Repaired, NetworkError> {
+        let (bridge, rules) = self.set_up()?;
+        let mut repaired = Repaired { rules, ..Repaired::default() };
+        let links = self.netlink.links().attempt(|| "read the interfaces".to_owned())?;
+        let routes = if self.cluster.is_some() { self.netlink.routes().attempt(|| "read the routes".to_owned())? } else { Vec::new() };
+        let routed_mtu = self.routed_mtu();
+        let is_intact = |link: &&Link| match link.group {
+            LINK_GROUP => link.up && link.mtu == routed_mtu && routes.iter().any(|route| route.is_ipv4 && route.link == Some(link.index)),
+            _ => link.master == Some(bridge.index) && link.up && link.mtu == self.mtu,
+        };
+        let intact: BTreeSet<&str> = links.iter().filter(is_intact).map(|link| link.name.as_str()).collect();
+        // A failure for one allocation must not affect the others.
+        let mut failure = None;
+        let leases: Vec<(String, Lease)> = self.leases.iter().map(|(alloc, lease)| (alloc.clone(), lease.clone())).collect();
+        for (alloc, lease) in leases {
+            if is_thorough || !intact.contains(port_name(lease.address).as_str()) {
+                match self.reattach(&alloc, &lease, &bridge) {
+                    Ok(was_missing) => repaired.connected.extend(was_missing.then(|| alloc.clone())),
+                    Err(error) => failure = Some(error),
+                }
+            }
+            match self.proxies.publish(&alloc, &lease) {
+                Ok(was_started) => repaired.rules |= was_started,
+                Err(error) => failure = Some(error.into()),
+            }
+        }
+        failure.map_or(Ok(repaired), Err)
+    }
+
+    /// Returns whether something was missing.
+    fn reattach(&mut self, alloc: &str, lease: &Lease, bridge: &Link) -> Result<bool, NetworkError> {
+        let path = namespace_path(&self.config.state_dir, alloc);
+        // A missing namespace means that the machine was rebooted, so the allocation's tasks are gone too. `create` makes a new one.
+        if !namespace::exists(&path) || (lease.is_routed() && self.cluster_of(lease.address).is_none()) {
+            return Ok(false);
+        }
+        let mut namespace = namespace::open_or_create(&path, self.config.subnet_v6.is_some())?;
+        self.attach(&mut namespace, lease, bridge)
+    }
+
+    fn attach(&mut self, namespace: &mut Namespace, lease: &Lease, bridge: &Link) -> Result<bool, NetworkError> {
+        let mtu = self.routed_mtu();
+        match self.cluster.as_ref().filter(|_| lease.is_routed()) {
+            Some(cluster) => veth::attach(&mut self.netlink, namespace, lease, mtu, &cluster.settings, &self.config),
+            None => attach(&mut self.netlink, namespace, bridge, lease.address, self.mtu, &self.config),
+        }
+    }
+
+    /// The MTU of the interfaces in the cluster network. One above the usual is the operator's choice, and the uplink's is not known then.
+    fn routed_mtu(&self) -> u32 {
+        let of_cluster = self.cluster.as_ref().map_or(self.mtu, |cluster| cluster.settings.mtu);
+        if self.mtu < USUAL_MTU { of_cluster.min(self.mtu) } else { of_cluster }
+    }
+
+    fn check_ports(&self, alloc: &str, ports: &[PortMapping], former: Option<&Lease>) -> Result<(), NetworkError> {
+        for mapping in ports {
+            if let Some(other) = self.leases.publisher(mapping, alloc) {
+                return Err(NetworkError::PortPublished { port: mapping.host_port, alloc: other.to_owned() });
+            }
+            if !former.is_some_and(|lease| lease.ports.contains(mapping)) {
+                host_ports::check_free(mapping)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn connect(&mut self, alloc: &str, lease: &Lease, former: Option<&Lease>, bridge: &Link) -> Result<(), NetworkError> {
+        let ports = published(&self.config, lease);
+        let ports_changed = former.is_some_and(|former| former.ports != lease.ports);
+        // `nft` takes as long as all the other steps together, so both run at the same time.
+        let adding = self.firewall.as_ref().filter(|_| !ports_changed).map(|firewall| firewall.start_adding(&ports)).transpose()?;
+        let mut namespace = namespace::open_or_create(&namespace_path(&self.config.state_dir, alloc), self.config.subnet_v6.is_some())?;
+        self.attach(&mut namespace, lease, bridge)?;
+        self.follow_leases();
+        if adding.is_none_or(|adding| adding.finish().is_err()) {
+            self.replace_rules(&[])?;
+        }
+        self.proxies.publish(alloc, lease)?;
+        let [before, now] = [former, Some(lease)].map(|lease| lease.iter().flat_map(|lease| lease.ports.clone()).collect::<BTreeSet<_>>());
+        self.forget_flows(before.symmetric_difference(&now).copied().collect());
+        Ok(())
+    }
+
+    /// Lets UDP clients follow ports that were published or withdrawn.
+    fn forget_flows(&self, ports: Vec<PortMapping>) {
+        if self.firewall.as_ref().is_some_and(|firewall| firewall.has_maps) {
+            udp_flows::forget_ports(ports, &self.config);
+        }
+    }
+
+    /// Writes the rules and all published ports, except those of the allocations in `except`.
+    fn replace_rules(&self, except: &[String]) -> Result<(), NetworkError> {
+        if let Some(firewall) = &self.firewall {
+            firewall.replace(&self.published_ports(except))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the bridge. It is set up again if this process has not done that yet, or if another program removed it.
+    fn bridge(&mut self) -> Result<Link, NetworkError> {
+        if self.ready
+            && let Some(bridge) = bridge::find(&mut self.netlink, &self.config.bridge)?
+        {
+            return Ok(bridge);
+        }
+        Ok(self.set_up()?.0)
+    }
+
+    /// Sets up what all allocations share. Returns the bridge, and whether rules were missing.
+    fn set_up(&mut self) -> Result<(Link, bool), NetworkError> {
+        if self.leases.iter().any(|(_, lease)| !lease.is_routed() && !self.config.subnet.contains(&lease.address)) {
+            return Err(NetworkError::SubnetChanged { subnet: self.config.subnet.into() });
+        }
+        let settings = self.cluster.as_ref().map(|cluster| cluster.settings.clone());
+        let bridge = bridge::ensure(&mut self.netlink, &self.config, settings.as_ref().map(|settings| settings.address))?;
+        let uplink = Uplink::find(&mut self.netlink, &self.config, settings.as_ref().map(|settings| settings.tunnel.as_str()))?;
+        self.mtu = uplink.mtu;
+        let ports = self.published_ports(&[]);
+        // These rules come first: without them, nothing limits who connects to the allocations.
+        let set_up = |cluster: &mut Cluster| cluster.set_up(&mut self.netlink, &bridge, &self.config, &self.leases, &self.shared);
+        let cluster_repaired = self.cluster.as_mut().map_or(Ok(false), set_up)?;
+        let mut were_missing = false;
+        // Without rules for address translation, forwarding would be of no use.
+        if let Some(firewall) = &mut self.firewall {
+            self.forwarding.record(&mut self.netlink, &bridge, &self.config)?;
+            let has_changed = firewall.set_isolation(self.forwarding.isolation(&mut self.netlink, &bridge, &self.config)?);
+            were_missing = !firewall.is_complete(&ports)?;
+            // The rules of another agent can differ, even if their number is the same.
+            if were_missing || has_changed || !self.ready {
+                firewall.replace(&ports)?;
+            }
+            forwarding::enable(&mut self.netlink, &self.config)?;
+            if were_missing && self.leases.iter().next().is_some() {
+                udp_flows::forget_untranslated(ports.iter().map(|port| port.mapping).collect(), &self.config);
+            }
+            // Allocations start even if the rules of other programs cannot be read or changed.
+            match firewall.clear_obstacles(&uplink.name, settings.as_ref()) {
+                Ok(obstacles) => self.obstacles = obstacles,
+                Err(error) => tracing::warn!(%error, "cannot examine the machine's firewall"),
+            }
+        }
+        let of_cluster: Vec<String> = self.obstacles.iter().filter(|found| found.concerns_cluster()).map(ToString::to_string).collect();
+        self.shared.health.send_if_modified(|health| std::mem::replace(&mut health.obstacles, of_cluster) != health.obstacles);
+        self.ready = true;
+        Ok((bridge, were_missing || cluster_repaired))
+    }
+
+    fn interface(&self, lease: &Lease) -> Interface {
+        Interface {
+            name: INTERFACE.to_owned(),
+            address: lease.address.into(),
+            address_v6: self.config.address_v6(lease.address),
+            gateway: Some(self.config.gateway().into()),
+            mac: Some(Mac::for_address(lease.address)),
+        }
+    }
+
+    fn published_ports(&self, except: &[String]) -> Vec<Published> {
+        let is_reachable = |lease: &Lease| !lease.is_routed() || self.cluster_of(lease.address).is_some();
+        let leases = self.leases.iter().filter(|(alloc, lease)| !except.contains(alloc) && is_reachable(lease));
+        leases.flat_map(|(_, lease)| published(&self.config, lease)).collect()
+    }
+
+    /// All allocations with a lease or a namespace.
+    fn present(&self) -> Result<BTreeSet<String>, NetworkError> {
+        let namespaces = namespace::allocs(&self.config.state_dir)?;
+        Ok(namespaces.into_iter().chain(self.leases.iter().map(|(alloc, _)| alloc.clone())).collect())
+    }
+
+    /// Removes interfaces of allocations that have no lease.
+    fn remove_stray_links(&mut self) -> Result<(), NetworkError> {
+        let Some(bridge) = bridge::find(&mut self.netlink, &self.config.bridge)? else { return Ok(()) };
+        let leased: BTreeSet<String> = self.leases.iter().map(|(_, lease)| port_name(lease.address)).collect();
+        let links = self.netlink.links().attempt(|| "read the interfaces".to_owned())?;
+        let is_own = |link: &Link| link.master == Some(bridge.index) || (link.group == LINK_GROUP && self.cluster.is_some());
+        let is_stray = |link: &Link| is_own(link) && is_port_name(&link.name) && !leased.contains(&link.name);
+        let stray: Vec<String> = links.into_iter().filter(is_stray).map(|link| link.name).collect();
+        if !stray.is_empty() {
+            self.netlink.delete_links(&stray).attempt(|| format!("remove the interfaces {}", stray.join(", ")))?;
+        }
+        Ok(())
+    }
+}
+
+/// The pool of the address `near`. Without one, it is the pool for new networks.
+fn pool<'a>(config: &NetworkConfig, cluster: Option<&'a Cluster>, near: Option<Ipv4Addr>) -> Result<Pool<'a>, NetworkError> {
+    match (cluster.map(|cluster| &cluster.settings), near) {
+        (Some(settings), None) if settings.is_open => Ok(Pool::Cluster(&settings.blocks)),
+        (Some(settings), Some(near)) if settings.range.contains(&near) => Ok(Pool::Cluster(&settings.blocks)),
+        (_, Some(near)) if !config.subnet.contains(&near) => Err(NetworkError::ClusterLeft),
+        _ => Ok(Pool::Bridge(config.subnet)),
+    }
+}
+
+/// The ports of a lease, once for each address family in which they are reachable.
+fn published(config: &NetworkConfig, lease: &Lease) -> Vec<Published> {
+    let addresses = [Some(lease.address.into()), config.address_v6(lease.address).map(Into::into)];
+    let of_address = |address: IpAddr| {
+        let reachable = lease.ports.iter().filter(move |mapping| mapping.host_ip.is_none_or(|host| host.is_ipv4() == address.is_ipv4()));
+        reachable.map(move |mapping| Published { mapping: *mapping, address })
+    };
+    addresses.into_iter().flatten().flat_map(of_address).collect()
+}

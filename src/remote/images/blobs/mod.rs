@@ -1,0 +1,148 @@
+//! The compressed layers that a node keeps for other nodes. The store has only unpacked ones.
+//!
+//! | directory | content |
+//! |---|---|
+//! | `held/<namespace>/<image>/<digest>` | the configuration and layers of a pushed image; images share them by hard links |
+//! | `incoming/<namespace>/<digest>` | the complete parts of a push or copy that is not finished |
+//! | `cache/<repository>-<digest>` | layers from registries |
+//! | `unfinished/` | what is being received |
+//!
+//! The parts of pushed images are in gzip, and are named by the digest of their uncompressed content. So a client knows the names
+//! without compressing anything. Namespaces and repositories appear as hashes. Nothing is shared between them: otherwise a digest would
+//! be enough to get the layer of somebody else.
+
+mod cache;
+mod peers;
+mod pushed;
+mod receiver;
+
+use std::collections::{BTreeMap, HashMap};
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, Once, OnceLock};
+use std::time::Duration;
+
+pub(crate) use self::peers::Sources;
+pub use self::peers::{BlobStream, Peers};
+pub use self::pushed::{Chunk, CopyState, PushedId};
+use self::receiver::Receiver;
+use crate::error::Cause;
+use crate::store::now;
+use pannier_download::digest::Digest;
+use pannier_util::blocking;
+use pannier_util::errors::OrLog as _;
+use pannier_util::sync::lock;
+use pannier_util::task::{OwnedTask, TaskSet};
+
+const HELD: &str = "held";
+const INCOMING: &str = "incoming";
+const CACHE: &str = "cache";
+const UNFINISHED: &str = "unfinished";
+
+const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// How long an interrupted push can be resumed.
+const KEEP_INCOMING: Duration = Duration::from_secs(24 * 3600);
+
+/// An upload without a chunk for this long is given up.
+const KEEP_UNFINISHED: Duration = Duration::from_secs(15 * 60);
+
+/// There is one for each node. It creates no file and no task until it is used.
+pub struct Blobs {
+    root: PathBuf,
+    /// Bytes. 0: layers of registries are neither kept nor taken from other nodes.
+    cache_limit: u64,
+    peers: OnceLock<Arc<dyn Peers>>,
+    /// By namespace and the client's id of the upload.
+    uploads: Mutex<HashMap<(String, u64), Receiver>>,
+    copies: Mutex<BTreeMap<PushedId, OwnedTask<Result<(), Cause>>>>,
+    sweeping: Once,
+    tasks: TaskSet,
+}
+
+impl Blobs {
+    pub fn new(root: PathBuf, cache_limit: u64) -> Arc<Self> {
+        // The directory may not exist.
+        pannier_files::removal::remove_tree(root.join(UNFINISHED)).or_log();
+        let (uploads, copies) = (Mutex::default(), Mutex::default());
+        Arc::new(Self { root, cache_limit, peers: OnceLock::new(), uploads, copies, sweeping: Once::new(), tasks: TaskSet::default() })
+    }
+
+    /// Lets this node reach the others.
+    pub fn connect(&self, peers: Arc<dyn Peers>) {
+        // It is called only once.
+        let _ = self.peers.set(peers);
+    }
+
+    /// Removes what an earlier process has left, when its time has come.
+    pub fn resume(self: &Arc<Self>) {
+        if self.root.exists() {
+            self.keep_sweeping();
+        }
+    }
+
+    fn keep_sweeping(self: &Arc<Self>) {
+        self.sweeping.call_once(|| {
+            let blobs = Arc::downgrade(self);
+            self.tasks.spawn(async move {
+                while let Some(blobs) = blobs.upgrade() {
+                    if let Err(error) = blocking::run(move || blobs.sweep()).await.flatten() {
+                        tracing::warn!(%error, "cannot remove the remains of interrupted image pushes");
+                    }
+                    tokio::time::sleep(SWEEP_INTERVAL).await;
+                }
+            });
+        });
+    }
+
+    fn sweep(&self) -> io::Result<()> {
+        lock(&self.uploads).retain(|_, receiver| !is_older(receiver.path(), KEEP_UNFINISHED));
+        for path in entries(&self.root.join(INCOMING)).flat_map(|namespace| entries(&namespace)) {
+            if is_older(&path, KEEP_INCOMING) {
+                fs::remove_file(path)?;
+            }
+        }
+        self.trim_cache(self.cache_limit);
+        Ok(())
+    }
+
+    fn directory(&self, kind: &str, namespace: &str) -> PathBuf {
+        self.root.join(kind).join(hashed(namespace))
+    }
+}
+
+/// A file name for any text.
+fn hashed(name: &str) -> String {
+    Digest::of(name.as_bytes()).hex()
+}
+
+fn create_directory(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// A missing directory has none.
+fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+fn is_older(path: &Path, age: Duration) -> bool {
+    fs::metadata(path).and_then(|file| file.modified()).is_ok_and(|modified| now().duration_since(modified).unwrap_or_default() > age)
+}
+
+/// Opens a file, and marks it as used now.
+fn touch(path: &Path) -> io::Result<File> {
+    let file = File::open(path)?;
+    file.set_modified(now())?;
+    Ok(file)
+}
+
+/// Creates a hard link, unless `to` exists.
+fn link(from: &Path, to: &Path) -> io::Result<()> {
+    create_directory(to.parent().unwrap_or(to))?;
+    match fs::hard_link(from, to) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+        _ => Ok(()),
+    }
+}

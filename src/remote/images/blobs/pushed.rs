@@ -1,0 +1,258 @@
+//! Pushed images on a node: receives them from clients, copies them from other nodes, and adds them to the store.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+
+use super::receiver::{DigestOf, Receiver, TemporaryPath};
+use super::{Blobs, HELD, INCOMING, Sources, entries, link, touch};
+use crate::config;
+use crate::error::Cause;
+use crate::install::{Layer, check_platform, install};
+use crate::pull::MAX_CONFIG;
+use crate::reference::Reference;
+use crate::store::{Image, LayerId, Shared};
+use crate::unpack::compression::decompress;
+use pannier_download::digest::Digest;
+use pannier_util::blocking;
+use pannier_util::errors::OrLog as _;
+use pannier_util::sync::lock;
+use pannier_util::task::OwnedTask;
+
+/// The most uploads of one namespace that are under way at once. Each has an open file.
+const MAX_UPLOADS: usize = 32;
+
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// A pushed image.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PushedId {
+    pub namespace: String,
+    /// The digest of its configuration.
+    pub digest: Digest,
+    /// The name under which nodes ask for its parts.
+    pub repository: String,
+}
+
+/// A piece of a part in gzip.
+pub struct Chunk<'a> {
+    /// The client's random id of the upload.
+    pub upload: u64,
+    pub offset: u64,
+    pub bytes: &'a [u8],
+    /// In the last chunk: the digest of the uncompressed part.
+    pub digest: Option<Digest>,
+}
+
+pub enum CopyState {
+    Copying,
+    /// With its bytes.
+    Complete(u64),
+    Failed(Cause),
+}
+
+impl Blobs {
+    /// A part of an image of the namespace.
+    pub fn open_pushed(&self, namespace: &str, digest: Digest) -> Option<File> {
+        File::open(self.find(namespace, digest)?).ok()
+    }
+
+    /// Keeps a part for a push, whatever happens to the images that have it. Returns false if it is missing.
+    pub fn reserve(self: &Arc<Self>, namespace: &str, digest: Digest) -> bool {
+        self.keep_sweeping();
+        let incoming = self.incoming(namespace, digest);
+        self.find(namespace, digest).is_some_and(|found| link(&found, &incoming).and_then(|()| touch(&incoming)).is_ok())
+    }
+
+    /// Adds a chunk to its upload. An error ends the upload. Blocks.
+    pub fn upload(&self, namespace: &str, chunk: &Chunk<'_>) -> Result<(), Cause> {
+        let key = (namespace.to_owned(), chunk.upload);
+        let begun = lock(&self.uploads).remove(&key).filter(|receiver| receiver.length() == chunk.offset);
+        let mut receiver = match begun {
+            Some(receiver) => receiver,
+            None if chunk.offset == 0 => Receiver::new(self, DigestOf::Content)?,
+            None => return Err(Cause::Unavailable("the upload was interrupted".to_owned())),
+        };
+        receiver.write(chunk.bytes)?;
+        if let Some(digest) = chunk.digest {
+            return Ok(link(&receiver.finish(digest)?.0, &self.incoming(namespace, digest))?);
+        }
+        let mut uploads = lock(&self.uploads);
+        let own = || uploads.iter().filter(|((other, _), _)| other == namespace);
+        // Clients that have gone away must not block the next push.
+        let stalest = own().min_by_key(|(_, other)| fs::metadata(other.path()).and_then(|file| file.modified()).ok());
+        if let Some(stalest) = stalest.filter(|_| own().count() >= MAX_UPLOADS).map(|(key, _)| key.clone()) {
+            uploads.remove(&stalest);
+        }
+        uploads.insert(key, receiver);
+        Ok(())
+    }
+
+    /// Makes this node hold exactly these images. Missing ones are copied in the background; after a failure, the next call tries again.
+    pub fn hold(self: &Arc<Self>, images: &[PushedId]) -> io::Result<Vec<CopyState>> {
+        self.keep_sweeping();
+        let mut copies = lock(&self.copies);
+        copies.retain(|image, _| images.contains(image));
+        let wanted: Vec<PathBuf> = images.iter().map(|image| self.held(image)).collect();
+        for unwanted in entries(&self.root.join(HELD)).flat_map(|namespace| entries(&namespace)).filter(|path| !wanted.contains(path)) {
+            pannier_files::removal::remove_tree(unwanted)?;
+        }
+        let state = |image: &PushedId| {
+            if copies.get(image).is_some_and(|copy| !copy.is_finished()) {
+                return CopyState::Copying;
+            }
+            if let Some(Ok(Err(cause))) = copies.remove(image).and_then(FutureExt::now_or_never) {
+                return CopyState::Failed(cause);
+            }
+            if let Some(size) = self.complete_size(image) {
+                return CopyState::Complete(size);
+            }
+            copies.insert(image.clone(), OwnedTask::spawn(Arc::clone(self).copy(image.clone())));
+            CopyState::Copying
+        };
+        Ok(images.iter().map(state).collect())
+    }
+
+    /// The bytes of an image whose parts are all held. They are then no longer needed as incoming ones.
+    fn complete_size(&self, image: &PushedId) -> Option<u64> {
+        let held = self.held(image);
+        let (_, mut parts) = config::parse(&read_config(&held.join(image.digest.hex()), image.digest).ok()?).ok()?;
+        parts.push(image.digest);
+        let size = parts.iter().map(|part| fs::metadata(held.join(part.hex())).ok().map(|file| file.len())).sum::<Option<u64>>()?;
+        for part in parts {
+            // Usually it does not exist.
+            fs::remove_file(self.incoming(&image.namespace, part)).or_log();
+        }
+        Some(size)
+    }
+
+    async fn copy(self: Arc<Self>, image: PushedId) -> Result<(), Cause> {
+        match Box::pin(self.copy_once(&image)).await {
+            // This node's server may not know yet that the node is a holder.
+            Err(Cause::Unavailable(_)) => tokio::time::sleep(RETRY_DELAY).await,
+            copied => return copied,
+        }
+        Box::pin(self.copy_once(&image)).await
+    }
+
+    async fn copy_once(&self, image: &PushedId) -> Result<(), Cause> {
+        let sources = Sources::new(self, image.repository.clone());
+        let held = self.held(image);
+        let config = self.get(image, image.digest, &sources).await?;
+        let (_, layers) = config::parse(&read_config(config.path(), image.digest)?)?;
+        link(config.path(), &held.join(image.digest.hex()))?;
+        for layer in layers {
+            link(self.get(image, layer, &sources).await?.path(), &held.join(layer.hex()))?;
+        }
+        let sync = move || held.ancestors().take(4).try_for_each(|directory| File::open(directory)?.sync_all());
+        Ok(blocking::run(sync).await??)
+    }
+
+    /// Adds a pushed image to the store, under `name`.
+    pub(crate) async fn install(&self, store: &Shared, image: &PushedId, name: Reference) -> Result<Image, Cause> {
+        let sources = Sources::new(self, image.repository.clone());
+        let config = read_config(self.get(image, image.digest, &sources).await?.path(), image.digest)?;
+        check_platform(&config)?;
+        let (_, digests) = config::parse(&config)?;
+        let layers = digests.into_iter().map(|digest| PushedLayer { blobs: self, store, image, sources: &sources, digest }).collect();
+        install(store, &config, layers, &[name]).await
+    }
+
+    async fn get(&self, image: &PushedId, part: Digest, sources: &Sources<'_>) -> Result<Part, Cause> {
+        match self.find(&image.namespace, part) {
+            Some(path) => Ok(Part::Own(path)),
+            None => Box::pin(sources.fetch(part, DigestOf::Content, &|_| {})).await.map(Part::Fetched),
+        }
+    }
+
+    fn find(&self, namespace: &str, digest: Digest) -> Option<PathBuf> {
+        let held = entries(&self.directory(HELD, namespace)).map(|image| image.join(digest.hex()));
+        held.chain([self.incoming(namespace, digest)]).find(|path| path.exists())
+    }
+
+    fn held(&self, image: &PushedId) -> PathBuf {
+        self.directory(HELD, &image.namespace).join(image.digest.hex())
+    }
+
+    fn incoming(&self, namespace: &str, digest: Digest) -> PathBuf {
+        self.directory(INCOMING, namespace).join(digest.hex())
+    }
+}
+
+/// The configuration or a layer of a pushed image.
+enum Part {
+    Own(PathBuf),
+    Fetched(TemporaryPath),
+}
+
+impl Part {
+    fn path(&self) -> &Path {
+        match self {
+            Self::Own(path) | Self::Fetched(TemporaryPath(path)) => path,
+        }
+    }
+}
+
+fn read_config(path: &Path, digest: Digest) -> Result<Vec<u8>, Cause> {
+    let mut content = Vec::new();
+    decompress(File::open(path)?)?.take(MAX_CONFIG as u64).read_to_end(&mut content)?;
+    if Digest::of(&content) == digest { Ok(content) } else { Err(Cause::Invalid("its configuration is too large or damaged".to_owned())) }
+}
+
+struct PushedLayer<'a> {
+    blobs: &'a Blobs,
+    store: &'a Shared,
+    image: &'a PushedId,
+    sources: &'a Sources<'a>,
+    digest: Digest,
+}
+
+impl Layer for PushedLayer<'_> {
+    async fn open(&self, _: &LayerId) -> Result<(File, u64), Cause> {
+        let _slot = self.store.downloads.acquire().await.map_err(|error| Cause::Store(error.to_string()))?;
+        // The open file stays readable after its removal.
+        let file = File::open(self.blobs.get(self.image, self.digest, self.sources).await?.path())?;
+        let size = file.metadata()?.len();
+        Ok((file, size))
+    }
+
+    fn discard(&self, _: &LayerId) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use super::*;
+
+    fn gzip(content: &[u8]) -> Vec<u8> {
+        let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        encoder.write_all(content).unwrap();
+        encoder.finish().unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_part_exists_only_when_it_is_whole_and_has_its_digest_and_only_in_its_namespace() {
+        let directory = tempfile::tempdir().unwrap();
+        let blobs = Blobs::new(directory.path().to_owned(), 0);
+        let (bytes, digest) = (gzip(b"a layer"), Digest::of(b"a layer"));
+        let send = |offset: usize, end: usize, digest| {
+            blobs.upload("team", &Chunk { upload: 1, offset: offset as u64, bytes: &bytes[offset..end], digest })
+        };
+        assert!(matches!(send(0, bytes.len(), Some(Digest::of(b"another"))), Err(Cause::Invalid(_))));
+        assert!(matches!(send(0, bytes.len() - 1, Some(digest)), Err(Cause::Invalid(_))));
+        send(0, 5, None).unwrap();
+        assert!(matches!(send(6, bytes.len(), Some(digest)), Err(Cause::Unavailable(_))));
+        assert!(!blobs.reserve("team", digest));
+        assert_eq!(entries(&directory.path().join("unfinished")).count(), 0);
+
+        send(0, 5, None).unwrap();
+        send(5, bytes.len(), Some(digest)).unwrap();
+        assert!(blobs.reserve("team", digest));
+        assert!(!blobs.reserve("other", digest) && blobs.open_pushed("other", digest).is_none());
+    }
+}

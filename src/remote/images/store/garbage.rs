@@ -1,0 +1,104 @@
+//! Removes unused images and layers.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use pannier_util::clock::Timestamp;
+
+use super::{ImageStore, Scratch, Shared};
+use crate::error::ImageError;
+use pannier_download::digest::Digest;
+
+/// How long partial downloads are kept after their last change.
+const KEEP_DOWNLOADS: Duration = Duration::from_secs(24 * 3600);
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Removed {
+    pub images: Vec<Digest>,
+    pub layers: usize,
+}
+
+impl ImageStore {
+    /// Removes images that were not used for `keep_for`. While the disk has less than `min_free` bytes free, it also removes other unused
+    /// images, beginning with the least recently used. Images in `in_use`, and those with an existing [`Image`](super::Image), are kept.
+    pub async fn remove_unused(&self, in_use: &BTreeSet<Digest>, keep_for: Duration, min_free: u64) -> Result<Removed, ImageError> {
+        let shared = Arc::clone(&self.shared);
+        let in_use = in_use.clone();
+        let error = |reason: String| ImageError::Store { root: self.shared.root.clone(), reason };
+        let removed = tokio::task::spawn_blocking(move || remove_unused(&shared, &in_use, keep_for, min_free));
+        removed.await.map_err(|fault| error(fault.to_string()))?.map_err(|fault| error(fault.to_string()))
+    }
+}
+
+fn remove_unused(shared: &Shared, in_use: &BTreeSet<Digest>, keep_for: Duration, min_free: u64) -> io::Result<Removed> {
+    let now = now();
+    let age = |time: SystemTime| now.duration_since(time).unwrap_or_default();
+    let mut removed = Removed::default();
+    for (last_used, digest) in unused(shared, in_use, now)? {
+        if age(last_used) < keep_for && free(shared)? >= min_free {
+            break;
+        }
+        if remove(shared, digest)? {
+            removed.images.push(digest);
+            // Removed at once, so that the next check of the free space includes them.
+            removed.layers += remove_layers(shared)?;
+        }
+    }
+    removed.layers += remove_layers(shared)?;
+    for entry in std::fs::read_dir(shared.root.join("downloads"))? {
+        let entry = entry?;
+        if age(entry.metadata()?.modified()?) > KEEP_DOWNLOADS {
+            std::fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(removed)
+}
+
+/// The unused images, the least recently used first. Marks all others as used now.
+fn unused(shared: &Shared, in_use: &BTreeSet<Digest>, now: SystemTime) -> io::Result<Vec<(SystemTime, Digest)>> {
+    let index = shared.index();
+    let mut unused = Vec::new();
+    for record in index.images() {
+        if in_use.contains(&record.digest) || Arc::strong_count(record) > 1 {
+            index.touch(record.digest, now)?;
+        } else {
+            unused.push((index.last_used(record.digest)?, record.digest));
+        }
+    }
+    unused.sort();
+    Ok(unused)
+}
+
+/// Removes an image. Returns false if it is in use again.
+fn remove(shared: &Shared, digest: Digest) -> io::Result<bool> {
+    let mut index = shared.index();
+    let is_free = index.images().any(|record| record.digest == digest && Arc::strong_count(record) == 1);
+    if is_free {
+        index.remove(digest)?;
+    }
+    Ok(is_free)
+}
+
+/// Removes unused layers. Returns their number.
+fn remove_layers(shared: &Shared) -> io::Result<usize> {
+    let removed = {
+        // The index stays locked: otherwise an image that is added now could lose its layers.
+        let index = shared.index();
+        shared.layers.take_others(&index.layers())?
+    };
+    let count = removed.len();
+    removed.into_iter().try_for_each(Scratch::remove)?;
+    Ok(count)
+}
+
+fn free(shared: &Shared) -> io::Result<u64> {
+    let disk = rustix::fs::statvfs(&shared.root)?;
+    Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
+/// The current time as a file time.
+pub(crate) fn now() -> SystemTime {
+    UNIX_EPOCH + Timestamp::now().since(Timestamp::default())
+}

@@ -1,0 +1,133 @@
+//! The index of the store's images and their names.
+//!
+//! `images/<digest>.json` is the original configuration of an image. The file's modification time is when the image was last used.
+//! `names.json` maps names to digests.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use super::layer_id::LayerId;
+use crate::config::{self, ImageConfig};
+use pannier_download::digest::Digest;
+use pannier_util::atomic_file::{self, Durability, Mode};
+
+pub struct Index {
+    root: PathBuf,
+    names: BTreeMap<String, Digest>,
+    images: BTreeMap<Digest, Arc<Record>>,
+}
+
+pub struct Record {
+    pub digest: Digest,
+    pub config: ImageConfig,
+    pub layers: Vec<LayerId>,
+}
+
+impl Index {
+    /// Reads the index. Removes images with a damaged record or missing layers.
+    pub fn open(root: &Path, has_layer: impl Fn(&LayerId) -> bool) -> io::Result<Self> {
+        let mut images = BTreeMap::new();
+        for entry in fs::read_dir(root.join("images"))? {
+            let path = entry?.path();
+            if atomic_file::is_temporary(&path) {
+                fs::remove_file(&path)?;
+                continue;
+            }
+            let content = fs::read(&path)?;
+            let digest = Digest::of(&content);
+            let record = Record::parse(digest, &content);
+            let record = record.filter(|record| path == record_path(root, digest) && record.layers.iter().all(&has_layer));
+            match record {
+                Some(record) => drop(images.insert(digest, Arc::new(record))),
+                None => {
+                    tracing::warn!(path = %path.display(), "a container image is damaged or incomplete and was removed");
+                    fs::remove_file(&path)?;
+                }
+            }
+        }
+        let names = match fs::read(root.join("names.json")) {
+            Ok(content) => serde_json::from_slice(&content).unwrap_or_default(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
+            Err(error) => return Err(error),
+        };
+        let names = names.into_iter().filter(|(_, digest)| images.contains_key(digest)).collect();
+        Ok(Self { root: root.to_owned(), names, images })
+    }
+
+    pub fn find(&self, name: &str) -> Option<Arc<Record>> {
+        self.images.get(self.names.get(name)?).cloned()
+    }
+
+    pub fn images(&self) -> impl Iterator<Item = &Arc<Record>> {
+        self.images.values()
+    }
+
+    pub fn names_of(&self, digest: Digest) -> Vec<String> {
+        self.names.iter().filter(|(_, named)| **named == digest).map(|(name, _)| name.clone()).collect()
+    }
+
+    pub fn layers(&self) -> BTreeSet<LayerId> {
+        self.images.values().flat_map(|record| record.layers.iter().cloned()).collect()
+    }
+
+    /// Adds an image whose layers are in the store. If another image has one of the names, the name moves to the new one.
+    pub fn add(&mut self, config: &[u8], names: Vec<String>) -> io::Result<Arc<Record>> {
+        let digest = Digest::of(config);
+        let record = match self.images.get(&digest) {
+            Some(record) => Arc::clone(record),
+            None => {
+                let record = Record::parse(digest, config).ok_or(io::ErrorKind::InvalidData)?;
+                atomic_file::write(&record_path(&self.root, digest), config, Mode::Default, Durability::Synced)?;
+                let record = Arc::new(record);
+                self.images.insert(digest, Arc::clone(&record));
+                record
+            }
+        };
+        self.name(digest, names)?;
+        Ok(record)
+    }
+
+    /// Gives names to an image of the index.
+    pub fn name(&mut self, digest: Digest, names: Vec<String>) -> io::Result<()> {
+        if names.iter().any(|name| self.names.get(name) != Some(&digest)) {
+            self.names.extend(names.into_iter().map(|name| (name, digest)));
+            self.write_names()?;
+        }
+        Ok(())
+    }
+
+    pub fn remove(&mut self, digest: Digest) -> io::Result<()> {
+        fs::remove_file(record_path(&self.root, digest))?;
+        self.images.remove(&digest);
+        self.names.retain(|_, named| *named != digest);
+        self.write_names()
+    }
+
+    /// Marks an image as used now.
+    pub fn touch(&self, digest: Digest, now: SystemTime) -> io::Result<()> {
+        File::options().write(true).open(record_path(&self.root, digest))?.set_modified(now)
+    }
+
+    pub fn last_used(&self, digest: Digest) -> io::Result<SystemTime> {
+        fs::metadata(record_path(&self.root, digest))?.modified()
+    }
+
+    fn write_names(&self) -> io::Result<()> {
+        atomic_file::write(&self.root.join("names.json"), &serde_json::to_vec_pretty(&self.names)?, Mode::Default, Durability::Synced)
+    }
+}
+
+impl Record {
+    fn parse(digest: Digest, content: &[u8]) -> Option<Self> {
+        let (config, layers) = config::parse(content).ok()?;
+        Some(Self { digest, config, layers: LayerId::chain(&layers) })
+    }
+}
+
+fn record_path(root: &Path, digest: Digest) -> PathBuf {
+    root.join("images").join(format!("{}.json", digest.hex()))
+}

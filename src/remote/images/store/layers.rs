@@ -1,0 +1,146 @@
+//! The unpacked layers in the store.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::{Arc, Mutex, Weak};
+
+use tokio::process::Command;
+use tokio::sync::Semaphore;
+
+use super::layer_id::LayerId;
+use super::scratch::Scratch;
+use super::{implicit_directories, lower_links};
+use crate::error::Cause;
+use crate::unpack::UnpackArgs;
+use crate::unpack::report::Report;
+use pannier_download::digest::Digest;
+use pannier_util::sync::lock;
+
+/// The limit for a layer's unpacked size is this plus [`MAX_RATIO`] times its original size. Text compresses to a tenth, zeros to a
+/// thousandth.
+const MIN_BYTES: u64 = 256 * 1024 * 1024;
+const MAX_RATIO: u64 = 100;
+const MAX_ENTRIES: u64 = 2_000_000;
+
+/// Locked while a layer is unpacked. The layer is not removed while a claim for it exists.
+pub type Claim = Arc<tokio::sync::Mutex<()>>;
+
+pub struct Layers {
+    directory: PathBuf,
+    scratch: PathBuf,
+    unpacker: Vec<OsString>,
+    claims: Mutex<HashMap<LayerId, Weak<tokio::sync::Mutex<()>>>>,
+    /// One permit per processor, since decompression uses a processor fully.
+    processors: Semaphore,
+}
+
+/// An unpacked layer in a temporary directory, not yet in the store.
+pub struct Unpacked {
+    scratch: Scratch,
+    pub digest: Digest,
+    implied: BTreeSet<PathBuf>,
+    lower_links: BTreeMap<PathBuf, PathBuf>,
+}
+
+impl Unpacked {
+    pub fn path(&self) -> &Path {
+        self.scratch.path()
+    }
+}
+
+impl Layers {
+    pub fn new(directory: PathBuf, scratch: PathBuf, unpacker: Vec<OsString>) -> Self {
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        Self { directory, scratch, unpacker, claims: Mutex::default(), processors: Semaphore::new(processors) }
+    }
+
+    pub fn path(&self, id: &LayerId) -> PathBuf {
+        self.directory.join(id.as_str())
+    }
+
+    pub fn has(&self, id: &LayerId) -> bool {
+        self.path(id).is_dir()
+    }
+
+    pub fn claim(&self, id: &LayerId) -> Claim {
+        let mut claims = lock(&self.claims);
+        if let Some(claim) = claims.get(id).and_then(Weak::upgrade) {
+            return claim;
+        }
+        claims.retain(|_, claim| claim.strong_count() > 0);
+        let claim = Claim::default();
+        claims.insert(id.clone(), Arc::downgrade(&claim));
+        claim
+    }
+
+    /// Moves layers out of the store that are neither in `wanted` nor claimed.
+    pub fn take_others(&self, wanted: &BTreeSet<LayerId>) -> io::Result<Vec<Scratch>> {
+        let mut removed = Vec::new();
+        for entry in fs::read_dir(&self.directory)? {
+            let name = entry?.file_name();
+            if wanted.iter().any(|id| id.as_str() == name) {
+                continue;
+            }
+            let claims = lock(&self.claims);
+            if claims.iter().any(|(id, claim)| id.as_str() == name && claim.strong_count() > 0) {
+                continue;
+            }
+            // Moved before the removal, so that a directory with a layer's name is always complete.
+            let scratch = Scratch::reserve(&self.scratch);
+            fs::rename(self.directory.join(name), scratch.path())?;
+            removed.push(scratch);
+        }
+        Ok(removed)
+    }
+
+    /// Unpacks a layer, compressed or not, in a child process. `weight`: the size of `layer` in bytes.
+    pub async fn unpack(&self, layer: File, weight: u64) -> Result<Unpacked, Cause> {
+        let _processor = self.processors.acquire().await.map_err(|error| Cause::Store(error.to_string()))?;
+        let scratch = Scratch::create(&self.scratch)?;
+        let (program, args) = self.unpacker.split_first().ok_or_else(|| Cause::Store("no unpacker is configured".to_owned()))?;
+        let max_bytes = max_unpacked_size(weight);
+        let mut command = Command::new(program);
+        command.args(args).args(UnpackArgs::to_args(scratch.path(), max_bytes, MAX_ENTRIES));
+        command.env_clear().stdin(Stdio::from(layer)).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        let child = command.spawn().map_err(|error| Cause::Store(format!("cannot start {}: {error}", program.display())))?;
+        let output = child.wait_with_output().await?;
+        pannier_util::crash::report("unpacker of a layer", output.status);
+        match Report::parse(&output.stdout) {
+            Some(Report::Unpacked { digest, implied, lower_links }) => Ok(Unpacked { scratch, digest, implied, lower_links }),
+            Some(Report::Invalid(reason)) => Err(Cause::Invalid(reason)),
+            Some(Report::Failed(reason)) => Err(Cause::Store(reason)),
+            None => {
+                let errors: String = String::from_utf8_lossy(&output.stderr).trim().chars().take(500).collect();
+                Err(Cause::Store(format!("unpacking a layer ended early ({}): {errors}", output.status)))
+            }
+        }
+    }
+
+    /// Adds a layer to the store. The layers below it must already be there.
+    pub async fn add(&self, id: &LayerId, below: &[LayerId], unpacked: Unpacked) -> Result<(), Cause> {
+        let target = self.path(id);
+        let below: Vec<PathBuf> = below.iter().map(|id| self.path(id)).collect();
+        let add = move || -> Result<(), Cause> {
+            let Unpacked { scratch, implied, lower_links: links, .. } = unpacked;
+            lower_links::create(scratch.path(), &links, &below)?;
+            implicit_directories::adopt(scratch.path(), implied, &below)?;
+            // Syncs the whole file system: syncing each of the layer's files takes far longer.
+            rustix::fs::syncfs(File::open(scratch.path())?).map_err(io::Error::from)?;
+            fs::rename(scratch.path(), &target)?;
+            Ok(sync_directory(target.parent().unwrap_or(Path::new("/")))?)
+        };
+        tokio::task::spawn_blocking(add).await.map_err(|error| Cause::Store(error.to_string()))?
+    }
+}
+
+pub fn max_unpacked_size(weight: u64) -> u64 {
+    MIN_BYTES.saturating_add(weight.saturating_mul(MAX_RATIO))
+}
+
+fn sync_directory(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}

@@ -1,0 +1,246 @@
+//! The image store of a node.
+//!
+//! | in the store's directory | content |
+//! |---|---|
+//! | `lock` | locked by the agent |
+//! | `images/`, `names.json` | the images, see [`index`] |
+//! | `layers/<id>/` | the files of a layer, in the format of overlayfs |
+//! | `downloads/` | partial downloads of compressed layers, which are resumed after a failure |
+//! | `unfinished/` | layers that are being unpacked or removed |
+
+mod check;
+mod garbage;
+mod implicit_directories;
+mod index;
+mod layer_id;
+mod layers;
+mod lower_links;
+mod scratch;
+mod shared_pulls;
+
+use std::ffi::OsString;
+use std::fs::{DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use rustix::fs::{FlockOperation, flock};
+use tokio::sync::Semaphore;
+
+use crate::blobs::{Blobs, PushedId};
+use crate::config::ImageConfig;
+use crate::error::{Cause, ImageError};
+use crate::pull::{PullPolicy, PullRequest, pull};
+use crate::reference::Reference;
+use crate::registry::{Clients, RegistryConfig};
+pub use garbage::Removed;
+pub(crate) use garbage::now;
+use index::{Index, Record};
+pub(crate) use layer_id::LayerId;
+pub(crate) use layers::{Claim, Layers, max_unpacked_size};
+use pannier_download::digest::Digest;
+pub(crate) use scratch::Scratch;
+use shared_pulls::SharedPulls;
+
+/// The maximum number of parallel downloads of layers.
+const DOWNLOADS: usize = 4;
+
+/// The images of a node. There is one store per node, which tasks can use concurrently.
+pub struct ImageStore {
+    shared: Arc<Shared>,
+    shared_pulls: SharedPulls,
+}
+
+/// An image that is ready for use. It stays in the store while any clone of this value exists.
+#[derive(Clone)]
+pub struct Image {
+    /// Docker's image id: the digest of the configuration.
+    pub digest: Digest,
+    /// Full names: `docker.io/library/redis:7`, `docker.io/library/redis@sha256:...`.
+    pub names: Vec<String>,
+    /// Directories for overlayfs, the lowest first. They have the same parent and names of 26 characters. With the parent as working
+    /// directory and relative names, the mount options fit into one page.
+    pub layers: Vec<PathBuf>,
+    pub config: ImageConfig,
+    in_use: Arc<Record>,
+}
+
+pub(crate) struct Shared {
+    root: PathBuf,
+    pub config: RegistryConfig,
+    pub clients: Clients,
+    pub layers: Layers,
+    pub downloads: Semaphore,
+    pub blobs: OnceLock<Arc<Blobs>>,
+    index: Mutex<Index>,
+    _lock: File,
+}
+
+impl ImageStore {
+    /// Opens or creates the store in `root`, and removes leftovers of a crash. `unpacker`: the program that runs
+    /// [`unpack::main`](crate::unpack::main), with its first arguments. Fails if another process uses the store, or this process may not
+    /// unpack images.
+    pub async fn open(root: PathBuf, unpacker: Vec<OsString>, config: RegistryConfig) -> Result<Self, ImageError> {
+        let error = |reason: String| ImageError::Store { root: root.clone(), reason };
+        let opened = tokio::task::spawn_blocking({
+            let root = root.clone();
+            move || open(root, unpacker, config)
+        });
+        let shared = opened.await.map_err(|fault| error(fault.to_string()))?.map_err(|fault| error(fault.to_string()))?;
+        check::check(&shared).await.map_err(error)?;
+        Ok(Self { shared: Arc::new(shared), shared_pulls: SharedPulls::default() })
+    }
+
+    /// Returns an image from the store, or pulls it from its registry. Callers that request the same image share one download.
+    ///
+    /// The download is cancelled when its last caller is. Partial downloads are kept for the next attempt.
+    pub async fn ensure(&self, request: &PullRequest) -> Result<Image, ImageError> {
+        if request.policy == PullPolicy::IfMissing
+            && let Some(image) = self.shared.find(&request.image)
+        {
+            return Ok(image);
+        }
+        let pulled = self.shared_pulls.join(request, |progress| pull(Arc::clone(&self.shared), request.clone(), progress)).await;
+        match pulled {
+            Err(error) if request.policy == PullPolicy::IfChanged => {
+                let present = self.shared.find(&request.image).ok_or(error.clone())?;
+                // The error names the image, and the name may contain a secret.
+                tracing::warn!("cannot pull an image; using the one that is already on this node");
+                if let Some(callback) = &request.on_fallback {
+                    callback(&error);
+                }
+                Ok(present)
+            }
+            pulled => pulled,
+        }
+    }
+
+    /// Asks the registry for the digest of a tag, as a pull would. It sends `HEAD`, and downloads the manifest only if that tells nothing.
+    pub async fn digest(&self, request: &PullRequest) -> Result<Digest, Cause> {
+        crate::pull::digest(&self.shared, request).await
+    }
+
+    /// Lets pulls exchange layers with other nodes.
+    pub fn share_layers(&self, blobs: Arc<Blobs>) {
+        // It is called only once.
+        let _ = self.shared.blobs.set(blobs);
+    }
+
+    /// Returns a pushed image from the store, or takes it from the nodes that hold it. `request.image` is its pinned name.
+    pub async fn ensure_pushed(&self, blobs: &Blobs, image: &PushedId, request: &PullRequest) -> Result<Image, ImageError> {
+        // With the namespace in the name, a task finds only the images that were pushed to its own.
+        let name = request.image.in_directory(&image.namespace);
+        if let Some(present) = self.shared.find(&name) {
+            return Ok(present);
+        }
+        let installed = tokio::time::timeout(request.timeout, Box::pin(blobs.install(&self.shared, image, name))).await;
+        let installed = installed.unwrap_or(Err(Cause::TimedOut(request.timeout)));
+        installed.map_err(|cause| ImageError::Pushed { image: request.image.to_string(), cause })
+    }
+
+    /// Loads the images of an archive, which is written by `docker save` or contains an OCI layout, compressed or not. `name` is only
+    /// allowed for an archive with a single image. Without it, the images get their names from the archive.
+    pub async fn load(&self, archive: &Path, name: Option<&Reference>) -> Result<Vec<Image>, ImageError> {
+        crate::archive::load(&self.shared, archive, name).await.map_err(|cause| ImageError::Load { archive: archive.to_owned(), cause })
+    }
+
+    pub async fn list(&self) -> Vec<Image> {
+        let index = self.shared.index();
+        index.images().map(|record| self.shared.image(&index, record)).collect()
+    }
+}
+
+impl Shared {
+    pub fn find(&self, name: &Reference) -> Option<Image> {
+        let index = self.index();
+        let record = index.find(&stored_name(name))?;
+        if let Err(error) = index.touch(record.digest, garbage::now()) {
+            tracing::warn!(%error, "cannot record that an image is used");
+        }
+        Some(self.image(&index, &record))
+    }
+
+    /// The image that was pulled from the repository of `name` by the manifest or index with this digest. It gets the name.
+    pub fn find_by_manifest(&self, name: &Reference, manifest: Digest) -> Result<Option<Image>, Cause> {
+        if name.digest().is_some_and(|digest| digest != manifest) {
+            return Ok(None);
+        }
+        let mut index = self.index();
+        let Some(record) = index.find(&stored_name(&name.with_digest(manifest))) else { return Ok(None) };
+        index.name(record.digest, vec![stored_name(name)])?;
+        index.touch(record.digest, garbage::now())?;
+        Ok(Some(self.image(&index, &record)))
+    }
+
+    /// Adds an image whose layers are in the store.
+    pub fn add(&self, config: &[u8], names: &[Reference]) -> Result<Image, Cause> {
+        let mut index = self.index();
+        let record = index.add(config, names.iter().map(stored_name).collect())?;
+        index.touch(record.digest, garbage::now())?;
+        Ok(self.image(&index, &record))
+    }
+
+    pub fn download_path(&self, layer: &LayerId) -> PathBuf {
+        self.root.join("downloads").join(layer.as_str())
+    }
+
+    pub fn unfinished(&self) -> PathBuf {
+        self.root.join("unfinished")
+    }
+
+    fn index(&self) -> std::sync::MutexGuard<'_, Index> {
+        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn image(&self, index: &Index, record: &Arc<Record>) -> Image {
+        Image {
+            digest: record.digest,
+            names: index.names_of(record.digest),
+            layers: record.layers.iter().map(|id| self.layers.path(id)).collect(),
+            config: record.config.clone(),
+            in_use: Arc::clone(record),
+        }
+    }
+}
+
+impl std::fmt::Debug for Image {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Image")
+            .field("digest", &self.in_use.digest)
+            .field("names", &self.names)
+            .field("layers", &self.layers)
+            .finish_non_exhaustive()
+    }
+}
+
+/// A name with a digest is stored without its tag, since the digest alone identifies the image.
+fn stored_name(name: &Reference) -> String {
+    name.digest().map_or_else(|| name.to_string(), |digest| name.with_digest(digest).to_string())
+}
+
+fn open(root: PathBuf, unpacker: Vec<OsString>, config: RegistryConfig) -> io::Result<Shared> {
+    // Only accessible to this user, since layers contain setuid programs.
+    let create = |path: &Path| DirBuilder::new().recursive(true).mode(0o700).create(path);
+    for directory in ["images", "layers", "downloads", "unfinished"] {
+        create(&root.join(directory))?;
+    }
+    let lock = File::create(root.join("lock"))?;
+    flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|_| io::Error::other("another process is using it"))?;
+    let unfinished = root.join("unfinished");
+    pannier_files::removal::remove_tree(&unfinished)?;
+    create(&unfinished)?;
+
+    let layers = Layers::new(root.join("layers"), unfinished, unpacker);
+    let index = Mutex::new(Index::open(&root, |layer| layers.has(layer))?);
+    Ok(Shared {
+        config,
+        clients: Clients::default(),
+        layers,
+        downloads: Semaphore::new(DOWNLOADS),
+        blobs: OnceLock::new(),
+        index,
+        _lock: lock,
+        root,
+    })
+}

@@ -1,0 +1,150 @@
+//! The proxy process: gives up its privileges, and executes the agent's requests.
+
+use std::fs::{self, File};
+use std::io;
+use std::num::NonZero;
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::fs::MetadataExt as _;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use nix::sys::resource::{Resource, getrlimit};
+use tokio::io::AsyncReadExt as _;
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::{Mutex, Notify};
+use tokio::time::{Instant, interval, sleep};
+
+use crate::api_socket;
+use crate::messages::{Description, Request};
+use crate::proxy::{Limits, Ports, Proxy, Workers};
+use pannier_helper::{Helper, message};
+use pannier_util::accept;
+use pannier_util::errors::OrLog as _;
+use pannier_util::task::TaskSet;
+
+/// The first argument that starts the agent's program in this mode.
+pub const INGRESS_MODE: &str = "ingress-proxy";
+
+/// How long requests in flight may take after [`Request::Stop`].
+pub const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub const INGRESS: Helper = Helper { mode: INGRESS_MODE, name: c"pannier-ingress", user: 65_529 };
+
+/// How often unused connections and counters are freed.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A process that has got no table by then was left by an agent that crashed.
+const FIRST_TABLE_TIMEOUT: Duration = Duration::from_secs(60);
+
+struct Process {
+    proxy: Arc<Proxy>,
+    /// The listening sockets, and the name of the program. That is empty before the first table.
+    state: Mutex<(Ports, String)>,
+    watching_agents: AtomicUsize,
+    end: Notify,
+}
+
+/// Returns the exit code.
+pub fn ingress_main() -> u8 {
+    INGRESS.main(start)
+}
+
+fn start() -> io::Result<()> {
+    let control = std::os::unix::net::UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
+    control.local_addr().map_err(|_| io::Error::other("this mode is only for the agent, see `pannier ingress -help`"))?;
+    let directory = File::open(".")?;
+    std::env::set_current_dir(api_socket::DIRECTORY)?;
+    drop_oom_protection();
+    INGRESS.ready()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let result = runtime.block_on(run(control, directory));
+    // A name lookup may still be running.
+    runtime.shutdown_background();
+    result
+}
+
+/// The agent's score protects it from the OOM killer. Clients decide how much memory the proxy uses, so it must not inherit that.
+fn drop_oom_protection() {
+    const SCORE: &str = "/proc/self/oom_score_adj";
+    if fs::read_to_string(SCORE).is_ok_and(|score| score.starts_with('-')) {
+        // The proxy also works with the inherited score.
+        fs::write(SCORE, "0").or_log();
+    }
+}
+
+async fn run(control: std::os::unix::net::UnixListener, directory: File) -> io::Result<()> {
+    let control = UnixListener::from_std(control)?;
+    let limits = Limits::for_descriptors(getrlimit(Resource::RLIMIT_NOFILE)?.0);
+    let proxy = Proxy::new(limits, Workers::start(std::thread::available_parallelism().map_or(1, NonZero::get))?)?;
+    let process = Arc::new(Process { proxy, state: Mutex::default(), watching_agents: AtomicUsize::new(0), end: Notify::new() });
+    let (requests, started, mut sweeps) = (TaskSet::default(), Instant::now(), interval(SWEEP_INTERVAL));
+    loop {
+        tokio::select! {
+            (stream, _) = accept::retrying(|| control.accept()) => {
+                let process = Arc::clone(&process);
+                // After an error the agent sees that the connection closes.
+                requests.spawn(async move { drop(process.execute(stream).await) });
+            }
+            _ = sweeps.tick() => {
+                process.proxy.sweep();
+                let is_unused = started.elapsed() > FIRST_TABLE_TIMEOUT && process.state.lock().await.1.is_empty();
+                // No agent can reach a process whose directory was removed.
+                let is_lost = directory.metadata().is_ok_and(|metadata| metadata.nlink() == 0);
+                if (is_unused || is_lost) && process.watching_agents.load(Relaxed) == 0 {
+                    break;
+                }
+            }
+            () = process.end.notified() => break,
+        }
+    }
+    process.proxy.set_access_log(None)
+}
+
+impl Process {
+    async fn execute(&self, mut stream: UnixStream) -> io::Result<()> {
+        let (request, mut descriptors): (Request, Vec<OwnedFd>) = message::receive(&mut stream).await?;
+        match request {
+            Request::Describe => {
+                let state = self.state.lock().await;
+                let (ports, sockets) = state.0.list();
+                let description = Description { program: state.1.clone(), is_draining: self.proxy.is_draining(), ports };
+                message::send(&mut stream, &description, &sockets).await
+            }
+            Request::Watch => {
+                self.watching_agents.fetch_add(1, Relaxed);
+                let _ = stream.read_u8().await;
+                self.watching_agents.fetch_sub(1, Relaxed);
+                Ok(())
+            }
+            Request::WaitUntilIdle(instance) => tokio::select! {
+                () = self.proxy.wait_until_idle(&instance) => message::send(&mut stream, &(), &[]).await,
+                _ = stream.read_u8() => Ok(()),
+            },
+            Request::Drain | Request::Stop => {
+                self.state.lock().await.0.close().await;
+                self.proxy.drain();
+                let _ = message::send(&mut stream, &(), &[]).await;
+                tokio::select! {
+                    () = self.proxy.drained() => {}
+                    () = sleep(STOP_TIMEOUT), if matches!(request, Request::Stop) => {}
+                }
+                self.end.notify_one();
+                Ok(())
+            }
+            Request::Apply(configuration) => {
+                let mut state = self.state.lock().await;
+                let problems = self.proxy.apply(&configuration);
+                state.0.replace(&self.proxy, &configuration.ports, descriptors).await?;
+                state.1 = configuration.program;
+                message::send(&mut stream, &problems, &[]).await
+            }
+            Request::SetAccessLog => {
+                self.proxy.set_access_log(descriptors.pop().map(File::from))?;
+                message::send(&mut stream, &(), &[]).await
+            }
+            Request::Loads => message::send(&mut stream, &self.proxy.loads().await, &[]).await,
+            Request::Statistics => message::send(&mut stream, &self.proxy.statistics(), &[]).await,
+        }
+    }
+}

@@ -1,0 +1,445 @@
+//! Networks of an allocation: one that all its tasks share when the group names a mode, else one for each container.
+//!
+//! The journal holds nothing of them. A network's name and content follow from the journalled assignment, and making or removing one can be
+//! repeated after a crash at any point.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use tokio::sync::Notify;
+
+use super::{cni_args, network_aliases};
+use crate::cluster_network::ClusterNetwork;
+use crate::config::{NetworkServices, NodeConfig};
+use pannier_model::cluster_network::DOMAIN;
+use pannier_model::network::{self, NetworkMode};
+use pannier_model::node::{CLUSTER_NETWORK, NETWORK_PROBLEM};
+use pannier_model::{AllocId, Allocation, AssignedPort, Node, NodeId, Task, TaskGroup};
+use pannier_network::{
+    AllocNetwork, BridgeNetwork, ClusterRequest, Dns, Guest, GuestRequest, Mode, NetworkError, NetworkManager, NetworkRequest, NftSupport,
+    PortMapping, write_hosts, write_resolv_conf,
+};
+use pannier_rpc::{Assignment, NodeLink};
+use pannier_runtime::driver::{GuestNetwork, TaskDriver, TaskNetwork};
+
+/// The length of a host name that is made of an allocation's id.
+const HOST_NAME_LENGTH: usize = 12;
+
+/// The network of a predecessor is removed a moment after its end. An instance with aliases waits at most this long for its address.
+const ADDRESS_PATIENCE: Duration = Duration::from_secs(5);
+
+/// The length limit of a label in DNS.
+const LABEL_LENGTH: usize = 63;
+
+/// Why a task has no network.
+#[derive(Debug, thiserror::Error)]
+pub enum AllocNetworkError {
+    /// The job asks for something that no try will give it.
+    #[error("{0}")]
+    Invalid(String),
+    #[error("cannot write the network's files below {}: {source}", path.display())]
+    Files { path: PathBuf, source: std::io::Error },
+    #[error("the servers have not given this node addresses in the cluster network yet; `pannier network status` shows its state")]
+    NoBlock,
+    #[error("`allow` and `transparent_proxy` need the cluster network, and this node is outside it; `pannier network status` says why")]
+    OutsideCluster,
+    #[error(transparent)]
+    Network(#[from] NetworkError),
+}
+
+/// The network that a task is to have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NetworkPlan {
+    pub request: NetworkRequest,
+    pub hostname: String,
+    dns: Dns,
+}
+
+impl NetworkPlan {
+    /// `None`: the task uses the host's network.
+    pub fn of(
+        allocation: &Allocation,
+        group: &TaskGroup,
+        task: &Task,
+        driver: Option<&dyn TaskDriver>,
+    ) -> Result<Option<Self>, AllocNetworkError> {
+        let shared = group.networks.iter().find(|network| network.mode != NetworkMode::Host);
+        let request = match shared.map(|network| &network.mode) {
+            Some(NetworkMode::None) => request(allocation.id.to_string(), Mode::None, Vec::new(), allocation, group),
+            Some(mode) => {
+                let ports = allocation.ports.iter().flat_map(|port| mappings(port, mapped(port))).collect();
+                let mode = match mode {
+                    NetworkMode::Cni(name) => Mode::Cni { name: name.to_string(), arguments: cni_args::of(group) },
+                    _ => Mode::Bridge,
+                };
+                request(allocation.id.to_string(), mode, ports, allocation, group)
+            }
+            None => match own_network(allocation, group, task, driver, 0)? {
+                Some(request) => request,
+                None => return Ok(None),
+            },
+        };
+        let block = shared.or(group.networks.first());
+        let hostname = block.and_then(|network| network.hostname.as_deref());
+        let hostname = hostname.map_or_else(|| request.alloc.chars().filter(|c| *c != '-').take(HOST_NAME_LENGTH).collect(), str::to_owned);
+        let dns = block.and_then(|network| network.dns.as_ref()).map_or(Ok(Dns::default()), resolver)?;
+        Ok(Some(Self { request, hostname, dns }))
+    }
+
+    /// The port that a program in this network has to listen on, to be reached at `port` of the host.
+    pub fn port_inside(&self, port: &AssignedPort) -> Option<u16> {
+        self.request.ports.iter().find(|mapping| mapping.host_port == port.value).map(|mapping| mapping.port)
+    }
+}
+
+/// What the driver wants for this task alone. `depth` is the number of tasks whose `network_mode` has led to this one.
+fn own_network(
+    allocation: &Allocation,
+    group: &TaskGroup,
+    task: &Task,
+    driver: Option<&dyn TaskDriver>,
+    depth: usize,
+) -> Result<Option<NetworkRequest>, AllocNetworkError> {
+    if depth > group.tasks.len() {
+        return Err(AllocNetworkError::Invalid(
+            "the tasks' `network_mode` settings form a cycle: give one of the tasks a network of its own".to_owned(),
+        ));
+    }
+    let wanted = driver.map_or(Ok(TaskNetwork::Host), |driver| driver.network(&task.config));
+    let (mode, ports) = match wanted.map_err(|problem| AllocNetworkError::Invalid(problem.to_string()))? {
+        TaskNetwork::Host => return Ok(None),
+        TaskNetwork::None => (Mode::None, Vec::new()),
+        TaskNetwork::Task(other) => {
+            let Some(other) = group.task(&other).filter(|other| other.name != task.name) else {
+                return Err(AllocNetworkError::Invalid(format!(
+                    "the network of task {other:?} cannot be shared: the group has no such other task"
+                )));
+            };
+            return own_network(allocation, group, other, driver, depth + 1);
+        }
+        TaskNetwork::Bridge { ports, port_map } => {
+            let published = allocation.ports.iter().filter_map(|port| {
+                let inside = port_map.get(&*port.label).copied();
+                let is_listed = ports.iter().any(|label| **label == *port.label);
+                Some((port, inside.or_else(|| is_listed.then(|| mapped(port)))?))
+            });
+            (Mode::Bridge, published.flat_map(|(port, inside)| mappings(port, inside)).collect())
+        }
+    };
+    Ok(Some(request(own_name(allocation.id, group, task), mode, ports, allocation, group)))
+}
+
+fn request(alloc: String, mode: Mode, ports: Vec<PortMapping>, allocation: &Allocation, group: &TaskGroup) -> NetworkRequest {
+    let job_namespace = allocation.job.key.namespace.to_ascii_lowercase();
+    let private_ports = allocation.ports.iter().filter(|port| group.is_private_port(&port.label)).map(|port| port.value).collect();
+    NetworkRequest { alloc, mode, ports, cluster: ClusterRequest { job_namespace, private_ports } }
+}
+
+/// Task names can hold what a file name cannot. The place among the group's names does not change while the allocation lives.
+fn own_name(alloc: AllocId, group: &TaskGroup, task: &Task) -> String {
+    let place = group.tasks.iter().filter(|other| other.name < task.name).count();
+    format!("{alloc}.{place}")
+}
+
+/// The port inside a network, unless a driver moves it.
+pub fn mapped(port: &AssignedPort) -> u16 {
+    if port.to == 0 { port.value } else { port.to }
+}
+
+/// A port is open at the address that the allocation was given, and for the node's own programs.
+fn mappings(port: &AssignedPort, inside: u16) -> Vec<PortMapping> {
+    let local = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    let addresses = BTreeSet::from([port.host_ip.parse().unwrap_or(local), local]);
+    addresses.into_iter().map(|address| PortMapping { host_ip: Some(address), host_port: port.value, port: inside }).collect()
+}
+
+pub fn resolver(dns: &network::Dns) -> Result<Dns, AllocNetworkError> {
+    let parse = |server: &pannier_model::Text| {
+        let invalid = |_| AllocNetworkError::Invalid(format!("the group's dns server {server:?} is not an IP address"));
+        server.parse::<IpAddr>().map_err(invalid)
+    };
+    let texts = |texts: &[pannier_model::Text]| texts.iter().map(ToString::to_string).collect();
+    Ok(Dns {
+        servers: dns.servers.iter().map(parse).collect::<Result<_, _>>()?,
+        searches: texts(&dns.searches),
+        options: texts(&dns.options),
+        service_domain: None,
+    })
+}
+
+/// A network that is there, with the files by which its tasks find names.
+#[derive(Clone, Debug)]
+pub struct AttachedNetwork {
+    pub plan: NetworkPlan,
+    pub made: AllocNetwork,
+    pub hosts: PathBuf,
+    pub resolv_conf: PathBuf,
+}
+
+#[cfg(test)]
+impl AttachedNetwork {
+    /// As if it had been made.
+    pub fn sample(plan: NetworkPlan) -> Self {
+        let interface = pannier_network::Interface {
+            name: "eth0".to_owned(),
+            address: Ipv4Addr::new(172, 26, 64, 2).into(),
+            address_v6: None,
+            gateway: None,
+            mac: None,
+        };
+        let made = AllocNetwork { namespace: "/netns".into(), interface: Some(interface), cluster_address: None };
+        Self { plan, made, hosts: "/hosts".into(), resolv_conf: "/resolv.conf".into() }
+    }
+}
+
+/// The networks of a node's allocations.
+pub struct AllocNetworks {
+    manager: NetworkManager,
+    pub cluster: Arc<ClusterNetwork>,
+    state_dir: PathBuf,
+    /// Holds a directory for each network, with its `hosts` and `resolv.conf`.
+    files: PathBuf,
+    /// What the operator has to do so that the networks work.
+    problem: ArcSwapOption<String>,
+    services: Option<Arc<dyn NetworkServices>>,
+}
+
+impl AllocNetworks {
+    /// Touches nothing yet. Also returns why allocations cannot have networks of their own on this machine; `None`: they can.
+    pub async fn new(config: &NodeConfig, node: NodeId, link: Arc<dyn NodeLink>) -> (Self, Option<String>) {
+        let manager = NetworkManager::new(config.bridge.clone());
+        let support = manager.check().await;
+        let missing = support.as_ref().err().map(ToString::to_string);
+        let lacks_nft = support.is_ok_and(|nft| nft != NftSupport::Full);
+        let unavailable = missing.clone().or_else(|| lacks_nft.then(|| NetworkError::ClusterNeedsNft.to_string()));
+        let cluster = ClusterNetwork::new(config, node, link, manager.cluster(), unavailable);
+        let (state_dir, services) = (config.bridge.state_dir.clone(), config.network_services.clone());
+        (Self { services, files: state_dir.join("files"), state_dir, manager, cluster, problem: ArcSwapOption::empty() }, missing)
+    }
+
+    /// Repairs what other programs change, and notifies `facts_changed` when the problem changes. Runs until it is aborted.
+    pub async fn watch(&self, facts_changed: &Notify) {
+        let report = |problem: Option<String>| {
+            self.problem.store(problem.map(Arc::new));
+            facts_changed.notify_one();
+        };
+        let participation = async {
+            loop {
+                self.cluster.participation_changed.notified().await;
+                facts_changed.notify_one();
+            }
+        };
+        tokio::select! {
+            () = self.manager.watch(report) => {}
+            () = participation => {}
+        }
+    }
+
+    /// Replaces the node's facts about its problem, and about its part in the cluster network.
+    pub fn update_facts(&self, node: &mut Node) {
+        node.attributes.remove(CLUSTER_NETWORK);
+        node.attributes.extend(self.cluster.can_take_part().then(|| (CLUSTER_NETWORK.into(), "true".into())));
+        node.attributes.remove(NETWORK_PROBLEM);
+        node.attributes.extend(self.problem.load_full().map(|problem| (NETWORK_PROBLEM.into(), problem.as_str().into())));
+    }
+
+    /// Makes a network, or completes it.
+    pub async fn make(&self, plan: NetworkPlan, assignment: &Assignment) -> Result<AttachedNetwork, AllocNetworkError> {
+        let name = &plan.request.alloc;
+        if plan.request.mode == Mode::Bridge && BridgeNetwork::find(&self.state_dir, name).is_none() {
+            if !self.cluster.prepare(name).await {
+                return Err(AllocNetworkError::NoBlock);
+            }
+            // The scheduler may have chosen this node before it knew that.
+            let group = assignment.job.group(&assignment.allocation.group);
+            if self.cluster.is_outside() && group.is_some_and(TaskGroup::needs_cluster_address) {
+                return Err(AllocNetworkError::OutsideCluster);
+            }
+        }
+        let mut aliases = Vec::new();
+        if let Some(member) = network_aliases::member(assignment).filter(|_| plan.request.mode == Mode::Bridge) {
+            let waits = !assignment.allocation.is_canary() && member.aliases.contains_key(&member.group);
+            aliases = self.manager.join(&plan.request.alloc, &member, if waits { ADDRESS_PATIENCE } else { Duration::ZERO }).await?;
+        }
+        let made = self.manager.create(&plan.request).await?;
+        match made.cluster_address {
+            Some(address) => self.cluster.add(&plan, address, assignment).await,
+            None => self.cluster.forget(name),
+        }
+        let dir = self.files.join(name);
+        std::fs::create_dir_all(&dir).map_err(|source| AllocNetworkError::Files { path: dir.clone(), source })?;
+        let (hosts, resolv_conf) = (dir.join("hosts"), dir.join("resolv.conf"));
+        let mut dns = plan.dns.clone();
+        if let Some(services) = self.services.as_ref().filter(|_| plan.request.mode == Mode::Bridge) {
+            let name_server = services.attach(&plan.request.alloc).await?;
+            dns.servers.extend(name_server.filter(|_| plan.dns.servers.is_empty()));
+        }
+        let job_namespace = &plan.request.cluster.job_namespace;
+        // Some resolvers try search domains first, so a service could hide an alias. The name server also answers bare names of services.
+        if dns.servers != plan.dns.servers && made.cluster_address.is_some() && aliases.is_empty() && job_namespace.len() <= LABEL_LENGTH {
+            dns.service_domain = Some(format!("{job_namespace}.{DOMAIN}"));
+        }
+        if dns.servers != plan.dns.servers && !aliases.is_empty() {
+            // As with Docker, a short name is tried before the search domains.
+            if !dns.options.iter().any(|option| option.starts_with("ndots:")) {
+                dns.options.push("ndots:0".to_owned());
+            }
+            aliases.clear();
+        }
+        // Without pannier's name server, the tasks get the aliases as they are now.
+        let aliases: Vec<(String, IpAddr)> = aliases.into_iter().map(|(name, address)| (name, address.into())).collect();
+        write_hosts(&hosts, &made, Some(&plan.hostname), &aliases)?;
+        write_resolv_conf(&resolv_conf, &made, &dns)?;
+        Ok(AttachedNetwork { plan, made, hosts, resolv_conf })
+    }
+
+    /// Connects a virtual machine to its allocation's network. `None`: the allocation has no bridge network.
+    pub async fn connect_guest(
+        &self,
+        network: &AttachedNetwork,
+        task: &Task,
+        wanted: &GuestNetwork,
+        is_running: bool,
+    ) -> Result<Option<Guest>, NetworkError> {
+        let AttachedNetwork { plan, resolv_conf, .. } = network;
+        if plan.request.mode != Mode::Bridge {
+            return Ok(None);
+        }
+        let request = GuestRequest {
+            alloc: plan.request.alloc.clone(),
+            name: task.name.to_string(),
+            owner: wanted.owner,
+            ports: wanted.ports.clone(),
+            resolv_conf: resolv_conf.clone(),
+            is_running,
+        };
+        let guest = self.manager.connect_guest(&request).await?;
+        if network.made.cluster_address.is_some() {
+            self.cluster.add_guest(&request.alloc, guest.address);
+        }
+        Ok(Some(guest))
+    }
+
+    /// Removes an allocation's networks. Those that are not there are no error.
+    pub async fn remove(&self, names: &BTreeSet<String>) {
+        for name in names {
+            self.detach(name).await;
+            if let Err(error) = self.manager.remove(name).await {
+                tracing::warn!(network = name, %error, "cannot remove a network; the agent's next start tries again");
+            }
+            self.cluster.forget(name);
+            remove_files(&self.files.join(name));
+        }
+    }
+
+    async fn detach(&self, name: &str) {
+        if let Some(services) = &self.services {
+            services.detach(name).await;
+        }
+    }
+
+    /// For the agent's start: restores the networks of `wanted`, and removes all others.
+    pub async fn repair(&self, wanted: &[NetworkRequest]) {
+        let entries = std::fs::read_dir(&self.files);
+        if wanted.is_empty() && entries.as_ref().is_err() {
+            return;
+        }
+        match self.manager.repair(wanted).await {
+            Ok(repaired) => {
+                tracing::debug!(?repaired, "looked after the allocations' networks");
+                repaired.removed.iter().for_each(|name| self.cluster.forget(name));
+            }
+            Err(error) => tracing::warn!(%error, "cannot restore the allocations' networks"),
+        }
+        for entry in entries.into_iter().flatten().flatten() {
+            if !wanted.iter().any(|request| entry.file_name() == *request.alloc) {
+                self.detach(&entry.file_name().to_string_lossy()).await;
+                remove_files(&entry.path());
+            }
+        }
+    }
+}
+
+fn remove_files(dir: &Path) {
+    if let Err(error) = pannier_files::removal::remove_tree(dir)
+        && error.kind() != std::io::ErrorKind::NotFound
+    {
+        tracing::warn!(path = %dir.display(), %error, "cannot remove a network's files");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing;
+    use pannier_model::{ConfigValue, Network, Port};
+
+    fn port(label: &str, value: u16, to: u16) -> AssignedPort {
+        AssignedPort { label: label.into(), value, to, host_ip: "10.0.0.7".into(), shared: false }
+    }
+
+    fn group(mode: NetworkMode) -> (Allocation, TaskGroup) {
+        let mut job = testing::service_job("shop");
+        job.groups[0].networks = vec![Network { mode, ports: Vec::<Port>::new(), ..Network::default() }];
+        let mut allocation = testing::allocation(&job, "group");
+        allocation.ports = vec![port("http", 20_001, 80), port("admin", 20_002, 0)].into();
+        (allocation, job.groups.remove(0))
+    }
+
+    /// Published ports as `host port -> port inside`.
+    fn published(plan: &NetworkPlan) -> Vec<(u16, u16)> {
+        let mut ports: Vec<(u16, u16)> = plan.request.ports.iter().map(|mapping| (mapping.host_port, mapping.port)).collect();
+        ports.dedup();
+        ports
+    }
+
+    #[test]
+    fn tasks_share_the_groups_network() {
+        let (allocation, group) = group(NetworkMode::Bridge);
+        let plan = NetworkPlan::of(&allocation, &group, &group.tasks[0], None).unwrap().unwrap();
+        assert_eq!(plan.request.alloc, allocation.id.to_string());
+        assert_eq!(published(&plan), [(20_001, 80), (20_002, 20_002)]);
+        assert_eq!(plan.port_inside(&allocation.ports[0]), Some(80));
+        let addresses: BTreeSet<_> = plan.request.ports.iter().filter_map(|mapping| mapping.host_ip).collect();
+        assert_eq!(addresses, ["10.0.0.7", "127.0.0.1"].map(|address| address.parse().unwrap()).into());
+    }
+
+    #[test]
+    fn a_driver_can_want_a_network_for_its_task() {
+        let (allocation, group) = group(NetworkMode::Host);
+        assert_eq!(NetworkPlan::of(&allocation, &group, &group.tasks[0], None).unwrap(), None);
+        let driver = testing::NetworkDriver(TaskNetwork::Bridge { ports: vec!["http".into()], port_map: [("admin".into(), 9000)].into() });
+        let plan = NetworkPlan::of(&allocation, &group, &group.tasks[0], Some(&driver)).unwrap().unwrap();
+        assert_eq!(plan.request.alloc, format!("{}.0", allocation.id));
+        assert_eq!(published(&plan), [(20_001, 80), (20_002, 9000)]);
+        let only = testing::NetworkDriver(TaskNetwork::Bridge { ports: vec!["http".into()], port_map: [].into() });
+        let plan = NetworkPlan::of(&allocation, &group, &group.tasks[0], Some(&only)).unwrap().unwrap();
+        assert_eq!((published(&plan), plan.port_inside(&allocation.ports[1])), (vec![(20_001, 80)], None));
+    }
+
+    #[test]
+    fn tasks_that_name_each_others_network_are_refused() {
+        let (allocation, mut group) = group(NetworkMode::Host);
+        let sharing = |name: &str, other: &str| Task {
+            name: name.into(),
+            config: ConfigValue::Map([("network_of".to_owned(), ConfigValue::String(other.to_owned()))].into()),
+            ..group.tasks[0].clone()
+        };
+        let tasks = vec![sharing("a", "b"), sharing("b", "a")];
+        group.tasks = tasks;
+        let refused = NetworkPlan::of(&allocation, &group, &group.tasks[0], Some(&testing::NetworkDriver(TaskNetwork::None)));
+        assert!(refused.unwrap_err().to_string().contains("cycle"));
+    }
+
+    #[test]
+    fn what_cannot_be_had_is_refused() {
+        let (allocation, mut group) = group(NetworkMode::Bridge);
+        let refused = |group: &TaskGroup| NetworkPlan::of(&allocation, group, &group.tasks[0], None).unwrap_err().to_string();
+        group.networks[0].dns = Some(network::Dns { servers: vec!["dns.example".into()], ..network::Dns::default() });
+        assert!(refused(&group).contains("dns.example"));
+    }
+}

@@ -1,0 +1,175 @@
+//! Addresses and services of an allocation. They follow from the environment and networks of its tasks, and are reported with the task
+//! states.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::handle::{AllocMessage, TaskReport};
+use super::runner::AllocRunner;
+use super::tasks::TaskEnvironment;
+use crate::alloc_network::AttachedNetwork;
+use crate::services::ServiceAddresses;
+use crate::task_api;
+use crate::task_runner::launch::{LaunchRequest, TaskFacts, facts_of_running};
+use pannier_model::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
+use pannier_model::service::Service;
+use pannier_model::{Node, Task, TaskGroup, Text};
+use pannier_rpc::node_data::CatalogueEntry;
+use pannier_runtime::driver::EventSink;
+
+/// A service with its task. For a service of the group, this is a task whose variables the service may use.
+pub(super) struct RunningService<'a> {
+    /// Index of the service in the list of its group or task.
+    pub index: usize,
+    pub service: &'a Service,
+    pub task: &'a Task,
+    pub environment: &'a TaskEnvironment,
+    pub is_of_task: bool,
+}
+
+impl AllocRunner {
+    /// Stores the facts of a started task, and begins the background work that serves its socket and keeps its templates and tokens up to
+    /// date.
+    pub(super) fn take_facts(&mut self, name: &Text, facts: TaskFacts) {
+        let Some(slot) = self.tasks.slots.get_mut(name) else { return };
+        let TaskFacts { env, network, templates, tokens, socket } = facts;
+        slot.environment = Some(TaskEnvironment { env, network });
+        let (task, start, sender) = (name.clone(), slot.start, self.sender.clone());
+        let report = move |report| drop(sender.send(AllocMessage::Task { task: task.clone(), start, report }));
+        let on_change = {
+            let report = report.clone();
+            move |action| report(TaskReport::TemplateChanged(action))
+        };
+        if let Some(socket) = socket {
+            slot.templates.spawn(task_api::serve(socket, self.shared.task_api.subscribe()));
+        }
+        if tokens.are_renewed() {
+            slot.templates.spawn(tokens.renew(on_change.clone()));
+        }
+        if !templates.is_empty() {
+            slot.templates.spawn(templates.watch(on_change, move |is_outdated| report(TaskReport::Outdated(is_outdated))));
+        }
+    }
+
+    /// Collects the facts of tasks that an earlier agent started.
+    pub(super) fn describe_running(&mut self) {
+        for (name, slot) in &self.tasks.slots {
+            let Some(run_dir) = slot.run_dir().filter(|_| slot.machine.is_running()) else { continue };
+            let request = LaunchRequest {
+                shared: Arc::clone(&self.shared),
+                assignment: self.assignment.clone(),
+                task: name.to_string(),
+                run_dir: run_dir.to_owned(),
+                dirs: self.dirs.clone(),
+                ran_before: true,
+                inherited: Arc::clone(&self.inherited),
+                proxies: Arc::clone(&self.proxies),
+                secrets: Default::default(),
+                events: EventSink::default(),
+                on_address: Box::new(|| ()),
+            };
+            let (task, start, sender) = (name.clone(), slot.start, self.sender.clone());
+            let describing = Arc::clone(&self.describing);
+            self.work.spawn(async move {
+                let _describing = describing;
+                match facts_of_running(request).await {
+                    Ok(facts) => drop(sender.send(AllocMessage::Task { task, start, report: TaskReport::Described(Box::new(facts)) })),
+                    Err(failure) => tracing::warn!(%task, problem = failure.problem, "cannot follow the templates and services of a task"),
+                }
+            });
+        }
+    }
+
+    pub(super) fn endpoints(&self) -> Endpoints {
+        if self.assignment.allocation.is_terminal()
+            && let Some(last) = &self.last_report
+        {
+            // The allocation is meant to end and its services are no longer looked up: no update is needed when they go.
+            return last.endpoints.clone();
+        }
+        let Some(group) = self.group() else { return Endpoints::default() };
+        let has_services = !group.services.is_empty() || group.tasks.iter().any(|task| !task.services.is_empty());
+        let networks = self.networks_of_tasks();
+        let cluster_addresses = self.shared.networks.cluster.addresses_of(self.id());
+        if !has_services && networks.is_empty() {
+            return Endpoints { cluster_addresses, ..Endpoints::default() };
+        }
+        let node = self.shared.node.load();
+        let addresses = self.addresses(&node, &networks);
+        let services = self.running_services(group).into_iter().map(|RunningService { index, service, task, environment, is_of_task }| {
+            let instance = addresses.instance(service, task, &environment.env, is_of_task);
+            let status = self.checks.service_status(&instance.task, index);
+            let is_tolerated = status != ServiceStatus::Passing && self.checks.is_tolerated(&instance.task, index);
+            // The old version serves until a canary is fit. Other instances may be the only ones, so a `healthcheck` does not hide them.
+            match self.checks.container_status(&instance.task) {
+                of_container if of_container != ServiceStatus::Passing && self.assignment.allocation.is_canary() => {
+                    ServiceInstance { status: status.max(of_container), ..instance }
+                }
+                _ => ServiceInstance { status, is_tolerated, ..instance },
+            }
+        });
+        Endpoints { network: addresses.network_status(), services: services.collect(), cluster_addresses }
+    }
+
+    /// Makes the services known on this node, in the form in which the servers list them.
+    pub(super) fn publish_instances(&self, endpoints: &Endpoints) {
+        let (node, allocation) = (self.shared.node.load(), &self.assignment.allocation);
+        let is_canary = allocation.is_canary();
+        let entry = |instance: &ServiceInstance| CatalogueEntry {
+            id: instance.id(allocation.id, &allocation.group).into(),
+            name: instance.name.clone(),
+            namespace: allocation.job.key.namespace.clone(),
+            tags: if is_canary && !instance.canary_tags.is_empty() { instance.canary_tags.to_vec() } else { instance.tags.to_vec() },
+            address: instance.address.clone(),
+            port: instance.port,
+            datacenter: node.datacenter.clone(),
+            status: instance.status.name().into(),
+            meta: BTreeMap::clone(if is_canary && !instance.canary_meta.is_empty() { &instance.canary_meta } else { &instance.meta }),
+            node: node.name.clone(),
+            node_id: node.id.to_string().into(),
+            node_address: node.attributes.get("unique.network.ip-address").cloned().unwrap_or_default(),
+            job: allocation.job.key.id.clone(),
+            allocation: allocation.id.to_string().into(),
+        };
+        let instances = endpoints.services.iter().filter(|_| self.stop.is_none()).map(entry).collect();
+        self.shared.followed.set_own_instances(allocation.id, instances);
+    }
+
+    pub(super) fn networks_of_tasks(&self) -> BTreeMap<Text, AttachedNetwork> {
+        let slots = self.tasks.slots.iter();
+        slots.filter_map(|(name, slot)| Some((name.clone(), slot.environment.as_ref()?.network.clone()?))).collect()
+    }
+
+    pub(super) fn addresses<'a>(&'a self, node: &'a Node, networks: &'a BTreeMap<Text, AttachedNetwork>) -> ServiceAddresses<'a> {
+        ServiceAddresses { node, region: &self.shared.config.region, allocation: &self.assignment.allocation, networks }
+    }
+
+    /// The services whose tasks run.
+    pub(super) fn running_services<'a>(&'a self, group: &'a TaskGroup) -> Vec<RunningService<'a>> {
+        let mut services = Vec::new();
+        let running: Vec<(&Task, &TaskEnvironment)> = group.tasks.iter().filter_map(|task| self.running(task)).collect();
+        if are_all_main_tasks_running(group, &running) {
+            for (index, service) in group.services.iter().enumerate() {
+                let named = running.iter().find(|(task, _)| task.name == service.task);
+                if let Some((task, environment)) = named.or(running.first()) {
+                    services.push(RunningService { index, service, task, environment, is_of_task: false });
+                }
+            }
+        }
+        for (task, environment) in running {
+            let own = task.services.iter().enumerate();
+            services.extend(own.map(|(index, service)| RunningService { index, service, task, environment, is_of_task: true }));
+        }
+        services
+    }
+
+    fn running<'a>(&'a self, task: &'a Task) -> Option<(&'a Task, &'a TaskEnvironment)> {
+        let slot = self.tasks.slots.get(&task.name).filter(|slot| slot.machine.is_running())?;
+        Some((task, slot.environment.as_ref()?))
+    }
+}
+
+/// The services of a group are usable only while all its main tasks run.
+fn are_all_main_tasks_running(group: &TaskGroup, running: &[(&Task, &TaskEnvironment)]) -> bool {
+    group.main_tasks().all(|task| running.iter().any(|(other, _)| other.name == task.name))
+}

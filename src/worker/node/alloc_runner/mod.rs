@@ -1,0 +1,24 @@
+//! Runs one allocation: decides which of its tasks start and end, and reports its status to the servers.
+//!
+//! [`coordinator`], [`status`] and [`health`] decide. [`runner`] is the one async loop per allocation: it owns the state machines of the
+//! tasks, journals their records and executes their effects.
+
+mod change_script;
+pub mod checks;
+pub mod coordinator;
+mod drain;
+mod effects;
+mod endpoints;
+pub mod handle;
+pub mod health;
+mod log;
+mod rolling_restart;
+pub mod runner;
+pub mod status;
+pub mod tasks;
+mod turn_requests;
+pub mod usage_sources;
+
+pub use checks::CheckView;
+pub use handle::{AllocMessage, AllocRunnerHandle, AllocView};
+pub use runner::{AllocRunner, EndedAllocation, RunnerExit};

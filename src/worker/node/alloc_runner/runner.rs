@@ -1,0 +1,470 @@
+//! The async loop that runs one allocation.
+//!
+//! Every event arrives as an [`AllocMessage`], and is an input for the state machines of the tasks. Their effects are carried out in this
+//! order: stops and signals, which need no journal; then the changed records are written to the journal; then tasks are launched, handles
+//! are released, and the servers get a report. So after a crash at any point, the journal knows of every task that was launched. If the
+//! journal cannot be written, the servers get the report all the same.
+
+mod ended;
+mod messages;
+mod restore;
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::pending;
+use tokio::sync::{OnceCell, mpsc, watch};
+use tokio::task::JoinSet;
+
+pub use self::ended::EndedAllocation;
+use super::checks::Checks;
+use super::coordinator::{Coordinator, Decision};
+use super::handle::{AllocMessage, AllocView};
+use super::health::HealthWatcher;
+use super::rolling_restart::Turn;
+use super::status;
+use super::tasks::Tasks;
+use super::usage_sources::UsageSources;
+use crate::alloc_dir::AllocDir;
+use crate::alloc_network::NetworkPlan;
+use crate::connect::Proxies;
+use crate::ephemeral_disk;
+use crate::journal::JournalError;
+use crate::kept_disks::KeptDisks;
+use crate::network_fields;
+use crate::secrets_dir;
+use crate::shared::Shared;
+use crate::step_outputs;
+use crate::task_runner::event::FailureKind;
+use crate::task_runner::{KillReason, TaskInput};
+use pannier_model::endpoint::ServiceStatus;
+use pannier_model::workflow::outputs::{OutputError, Variables};
+use pannier_model::{AllocClientStatus, AllocId, AllocationUpdate, MebiBytes, Task, TaskGroup, TaskState, Text};
+use pannier_network::NetworkRequest;
+use pannier_rpc::Assignment;
+use pannier_runtime::driver::TaskHandle;
+use pannier_util::clock::{SteadyClock, Timestamp};
+use pannier_util::random::random_u128;
+
+/// Time for the servers to answer after the agent's start.
+const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Delay before a failed write to the journal is repeated. Until then, no task starts.
+const JOURNAL_RETRY: Duration = Duration::from_secs(1);
+
+/// Why [`AllocRunner::run`] has returned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RunnerExit {
+    /// The allocation has ended, and the runner has nothing to do until the next message.
+    Idle,
+    /// The allocation was removed, or the runner was detached.
+    Done,
+}
+
+/// Owns one allocation on this node.
+pub struct AllocRunner {
+    pub(super) shared: Arc<Shared>,
+    /// Its own, because the wall clock may have been corrected since the agent started.
+    pub(super) clock: SteadyClock,
+    pub(super) assignment: Assignment,
+    /// The assignment in the journal. It differs from `assignment` until the newest one has been written.
+    journalled_assignment: Option<Assignment>,
+    pub(super) dirs: AllocDir,
+    coordinator: Coordinator,
+    pub(super) tasks: Tasks,
+    health: Option<HealthWatcher>,
+    pub(super) checks: Checks,
+    /// The turn to restart for a changed template.
+    pub(super) turn: Option<Turn>,
+    /// The networks are removed as soon as all tasks have ended.
+    are_networks_removed: bool,
+    is_disk_exceeded: bool,
+    disk_used: Option<MebiBytes>,
+    /// See [`LaunchRequest`](crate::task_runner::launch::LaunchRequest).
+    pub(super) inherited: Arc<OnceCell<()>>,
+    pub(super) proxies: Arc<OnceCell<Proxies>>,
+    /// Each search for the facts of an adopted task holds a reference.
+    pub(super) describing: Arc<()>,
+    pub(super) stop: Option<KillReason>,
+    /// When its first task started.
+    ran_since: Option<Timestamp>,
+    may_start: bool,
+    pub(super) forget: bool,
+    journal_retry: Option<Timestamp>,
+    /// When the health of its tasks has to be checked again.
+    health_due: Option<Timestamp>,
+    pub(super) releases: Vec<(Text, Arc<dyn TaskHandle>)>,
+    pub(super) work: JoinSet<()>,
+    /// Launches in progress. They are separate from `work` because a stopping agent waits for them.
+    pub(super) launches: JoinSet<()>,
+    pub(super) last_report: Option<AllocationUpdate>,
+    /// Of a step, once its tasks have succeeded.
+    outputs: Option<Result<Variables, OutputError>>,
+    messages: mpsc::UnboundedReceiver<AllocMessage>,
+    pub(super) sender: mpsc::UnboundedSender<AllocMessage>,
+    view: watch::Sender<AllocView>,
+}
+
+impl AllocRunner {
+    pub fn id(&self) -> AllocId {
+        self.assignment.allocation.id
+    }
+
+    /// Can be called again after [`RunnerExit::Idle`].
+    pub async fn run(&mut self) -> RunnerExit {
+        loop {
+            // All waiting messages share one write to the journal.
+            while let Ok(message) = self.messages.try_recv() {
+                if matches!(message, AllocMessage::Detach) {
+                    return self.detach().await;
+                }
+                self.handle(message);
+            }
+            self.settle().await;
+            if self.forget && self.is_over() && self.remove().await {
+                return RunnerExit::Done;
+            }
+            if self.is_idle() {
+                return RunnerExit::Idle;
+            }
+            let alarm = self.next_deadline();
+            let message = tokio::select! {
+                message = self.messages.recv() => message,
+                () = sleep(alarm) => None,
+                Some(_) = self.work.join_next(), if !self.work.is_empty() => continue,
+                Some(_) = self.launches.join_next(), if !self.launches.is_empty() => continue,
+            };
+            match message {
+                Some(AllocMessage::Detach) => return self.detach().await,
+                Some(message) => self.handle(message),
+                None => self.tick(),
+            }
+        }
+    }
+
+    /// Cancels preparations, and waits for launches in progress. The next agent finds their tasks by the run directories.
+    async fn detach(&mut self) -> RunnerExit {
+        for slot in self.tasks.slots.values_mut() {
+            slot.cancel = None;
+        }
+        while self.launches.join_next().await.is_some() {}
+        RunnerExit::Done
+    }
+
+    pub(super) fn group(&self) -> Option<&TaskGroup> {
+        self.assignment.job.group(&self.assignment.allocation.group)
+    }
+
+    /// When the allocation must stop if there is no contact with the servers before (`disconnect.stop_on_client_after`). After this time,
+    /// the servers assume that it has stopped, and place another one.
+    fn disconnect_deadline(&self) -> Option<Timestamp> {
+        let after = self.group().filter(|_| self.stop.is_none() && !self.is_over())?.disconnect.stop_on_client_after?;
+        // After a start, the servers are asked first, because they may not have replaced the allocation yet.
+        let deadline = (self.shared.heard_at() + after.max(self.shared.ttl())).max(self.shared.started_at + FIRST_CONTACT_TIMEOUT);
+        Some(self.clock.now() + deadline.since(self.shared.now()))
+    }
+
+    /// When the allocation must stop because of `max_run_duration`.
+    fn run_deadline(&self) -> Option<Timestamp> {
+        let most = self.group().filter(|_| self.stop.is_none() && !self.is_over())?.max_run_duration?;
+        Some(self.ran_since? + most)
+    }
+
+    fn tick(&mut self) {
+        if self.run_deadline().is_some_and(|at| at <= self.clock.now()) {
+            self.stop = Some(KillReason::RanTooLong);
+        }
+        if self.disconnect_deadline().is_some_and(|at| at <= self.clock.now()) {
+            tracing::warn!(alloc = %self.id(), "the servers have been unreachable for longer than stop_on_client_after; stopping the allocation");
+            self.stop = Some(KillReason::DisconnectedTooLong);
+        }
+        let names: Vec<Text> = self.tasks.slots.keys().cloned().collect();
+        for name in names {
+            self.feed(&name, TaskInput::Tick);
+        }
+    }
+
+    pub(super) fn feed(&mut self, name: &Text, input: TaskInput) {
+        let now = self.clock.now();
+        if let Some(slot) = self.tasks.slots.get_mut(name) {
+            let effects = slot.machine.step(input, now, random());
+            self.execute(name, effects);
+        }
+    }
+
+    /// Makes all decisions that are due, and carries them out in the order that the module's documentation describes.
+    async fn settle(&mut self) {
+        self.ran_since = self.ran_since.or_else(|| self.tasks.slots.values().filter_map(|slot| slot.machine.state().started_at).min());
+        // The journal may have a time from a clock that was ahead.
+        self.ran_since = self.ran_since.map(|since| since.min(self.clock.now()));
+        self.decide();
+        self.follow_checks();
+        self.roll_restarts();
+        self.judge_health();
+        if let Err(error) = self.journal().await {
+            tracing::error!(alloc = %self.id(), %error, "cannot journal; nothing of this allocation starts until that works");
+            self.journal_retry = Some(self.clock.now() + JOURNAL_RETRY);
+            self.fail_launches(&error.to_string());
+            // The servers must learn of ended tasks all the same. Removing their allocations frees a full disk.
+            self.report();
+            self.start_drains();
+            return;
+        }
+        self.journal_retry = None;
+        self.release_ended();
+        self.launch_wanted();
+        self.release_when_over();
+        self.report();
+        self.start_drains();
+    }
+
+    /// Treats the requested launches as failed starts. By the policies of the job, the allocation can then move to another node.
+    fn fail_launches(&mut self, problem: &str) {
+        let wanted = self.tasks.slots.iter_mut().filter_map(|(name, slot)| slot.withdraw_launch().then(|| name.clone()));
+        for name in wanted.collect::<Vec<_>>() {
+            let problem = format!("cannot journal: {problem}");
+            self.feed(&name, TaskInput::StartFailed { kind: FailureKind::Setup, permanent: false, problem });
+        }
+    }
+
+    fn decide(&mut self) {
+        loop {
+            let views = self.tasks.views();
+            // Tasks that start over start together, after all of them have ended.
+            let may_start = self.may_start && !self.tasks.slots.values().any(|slot| slot.machine.ends_to_start_over());
+            let decisions = self.coordinator.decide(|name| views.get(name), self.stop.as_ref(), may_start);
+            if decisions.is_empty() {
+                break;
+            }
+            for decision in decisions {
+                match decision {
+                    Decision::Start(name) => self.feed(&name, TaskInput::Start),
+                    Decision::Kill(name, reason) => self.kill(&name, reason),
+                }
+            }
+        }
+    }
+
+    fn judge_health(&mut self) {
+        let now = self.clock.now();
+        // Tasks that are being stopped are not unhealthy, nor are those that a reboot ended and that may not start again yet.
+        let is_wanted = self.stop.is_none() && self.may_start;
+        self.health_due = match (&mut self.health, self.assignment.job.group(&self.assignment.allocation.group)) {
+            (Some(health), Some(group)) if is_wanted => {
+                let slots = &self.tasks.slots;
+                let tasks = group.tasks.iter().filter_map(|task| Some((task, slots.get(&task.name)?.machine.state())));
+                health.step(tasks, self.checks.satisfied_since(), now)
+            }
+            _ => None,
+        };
+    }
+
+    fn kill(&mut self, name: &Text, reason: KillReason) {
+        let skip_shutdown_delay = self.assignment.allocation.desired_transition.no_shutdown_delay;
+        self.feed(name, TaskInput::Kill { reason, skip_shutdown_delay });
+    }
+
+    async fn journal(&mut self) -> Result<(), JournalError> {
+        let is_known = self.journalled_assignment.as_ref().is_some_and(|journalled| same_orders(journalled, &self.assignment));
+        let records = self.tasks.unjournalled();
+        if is_known && records.is_empty() {
+            return Ok(());
+        }
+        self.shared.journal.put(self.id(), (!is_known).then_some(&self.assignment), &records).await?;
+        if !is_known {
+            self.journalled_assignment = Some(self.assignment.clone());
+        }
+        self.tasks.mark_journalled(records);
+        Ok(())
+    }
+
+    fn is_over(&self) -> bool {
+        let views = self.tasks.views();
+        self.coordinator.is_over(|name| views.get(name))
+    }
+
+    /// Reads the outputs of a step whose tasks have just succeeded. They are a few kilobytes that were just written.
+    fn read_outputs(&mut self) {
+        let Assignment { allocation, job } = &self.assignment;
+        if allocation.inputs.is_none() || self.outputs.is_some() || self.stop.is_some() || !self.is_over() {
+            return;
+        }
+        let has_failed = self.tasks.slots.values().any(|slot| slot.machine.state().failed);
+        let group = self.group().filter(|group| job.runs_to_end(group) && !has_failed);
+        self.outputs = group.map(|group| step_outputs::read(&self.dirs.shared(), group));
+    }
+
+    fn report(&mut self) {
+        self.read_outputs();
+        let view = self.publish();
+        // A report would lack the services of adopted tasks, and take them out of load balancing for a moment.
+        if Arc::strong_count(&self.describing) > 1 {
+            return;
+        }
+        let (_, description) = self.status(&view.task_states, view.over);
+        let update = AllocationUpdate {
+            id: self.id(),
+            client_status: view.client_status,
+            client_description: Text::from(&*description),
+            task_states: view.task_states.into_iter().collect(),
+            health: self.health.as_ref().and_then(HealthWatcher::report),
+            at: Timestamp::default(),
+            endpoints: self.endpoints(),
+            outputs: self.outputs.clone().and_then(Result::ok).unwrap_or_default(),
+        };
+        self.publish_instances(&update.endpoints);
+        if self.last_report.as_ref() != Some(&update) {
+            // Requests may wait for this instance.
+            let is_awaited = self.group().is_some_and(TaskGroup::scales_on_requests)
+                && passing_services(&update) > self.last_report.as_ref().map_or(0, passing_services);
+            // Other steps may wait for this one.
+            let progress = |update: &AllocationUpdate| (update.client_status, update.health, passing_services(update));
+            let advances = self.assignment.allocation.inputs.is_some()
+                && update.client_status != AllocClientStatus::Pending
+                && self.last_report.as_ref().map(progress) != Some(progress(&update));
+            // Other nodes drop the packets of an address that they do not know.
+            let has_new_address = update.endpoints.cluster_addresses.len()
+                > self.last_report.as_ref().map_or(0, |last| last.endpoints.cluster_addresses.len());
+            self.log_events(&update);
+            self.last_report = Some(update.clone());
+            self.shared.reports.push(AllocationUpdate { at: self.clock.now(), ..update });
+            if is_awaited || advances || has_new_address {
+                self.shared.reports.hurry();
+            }
+        }
+    }
+
+    fn status(&self, task_states: &BTreeMap<Text, TaskState>, over: bool) -> (AllocClientStatus, Cow<'static, str>) {
+        if self.group().is_none() {
+            return (AllocClientStatus::Failed, "The job has no such group".into());
+        }
+        if over && self.stop == Some(KillReason::DisconnectedTooLong) {
+            return (AllocClientStatus::Lost, "Stopped by its node, which could not reach the servers".into());
+        }
+        if over && self.stop == Some(KillReason::RanTooLong) {
+            return (AllocClientStatus::Failed, "Ran for longer than max_run_duration".into());
+        }
+        if over && let Some(Err(error)) = &self.outputs {
+            return (AllocClientStatus::Failed, error.message().into());
+        }
+        let (status, description) = status::derive(task_states, over);
+        (status, description.into())
+    }
+
+    /// Updates the view for the other parts of the node.
+    fn publish(&self) -> AllocView {
+        let over = self.is_over();
+        let task_states = self.tasks.states();
+        let (client_status, _) = self.status(&task_states, over);
+        let run_dirs = self.tasks.slots.values().filter_map(|slot| slot.run_dir()).map(Path::to_owned).collect();
+        let usage_sources = if over { UsageSources::default() } else { UsageSources::of(&self.tasks, self.disk_used) };
+        let view = AllocView { assignment: self.assignment.clone(), client_status, task_states, run_dirs, usage_sources, over };
+        self.view.send_if_modified(|current| {
+            let changed = *current != view;
+            current.clone_from(&view);
+            changed
+        });
+        view
+    }
+
+    /// The networks that its tasks need. None if the allocation has ended.
+    pub fn networks(&self) -> Vec<NetworkRequest> {
+        if self.is_over() { Vec::new() } else { self.all_networks() }
+    }
+
+    fn all_networks(&self) -> Vec<NetworkRequest> {
+        let Some(group) = self.group() else { return Vec::new() };
+        let group = &*network_fields::resolve(&self.shared, &self.assignment, group);
+        let plan = |task: &Task| {
+            let driver = self.shared.runtime.driver(&task.driver);
+            NetworkPlan::of(&self.assignment.allocation, group, task, driver.as_deref()).ok().flatten()
+        };
+        let mut requests: Vec<NetworkRequest> = group.tasks.iter().filter_map(plan).map(|plan| plan.request).collect();
+        requests.sort_by(|a, b| a.alloc.cmp(&b.alloc));
+        requests.dedup_by(|a, b| a.alloc == b.alloc);
+        requests
+    }
+
+    /// Removes the networks and the secrets of an allocation that has ended.
+    fn release_when_over(&mut self) {
+        if self.are_networks_removed || !self.is_over() {
+            return;
+        }
+        self.are_networks_removed = true;
+        self.proxies = Arc::default();
+        self.shared.followed.cache().remove_allocation(self.id());
+        let dirs = self.dirs.clone();
+        self.work.spawn_blocking(move || secrets_dir::unmount(dirs.root()));
+        let names: BTreeSet<String> = self.all_networks().into_iter().map(|request| request.alloc).collect();
+        if !names.is_empty() {
+            let shared = Arc::clone(&self.shared);
+            self.work.spawn(async move { shared.networks.remove(&names).await });
+        }
+    }
+
+    /// Removes the ended allocation from this node. Returns `false` if this has to be repeated.
+    async fn remove(&mut self) -> bool {
+        while self.work.join_next().await.is_some() {}
+        let (dirs, kept, id) = (self.dirs.clone(), KeptDisks::of(&self.shared.config), self.id());
+        let permit = self.shared.removal_permits.acquire().await;
+        let removed = tokio::task::spawn_blocking(move || if kept.has(id) { Ok(()) } else { ephemeral_disk::remove(&dirs) }).await;
+        drop(permit);
+        if let Ok(Err(error)) = removed {
+            tracing::warn!(alloc = %self.id(), %error, "cannot remove the allocation's directories; they are left behind");
+        }
+        match self.shared.journal.remove(self.id()).await {
+            Ok(()) | Err(JournalError::Closed) => true,
+            Err(error) => {
+                tracing::error!(alloc = %self.id(), %error, "cannot remove the allocation from the journal");
+                self.journal_retry = Some(self.clock.now() + JOURNAL_RETRY);
+                false
+            }
+        }
+    }
+
+    /// The time until the next deadline.
+    fn next_deadline(&self) -> Option<Duration> {
+        let now = self.clock.now();
+        let deadlines = [
+            self.tasks.deadline(),
+            self.checks.deadline(),
+            self.turn.as_ref().and_then(Turn::deadline),
+            self.journal_retry,
+            self.health_due,
+            self.disconnect_deadline(),
+            self.run_deadline(),
+        ];
+        deadlines.into_iter().flatten().min().map(|deadline| deadline.since(now))
+    }
+}
+
+/// Whether two assignments mean the same for this node. The allocation also changes with the node's own reports, which need no write to the
+/// journal.
+fn same_orders(a: &Assignment, b: &Assignment) -> bool {
+    let (left, right) = (&a.allocation, &b.allocation);
+    left.alloc_modify_index == right.alloc_modify_index
+        && left.desired_status == right.desired_status
+        && left.desired_transition == right.desired_transition
+        && left.deployment == right.deployment
+        && a.job.reference() == b.job.reference()
+}
+
+fn passing_services(update: &AllocationUpdate) -> usize {
+    update.endpoints.services.iter().filter(|service| service.status == ServiceStatus::Passing).count()
+}
+
+/// Sleeps forever if there is no duration.
+async fn sleep(duration: Option<Duration>) {
+    match duration {
+        Some(duration) => tokio::time::sleep(duration).await,
+        None => pending().await,
+    }
+}
+
+/// For the jitter of restarts.
+fn random() -> u64 {
+    random_u128() as u64
+}

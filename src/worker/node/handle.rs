@@ -1,0 +1,343 @@
+//! What the rest of the agent can ask of a running node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::sync::{oneshot, watch};
+
+use super::alloc_dir::AllocDir;
+use super::alloc_runner::{AllocMessage, AllocRunnerHandle, AllocView, CheckView};
+use super::error::NodeError;
+use super::files::AllocFiles;
+use super::log_reader::{LogReader, LogRequest};
+use super::node_meta::{self, Changes};
+use super::remote_disk;
+use super::runners::Runners;
+use super::shared::Shared;
+use super::stats::{self, HostStats};
+use super::task_api::TaskApi;
+use super::transfer::OtherNodes;
+use pannier_model::cluster_network::{NodeNetwork, Probe, ProbeResult};
+use pannier_model::network::NetworkMode;
+use pannier_model::volume_move::PassRequest;
+use pannier_model::{AllocId, MegaHertz, NodeId, TaskRunState, TaskState, Text};
+use pannier_runtime::driver::TaskStats;
+use pannier_runtime::exec::{ExecRequest, ExecSession};
+use pannier_util::sync::lock;
+use pannier_util::task::OwnedTask;
+use pannier_util::{blocking, signal};
+
+/// At shutdown tasks get three times the longest kill timeout (leader, others, sidecars) and this much for everything around it.
+const KILL_MARGIN: Duration = Duration::from_secs(10);
+/// At shutdown the servers get this long to confirm the last reports.
+const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Who asks for the data of an allocation that still runs is answered after this long, and asks again.
+const DATA_POLL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A running node. [`NodeHandle::shutdown`] ends it; dropping the handle only cancels its loops.
+pub struct NodeHandle {
+    shared: Arc<Shared>,
+    runners: Arc<Runners>,
+    /// Follows the assignments; ended first.
+    following: Mutex<Option<OwnedTask>>,
+    loops: Mutex<Vec<OwnedTask>>,
+    /// See [`super::registration::Registration::registered`].
+    registered: watch::Receiver<Option<u64>>,
+}
+
+impl NodeHandle {
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        runners: Arc<Runners>,
+        following: OwnedTask,
+        loops: Vec<OwnedTask>,
+        registered: watch::Receiver<Option<u64>>,
+    ) -> Self {
+        Self { shared, runners, following: Mutex::new(Some(following)), loops: Mutex::new(loops), registered }
+    }
+
+    /// Resolves when the servers know this node.
+    pub async fn registered(&self) {
+        if self.registered.clone().wait_for(Option::is_some).await.is_err() {
+            // The node has ended.
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Resolves when the leader has found that another machine runs as this node. The caller has to halt the node.
+    pub async fn found_cloned(&self) {
+        self.shared.found_cloned.notified().await;
+    }
+
+    /// Whether the servers have responded in time to this node's heartbeats.
+    pub fn is_connected(&self) -> bool {
+        self.shared.now().since(self.shared.heard_at()) < self.shared.ttl()
+    }
+
+    pub fn node_id(&self) -> NodeId {
+        self.shared.node.load().id
+    }
+
+    /// The facts as last fingerprinted.
+    pub fn node(&self) -> Arc<pannier_model::Node> {
+        self.shared.node.load_full()
+    }
+
+    /// Allocations that this node has, also those that are over and not collected yet.
+    pub fn allocations(&self) -> Vec<AllocView> {
+        self.runners.ids().into_iter().filter_map(|id| self.runners.view(id)).collect()
+    }
+
+    pub fn allocation(&self, alloc: AllocId) -> Option<AllocView> {
+        self.runners.view(alloc)
+    }
+
+    pub fn task_states(&self, alloc: AllocId) -> Option<BTreeMap<Text, TaskState>> {
+        self.allocation(alloc).map(|view| view.task_states)
+    }
+
+    /// What an allocation that has ended leaves to its successor elsewhere: a pass of the copier, or a tar archive.
+    pub async fn data(&self, alloc: AllocId, is_for_copier: bool) -> Result<File, NodeError> {
+        let dirs = self.dirs(alloc)?;
+        if let Some(mut runner) = self.runners.get(alloc) {
+            tokio::time::timeout(DATA_POLL_TIMEOUT, runner.over()).await.map_err(|_| NodeError::StillRuns(alloc))?;
+        }
+        remote_disk::send(&dirs, is_for_copier).map_err(|source| NodeError::Directory { path: dirs.root().to_owned(), source })
+    }
+
+    /// One pass of the copier over a volume that moves away from this node.
+    pub fn volume_pass(&self, request: PassRequest) -> Result<File, NodeError> {
+        super::volumes::send_pass(&self.shared, request)
+    }
+
+    /// What was changed of its metadata, and what its configuration says.
+    pub fn meta(&self) -> (Changes, BTreeMap<Text, Text>) {
+        (node_meta::changes(&self.shared.config), self.shared.config.meta.clone())
+    }
+
+    /// The servers hear of it in a moment.
+    pub fn change_meta(&self, changes: Changes) -> Result<(), NodeError> {
+        let path = self.shared.config.client_dir();
+        let changed = blocking::in_place(|| node_meta::change(&self.shared.config, changes));
+        changed.map_err(|source| NodeError::Directory { path, source })?;
+        self.shared.facts_changed.notify_one();
+        Ok(())
+    }
+
+    /// Removes what an ended allocation left here, or what all of them did, before the servers forget them.
+    pub async fn collect(&self, alloc: Option<AllocId>) -> Result<(), NodeError> {
+        let is_over = |view: &AllocView| view.over && view.client_status.is_terminal();
+        if let Some(id) = alloc.filter(|id| self.allocation(*id).is_some_and(|view| !is_over(&view))) {
+            return Err(NodeError::StillRuns(id));
+        }
+        let ids = alloc.map_or_else(|| self.runners.ids(), |id| BTreeSet::from([id]));
+        let remove = async {
+            for id in ids.into_iter().filter(|id| self.allocation(*id).is_some_and(|view| is_over(&view))) {
+                // What the servers do not know to have ended, they would assign again.
+                self.shared.reports.confirmed(id).await;
+                self.runners.remove_early(id);
+            }
+        };
+        let _ = tokio::time::timeout(FINAL_REPORT_TIMEOUT, remove).await;
+        Ok(())
+    }
+
+    /// For data that comes along from there.
+    pub fn connect(&self, others: Arc<dyn OtherNodes>) {
+        // There is one agent, which does it once.
+        let _ = self.shared.other_nodes.set(others);
+    }
+
+    /// Who answers on the sockets in the tasks' directories.
+    pub fn answer_tasks(&self, api: Arc<dyn TaskApi>) {
+        self.shared.task_api.send_replace(Some(api));
+    }
+
+    /// Restarts one running task, or all of them; with `all` those that have ended, too. Returns when that has begun.
+    pub async fn restart_task(&self, alloc: AllocId, task: Option<String>, all: bool) -> Result<(), NodeError> {
+        let (reply, response) = oneshot::channel();
+        self.send(alloc, AllocMessage::Restart { task, all, reply })?;
+        response.await.unwrap_or(Err(NodeError::UnknownAllocation(alloc)))
+    }
+
+    /// Sends a signal (`SIGHUP`) to one running task, or to all of them.
+    pub async fn signal_task(&self, alloc: AllocId, task: Option<String>, signal: &str) -> Result<(), NodeError> {
+        let parsed = signal::parse(signal).ok_or_else(|| NodeError::BadSignal(signal.to_owned()))?;
+        let (reply, response) = oneshot::channel();
+        self.send(alloc, AllocMessage::Signal { task, signal: parsed.as_str().to_owned(), reply })?;
+        response.await.unwrap_or(Err(NodeError::UnknownAllocation(alloc)))
+    }
+
+    /// Runs a command inside a running task, which needs no name when it is the only one.
+    pub async fn exec(&self, alloc: AllocId, task: Option<String>, request: ExecRequest) -> Result<ExecSession, NodeError> {
+        let (reply, response) = oneshot::channel();
+        self.send(alloc, AllocMessage::Handle { task, reply })?;
+        let task = response.await.map_err(|_| NodeError::UnknownAllocation(alloc))??;
+        Ok(task.exec(request).await?)
+    }
+
+    /// The directory of an allocation that this node has.
+    pub fn alloc_dir(&self, alloc: AllocId) -> Option<PathBuf> {
+        self.dirs(alloc).ok().map(|dirs| dirs.root().to_owned())
+    }
+
+    /// Access to its files for people.
+    pub fn files(&self, alloc: AllocId) -> Result<AllocFiles, NodeError> {
+        Ok(AllocFiles::new(self.dirs(alloc)?.root().to_owned()))
+    }
+
+    /// Reads the logs of a task. A reader that follows ends when the task is dead and all was read.
+    pub fn logs(&self, alloc: AllocId, request: LogRequest) -> Result<LogReader, NodeError> {
+        let view = self.allocation(alloc).ok_or(NodeError::UnknownAllocation(alloc))?;
+        let task: Text = request.task.as_str().into();
+        if !view.task_states.contains_key(&task) {
+            return Err(NodeError::UnknownTask { alloc, task: request.task });
+        }
+        let runner = self.runners.get(alloc);
+        let is_alive = move |view: AllocView| view.task_states.get(&task).is_some_and(|state| state.state != TaskRunState::Dead);
+        let still_writes = move || runner.as_ref().is_some_and(|runner| is_alive(runner.view()));
+        Ok(LogReader::new(self.files(alloc)?, request, Box::new(still_writes)))
+    }
+
+    /// Usage of each running task.
+    pub async fn alloc_stats(&self, alloc: AllocId) -> Result<BTreeMap<Text, TaskStats>, NodeError> {
+        let (reply, response) = oneshot::channel();
+        self.send(alloc, AllocMessage::Stats { reply })?;
+        response.await.map_err(|_| NodeError::UnknownAllocation(alloc))
+    }
+
+    /// What the checks of its services found, and that of a task's image.
+    pub async fn alloc_checks(&self, alloc: AllocId) -> Result<Vec<CheckView>, NodeError> {
+        let (reply, response) = oneshot::channel();
+        self.send(alloc, AllocMessage::Checks { reply })?;
+        response.await.map_err(|_| NodeError::UnknownAllocation(alloc))
+    }
+
+    /// The clock rate of all cores together, as registered.
+    pub fn total_rate(&self) -> MegaHertz {
+        self.shared.node.load().resources.cpu
+    }
+
+    /// The same of one core.
+    pub fn core_rate(&self) -> MegaHertz {
+        let cores = u64::from(self.shared.node.load().resources.total_cores);
+        MegaHertz(self.total_rate().0 / cores.max(1))
+    }
+
+    /// Usage of the machine.
+    pub fn host_stats(&self) -> Result<HostStats, NodeError> {
+        let path = self.shared.config.alloc_root();
+        stats::read(&path, self.shared.now()).map_err(|source| NodeError::Directory { path, source })
+    }
+
+    /// The tunnel's peers, the refused connections and the node's other networks.
+    pub async fn network_status(&self) -> NodeNetwork {
+        let cluster = Arc::clone(&self.shared.networks.cluster);
+        blocking::run(move || cluster.status()).await.unwrap_or_default()
+    }
+
+    /// Connects from an allocation of this node to a service, and closes the connection.
+    pub async fn probe_network(&self, probe: Probe) -> ProbeResult {
+        let may_use_host = self.allocation(probe.allocation).is_some_and(|view| {
+            let group = view.assignment.job.group(&view.assignment.allocation.group);
+            !view.over && group.is_some_and(|group| group.networks.iter().all(|network| network.mode == NetworkMode::Host))
+        });
+        let shared = Arc::clone(&self.shared);
+        let tried = blocking::run(move || shared.networks.cluster.probe(&probe, &shared.config.bridge.state_dir, may_use_host));
+        tried.await.unwrap_or_else(|error| ProbeResult::NotTried(error.to_string()))
+    }
+
+    /// Removes the node's part of the cluster network. Call this after the node has ended with its tasks.
+    pub async fn leave_network(&self) {
+        self.shared.networks.cluster.remove_all().await;
+    }
+
+    /// Ends the node: with `kill_tasks` only after every task has ended and the servers were told (or could not be reached for a
+    /// while), otherwise at once, leaving the tasks to be adopted by the next start. The journal is closed when this returns.
+    pub async fn shutdown(&self, kill_tasks: bool) {
+        self.stop_following().await;
+        let runners: Vec<AllocRunnerHandle> = self.runners.all().into_iter().map(|(_, handle)| handle).collect();
+        if kill_tasks {
+            for runner in &runners {
+                runner.send(AllocMessage::Stop("the node is shutting down".to_owned()));
+            }
+            let all_over = join_all(runners.iter().cloned().map(|mut runner| async move { runner.over().await }));
+            if tokio::time::timeout(self.shared.config.max_kill_timeout * 3 + KILL_MARGIN, all_over).await.is_err() {
+                tracing::warn!("some tasks did not end in time and are left behind");
+            }
+            if tokio::time::timeout(FINAL_REPORT_TIMEOUT, self.shared.reports.flushed()).await.is_err() {
+                tracing::warn!("the servers did not confirm the last reports in time");
+            }
+        }
+        for runner in &runners {
+            runner.send(AllocMessage::Detach);
+        }
+        join_all(runners.iter().map(AllocRunnerHandle::ended)).await;
+        self.end().await;
+        if kill_tasks {
+            self.remove_all().await;
+        }
+    }
+
+    /// For a machine that goes down: ends the node and stops its tasks in order, as if the power had failed otherwise. So they run again
+    /// when the machine does, unless the servers have replaced them by then.
+    pub async fn halt(&self) {
+        self.shared.journal.freeze();
+        self.shared.reports.freeze();
+        self.shared.followed.cache().freeze();
+        self.shutdown(true).await;
+    }
+
+    /// Ends the node and kills its tasks, for when [`Self::shutdown`] takes too long.
+    pub async fn kill(&self) {
+        self.stop_following().await;
+        self.end().await;
+        self.remove_all().await;
+    }
+
+    /// Kills what still runs, and removes every trace of it.
+    async fn remove_all(&self) {
+        self.shared.runtime.sweep(&self.shared.config.run_root(), &BTreeSet::new()).await;
+    }
+
+    /// From here on nothing new is assigned.
+    async fn stop_following(&self) {
+        let following = lock(&self.following).take();
+        if let Some(following) = following {
+            following.abort();
+            let _ = following.await;
+        }
+    }
+
+    async fn end(&self) {
+        let loops = std::mem::take(&mut *lock(&self.loops));
+        for running in &loops {
+            running.abort();
+        }
+        join_all(loops).await;
+        self.runners.abort().await;
+        self.shared.followed.cache().flush().await;
+        self.shared.journal.close().await;
+    }
+
+    /// Ends as a crash would: wherever everything is just now.
+    #[cfg(test)]
+    pub(super) async fn crash(&self) {
+        self.stop_following().await;
+        self.end().await;
+    }
+
+    fn send(&self, alloc: AllocId, message: AllocMessage) -> Result<(), NodeError> {
+        self.runners.send(alloc, message).map(drop).ok_or(NodeError::UnknownAllocation(alloc))
+    }
+
+    fn dirs(&self, alloc: AllocId) -> Result<AllocDir, NodeError> {
+        let dirs = self.runners.contains(alloc).then(|| AllocDir::new(&self.shared.config.alloc_root(), alloc));
+        dirs.ok_or(NodeError::UnknownAllocation(alloc))
+    }
+}

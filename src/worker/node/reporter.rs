@@ -1,0 +1,125 @@
+//! Reports the status of allocations to the servers, in batches. A report is repeated until the servers have stored it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use pannier_model::{AllocId, AllocationUpdate, NodeId};
+use pannier_rpc::{LinkError, NodeLink};
+use pannier_util::backoff::Backoff;
+use pannier_util::sync::lock;
+
+/// Changes within this time go in one call: tasks of many allocations start and end together.
+const BATCH_WINDOW: Duration = Duration::from_millis(50);
+const RETRY_BASE: Duration = Duration::from_millis(250);
+const RETRY_MAX: Duration = Duration::from_secs(10);
+
+/// The newest state of each allocation that the servers have not confirmed.
+#[derive(Default)]
+pub struct Reports {
+    pending: Mutex<BTreeMap<AllocId, AllocationUpdate>>,
+    changed: Notify,
+    hurried: Notify,
+    /// Woken after each confirmed batch.
+    confirmed: Notify,
+    in_flight: Mutex<BTreeSet<AllocId>>,
+    is_frozen: AtomicBool,
+}
+
+impl Reports {
+    /// Later reports are not sent.
+    pub fn freeze(&self) {
+        self.is_frozen.store(true, Ordering::Relaxed);
+    }
+
+    pub fn push(&self, update: AllocationUpdate) {
+        if self.is_frozen.load(Ordering::Relaxed) {
+            return;
+        }
+        self.pending().insert(update.id, update);
+        self.changed.notify_one();
+    }
+
+    /// Sends what was pushed without waiting for further changes.
+    pub fn hurry(&self) {
+        self.hurried.notify_one();
+    }
+
+    /// Resolves when the servers have confirmed all that was pushed.
+    pub async fn flushed(&self) {
+        loop {
+            let confirmed = self.confirmed.notified();
+            if self.pending().is_empty() && lock(&self.in_flight).is_empty() {
+                return;
+            }
+            confirmed.await;
+        }
+    }
+
+    /// Resolves when the servers have confirmed all that was pushed for one allocation. Never resolves after [`Self::freeze`].
+    pub async fn confirmed(&self, id: AllocId) {
+        loop {
+            let confirmed = self.confirmed.notified();
+            let is_open = {
+                // Held for both lookups: a report moves between the two collections only under this lock.
+                let pending = self.pending();
+                pending.contains_key(&id) || lock(&self.in_flight).contains(&id)
+            };
+            if !is_open && !self.is_frozen.load(Ordering::Relaxed) {
+                return;
+            }
+            confirmed.await;
+        }
+    }
+
+    /// Sends reports, and never returns. `on_unknown` is notified when the servers do not know the node.
+    pub async fn run(&self, node: NodeId, link: Arc<dyn NodeLink>, on_unknown: &Notify) {
+        let mut backoff = Backoff::new(RETRY_BASE, RETRY_MAX);
+        loop {
+            while self.pending().is_empty() {
+                self.changed.notified().await;
+            }
+            let _ = tokio::time::timeout(BATCH_WINDOW, self.hurried.notified()).await;
+            let batch = self.take();
+            match link.update_allocations(node, batch.values().cloned().collect()).await {
+                Ok(()) => {
+                    backoff.reset();
+                    lock(&self.in_flight).clear();
+                    self.confirmed.notify_waiters();
+                }
+                Err(error) => {
+                    let delay = backoff.next_delay();
+                    tracing::warn!(%error, ?delay, allocations = batch.len(), "cannot report allocations, will try again");
+                    self.put_back(batch);
+                    if error == LinkError::UnknownNode {
+                        on_unknown.notify_one();
+                    }
+                    tokio::time::sleep(delay).await;
+                }
+            }
+        }
+    }
+
+    fn take(&self) -> BTreeMap<AllocId, AllocationUpdate> {
+        let mut pending = self.pending();
+        *lock(&self.in_flight) = pending.keys().copied().collect();
+        std::mem::take(&mut *pending)
+    }
+
+    /// What was pushed meanwhile is newer.
+    fn put_back(&self, batch: BTreeMap<AllocId, AllocationUpdate>) {
+        let mut pending = self.pending();
+        lock(&self.in_flight).clear();
+        for (id, update) in batch {
+            pending.entry(id).or_insert(update);
+        }
+    }
+
+    fn pending(&self) -> MutexGuard<'_, BTreeMap<AllocId, AllocationUpdate>> {
+        // Every critical section leaves the map whole.
+        lock(&self.pending)
+    }
+}

@@ -1,0 +1,179 @@
+//! Starts a node: identity, journal, recovery of running tasks, and the background loops.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use futures_util::future::join_all;
+use tokio::sync::{Notify, Semaphore, watch};
+
+use super::alloc_dir::{self, AllocDir};
+use super::alloc_network::AllocNetworks;
+use super::alloc_runner::AllocRunner;
+use super::config::NodeConfig;
+use super::disk_watch;
+use super::error::NodeError;
+use super::fingerprint;
+use super::followed_data::FollowedData;
+use super::garbage;
+use super::handle::NodeHandle;
+use super::identity;
+use super::journal::Journal;
+use super::kept_disks::KeptDisks;
+use super::last_contact::{self, LastContact};
+use super::registration::Registration;
+use super::reporter::Reports;
+use super::runners::Runners;
+use super::secrets_dir;
+use super::shared::Shared;
+use super::supervisor::Supervisor;
+use super::task_runtime::Runtime;
+use super::volumes::{self, NodeVolumes};
+use pannier_artifacts::{Fetcher, place};
+use pannier_model::AllocId;
+use pannier_network::NetworkRequest;
+use pannier_rpc::NodeLink;
+use pannier_util::clock::SteadyClock;
+use pannier_util::task::OwnedTask;
+
+/// The part of an agent that runs tasks. [`Node::start`] is its only function.
+pub struct Node;
+
+impl Node {
+    /// Opens the journal, recovers running tasks, removes leftovers without an owner, and starts to follow the servers. Does not wait for
+    /// the servers: a node without them keeps its tasks running.
+    ///
+    /// # Errors
+    /// The data directory cannot be used, or the journal is damaged or in use.
+    pub async fn start(
+        config: NodeConfig,
+        link: Arc<dyn NodeLink>,
+        runtime: Arc<dyn Runtime>,
+        followed: Arc<FollowedData>,
+    ) -> Result<NodeHandle, NodeError> {
+        make_directories(&config)?;
+        let id = identity::load_or_create(&config.client_dir())?;
+        let (journal, entries) = Journal::open(config.client_dir().join("journal")).await?;
+        let (networks, no_networks) = AllocNetworks::new(&config, id, Arc::clone(&link)).await;
+        let mut node = fingerprint::fingerprint(&config, id, &runtime.drivers());
+        volumes::fingerprint(&config, &mut node).await;
+        networks.update_facts(&mut node);
+        match no_networks {
+            None => drop(node.attributes.insert("network.bridge".into(), config.bridge.bridge.as_str().into())),
+            Some(reason) => tracing::info!(reason, "allocations cannot have networks of their own on this node"),
+        }
+        // Not the path of this program: an upgrade may have replaced the file.
+        let placer = vec!["/proc/self/exe".into(), place::MODE.into()];
+        let clock = SteadyClock::start();
+        let last_contact = LastContact::load(config.client_dir());
+        let shared = Arc::new(Shared {
+            started_at: clock.now(),
+            facts_changed: Notify::new(),
+            heard_at: last_contact.stored().unwrap_or(clock.now()).min(clock.now()).0.into(),
+            ttl: Default::default(),
+            last_contact,
+            rejected: false.into(),
+            found_cloned: Notify::new(),
+            clock,
+            node: ArcSwap::from_pointee(node),
+            runtime,
+            networks,
+            followed,
+            link: Arc::clone(&link),
+            artifacts: Fetcher::new(config.artifacts.clone(), config.client_dir().join("artifacts"), placer),
+            other_nodes: Default::default(),
+            task_api: Default::default(),
+            journal,
+            volumes: NodeVolumes::load(&config),
+            reports: Reports::default(),
+            removal_permits: Semaphore::new(config.garbage.parallel_removals.into()),
+            agent_env: std::env::vars_os()
+                .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+                .collect(),
+            config,
+        });
+
+        let cache = shared.followed.cache();
+        let journalled = entries.iter().map(|entry| entry.assignment.allocation.id).collect();
+        cache.open(shared.config.client_dir(), &shared.config.offline_cache, journalled);
+
+        shared.networks.cluster.restore().await;
+
+        // All run directories in the journal are kept, even those of ended tasks: they are needed until the journal has the end.
+        let records = entries.iter().flat_map(|entry| entry.tasks.values());
+        let known_runs: BTreeSet<PathBuf> = records.filter_map(|record| record.run_dir.clone()).collect();
+        let restored = join_all(entries.into_iter().map(|entry| AllocRunner::restore(Arc::clone(&shared), entry))).await;
+        let known_allocs: BTreeSet<AllocId> = restored.iter().map(|(runner, _)| runner.id()).collect();
+        shared.runtime.sweep(&shared.config.run_root(), &known_runs).await;
+        sweep_directories(&shared.config.alloc_root(), &known_allocs, &KeptDisks::of(&shared.config));
+        // An earlier agent may have been killed between the end of an allocation and the removal of its secrets.
+        for (runner, _) in restored.iter().filter(|(_, handle)| handle.view().over) {
+            secrets_dir::unmount(AllocDir::new(&shared.config.alloc_root(), runner.id()).root());
+            cache.remove_allocation(runner.id());
+        }
+        let networks: Vec<NetworkRequest> = restored.iter().flat_map(|(runner, _)| runner.networks()).collect();
+        shared.networks.repair(&networks).await;
+
+        let runners = Runners::new(Arc::clone(&shared));
+        for (runner, handle) in restored {
+            runners.spawn(runner, handle);
+        }
+        shared.volumes.restore_users(&runners);
+        let (registered, registered_receiver) = watch::channel(None);
+        let forgotten = Arc::new(Notify::new());
+        let registration =
+            Registration { shared: Arc::clone(&shared), link: Arc::clone(&link), registered, forgotten: Arc::clone(&forgotten) };
+        let supervisor = Supervisor {
+            shared: Arc::clone(&shared),
+            link: Arc::clone(&link),
+            runners: Arc::clone(&runners),
+            registered: registered_receiver.clone(),
+            forgotten: Arc::clone(&forgotten),
+        };
+        let (reporting, watching) = (Arc::clone(&shared), Arc::clone(&shared));
+        let mut first_registration = registered_receiver.clone();
+        let following = OwnedTask::spawn(supervisor.run());
+        let loops = vec![
+            OwnedTask::spawn(registration.run()),
+            OwnedTask::spawn(last_contact::run(Arc::clone(&shared), Arc::clone(&runners))),
+            OwnedTask::spawn(Arc::clone(cache).run()),
+            OwnedTask::spawn(Arc::clone(&shared.followed).run(id, Arc::clone(&link))),
+            OwnedTask::spawn(async move {
+                // A clone must not report on the allocations of the original.
+                let _ = first_registration.wait_for(Option::is_some).await;
+                reporting.reports.run(id, link, &forgotten).await;
+            }),
+            OwnedTask::spawn(async move { watching.networks.watch(&watching.facts_changed).await }),
+            OwnedTask::spawn(Arc::clone(&shared.networks.cluster).run()),
+            OwnedTask::spawn(garbage::run(Arc::clone(&shared), Arc::clone(&runners))),
+            OwnedTask::spawn(disk_watch::watch(Arc::clone(&shared), Arc::clone(&runners))),
+        ];
+        Ok(NodeHandle::new(shared, runners, following, loops, registered_receiver))
+    }
+}
+
+/// Only the agent may read the node's own directories. The root of the allocations must be passable for every user that a task may have.
+fn make_directories(config: &NodeConfig) -> Result<(), NodeError> {
+    for (dir, mode) in [(config.client_dir(), 0o700), (config.run_root(), 0o700), (config.alloc_root(), 0o711)] {
+        alloc_dir::make(&dir, mode).map_err(|source| NodeError::Directory { path: dir, source })?;
+    }
+    Ok(())
+}
+
+/// Removes directories of allocations that the journal does not know. Keeps entries that are not named like an allocation.
+fn sweep_directories(root: &Path, known: &BTreeSet<AllocId>, kept: &KeptDisks) {
+    let Ok(entries) = std::fs::read_dir(root) else {
+        return;
+    };
+    for entry in entries.flatten() {
+        let id = entry.file_name().to_str().and_then(AllocDir::owner_of);
+        if id.is_none_or(|id| known.contains(&id) || kept.has(id)) {
+            continue;
+        }
+        secrets_dir::unmount(&entry.path());
+        if let Err(error) = pannier_files::removal::remove_tree(entry.path()) {
+            tracing::warn!(path = %entry.path().display(), %error, "cannot remove the directories of a forgotten allocation");
+        }
+    }
+}

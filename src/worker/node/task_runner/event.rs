@@ -1,0 +1,147 @@
+//! Task events, with the type names that Nomad's clients know.
+
+use std::time::Duration;
+
+use pannier_model::task_event::{EventBody, TaskEvent, Usual};
+use pannier_model::{TaskState, event_kind};
+use pannier_runtime::driver::{ExitRecord, LaunchEvent};
+use pannier_util::clock::Timestamp;
+use pannier_util::go_duration;
+
+/// What failed before a task ran. It determines the event's type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureKind {
+    /// The specification cannot work on this node.
+    Validation,
+    /// Downloading files for the task.
+    Artifact,
+    /// Directories, templates, the journal.
+    Setup,
+    /// The driver or the launcher.
+    Driver,
+}
+
+fn event(kind: &str, at: Timestamp, message: String, details: &[(&str, String)]) -> TaskEvent {
+    let body = EventBody {
+        kind: kind.into(),
+        message: message.into(),
+        details: details.iter().map(|(key, value)| ((*key).into(), value.as_str().into())).collect(),
+        fails_task: details.iter().any(|(key, _)| *key == "fails_task"),
+    };
+    TaskEvent { time: at, body: body.shared() }
+}
+
+pub fn received(at: Timestamp) -> TaskEvent {
+    TaskEvent::usual(Usual::Received, at)
+}
+
+pub fn task_setup(at: Timestamp) -> TaskEvent {
+    TaskEvent::usual(Usual::TaskSetup, at)
+}
+
+pub fn started(at: Timestamp) -> TaskEvent {
+    TaskEvent::usual(Usual::Started, at)
+}
+
+pub fn terminated(at: Timestamp, exit: &ExitRecord) -> TaskEvent {
+    let mut message = if exit.unknown { "Exit status unknown".to_owned() } else { format!("Exit Code: {}", exit.exit_code) };
+    if exit.signal != 0 {
+        message += &format!(", Signal: {}", exit.signal);
+    }
+    if exit.oom_killed {
+        message += ", Exit Message: \"OOM Killed\"";
+    }
+    let details =
+        [("exit_code", exit.exit_code.to_string()), ("signal", exit.signal.to_string()), ("oom_killed", exit.oom_killed.to_string())];
+    event(event_kind::TERMINATED, at, message, &details)
+}
+
+/// The task was running when the previous agent ended, and is gone. The event has no exit code, so views of the job show its message.
+pub fn lost(at: Timestamp, message: &str) -> TaskEvent {
+    event(event_kind::TERMINATED, at, message.to_owned(), &[("lost", "true".to_owned())])
+}
+
+/// Whether the task was [`lost`] and has not been restarted since. Events that explain the wait are skipped.
+pub fn is_lost(state: &TaskState) -> bool {
+    state.events.iter().rfind(|event| *event.kind != *event_kind::DRIVER).is_some_and(|event| event.details.contains_key("lost"))
+}
+
+pub fn restarting(at: Timestamp, delay: Duration, reason: &str) -> TaskEvent {
+    let message = format!("Task restarting in {}", go_duration::format(delay));
+    event(event_kind::RESTARTING, at, message, &[("restart_reason", reason.to_owned()), ("start_delay", delay.as_nanos().to_string())])
+}
+
+/// How long the task was to wait before its next start, if this event says so.
+pub fn start_delay(event: &TaskEvent) -> Option<Duration> {
+    let nanoseconds = event.details.get("start_delay").filter(|_| *event.kind == *event_kind::RESTARTING)?;
+    nanoseconds.parse().ok().map(Duration::from_nanos)
+}
+
+pub fn not_restarting(at: Timestamp, reason: &str) -> TaskEvent {
+    event(event_kind::NOT_RESTARTING, at, reason.to_owned(), &[("restart_reason", reason.to_owned()), ("fails_task", "true".to_owned())])
+}
+
+pub fn killing(at: Timestamp, signal: &str, timeout: Duration, reason: &str) -> TaskEvent {
+    let timeout = go_duration::format(timeout);
+    let message = format!("Sent {signal}. Waiting {timeout} before force killing");
+    event(event_kind::KILLING, at, message, &[("kill_timeout", timeout), ("kill_reason", reason.to_owned())])
+}
+
+pub fn kill_failed(at: Timestamp, problem: &str) -> TaskEvent {
+    event(event_kind::KILLING, at, format!("Stopping failed, trying again: {problem}"), &[("kill_error", problem.to_owned())])
+}
+
+pub fn killed(at: Timestamp, reason: &str) -> TaskEvent {
+    event(event_kind::KILLED, at, "Task successfully killed".to_owned(), &[("kill_reason", reason.to_owned())])
+}
+
+/// An event of another part, such as the progress of an image's download.
+pub fn progress(at: Timestamp, progress: LaunchEvent) -> TaskEvent {
+    event(progress.kind, at, progress.message, &[])
+}
+
+/// The status of a service's check has changed.
+pub fn check(at: Timestamp, message: String) -> TaskEvent {
+    event("Check", at, message, &[])
+}
+
+pub fn waiting_for_shutdown_delay(at: Timestamp, delay: Duration) -> TaskEvent {
+    let message = format!("Waiting for shutdown_delay of {} before killing the task.", go_duration::format(delay));
+    event(event_kind::SHUTDOWN_DELAY, at, message, &[])
+}
+
+pub fn sibling_failed(at: Timestamp, sibling: &str) -> TaskEvent {
+    let message = format!("Task's sibling \"{sibling}\" failed");
+    event(event_kind::SIBLING_TASK_FAILED, at, message, &[("failed_sibling", sibling.to_owned())])
+}
+
+pub fn leader_dead(at: Timestamp) -> TaskEvent {
+    event(event_kind::LEADER_TASK_DEAD, at, "Leader Task in Group dead".to_owned(), &[])
+}
+
+pub fn main_tasks_dead(at: Timestamp) -> TaskEvent {
+    event(event_kind::MAIN_TASKS_DEAD, at, "Main tasks in the group died".to_owned(), &[])
+}
+
+pub fn restart_signaled(at: Timestamp, reason: &str) -> TaskEvent {
+    event(event_kind::RESTART_SIGNALED, at, reason.to_owned(), &[("restart_reason", reason.to_owned())])
+}
+
+pub fn is_restart_signal(event: &TaskEvent) -> bool {
+    *event.kind == *event_kind::RESTART_SIGNALED
+}
+
+pub fn signaling(at: Timestamp, signal: &str) -> TaskEvent {
+    let details = [("signal", signal.to_owned()), ("task_signal_reason", "User requested task to be signaled".to_owned())];
+    event(event_kind::SIGNALING, at, format!("Task being sent signal {signal}: User requested task to be signaled"), &details)
+}
+
+pub fn start_failed(at: Timestamp, kind: FailureKind, problem: &str) -> TaskEvent {
+    let (name, key) = match kind {
+        FailureKind::Validation => ("Failed Validation", "validation_error"),
+        FailureKind::Artifact => ("Failed Artifact Download", "download_error"),
+        FailureKind::Setup => ("Setup Failure", "setup_error"),
+        FailureKind::Driver => ("Driver Failure", "driver_error"),
+    };
+    event(name, at, problem.to_owned(), &[(key, problem.to_owned())])
+}

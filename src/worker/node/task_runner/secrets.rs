@@ -1,0 +1,253 @@
+//! The `secret` blocks of a task. Each reads a variable at every start, and `${secret.NAME.ITEM}` refers to its items in `env`, `config`
+//! and `artifact`.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use nix::fcntl::OFlag;
+use nix::sys::stat::Mode;
+
+use super::event::FailureKind;
+use super::launch::{LaunchFailure, LaunchRequest};
+use crate::beneath;
+use crate::followed_data::Follower;
+use crate::interpolate::Interpolation;
+use crate::offline_cache::{MAX_FILE_BYTES, fallback_notice};
+use crate::templates::Access;
+use pannier_model::{ConfigValue, Task};
+use pannier_rpc::node_data::{Data, Subject};
+use pannier_template::paths;
+
+/// The values of the latest start, relative to the task's directory. The next agent needs them to know the task's environment.
+const STORED: &str = "secrets/.secret-blocks.json";
+
+/// The task can replace that file, so its size is limited.
+const MAX_STORED_SIZE: u64 = 16 << 20;
+
+const REDACTED: &str = "<redacted>";
+
+/// Values by the text of their reference, such as `secret.db.password`.
+type Values = BTreeMap<String, String>;
+
+/// The values that one start of a task uses. Clones share them.
+#[derive(Clone, Default)]
+pub struct TaskSecrets(Arc<OnceLock<Values>>);
+
+impl TaskSecrets {
+    /// The names that an [`Interpolation`] resolves: those of `env`, and the references to secrets.
+    pub fn beside<'a>(&self, env: &'a Values) -> Cow<'a, Values> {
+        let Some(secrets) = self.0.get() else { return Cow::Borrowed(env) };
+        Cow::Owned(env.iter().chain(secrets).map(|(name, value)| (name.clone(), value.clone())).collect())
+    }
+
+    /// Removes the values from a message, also where it shows them quoted or as part of a URL.
+    pub fn redact(&self, message: &str) -> String {
+        let mut forms: Vec<String> = self.0.get().into_iter().flat_map(Values::values).flat_map(|value| forms_of(value)).collect();
+        forms.retain(|form| !form.is_empty());
+        forms.sort_by_key(|form| std::cmp::Reverse(form.len()));
+        let mut redacted = String::new();
+        let mut rest = message;
+        while let Some(next) = rest.chars().next() {
+            let length = forms.iter().find(|form| rest.starts_with(form.as_str())).map(String::len);
+            redacted += if length.is_some() { REDACTED } else { &rest[..next.len_utf8()] };
+            rest = &rest[length.unwrap_or(next.len_utf8())..];
+        }
+        redacted
+    }
+}
+
+fn forms_of(value: &str) -> Vec<String> {
+    let quoted = format!("{value:?}");
+    let mut forms = vec![value.to_owned(), quoted[1..quoted.len() - 1].to_owned()];
+    if let Ok(mut url) = reqwest::Url::parse("http://host/") {
+        url.set_path(value);
+        forms.push(url.path().trim_start_matches('/').to_owned());
+    }
+    // Messages show a URL without its credentials and its query.
+    if let Some((_, rest)) = value.split_once("://") {
+        let without_query = rest.split('?').next().unwrap_or_default();
+        forms.push(without_query.rsplit('@').next().unwrap_or_default().to_owned());
+    }
+    forms
+}
+
+/// Waits for the variables, and sets the values of `request.secrets`. `env`: for references in the paths. Returns whether the task
+/// has `secret` blocks. If the servers do not respond, a task that restarts gets the values of its previous start.
+pub async fn read(request: &LaunchRequest, env: &BTreeMap<String, String>) -> Result<bool, LaunchFailure> {
+    let task = request.task()?;
+    if blocks(task).is_empty() {
+        return Ok(false);
+    }
+    let subjects = subjects(request, task, env).map_err(|problem| LaunchFailure::permanent(FailureKind::Validation, problem))?;
+    let mut follower = Follower::new(Arc::clone(&request.shared.followed));
+    let mut changes = follower.data().changes();
+    follower.follow(subjects.values().map(|(subject, _)| subject.clone()).collect());
+    let cache = request.cache();
+    let forget = || cache.update(|cached| cached.secrets = None);
+    let mut timeout = std::pin::pin!(follower.data().start_timeout());
+    let mut is_reported = false;
+    let values = loop {
+        changes.mark_unchanged();
+        let mut items = BTreeMap::new();
+        let mut missing = Vec::new();
+        for (name, (subject, path)) in &subjects {
+            match follower.get(subject).as_deref() {
+                Some(Data::Variables(found)) if !found.is_empty() => drop(items.insert(*name, found[0].items.clone())),
+                Some(Data::Refused(reason)) => {
+                    forget();
+                    return Err(LaunchFailure::transient(FailureKind::Setup, format!("secret {name:?}: {reason}")));
+                }
+                response => {
+                    if response.is_some() {
+                        // The variable was deleted.
+                        forget();
+                    }
+                    missing.push(format!("the variable {path} of secret {name:?}"));
+                }
+            }
+        }
+        if missing.is_empty() {
+            break values(task, &items).map_err(|problem| LaunchFailure::transient(FailureKind::Setup, problem))?;
+        }
+        tokio::select! {
+            _ = changes.changed() => {}
+            () = &mut timeout, if !is_reported => {
+                let are_servers_away = follower.all().is_empty();
+                if are_servers_away && let Some(values) = cache.get().and_then(|cached| cached.secrets) {
+                    request.events.send(fallback_notice("secrets"));
+                    break values;
+                }
+                is_reported = true;
+                request.events.send(format!("Missing: {}", missing.join(", ")));
+            }
+        }
+    };
+    let content = serde_json::to_vec(&values).map_err(std::io::Error::other);
+    let written = content.and_then(|content| beneath::replace_beneath(request.dirs.root(), &stored_path(request), &content, 0o600, None));
+    written.map_err(|error| LaunchFailure::transient(FailureKind::Setup, format!("cannot write {STORED}: {error}")))?;
+    cache.update(|cached| cached.secrets = Some(values.clone()));
+    let _ = request.secrets.0.set(values);
+    Ok(true)
+}
+
+/// Sets the values of `request.secrets` to those that an earlier agent started the task with.
+pub fn adopt(request: &LaunchRequest) {
+    let Some(values) = stored(request) else { return };
+    // The cache lacks them if it was turned off, or if an older release started the task.
+    if values.iter().map(|(reference, value)| reference.len() + value.len()).sum::<usize>() <= MAX_FILE_BYTES {
+        request.cache().update(|cached| {
+            cached.secrets.get_or_insert_with(|| values.clone());
+        });
+    }
+    let _ = request.secrets.0.set(values);
+}
+
+fn stored_path(request: &LaunchRequest) -> PathBuf {
+    PathBuf::from(&request.task).join(STORED)
+}
+
+fn stored(request: &LaunchRequest) -> Option<Values> {
+    let file =
+        beneath::open_beneath(request.dirs.root(), &stored_path(request), OFlag::O_RDONLY | OFlag::O_NONBLOCK, Mode::empty()).ok()?;
+    let mut content = Vec::new();
+    File::from(file).take(MAX_STORED_SIZE).read_to_end(&mut content).ok()?;
+    let mut values: Values = serde_json::from_slice(&content).ok()?;
+    values.retain(|reference, _| reference.starts_with("secret."));
+    Some(values)
+}
+
+fn blocks(task: &Task) -> &[ConfigValue] {
+    match task.other.get("Secrets") {
+        Some(ConfigValue::List(blocks)) => blocks,
+        _ => &[],
+    }
+}
+
+/// The subject and the variable's path for the name of each block.
+fn subjects<'a>(
+    request: &LaunchRequest,
+    task: &'a Task,
+    env: &BTreeMap<String, String>,
+) -> Result<BTreeMap<&'a str, (Subject, String)>, String> {
+    let node = request.shared.node.load();
+    let interpolation = Interpolation { env, node: &node, region: &request.shared.config.region };
+    let access = Access::of(&request.assignment.job, &request.assignment.allocation.group, task);
+    let subject = |block: &'a ConfigValue| {
+        let (name, path) = (block.text("Name"), interpolation.text(block.text("Path")));
+        let (subject, path) = match block.text("Provider") {
+            "nomad" => {
+                let named =
+                    block.get("Config").map(|config| interpolation.text(config.text("namespace"))).filter(|named| !named.is_empty());
+                let path = path.trim_matches('/');
+                (access.variable(named.as_deref().unwrap_or(&access.namespace), path), path.to_owned())
+            }
+            "vault" => {
+                let path = paths::variable_of_secret(&path);
+                (Subject::Secret { namespace: access.namespace.clone(), path: path.as_str().into() }, path)
+            }
+            other => return Err(format!("secret {name:?}: there is no provider {other:?}; use \"nomad\" or \"vault\"")),
+        };
+        Ok((name, (subject, path)))
+    };
+    blocks(task).iter().map(subject).collect()
+}
+
+/// The values of the task's references. `items`: the items of each block's variable.
+fn values(task: &Task, items: &BTreeMap<&str, BTreeMap<String, String>>) -> Result<Values, String> {
+    let mut texts: Vec<&str> = task.env.values().map(|value| &**value).collect();
+    texts_of(&task.config, &mut texts);
+    for artifact in &task.artifacts {
+        let all = [&artifact.source, &artifact.destination].into_iter().chain(artifact.options.values()).chain(artifact.headers.values());
+        texts.extend(all.map(|text| &**text));
+    }
+    let references = texts.iter().flat_map(|text| text.split("${").skip(1)).filter_map(|rest| Some(rest.split_once('}')?.0.trim()));
+    let mut values = Values::new();
+    for reference in references {
+        let Some((name, item)) = parse_reference(reference) else { continue };
+        let Some(items) = items.get(name) else { continue };
+        let value = items.get(item).ok_or_else(|| {
+            let known: Vec<&str> = items.keys().map(String::as_str).collect();
+            format!("secret {name:?} has no item {item:?}; it has {}", known.join(", "))
+        })?;
+        values.insert(reference.to_owned(), value.clone());
+    }
+    Ok(values)
+}
+
+/// Splits `secret.NAME.ITEM` and `secret.NAME["ITEM"]`.
+fn parse_reference(reference: &str) -> Option<(&str, &str)> {
+    let rest = reference.strip_prefix("secret.")?;
+    rest.strip_suffix("\"]").map_or_else(|| rest.split_once('.'), |rest| rest.split_once("[\""))
+}
+
+fn texts_of<'a>(value: &'a ConfigValue, texts: &mut Vec<&'a str>) {
+    match value {
+        ConfigValue::String(text) => texts.push(text),
+        ConfigValue::List(items) => items.iter().for_each(|item| texts_of(item, texts)),
+        ConfigValue::Map(items) => items.values().for_each(|item| texts_of(item, texts)),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_lose_every_form_of_a_value() {
+        let values = ["a \"b\"ä", "https://me:pw@files.example/private?key=1", "", "red"];
+        let secrets =
+            TaskSecrets(Arc::new(OnceLock::from(values.map(|value| (value.to_owned(), value.to_owned())).into_iter().collect::<Values>())));
+        for (message, expected) in [
+            (format!("ö {0} and {0:?}", values[0]), "ö <redacted> and \"<redacted>\""),
+            ("http://host/a%20%22b%22%C3%A4: 404".to_owned(), "http://host/<redacted>: 404"),
+            ("https://files.example/private: 404".to_owned(), "https://<redacted>: 404"),
+        ] {
+            assert_eq!(secrets.redact(&message), expected);
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! One backup or restore, from the order to its report.
+
+use std::error::Error;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Mutex, Semaphore, watch};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::tasks::{self, Users};
+use crate::backup_worker::{Thaw, WorkerOrder, too_long};
+use crate::volumes::{Context, WorkReceiver};
+use pannier_helper::line_process::LineProcess;
+use pannier_model::backup_policy::{BackupTarget, Consistency};
+use pannier_model::backup_worker::{Expectation, SaveTask, WORKER_MODE, WorkerEvent, WorkerRequest, WorkerTask};
+use pannier_model::volume_backup::{BackupOrder, BackupOutcome, BackupProgress, BackupReport, BackupStep, BackupTask, RunStatus};
+use pannier_model::{Text, Volume};
+use pannier_rpc::volumes::VolumeReport;
+use pannier_util::blocking;
+use pannier_util::clock::Timestamp;
+
+/// The worker thaws the tasks at their deadline. If it has not answered this much later, the node does.
+const THAW_MARGIN: Duration = Duration::from_secs(1);
+
+/// Each report is a write of the state.
+const REPORT_INTERVAL: Duration = Duration::from_millis(1500);
+
+/// Its text is the message for the user.
+pub(super) type Failure = Box<dyn Error + Send + Sync>;
+
+type ProgressSender = watch::Sender<BackupProgress>;
+
+pub(super) struct Run {
+    pub context: Arc<Context>,
+    pub work: WorkReceiver,
+    pub order: BackupOrder,
+    /// Allows one pause on the node at a time. Two backups may freeze the same task, and the first to end would thaw it.
+    pub pausing: Arc<Mutex<()>>,
+}
+
+impl Run {
+    pub async fn execute(self, turns: Arc<Semaphore>) {
+        // Progress is sent beside the work, so that a slow leader does not keep a task frozen.
+        let (progress, mut unsent) = watch::channel(BackupProgress::default());
+        unsent.mark_changed();
+        let reporting = async {
+            while unsent.changed().await.is_ok() {
+                let newest = *unsent.borrow_and_update();
+                self.report(RunStatus::Running(newest)).await;
+                let _ = timeout(REPORT_INTERVAL, unsent.clone().wait_for(|next| next.step != newest.step)).await;
+            }
+        };
+        let working = async {
+            self.check_target()?;
+            match self.order.run.task.clone() {
+                BackupTask::Save { tag, expectation, verify } => {
+                    let _turn = turns.acquire().await?;
+                    self.save(tag, expectation, verify, &progress).await
+                }
+                BackupTask::Restore { snapshot, copy } => self.restore(snapshot, copy, &progress).await,
+            }
+        };
+        let outcome = tokio::select! {
+            result = Box::pin(working) => result.unwrap_or_else(BackupOutcome::failed),
+            () = reporting => return,
+        };
+        self.report(RunStatus::Ended(Box::new(outcome))).await;
+    }
+
+    async fn report(&self, status: RunStatus) {
+        let report = BackupReport { volume: self.order.volume, run: self.order.run.started_at, status };
+        self.context.report_until_accepted(VolumeReport::Backup(report)).await;
+    }
+
+    /// A directory is a path of the host, so the node's operator has to allow it.
+    fn check_target(&self) -> Result<(), Failure> {
+        let BackupTarget::Directory(path) = &self.order.run.policy.target else { return Ok(()) };
+        let node = self.context.shared.node.load().name.clone();
+        match self.context.shared.config.backup_dirs.iter().find(|allowed| allowed.is_absolute() && Path::new(&**path).starts_with(allowed))
+        {
+            Some(allowed) if allowed.is_dir() => Ok(()),
+            Some(allowed) => Err(format!("the node {node} has no directory {}: create or mount it", allowed.display()).into()),
+            None => Err(format!("the node {node} does not allow backups in {path}: add it to `client {{ backup_dirs = [...] }}`").into()),
+        }
+    }
+
+    /// `None` if it is on another node.
+    fn volume(&self) -> Option<Arc<Volume>> {
+        self.work.borrow().as_ref()?.volume(self.order.volume).cloned()
+    }
+
+    async fn save(&self, tag: Text, expectation: Expectation, verify: bool, progress: &ProgressSender) -> Result<BackupOutcome, Failure> {
+        let (context, policy) = (&self.context, &self.order.run.policy);
+        let volume = self.volume().ok_or("the volume is not on this node")?;
+        let source = context.verified_path(&volume).await?;
+        if !policy.action.is_empty() {
+            set_step(progress, BackupStep::Action);
+            tasks::run_action(context, volume.id, &policy.action).await?;
+        }
+        let (spool, hostname) = (context.shared.config.client_dir(), context.shared.node.load().name.clone());
+        let (pauses, retention) = (policy.consistency != Consistency::Live, policy.retention);
+        let mut worker = self
+            .start(WorkerTask::Save(SaveTask { source, spool, hostname, tag, expectation, pauses, awaits_commit: true, verify, retention }))
+            .await?;
+        let mut stopped_for = Duration::ZERO;
+        loop {
+            match receive(&mut worker).await? {
+                WorkerEvent::Progress(next) => _ = progress.send_replace(next),
+                WorkerEvent::ReadyToPause => {
+                    let _pausing = self.pausing.lock().await;
+                    let began = Instant::now();
+                    if let Some(outcome) = self.pause(&mut worker, progress).await? {
+                        return Ok(outcome);
+                    }
+                    if policy.consistency == Consistency::Stop {
+                        stopped_for = began.elapsed();
+                    }
+                    set_step(progress, BackupStep::Uploading);
+                    self.commit(&mut worker, &volume).await?;
+                }
+                WorkerEvent::Resumed => self.commit(&mut worker, &volume).await?,
+                WorkerEvent::Ended(outcome) => return Ok(BackupOutcome { paused_for: outcome.paused_for.max(stopped_for), ..*outcome }),
+            }
+        }
+    }
+
+    /// The disk may have been unmounted while the worker read it.
+    async fn commit(&self, worker: &mut LineProcess, volume: &Arc<Volume>) -> Result<(), Failure> {
+        self.context.verified_path(volume).await?;
+        send(worker, &WorkerOrder::Commit).await
+    }
+
+    /// Has the worker make its last pass while no task can write. Returns its outcome if it has failed.
+    async fn pause(&self, worker: &mut LineProcess, progress: &ProgressSender) -> Result<Option<BackupOutcome>, Failure> {
+        let (id, policy) = (self.order.volume, &self.order.run.policy);
+        let mut limit = policy.max_pause;
+        if policy.consistency == Consistency::Stop {
+            set_step(progress, BackupStep::Stopping);
+            let mut work = self.work.clone();
+            let held = work.wait_for(|work| work.as_ref().and_then(|work| work.volume(id)).is_some_and(|volume| volume.is_held));
+            held.await.map(drop)?;
+            let deadline = Instant::now() + limit;
+            timeout_at(deadline, self.context.until_unused(id)).await.map_err(|_| too_long(policy.max_pause))?;
+            limit = deadline.saturating_duration_since(Instant::now());
+        }
+        let users = Users::of(&self.context, id);
+        let thaw = Thaw(users.cgroups().await?);
+        let checks = users.postpone_checks(&self.context, limit + THAW_MARGIN);
+        let passed = async {
+            send(worker, &WorkerOrder::Pause { groups: thaw.0.clone(), limit }).await?;
+            loop {
+                match receive(worker).await? {
+                    WorkerEvent::Resumed => return Ok::<_, Failure>(None),
+                    WorkerEvent::Ended(outcome) => return Ok(Some(*outcome)),
+                    WorkerEvent::Progress(_) | WorkerEvent::ReadyToPause => {}
+                }
+            }
+        };
+        let failed = timeout(limit + THAW_MARGIN, passed).await.map_err(|_| too_long(policy.max_pause))??;
+        drop((thaw, checks));
+        if failed.is_none() && Users::of(&self.context, id).has_started_since(&users) {
+            return Err("a task started while the last changes were read".into());
+        }
+        Ok(failed)
+    }
+
+    /// Writes a new copy beside the one in use. The leader then switches to it.
+    async fn restore(&self, snapshot: Text, copy: u32, progress: &ProgressSender) -> Result<BackupOutcome, Failure> {
+        let replaced = self.volume().map(|volume| volume.copy);
+        if replaced == Some(copy) {
+            return Err("the new copy is in use already".into());
+        }
+        let (id, store) = (self.order.volume, self.context.store.clone());
+        let destination = blocking::run(move || store.stage_restore(id, copy)).await??;
+        let restored = async {
+            let mut worker = self.start(WorkerTask::Restore { snapshot, destination }).await?;
+            loop {
+                match receive(&mut worker).await? {
+                    WorkerEvent::Progress(next) => _ = progress.send_replace(next),
+                    WorkerEvent::Ended(outcome) => return Ok::<_, Failure>(*outcome),
+                    WorkerEvent::ReadyToPause | WorkerEvent::Resumed => {}
+                }
+            }
+        };
+        let outcome = restored.await.unwrap_or_else(BackupOutcome::failed);
+        let (store, is_complete) = (self.context.store.clone(), outcome.error.is_none());
+        let ended = blocking::run(move || match is_complete {
+            true => store.commit_restore(id, copy, replaced, Timestamp::now()),
+            false => store.discard_staging(id, copy),
+        });
+        ended.await??;
+        Ok(outcome)
+    }
+
+    async fn start(&self, task: WorkerTask) -> Result<LineProcess, Failure> {
+        let request = serde_json::to_string(&WorkerRequest { access: self.order.run.access(self.order.secrets.clone()), task })?;
+        LineProcess::start(WORKER_MODE, request).await.map_err(worker_failed)
+    }
+}
+
+fn set_step(progress: &ProgressSender, step: BackupStep) {
+    progress.send_modify(|progress| progress.step = step);
+}
+
+async fn send(worker: &mut LineProcess, order: &WorkerOrder) -> Result<(), Failure> {
+    worker.send(serde_json::to_string(order)?).await.map_err(worker_failed)
+}
+
+async fn receive(worker: &mut LineProcess) -> Result<WorkerEvent, Failure> {
+    Ok(serde_json::from_str(&worker.receive().await.map_err(worker_failed)?)?)
+}
+
+fn worker_failed(error: std::io::Error) -> Failure {
+    format!("the backup process has failed: {error}").into()
+}

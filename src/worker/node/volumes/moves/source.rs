@@ -1,0 +1,59 @@
+//! Sends passes over a volume to the target of its move.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use crate::error::NodeError;
+use crate::shared::Shared;
+use crate::transfer;
+use pannier_model::VolumeId;
+use pannier_model::volume_move::{MovePhase, PassRequest};
+use pannier_util::sync::lock;
+use pannier_volumes::copy::{self, Index, Pass, Rules};
+
+/// The last complete pass over each volume, by the number of its move. After a restart, the next pass has everything again.
+#[derive(Default)]
+pub struct SentPasses(Mutex<BTreeMap<(u32, VolumeId), Index>>);
+
+impl SentPasses {
+    pub(super) fn retain(&self, is_active: impl Fn(u32) -> bool) {
+        self.lock().retain(|(number, _), _| is_active(*number));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(u32, VolumeId), Index>> {
+        lock(&self.0)
+    }
+}
+
+/// Starts a pass, and returns its stream.
+///
+/// # Errors
+/// If this node does not know of the move or, for the last pass, if a task may still write. The target then asks again.
+pub fn send_pass(shared: &Arc<Shared>, request: PassRequest) -> Result<File, NodeError> {
+    let PassRequest { number, volume, base, is_last } = request;
+    let work = shared.volumes.work.borrow().clone().unwrap_or_default();
+    let row = work.moves.iter().find(|row| row.number == number && row.is_active() && row.source == shared.node.load().id);
+    let found = row.and_then(|row| Some((row, row.volumes.iter().find(|moved| moved.id == volume)?)));
+    let (row, moved) = found.ok_or(NodeError::NotMoving(volume))?;
+    // The servers believe that the users have ended. This node knows it.
+    if is_last && (row.phase == MovePhase::Copying || !shared.volumes.users(volume).is_empty()) {
+        return Err(NodeError::VolumeInUse(volume));
+    }
+    let store = shared.config.volume_store();
+    let root = store.path(volume, moved.source_copy);
+    store
+        .in_use(volume, moved.source_copy)
+        .map_err(|error| NodeError::Directory { path: root.clone(), source: std::io::Error::other(error) })?;
+    let (shared, path) = (Arc::clone(shared), root.clone());
+    let sending = transfer::piped(move |output| {
+        let passes = &shared.volumes.sent_passes;
+        let base = passes.lock().remove(&(number, volume)).filter(|index| Some(index.id()) == base);
+        match copy::send(&root, Rules::EVERYTHING, if is_last { Pass::Last } else { Pass::Live }, base, output) {
+            Ok(index) if !is_last => drop(passes.lock().insert((number, volume), index)),
+            Ok(_) => {}
+            Err(error) => tracing::warn!(%volume, %error, "cannot send a volume to the target of its move"),
+        }
+    });
+    sending.map_err(|source| NodeError::Directory { path, source })
+}

@@ -1,0 +1,162 @@
+//! Copies the volumes of a move to this node.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::{Context, REPORT_INTERVAL, WorkReceiver, WriteLock, on_disk, repeat, report, until};
+use crate::transfer::{self, DataStream};
+use pannier_model::volume_move::{MoveEvent, MovePhase, MoveProgress, PassRequest, VolumeMove};
+use pannier_util::errors::OrLog as _;
+use pannier_volumes::copy::{CopyError, Progress, Received, Rules};
+
+/// Passes are repeated while the tasks run, until one is this quick, or there were [`MAX_LIVE_PASSES`]. The last pass then has little to do.
+const QUICK_PASS: Duration = Duration::from_secs(1);
+const MAX_LIVE_PASSES: u32 = 4;
+
+/// How long the source may be unreachable, or refuse a pass.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(60);
+const ASK_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_ASK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// An interrupted pass starts again from nothing, so there is a limit.
+const MAX_INTERRUPTIONS: u32 = 5;
+
+/// Progress is reported after this time even if there is none, so that the leader knows that this node works.
+const MAX_SILENCE: Duration = Duration::from_secs(30);
+
+struct Target<'a> {
+    context: &'a Context,
+    row: &'a VolumeMove,
+    lock: &'a WriteLock,
+    /// For each volume of the move: its last complete pass.
+    passes: Vec<Option<Received>>,
+    progress: watch::Sender<MoveProgress>,
+    interruptions: u32,
+}
+
+/// Works until it is cancelled, which the end of the move does.
+pub(super) async fn run(context: &Context, work: &WorkReceiver, row: &VolumeMove, lock: &WriteLock) -> Infallible {
+    let (progress, reported) = watch::channel(row.progress);
+    let mut target = Target { context, row, lock, passes: vec![None; row.volumes.len()], progress, interruptions: 0 };
+    let copied = tokio::select! {
+        copied = target.copy(work) => copied,
+        never = report_progress(context, row.number, reported) => match never {},
+    };
+    let event = match copied {
+        Ok(()) => MoveEvent::Complete(*target.progress.borrow()),
+        Err(reason) => {
+            // The disk may be full, and this agent may need it to take the report.
+            let (store, row) = (context.store.clone(), row.clone());
+            on_disk(move || row.volumes.iter().try_for_each(|moved| store.discard_staging(moved.id, row.number))).await.or_log();
+            MoveEvent::Failed(reason.into())
+        }
+    };
+    repeat(context, row.number, event).await
+}
+
+impl Target<'_> {
+    async fn copy(&mut self, work: &WorkReceiver) -> Result<(), String> {
+        let number = self.row.number;
+        if self.row.phase == MovePhase::Copying {
+            for _ in 0..MAX_LIVE_PASSES {
+                let began = Instant::now();
+                self.pass(false).await?;
+                if began.elapsed() < QUICK_PASS {
+                    break;
+                }
+            }
+            let caught_up = MoveEvent::CaughtUp(*self.progress.borrow());
+            tokio::select! {
+                _ = until(work, number, |row| row.phase != MovePhase::Copying) => {}
+                never = repeat(self.context, number, caught_up) => match never {},
+            }
+        }
+        until(work, number, |row| row.phase == MovePhase::Finishing).await;
+        self.pass(true).await
+    }
+
+    /// One pass over all volumes. The last one makes their copies complete.
+    async fn pass(&mut self, is_last: bool) -> Result<(), String> {
+        self.progress.send_modify(|progress| *progress = MoveProgress { pass: progress.pass + 1, done_bytes: 0, skipped: 0, ..*progress });
+        let (row, number) = (self.row, self.row.number);
+        for (position, moved) in row.volumes.iter().enumerate() {
+            let (store, id) = (self.context.store.clone(), moved.id);
+            // An earlier run of the agent has completed it. The volume has been held ever since.
+            if store.existing(id, number).is_ok() {
+                continue;
+            }
+            let about = |reason: String| format!("volume {:?}: {reason}", moved.name);
+            self.receive(position, is_last).await.map_err(about)?;
+            if is_last {
+                let writing = Arc::clone(self.lock).lock_owned().await;
+                on_disk(move || store.commit_synced(id, number).map(|_| drop(writing))).await.map_err(about)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn receive(&mut self, position: usize, is_last: bool) -> Result<(), String> {
+        let (volume, number) = (self.row.volumes[position].id, self.row.number);
+        let bytes_of = |passes: &[Option<Received>]| passes.iter().flatten().map(|pass| pass.total_bytes).sum::<u64>();
+        let (before, after) = (bytes_of(&self.passes[..position]), bytes_of(&self.passes[position + 1..]));
+        loop {
+            let base = self.passes[position].take().map(|pass| pass.index);
+            let stream = self.ask(PassRequest { number, volume, base, is_last }).await?;
+            let (store, writing) = (self.context.store.clone(), Arc::clone(self.lock).lock_owned().await);
+            let (staging, writing) = on_disk(move || Ok((store.stage(volume, number)?, writing))).await?;
+            let progress = self.progress.clone();
+            let on_progress = Box::new(move |now: Progress| {
+                let _held = &writing;
+                progress.send_modify(|progress| {
+                    progress.done_bytes = before.saturating_add(now.done_bytes);
+                    progress.total_bytes = (before + after).saturating_add(now.total_bytes);
+                });
+            });
+            match transfer::receive(stream, staging, Rules::EVERYTHING, on_progress).await {
+                Ok(received) => {
+                    tracing::info!(%volume, is_last, written_bytes = received.written_bytes, "received a pass over a moving volume");
+                    self.progress.send_modify(|progress| progress.skipped += received.skipped);
+                    self.passes[position] = Some(received);
+                    return Ok(());
+                }
+                Err(CopyError::Interrupted(error)) if self.interruptions < MAX_INTERRUPTIONS => {
+                    tracing::warn!(%volume, %error, "the copy of a moving volume was interrupted, and starts again");
+                    self.interruptions += 1;
+                }
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+    }
+
+    /// The source, or the server between, may learn of the phase a moment after this node.
+    async fn ask(&self, request: PassRequest) -> Result<DataStream, String> {
+        let (began, mut pause) = (Instant::now(), ASK_INTERVAL);
+        loop {
+            let reason = match self.context.shared.other_nodes.get() {
+                Some(others) => match others.pass_of(self.row.source, request).await {
+                    Ok(stream) => return Ok(stream),
+                    Err(error) => error.to_string(),
+                },
+                None => "this agent knows no other nodes".to_owned(),
+            };
+            if began.elapsed() >= SOURCE_TIMEOUT {
+                return Err(format!("the source does not send it: {reason}"));
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause + pause / 2).min(MAX_ASK_INTERVAL);
+        }
+    }
+}
+
+async fn report_progress(context: &Context, number: u32, mut progress: watch::Receiver<MoveProgress>) -> Infallible {
+    loop {
+        tokio::time::sleep(REPORT_INTERVAL).await;
+        let _ = tokio::time::timeout(MAX_SILENCE, progress.changed()).await;
+        let current = *progress.borrow_and_update();
+        report(context, number, MoveEvent::Progress(current)).await;
+    }
+}

@@ -1,0 +1,133 @@
+//! The records of the copies on this node. All functions block.
+//!
+//! The record of a built-in volume is on the disk of its data. Other volumes have theirs with the node's files, because pannier writes
+//! nothing into their directories.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use serde::{Deserialize, Serialize};
+
+use crate::config::NodeConfig;
+use pannier_codec::Persisted;
+use pannier_model::volume::MKDIR_PLUGIN;
+use pannier_model::volume_copy::{CopyKey, CopyRecord, VolumeCopy};
+use pannier_model::{Volume, VolumeId};
+use pannier_util::atomic_file::{self, Durability, Mode};
+use pannier_util::sync::lock;
+use pannier_volumes::Store;
+
+pub(super) struct Records {
+    store: Store,
+    external: PathBuf,
+    /// Held from the reading of a record to its writing.
+    writing: Mutex<()>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredRecord(CopyRecord);
+
+impl Persisted for StoredRecord {
+    const KIND: u8 = 46;
+    const VERSION: u16 = 1;
+}
+
+impl Records {
+    pub fn new(config: &NodeConfig) -> Self {
+        Self { store: config.volume_store(), external: config.client_dir().join("host-volume-records"), writing: Mutex::default() }
+    }
+
+    pub fn get(&self, key: CopyKey) -> Option<CopyRecord> {
+        self.files(key).iter().find_map(|file| read(file))
+    }
+
+    /// The records of the volumes that are registered, or made by external plugins.
+    pub fn external(&self) -> Vec<CopyRecord> {
+        let files = fs::read_dir(&self.external).into_iter().flatten().flatten().map(|entry| entry.path());
+        files.filter_map(|file| read(&file).filter(|record| self.file(&record.volume) == file)).collect()
+    }
+
+    /// Whether the records contradict the row. The servers find the same, but only after this node's report.
+    pub fn are_newer_than(&self, volume: &Volume) -> bool {
+        self.get((volume.id, volume.copy)).is_some_and(|own| match volume.is_deleted() {
+            true => own.outlives(volume),
+            false => own.replaced_by > volume.generation().max(own.volume.generation()),
+        })
+    }
+
+    /// The generation with which a copy was last in use.
+    pub fn generation(&self, key: CopyKey) -> Option<u32> {
+        self.get(key).map(|record| record.volume.generation())
+    }
+
+    /// Records that the state with the index `seen_at` names this copy.
+    pub fn put(&self, volume: &Volume, seen_at: u64) -> io::Result<()> {
+        let _writing = lock(&self.writing);
+        let before = self.get((volume.id, volume.copy));
+        // A restored row may be from before an adoption.
+        let adopted_generation = volume.adopted_generation.max(before.as_ref().map_or(0, |before| before.volume.adopted_generation));
+        let volume = Arc::new(Volume { adopted_generation, operation: None, is_held: false, ..volume.clone() });
+        let same_generation = before.as_ref().filter(|before| before.volume.generation() == volume.generation());
+        let seen_at = seen_at.max(same_generation.map_or(0, |before| before.seen_at));
+        let record = CopyRecord { volume, seen_at, replaced_by: before.as_ref().map_or(0, |before| before.replaced_by) };
+        if before.as_ref() == Some(&record) { Ok(()) } else { self.write(record) }
+    }
+
+    /// Marks the copies whose records are older than this node has reported them. Each start of the agent renews a record, so they are on
+    /// an earlier copy of the disk, such as the directory below a mount point.
+    pub fn mark_rolled_back(&self, reported: &[VolumeCopy]) -> io::Result<()> {
+        let age = |record: &CopyRecord| (record.volume.generation(), record.seen_at);
+        for (key, newer) in reported.iter().filter_map(|copy| Some((copy.key(), copy.record.as_ref()?))) {
+            if *newer.volume.plugin == *MKDIR_PLUGIN
+                && self.store.check_disk().is_ok()
+                && self.get(key).is_some_and(|own| age(&own) < age(newer))
+            {
+                self.mark_replaced(key, newer.volume.generation().saturating_add(1))?;
+            }
+        }
+        Ok(())
+    }
+
+    pub fn mark_replaced(&self, key: CopyKey, replaced_by: u32) -> io::Result<()> {
+        let _writing = lock(&self.writing);
+        let outdated = self.get(key).filter(|record| record.replaced_by < replaced_by);
+        outdated.map_or(Ok(()), |record| self.write(CopyRecord { replaced_by, ..record }))
+    }
+
+    /// A record of a built-in volume that is left behind does no harm: only copies that exist are reported.
+    pub fn remove(&self, key: CopyKey) {
+        self.files(key).iter().for_each(|file| _ = fs::remove_file(file));
+    }
+
+    /// The copies of a built-in volume, retired ones included.
+    pub fn keys_of(&self, id: VolumeId) -> Vec<CopyKey> {
+        let retired = self.store.retired().into_iter().filter(|retired| retired.volume == id).map(|retired| retired.copy);
+        self.store.copies(id).into_iter().chain(retired).map(|number| (id, number)).collect()
+    }
+
+    fn files(&self, (id, number): CopyKey) -> [PathBuf; 2] {
+        [&self.store.records(), &self.external].map(|directory| directory.join(format!("{id}.{number}")))
+    }
+
+    fn file(&self, volume: &Volume) -> PathBuf {
+        let [built_in, external] = self.files((volume.id, volume.copy));
+        if *volume.plugin == *MKDIR_PLUGIN { built_in } else { external }
+    }
+
+    fn write(&self, record: CopyRecord) -> io::Result<()> {
+        let file = self.file(&record.volume);
+        if let Some(directory) = file.parent().filter(|directory| !directory.exists()) {
+            fs::create_dir(directory)?;
+            File::open(directory.join(".."))?.sync_all()?;
+        }
+        let bytes = pannier_codec::encode(&StoredRecord(record)).map_err(io::Error::other)?;
+        atomic_file::write(&file, &bytes, Mode::Private, Durability::Synced)
+    }
+}
+
+/// A copy with a damaged record is listed without one, and gets a new one when it is used.
+fn read(file: &Path) -> Option<CopyRecord> {
+    pannier_codec::decode::<StoredRecord>(&fs::read(file).ok()?).ok().map(|stored| stored.0)
+}

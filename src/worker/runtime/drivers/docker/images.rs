@@ -1,0 +1,128 @@
+//! Opens the node's image store when the first container needs it, and removes unused images.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use nix::sys::statvfs::statvfs;
+use tokio::sync::OnceCell;
+
+use super::options::{DockerOptions, StorePlace};
+use pannier_images::{Blobs, Digest, Image, ImageError, ImageStore, Reference, Removed};
+use pannier_util::errors::OrLog as _;
+use pannier_util::task::TaskSet;
+
+/// The file in a run directory that holds the digest of the container's image.
+const IMAGE_FILE: &str = "image";
+
+/// The interval between removals of unused images. It is shorter if images are kept for less time.
+const COLLECT_INTERVAL: Duration = Duration::from_secs(60);
+const MIN_COLLECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// If less than this percentage of the disk is free, unused images are removed early.
+const MIN_FREE: u64 = 10;
+
+/// The image store, and the records of which images are in use.
+pub struct Images {
+    place: StorePlace,
+    options: DockerOptions,
+    store: OnceCell<Arc<ImageStore>>,
+    blobs: Arc<Blobs>,
+    tasks: TaskSet,
+}
+
+impl fmt::Debug for Images {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Images").field("place", &self.place).finish_non_exhaustive()
+    }
+}
+
+impl Images {
+    pub fn new(place: StorePlace, options: DockerOptions) -> Arc<Self> {
+        let blobs = Blobs::new(place.images.join("blobs"), options.shared_layers_mb.saturating_mul(1 << 20));
+        Arc::new(Self { place, options, store: OnceCell::new(), blobs, tasks: TaskSet::default() })
+    }
+
+    pub fn place(&self) -> &StorePlace {
+        &self.place
+    }
+
+    pub fn blobs(&self) -> &Arc<Blobs> {
+        &self.blobs
+    }
+
+    /// Opens the store at the first call, and starts the removal of unused images.
+    pub async fn store(self: &Arc<Self>) -> Result<&Arc<ImageStore>, ImageError> {
+        let open = async {
+            let StorePlace { images, unpacker, .. } = self.place.clone();
+            let store = Arc::new(ImageStore::open(images, unpacker, self.options.registries()).await?);
+            store.share_layers(Arc::clone(&self.blobs));
+            self.tasks.spawn(collect(Arc::downgrade(self)));
+            Ok(store)
+        };
+        self.store.get_or_try_init(|| open).await
+    }
+
+    /// Marks an image as used for as long as the run directory exists.
+    pub fn note_use(&self, run_dir: &Path, image: &Image) -> io::Result<()> {
+        fs::write(run_dir.join(IMAGE_FILE), image.digest.to_string())
+    }
+
+    /// Imports images from an archive. They are kept until [`Self::prune`].
+    pub async fn import(self: &Arc<Self>, archive: &Path, name: Option<&Reference>) -> Result<Vec<Image>, ImageError> {
+        let images = self.store().await?.load(archive, name).await?;
+        let digests = images.iter().map(|image| image.digest).chain(read_digests(&self.place.imported));
+        let lines: BTreeSet<String> = digests.map(|digest| format!("{digest}\n")).collect();
+        let written = fs::write(&self.place.imported, lines.into_iter().collect::<String>());
+        written.map_err(|error| ImageError::Store { root: self.place.imported.clone(), reason: error.to_string() })?;
+        Ok(images)
+    }
+
+    /// The images of existing containers.
+    pub fn in_use(&self) -> BTreeSet<Digest> {
+        let run_dirs = fs::read_dir(&self.place.run_root).into_iter().flatten().flatten();
+        run_dirs.flat_map(|run_dir| read_digests(&run_dir.path().join(IMAGE_FILE))).collect()
+    }
+
+    /// Removes all images that no container uses.
+    pub async fn prune(self: &Arc<Self>) -> Result<Removed, ImageError> {
+        let removed = self.store().await?.remove_unused(&self.in_use(), Duration::ZERO, 0).await?;
+        self.blobs.clear_cache();
+        // The file may not exist.
+        fs::remove_file(&self.place.imported).or_log();
+        Ok(removed)
+    }
+
+    /// Removes images that have been unused for `keep_for`, and all unused ones if the disk is nearly full.
+    async fn collect(&self, store: &ImageStore, keep_for: Duration) -> Result<Removed, ImageError> {
+        let mut kept = self.in_use();
+        kept.extend(read_digests(&self.place.imported));
+        let total = statvfs(&self.place.images).map_or(0, |disk| disk.blocks() * disk.fragment_size());
+        store.remove_unused(&kept, keep_for, total / 100 * MIN_FREE).await
+    }
+}
+
+/// Removes unused images periodically. Ends when `images` is dropped.
+async fn collect(images: Weak<Images>) {
+    let Some(removal) = images.upgrade().map(|images| images.options.gc.clone()).filter(|removal| removal.image) else { return };
+    let delay = removal.image_delay;
+    loop {
+        tokio::time::sleep(delay.clamp(MIN_COLLECT_INTERVAL, COLLECT_INTERVAL)).await;
+        let Some(images) = images.upgrade() else { return };
+        let Some(store) = images.store.get() else { return };
+        match images.collect(store, delay).await {
+            Ok(removed) if removed.images.is_empty() => {}
+            Ok(removed) => tracing::info!(images = removed.images.len(), layers = removed.layers, "removed unused container images"),
+            Err(error) => tracing::warn!(%error, "cannot remove unused container images"),
+        }
+    }
+}
+
+/// Reads one digest per line. A missing file contains none.
+fn read_digests(path: &Path) -> Vec<Digest> {
+    fs::read_to_string(path).unwrap_or_default().lines().filter_map(|line| line.parse().ok()).collect()
+}

@@ -1,0 +1,159 @@
+//! `docker` and `podman`: containers of OCI images, without a daemon.
+//!
+//! [`settings`] reads the job's `config`, [`pull`] provides the image, and [`plan`] builds the launch plan from both. The container then
+//! runs like every other task: as a process of its shim, isolated according to the plan.
+
+mod command;
+mod files;
+mod health;
+mod images;
+mod mounts;
+mod network;
+mod options;
+mod places;
+mod plan;
+mod podman;
+mod pull;
+mod reader;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod unsupported;
+
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+
+pub use self::images::Images;
+pub use self::options::{DockerOptions, StorePlace};
+use self::settings::Settings;
+use super::isolated;
+use crate::driver::{ConfigProblem, FileView, OWN_STOP_SIGNAL, StartError, TaskContext, TaskDriver, TaskNetwork};
+use crate::launch::LaunchPlan;
+use pannier_isolation::support;
+use pannier_model::{ConfigValue, DriverInfo, pushed_image};
+use pannier_util::errors::OrLog as _;
+
+const NAME: &str = "docker";
+
+/// Attributes of Nomad's driver that jobs use in constraints. The version is the release of Docker whose defaults containers have.
+const DOCKER_ATTRIBUTES: [(&str, &str); 3] = [("os_type", "linux"), ("runtimes", "runc"), ("version", "28.0.0")];
+
+/// The driver with the operator's settings.
+pub struct DockerDriver {
+    name: &'static str,
+    options: DockerOptions,
+    core_mhz: u64,
+    /// `None`: the driver only checks jobs.
+    images: Option<Arc<Images>>,
+}
+
+impl DockerDriver {
+    /// The driver under both of its names. They share their images.
+    pub fn both(options: &DockerOptions, images: Option<&Arc<Images>>, core_mhz: u64) -> [Self; 2] {
+        [NAME, "podman"].map(|name| Self { name, options: options.clone(), core_mhz, images: images.cloned() })
+    }
+
+    fn read(&self, config: &ConfigValue) -> (Settings, Vec<ConfigProblem>) {
+        if self.name == NAME { Settings::read(config) } else { Settings::read(&podman::as_docker(config)) }
+    }
+
+    async fn plan(&self, context: &TaskContext) -> Result<LaunchPlan, StartError> {
+        let images = self.images.as_ref().ok_or_else(|| StartError::Permanent("this agent runs no containers".to_owned()))?;
+        if let Some(reason) = support::missing() {
+            return Err(StartError::Permanent(reason.to_owned()));
+        }
+        let (settings, problems) = self.read(&context.config);
+        let rejection = problems.first().map(ToString::to_string).or_else(|| plan::rejection(&settings, &self.options));
+        if let Some(rejection) = rejection {
+            return Err(StartError::Permanent(rejection));
+        }
+        // The options of log drivers may contain such text, and have no effect on the container.
+        if let Some(key) = settings.unresolved.iter().find(|key| !key.starts_with("logging")) {
+            return Err(StartError::Permanent(format!(
+                "config.{key}: `${{...}}` names no variable of the task and no attribute of this node"
+            )));
+        }
+        if let Some(driver) = &settings.log.instead_of {
+            context.events.send(format!("The output goes to the task's log files: there is no log driver {driver:?}"));
+        }
+        let name = settings.image.as_ref().ok_or_else(|| StartError::Permanent("config.image: is not resolved".to_owned()))?;
+        let store = images.store().await.map_err(|error| StartError::Transient(error.to_string()))?;
+        let image = pull::ensure(store, images.blobs(), name, &settings, self.options.image_pull_timeout, context).await?;
+        // No `await` from here on: a cancelled start leaves no run directory.
+        let node = plan::Node { options: &self.options, store: images.place(), core_mhz: self.core_mhz };
+        let built = plan::build(&settings, &image, context, &node).and_then(|plan| {
+            let noted = images.note_use(&context.run_dir, &image);
+            noted.map_err(|error| StartError::Transient(format!("cannot note the image's use: {error}")))?;
+            Ok(plan)
+        });
+        if built.is_err() {
+            crate::kept_root::save(&context.run_dir);
+            // The directory may not exist.
+            pannier_files::removal::remove_tree(&context.run_dir).or_log();
+        }
+        built
+    }
+}
+
+impl TaskDriver for DockerDriver {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn fingerprint(&self) -> DriverInfo {
+        let attribute = if self.name == NAME { "driver.docker" } else { "driver.podman" };
+        let mut info = isolated::fingerprint(attribute);
+        if info.detected {
+            let allowed = [("privileged.enabled", self.options.allow_privileged), ("volumes.enabled", self.options.volumes.enabled)];
+            let allowed = allowed.into_iter().filter(|(_, is_allowed)| *is_allowed).map(|(name, _)| (name, "true"));
+            let own: &[_] = if self.name == NAME { &DOCKER_ATTRIBUTES } else { &[("rootless", "false")] };
+            let all = own.iter().copied().chain(allowed);
+            info.attributes.extend(all.map(|(name, value)| (format!("{attribute}.{name}").into(), value.into())));
+            info.attributes.extend((self.name == NAME).then(|| (pushed_image::ATTRIBUTE.into(), "true".into())));
+        }
+        if let Some(runtime) = self.options.oci_runtime.as_ref().filter(|_| info.detected) {
+            info.attributes.insert(format!("{attribute}.oci_runtime").into(), runtime.display().to_string().into());
+            if let Err(error) = nix::unistd::access(runtime, nix::unistd::AccessFlags::X_OK) {
+                let description = format!("the OCI runtime {} cannot be executed: {}", runtime.display(), error.desc());
+                info = DriverInfo { healthy: false, description: description.into(), ..info };
+            }
+        }
+        info
+    }
+
+    fn check_config(&self, config: &ConfigValue) -> Vec<ConfigProblem> {
+        self.read(config).1
+    }
+
+    /// The image defines the signal.
+    fn default_kill_signal(&self) -> &'static str {
+        OWN_STOP_SIGNAL
+    }
+
+    /// Users are looked up in the image, not on the host.
+    fn host_user<'a>(&self, _named: &'a str) -> &'a str {
+        ""
+    }
+
+    fn network(&self, config: &ConfigValue) -> Result<TaskNetwork, ConfigProblem> {
+        let (settings, mut problems) = self.read(config);
+        match problems.is_empty() {
+            true => Ok(settings.network),
+            false => Err(problems.swap_remove(0)),
+        }
+    }
+
+    fn has_image(&self) -> bool {
+        true
+    }
+
+    fn file_view(&self) -> FileView {
+        FileView::OwnRoot
+    }
+
+    fn prepare<'a>(&'a self, context: &'a TaskContext) -> BoxFuture<'a, Result<LaunchPlan, StartError>> {
+        self.plan(context).boxed()
+    }
+}

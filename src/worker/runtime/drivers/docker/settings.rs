@@ -1,0 +1,351 @@
+//! Reads a task's `config`. Every key of Nomad's docker driver is handled here or rejected with a reason in [`super::unsupported`].
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::command::TaskCommand;
+use super::health::{self, TaskCheck};
+use super::mounts::{self, Mount};
+use super::reader::{Reader, inner, pairs, scalar};
+use super::{network, unsupported};
+use crate::driver::{ConfigProblem, TaskNetwork};
+use crate::drivers::config;
+use pannier_images::{Credentials, Reference};
+use pannier_isolation::Capabilities;
+use pannier_isolation::plan::{DevicePlan, SeccompPlan};
+use pannier_isolation::rlimit::{Resource, RlimitPlan};
+use pannier_model::ConfigValue;
+use pannier_util::byte_size::{self, Notation};
+
+/// The settings of a container.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// `None` only if the name has unresolved references.
+    pub image: Option<Reference>,
+    /// The archive that contains the image, relative to the task's `local` directory.
+    pub load: Option<PathBuf>,
+    pub credentials: Option<Credentials>,
+    pub auth_soft_fail: bool,
+    pub force_pull: bool,
+    pub pull_timeout: Option<Duration>,
+    pub command: TaskCommand,
+    pub work_dir: Option<PathBuf>,
+    pub network: TaskNetwork,
+    pub hostname: Option<String>,
+    pub resolver: Resolver,
+    pub extra_hosts: Vec<(String, HostAddress)>,
+    pub mounts: Vec<Mount>,
+    pub devices: Vec<DevicePlan>,
+    pub read_only_root: bool,
+    pub keeps_root: bool,
+    /// Bytes.
+    pub shm_size: Option<u64>,
+    pub groups: Vec<String>,
+    pub cap_add: Capabilities,
+    pub cap_drop: Capabilities,
+    pub privileged: bool,
+    pub security: Security,
+    pub host_pid: bool,
+    pub host_ipc: bool,
+    pub host_uts: bool,
+    pub init: bool,
+    pub interactive: bool,
+    /// `tty`.
+    pub terminal: bool,
+    /// Whether to run the health check of the image.
+    pub has_health_check: bool,
+    pub health_check: Option<TaskCheck>,
+    pub sysctls: BTreeMap<String, String>,
+    pub rlimits: Vec<RlimitPlan>,
+    pub limits: Limits,
+    pub oom_score_adj: Option<i32>,
+    pub log: Log,
+    /// The keys whose values are missing here because they contain references.
+    pub unresolved: Vec<String>,
+}
+
+/// The address of a name in `extra_hosts`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HostAddress {
+    Fixed(IpAddr),
+    /// `host-gateway`: the address at which the container reaches its node.
+    Gateway,
+}
+
+/// `dns_*`. Empty lists keep the default.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Resolver {
+    pub servers: Vec<IpAddr>,
+    pub searches: Vec<String>,
+    pub options: Vec<String>,
+}
+
+/// `security_opt`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Security {
+    pub seccomp: SeccompPlan,
+    pub no_new_privileges: bool,
+    pub open_system_paths: bool,
+}
+
+/// Limits in addition to those in `resources`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Limits {
+    pub cpu_hard: bool,
+    /// Microseconds.
+    pub cpu_period: Option<u64>,
+    pub cores: Vec<u16>,
+    /// MiB.
+    pub memory_hard: Option<u64>,
+    pub is_memory_unlimited: bool,
+    pub pids: Option<u64>,
+}
+
+/// `logging`. `None` keeps the value of the task's `logs` block.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Log {
+    pub is_off: bool,
+    /// The requested log driver, if it is not available here.
+    pub instead_of: Option<String>,
+    /// Bytes.
+    pub max_file_size: Option<u64>,
+    pub max_files: Option<u32>,
+}
+
+impl Settings {
+    /// Reads the settings. Also returns all problems.
+    pub fn read(config: &ConfigValue) -> (Self, Vec<ConfigProblem>) {
+        let mut reader = Reader::new(config, config::check("docker", config));
+        let r = &mut reader;
+        unsupported::check(r);
+        let settings = Self {
+            image: r.text("image").and_then(|image| r.parse("image", &image, parse_image)),
+            load: r.text("load").map(PathBuf::from),
+            credentials: credentials(r),
+            auth_soft_fail: r.boolean("auth_soft_fail"),
+            force_pull: r.boolean("force_pull"),
+            pull_timeout: Some(config::duration(config, "image_pull_timeout")).filter(|timeout| !timeout.is_zero()),
+            command: TaskCommand { entrypoint: r.texts("entrypoint"), command: r.text("command"), args: r.texts("args") },
+            work_dir: r.text("work_dir").and_then(|dir| r.parse("work_dir", &dir, parse_absolute)),
+            network: network::read(r),
+            hostname: r.text("hostname").and_then(|name| r.parse("hostname", &name, parse_hostname)),
+            resolver: Resolver {
+                servers: r.parse_all("dns_servers", parse_address),
+                searches: r.texts("dns_search_domains"),
+                options: r.texts("dns_options"),
+            },
+            extra_hosts: r.parse_all("extra_hosts", parse_host),
+            mounts: mounts::read(r),
+            devices: devices(r),
+            read_only_root: r.boolean("readonly_rootfs"),
+            keeps_root: r.boolean("keep_rootfs"),
+            shm_size: r.number("shm_size").filter(|size| *size > 0),
+            groups: r.texts("group_add"),
+            cap_add: capabilities(r, "cap_add"),
+            cap_drop: capabilities(r, "cap_drop"),
+            privileged: r.boolean("privileged"),
+            security: security(r),
+            host_pid: r.choice("pid_mode", &["private", "host"]).is_some(),
+            host_ipc: r.choice("ipc_mode", &["private", "none", "shareable", "host"]) == Some("host"),
+            host_uts: r.choice("uts_mode", &["private", "host"]).is_some(),
+            init: r.boolean("init"),
+            interactive: r.boolean("interactive"),
+            terminal: r.boolean("tty"),
+            has_health_check: r.pairs("healthchecks").get("disable").is_none_or(|disable| disable != "true"),
+            health_check: health::read(r),
+            sysctls: r.pairs("sysctl"),
+            rlimits: rlimits(r),
+            limits: limits(r),
+            oom_score_adj: oom_score(r),
+            log: log(r),
+            unresolved: std::mem::take(&mut r.unresolved),
+        };
+        if settings.host_uts && settings.hostname.is_some() {
+            r.refuse("hostname", "cannot be set with uts_mode = \"host\"");
+        }
+        (settings, reader.problems)
+    }
+}
+
+/// Some jobs write the image's name as a URL.
+fn parse_image(text: &str) -> Result<Reference, String> {
+    let name = ["docker://", "https://"].iter().find_map(|prefix| text.strip_prefix(prefix)).unwrap_or(text);
+    name.parse::<Reference>().map_err(|error| error.to_string())
+}
+
+fn parse_absolute(text: &str) -> Result<PathBuf, String> {
+    if text.starts_with('/') { Ok(text.into()) } else { Err(format!("must be an absolute path, such as \"/srv\", not {text:?}")) }
+}
+
+fn parse_hostname(text: &str) -> Result<String, String> {
+    let is_label = |label: &str| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    if text.len() <= 64 && text.split('.').all(is_label) { Ok(text.to_owned()) } else { Err(format!("{text:?} is no host name")) }
+}
+
+fn parse_address(text: &str) -> Result<IpAddr, String> {
+    text.trim_matches(['[', ']']).parse().map_err(|_| format!("{text:?} is not an IP address"))
+}
+
+/// Parses `name:address`. The address may contain colons.
+fn parse_host(text: &str) -> Result<(String, HostAddress), String> {
+    let (name, address) = text.split_once([':', '=']).ok_or_else(|| format!("{text:?} must be \"name:address\""))?;
+    let address = if address == "host-gateway" { HostAddress::Gateway } else { HostAddress::Fixed(parse_address(address)?) };
+    // Docker writes the names as they are, so jobs list several for one address.
+    let names = name.split(' ').map(|name| parse_hostname(name.strip_suffix('.').unwrap_or(name)));
+    Ok((names.collect::<Result<Vec<_>, _>>()?.join(" "), address))
+}
+
+fn credentials(reader: &mut Reader<'_>) -> Option<Credentials> {
+    let auth = reader.pairs("auth");
+    let value = |key: &str| auth.get(key).filter(|value| !value.is_empty()).cloned();
+    match (value("username"), value("password")) {
+        (Some(username), Some(password)) => Some(Credentials::Password { username, password }),
+        (None, None) => None,
+        _ => {
+            reader.refuse("auth", "needs both `username` and `password`");
+            None
+        }
+    }
+}
+
+fn devices(reader: &mut Reader<'_>) -> Vec<DevicePlan> {
+    let device = |block: &ConfigValue| {
+        let text = |key: &str| block.get(key).and_then(scalar).filter(|text| !text.is_empty());
+        let source = text("host_path").ok_or("needs a `host_path`")?;
+        let permissions = text("cgroup_permissions").unwrap_or_default();
+        let is_known = permissions.chars().all(|letter| "rwm".contains(letter));
+        if !(permissions.is_empty() || is_known && permissions.contains('r') && permissions.contains('w')) {
+            return Err(format!(
+                "cgroup_permissions: a device can be read and written, or not be had: must be \"rwm\", not {permissions:?}"
+            ));
+        }
+        let destination = parse_absolute(&text("container_path").unwrap_or_else(|| source.clone()))?;
+        Ok(DevicePlan { source: parse_absolute(&source)?, destination })
+    };
+    let blocks = reader.blocks("devices");
+    blocks.into_iter().filter_map(|(path, block)| reader.parse_block(&path, block, device)).collect()
+}
+
+fn capabilities(reader: &mut Reader<'_>, key: &str) -> Capabilities {
+    let each = reader.parse_all(key, |name| Capabilities::from_names([name]).map_err(|error| error.to_string()));
+    each.into_iter().fold(Capabilities::NONE, Capabilities::with)
+}
+
+fn security(reader: &mut Reader<'_>) -> Security {
+    let mut security = Security::default();
+    for option in reader.texts("security_opt") {
+        let (name, value) = option.split_once(['=', ':']).unwrap_or((&option, ""));
+        match (name, value) {
+            ("seccomp", "unconfined") => security.seccomp = SeccompPlan::Unconfined,
+            ("no-new-privileges", "" | "true" | "1") => security.no_new_privileges = true,
+            ("systempaths", "unconfined") => security.open_system_paths = true,
+            // These options only lift restrictions that do not exist here.
+            ("no-new-privileges", "false" | "0") | ("seccomp", "builtin") | ("apparmor", "unconfined") => {}
+            // Containers have no SELinux labels. The validation of a job warns about it.
+            ("label", _) | ("disable", "") => {}
+            _ => {
+                reader.parse("security_opt", &option, |option| {
+                    Err::<(), _>(format!(
+                        "{option:?} is not supported; there are no-new-privileges, seccomp=unconfined, apparmor=unconfined, label=... and systempaths=unconfined"
+                    ))
+                });
+            }
+        }
+    }
+    security
+}
+
+fn rlimits(reader: &mut Reader<'_>) -> Vec<RlimitPlan> {
+    let mut plans = Vec::new();
+    for (name, value) in reader.pairs("ulimit") {
+        plans.extend(reader.parse("ulimit", &value, |value| {
+            let resource = Resource::from_name(&name).ok_or_else(|| format!("there is no limit {name:?}; one is \"nofile\""))?;
+            let number = |text: &str| match text.trim() {
+                "-1" | "unlimited" => Ok(RlimitPlan::UNLIMITED),
+                text => text.parse().map_err(|_| format!("{name}: {value:?} must be a number or \"soft:hard\"")),
+            };
+            let (soft, hard) = value.split_once(':').unwrap_or((value, value));
+            let (soft, hard) = (number(soft)?, number(hard)?);
+            if soft > hard {
+                Err(format!("{name}: the soft limit {soft} is above the hard one"))
+            } else {
+                Ok(RlimitPlan { resource, soft, hard })
+            }
+        }));
+    }
+    plans
+}
+
+fn limits(reader: &mut Reader<'_>) -> Limits {
+    let cpu_period = reader.number("cpu_cfs_period").filter(|period| *period > 0);
+    if cpu_period.is_some_and(|period| !(1_000..=1_000_000).contains(&period)) {
+        reader.refuse("cpu_cfs_period", "must be between 1000 and 1000000 microseconds");
+    }
+    let cores = reader.text("cpuset_cpus").and_then(|text| reader.parse("cpuset_cpus", &text, parse_cores));
+    let is_memory_unlimited = reader.text("memory_hard_limit").as_deref() == Some("-1");
+    Limits {
+        is_memory_unlimited,
+        cpu_hard: reader.boolean("cpu_hard_limit"),
+        cpu_period,
+        cores: cores.unwrap_or_default(),
+        memory_hard: if is_memory_unlimited { None } else { reader.number("memory_hard_limit").filter(|limit| *limit > 0) },
+        pids: reader.number("pids_limit").filter(|limit| *limit > 0),
+    }
+}
+
+/// Parses a range list such as `0-2,5`.
+fn parse_cores(text: &str) -> Result<Vec<u16>, String> {
+    let range = |part: &str| {
+        let (first, last) = part.split_once('-').unwrap_or((part, part));
+        Some(first.trim().parse::<u16>().ok()?..=last.trim().parse().ok()?).filter(|range| !range.is_empty())
+    };
+    let ranges = text.split(',').map(range).collect::<Option<Vec<_>>>();
+    ranges.map(|ranges| ranges.into_iter().flatten().collect()).ok_or_else(|| format!("must be processors such as \"0-2,5\", not {text:?}"))
+}
+
+fn oom_score(reader: &mut Reader<'_>) -> Option<i32> {
+    // No negative score: the kernel must not prefer killing the agent to killing a task.
+    let score = reader.number("oom_score_adj")?;
+    let score = i32::try_from(score).ok().filter(|score| *score <= 1000);
+    if score.is_none() {
+        reader.refuse("oom_score_adj", "must be between 0 and 1000");
+    }
+    score.filter(|score| *score != 0)
+}
+
+fn log(reader: &mut Reader<'_>) -> Log {
+    let mut log = Log::default();
+    for (path, block) in reader.blocks("logging") {
+        let read = reader.parse_block(&path, block, |block| {
+            let kind = ["type", "driver"].iter().find_map(|key| block.get(key).and_then(scalar).filter(|kind| !kind.is_empty()));
+            let mut log = Log::default();
+            match kind.as_deref() {
+                None | Some("json-file" | "local") => {}
+                Some("none") => log.is_off = true,
+                // The task still runs, and its output is available. The options belong to the other log driver.
+                Some(other) => return Ok(Log { instead_of: Some(other.to_owned()), ..log }),
+            }
+            for (name, value) in pairs(inner(block, "config")) {
+                let wrong =
+                    || format!("config.{name}: {value:?} is wrong; one that is right is \"10m\" for max-size and \"3\" for max-file");
+                match name.as_str() {
+                    "max-size" => log.max_file_size = Some(parse_size(&value).ok_or_else(wrong)?),
+                    "max-file" => log.max_files = Some(value.parse().ok().filter(|count| *count > 0).ok_or_else(wrong)?),
+                    // They add fields to Docker's log records, or change how these are stored.
+                    "compress" | "env" | "env-regex" | "labels" | "labels-regex" | "max-buffer-size" | "mode" | "tag" => {}
+                    _ => return Err(format!("config.{name} is not supported; there are max-size and max-file")),
+                }
+            }
+            Ok(log)
+        });
+        log = read.unwrap_or(log);
+    }
+    log
+}
+
+/// Parses a size in Docker's notation, such as `10m`.
+pub fn parse_size(text: &str) -> Option<u64> {
+    byte_size::parse(text, Notation::Docker).filter(|size| *size > 0)
+}

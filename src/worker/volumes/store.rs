@@ -1,0 +1,329 @@
+//! The directories of the volumes that pannier itself stores.
+//!
+//! ```text
+//! ROOT/ID/2                  copy 2, complete
+//! ROOT/ID/3.staging          copy 3, while a move or a restore writes it
+//! ROOT/ID/2.replaces         has the number of the copy to retire when the restored copy 2 is in use
+//! ROOT/ID/1.retired-SECONDS  copy 1, replaced at this Unix time
+//! ROOT/ID/removing           a retired copy, while it is removed
+//! ROOT/records/ID.2          the record of copy 2, written before its first use
+//! ROOT/starts                tells this directory from a bare mount point
+//! ```
+//!
+//! A copy changes its state by one rename, so a crash leaves it in the old state or in the new one. Every call can be repeated, and blocks.
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use crate::disk::{DiskGuard, mount_point};
+use crate::error::{VolumeError, failed};
+use pannier_files::removal::{protected_in, remove_tree};
+use pannier_model::VolumeId;
+use pannier_util::atomic_file::{self, Durability, Mode};
+use pannier_util::clock::Timestamp;
+
+const STAGING: &str = ".staging";
+const RETIRED: &str = ".retired-";
+const REMOVING: &str = "removing";
+
+#[derive(Clone, Debug)]
+pub struct Store {
+    root: PathBuf,
+    guard: Option<DiskGuard>,
+}
+
+/// A copy that is no longer in use.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RetiredCopy {
+    pub volume: VolumeId,
+    pub copy: u32,
+    pub retired_at: Timestamp,
+    pub path: PathBuf,
+}
+
+impl Store {
+    /// Creates nothing.
+    pub fn new(root: PathBuf) -> Self {
+        Self { root, guard: None }
+    }
+
+    /// A store that cannot be used while its disk is missing. The file `record` is on the disk of the agent.
+    pub fn guarded(root: PathBuf, record: PathBuf) -> Self {
+        Self { guard: Some(DiskGuard { root: root.clone(), record }), root }
+    }
+
+    /// Records the disk as it is now. An unused store is recorded only if it has a disk of its own.
+    pub fn open(&self, has_data: bool) -> Result<(), VolumeError> {
+        match &self.guard {
+            Some(guard) if self.root.is_dir() => guard.advance(),
+            Some(guard) if has_data && !guard.record.exists() => guard.expect_directory(),
+            Some(guard) if mount_point(&self.root).is_some_and(|own| !guard.record.starts_with(own)) => self.make_root(),
+            _ => Ok(()),
+        }
+    }
+
+    /// # Errors
+    /// [`VolumeError::DiskMissing`]
+    pub fn check_disk(&self) -> Result<(), VolumeError> {
+        self.guard.as_ref().map_or(Ok(()), |guard| guard.check().map(drop))
+    }
+
+    /// The directory with the records of the copies.
+    pub fn records(&self) -> PathBuf {
+        self.root.join("records")
+    }
+
+    pub fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// The directory with all copies of a volume. Tasks never see it.
+    pub fn directory(&self, id: VolumeId) -> PathBuf {
+        self.root.join(id.to_string())
+    }
+
+    /// Where a complete copy is, or will be.
+    pub fn path(&self, id: VolumeId, copy: u32) -> PathBuf {
+        self.directory(id).join(copy.to_string())
+    }
+
+    /// The directory of a complete copy.
+    ///
+    /// # Errors
+    /// [`VolumeError::Missing`] if there is none.
+    pub fn existing(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        self.check_disk()?;
+        let path = self.path(id, copy);
+        if is_directory(&path) { Ok(path) } else { Err(VolumeError::Missing(path)) }
+    }
+
+    /// As [`Self::existing`], for the copy that the servers name. The error names a newer copy, if there is one.
+    pub fn in_use(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        self.check_disk()?;
+        let path = self.existing(id, copy).map_err(|missing| match self.copies(id).into_iter().max().filter(|newest| *newest > copy) {
+            Some(newest) => VolumeError::Superseded { path: self.path(id, copy), newer: self.path(id, newest) },
+            None => missing,
+        })?;
+        self.identities(id).map_or(Ok(()), |records| crate::relocation::check(&path, id, copy, &records))?;
+        Ok(path)
+    }
+
+    fn identities(&self, id: VolumeId) -> Option<PathBuf> {
+        Some(self.guard.as_ref()?.record.with_extension("copies").join(id.to_string()))
+    }
+
+    /// Where a copy is while it is written.
+    pub fn staging_path(&self, id: VolumeId, copy: u32) -> PathBuf {
+        self.directory(id).join(format!("{copy}{STAGING}"))
+    }
+
+    /// Returns the directory in which a new copy is written. It keeps what an earlier attempt has written.
+    ///
+    /// # Errors
+    /// [`VolumeError::Exists`] if this copy is complete already.
+    pub fn stage(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        if let Ok(path) = self.existing(id, copy) {
+            return Err(VolumeError::Exists(path));
+        }
+        self.make_staging(id, copy)
+    }
+
+    /// Returns an empty directory for a restore. A complete copy of this number stays as it is.
+    pub fn stage_restore(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        // A restored state repeats the restore that ran when it was saved. That copy may have been used since.
+        if self.records().join(format!("{id}.{copy}")).exists() {
+            return Err(VolumeError::StateIsOlder(self.path(id, copy)));
+        }
+        self.discard_staging(id, copy)?;
+        self.make_staging(id, copy)
+    }
+
+    /// Completes a restore whose content is on the disk. `replaced` is the copy in use, if this node has it.
+    pub fn commit_restore(&self, id: VolumeId, copy: u32, replaced: Option<u32>, now: Timestamp) -> Result<(), VolumeError> {
+        if let Some(replaced) = replaced {
+            let note = self.note_of_replaced(id, copy);
+            atomic_file::write(&note, replaced.to_string().as_bytes(), Mode::Private, Durability::Synced)
+                .map_err(failed("write", &note))?;
+        }
+        // An attempt whose report was lost may have left a copy with other content.
+        self.retire(id, copy, now)?;
+        self.commit_synced(id, copy).map(drop)
+    }
+
+    /// Retires the copy that the restored `copy` has replaced. Other copies stay: they may have data that no other has.
+    pub fn retire_replaced(&self, id: VolumeId, copy: u32, now: Timestamp) -> Result<(), VolumeError> {
+        let note = self.note_of_replaced(id, copy);
+        let Some(replaced) = fs::read_to_string(&note).ok().and_then(|text| text.parse().ok()) else { return Ok(()) };
+        self.retire(id, replaced, now)?;
+        fs::remove_file(&note).map_err(failed("remove", &note))
+    }
+
+    fn note_of_replaced(&self, id: VolumeId, copy: u32) -> PathBuf {
+        self.directory(id).join(format!("{copy}.replaces"))
+    }
+
+    fn make_staging(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        let staging = self.staging_path(id, copy);
+        self.make_root()?;
+        make(&self.directory(id))?;
+        make(&staging)?;
+        Ok(staging)
+    }
+
+    /// Removes an incomplete copy, if there is one.
+    pub fn discard_staging(&self, id: VolumeId, copy: u32) -> Result<(), VolumeError> {
+        remove(&self.staging_path(id, copy))?;
+        self.remove_if_empty(id);
+        Ok(())
+    }
+
+    /// Writes a staged copy to the disk, makes it a complete one, and returns its directory. This syncs the whole file system.
+    pub fn commit(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        let staging = self.staging_path(id, copy);
+        if is_directory(&staging) {
+            let synced = File::open(self.directory(id)).and_then(|directory| Ok(nix::unistd::syncfs(directory)?));
+            synced.map_err(failed("write", &staging))?;
+        }
+        self.commit_synced(id, copy)
+    }
+
+    /// As [`Self::commit`], for a copy whose content is on the disk already.
+    pub fn commit_synced(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        let (staging, path) = (self.staging_path(id, copy), self.path(id, copy));
+        match (is_directory(&staging), is_directory(&path)) {
+            (true, false) => fs::rename(&staging, &path).map_err(failed("rename", &staging))?,
+            (true, true) => return Err(VolumeError::Exists(path)),
+            (false, true) => {}
+            (false, false) => return Err(VolumeError::Missing(staging)),
+        }
+        sync(&self.directory(id))?;
+        Ok(path)
+    }
+
+    /// Takes a complete copy out of use, if there is one. One that is registered as another volume stays.
+    pub fn retire(&self, id: VolumeId, copy: u32, now: Timestamp) -> Result<(), VolumeError> {
+        self.check_disk()?;
+        let Some(path) = self.existing(id, copy).ok().filter(|path| protected_in(path).is_none()) else { return Ok(()) };
+        let name = |seconds| self.directory(id).join(format!("{copy}{RETIRED}{seconds}"));
+        let mut seconds = now.seconds();
+        while name(seconds).exists() {
+            seconds += 1;
+        }
+        fs::rename(&path, name(seconds)).map_err(failed("rename", &path))?;
+        sync(&self.directory(id))
+    }
+
+    /// Makes a retired copy a complete one again, unless there is one of this number.
+    pub fn reinstate(&self, id: VolumeId, copy: u32) -> Result<(), VolumeError> {
+        self.check_disk()?;
+        let path = self.path(id, copy);
+        let retired = self.retired().into_iter().filter(|retired| (retired.volume, retired.copy) == (id, copy) && !path.exists());
+        let Some(last) = retired.filter(|retired| protected_in(&retired.path).is_none()).max_by_key(|retired| retired.retired_at) else {
+            return Ok(());
+        };
+        fs::rename(&last.path, &path).map_err(failed("rename", &last.path))?;
+        sync(&self.directory(id))
+    }
+
+    /// The numbers of the complete copies of a volume.
+    pub fn copies(&self, id: VolumeId) -> Vec<u32> {
+        names(&self.directory(id)).iter().filter_map(|name| name.parse().ok()).collect()
+    }
+
+    /// The volumes that have a directory.
+    pub fn volumes(&self) -> Vec<VolumeId> {
+        names(&self.root).iter().filter_map(|name| name.parse().ok()).collect()
+    }
+
+    /// The retired copies of all volumes.
+    pub fn retired(&self) -> Vec<RetiredCopy> {
+        let mut found = Vec::new();
+        for volume in self.volumes() {
+            let directory = self.directory(volume);
+            found.extend(names(&directory).iter().filter_map(|name| {
+                let (copy, seconds) = name.split_once(RETIRED)?;
+                let retired_at = Timestamp(seconds.parse::<i64>().ok()?.checked_mul(1_000_000_000)?);
+                Some(RetiredCopy { volume, copy: copy.parse().ok()?, retired_at, path: directory.join(name) })
+            }));
+        }
+        found
+    }
+
+    /// The copy is renamed first, so that a part of it is never taken for the whole.
+    pub fn remove_retired(&self, retired: &RetiredCopy) -> Result<(), VolumeError> {
+        self.finish_removal(retired.volume)?;
+        if protected_in(&retired.path).is_none() && is_directory(&retired.path) {
+            fs::rename(&retired.path, self.directory(retired.volume).join(REMOVING)).map_err(failed("rename", &retired.path))?;
+            sync(&self.directory(retired.volume))?;
+        }
+        self.finish_removal(retired.volume)
+    }
+
+    /// Removes what an interrupted [`Self::remove_retired`] has left.
+    pub fn finish_removal(&self, id: VolumeId) -> Result<(), VolumeError> {
+        let path = self.directory(id).join(REMOVING);
+        if path.exists() {
+            remove(&path)?;
+            self.remove_if_empty(id);
+        }
+        Ok(())
+    }
+
+    /// Removes all copies of a volume, except those that are registered as other volumes.
+    pub fn purge(&self, id: VolumeId) -> Result<(), VolumeError> {
+        self.check_disk()?;
+        self.identities(id).map_or(Ok(()), |records| remove(&records))?;
+        let directory = self.directory(id);
+        let mut unused = names(&directory).into_iter().map(|name| directory.join(name)).filter(|path| protected_in(path).is_none());
+        if protected_in(&directory).is_none() {
+            remove(&directory)
+        } else if protected_in(&directory) == fs::canonicalize(&directory).ok() {
+            Ok(())
+        } else {
+            unused.try_for_each(|path| remove(&path))
+        }
+    }
+
+    /// Creates the root and the directories above it.
+    pub fn make_root(&self) -> Result<(), VolumeError> {
+        let is_recorded = self.guard.as_ref().map_or(Ok(true), DiskGuard::check)?;
+        self.root.parent().map_or(Ok(()), make)?;
+        make(&self.root)?;
+        self.guard.as_ref().filter(|_| !is_recorded).map_or(Ok(()), DiskGuard::advance)
+    }
+
+    fn remove_if_empty(&self, id: VolumeId) {
+        // Fails while the directory has other copies.
+        let _ = fs::remove_dir(self.directory(id));
+    }
+}
+
+fn is_directory(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_ok_and(|found| found.is_dir())
+}
+
+fn names(directory: &Path) -> Vec<String> {
+    fs::read_dir(directory).into_iter().flatten().flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect()
+}
+
+/// Only the agent may enter it: tasks get their volumes as mounts.
+pub(crate) fn make(path: &Path) -> Result<(), VolumeError> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(failed("create", path))?;
+    path.parent().map_or(Ok(()), sync)
+}
+
+pub(crate) fn sync(directory: &Path) -> Result<(), VolumeError> {
+    File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed("write", directory))
+}
+
+fn remove(path: &Path) -> Result<(), VolumeError> {
+    match remove_tree(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed("remove", path)(error)),
+        _ => Ok(()),
+    }
+}
