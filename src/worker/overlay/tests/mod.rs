@@ -106,13 +106,14 @@ fn a_connection_outlasts_the_agent_the_process_and_the_keys() {
 #[test]
 fn the_process_of_another_program_is_replaced_without_losing_a_datagram() {
     let Some([one, two]) = machines() else { return };
+    let other = two.directory.path().join("program");
+    std::fs::copy(std::env::current_exe().unwrap(), &other).unwrap();
     let (first, second, mut table) = (one.open(Box::new(Vec::new)), two.open(Box::new(Vec::new)), new_table());
     exchange(&mut table, &[(&one, &first), (&two, &second)]);
     [&first, &second].into_iter().for_each(wait_for_direct_path);
     drop(second);
     let [here, there] = [&one, &two].map(|machine| machine.within(|| std::net::UdpSocket::bind((machine.address(), 0)).unwrap()));
-    let (other, before) = (two.directory.path().join("program"), two.spawned.lock().unwrap().len());
-    pannier_kit::must(Command::new("cp").arg(std::env::current_exe().unwrap()).arg(&other));
+    let before = two.spawned.lock().unwrap().len();
     std::thread::scope(|scope| {
         let upgrades = scope.spawn(|| {
             let (directory, variables) = (two.directory.path().join("tunnel"), [(PORT_VARIABLE, "4649"), (REPLACE_VARIABLE, "")]);
