@@ -23,10 +23,10 @@ use tokio_rustls::TlsConnector;
 
 use super::body::{self, Body, MAX_MESSAGE};
 use super::{Message, PROTOCOL, PROTOCOL_HEADER, RpcError, keep_alive};
+#[cfg(any(test, feature = "testing"))]
 use pannier_codec::LEVEL;
 use pannier_model::security::Identity;
 use pannier_tls::{ClockComparison, PeerCertificate, SERVER_NAME, TlsContext, level_of};
-#[cfg(any(test, feature = "testing"))]
 use pannier_util::sync::lock;
 use pannier_util::task::{self, OwnedTask};
 
