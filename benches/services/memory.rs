@@ -31,7 +31,7 @@ pub fn measure() {
     assert_eq!(ids.len(), (SERVICES * INSTANCES) as usize, "all are placed");
     update(&mut state, &ids, |_| Endpoints::default());
     let before = resident();
-    update(&mut state, &ids, |ordinal| Endpoints { cluster_addresses: Vec::new(), network: None, services: vec![instance(ordinal)] });
+    update(&mut state, &ids, |ordinal| Endpoints { services: vec![instance(ordinal)], ..Endpoints::default() });
     let bytes = resident().saturating_sub(before) as f64 * 1024.0;
     report("memory of a server for each of 100,000 instances", bytes / f64::from(SERVICES * INSTANCES), "bytes");
 
@@ -69,6 +69,7 @@ fn instance(ordinal: u32) -> ServiceInstance {
         canary_meta: Default::default(),
         status: ServiceStatus::Passing,
         is_tolerated: false,
+        keeps_traffic: false,
         cluster_address: None,
     }
 }

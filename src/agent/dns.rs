@@ -13,6 +13,7 @@ use tracing::{info, warn};
 
 use super::config::AgentConfig;
 use pannier_dns::{Catalogue, DnsServer, Host, Lookup, NameServers, NodeRecord, Resolver, ServiceAddress, ServiceQuery, Settings};
+use pannier_model::readiness::serving;
 use pannier_node::FollowedData;
 use pannier_rpc::node_data::{CatalogueEntry, Data, NodeEntry, Subject};
 use pannier_util::sync::lock;
@@ -55,7 +56,7 @@ impl Dns {
     pub async fn bind(config: &AgentConfig, followed: &Arc<FollowedData>, service_names: PathBuf) -> Option<Self> {
         let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), config.ports.dns.0?);
         let recursors = Recursors { configured: config.recursors.clone(), own: address };
-        let settings = Settings { service_names: Some(service_names), ..recursors.settings() };
+        let settings = Settings { service_names: Some(service_names), address: Some(address), ..recursors.settings() };
         let server = DnsServer::bind(address, resolver(settings, followed, None)).await;
         match &server {
             Ok(_) => info!(%address, "DNS answers"),
@@ -146,7 +147,8 @@ impl Catalogue for Names {
 impl Names {
     fn addresses(&self, data: &Data, query: &ServiceQuery<'_>) -> Addresses {
         let Data::Instances(entries) = data else { return Arc::new([]) };
-        let found = entries.iter().filter(|entry| is_wanted(entry, query)).filter_map(address_of);
+        let wanted = entries.iter().filter(|entry| is_wanted(entry, query));
+        let found = serving(wanted.filter_map(|entry| Some((entry.readiness(), address_of(entry)?)))).into_iter();
         match self.consul.filter(|_| query.name == "consul") {
             Some(address) => found.take(1).map(|server| ServiceAddress { host: Host::Address(address), node: None, ..server }).collect(),
             None => found.collect(),
@@ -174,10 +176,8 @@ fn first(found: Lookup<Vec<NodeRecord>>, is_wanted: impl Fn(&NodeRecord) -> bool
     }
 }
 
-/// Instances with a warning are returned, as in Consul.
 fn is_wanted(entry: &CatalogueEntry, query: &ServiceQuery<'_>) -> bool {
-    &*entry.status != "critical"
-        && query.tag.is_none_or(|tag| entry.tags.iter().any(|other| other.eq_ignore_ascii_case(tag)))
+    query.tag.is_none_or(|tag| entry.tags.iter().any(|other| other.eq_ignore_ascii_case(tag)))
         && query.datacenter.is_none_or(|datacenter| entry.datacenter.eq_ignore_ascii_case(datacenter))
 }
 

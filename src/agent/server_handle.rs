@@ -11,6 +11,7 @@ use pannier_history::{Collected, Query};
 use pannier_model::auth_method::AuthMethod;
 use pannier_model::boot::RefusedClone;
 use pannier_model::node_usage::NodeUsage;
+use pannier_model::route_failure::IngressObservation;
 use pannier_model::route_tags::EntryPoints;
 use pannier_model::source::SyncOptions;
 use pannier_model::variable::{Items, SealedItems, Variable};
@@ -44,7 +45,8 @@ impl ServerHandle for LocalServer {
         let is_leader = self.server.raft().is_leader();
         let region = &self.server.config().region;
         // openraft keeps reporting the last leader until there is a new one, and a leader without a quorum as leader.
-        let leader = self.server.raft().leader().filter(|_| self.server.raft().staleness() < LEADER_WAIT);
+        let leader =
+            self.server.raft().leader().filter(|_| self.server.raft().staleness() < self.server.raft().multiplier().scale(LEADER_WAIT));
         let own_name: &str = &self.server.config().name;
         let voters = self.server.raft().voters();
         let peers = self.server.raft().members().into_iter().map(|member| Peer {
@@ -127,6 +129,10 @@ impl ServerHandle for LocalServer {
 
     fn ingress_problems(&self) -> Vec<(String, String)> {
         self.server.ingress_problems()
+    }
+
+    fn ingress_observations(&self) -> Vec<IngressObservation> {
+        self.server.ingress_observations()
     }
 
     fn api_hosts(&self) -> &[Text] {

@@ -173,6 +173,7 @@ fn a_node_that_the_servers_do_not_allow_gets_no_routes() {
     agent.wait("the refusal", || agent.log().contains("the ingress gets no routes"));
     assert!(agent.cli_ok(&["ingress", "list"]).contains("ingress.allowed_nodes"));
     assert_eq!(request(http, "GET", HOST, "/").unwrap().0, 404);
+    assert!(agent.cli_ok(&["status"]).contains("ingress.allowed_nodes"));
 }
 
 #[test]

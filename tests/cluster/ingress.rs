@@ -2,11 +2,13 @@
 
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use pannier_kit::api_host::{self, ApiHost};
-use pannier_kit::cluster::Cluster;
+use pannier_kit::cluster::{Cluster, can_filter};
 use pannier_kit::comes_true;
-use pannier_kit::site::{plain, request, serves, site};
+use pannier_kit::site::{Visitor, plain, request, serves, site};
+use pannier_kit::wait::observe;
 
 const HOST: &str = "shop.test";
 
@@ -75,4 +77,27 @@ fn a_node_without_a_server_serves_the_api_and_the_pages_under_their_host() {
     let (root, header) = (cluster.cli("s1", &["ingress", "root"]), cluster.token_header());
     let token = header.trim_start_matches("X-Nomad-Token: ");
     ApiHost { port: 443, root: &root, token, command: &|program| cluster.agent("c1").within(program) }.check("shop");
+}
+
+#[test]
+fn an_instance_that_one_ingress_cannot_reach_is_named() {
+    let Some(mut cluster) = Cluster::new("unreachable", &["s1", "c1", "c2"]).filter(|_| can_filter()) else { return };
+    cluster.bootstrap("s1");
+    cluster.configure("ingress { enabled = true }");
+    cluster.join_clients(&["c1", "c2"]);
+    let dir = tempfile::tempdir().expect("a directory");
+    let (path, on_c2) = (dir.path().join("shop.hcl"), "constraint {\nattribute = \"${node.unique.name}\"\nvalue = \"c2\"\n}");
+    fs::write(&path, site("shop", "one", &plain(HOST), on_c2)).expect("the job is written");
+    cluster.cli("s1", &["job", "run", path.to_str().expect("UTF-8")]);
+    assert!(comes_true(|| cluster.agent("c1").inside(|| serves(80, HOST, "one"))));
+
+    cluster.part("c1", "c2");
+    cluster.wait("the condition", |cluster| {
+        let mut impatient = cluster.agent("c1").inside(|| Visitor::connect(80)).expect("a connection");
+        impatient.send("GET", HOST, "/").expect("a request");
+        observe(Duration::from_secs(1));
+        let status = cluster.cli("s1", &["status"]);
+        status.contains("failed on node c1: the ingress cannot connect to the instance") && status.contains("on node c2)")
+    });
+    assert!(cluster.agent("c2").inside(|| serves(80, HOST, "one")));
 }

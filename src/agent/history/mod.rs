@@ -113,7 +113,9 @@ impl LocalHistory {
             tokio::time::sleep(INTERVAL).await;
             let Some(usage) = *lock(&self.usage) else { continue };
             let filling = |usage: NodeUsage| (usage.disk.percent(), usage.inodes.percent());
-            if reported.is_none_or(|(at, last)| at.elapsed() >= NodeUsage::REPORT_INTERVAL || filling(last) != filling(usage)) {
+            let is_short = |usage: NodeUsage| usage.has_less_memory_than(NodeUsage::MEMORY_NOTICE);
+            let is_news = |last: NodeUsage| filling(last) != filling(usage) || is_short(last) || is_short(usage);
+            if reported.is_none_or(|(at, last)| at.elapsed() >= NodeUsage::REPORT_INTERVAL || is_news(last)) {
                 reported = Some((Instant::now(), usage));
                 // Servers of earlier releases refuse it.
                 if let Err(error) = link.report_usage(self.node.node_id(), usage).await {

@@ -10,6 +10,7 @@ use pannier_model::{AllocId, MebiBytes, Node, TaskState, Text, event_kind};
 use pannier_node::NodeHandle;
 use pannier_node::alloc_runner::AllocView;
 use pannier_node::stats::HostStats;
+use pannier_runtime::cgroup::CgroupPaths;
 use pannier_runtime::cgroup::stats::read_brief;
 use pannier_util::clock::Timestamp;
 
@@ -39,10 +40,14 @@ struct TaskReading {
     name: Text,
     restarts: u32,
     cpu_total: Option<Duration>,
+    started_at: Option<Timestamp>,
+    /// The processes that were killed for memory since then.
+    kills: Option<u64>,
 }
 
 /// The time between two readings.
 struct Interval<'a> {
+    node: &'a NodeHandle,
     before: &'a Reading,
     interfaces: &'a Interfaces,
     seconds: f32,
@@ -56,6 +61,7 @@ impl Sampler {
     pub fn sample(&mut self, handle: &NodeHandle, round: &mut Round) -> Option<NodeUsage> {
         let (node, host, interfaces) = (handle.node(), handle.host_stats().ok()?, Interfaces::read());
         let interval = Interval {
+            node: handle,
             before: &self.last,
             interfaces: &interfaces,
             seconds: host.at.since(self.last.host.at).as_secs_f32().max(0.001),
@@ -124,10 +130,21 @@ impl Interval<'_> {
             let running = sources.tasks.iter().find(|task| task.name == *name);
             let stats = running.and_then(|task| task.handle.cgroup()).map(read_brief);
             let cpu_total = stats.and_then(|stats| stats.cpu_total);
-            reading.tasks.push(TaskReading { name: name.clone(), restarts: state.restarts, cpu_total });
+            let all_kills = running.and_then(|task| task.handle.cgroup()).map(CgroupPaths::oom_kills);
+            reading.tasks.push(TaskReading {
+                name: name.clone(),
+                restarts: state.restarts,
+                cpu_total,
+                started_at: state.started_at,
+                kills: all_kills,
+            });
+            let new_kills = all_kills.zip(known_kills(earlier, state)).map_or(0, |(all, known)| all.saturating_sub(known));
+            if let Some(total) = all_kills.filter(|_| new_kills > 0) {
+                self.node.report_memory_kills(allocation.id, name, state, total);
+            }
 
             let restarts = state.restarts.saturating_sub(earlier.map_or(0, |earlier| earlier.restarts));
-            let kills = memory_kills(state, self.before.host.at);
+            let kills = new_kills + memory_kills(state, self.before.host.at) as u64;
             if running.is_none() && restarts == 0 && kills == 0 {
                 continue;
             }
@@ -202,6 +219,17 @@ fn add_measured(sample: &mut Sample, values: &[(Metric, Option<f32>)]) {
     }
 }
 
+/// How many killed processes of the task's run were reported, also by an earlier agent. `None` if its events no longer say so.
+fn known_kills(earlier: Option<&TaskReading>, state: &TaskState) -> Option<u64> {
+    earlier.filter(|earlier| earlier.started_at == state.started_at).and_then(|earlier| earlier.kills).or_else(|| {
+        state.events.iter().rev().find_map(|event| match &*event.kind {
+            event_kind::STARTED => Some(0),
+            _ => event.details.get(event_kind::KILLS_DETAIL)?.parse().ok(),
+        })
+    })
+}
+
+/// The kills that have ended the task.
 fn memory_kills(state: &TaskState, since: Timestamp) -> usize {
     let new_events = state.events.iter().filter(|event| event.time > since);
     new_events.filter(|event| event.details.get("oom_killed").is_some_and(|value| &**value == "true")).count()

@@ -1,6 +1,7 @@
 //! The ingress of this node: starts the proxy process, gives it the servers' route tables, and reports its metrics.
 
 mod convert;
+mod failures;
 mod follow;
 mod load;
 mod metrics;

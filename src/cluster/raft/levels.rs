@@ -71,7 +71,8 @@ impl Raft {
         if proposal.level() <= self.inner.levels.in_use() {
             return Ok(proposal);
         }
-        proposal.for_level(self.common_level().await).map_err(ProposeError::Unwritable)
+        // A server that does not answer has still understood what is in use.
+        proposal.for_level(self.common_level().await.max(self.inner.levels.in_use())).map_err(ProposeError::Unwritable)
     }
 
     /// Fails unless every server of the group understands `level`. A server that does not answer may not understand it.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use pannier_model::ingress::Ingress;
+use pannier_model::route_failure::RouteFailure;
 use pannier_model::{AllocId, JobKey, NodeId, Text};
 
 /// How often a node repeats its report while it lists an allocation as busy.
@@ -95,6 +96,9 @@ pub struct IngressReport {
     /// The routes that scale, and have had requests. The node repeats its report every second while some are in flight.
     pub loads: Vec<RouteLoad>,
     pub canaries: Vec<CanaryResponses>,
+    /// The node repeats its report every few seconds while it has failures or problems.
+    #[serde(default)]
+    pub failures: Vec<RouteFailure>,
 }
 
 /// What one canary has answered on one route since it was added to the table.

@@ -9,6 +9,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use pannier_model::Text;
+use pannier_model::endpoint::ServiceStatus;
+use pannier_model::readiness::Readiness;
 use pannier_util::clock::Timestamp;
 
 /// The name in [`Subject::Node`] that stands for all nodes. Servers of earlier releases answer it with an empty list, whereas an unknown
@@ -107,6 +109,21 @@ pub struct CatalogueEntry {
     pub node_address: Text,
     pub job: Text,
     pub allocation: Text,
+    /// See [`Readiness::Fallback`].
+    #[serde(default)]
+    pub is_fallback: bool,
+}
+
+impl CatalogueEntry {
+    pub fn readiness(&self) -> Readiness {
+        if self.is_fallback {
+            Readiness::Fallback
+        } else if *self.status == *ServiceStatus::Critical.name() {
+            Readiness::Unready
+        } else {
+            Readiness::Ready
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

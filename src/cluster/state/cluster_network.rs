@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{FoundInstance, State};
 use pannier_model::cluster_network::{ClusterNetwork, NetworkMember, Phase, ServiceAddress, ServiceKey, Settings};
-use pannier_model::endpoint::ServiceStatus;
+use pannier_model::readiness::serving;
 use pannier_model::security::Identity;
 use pannier_model::service::Service;
 use pannier_model::{Allocation, NodeId, TaskGroup};
@@ -64,10 +64,14 @@ impl State {
         found.instance.cluster_address.filter(|address| address.port() > 0 && is_owned(address))
     }
 
-    /// Where connections to the service's address go. `None`: the instance is unhealthy, its node was revoked, or it has no port that
-    /// other networks reach.
-    pub fn service_target(&self, found: FoundInstance<'_>) -> Option<SocketAddrV4> {
-        if found.instance.status > ServiceStatus::Warning || !self.is_node_of_cluster(found.allocation.node_id) {
+    /// Those of these instances that get the connections to one port of the service's address, and where.
+    pub fn service_targets<'a>(&self, instances: impl IntoIterator<Item = FoundInstance<'a>>) -> Vec<(FoundInstance<'a>, SocketAddrV4)> {
+        serving(instances.into_iter().filter_map(|found| Some((self.readiness(found), (found, self.service_target(found)?)))))
+    }
+
+    /// `None`: its node was revoked, or it has no port that other networks reach.
+    fn service_target(&self, found: FoundInstance<'_>) -> Option<SocketAddrV4> {
+        if !self.is_node_of_cluster(found.allocation.node_id) {
             return None;
         }
         self.cluster_address(found).or_else(|| match self.published(found)?.address {

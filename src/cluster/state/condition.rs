@@ -6,9 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::State;
+use super::problem_order::causes_first;
 use pannier_model::allocation::{TaskRunState, TaskState};
-use pannier_model::endpoint::{ServiceInstance, ServiceStatus};
+use pannier_model::endpoint::ServiceStatus;
 pub use pannier_model::job_report::{JobHealth, ProblemKind};
+use pannier_model::readiness::FailingCheck;
 use pannier_model::{
     AllocClientStatus, AllocId, Allocation, DeploymentStatus, EvalStatus, Evaluation, Job, JobType, NodeStatus, TaskEvent, Text,
     event_kind, node_pool,
@@ -110,7 +112,8 @@ impl State {
             .find(|evaluation| evaluation.status == EvalStatus::Pending && evaluation.wait_until.is_none())
             .map(|evaluation| evaluation.create_time);
         let mut specifications = BTreeSet::new();
-        for row in rows.into_iter().filter(|row| !row.is_server_terminal() && !is_replaced(row)) {
+        // An instance that waits for its replacement counts below, as one without a place.
+        for row in rows.into_iter().filter(|row| !row.is_server_terminal() && !is_replaced(row) && !self.is_unreplaced(row)) {
             if !(row.is_client_terminal() && runs_once(row)) {
                 specifications.insert(row.job.modify_index);
             }
@@ -173,6 +176,7 @@ impl State {
             None if condition.running < wanted && condition.complete == 0 => JobHealth::Starting,
             None => JobHealth::Running,
         };
+        causes_first(job, &mut condition.problems);
         condition
     }
 
@@ -199,7 +203,11 @@ impl State {
             AllocClientStatus::Pending | AllocClientStatus::Running => {
                 if let Some((task, state)) = restarting_task(row, now) {
                     let cause = cause(state).unwrap_or_else(|| "it ended".to_owned());
-                    return troubled(ProblemKind::Restarting, task, state.restarts, cause, next_start(state));
+                    let restarts = state.failures_in_a_row().unwrap_or(state.restarts);
+                    return troubled(ProblemKind::Restarting, task, restarts, cause, next_start(state));
+                }
+                if let Some((task, event)) = row.task_states.iter().find_map(|(task, state)| Some((task, halt(state)?))) {
+                    return troubled(ProblemKind::Starting, task, 0, event.message.to_string(), None);
                 }
                 if row.client_status == AllocClientStatus::Pending {
                     let waiting =
@@ -209,18 +217,17 @@ impl State {
                         None => Instance::Starts,
                     };
                 }
-                let failing = row.endpoints.services.iter().find(|service| is_failing(service));
-                if let Some(service) = failing {
-                    return troubled(
-                        ProblemKind::Unhealthy,
-                        &service.task,
-                        0,
-                        format!("a check of the service {:?} fails", &*service.name),
-                        None,
-                    );
+                match row.endpoints.failing_checks().next() {
+                    Some(FailingCheck::Container(task)) => {
+                        return troubled(ProblemKind::Unhealthy, task, 0, format!("the healthcheck of the task {:?} fails", &**task), None);
+                    }
+                    Some(FailingCheck::Service(service)) => {
+                        let cause = format!("a check of the service {:?} fails", &*service.name);
+                        return troubled(ProblemKind::Unhealthy, &service.task, 0, cause, None);
+                    }
+                    None => {}
                 }
-                let is_unchecked =
-                    row.endpoints.services.iter().any(|service| service.status == ServiceStatus::Pending && !service.is_tolerated);
+                let is_unchecked = !row.endpoints.passes_checks();
                 // The verdict of a deployment does not change, but the instance may have recovered since the deployment ended.
                 let is_judged =
                     || is_unchecked || row.deployment.and_then(|id| self.deployment(id)).is_some_and(|row| row.status.is_active());
@@ -305,14 +312,9 @@ pub fn of_instance(row: &Allocation, now: Timestamp) -> &'static str {
         status if status.is_terminal() => status.name(),
         _ if row.is_server_terminal() => "stopping",
         AllocClientStatus::Pending | AllocClientStatus::Running if restarting_task(row, now).is_some() => "restarting",
-        AllocClientStatus::Running if row.endpoints.services.iter().any(is_failing) => "unhealthy",
+        AllocClientStatus::Running if row.endpoints.failing_checks().next().is_some() => "unhealthy",
         status => status.name(),
     }
-}
-
-/// A warning counts if it would keep a deployment from going on.
-pub fn is_failing(service: &ServiceInstance) -> bool {
-    service.status == ServiceStatus::Critical || (service.status == ServiceStatus::Warning && !service.is_tolerated)
 }
 
 /// When a task that waits for its restart is started.
@@ -325,16 +327,24 @@ pub fn next_start(state: &TaskState) -> Option<Timestamp> {
 /// Whether a task of the allocation keeps ending and being restarted.
 pub fn is_restarting(row: &Allocation, state: &TaskState, now: Timestamp) -> bool {
     let is_recent = || state.last_restart.is_some_and(|at| now.since(at) < STABLE_AFTER) && !has_recovered(row, state, now);
-    // One restart after a restart request is expected. Further ones are failures.
-    let was_asked_for = || {
-        let request = state.events.iter().rposition(|event| &*event.kind == event_kind::RESTART_SIGNALED);
+    // One restart after a restart request or a reboot is expected. Further ones are failures.
+    let was_expected = || {
+        let request =
+            state.events.iter().rposition(|event| &*event.kind == event_kind::RESTART_SIGNALED || event.details.contains_key("lost"));
         request.is_some_and(|request| state.events[request..].iter().filter(|event| &*event.kind == event_kind::RESTARTING).count() <= 1)
     };
     state.restarts > 0
         && !state.failed
+        && state.failures_in_a_row() != Some(0)
+        && halt(state).is_none()
         && state.state != TaskRunState::Dead
         && (state.state == TaskRunState::Pending || is_recent())
-        && !was_asked_for()
+        && !was_expected()
+}
+
+/// The event of a task that was stopped because its machine goes down, and starts again after the boot.
+fn halt(state: &TaskState) -> Option<&TaskEvent> {
+    state.events.last().filter(|event| state.state == TaskRunState::Pending && &*event.kind == event_kind::KILLING)
 }
 
 /// The events before the task's last start, and those from that start on.
@@ -349,7 +359,7 @@ fn has_recovered(row: &Allocation, state: &TaskState, now: Timestamp) -> bool {
     let newest = |events: &[TaskEvent], kind: &str| events.iter().rfind(|event| *event.kind == *kind).map(|event| event.time);
     let Some(start) = current.first().filter(|_| newest(current, event_kind::TERMINATED).is_none()) else { return false };
     let services = &row.endpoints.services;
-    if services.iter().any(|service| service.status != ServiceStatus::Passing) {
+    if !row.endpoints.unready_tasks.is_empty() || services.iter().any(|service| service.status != ServiceStatus::Passing) {
         return false;
     }
     if !services.is_empty() && newest(current, event_kind::CHECK).is_some() {

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use imbl::OrdSet;
 
 use super::{FoundInstance, State};
-use pannier_model::endpoint::{ServiceInstance, ServiceStatus};
+use pannier_model::endpoint::ServiceInstance;
 use pannier_model::ingress::{Claim, Ingress, RoutedService};
+use pannier_model::readiness::{Readiness, serving};
 use pannier_model::{Allocation, Job, JobKey, Node, NodeStatus, Text, connect};
 
 const WILDCARD: &str = "*";
@@ -29,7 +30,7 @@ pub struct Clash {
     pub is_of_other_namespace: bool,
 }
 
-/// A healthy instance, with its cluster address, or the port that its node publishes.
+/// An instance, with its cluster address, or the port that its node publishes.
 #[derive(Clone, Copy, Debug)]
 pub struct RoutedInstance<'a> {
     pub allocation: &'a Arc<Allocation>,
@@ -144,7 +145,10 @@ impl State {
             let listed = self.service_instances_of(allocation).find(|listed| std::ptr::eq(listed.instance, instance));
             found.extend(listed.and_then(|listed| self.routed(listed, uses_tunnels)));
         }
-        found
+        // Canaries with a weight of their own may get no requests, so they do not displace the fallbacks of the old version.
+        let is_split = route.ingress.canary.is_some() || self.job(job).and_then(|job| self.canary_weight(job, &route.group.name)).is_some();
+        let (canaries, others): (Vec<_>, Vec<_>) = found.into_iter().partition(|(_, routed)| is_split && routed.allocation.is_canary());
+        [serving(others), serving(canaries)].concat()
     }
 
     /// The weight that an operator has given to the canaries of a group, while it applies.
@@ -156,22 +160,19 @@ impl State {
     /// The instances of a service that the ingress may send requests to.
     pub fn published_instances<'a>(&'a self, name: &'a str, namespace: &'a str) -> impl Iterator<Item = RoutedInstance<'a>> {
         let uses_tunnels = self.ingress_uses_tunnels();
-        self.service_instances(name, Some(namespace)).filter_map(move |found| self.routed(found, uses_tunnels))
+        serving(self.service_instances(name, Some(namespace)).filter_map(|found| self.routed(found, uses_tunnels))).into_iter()
     }
 
-    fn routed<'a>(&self, found: FoundInstance<'a>, uses_tunnels: bool) -> Option<RoutedInstance<'a>> {
+    fn routed<'a>(&self, found: FoundInstance<'a>, uses_tunnels: bool) -> Option<(Readiness, RoutedInstance<'a>)> {
         let published = self.published(found)?;
         let inside = self.cluster_address(found).filter(|_| uses_tunnels || self.has_private_port(found));
-        Some(RoutedInstance { address: inside.map_or(published.address, SocketAddr::V4), ..published })
+        Some((self.readiness(found), RoutedInstance { address: inside.map_or(published.address, SocketAddr::V4), ..published }))
     }
 
     /// The service's own `address` is not used, and neither is a port that the scheduler has not assigned: a job could otherwise expose
     /// anything that an ingress node can reach.
     pub(super) fn published<'a>(&self, found: FoundInstance<'a>) -> Option<RoutedInstance<'a>> {
         let FoundInstance { allocation, instance } = found;
-        if instance.status > ServiceStatus::Warning {
-            return None;
-        }
         let labelled = |label: &Text| allocation.ports.iter().find(|port| port.label == *label);
         let port = labelled(&instance.port_label).or_else(|| labelled(&connect::proxy_label(&instance.name)))?;
         let node = self.node(allocation.node_id)?;

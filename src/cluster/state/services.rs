@@ -1,8 +1,9 @@
 //! The registry of services. It is derived from what nodes report on their allocations, so nothing has to be registered or cleaned up. An
-//! instance is listed as long as it is wanted, it runs, and its node is ready.
+//! instance is listed as long as it is wanted, and ran at the last report.
 //!
 //! Instances on suspect nodes are left out while their service has a passing instance on another node. Without one they stay listed: an
 //! address that may work is better than none.
+//! The same holds for an instance whose node is down, until it is replaced or its node reports on it again.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -12,7 +13,8 @@ use imbl::{OrdMap, OrdSet};
 
 use super::State;
 use pannier_model::endpoint::{ServiceInstance, ServiceStatus};
-use pannier_model::{AllocClientStatus, AllocId, Allocation, NodeId, NodeStatus, Text};
+use pannier_model::readiness::Readiness;
+use pannier_model::{AllocClientStatus, AllocId, Allocation, Node, NodeId, NodeStatus, Text};
 
 /// The instances, by the name of their service.
 #[derive(Clone, Default, PartialEq)]
@@ -119,7 +121,7 @@ impl State {
     pub fn service_instances<'a>(&'a self, name: &'a str, namespace: Option<&'a str>) -> impl Iterator<Item = FoundInstance<'a>> {
         let listed = self.services.named(name, namespace).flat_map(move |entry| {
             let allocations = entry.allocations.iter().filter_map(move |id| self.allocations.get(id));
-            allocations.filter(move |row| !(entry.hides_suspects() && self.is_suspect(row.node_id)))
+            allocations.filter(move |row| !(entry.hides_suspects() && self.is_suspect(row)))
         });
         listed.flat_map(move |allocation| {
             let instances = allocation.endpoints.services.iter().filter(move |instance| instance.name.eq_ignore_ascii_case(name));
@@ -130,10 +132,18 @@ impl State {
     /// The instances of one allocation that [`Self::service_instances`] lists.
     pub fn service_instances_of<'a>(&'a self, allocation: &'a Arc<Allocation>) -> impl Iterator<Item = FoundInstance<'a>> {
         let is_hidden = move |name: &str| {
-            self.is_suspect(allocation.node_id) && self.services.named(name, Some(&allocation.job.key.namespace)).any(Entry::hides_suspects)
+            self.is_suspect(allocation) && self.services.named(name, Some(&allocation.job.key.namespace)).any(Entry::hides_suspects)
         };
         let listed = allocation.endpoints.services.iter().filter(move |instance| self.is_serving(allocation) && !is_hidden(&instance.name));
         listed.map(move |instance| FoundInstance { allocation, instance })
+    }
+
+    /// The results from a node that does not answer may be outdated, so its instances displace no fallback.
+    pub fn readiness(&self, found: FoundInstance<'_>) -> Readiness {
+        match found.instance.readiness(found.allocation.is_canary()) {
+            Readiness::Ready if self.is_suspect(found.allocation) => Readiness::Fallback,
+            readiness => readiness,
+        }
     }
 
     /// Changes whenever the instances of this service change; 0 while there are none.
@@ -149,28 +159,40 @@ impl State {
     /// Whether an allocation's services can be used.
     fn is_serving(&self, row: &Allocation) -> bool {
         !row.is_server_terminal()
-            && row.client_status == AllocClientStatus::Running
-            && self.nodes.get(&row.node_id).is_some_and(|node| matches!(node.status, NodeStatus::Ready | NodeStatus::Initializing))
+            && matches!(row.client_status, AllocClientStatus::Running | AllocClientStatus::Unknown)
+            && self.nodes.contains_key(&row.node_id)
     }
 
-    fn is_suspect(&self, node: NodeId) -> bool {
-        self.nodes.get(&node).is_some_and(|node| node.is_suspect)
+    /// Whether the last report on the allocation may be outdated.
+    fn is_suspect(&self, row: &Allocation) -> bool {
+        let is_silent = |node: &Arc<Node>| node.is_suspect || matches!(node.status, NodeStatus::Down | NodeStatus::Disconnected);
+        row.client_status == AllocClientStatus::Unknown || self.nodes.get(&row.node_id).is_some_and(is_silent)
+    }
+
+    /// Whether the allocation's node fell silent, and the allocation is only kept because nothing has replaced it.
+    pub fn is_unreplaced(&self, row: &Allocation) -> bool {
+        let group = || self.specification(&row.job)?.group(&row.group);
+        row.client_status == AllocClientStatus::Unknown && group().is_some_and(|group| group.disconnect.lasts_until_replaced())
     }
 
     pub(super) fn index_services(&mut self, before: Option<&Allocation>, after: Option<&Allocation>) {
         let serving = |row: &&Allocation| !row.endpoints.services.is_empty() && self.is_serving(row);
         let (before, after) = (before.filter(serving), after.filter(serving));
         let is_same = match (before, after) {
-            (Some(before), Some(after)) => before.is_canary() == after.is_canary() && before.endpoints == after.endpoints,
+            (Some(before), Some(after)) => {
+                (before.is_canary(), before.client_status) == (after.is_canary(), after.client_status)
+                    && before.endpoints == after.endpoints
+            }
             (None, None) => true,
             _ => false,
         };
         if is_same {
             return;
         }
-        let is_suspect = before.or(after).is_some_and(|row| self.is_suspect(row.node_id));
-        before.inspect(|row| self.services.change(row, is_suspect, false));
-        after.inspect(|row| self.services.change(row, is_suspect, true));
+        for (row, comes) in before.map(|row| (row, false)).into_iter().chain(after.map(|row| (row, true))) {
+            let is_suspect = self.is_suspect(row);
+            self.services.change(row, is_suspect, comes);
+        }
     }
 
     /// To be called before the node changes or is removed.
@@ -184,9 +206,9 @@ impl State {
     }
 
     fn change_services_on(&mut self, node: NodeId, comes: bool) {
-        let is_suspect = self.is_suspect(node);
         let rows = self.allocations_on_node(node).filter(|row| !row.endpoints.services.is_empty() && self.is_serving(row));
         for row in rows.cloned().collect::<Vec<_>>() {
+            let is_suspect = self.is_suspect(&row);
             self.services.change(&row, is_suspect, comes);
         }
     }

@@ -66,6 +66,7 @@ impl State {
             canary_meta: Default::default(),
             status: ServiceStatus::Passing,
             is_tolerated: false,
+            keeps_traffic: false,
             cluster_address: Some(std::net::SocketAddrV4::new(address.into(), 5432)),
         };
         let update = AllocationUpdate {
@@ -75,7 +76,7 @@ impl State {
             task_states: Default::default(),
             health: None,
             at: Timestamp(1),
-            endpoints: Endpoints { network: None, services: vec![instance], cluster_addresses: vec![address.into()] },
+            endpoints: Endpoints { services: vec![instance], cluster_addresses: vec![address.into()], ..Endpoints::default() },
             outputs: Default::default(),
         };
         self.must(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at: Timestamp(1) });

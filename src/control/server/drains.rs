@@ -11,10 +11,11 @@ use tracing::info;
 use super::controller::{Controller, OnError, RoundError, changed, until};
 use super::{Server, ServerError, evaluation_of};
 use pannier_model::allocation::DesiredTransition;
-use pannier_model::endpoint::ServiceStatus;
 use pannier_model::node::{DrainStatus, NodeEventKind};
 use pannier_model::policy::{HealthCheck, MigrateStrategy};
-use pannier_model::{AllocClientStatus, AllocId, Allocation, Eligibility, EvalTrigger, JobKey, JobType, Node, NodeId, TaskRunState, Text};
+use pannier_model::{
+    AllocClientStatus, AllocId, Allocation, Eligibility, EvalTrigger, JobKey, JobType, Node, NodeId, NodeStatus, TaskRunState, Text,
+};
 use pannier_state::{Command, State, Table};
 use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
@@ -55,6 +56,7 @@ fn step(state: &State, now: Timestamp) -> Step {
         let only_system_left = remaining.iter().all(|row| is_system(state, row));
         for row in remaining.into_iter().filter(|row| !row.is_server_terminal() && !row.desired_transition.migrate) {
             let may_leave = forced
+                || (node.status == NodeStatus::Down && state.is_unreplaced(row))
                 || match job_type(state, row) {
                     // It could start nowhere else. A move of the volume stops it.
                     Some(JobType::Service) if is_bound(state, row) => false,
@@ -118,8 +120,7 @@ pub(super) fn healthy_from(state: &State, row: &Allocation, migrate: &MigrateStr
     if row.client_status != AllocClientStatus::Running {
         return None;
     }
-    let is_passing = row.endpoints.services.iter().all(|service| service.status == ServiceStatus::Passing || service.is_tolerated);
-    if migrate.health_check == HealthCheck::Checks && !is_passing {
+    if migrate.health_check == HealthCheck::Checks && !row.endpoints.passes_checks() {
         return None;
     }
     if row.health() == Some(true) {
@@ -137,7 +138,7 @@ pub(super) fn healthy_from(state: &State, row: &Allocation, migrate: &MigrateStr
     Some(if started.is_ahead_of(now) { now } else { started + migrate.min_healthy_time })
 }
 
-fn job_type(state: &State, row: &Allocation) -> Option<JobType> {
+pub(super) fn job_type(state: &State, row: &Allocation) -> Option<JobType> {
     let job = state.specification(&row.job)?;
     // A step that runs once may finish, like batch work.
     Some(if job.group(&row.group).is_some_and(|group| group.run_once) { JobType::Batch } else { job.job_type })
@@ -162,6 +163,27 @@ pub(super) struct Drainer {
     /// How long the last step took.
     took: Duration,
     next: Option<Timestamp>,
+    /// When each drain was first seen to begin in the future.
+    postdated: BTreeMap<(NodeId, Timestamp), tokio::time::Instant>,
+}
+
+impl Drainer {
+    /// Enforces the deadlines that were set under a clock that was ahead. They count from the correction, by the monotonic clock.
+    fn force_postdated(&mut self, state: &State, step: &mut Step, now: Timestamp) {
+        let seen = std::mem::take(&mut self.postdated);
+        for (node, drain) in state.nodes().filter_map(|node| Some((node.id, node.drain.as_ref()?))) {
+            let Some(force_at) = drain.force_at.filter(|_| drain.started_at.is_ahead_of(now)) else { continue };
+            let since = seen.get(&(node, drain.started_at)).copied().unwrap_or_else(tokio::time::Instant::now);
+            self.postdated.insert((node, drain.started_at), since);
+            if let Some(left) = force_at.since(drain.started_at).checked_sub(since.elapsed()) {
+                step.next = step.next.into_iter().chain([now + left]).min();
+            } else {
+                let is_here = |id: &AllocId| state.allocation(*id).is_some_and(|row| row.node_id == node);
+                step.leave.retain(|id| !is_here(id));
+                step.leave.extend(self::step(state, force_at).leave.into_iter().filter(is_here));
+            }
+        }
+    }
 }
 
 impl Controller for Drainer {
@@ -170,7 +192,7 @@ impl Controller for Drainer {
 
     fn new(server: &Server) -> Self {
         let (nodes, allocations) = (server.store().watch_table(Table::Nodes), server.store().watch_table(Table::Allocations));
-        Self { nodes, allocations, is_draining: false, took: Duration::ZERO, next: None }
+        Self { nodes, allocations, is_draining: false, took: Duration::ZERO, next: None, postdated: BTreeMap::new() }
     }
 
     async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
@@ -179,7 +201,8 @@ impl Controller for Drainer {
         let state = server.store().load();
         let now = Timestamp::now();
         let began = tokio::time::Instant::now();
-        let step = blocking::in_place(|| step(&state, now));
+        let mut step = blocking::in_place(|| step(&state, now));
+        self.force_postdated(&state, &mut step, now);
         (self.took, self.next) = (began.elapsed(), step.next);
         self.is_draining = state.nodes().any(|node| node.drain.is_some());
         execute(server, &state, &step, now).await.map_err(|error| RoundError::new("a drain cannot continue yet", error))

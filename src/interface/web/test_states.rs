@@ -77,7 +77,7 @@ pub fn add_job(state: &mut State, key: &JobKey, number: u128) {
             task_states: TaskStates::from_iter([(text.clone(), task)]),
             health: None,
             at,
-            endpoints: Endpoints { cluster_addresses: Vec::new(), network: None, services: vec![service(&text)] },
+            endpoints: Endpoints { services: vec![service(&text)], ..Endpoints::default() },
             outputs: Default::default(),
         };
         state.must(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at });
@@ -106,6 +106,7 @@ fn service(name: &Text) -> ServiceInstance {
         canary_meta: Default::default(),
         status: ServiceStatus::Passing,
         is_tolerated: false,
+        keeps_traffic: false,
         cluster_address: None,
     }
 }

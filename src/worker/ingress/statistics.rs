@@ -1,10 +1,15 @@
 //! Requests, errors and latency of each route.
 
+use std::net::SocketAddr;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
+
+use crate::failures::{FailureCause, Failures};
+use pannier_util::sync::lock;
 
 /// The upper bounds of [`RouteStatistics::latency_counts`].
 pub const LATENCY_BOUNDS: [Duration; 12] = {
@@ -31,6 +36,9 @@ pub struct RouteStatistics {
     pub latency_sum: Duration,
     /// Responses by latency: one count for each of [`LATENCY_BOUNDS`] (not cumulative), and one for the slower ones.
     pub latency_counts: Vec<u64>,
+    /// The requests that have got a status, or whose clients have given up.
+    pub decided: u64,
+    pub failures: Vec<Failures>,
 }
 
 /// What the leader needs to know about a route.
@@ -72,6 +80,8 @@ pub(crate) struct Counters {
     pub requests: AtomicU64,
     pub finished: AtomicU64,
     pub retries: AtomicU64,
+    pub abandoned: AtomicU64,
+    failures: Mutex<Vec<Failures>>,
     client_errors: AtomicU64,
     server_errors: AtomicU64,
     latency_micros: AtomicU64,
@@ -89,6 +99,14 @@ impl Counters {
         self.latency_counts[LATENCY_BOUNDS.partition_point(|bound| *bound < latency)].fetch_add(1, Relaxed);
     }
 
+    pub fn record_failure(&self, cause: FailureCause, address: Option<SocketAddr>) {
+        let mut all = lock(&self.failures);
+        match all.iter_mut().find(|failures| failures.cause == cause) {
+            Some(failures) => *failures = Failures { cause, count: failures.count + 1, address },
+            None => all.push(Failures { cause, count: 1, address }),
+        }
+    }
+
     pub fn in_flight(&self) -> u64 {
         let finished = self.finished.load(Relaxed);
         self.requests.load(Relaxed).saturating_sub(finished)
@@ -102,6 +120,8 @@ impl Counters {
             server_errors: self.server_errors.load(Relaxed),
             retries: self.retries.load(Relaxed),
             in_flight: self.in_flight(),
+            decided: self.latency_counts.iter().chain([&self.abandoned]).map(|count| count.load(Relaxed)).sum(),
+            failures: lock(&self.failures).clone(),
             latency_sum: Duration::from_micros(self.latency_micros.load(Relaxed)),
             latency_counts: self.latency_counts.iter().map(|count| count.load(Relaxed)).collect(),
         }

@@ -1,7 +1,7 @@
 //! Replaces the sidecars of `connect` blocks by plain TCP proxies between a group's loopback interface and other services. Connections
 //! between nodes are not encrypted. In the cluster network, rules in the namespace take most connections before these proxies see them.
 //!
-//! An upstream's port on loopback leads to an instance that passes its checks; each connection gets a random one. The port by which others
+//! An upstream's port on loopback leads to one of the instances that get traffic; each connection gets a random one. The port by which others
 //! reach the group's own service leads to the address where that service listens, which may be loopback only.
 
 use std::collections::BTreeSet;
@@ -22,6 +22,7 @@ use tokio::time::timeout;
 use super::alloc_network::AttachedNetwork;
 use super::followed_data::{FollowedData, Follower};
 use pannier_model::connect::Upstream;
+use pannier_model::readiness::serving;
 use pannier_model::{Allocation, TaskGroup};
 use pannier_rpc::node_data::{Data, Subject};
 use pannier_util::accept;
@@ -119,12 +120,12 @@ async fn serve(listener: TcpListener, upstream: Upstream, origin: Option<PathBuf
     }
 }
 
-/// Connects to an instance that passes its checks.
+/// Connects to one of the instances that get traffic.
 async fn connect(data: &FollowedData, subject: &Subject, datacenter: &str, origin: Option<&Path>) -> Option<TcpStream> {
     let found = data.fetch(subject, TIMEOUT).await?;
     let Data::Instances(entries) = &*found else { return None };
-    let usable = entries.iter().filter(|entry| &*entry.status == "passing" && (datacenter.is_empty() || *entry.datacenter == *datacenter));
-    let mut addresses: Vec<(&str, u16)> = usable.map(|entry| (&*entry.address, entry.port)).collect();
+    let usable = entries.iter().filter(|entry| datacenter.is_empty() || *entry.datacenter == *datacenter);
+    let mut addresses: Vec<(&str, u16)> = serving(usable.map(|entry| (entry.readiness(), (&*entry.address, entry.port))));
     for _ in 0..MAX_ATTEMPTS.min(addresses.len()) {
         let address = addresses.swap_remove((random_u128() % addresses.len() as u128) as usize);
         if let Ok(Some(stream)) = timeout(TIMEOUT, connect_from(origin, address)).await {

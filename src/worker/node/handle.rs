@@ -15,8 +15,10 @@ use super::error::NodeError;
 use super::files::AllocFiles;
 use super::log_reader::{LogReader, LogRequest};
 use super::node_meta::{self, Changes};
+use super::reboot;
 use super::remote_disk;
 use super::runners::Runners;
+use super::secrets_dir;
 use super::shared::Shared;
 use super::stats::{self, HostStats};
 use super::task_api::TaskApi;
@@ -31,8 +33,6 @@ use pannier_util::sync::lock;
 use pannier_util::task::OwnedTask;
 use pannier_util::{blocking, signal};
 
-/// At shutdown tasks get three times the longest kill timeout (leader, others, sidecars) and this much for everything around it.
-const KILL_MARGIN: Duration = Duration::from_secs(10);
 /// At shutdown the servers get this long to confirm the last reports.
 const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -69,7 +69,7 @@ impl NodeHandle {
         }
     }
 
-    /// Resolves when the leader has found that another machine runs as this node. The caller has to halt the node.
+    /// Resolves when the leader has found that another machine runs as this node. The caller has to call [`Self::abandon`].
     pub async fn found_cloned(&self) {
         self.shared.found_cloned.notified().await;
     }
@@ -173,6 +173,12 @@ impl NodeHandle {
         response.await.unwrap_or(Err(NodeError::UnknownAllocation(alloc)))
     }
 
+    /// Adds an event to a task that goes on although `total` of its processes were killed for memory. `state` identifies its run.
+    pub fn report_memory_kills(&self, alloc: AllocId, task: &Text, state: &TaskState, total: u64) {
+        // The allocation may have been removed.
+        let _ = self.send(alloc, AllocMessage::MemoryKills { task: task.clone(), started_at: state.started_at, total });
+    }
+
     /// Runs a command inside a running task, which needs no name when it is the only one.
     pub async fn exec(&self, alloc: AllocId, task: Option<String>, request: ExecRequest) -> Result<ExecSession, NodeError> {
         let (reply, response) = oneshot::channel();
@@ -261,36 +267,46 @@ impl NodeHandle {
     /// while), otherwise at once, leaving the tasks to be adopted by the next start. The journal is closed when this returns.
     pub async fn shutdown(&self, kill_tasks: bool) {
         self.stop_following().await;
-        let runners: Vec<AllocRunnerHandle> = self.runners.all().into_iter().map(|(_, handle)| handle).collect();
         if kill_tasks {
-            for runner in &runners {
-                runner.send(AllocMessage::Stop("the node is shutting down".to_owned()));
-            }
-            let all_over = join_all(runners.iter().cloned().map(|mut runner| async move { runner.over().await }));
-            if tokio::time::timeout(self.shared.config.max_kill_timeout * 3 + KILL_MARGIN, all_over).await.is_err() {
-                tracing::warn!("some tasks did not end in time and are left behind");
-            }
-            if tokio::time::timeout(FINAL_REPORT_TIMEOUT, self.shared.reports.flushed()).await.is_err() {
-                tracing::warn!("the servers did not confirm the last reports in time");
-            }
+            self.stop_all(|| AllocMessage::Stop("the node is shutting down".to_owned())).await;
         }
-        for runner in &runners {
-            runner.send(AllocMessage::Detach);
-        }
-        join_all(runners.iter().map(AllocRunnerHandle::ended)).await;
-        self.end().await;
+        self.detach().await;
         if kill_tasks {
             self.remove_all().await;
         }
     }
 
-    /// For a machine that goes down: ends the node and stops its tasks in order, as if the power had failed otherwise. So they run again
-    /// when the machine does, unless the servers have replaced them by then.
+    /// For a machine that goes down: drains and stops its tasks in order, and ends the node. They run again when the machine does, unless
+    /// the servers have replaced them by then.
     pub async fn halt(&self) {
+        self.stop_following().await;
+        self.stop_all(|| AllocMessage::Halt).await;
+        self.detach().await;
+        self.sweep().await;
+    }
+
+    /// For a clone: ends the node and its tasks, and tells the servers nothing. The allocations go on running on the other machine.
+    pub async fn abandon(&self) {
         self.shared.journal.freeze();
         self.shared.reports.freeze();
         self.shared.followed.cache().freeze();
         self.shutdown(true).await;
+    }
+
+    async fn stop_all(&self, message: impl Fn() -> AllocMessage) {
+        reboot::stop::in_order(&self.runners, self.shared.config.max_kill_timeout, message).await;
+        if tokio::time::timeout(FINAL_REPORT_TIMEOUT, self.shared.reports.flushed()).await.is_err() {
+            tracing::warn!("the servers did not confirm the last reports in time");
+        }
+    }
+
+    async fn detach(&self) {
+        let runners: Vec<AllocRunnerHandle> = self.runners.all().into_iter().map(|(_, handle)| handle).collect();
+        for runner in &runners {
+            runner.send(AllocMessage::Detach);
+        }
+        join_all(runners.iter().map(AllocRunnerHandle::ended)).await;
+        self.end().await;
     }
 
     /// Ends the node and kills its tasks, for when [`Self::shutdown`] takes too long.
@@ -302,6 +318,14 @@ impl NodeHandle {
 
     /// Kills what still runs, and removes every trace of it.
     async fn remove_all(&self) {
+        self.sweep().await;
+        // The runners may have ended before their cleanup, and a mount keeps the data directory from being removed.
+        self.shared.networks.remove_all().await;
+        secrets_dir::unmount_all(&self.shared.config.alloc_root());
+    }
+
+    /// Kills what still runs.
+    async fn sweep(&self) {
         self.shared.runtime.sweep(&self.shared.config.run_root(), &BTreeSet::new()).await;
     }
 

@@ -47,6 +47,7 @@ impl ServiceAddresses<'_> {
             canary_meta: map(&service.canary_meta),
             status: ServiceStatus::Passing,
             is_tolerated: false,
+            keeps_traffic: false,
             cluster_address,
         }
     }

@@ -7,6 +7,7 @@ use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsFd, AsRawFd as _};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
@@ -24,6 +25,10 @@ pub struct ExecRequest {
     pub env: BTreeMap<String, String>,
     /// `Some`: the command gets a terminal of this size.
     pub terminal: Option<WindowSize>,
+    /// For this long after its start, the command outlives its session and the agent. A command that is killed leaves its children to the
+    /// first process of the container, and Postgres takes the end of such a child for a crash.
+    #[serde(default)]
+    pub may_finish_within: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,7 +67,7 @@ pub enum ExecError {
     Failed(String),
 }
 
-/// A running command. Dropping it ends the command.
+/// A running command. Dropping it ends the command, but see [`ExecRequest::may_finish_within`].
 pub struct ExecSession {
     pub stdin: Stream,
     pub stdout: Stream,

@@ -55,19 +55,34 @@ kinds! {
     VolumeUnavailable "volume-unavailable" 0,
     VolumeConflict "volume-conflict" 0,
     NodeCloned "node-cloned" 0,
+    RouteFailing "route-failing" 5,
+    MemoryLow "memory-low" 2,
+    ProcessKilled "process-killed" 3,
 }
 
 impl ConditionKind {
+    /// An alert is stored with its kind, and servers below this format level cannot read it.
+    pub fn level(self) -> u32 {
+        match self {
+            kind if kind < Self::VolumeConflict => 1,
+            Self::VolumeConflict | Self::NodeCloned => 9,
+            _ => 10,
+        }
+    }
+
     /// The other kinds are warnings: nothing has stopped working yet.
     pub fn is_critical(self) -> bool {
         let is_about_image = matches!(self, Self::ImageAvailable | Self::ImageCheckFailing);
         !is_about_image
-            && !matches!(self, Self::QuorumAtRisk | Self::DiskFilling | Self::RolledBack | Self::RunMissed | Self::CertificateExpiring)
+            && !matches!(
+                self,
+                Self::QuorumAtRisk | Self::DiskFilling | Self::MemoryLow | Self::RolledBack | Self::RunMissed | Self::CertificateExpiring
+            )
     }
 
     /// Whether something has happened that does not pass by itself. Its alert has no waiting time.
     pub fn is_immediate(self) -> bool {
-        matches!(self, Self::OutOfMemory | Self::RunFailed | Self::RolledBack | Self::BackupFailed | Self::NodeCloned)
+        matches!(self, Self::OutOfMemory | Self::ProcessKilled | Self::RunFailed | Self::RolledBack | Self::BackupFailed | Self::NodeCloned)
     }
 }
 

@@ -2,3 +2,4 @@
 
 pub mod alert;
 pub mod condition;
+pub mod route_failure;

@@ -361,6 +361,17 @@ pub struct TaskState {
 }
 
 impl TaskState {
+    /// The events from the task's last start on; all of them if that start is no longer kept.
+    pub fn events_of_run(&self) -> &[TaskEvent] {
+        &self.events[self.events.iter().rposition(|event| *event.kind == *crate::event_kind::STARTED).unwrap_or(0)..]
+    }
+
+    /// How many failures in a row led to the last restart. `None` if no event says so, as on nodes before 0.10.
+    pub fn failures_in_a_row(&self) -> Option<u32> {
+        let restart = self.events.iter().rfind(|event| *event.kind == *crate::event_kind::RESTARTING)?;
+        restart.details.get(crate::event_kind::FAILURES_DETAIL)?.parse().ok()
+    }
+
     /// Appends an event, keeping the newest ten.
     pub fn push(&mut self, event: TaskEvent) {
         const MAX_EVENTS: usize = 10;

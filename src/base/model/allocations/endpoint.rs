@@ -18,11 +18,23 @@ pub struct Endpoints {
     /// The addresses of its networks in the cluster network.
     #[serde(default)]
     pub cluster_addresses: Vec<Ipv4Addr>,
+    /// The running tasks whose `healthcheck` does not pass, with its status. It also counts in the status of their services.
+    #[serde(default)]
+    pub unready_tasks: Vec<(Text, ServiceStatus)>,
+    /// The names of the tasks whose image has a tag, each with the digest that it runs.
+    #[serde(default)]
+    pub digests: Vec<(Text, Text)>,
 }
 
 impl StaticDefault for Endpoints {
     fn static_default() -> &'static Self {
-        const BLANK: &Endpoints = &Endpoints { network: None, services: Vec::new(), cluster_addresses: Vec::new() };
+        const BLANK: &Endpoints = &Endpoints {
+            network: None,
+            services: Vec::new(),
+            cluster_addresses: Vec::new(),
+            unready_tasks: Vec::new(),
+            digests: Vec::new(),
+        };
         BLANK
     }
 }
@@ -57,6 +69,9 @@ pub struct ServiceInstance {
     /// Where it listens in the cluster network. `None`: its task has no cluster address.
     #[serde(default)]
     pub cluster_address: Option<SocketAddrV4>,
+    /// Whether it gets traffic despite failing checks while no instance is ready: each `check` has passed since its start.
+    #[serde(default)]
+    pub keeps_traffic: bool,
 }
 
 impl ServiceInstance {

@@ -11,6 +11,7 @@ pub const KILLING: &str = "Killing";
 pub const LEADER_TASK_DEAD: &str = "Leader Task Dead";
 pub const MAIN_TASKS_DEAD: &str = "Main Tasks Dead";
 pub const NOT_RESTARTING: &str = "Not Restarting";
+pub const PROCESS_KILLED: &str = "Process Killed";
 pub const RECEIVED: &str = "Received";
 pub const RESTARTING: &str = "Restarting";
 pub const RESTART_SIGNALED: &str = "Restart Signaled";
@@ -21,6 +22,12 @@ pub const STARTED: &str = "Started";
 pub const TASK_SETUP: &str = "Task Setup";
 pub const TEMPLATE: &str = "Template";
 pub const TERMINATED: &str = "Terminated";
+
+/// A detail of [`RESTARTING`]: how often the task has failed in a row. It is 0 after a reboot or a requested restart.
+pub const FAILURES_DETAIL: &str = "failures";
+
+/// A detail of [`PROCESS_KILLED`]: how many processes were killed since the task's start.
+pub const KILLS_DETAIL: &str = "memory_kills";
 
 /// Whether events of this kind report an action of the agent, rather than a problem.
 pub fn is_routine(kind: &str) -> bool {

@@ -3,5 +3,6 @@
 pub mod allocation;
 pub mod endpoint;
 pub mod event_kind;
+pub mod readiness;
 pub mod stop_reason;
 pub mod task_event;

@@ -24,8 +24,16 @@ pub struct Utilization {
 }
 
 impl NodeUsage {
+    /// With less available memory, in per cent, a node has a condition, and reports each of its samples.
+    pub const MEMORY_NOTICE: u64 = 15;
+
     /// A node reports at least about this often.
     pub const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+
+    /// Whether less than this share of the memory is available. On a large machine it is the share of 10 GiB, which is still enough.
+    pub fn has_less_memory_than(&self, percent: u64) -> bool {
+        self.memory.total.saturating_sub(self.memory.used) < self.memory.total.min(10 << 30) * percent / 100
+    }
 }
 
 impl Utilization {

@@ -49,6 +49,7 @@ fn report_with(state: &mut State, id: AllocId, client_status: AllocClientStatus,
         canary_meta: Default::default(),
         status,
         is_tolerated: false,
+        keeps_traffic: false,
         cluster_address: None,
     });
     let update = AllocationUpdate {
@@ -58,7 +59,7 @@ fn report_with(state: &mut State, id: AllocId, client_status: AllocClientStatus,
         task_states: [("server".into(), task)].into_iter().collect(),
         health: None::<HealthReport>,
         at: Timestamp(2),
-        endpoints: Endpoints { cluster_addresses: Vec::new(), network: None, services: service.into_iter().collect() },
+        endpoints: Endpoints { services: service.into_iter().collect(), ..Endpoints::default() },
         outputs: Default::default(),
     };
     state.must(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at: Timestamp(2) });

@@ -21,6 +21,7 @@ fn instance(name: &str, port: u16) -> ServiceInstance {
         canary_meta: Default::default(),
         status: ServiceStatus::Passing,
         is_tolerated: false,
+        keeps_traffic: false,
         cluster_address: None,
     }
 }
@@ -39,7 +40,7 @@ fn cluster() -> (State, Vec<AllocId>) {
 }
 
 fn report(state: &mut State, id: AllocId, client_status: AllocClientStatus, services: Vec<ServiceInstance>) {
-    let endpoints = Endpoints { cluster_addresses: Vec::new(), network: None, services };
+    let endpoints = Endpoints { services, ..Endpoints::default() };
     let update = AllocationUpdate {
         id,
         client_status,
@@ -77,8 +78,14 @@ fn an_instance_is_found_as_long_as_it_can_be_used() {
     assert_eq!(state.service_version("api", None), version);
 
     set_status(&mut state, NodeStatus::Down);
-    assert_eq!((ports(&state, "api"), ports(&state, "admin")), (vec![4], vec![]), "its node is lost");
+    assert_eq!((ports(&state, "api"), ports(&state, "admin")), (vec![4], vec![3]), "only the instance without an alternative stays");
+    let instances = || vec![instance("api", 1), instance("api", 2), instance("admin", 3)];
+    report(&mut state, ids[0], AllocClientStatus::Unknown, instances());
+    assert_eq!((ports(&state, "api"), ports(&state, "admin")), (vec![4], vec![3]));
+    assert!(snapshot::decode(&snapshot::encode(&state).unwrap()).unwrap() == state);
     set_status(&mut state, NodeStatus::Ready);
+    assert_eq!(ports(&state, "api"), [4], "the node may have rebooted");
+    report(&mut state, ids[0], AllocClientStatus::Running, instances());
     assert_eq!((ports(&state, "api"), state.service_version("api", None)), (vec![1, 2, 4], version));
 
     let restored = snapshot::decode(&snapshot::encode(&state).unwrap()).unwrap();

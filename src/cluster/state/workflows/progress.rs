@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::State;
-use pannier_model::endpoint::ServiceStatus;
 use pannier_model::workflow::{Absence, Dependency, Gate, Outcome, Progress};
 use pannier_model::{AllocClientStatus, Allocation, DeploymentStatus, Job, JobType, TaskGroup};
 
@@ -104,5 +103,5 @@ fn is_healthy(row: &Allocation) -> bool {
     row.client_status == AllocClientStatus::Running
         && !row.is_server_terminal()
         && (row.deployment.is_none() || row.health() == Some(true))
-        && row.endpoints.services.iter().all(|service| service.status == ServiceStatus::Passing || service.is_tolerated)
+        && row.endpoints.passes_checks()
 }

@@ -12,6 +12,7 @@ use pannier_model::{DeploymentStatus, Job, JobKey, JobStatus, event_kind};
 use pannier_state::State;
 use pannier_state::condition::{Example, JobHealth, JobProblem, ProblemKind};
 use pannier_state::explanation::job_command;
+use pannier_state::problem_order::needed_groups;
 use pannier_util::clock::Timestamp;
 
 /// How long a rollback or a late run is listed. Neither leaves anything to repair.
@@ -31,7 +32,7 @@ fn name_of(key: &JobKey) -> String {
     if &*key.namespace == "default" { key.id.to_string() } else { format!("{} in {}", key.id, key.namespace) }
 }
 
-fn about_job(kind: ConditionKind, key: &JobKey, predicate: &str, cause: &str, commands: &[String]) -> Condition {
+pub(super) fn about_job(kind: ConditionKind, key: &JobKey, predicate: &str, cause: &str, commands: &[String]) -> Condition {
     condition(kind, Subject::Job(key.clone()), &key.id, &format!("Job {} {predicate}", name_of(key)), cause, commands)
 }
 
@@ -64,7 +65,8 @@ fn add_problems(found: &mut Conditions, state: &State, job: &Job, is_displaced: 
     let problems = state.condition(job, now).problems;
     let has = |kinds: &[ProblemKind]| problems.iter().any(|problem| kinds.contains(&problem.kind));
     let crashes = has(&[ProblemKind::Failed, ProblemKind::Restarting]);
-    for (problem, explanation) in problems.iter().zip(state.explain(job, &problems, now)) {
+    let explanations = state.explain(job, &problems, now);
+    for (problem, explanation) in problems.iter().zip(&explanations) {
         let example = problem.example.as_ref();
         let (kind, predicate, importance) = match problem.kind {
             ProblemKind::Failed | ProblemKind::Restarting if example.is_some_and(|example| ran_out_of_memory(state, example)) => {
@@ -92,19 +94,25 @@ fn add_problems(found: &mut Conditions, state: &State, job: &Job, is_displaced: 
             // The condition of the node lists the job.
             ProblemKind::Disconnected | ProblemKind::Starting => continue,
         };
-        let mut commands = explanation.commands;
+        let (mut text, mut commands) = (cause(problem, &explanation.message), explanation.commands.clone());
+        // A job has one condition of each kind, which must not hide the group that this one needs.
+        let needed = if job.job_type.is_batch() { BTreeSet::new() } else { needed_groups(job, &problem.group) };
+        if let Some((root, of_root)) = problems.iter().zip(&explanations).find(|(other, _)| needed.contains(&other.group)) {
+            text = format!("{}; it is needed by {text}", cause(root, &of_root.message));
+            commands = [of_root.commands.clone(), commands].concat();
+        }
         if commands.is_empty() {
             commands.push(job_command("status", &job.key));
         }
         found.add(Condition {
             instance: example.map(|example| (example.allocation, example.task.clone())),
             importance,
-            ..about_job(kind, &subject_of(job), predicate, &cause(problem, &explanation.message), &commands)
+            ..about_job(kind, &subject_of(job), predicate, &text, &commands)
         });
     }
 }
 
-fn cause(problem: &JobProblem, message: &str) -> String {
+pub(super) fn cause(problem: &JobProblem, message: &str) -> String {
     let group = if problem.group.is_empty() { String::new() } else { format!("{}: ", problem.group) };
     let count = if problem.count > 1 { format!("{} instances ", problem.count) } else { String::new() };
     format!("{group}{count}{message}")

@@ -39,11 +39,11 @@ pub(super) fn add_nodes(found: &mut Conditions, state: &State, observations: &Ob
     displaced
 }
 
-fn is_silent(node: &Node) -> bool {
+pub(super) fn is_silent(node: &Node) -> bool {
     node.is_suspect || matches!(node.status, NodeStatus::Down | NodeStatus::Disconnected)
 }
 
-fn about_node(kind: ConditionKind, node: &Node, title: &str, cause: &str) -> Condition {
+pub(super) fn about_node(kind: ConditionKind, node: &Node, title: &str, cause: &str) -> Condition {
     condition(kind, Subject::Node(node.id), &node.name, title, cause, &[format!("pannier node status {}", node.id.short())])
 }
 

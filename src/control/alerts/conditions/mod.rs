@@ -5,6 +5,8 @@
 mod data;
 mod jobs;
 mod machines;
+mod memory;
+mod routes;
 mod volume_copies;
 mod volumes;
 
@@ -13,9 +15,11 @@ use std::collections::BTreeMap;
 use pannier_model::boot::RefusedClone;
 use pannier_model::condition::{Condition, ConditionKey, ConditionKind, Importance, Subject};
 use pannier_model::node_usage::NodeUsage;
+use pannier_model::route_failure::IngressObservation;
 use pannier_model::source::Source;
-use pannier_model::{NodeId, Text};
+use pannier_model::{JobKey, NodeId, Text};
 use pannier_state::State;
+use pannier_state::problem_order::CauseOrder;
 use pannier_util::clock::Timestamp;
 
 pub(crate) use self::volumes::restore_note;
@@ -29,6 +33,7 @@ pub struct Observations {
     pub servers: Vec<ServerObservation>,
     pub usage: BTreeMap<NodeId, NodeUsage>,
     pub clones: Vec<RefusedClone>,
+    pub ingresses: Vec<IngressObservation>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +45,11 @@ pub struct ServerObservation {
 
 /// All conditions at one time, with one for each key.
 #[derive(Default)]
-pub struct Conditions(BTreeMap<ConditionKey, Condition>);
+pub struct Conditions {
+    all: BTreeMap<ConditionKey, Condition>,
+    /// Of the jobs whose instances fail.
+    order: BTreeMap<JobKey, CauseOrder>,
+}
 
 impl Conditions {
     pub fn list(state: &State, observations: &Observations, now: Timestamp) -> Self {
@@ -50,6 +59,9 @@ impl Conditions {
         machines::add_servers(&mut found, state, observations);
         volume_copies::add(&mut found, state);
         jobs::add(&mut found, state, &displaced, now);
+        memory::add(&mut found, state, observations, now);
+        found.order = state.order_of_causes(&found.all.values().filter_map(failing_job).cloned().collect());
+        routes::add(&mut found, state, observations, now);
         jobs::add_missed_runs(&mut found, state, now);
         jobs::add_images(&mut found, state, now);
         data::add_backups(&mut found, state);
@@ -60,25 +72,47 @@ impl Conditions {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.all.is_empty()
     }
 
     pub fn get(&self, key: &ConditionKey) -> Option<&Condition> {
-        self.0.get(key)
+        self.all.get(key)
     }
 
     /// Causes come before their effects.
     pub fn iter(&self) -> impl Iterator<Item = &Condition> {
-        let last = ConditionKind::ALL.iter().map(|kind| kind.rank()).max().unwrap_or_default();
-        (0..=last).flat_map(move |rank| self.0.values().filter(move |condition| condition.kind.rank() == rank))
+        let mut all: Vec<&Condition> = self.all.values().collect();
+        all.sort_by_cached_key(|condition| match failing_job(condition) {
+            Some(key) => (ConditionKind::RestartLoop.rank(), self.order.get(key).copied(), condition.kind.rank()),
+            None => (condition.kind.rank(), None, 0),
+        });
+        all.into_iter()
+    }
+
+    /// The format level that servers need to store all of them.
+    pub fn level(&self) -> Option<u32> {
+        self.all.values().map(|condition| condition.kind.level()).max()
+    }
+
+    pub fn keep_below(&mut self, level: u32) {
+        self.all.retain(|_, condition| condition.kind.level() < level);
     }
 
     /// Of two with the same key, the first stays, unless the second is more important.
     fn add(&mut self, condition: Condition) {
         let key = condition.key();
-        if self.0.get(&key).is_none_or(|known| known.importance < condition.importance) {
-            self.0.insert(key, condition);
+        if self.all.get(&key).is_none_or(|known| known.importance < condition.importance) {
+            self.all.insert(key, condition);
         }
+    }
+}
+
+/// The job, if the condition says that its instances do not work.
+fn failing_job(condition: &Condition) -> Option<&JobKey> {
+    use ConditionKind::*;
+    match (&condition.subject, condition.kind) {
+        (Subject::Job(key), OutOfMemory | RestartLoop | JobFailed | RunFailed | ProcessKilled | NoCapacity | ChecksFailing) => Some(key),
+        _ => None,
     }
 }
 
@@ -87,10 +121,14 @@ pub fn end_note(state: &State, observations: &Observations, condition: &Conditio
     let server = |name: &Text| observations.servers.iter().find(|server| server.name == *name);
     match &condition.subject {
         Subject::Cluster if condition.kind == ConditionKind::QuorumAtRisk && observations.servers.is_empty() => None,
-        // A dead server is removed after a minute. It counts as down until it is back.
+        // A dead server may be removed after a minute. It counts as down until it is back.
         Subject::Server(name) => server(name).map(|_| ""),
         Subject::Node(id) if state.node(*id).is_none() => Some("the node was removed"),
-        Subject::Node(id) if condition.kind == ConditionKind::DiskFilling && !observations.usage.contains_key(id) => None,
+        Subject::Node(id)
+            if matches!(condition.kind, ConditionKind::DiskFilling | ConditionKind::MemoryLow) && !observations.usage.contains_key(id) =>
+        {
+            None
+        }
         Subject::Job(key) => jobs::end_note(state, key, condition, now),
         Subject::Volume { id, .. } if state.volume(*id).is_none_or(|volume| volume.is_deleted()) => Some("the volume was deleted"),
         Subject::Source { name, .. } => Some(match state.named::<Source>(name) {

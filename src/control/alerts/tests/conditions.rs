@@ -10,6 +10,7 @@ use pannier_model::endpoint::{Endpoints, ServiceStatus};
 use pannier_model::job::Periodic;
 use pannier_model::node_usage::{NodeUsage, Utilization};
 use pannier_model::volume_backup::{BackupFailure, BackupSubject, Backups};
+use pannier_model::workflow::Dependency;
 use pannier_model::{Deployment, DeploymentId, DeploymentStatus, EvalId, EvalStatus, EvalTrigger, Evaluation, Plan};
 use pannier_state::command::Child;
 use pannier_state::objects::Write;
@@ -210,4 +211,30 @@ fn backups_certificates_and_channels_report_their_failures() {
         writes: vec![Write::put(backups).into(), Write::put(certificate).into(), Write::put(channel).into()],
     });
     assert_eq!(found(&state, 2), ["backup-failed", "certificate-expiring", "channel-failing"]);
+}
+
+#[test]
+fn a_node_is_short_of_memory_by_its_share_unless_much_is_left() {
+    let with = |available: u64, total: u64| {
+        let usage = NodeUsage { memory: Utilization { used: (total - available) << 20, total: total << 20 }, ..NodeUsage::default() };
+        kinds(&cluster(&[]), &Observations { usage: [(NodeId(1), usage)].into(), ..Default::default() }, 1).join(" ")
+    };
+    assert_eq!(
+        [with(40, 512), with(70, 512), with(100, 512), with(4_000, 256_000), with(0, 0)],
+        ["memory-low", "(memory-low)", "", "", ""]
+    );
+}
+
+#[test]
+fn a_crashing_database_comes_before_the_job_that_needs_it() {
+    let mut state = cluster(&["db"]);
+    let mut app = fixtures::job("app", JobType::Service, 1);
+    let dependency = Dependency { group: app.groups[0].name.clone(), job: Some("db".into()), condition: None, timeout: None };
+    app.groups[0].depends_on.push(dependency);
+    let app = state.register(app, at(0));
+    place(&mut state, &app);
+    crash(&mut state, "app", 5);
+    crash(&mut state, "db", 2);
+    let conditions = Conditions::list(&state, &Observations::default(), at(1));
+    assert_eq!(conditions.iter().map(|condition| &*condition.name).collect::<Vec<_>>(), ["db", "app"]);
 }

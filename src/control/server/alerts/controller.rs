@@ -16,7 +16,6 @@ use pannier_alerts::conditions::{Conditions, Observations, ServerObservation};
 use pannier_alerts::{Failure, Message, Watcher, outbox};
 use pannier_model::Text;
 use pannier_model::alert::{AlertChannel, AlertTarget};
-use pannier_model::boot::RefusedClone;
 use pannier_raft::Consistency;
 use pannier_state::{State, Table};
 use pannier_util::backoff::Backoff;
@@ -26,9 +25,6 @@ use pannier_util::go_duration;
 use pannier_util::task::OwnedTask;
 
 const TICK: Duration = Duration::from_millis(500);
-
-/// An alert is stored with its kind, and servers below this format level cannot read that of a clone.
-const CLONE_ALERTS_SINCE: u32 = 9;
 
 /// While nothing is wrong and nothing changes, only time can cause a condition. It is checked this often.
 const CALM_INTERVAL: Duration = Duration::from_secs(30);
@@ -96,11 +92,12 @@ impl Controller for Alerts {
         // It is loaded after the outcomes were collected, so it has their records.
         let (state, now) = (server.store().load(), Timestamp::now());
         self.channels.retain(|name, known| state.named::<AlertChannel>(name).is_some_and(|row| row.configured_at == known.configured_at));
-        let mut clones = server.refused_clones();
-        if !clones.is_empty() && !Box::pin(server.raft().can_use_level(CLONE_ALERTS_SINCE)).await {
-            clones.clear();
+        let mut listing = Listing::refresh(self.listing.take(), server, &state, now);
+        while let Some(level) = listing.conditions.level()
+            && !Box::pin(server.raft().can_use_level(level)).await
+        {
+            listing.conditions.keep_below(level);
         }
-        let listing = Listing::refresh(self.listing.take(), server, &state, clones, now);
         let Listing { conditions, observations, .. } = &*self.listing.insert(listing);
         let mut outcome = Ok(());
         for mut row in state.objects::<AlertChannel>().cloned().collect::<Vec<_>>() {
@@ -145,13 +142,18 @@ impl Controller for Alerts {
 }
 
 impl Listing {
-    fn refresh(last: Option<Self>, server: &Server, state: &State, clones: Vec<RefusedClone>, now: Timestamp) -> Self {
+    fn refresh(last: Option<Self>, server: &Server, state: &State, now: Timestamp) -> Self {
         let servers = server.health().map(|report| report.servers).unwrap_or_default().into_iter().map(|server| ServerObservation {
             name: server.progress.name.into(),
             is_alive: server.alive,
             is_voter: server.progress.voter,
         });
-        let observations = Observations { servers: servers.collect(), usage: server.node_usage(), clones };
+        let observations = Observations {
+            servers: servers.collect(),
+            usage: server.node_usage(),
+            ingresses: server.ingress_observations(),
+            clones: server.refused_clones(),
+        };
         let is_slow = last.as_ref().is_none_or(|last| last.took > SLOW_LISTING);
         let is_same = |last: &Self| last.index == state.index() && last.observations == observations;
         if let Some(last) = last.filter(|last| last.conditions.is_empty() && is_same(last) && last.at.elapsed() < CALM_INTERVAL) {

@@ -10,7 +10,7 @@ use reqwest::Url;
 
 use crate::ServerConfig;
 use pannier_autoscale::Source;
-use pannier_model::endpoint::ServiceStatus;
+use pannier_model::readiness::serving;
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
 use pannier_util::percent;
@@ -93,7 +93,7 @@ pub fn of_source(state: &State, config: &ServerConfig, namespace: &str, source: 
 /// A job can give its service any `address` and any number as `port`, so neither is used.
 fn service_address(state: &State, config: &ServerConfig, namespace: &str, name: &str) -> Result<SocketAddr, String> {
     let mut problem = "has no healthy instance in the job's namespace";
-    for found in state.service_instances(name, Some(namespace)).filter(|found| found.instance.status <= ServiceStatus::Warning) {
+    for found in serving(state.service_instances(name, Some(namespace)).map(|found| (state.readiness(found), found))) {
         let port = found.allocation.ports.iter().find(|port| port.label == found.instance.port_label);
         let address = port.and_then(|port| Some(SocketAddr::new(port.host_ip.parse().ok()?, port.value)));
         match address {

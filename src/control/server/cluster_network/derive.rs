@@ -218,19 +218,14 @@ fn peer(state: &State, node: NodeId, ingress_nodes: Option<&[NodeId]>) -> Option
 
 fn service(state: &State, key: &ServiceKey) -> Option<VirtualService> {
     let address = state.service_address(key)?;
-    let mut ports: Vec<ServicePort> = Vec::new();
+    let mut by_port: BTreeMap<u16, Vec<_>> = BTreeMap::new();
     for found in state.service_instances(&key.name, Some(&key.namespace)) {
         let Some((group, service)) = state.declared_service(found) else { continue };
         for port in group.virtual_ports(service) {
-            let position = ports.partition_point(|other| other.port < port);
-            if ports.get(position).is_none_or(|other| other.port != port) {
-                ports.insert(position, ServicePort { port, instances: Vec::new() });
-            }
-            ports[position].instances.extend(state.service_target(found));
+            by_port.entry(port).or_default().push(found);
         }
     }
-    for port in &mut ports {
-        port.instances = sorted(std::mem::take(&mut port.instances));
-    }
+    let targets = |found| sorted(state.service_targets(found).into_iter().map(|(_, target)| target).collect::<Vec<_>>());
+    let ports = by_port.into_iter().map(|(port, found)| ServicePort { port, instances: targets(found) }).collect();
     Some(VirtualService { address, ports })
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use pannier_model::allocation::DeploymentHealth;
-use pannier_model::endpoint::ServiceInstance;
+use pannier_model::endpoint::{ServiceInstance, ServiceStatus};
 use pannier_model::node::DrainStrategy;
 use pannier_model::{AllocationUpdate, Plan, TaskState, fixtures};
 
@@ -253,6 +253,7 @@ fn checks_have_to_pass() {
             canary_meta: Default::default(),
             status,
             is_tolerated: false,
+            keeps_traffic: false,
             cluster_address: None,
         }];
         state.must(Command::UpdateAllocations { updates: vec![row.clone()], evaluations: Vec::new(), at: at(31) });

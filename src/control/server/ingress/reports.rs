@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::Server;
+use pannier_model::route_failure::IngressObservation;
 use pannier_model::{AllocId, NodeId, Text};
 use pannier_rpc::LinkError;
 use pannier_rpc::ingress::{IngressReport, TableVersion};
@@ -16,6 +17,9 @@ const SILENCE_LIMIT: Duration = Duration::from_secs(2);
 
 /// How long a request waits for the end of a drain. It is shorter than the time-out of forwarded requests.
 const POLL: Duration = Duration::from_secs(5);
+
+/// A node repeats its failures and problems several times within this time.
+const FAILURES_TTL: Duration = Duration::from_secs(30);
 
 /// The last report of each node.
 #[derive(Default)]
@@ -115,6 +119,25 @@ impl Server {
             problems.extend(reported.map(|(route, reason)| (route.clone(), format!("on node {}: {reason}", node.name))));
         }
         problems
+    }
+
+    /// What the ingress nodes have recently reported as wrong. Only the leader knows it.
+    pub fn ingress_observations(&self) -> Vec<IngressObservation> {
+        // A node that the servers do not allow cannot report. That is an outage if no other one serves the routes.
+        let state = self.store().load();
+        if let Some(node) = state.ingress_nodes().next().filter(|_| !self.has_live_ingress()) {
+            return vec![IngressObservation { node: node.id, failures: Vec::new(), problems: self.ingress_problems() }];
+        }
+        let reports = self.ingress_reports.0.borrow();
+        let recent = reports.iter().filter(|(_, received)| received.at.elapsed() < FAILURES_TTL);
+        let troubled = recent.filter(|(_, Received { report, .. })| !report.failures.is_empty() || !report.problems.is_empty());
+        troubled
+            .map(|(node, Received { report, .. })| IngressObservation {
+                node: *node,
+                failures: report.failures.clone(),
+                problems: report.problems.clone(),
+            })
+            .collect()
     }
 
     pub(crate) fn has_live_ingress(&self) -> bool {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::Server;
 use crate::cluster_services::{self, version_of};
 use crate::variables::access::{may_have, variables};
+use pannier_model::readiness::Readiness;
 use pannier_model::variable::Variable;
 use pannier_model::{Node, NodeId, Text};
 use pannier_raft::Consistency;
@@ -222,6 +223,7 @@ fn entry(state: &State, found: FoundInstance<'_>) -> CatalogueEntry {
         port: instance.port,
         datacenter: text(|node| node.datacenter.clone()),
         status: instance.status.name().into(),
+        is_fallback: state.readiness(found) == Readiness::Fallback,
         meta: found.meta().clone(),
         node: text(|node| node.name.clone()),
         node_id: allocation.node_id.to_string().into(),

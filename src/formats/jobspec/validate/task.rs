@@ -41,6 +41,7 @@ pub fn check(rules: &mut Rules<'_>, task: &Task, group: &TaskGroup) {
     }
     resources(rules, task);
     passthrough::task(rules, task);
+    template_access::warn_of_secrets(rules, group, task);
     super::follow_image::check(rules, task);
     lifecycle(rules, task);
     logs(rules, task, group);

@@ -1,9 +1,10 @@
-//! Warns about templates that name a variable which their task may not read. The servers enforce these rules when the task starts.
+//! Warns about templates and `secret` blocks that name a variable which their task may not read. The servers enforce these rules when the
+//! task starts.
 //!
-//! This is not an error, because the call may be in a branch that is never taken.
+//! This is not an error, because the call may be in a branch that is never taken, and a policy may allow it.
 
 use super::{Problem, Rules};
-use pannier_model::{Job, Task, TaskGroup};
+use pannier_model::{ConfigValue, Job, Task, TaskGroup};
 use pannier_template::{Query, Template, paths};
 
 const JOBS: &str = "nomad/jobs";
@@ -14,6 +15,32 @@ pub fn warn(rules: &mut Rules<'_>, template: &Template, group: &TaskGroup, task:
             let message = format!("{message}: the task fails when the template reads it");
             rules.problems.push(Problem::warning(format!("{}.data", rules.path), message).with_help(Some(help)));
         }
+    }
+}
+
+pub fn warn_of_secrets(rules: &mut Rules<'_>, group: &TaskGroup, task: &Task) {
+    let Some(ConfigValue::List(secrets)) = task.other.get("Secrets") else { return };
+    for secret in secrets {
+        let (path, namespace) = (secret.text("Path"), secret.get("Config").map_or("", |config| config.text("namespace")));
+        if path.is_empty() || path.contains("${") || namespace.contains("${") {
+            continue;
+        }
+        let refusal = match secret.text("Provider") {
+            "nomad" => {
+                let namespace = (!namespace.is_empty()).then(|| namespace.to_owned());
+                let query = Query::Variable { path: path.trim_matches('/').to_owned(), namespace, region: None };
+                rejection(&query, rules.job, group, task).map(|(message, _)| message)
+            }
+            "vault" if paths::variable_of_secret(path).split('/').next() == Some("nomad") => {
+                Some(format!("the provider \"vault\" may not read {path:?}"))
+            }
+            _ => None,
+        };
+        let Some(message) = refusal else { continue };
+        let own = format!("{JOBS}/{}", rules.job.parent_id.as_ref().unwrap_or(&rules.job.key.id));
+        let help = format!("read {own} with the provider \"nomad\", or attach a policy to the job, see `pannier docs variables`");
+        let place = format!("{}.secret[{}].path", rules.path, secret.text("Name"));
+        rules.problems.push(Problem::warning(place, format!("{message}: the task will not start")).with_help(Some(help)));
     }
 }
 

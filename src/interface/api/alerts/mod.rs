@@ -26,8 +26,12 @@ pub async fn list(call: Call) -> HandlerResult {
     let view = call.view_of_tables(&[]).await?;
     let servers = call.api.cluster.health().unwrap_or_default().servers.into_iter();
     let servers = servers.map(|server| ServerObservation { name: server.name.into(), is_alive: server.alive, is_voter: server.voter });
-    let observations =
-        Observations { servers: servers.collect(), usage: call.api.server.node_usage(), clones: call.api.server.refused_clones() };
+    let observations = Observations {
+        servers: servers.collect(),
+        usage: call.api.server.node_usage(),
+        ingresses: call.api.server.ingress_observations(),
+        clones: call.api.server.refused_clones(),
+    };
     call.rendered(&view, move |state| Ok(Page { rows: state.observed_conditions(&observations), next_token: None })).await
 }
 

@@ -10,6 +10,7 @@ use pannier_history::{Collected, Query};
 use pannier_model::auth_method::AuthMethod;
 use pannier_model::boot::RefusedClone;
 use pannier_model::node_usage::NodeUsage;
+use pannier_model::route_failure::IngressObservation;
 use pannier_model::route_tags::EntryPoints;
 use pannier_model::source::SyncOptions;
 use pannier_model::variable::{Items, SealedItems, Variable};
@@ -75,6 +76,11 @@ pub trait ServerHandle: Send + Sync + 'static {
 
     /// The IDs of the routes that an ingress node cannot serve, each with the reason. Only the leader knows them.
     fn ingress_problems(&self) -> Vec<(String, String)> {
+        Vec::new()
+    }
+
+    /// Only the leader knows them.
+    fn ingress_observations(&self) -> Vec<IngressObservation> {
         Vec::new()
     }
 

@@ -193,11 +193,15 @@ pub fn checked(call: &Call, state: &State, capability: Capability, value: Value)
         return Err(ApiError::bad_request(problems.join("\n")));
     }
     crate::images::pin(state, &mut parsed.job)?;
+    if let Some(current) = state.job(&parsed.job.key) {
+        parsed.job.keep_variable_marks(current);
+    }
     parsed.warnings.extend(crate::images::follow::keep_digests(state, &mut parsed.job));
     parsed.warnings.extend(crate::ingress::check(call, state, &parsed.job)?);
     parsed.warnings.extend(crate::network::jobs::check(&call.principal, state, &parsed.job).map_err(ApiError::bad_request)?);
     parsed.warnings.extend(crate::objects::node_pools::job_warning(call, state, &parsed.job));
     parsed.warnings.extend(crate::volumes::job_warnings(state, &parsed.job));
+    parsed.warnings.extend(crate::services::shared_names::warnings(&call.principal, state, &parsed.job));
     parsed.warnings.extend(crate::scaling::job_warning(state, &parsed.job));
     Ok(parsed)
 }

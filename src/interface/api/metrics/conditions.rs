@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pannier_model::{DeploymentStatus, Job, JobKey, JobStatus};
 use pannier_state::State;
-use pannier_state::condition::{JobHealth, ProblemKind, is_failing};
+use pannier_state::condition::{JobHealth, ProblemKind};
 use pannier_util::clock::Timestamp;
 use pannier_util::metrics::MetricKey;
 
@@ -41,7 +41,8 @@ fn add_job(gauges: &mut Gauges, state: &State, job: &Job, now: Timestamp) {
     }
     let (mut failing_checks, mut restarts) = (0, 0);
     for row in state.allocations_of_job(&job.key).filter(|row| !row.is_terminal()) {
-        failing_checks += row.endpoints.services.iter().filter(|service| is_failing(service)).count() as u32;
+        let services = row.endpoints.services.iter().filter(|service| service.is_failing()).count() as u32;
+        failing_checks += services.max(row.endpoints.failing_checks().next().is_some().into());
         restarts = row.task_states.values().fold(restarts, |sum: u32, task| sum.saturating_add(task.restarts));
     }
     let deployment = state.latest_deployment(&job.key).filter(|_| !job.stop).map(|deployment| deployment.status);

@@ -64,7 +64,8 @@ pub(super) fn plan(
 
     let listed: Vec<_> = state.service_instances(&key.name, Some(&key.namespace)).collect();
     let has_port = |found| state.declared_service(found).is_some_and(|(group, service)| group.virtual_ports(service).contains(&port));
-    let usable: Vec<_> = listed.iter().copied().filter(|found| has_port(*found) && state.service_target(*found).is_some()).collect();
+    let targets = state.service_targets(listed.iter().copied().filter(|found| has_port(*found)));
+    let usable: Vec<_> = targets.into_iter().map(|(found, _)| found).collect();
     if listed.is_empty() {
         return check.fail("instances", "none is running: `pannier job status` of its job says why".to_owned());
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod convert;
 pub(crate) mod routes;
+pub(crate) mod shared_names;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -103,6 +103,7 @@ fn add_job(world: &World, key: JobKey, number: u128) -> MarkedJob {
         canary_meta: Default::default(),
         status: ServiceStatus::Passing,
         is_tolerated: false,
+        keeps_traffic: false,
         cluster_address: None,
     };
     let update = AllocationUpdate {
@@ -112,7 +113,7 @@ fn add_job(world: &World, key: JobKey, number: u128) -> MarkedJob {
         task_states: Default::default(),
         health: None,
         at,
-        endpoints: Endpoints { cluster_addresses: Vec::new(), network: None, services: vec![service] },
+        endpoints: Endpoints { services: vec![service], ..Endpoints::default() },
         outputs: Default::default(),
     };
     world.apply(Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at });

@@ -28,6 +28,7 @@ pub async fn world() -> World {
             canary_meta: Default::default(),
             status,
             is_tolerated: false,
+            keeps_traffic: false,
             cluster_address: None,
         };
         AllocationUpdate {
@@ -37,7 +38,7 @@ pub async fn world() -> World {
             task_states: Default::default(),
             health: None,
             at: Timestamp(1),
-            endpoints: Endpoints { cluster_addresses: Vec::new(), network: None, services: vec![instance] },
+            endpoints: Endpoints { services: vec![instance], ..Endpoints::default() },
             outputs: Default::default(),
         }
     });

@@ -103,13 +103,15 @@ pub async fn containers(client: &Client, project: &DeployedProject, services: &[
     for row in project.containers(client, services).await? {
         let state = State::fetch(client, &row).await;
         let has_ended = row.client_status.is_terminal();
-        let resources = if has_ended { None } else { client.allocation(&row.id).await?.allocated_resources };
+        let allocation = client.allocation(&row.id).await?;
+        let resources = allocation.allocated_resources.filter(|_| !has_ended);
         let publishers = resources.into_iter().flat_map(|resources| resources.shared.ports).map(|port| Publisher {
             target_port: u16::try_from(port.to).ok().filter(|to| *to > 0).unwrap_or(port.value),
             published_port: port.value,
             host: port.host_ip,
         });
-        let groups = project.job(&row.job_id).map_or(&[][..], |job| items(job.json(), "TaskGroups"));
+        // During an update, the allocation may have an older version than the project.
+        let groups = allocation.job.as_ref().map_or(&[][..], |job| items(job, "TaskGroups"));
         let group = groups.iter().find(|group| group["Name"] == row.task_group.as_str());
         containers.push(Container {
             name: format!("{}-{}", project.name, container_name(&row)),

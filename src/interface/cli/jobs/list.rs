@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use crate::connection::Session;
 use crate::jobs::condition::{self, Problems};
 use crate::progress::short;
-use crate::style::{Paint, printable};
+use crate::style::{Paint, Style, printable};
 use crate::table::{Cell, Table};
 use crate::{nomad, time};
 use pannier_model::condition::ConditionKind;
 use pannier_util::clock::Timestamp;
+use pannier_wire::types::alert::Condition;
 use pannier_wire::types::job::JobListStub;
 use pannier_wire::types::status::{ConditionStatus, JobStatus, MemberStatus, NodeStatus};
 
@@ -26,14 +27,14 @@ pub async fn render(session: &Session, jobs: &[JobListStub]) -> String {
         return table;
     }
     let backups = crate::backups::overview(&session.client, "", crate::backups::Reminder::Shown, session.style);
-    let (servers, nodes, data, of_jobs, backups) = tokio::join!(
-        server_problems(session),
-        node_problems(session),
-        Box::pin(data_problems(session)),
-        problems_of(session, jobs),
-        backups
-    );
-    let problems = [servers, nodes, data, of_jobs].into_iter().filter(|text| !text.is_empty());
+    let of_jobs = async {
+        // Jobs are listed even if conditions cannot be.
+        let conditions = session.client.conditions().await.unwrap_or_default();
+        (other_problems(&conditions, session.style), problems_of(session, jobs, &conditions).await)
+    };
+    let (servers, nodes, (others, of_jobs), backups) =
+        tokio::join!(server_problems(session), node_problems(session), Box::pin(of_jobs), backups);
+    let problems = [servers, nodes, others, of_jobs].into_iter().filter(|text| !text.is_empty());
     let problems = problems.collect::<Vec<_>>().join("\n");
     let heading = session.style.bold("Problems");
     let table = if backups.is_empty() { table } else { format!("{table}\n{backups}") };
@@ -59,28 +60,30 @@ async fn server_problems(session: &Session) -> String {
 async fn node_problems(session: &Session) -> String {
     // Jobs are listed even if nodes cannot be.
     let nodes = session.client.list_nodes("").await.unwrap_or_default();
-    let troubled = nodes
-        .iter()
-        .filter(|node| !matches!(node.status, NodeStatus::Ready | NodeStatus::Initializing) || !node.status_description.is_empty());
+    let troubled = nodes.iter().filter(|node| {
+        node.suspect || !matches!(node.status, NodeStatus::Ready | NodeStatus::Initializing) || !node.status_description.is_empty()
+    });
     let lines = troubled.take(MAX_LISTED).map(|node| {
         let why = if node.status_description.is_empty() { String::new() } else { format!(": {}", node.status_description) };
-        let is_unreachable = matches!(node.status, NodeStatus::Down | NodeStatus::Disconnected);
+        let status = if node.suspect { "suspect".to_owned() } else { node.status.to_string() };
+        let is_unreachable = node.suspect || matches!(node.status, NodeStatus::Down | NodeStatus::Disconnected);
         let advice = if is_unreachable { "; start its agent, or check its connection to the servers" } else { "" };
-        let line = printable(&format!("node {} at {} is {}{why}{advice}", node.name, node.address, node.status));
+        let line = printable(&format!("node {} at {} is {status}{why}{advice}", node.name, node.address));
         format!("{}\n  pannier node status {}", session.style.paint(Paint::Bad, &line), short(&node.id))
     });
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// The conditions that put data at risk. They matter even while no job fails.
-async fn data_problems(session: &Session) -> String {
-    let kinds = [ConditionKind::VolumeConflict, ConditionKind::VolumeUnavailable, ConditionKind::NodeCloned].map(ConditionKind::name);
-    // Jobs are listed even if conditions cannot be.
-    let conditions = session.client.conditions().await.unwrap_or_default();
-    let mut found = conditions.iter().filter(|condition| kinds.contains(&condition.kind.as_str()) && !condition.minor);
+/// The conditions that the status of no job or node shows. They matter even while all instances run.
+pub fn other_problems(conditions: &[Condition], style: Style) -> String {
+    use ConditionKind::*;
+    let kinds = [VolumeConflict, VolumeUnavailable, NodeCloned, DiskFilling, MemoryLow, ProcessKilled].map(ConditionKind::name);
+    let mut found = conditions
+        .iter()
+        .filter(|condition| condition.kind == RouteFailing.name() || (kinds.contains(&condition.kind.as_str()) && !condition.minor));
     let mut lines = Vec::new();
     for condition in found.by_ref().take(MAX_LISTED) {
-        lines.push(session.style.paint(Paint::Bad, &printable(&condition.title)));
+        lines.push(style.paint(Paint::Bad, &printable(&condition.title)));
         lines.extend([&condition.cause].into_iter().chain(&condition.commands).map(|line| format!("  {}", printable(line))));
     }
     lines.extend(found.next().map(|_| "`pannier alert list` shows more of these".to_owned()));
@@ -104,10 +107,13 @@ fn current(jobs: &[JobListStub]) -> Vec<&JobListStub> {
     jobs.iter().filter(|job| !has_ended(job) || is_last(job)).collect()
 }
 
-/// The problems of all these jobs.
-async fn problems_of(session: &Session, jobs: &[JobListStub]) -> String {
+/// The problems of all these jobs, in the order of their conditions: causes come first.
+async fn problems_of(session: &Session, jobs: &[JobListStub], conditions: &[Condition]) -> String {
     let mut texts = Vec::new();
-    for job in current(jobs) {
+    let places: BTreeMap<_, _> = conditions.iter().enumerate().rev().map(|(place, row)| ((&row.namespace, &row.job_id), place)).collect();
+    let mut jobs = current(jobs);
+    jobs.sort_by_cached_key(|job| places.get(&(&job.namespace, &job.id)).copied().unwrap_or(usize::MAX));
+    for job in jobs {
         let condition = job.job_summary.as_ref().and_then(|summary| summary.condition.as_ref());
         let is_new = Timestamp::now().seconds() - Timestamp(job.submit_time).seconds() < USUAL_START;
         let is_usual = |status: &ConditionStatus| *status == ConditionStatus::Waiting || (*status == ConditionStatus::Starting && is_new);

@@ -175,7 +175,16 @@ impl StatusArgs {
                 let newest = usage_history::fetch(&client, &usage_history::request_of_groups(&id, Duration::ZERO)).await?;
                 usage = section(session.style, "Usage", &usage_history::groups(&history, &newest, session.style));
             }
-            print(&(self.render(&report, session.style, Timestamp::now()) + &usage + &backups))?;
+            let mut failures = String::new();
+            if !report.routes.is_empty() && !self.short {
+                let mut conditions = client.conditions().await.unwrap_or_default();
+                conditions.retain(|condition| condition.job_id == id && condition.namespace == report.routes[0].namespace);
+                let text = super::list::other_problems(&conditions, session.style);
+                if !text.is_empty() {
+                    failures = section(session.style, "Conditions", &text);
+                }
+            }
+            print(&(self.render(&report, session.style, Timestamp::now()) + &failures + &usage + &backups))?;
         }
         Ok(Exit::Ok)
     }

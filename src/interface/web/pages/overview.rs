@@ -45,7 +45,7 @@ fn content(context: &PageContext, conditions: &[Condition], usage: Option<&Usage
         }
         @if !state.allows(Capability::ReadJob, Resource::Cluster) { (own_part(context, has_jobs)) }
         @else if !has_jobs { (first_job(context)) }
-        (overview_figures::figures(context, usage.unwrap_or(&Usage::default())))
+        (overview_figures::figures(context, conditions, usage.unwrap_or(&Usage::default())))
         @if let Some(usage) = usage { (charts(context, usage, range)) }
         (jobs)
         div class="split" { (overview_figures::recent_deployments(state)) (overview_figures::recent_backups(state)) }

@@ -12,9 +12,11 @@ use crate::failing_jobs::{is_failing, without_earlier_runs};
 use crate::page_context::PageContext;
 use pannier_api::VisibleState;
 use pannier_auth::{Capability, Resource};
+use pannier_model::condition::ConditionKind;
 use pannier_model::{DeploymentStatus, NodeStatus};
 use pannier_util::byte_size::human_size;
 use pannier_util::clock::Timestamp;
+use pannier_wire::types::alert::Condition;
 use pannier_wire::types::backup::BackupStatus;
 use pannier_wire::types::history::Metric;
 use pannier_wire::types::status::ConditionStatus;
@@ -23,11 +25,11 @@ use pannier_wire::types::status::ConditionStatus;
 const MAX_RECENT: usize = 4;
 
 /// Features that the cluster does not use have no figure.
-pub fn figures(context: &PageContext, usage: &Usage) -> Markup {
+pub fn figures(context: &PageContext, conditions: &[Condition], usage: &Usage) -> Markup {
     let state = &context.state;
     let figures = html! {
         @if state.allows(Capability::NodeRead, Resource::Any) { (of_nodes(state)) }
-        @if state.allows(Capability::ReadJob, Resource::Any) { (of_jobs(state)) }
+        @if state.allows(Capability::ReadJob, Resource::Any) { (of_jobs(state, conditions)) }
         (of_requests(usage))
         (of_backups(&state.backups()))
         (of_certificates(state))
@@ -47,17 +49,21 @@ fn of_nodes(state: &VisibleState) -> Markup {
     figure("Nodes", &ready, &format!("of {} ready", state.nodes().count()), &note)
 }
 
-fn of_jobs(state: &VisibleState) -> Markup {
+fn of_jobs(state: &VisibleState, conditions: &[Condition]) -> Markup {
+    let routes: Vec<_> =
+        conditions.iter().filter(|condition| condition.kind == ConditionKind::RouteFailing.name() && !condition.minor).collect();
     let [mut jobs, mut failing, mut idle, mut running, mut wanted, mut canaries] = [0_u64; 6];
     for job in without_earlier_runs(state) {
         let condition = state.job_condition(job);
-        let is_active = is_failing(&condition.status) || matches!(condition.status, ConditionStatus::Running | ConditionStatus::Starting);
+        let fails = is_failing(&condition.status)
+            || routes.iter().any(|route| *route.job_id == *job.key.id && *route.namespace == *job.key.namespace);
+        let is_active = fails || matches!(condition.status, ConditionStatus::Running | ConditionStatus::Starting);
         if !is_active {
             idle += 1;
             continue;
         }
         jobs += 1;
-        failing += u64::from(is_failing(&condition.status));
+        failing += u64::from(fails);
         running += u64::from(condition.running_without_canaries());
         wanted += u64::from(condition.wanted.saturating_sub(condition.complete));
         canaries += u64::from(condition.canaries);

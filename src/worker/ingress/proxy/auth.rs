@@ -20,6 +20,7 @@ use tokio::time::timeout;
 
 use super::balance::{Balancer, Preference};
 use super::body::{Download, RequestBody};
+use super::exchange::Stage;
 use super::instance::{Target, Transport};
 use super::page::Page;
 use super::upstream::{self, Plan};
@@ -161,6 +162,7 @@ impl ForwardAuth {
             response_timeout: SERVICE_TIMEOUT,
             idle_timeout: SERVICE_TIMEOUT,
             retries: &AtomicU64::new(0),
+            stage: &Stage::default(),
         };
         let failure = || Page::new(StatusCode::BAD_GATEWAY, "the service of `forward_auth` does not respond");
         let response =

@@ -14,6 +14,7 @@ use super::exchange::Exchange;
 use super::instance::{Connection, Lease};
 use super::limits::Timer;
 use super::read_ahead::ReadAhead;
+use crate::failures::FailureCause;
 use pannier_util::sync::lock;
 
 type Polled = Poll<Option<Result<Frame<Bytes>, BodyError>>>;
@@ -207,6 +208,9 @@ impl Body for ResponseBody {
         };
         self.set_unread(polled.is_ready());
         let next = ready!(polled);
+        if let (Some(Err(BodyError::Broken)), Some(exchange)) = (&next, &self.exchange) {
+            exchange.record_failure(FailureCause::BrokenResponse);
+        }
         if let (Some(Ok(frame)), Some(exchange)) = (&next, &mut self.exchange) {
             exchange.bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
             exchange.client.activity.progress.fetch_add(1, Relaxed);

@@ -21,6 +21,7 @@ use super::read_ahead::ReadAhead;
 use super::route::Route;
 use super::tunnel;
 use super::upstream::{self, Plan};
+use crate::failures::FailureCause;
 use crate::parse::{host, path, proxy_protocol};
 use crate::table::{Redirect, Sticky};
 use pannier_util::random::random_u128;
@@ -204,10 +205,11 @@ async fn forward(exchange: &Exchange, routed: Routed, mut head: Parts, body: Rea
     if let Some(auth) = &route.basic_auth {
         Box::pin(auth.check(&head.headers)).await?;
     }
-    if let Some(auth) = &route.forward_auth
-        && let Some(refusal) = Box::pin(auth.check(client.proxy(), &mut head)).await?
-    {
-        return Ok(from_instance(refusal.map(Content::Instance)));
+    if let Some(auth) = &route.forward_auth {
+        exchange.stage.set(FailureCause::ForwardAuth, None);
+        if let Some(refusal) = Box::pin(auth.check(client.proxy(), &mut head)).await? {
+            return Ok(from_instance(refusal.map(Content::Instance)));
+        }
     }
     if options.strip_path && !route.prefix.is_empty() {
         let rest = path::strip(head.uri.path(), &route.prefix).filter(|rest| !rest.is_empty());
@@ -240,6 +242,7 @@ async fn forward(exchange: &Exchange, routed: Routed, mut head: Parts, body: Rea
         response_timeout: options.response_timeout,
         idle_timeout: options.idle_timeout,
         retries: &route.counters.retries,
+        stage: &exchange.stage,
     };
     let response = upstream::send(&plan, Request::from_parts(head, body)).await?;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS && !is_upgrade {

@@ -18,6 +18,7 @@ use super::instance::{Lease, Traffic};
 use super::page::Page;
 use super::route::{Group, Route};
 use super::upstream;
+use crate::failures::FailureCause;
 use crate::parse::proxy_protocol;
 use crate::table::Sticky;
 use pannier_util::task;
@@ -28,7 +29,7 @@ const BUFFER: usize = 16 * 1024;
 pub async fn serve(client: Arc<Client>, mut stream: TcpStream, received: Vec<u8>, group: Group) {
     let mut exchange = Exchange::begin(client);
     let (route, preference) = choose_route(&mut exchange, &group);
-    match connect(&exchange.client, &route, preference, received).await {
+    match connect(&exchange, &route, preference, received).await {
         Ok((lease, mut instance)) => {
             exchange.record(StatusCode::OK, Some(&lease));
             copy(&mut stream, &mut *instance, &mut exchange).await;
@@ -46,7 +47,8 @@ pub fn choose_route(exchange: &mut Exchange, group: &Group) -> (Arc<Route>, Pref
     (Arc::clone(route), Preference { key: key(route), wants_canary: false })
 }
 
-async fn connect(client: &Client, route: &Route, preference: Preference, received: Vec<u8>) -> Result<(Lease, Stream), Page> {
+async fn connect(exchange: &Exchange, route: &Route, preference: Preference, received: Vec<u8>) -> Result<(Lease, Stream), Page> {
+    let client = &exchange.client;
     route.admit(client.peer.ip(), &client.proxy().limits)?;
     let mut preamble = if route.options.proxy_protocol { proxy_protocol::encode(client.peer, client.local) } else { Vec::new() };
     preamble.extend(received);
@@ -54,6 +56,9 @@ async fn connect(client: &Client, route: &Route, preference: Preference, receive
     let mut waits_since = None;
     loop {
         let Some((lease, is_last)) = route.balancer.pick(preference, &tried) else {
+            if tried.is_empty() {
+                exchange.stage.set(FailureCause::NoInstance, None);
+            }
             if !route.balancer.pause(client.proxy(), &mut waits_since).await {
                 return Err(failure);
             }
@@ -61,6 +66,7 @@ async fn connect(client: &Client, route: &Route, preference: Preference, receive
             continue;
         };
         route.counters.retries.fetch_add(u64::from(!tried.is_empty()), Relaxed);
+        exchange.stage.set(FailureCause::Unreachable, Some(&lease));
         match lease.connect(&route.transport, Traffic::Bulk, &preamble, &client.proxy().limits, is_last).await {
             Ok(stream) => {
                 route.balancer.outage.end();

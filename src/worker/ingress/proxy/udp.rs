@@ -21,6 +21,7 @@ use super::exchange::Exchange;
 use super::instance::{Lease, Target};
 use super::route::Group;
 use super::{Proxy, tunnel};
+use crate::failures::FailureCause;
 use crate::messages::Port;
 use crate::table::Protocol;
 
@@ -85,6 +86,7 @@ async fn session(mut exchange: Exchange, group: Group, mut datagrams: mpsc::Rece
         return flow;
     }
     let Some((lease, socket)) = route.balancer.pick(preference, &[]).and_then(|(lease, _)| connect(lease)) else {
+        exchange.stage.set(FailureCause::NoInstance, None);
         exchange.record(StatusCode::SERVICE_UNAVAILABLE, None);
         return flow;
     };

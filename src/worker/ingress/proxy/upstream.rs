@@ -15,9 +15,11 @@ use tokio::time::{Instant, sleep_until};
 
 use super::balance::{Balancer, Preference};
 use super::body::{Download, RequestBody, Upload, UploadState};
+use super::exchange::Stage;
 use super::instance::{Connection, Instance, Traffic, Transport};
 use super::page::Page;
 use super::{Proxy, ports};
+use crate::failures::FailureCause;
 
 /// The largest body that counts as [`Traffic::Small`].
 const SMALL_BODY: u64 = 16 * 1024;
@@ -35,6 +37,7 @@ pub struct Plan<'a> {
     pub response_timeout: Duration,
     pub idle_timeout: Duration,
     pub retries: &'a AtomicU64,
+    pub stage: &'a Stage,
 }
 
 /// Counts an error if it is dropped with its request: clients give up on an instance that hangs long before `response_timeout`.
@@ -85,6 +88,9 @@ pub async fn send(plan: &Plan<'_>, mut request: Request<RequestBody>) -> Result<
     let mut waits_since = None;
     loop {
         let Some((lease, is_last)) = plan.balancer.pick(plan.preference, &tried) else {
+            if tried.is_empty() {
+                plan.stage.set(FailureCause::NoInstance, None);
+            }
             if !Box::pin(plan.balancer.pause(plan.proxy, &mut waits_since)).await {
                 let sent = was_sent.then(|| Page::new(StatusCode::BAD_GATEWAY, NO_RESPONSE));
                 let refusal = || plan.balancer.demand.refusal(plan.balancer.outage.expects_instance());
@@ -117,6 +123,7 @@ pub async fn send(plan: &Plan<'_>, mut request: Request<RequestBody>) -> Result<
                 }
             },
         };
+        plan.stage.set(FailureCause::NoResponse, Some(&lease));
         let copy = (is_repeatable && !was_sent).then(|| copy_head(&request));
         let unanswered = Unanswered { instance: Some(&lease), upload: upload.as_deref(), sent: now, patience: plan.proxy.limits.patience };
         let result = tokio::select! {
@@ -171,6 +178,7 @@ pub async fn send(plan: &Plan<'_>, mut request: Request<RequestBody>) -> Result<
 }
 
 async fn open(plan: &Plan<'_>, instance: &Instance, traffic: Traffic, is_last: bool) -> io::Result<Connection> {
+    plan.stage.set(FailureCause::Unreachable, Some(instance));
     let stream = instance.connect(plan.transport, traffic, plan.preamble, &plan.proxy.limits, is_last).await?;
     plan.balancer.outage.end();
     let connection = Connection::start(stream, plan.transport.is_http2, traffic).await.map_err(io::Error::other)?;

@@ -12,7 +12,7 @@ use crate::checks::probe::run_probe;
 use crate::checks::spec::Source;
 use crate::checks::{CheckMachine, CheckSpec, Finding, OnUpdate, Probe};
 use crate::interpolate::Interpolation;
-use crate::task_runner::TaskInput;
+use crate::task_runner::{TaskInput, event};
 use pannier_model::endpoint::ServiceStatus;
 use pannier_model::{TaskGroup, Text};
 use pannier_runtime::launch::HealthPlan;
@@ -25,6 +25,13 @@ pub struct CheckKey {
     pub task: Text,
     /// Indexes of the service and of the check in their lists; `None`: the health check of the task's image.
     pub places: Option<(usize, usize)>,
+}
+
+impl CheckKey {
+    /// Identifies the check among the events of one task.
+    fn code(&self) -> String {
+        self.places.map_or_else(|| "healthcheck".to_owned(), |(service, check)| format!("{}/{service}/{check}", self.task))
+    }
 }
 
 /// A check's state, for readers outside of the runner.
@@ -67,21 +74,29 @@ pub struct Checks(BTreeMap<CheckKey, Check>);
 impl Checks {
     /// The worst status of a service's checks. `task`: empty for a service of the group.
     pub fn service_status(&self, task: &str, service: usize) -> ServiceStatus {
-        let own = self.0.iter().filter(|(key, _)| *key.task == *task && key.places.is_some_and(|(place, _)| place == service));
-        own.map(|(_, check)| check.machine.status()).max().unwrap_or(ServiceStatus::Passing)
+        self.of_service(task, service).map(|check| check.machine.status()).max().unwrap_or(ServiceStatus::Passing)
     }
 
-    /// The worst status of the `healthcheck` blocks of a service's containers. `task`: empty for a service of the group.
-    pub fn container_status(&self, task: &str) -> ServiceStatus {
-        let own = self.0.iter().filter(|(key, _)| key.places.is_none() && (task.is_empty() || *key.task == *task));
-        let deciding = own.filter(|(_, check)| check.spec.on_update != OnUpdate::Ignore);
-        deciding.map(|(_, check)| check.machine.status()).max().unwrap_or(ServiceStatus::Passing)
+    /// The tasks whose `healthcheck` block does not pass.
+    pub fn unready_tasks(&self) -> Vec<(Text, ServiceStatus)> {
+        let unready =
+            self.0.iter().filter(|(key, check)| key.places.is_none() && !check.spec.on_update.is_satisfied_by(check.machine.status()));
+        unready.map(|(key, check)| (key.task.clone(), check.machine.status())).collect()
+    }
+
+    /// Whether every check of a service has let traffic through. A `healthcheck` need not: its first probe may come after half a minute.
+    pub fn was_ready(&self, task: &str, service: usize) -> bool {
+        self.of_service(task, service).all(|check| check.machine.was_ready())
+    }
+
+    fn of_service(&self, task: &str, service: usize) -> impl Iterator<Item = &Check> {
+        let own = self.0.iter().filter(move |(key, _)| *key.task == *task && key.places.is_some_and(|(place, _)| place == service));
+        own.map(|(_, check)| check)
     }
 
     /// Whether every check of a service satisfies its `on_update` setting.
     pub fn is_tolerated(&self, task: &str, service: usize) -> bool {
-        let mut own = self.0.iter().filter(|(key, _)| *key.task == *task && key.places.is_some_and(|(place, _)| place == service));
-        own.all(|(_, check)| check.spec.on_update.is_satisfied_by(check.machine.status()))
+        self.of_service(task, service).all(|check| check.spec.on_update.is_satisfied_by(check.machine.status()))
     }
 
     /// Since when all checks satisfy their `on_update` setting; `None`: at least one does not. Ignored checks don't count.
@@ -106,8 +121,7 @@ impl Checks {
         !services.is_empty() && services.values().all(|has_failed| *has_failed)
     }
 
-    /// Running probes go on, and their results are ignored. A script that is killed leaves its children to the first process of the
-    /// container, and Postgres takes the end of such a child for a crash.
+    /// Running probes go on, and their results are ignored.
     pub fn postpone(&mut self, until: Timestamp) {
         for check in self.0.values_mut() {
             check.running_probe = None;
@@ -138,7 +152,7 @@ struct DesiredCheck {
     spec: CheckSpec,
     run: u64,
     event_task: Text,
-    /// The tasks were started by an earlier agent: the check counts as passing until its first probe.
+    /// The tasks were started by an earlier agent.
     is_adopted: bool,
 }
 
@@ -151,11 +165,13 @@ impl AllocRunner {
         self.checks.0.retain(|key, check| is_same(key, check));
         for (key, DesiredCheck { spec, run, event_task, is_adopted }) in wanted {
             let is_awaited = key.places.is_some() && self.group().is_some_and(TaskGroup::scales_on_requests);
-            self.checks.0.entry(key).or_insert_with(|| {
-                let machine = match (is_adopted, is_awaited) {
-                    (true, _) => CheckMachine::adopted(&spec, now),
-                    (false, true) => CheckMachine::new(&spec, spec.initial, now).with_quick_probes(),
-                    (false, false) => CheckMachine::new(&spec, spec.initial, now),
+            self.checks.0.entry(key).or_insert_with_key(|key| {
+                let adopted = self.tasks.slots.get(&event_task).filter(|_| is_adopted);
+                let last_status = adopted.and_then(|slot| event::last_check_status(slot.machine.state(), &key.code()));
+                let machine = match (last_status, is_awaited) {
+                    (Some(status), _) => CheckMachine::adopted(&spec, status, now),
+                    (None, true) => CheckMachine::new(&spec, spec.initial, now).with_quick_probes(),
+                    (None, false) => CheckMachine::new(&spec, spec.initial, now),
                 };
                 Check { spec, run, event_task, machine, finding: None, running_probe: None }
             });
@@ -233,7 +249,8 @@ impl AllocRunner {
             let event_task = check.event_task.clone();
             tracing::debug!(job = %self.assignment.job.key.id, check = %check.spec.name, status, "a check has a new status");
             let message = format!("Check \"{}\" is {status}: {first_line}", check.spec.name);
-            self.feed(&event_task, TaskInput::CheckChanged(message));
+            let event = event::check(now, message, key.code(), check.machine.status());
+            self.feed(&event_task, TaskInput::Record(event));
         }
     }
 

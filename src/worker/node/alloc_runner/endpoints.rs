@@ -12,6 +12,7 @@ use crate::services::ServiceAddresses;
 use crate::task_api;
 use crate::task_runner::launch::{LaunchRequest, TaskFacts, facts_of_running};
 use pannier_model::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
+use pannier_model::readiness::Readiness;
 use pannier_model::service::Service;
 use pannier_model::{Node, Task, TaskGroup, Text};
 use pannier_rpc::node_data::CatalogueEntry;
@@ -32,8 +33,8 @@ impl AllocRunner {
     /// date.
     pub(super) fn take_facts(&mut self, name: &Text, facts: TaskFacts) {
         let Some(slot) = self.tasks.slots.get_mut(name) else { return };
-        let TaskFacts { env, network, templates, tokens, socket } = facts;
-        slot.environment = Some(TaskEnvironment { env, network });
+        let TaskFacts { env, network, templates, tokens, socket, digest } = facts;
+        slot.environment = Some(TaskEnvironment { env, network, digest });
         let (task, start, sender) = (name.clone(), slot.start, self.sender.clone());
         let report = move |report| drop(sender.send(AllocMessage::Task { task: task.clone(), start, report }));
         let on_change = {
@@ -91,24 +92,29 @@ impl AllocRunner {
         let has_services = !group.services.is_empty() || group.tasks.iter().any(|task| !task.services.is_empty());
         let networks = self.networks_of_tasks();
         let cluster_addresses = self.shared.networks.cluster.addresses_of(self.id());
+        let unready_tasks = self.checks.unready_tasks();
+        let slots = self.tasks.slots.iter();
+        let digests = slots.filter_map(|(name, slot)| Some((name.clone(), slot.environment.as_ref()?.digest.clone()?))).collect();
         if !has_services && networks.is_empty() {
-            return Endpoints { cluster_addresses, ..Endpoints::default() };
+            return Endpoints { cluster_addresses, unready_tasks, digests, ..Endpoints::default() };
         }
         let node = self.shared.node.load();
         let addresses = self.addresses(&node, &networks);
         let services = self.running_services(group).into_iter().map(|RunningService { index, service, task, environment, is_of_task }| {
             let instance = addresses.instance(service, task, &environment.env, is_of_task);
             let status = self.checks.service_status(&instance.task, index);
-            let is_tolerated = status != ServiceStatus::Passing && self.checks.is_tolerated(&instance.task, index);
-            // The old version serves until a canary is fit. Other instances may be the only ones, so a `healthcheck` does not hide them.
-            match self.checks.container_status(&instance.task) {
-                of_container if of_container != ServiceStatus::Passing && self.assignment.allocation.is_canary() => {
-                    ServiceInstance { status: status.max(of_container), ..instance }
-                }
-                _ => ServiceInstance { status, is_tolerated, ..instance },
+            let containers = unready_tasks.iter().filter(|(name, _)| !is_of_task || *name == task.name);
+            let of_containers = containers.map(|(_, status)| *status).max();
+            ServiceInstance {
+                status: status.max(of_containers.unwrap_or(status)),
+                is_tolerated: status != ServiceStatus::Passing
+                    && of_containers.is_none()
+                    && self.checks.is_tolerated(&instance.task, index),
+                keeps_traffic: self.checks.was_ready(&instance.task, index),
+                ..instance
             }
         });
-        Endpoints { network: addresses.network_status(), services: services.collect(), cluster_addresses }
+        Endpoints { network: addresses.network_status(), services: services.collect(), cluster_addresses, unready_tasks, digests }
     }
 
     /// Makes the services known on this node, in the form in which the servers list them.
@@ -124,6 +130,7 @@ impl AllocRunner {
             port: instance.port,
             datacenter: node.datacenter.clone(),
             status: instance.status.name().into(),
+            is_fallback: instance.readiness(is_canary) == Readiness::Fallback,
             meta: BTreeMap::clone(if is_canary && !instance.canary_meta.is_empty() { &instance.canary_meta } else { &instance.meta }),
             node: node.name.clone(),
             node_id: node.id.to_string().into(),

@@ -27,6 +27,8 @@ pub enum AllocMessage {
     Wait(String),
     /// End every task. Their events contain the reason.
     Stop(String),
+    /// End every task until the machine has booted again.
+    Halt,
     /// End every task, then remove its directories and its journal entry.
     Forget,
     /// A network has got its cluster address, which is reported before the task starts.
@@ -60,6 +62,12 @@ pub enum AllocMessage {
         is_held: bool,
         /// Whether the disk is nearly full.
         is_low: bool,
+    },
+    /// The kernel has killed `total` processes of the run of this task that began at `started_at`.
+    MemoryKills {
+        task: Text,
+        started_at: Option<Timestamp>,
+        total: u64,
     },
     Checks {
         reply: oneshot::Sender<Vec<CheckView>>,
@@ -117,6 +125,8 @@ pub struct AllocView {
     /// The directories in which drivers store data outside of the allocation's directory.
     pub run_dirs: Vec<PathBuf>,
     pub usage_sources: UsageSources,
+    /// The checks of the tasks that run now are satisfied.
+    pub passes_checks: bool,
     /// All tasks have ended, and none will start again.
     pub over: bool,
 }

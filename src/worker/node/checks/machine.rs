@@ -46,6 +46,7 @@ pub struct CheckMachine {
     failures: u32,
     /// Whether probes have made it pass.
     has_passed: bool,
+    was_ready: bool,
     /// `None` while a probe is running.
     next_probe: Option<Timestamp>,
     /// The time of the next regular probe. `None` without quick probes.
@@ -75,6 +76,7 @@ impl CheckMachine {
             successes: 0,
             failures: 0,
             has_passed: false,
+            was_ready: status <= ServiceStatus::Warning,
             next_probe: Some(now + first_pause),
             pause: INITIAL_INTERVAL,
             regular_probe: None,
@@ -88,13 +90,18 @@ impl CheckMachine {
         Self { regular_probe: self.next_probe, next_probe: Some(self.began + SHORTEST_QUICK_PAUSE), ..self }
     }
 
-    /// The check of tasks that an earlier agent started. It counts as passing until its first probe, which is due at once.
-    pub fn adopted(spec: &CheckSpec, now: Timestamp) -> Self {
-        Self { start_period: Duration::ZERO, next_probe: Some(now), ..Self::new(spec, ServiceStatus::Passing, now) }
+    /// The check of tasks that an earlier agent started. It keeps its last `status` until its first probe, which is due at once.
+    pub fn adopted(spec: &CheckSpec, status: ServiceStatus, now: Timestamp) -> Self {
+        Self { start_period: Duration::ZERO, next_probe: Some(now), was_ready: true, ..Self::new(spec, status, now) }
     }
 
     pub fn status(&self) -> ServiceStatus {
         self.status
+    }
+
+    /// Whether it has let traffic through at some time.
+    pub fn was_ready(&self) -> bool {
+        self.was_ready
     }
 
     /// When the status became what it is.
@@ -137,6 +144,7 @@ impl CheckMachine {
             _ => self.status,
         };
         self.has_passed |= is_success && status == ServiceStatus::Passing;
+        self.was_ready |= status <= ServiceStatus::Warning;
         let pause = if self.has_passed { self.interval } else { self.pause.min(self.interval) };
         self.pause = self.pause.saturating_mul(2);
         let next_probe = (self.probed_at + pause).max(now);
@@ -273,7 +281,7 @@ mod tests {
 
     #[test]
     fn an_adopted_check_that_fails_is_repeated_soon() {
-        let mut check = CheckMachine::adopted(&spec(180), at(0));
+        let mut check = CheckMachine::adopted(&spec(180), ServiceStatus::Passing, at(0));
         assert!(check.begin(at(0)) && check.take(Critical, at(0)));
         assert!(check.begin(at(1)) && check.take(Passing, at(1)));
     }

@@ -56,7 +56,9 @@ pub async fn run_probe(probe: Probe, timeout: Duration, task: Option<Arc<dyn Tas
                 grpc(address, service, tls.as_ref()).await.unwrap_or_else(|error| Finding::critical(root_cause(&error)))
             }
             Probe::Script { task: name, argv } => match task {
-                Some(task) => script(task.as_ref(), argv.clone()).await.unwrap_or_else(|error| Finding::critical(error.to_string())),
+                Some(task) => {
+                    script(task.as_ref(), argv.clone(), timeout).await.unwrap_or_else(|error| Finding::critical(error.to_string()))
+                }
                 None => Finding::critical(format!("task {name:?} does not run")),
             },
             Probe::Inside { namespace, probe } => {
@@ -149,8 +151,8 @@ async fn address_of(url: &Url) -> Option<SocketAddr> {
 }
 
 /// Exit codes as in Consul: 0 passes, 1 is a warning.
-async fn script(task: &dyn TaskHandle, argv: Vec<String>) -> Result<Finding, ExecError> {
-    let session = task.exec(ExecRequest { argv, ..ExecRequest::default() }).await?;
+async fn script(task: &dyn TaskHandle, argv: Vec<String>, timeout: Duration) -> Result<Finding, ExecError> {
+    let session = task.exec(ExecRequest { argv, may_finish_within: timeout, ..ExecRequest::default() }).await?;
     let ExecSession { stdin, mut stdout, stderr, mut control } = session;
     drop(stdin);
     let errors = async {

@@ -106,6 +106,7 @@ mod tests {
             port,
             datacenter: "dc1".into(),
             status: "passing".into(),
+            is_fallback: false,
             meta: BTreeMap::new(),
             node: "node".into(),
             node_id: NodeId(node).to_string().into(),

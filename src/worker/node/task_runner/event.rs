@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use pannier_model::endpoint::ServiceStatus;
 use pannier_model::task_event::{EventBody, TaskEvent, Usual};
 use pannier_model::{TaskState, event_kind};
 use pannier_runtime::driver::{ExitRecord, LaunchEvent};
@@ -66,9 +67,18 @@ pub fn is_lost(state: &TaskState) -> bool {
     state.events.iter().rfind(|event| *event.kind != *event_kind::DRIVER).is_some_and(|event| event.details.contains_key("lost"))
 }
 
-pub fn restarting(at: Timestamp, delay: Duration, reason: &str) -> TaskEvent {
+pub fn restarting(at: Timestamp, delay: Duration, reason: &str, failures: u32) -> TaskEvent {
     let message = format!("Task restarting in {}", go_duration::format(delay));
-    event(event_kind::RESTARTING, at, message, &[("restart_reason", reason.to_owned()), ("start_delay", delay.as_nanos().to_string())])
+    event(
+        event_kind::RESTARTING,
+        at,
+        message,
+        &[
+            ("restart_reason", reason.to_owned()),
+            ("start_delay", delay.as_nanos().to_string()),
+            (event_kind::FAILURES_DETAIL, failures.to_string()),
+        ],
+    )
 }
 
 /// How long the task was to wait before its next start, if this event says so.
@@ -100,9 +110,29 @@ pub fn progress(at: Timestamp, progress: LaunchEvent) -> TaskEvent {
     event(progress.kind, at, progress.message, &[])
 }
 
-/// The status of a service's check has changed.
-pub fn check(at: Timestamp, message: String) -> TaskEvent {
-    event("Check", at, message, &[])
+/// The status of the check with this `code` has changed.
+pub fn check(at: Timestamp, message: String, code: String, status: ServiceStatus) -> TaskEvent {
+    event(event_kind::CHECK, at, message, &[("check", code), ("status", status.name().to_owned())])
+}
+
+/// The status that a check had under the previous agent; passing if its event is no longer kept. `None`: no check had a result yet.
+pub fn last_check_status(state: &TaskState, code: &str) -> Option<ServiceStatus> {
+    let events = state.events_of_run();
+    let has = |kind: &str| events.iter().any(|event| *event.kind == *kind);
+    if has(event_kind::STARTED) && !has(event_kind::CHECK) {
+        return None;
+    }
+    let last = events.iter().rfind(|event| event.details.get("check").is_some_and(|other| **other == *code));
+    let name = last.and_then(|event| event.details.get("status")).map(|name| &**name);
+    let failing = [ServiceStatus::Warning, ServiceStatus::Critical].into_iter().find(|status| name == Some(status.name()));
+    Some(failing.unwrap_or(ServiceStatus::Passing))
+}
+
+/// The kernel has killed `total` processes of the task since its start, and the main process goes on.
+pub fn process_killed(at: Timestamp, total: u64) -> TaskEvent {
+    let what = if total == 1 { "1 process was".to_owned() } else { format!("{total} processes were") };
+    let message = format!("{what} killed for lack of memory since the task's start");
+    event(event_kind::PROCESS_KILLED, at, message, &[(event_kind::KILLS_DETAIL, total.to_string())])
 }
 
 pub fn waiting_for_shutdown_delay(at: Timestamp, delay: Duration) -> TaskEvent {

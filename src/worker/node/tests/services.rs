@@ -47,6 +47,7 @@ fn instances(ports: &[u16]) -> Data {
         port: *port,
         datacenter: "dc1".into(),
         status: "passing".into(),
+        is_fallback: false,
         meta: Default::default(),
         node: "n1".into(),
         node_id: "1".into(),

@@ -7,12 +7,14 @@ use crate::alloc_runner::change_script;
 use crate::alloc_runner::handle::{AllocMessage, TaskReport};
 use crate::alloc_runner::health::HealthWatcher;
 use crate::error::NodeError;
+use crate::task_runner::event::process_killed;
 use crate::task_runner::launch::LaunchOutcome;
 use crate::task_runner::{KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine, TaskPolicy};
 use crate::templates::ChangeAction;
 use pannier_model::{Allocation, AllocationUpdate, Job, LifecycleHook, MebiBytes, StopReason, Task, TaskGroup, Text, event_kind};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::{LaunchEvent, TaskHandle};
+use pannier_util::go_duration;
 
 impl AllocRunner {
     pub(super) fn handle(&mut self, message: AllocMessage) {
@@ -23,6 +25,7 @@ impl AllocRunner {
             AllocMessage::Stop(why) => {
                 self.stop.get_or_insert(KillReason::AllocationStopped(why));
             }
+            AllocMessage::Halt => self.halt(),
             AllocMessage::Forget => {
                 self.stop
                     .get_or_insert_with(|| KillReason::AllocationStopped("the servers do not know this allocation any more".to_owned()));
@@ -41,6 +44,16 @@ impl AllocRunner {
             AllocMessage::Stats { reply } => self.collect_stats(reply),
             AllocMessage::Handle { task, reply } => drop(reply.send(self.running_task(task))),
             AllocMessage::DiskUsage { used, limit, is_held, is_low } => self.judge_disk(used, limit, is_held, is_low),
+            AllocMessage::MemoryKills { task, started_at, total } => {
+                if self
+                    .tasks
+                    .slots
+                    .get(&task)
+                    .is_some_and(|slot| slot.machine.is_running() && slot.machine.state().started_at == started_at)
+                {
+                    self.feed(&task, TaskInput::Record(process_killed(self.clock.now(), total)));
+                }
+            }
             AllocMessage::Checks { reply } => drop(reply.send(self.checks.views())),
             AllocMessage::PostponeChecks(until) => self.checks.postpone(self.clock.now() + until.since(self.shared.now())),
             AllocMessage::Checked { key, probe, finding } => self.record_finding(&key, probe, finding),
@@ -101,6 +114,16 @@ impl AllocRunner {
         let driver = self.shared.runtime.driver(&task.driver);
         let signal = driver.as_ref().map(|driver| driver.default_kill_signal());
         TaskPolicy::of(job, group, task, signal, self.shared.config.max_kill_timeout)
+    }
+
+    /// Adds an event to each task that gets less time to stop than it asks for.
+    pub(super) fn note_limited_kill_timeouts(&mut self) {
+        let limit = self.shared.config.max_kill_timeout;
+        let limited = self.group().into_iter().flat_map(|group| &group.tasks).filter(|task| task.kill_timeout > limit);
+        for name in limited.map(|task| task.name.clone()).collect::<Vec<_>>() {
+            let message = format!("Warning: the node's max_kill_timeout shortens kill_timeout to {}", go_duration::format(limit));
+            self.feed(&name, TaskInput::Progress(LaunchEvent { kind: event_kind::DRIVER, message }));
+        }
     }
 
     /// Reports once that the allocation uses too much disk space. Its tasks only end if the operator enforces the limit, which is otherwise

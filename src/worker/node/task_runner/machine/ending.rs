@@ -10,6 +10,9 @@ use pannier_model::TaskRunState;
 use pannier_runtime::driver::{ExitRecord, LaunchEvent};
 use pannier_util::clock::Timestamp;
 
+/// A failure after a run of this length begins a new series.
+const LONG_RUN: Duration = Duration::from_secs(3600);
+
 impl TaskMachine {
     pub(super) fn on_exited(&mut self, exit: &ExitRecord, now: Timestamp, random: u64) -> Vec<TaskEffect> {
         if !matches!(self.phase, Phase::Running | Phase::Draining { .. } | Phase::ShutdownDelay { .. } | Phase::Stopping { .. }) {
@@ -113,7 +116,7 @@ impl TaskMachine {
     pub(super) fn on_drain_timeout(&mut self, now: Timestamp) -> Vec<TaskEffect> {
         // During a restart, the event that requested it must stay the last one.
         if self.kill.is_some() {
-            let message = "The ingress still has requests or connections in flight after drain_timeout".to_owned();
+            let message = "The task still has requests or connections in flight after drain_timeout".to_owned();
             self.state.push(event::progress(now, LaunchEvent { kind: "Drain Timeout", message }));
         }
         self.stop_after_delay(now)
@@ -137,7 +140,7 @@ impl TaskMachine {
     /// Applies the restart policy after an end that was not requested.
     pub(super) fn after_end(&mut self, ending: Ending, now: Timestamp, random: u64) -> Vec<TaskEffect> {
         match self.restarts.decide(&self.policy.restart, self.policy.restart_on_success, ending, now, random) {
-            Verdict::Restart { after, reason } => self.restart_after(after, &reason, now),
+            Verdict::Restart { after, reason } => self.schedule_restart(after, &reason, self.earlier_failures(now).saturating_add(1), now),
             Verdict::Done => {
                 self.end(now);
                 Vec::new()
@@ -151,8 +154,19 @@ impl TaskMachine {
         }
     }
 
+    fn earlier_failures(&self, now: Timestamp) -> u32 {
+        let has_run_long = self.state.state == TaskRunState::Running && self.state.started_at.is_some_and(|at| now.since(at) >= LONG_RUN);
+        if has_run_long { 0 } else { self.failures }
+    }
+
+    /// A restart that no failure of the task has caused.
     pub(super) fn restart_after(&mut self, delay: Duration, reason: &str, now: Timestamp) -> Vec<TaskEffect> {
-        self.state.push(event::restarting(now, delay, reason));
+        self.schedule_restart(delay, reason, 0, now)
+    }
+
+    fn schedule_restart(&mut self, delay: Duration, reason: &str, failures: u32, now: Timestamp) -> Vec<TaskEffect> {
+        self.failures = failures;
+        self.state.push(event::restarting(now, delay, reason, failures));
         self.state.state = TaskRunState::Pending;
         self.state.restarts += 1;
         self.state.last_restart = Some(now);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::task_runner::EventCause;
 use crate::task_runner::event::FailureKind;
 use crate::task_runner::policy::TaskPolicy;
+use pannier_model::TaskEvent;
 use pannier_runtime::driver::{ExitRecord, LaunchEvent};
 
 /// An event or a request for a task.
@@ -44,8 +45,8 @@ pub enum TaskInput {
     Drained,
     /// The task does not work although it is running, for example because a check has failed for too long. It is ended and counts as failed.
     Unhealthy(String),
-    /// The result of a service's check has changed.
-    CheckChanged(String),
+    /// An observation about the running task, such as a new status of a check.
+    Record(TaskEvent),
     /// Send a signal, by name.
     Signal(String),
     /// Apply a new specification that does not need a restart.

@@ -40,7 +40,7 @@ enum Phase {
     Delayed {
         until: Timestamp,
     },
-    /// The task gets no new requests from the ingress, and finishes those in flight.
+    /// The task gets no new requests, and finishes those in flight.
     Draining {
         until: Timestamp,
     },
@@ -61,6 +61,8 @@ pub struct TaskMachine {
     phase: Phase,
     state: TaskState,
     restarts: RestartTracker,
+    /// How often the task has failed in a row.
+    failures: u32,
     kill: Option<KillReason>,
     restart_requested: Option<RestartReason>,
     starts_over: bool,
@@ -80,7 +82,8 @@ impl TaskMachine {
     /// [`TaskInput::Start`].
     pub fn restored(policy: TaskPolicy, state: TaskState, restarts: RestartTracker) -> Self {
         let phase = if state.state == TaskRunState::Dead { Phase::Dead } else { Phase::Waiting };
-        Self { policy, phase, state, restarts, kill: None, restart_requested: None, starts_over: false, is_unhealthy: false }
+        let failures = state.failures_in_a_row().unwrap_or(0);
+        Self { policy, phase, failures, state, restarts, kill: None, restart_requested: None, starts_over: false, is_unhealthy: false }
     }
 
     pub fn state(&self) -> &TaskState {
@@ -154,8 +157,8 @@ impl TaskMachine {
             TaskInput::Drained => Vec::new(),
             TaskInput::Signal(signal) => self.on_signal(signal, now),
             TaskInput::Unhealthy(reason) => self.on_unhealthy(&reason, now),
-            TaskInput::CheckChanged(message) => {
-                self.state.push(event::check(now, message));
+            TaskInput::Record(event) => {
+                self.state.push(event);
                 Vec::new()
             }
             TaskInput::Progress(progress) => {

@@ -2,22 +2,24 @@
 //!
 //! The agent has many threads and cannot join namespaces. So this process joins them, forks the command there and waits for its end. It
 //! communicates with the agent over the socket on its standard input, see [`protocol`]. All processes of the command end when the command
-//! ends, the task ends, or the socket is closed, whichever comes first.
+//! ends, the task ends, or the socket is closed, whichever comes first. A check may finish after the socket was closed.
 
 pub mod protocol;
 mod session;
 
 use std::fs::File;
 use std::io::{self, IoSlice};
+use std::net::Shutdown;
 use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 use nix::unistd::pipe2;
 
 use self::protocol::{Command, Report};
-use self::session::Session;
+use self::session::{Grace, Session};
 use super::pidfd::Pidfd;
 use super::plan::{PLAN_FILE, ShimPlan};
 use super::record::{self, EXIT_FILE, STATE_FILE, ShimState};
@@ -41,6 +43,7 @@ pub(super) fn run(run_dir: &Path) -> Result<(), ShimError> {
     std::env::set_current_dir(run_dir).map_err(ShimError::io("cannot enter the run directory"))?;
     let request = frames::read_frame(&socket).map_err(ShimError::io("cannot read the request"))?;
     let Command::Start(request) = request else { return Err(ShimError::Unusable("the first command must be a start")) };
+    let (began, limit) = (Instant::now(), request.may_finish_within);
     let started = start(request, umask.bits());
     let (session, streams) = match started {
         Ok(started) => started,
@@ -51,8 +54,12 @@ pub(super) fn run(run_dir: &Path) -> Result<(), ShimError> {
     };
     let handed: Vec<RawFd> = streams.iter().map(AsRawFd::as_raw_fd).collect();
     let sent = send(&socket, &Report::Started { pid: session.pid() }, &handed);
-    drop(streams);
-    let ended = sent.and_then(|()| session.run(&socket));
+    if sent.is_err() {
+        // The session then sees an agent that has gone.
+        let _ = socket.shutdown(Shutdown::Both);
+    }
+    let outputs = streams.into_iter().skip(1).filter(|_| !limit.is_zero()).collect();
+    let ended = session.run(&socket, Grace { began, limit, outputs });
     ended.map_err(ShimError::io("the session broke"))
 }
 

@@ -1,6 +1,7 @@
 //! A running command: waits for its end, for the end of the task, or until the agent disconnects.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
@@ -26,6 +27,14 @@ const SIGTERM_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval for checking whether processes have ended, in milliseconds.
 const RECHECK_MS: u8 = 2;
 
+/// How long a command may go on without the agent.
+pub(super) struct Grace {
+    pub began: Instant,
+    pub limit: Duration,
+    /// Copies of the agent's ends. Without a reader, the command's next write would end it with SIGPIPE.
+    pub outputs: Vec<File>,
+}
+
 pub(super) struct Session {
     command: Task,
     /// The main process of the task.
@@ -46,8 +55,8 @@ impl Session {
     }
 
     /// Returns when all processes of the command have ended.
-    pub fn run(mut self, socket: &UnixStream) -> io::Result<()> {
-        let served = self.serve(socket);
+    pub fn run(mut self, socket: &UnixStream, grace: Grace) -> io::Result<()> {
+        let served = self.serve(socket).and_then(|()| self.let_finish(grace));
         self.clear();
         served?;
         let exit_code = match self.command.status() {
@@ -68,7 +77,6 @@ impl Session {
                 Err(Errno::EINTR) => continue,
                 polled => polled?,
             };
-            let has_event = |fd: &PollFd<'_>| fd.revents().is_some_and(|events| !events.is_empty());
             if has_event(&fds[1]) {
                 return Ok(());
             }
@@ -80,6 +88,31 @@ impl Session {
                 Ok(Command::Signal(number)) => drop(self.command.signal(number)),
                 Ok(Command::Start(_)) => return Err(io::Error::other("a session runs one command")),
                 Err(_) => return Ok(()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Discards the command's output until the command, the task or the grace period ends.
+    fn let_finish(&mut self, Grace { began, limit, mut outputs }: Grace) -> io::Result<()> {
+        while !self.command.has_ended()?
+            && let Some(left) = limit.checked_sub(began.elapsed())
+        {
+            let watched = [self.beside.as_fd()].into_iter().chain(outputs.iter().map(File::as_fd)).chain(self.command.fd());
+            let mut fds: Vec<_> = watched.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
+            match poll(&mut fds, PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX)) {
+                Err(Errno::EINTR) => continue,
+                Ok(0) => break,
+                polled => polled?,
+            };
+            if has_event(&fds[0]) {
+                break;
+            }
+            let readable = fds[1..=outputs.len()].iter().position(has_event);
+            if let Some(index) = readable
+                && matches!(outputs[index].read(&mut [0; 4096]), Ok(0))
+            {
+                outputs.remove(index);
             }
         }
         Ok(())
@@ -112,4 +145,8 @@ impl Session {
             let _ = poll(&mut [], PollTimeout::from(RECHECK_MS));
         }
     }
+}
+
+fn has_event(fd: &PollFd<'_>) -> bool {
+    fd.revents().is_some_and(|events| !events.is_empty())
 }

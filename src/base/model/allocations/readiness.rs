@@ -1,0 +1,65 @@
+//! What the checks of an instance mean for its traffic, for those who wait for it, and for the status of its job.
+
+use crate::Text;
+use crate::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
+
+/// Whether an instance of a service gets traffic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Readiness {
+    Ready,
+    /// Only while no instance is ready. A check that fails everywhere must not turn a degraded service into an outage.
+    Fallback,
+    Unready,
+}
+
+/// A check that keeps an allocation from being healthy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailingCheck<'a> {
+    /// The `healthcheck` of this task.
+    Container(&'a Text),
+    Service(&'a ServiceInstance),
+}
+
+/// The candidates that get traffic: the ready ones, or else the fallbacks.
+pub fn serving<T>(candidates: impl IntoIterator<Item = (Readiness, T)>) -> Vec<T> {
+    let (mut ready, mut fallbacks) = (Vec::new(), Vec::new());
+    for (readiness, candidate) in candidates {
+        match readiness {
+            Readiness::Ready => ready.push(candidate),
+            Readiness::Fallback => fallbacks.push(candidate),
+            Readiness::Unready => {}
+        }
+    }
+    if ready.is_empty() { fallbacks } else { ready }
+}
+
+impl ServiceInstance {
+    /// A canary is never a fallback: the old version serves until the new one is fit.
+    pub fn readiness(&self, is_canary: bool) -> Readiness {
+        match self.status {
+            ServiceStatus::Passing | ServiceStatus::Warning => Readiness::Ready,
+            ServiceStatus::Pending | ServiceStatus::Critical if self.keeps_traffic && !is_canary => Readiness::Fallback,
+            ServiceStatus::Pending | ServiceStatus::Critical => Readiness::Unready,
+        }
+    }
+
+    /// A warning counts if it would keep a deployment from going on.
+    pub fn is_failing(&self) -> bool {
+        self.status == ServiceStatus::Critical || (self.status == ServiceStatus::Warning && !self.is_tolerated)
+    }
+}
+
+impl Endpoints {
+    /// Whether drains and dependent groups may go on.
+    pub fn passes_checks(&self) -> bool {
+        self.unready_tasks.is_empty()
+            && self.services.iter().all(|service| service.status == ServiceStatus::Passing || service.is_tolerated)
+    }
+
+    /// Those of containers come first, because they also fail the services.
+    pub fn failing_checks(&self) -> impl Iterator<Item = FailingCheck<'_>> {
+        let tasks = self.unready_tasks.iter().filter(|(_, status)| *status == ServiceStatus::Critical);
+        let services = self.services.iter().filter(|service| service.is_failing());
+        tasks.map(|(task, _)| FailingCheck::Container(task)).chain(services.map(FailingCheck::Service))
+    }
+}
