@@ -33,12 +33,12 @@ pub enum VolumeError {
     )]
     DiskMissing { path: PathBuf, record: PathBuf },
     #[error(
-        "{} was replaced while a task used it, and lacks what that task has written since. Save the data from the running task or from \
-         the earlier directory, stop the job, and put the data there. Then remove the file {} on the node",
+        "{} was replaced while a task used it, and lacks what that task has written since. {}. Then remove the file {} on the node",
         path.display(),
+        how_to_complete(path, saved.as_deref()),
         record.display()
     )]
-    Relocated { path: PathBuf, record: PathBuf },
+    Relocated { path: PathBuf, record: PathBuf, saved: Option<PathBuf> },
     #[error("the cluster's state is older than the data in {}: see `pannier volume status`", .0.display())]
     StateIsOlder(PathBuf),
     #[error("{} exists already", .0.display())]
@@ -54,4 +54,11 @@ pub enum VolumeError {
 /// For `map_err`: "cannot `action` `path`: ...".
 pub(crate) fn failed<'a>(action: &'static str, path: &'a Path) -> impl FnOnce(io::Error) -> VolumeError + 'a {
     move |source| VolumeError::Io { action, path: path.to_owned(), source }
+}
+
+fn how_to_complete(path: &Path, saved: Option<&Path>) -> String {
+    match saved {
+        Some(saved) => format!("The task was stopped, and its open files were saved: run `cp -r {}/. {}`", saved.display(), path.display()),
+        None => "Save the data from the running task or from the earlier directory, stop the job, and put the data there".to_owned(),
+    }
 }

@@ -3,6 +3,7 @@
 //! [`Store`] has the directories of the built-in plugin [`mkdir`]; [`plugin`] calls the programs that provide other volumes.
 
 pub mod copy;
+mod deleted_files;
 pub mod disk;
 mod error;
 pub mod identity;
@@ -14,5 +15,6 @@ mod store;
 mod tests;
 pub mod usage;
 
+pub use deleted_files::DeletedFiles;
 pub use error::VolumeError;
 pub use store::{RetiredCopy, Store};

@@ -3,12 +3,14 @@
 //! That task goes on writing to the earlier directory. So the one at the copy's path is outdated, and stays so after the task has ended.
 
 use std::fs;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use crate::error::VolumeError;
 use crate::identity;
 use pannier_model::VolumeId;
 use pannier_util::atomic_file::{self, Durability, Mode};
+use pannier_util::clock::Timestamp;
 use pannier_util::errors::OrLog as _;
 
 /// `records` is a directory for this volume on the agent's disk. A record that cannot be written keeps no task from its data.
@@ -22,21 +24,49 @@ pub(crate) fn check(path: &Path, id: VolumeId, copy: u32, records: &Path) -> Res
         return Ok(());
     }
     if !mark.exists() {
-        if !is_mounted(&format!("/{id}/{copy}")) {
+        if mounts(id, copy).is_empty() {
+            // Files of an earlier accident must not be mixed with those of the next one.
+            let saved = saved_files(&record);
+            if saved.exists() {
+                fs::rename(&saved, saved.with_extension(format!("saved-{}", Timestamp::now().seconds()))).or_log();
+            }
             fs::remove_file(&record).or_log();
             identity::check(path, &record).or_log();
             return Ok(());
         }
-        atomic_file::write(&mark, b"", Mode::Private, Durability::Synced).or_log();
+        mark_outdated(&record).or_log();
     }
-    Err(VolumeError::Relocated { path: path.to_owned(), record: mark })
+    Err(VolumeError::Relocated { path: path.to_owned(), record: mark, saved: Some(saved_files(&record)).filter(|saved| saved.exists()) })
 }
 
-/// Whether any process has a mount of a directory whose path ends like this.
-fn is_mounted(end: &str) -> bool {
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    processes.filter_map(|process| fs::read(process.path().join("mountinfo")).ok()).any(|table| {
-        let table = String::from_utf8_lossy(&table);
-        table.lines().filter_map(|line| line.split(' ').nth(3)).any(|root| root.trim_end_matches("//deleted").ends_with(end))
-    })
+pub(crate) fn mark_outdated(record: &Path) -> io::Result<()> {
+    atomic_file::write(&record.with_extension("outdated"), b"", Mode::Private, Durability::Synced)
+}
+
+pub(crate) fn saved_files(record: &Path) -> PathBuf {
+    record.with_extension("saved")
+}
+
+/// A mount of a copy's directory, as one process sees it.
+pub(crate) struct Mount {
+    /// The directory in `/proc`.
+    pub process: PathBuf,
+    pub id: String,
+    pub point: String,
+    pub is_deleted: bool,
+}
+
+pub(crate) fn mounts(volume: VolumeId, copy: u32) -> Vec<Mount> {
+    let (end, mut mounts) = (format!("/{volume}/{copy}"), Vec::new());
+    for process in fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.path()) {
+        for line in String::from_utf8_lossy(&fs::read(process.join("mountinfo")).unwrap_or_default()).lines() {
+            if let [id, _, _, root, point, ..] = line.split(' ').collect::<Vec<_>>()[..]
+                && root.trim_end_matches("//deleted").ends_with(&end)
+            {
+                let (point, is_deleted) = (point.replace("\\040", " "), root.ends_with("//deleted"));
+                mounts.push(Mount { process: process.clone(), id: id.to_owned(), point, is_deleted });
+            }
+        }
+    }
+    mounts
 }

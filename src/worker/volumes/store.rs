@@ -110,6 +110,11 @@ impl Store {
         Ok(path)
     }
 
+    /// What tasks have open in the copy, if its directory was deleted under them.
+    pub fn deleted_files(&self, id: VolumeId, copy: u32) -> Option<crate::DeletedFiles> {
+        crate::DeletedFiles::open(id, copy, &self.identities(id)?)
+    }
+
     fn identities(&self, id: VolumeId) -> Option<PathBuf> {
         Some(self.guard.as_ref()?.record.with_extension("copies").join(id.to_string()))
     }

@@ -17,6 +17,7 @@ mod moves;
 mod overlap;
 mod provision;
 mod records;
+mod rescue;
 mod upkeep;
 mod verify;
 mod writers;

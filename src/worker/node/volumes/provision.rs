@@ -109,7 +109,14 @@ impl Provisioner {
         if volume.path().is_none() {
             self.until_copies_are_reported().await;
         }
-        let status = match (self.provide(volume).await, volume.path()) {
+        let mut provided = self.provide(volume).await;
+        if provided.is_err() && *volume.plugin == *MKDIR_PLUGIN && !self.context.users(volume.id).is_empty() {
+            if let Err(error) = super::rescue::run(&self.context, volume).await {
+                tracing::warn!(volume = %volume.name, %error, "cannot save the open files of a deleted directory");
+            }
+            provided = self.provide(volume).await;
+        }
+        let status = match (provided, volume.path()) {
             (Ok((path, size)), _) => VolumeStatus::Ready { path: path.to_string_lossy().into(), size },
             (Err(error), None) => VolumeStatus::Failed { reason: error.to_string().into() },
             (Err(error), Some(path)) => {
