@@ -56,7 +56,10 @@ fn all_kinds_of_files_move_and_a_failure_is_an_event() {
     fill().expect("the data is written");
     let names = ["db", "db/rows", "same", "link", "sparse", "pipe"];
     let before = names.map(|name| attributes(&old.join(name)));
+    let snapshot = cluster.agent("s1").dir().join("snapshot").to_string_lossy().into_owned();
+    cluster.cli("s1", &["operator", "snapshot", "save", &snapshot]);
     let (_, new) = run_on(&mut cluster, "c2");
+    assert!(cluster.cli_refused("s1", &["operator", "snapshot", "restore", &snapshot]).contains("without their sticky disks"));
     assert_eq!(names.map(|name| attributes(&new.join(name))), before);
     assert_eq!(fs::read_to_string(new.join("same")).expect("a file"), "rows");
     let sparse = new.join("sparse").metadata().expect("a file");
@@ -73,4 +76,6 @@ fn all_kinds_of_files_move_and_a_failure_is_an_event() {
     let (alloc, _) = run_on(&mut cluster, "c1");
     let events = alloc["TaskStates"].to_string();
     assert!(events.contains("Migration Failed") && events.contains("levels of directories"), "{events}");
+    run_on(&mut cluster, "c2");
+    cluster.cli("s1", &["operator", "snapshot", "restore", "-force", &snapshot]);
 }

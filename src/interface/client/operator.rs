@@ -110,6 +110,11 @@ impl Client {
         self.execute(ApiRequest::new(Method::PUT, &["operator", "snapshot"]).bytes(archive)).await
     }
 
+    /// Also restores a snapshot that starts instances without their sticky disks.
+    pub async fn force_snapshot_restore(&self, archive: Vec<u8>) -> Result<(), ClientError> {
+        self.execute(ApiRequest::new(Method::PUT, &["operator", "snapshot"]).flag("force", true).bytes(archive)).await
+    }
+
     pub async fn plan_restore(&self, archive: Vec<u8>) -> Result<pannier_wire::types::restore_plan::RestorePlan, ClientError> {
         self.fetch(ApiRequest::new(Method::PUT, &["operator", "snapshot", "plan"]).bytes(archive)).await
     }

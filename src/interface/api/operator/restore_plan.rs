@@ -1,10 +1,13 @@
 //! Compares a snapshot with the state that it would replace.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::http::StatusCode;
 
 use crate::ApiError;
 use crate::call::{Call, HandlerResult};
-use pannier_model::{Job, JobStatus};
+use pannier_model::{Job, JobStatus, NodeId, Text};
 use pannier_state::{State, snapshot};
 use pannier_util::blocking;
 use pannier_wire::types::restore_plan::RestorePlan;
@@ -47,13 +50,35 @@ fn compare(current: &State, saved: &State) -> RestorePlan {
     plan
 }
 
+/// Refuses a snapshot that would run an instance on another node than the one that has its sticky disk now.
+pub(super) fn check_sticky_disks(current: &State, saved: &State) -> Result<(), ApiError> {
+    let is_restored = |job: &&Arc<Job>| runs(job) && saved.job(&job.key).is_some_and(|old| runs(old));
+    let mut left = Vec::new();
+    for job in current.jobs().filter(is_restored) {
+        let (now, then) = (sticky_instances(current, job), sticky_instances(saved, job));
+        let moved = now.difference(&then).filter(|(instance, ..)| then.iter().any(|(other, ..)| other == instance));
+        left.extend(moved.map(|(instance, _, node)| format!("{instance} on {node}")));
+    }
+    if left.is_empty() {
+        return Ok(());
+    }
+    let message = format!(
+        "the snapshot has these instances on other nodes, where they would start without their sticky disks: {}. Nothing was restored. \
+         Move them back first, or leave the disks where they are with -force (force=true)",
+        left.join(", ")
+    );
+    Err(ApiError::new(StatusCode::CONFLICT, message))
+}
+
 fn displaced_disks(current: &State, saved: &State, job: &Job) -> Vec<String> {
-    let live = |state: &State| -> BTreeSet<_> {
-        let sticky =
-            state.allocations_of_job(&job.key).filter(|row| job.group(&row.group).is_some_and(|group| group.ephemeral_disk.sticky));
-        sticky.filter(|row| !row.is_terminal()).map(|row| (row.name(), row.node_id, row.node_name.clone())).collect()
-    };
-    live(current).difference(&live(saved)).map(|(instance, _, node)| format!("{} on {node}", name(&job.key.namespace, instance))).collect()
+    let (now, then) = (sticky_instances(current, job), sticky_instances(saved, job));
+    now.difference(&then).map(|(instance, _, node)| format!("{instance} on {node}")).collect()
+}
+
+/// The name of each instance, and the id and the name of its node.
+fn sticky_instances(state: &State, job: &Job) -> BTreeSet<(String, NodeId, Text)> {
+    let sticky = state.allocations_of_job(&job.key).filter(|row| job.group(&row.group).is_some_and(|group| group.ephemeral_disk.sticky));
+    sticky.filter(|row| !row.is_terminal()).map(|row| (name(&job.key.namespace, &row.name()), row.node_id, row.node_name.clone())).collect()
 }
 
 fn runs(job: &Job) -> bool {

@@ -29,7 +29,7 @@ routes! {
     Put "/v1/operator/ca/rotate" IssueCredentials Leader [force] -> AuthorityStep = authorities::rotate => "Carry out the next step of replacing the certificate authority";
     Put "/v1/operator/token/rotate" IssueCredentials Leader -> OperatorToken = authorities::rotate_token => "Replace the operator's token";
     Get "/v1/operator/snapshot" SnapshotSave Server [stale] snapshots::save => "Save the state as an archive";
-    Put "/v1/operator/snapshot" SnapshotRestore Leader + Archive snapshots::restore => "Replace the state with the state in an archive";
+    Put "/v1/operator/snapshot" SnapshotRestore Leader + Archive [force] snapshots::restore => "Replace the state with the state in an archive";
     Put "/v1/operator/snapshot/plan" SnapshotRestore Leader + Archive -> RestorePlan = crate::operator::restore_plan::plan => "Show what the restore of an archive would change";
     Get "/v1/audit" AuditRead Server [since caller job object namespace denied per_page next_token] -> AuditPage = crate::audit::list => "List the changes and denied requests that the servers have recorded, the newest first";
     Put "/v1/system/gc" ClusterManage Leader system::collect_garbage => "Delete finished jobs, evaluations, allocations and deployments now";

@@ -39,7 +39,15 @@ pub async fn save(call: Call) -> HandlerResult {
 
 /// The body is an archive. An invalid archive changes nothing.
 pub async fn restore(call: Call) -> HandlerResult {
-    let state = unpack(&call).await?;
+    let (state, current, is_forced) = (unpack(&call).await?, call.api.server.store().load(), call.query.flag("force", false)?);
+    let checked = tokio::task::spawn_blocking(move || {
+        // The restore itself reports a state that cannot be read.
+        if !is_forced && let Ok(saved) = pannier_state::snapshot::decode(&state) {
+            super::restore_plan::check_sticky_disks(&current, &saved)?;
+        }
+        Ok::<_, ApiError>(state)
+    });
+    let state = checked.await.map_err(snapshot_error)??;
     let index = call.api.cluster.restore_state(state).await?;
     let mut response = StatusCode::OK.into_response();
     set(&mut response, "x-nomad-index", &index.to_string());

@@ -92,6 +92,9 @@ pub struct RestoreArgs {
     /// With -dry-run: print JSON
     #[arg(long, requires = "dry_run")]
     json: bool,
+    /// Restore although instances would start on other nodes, without their sticky disks
+    #[arg(long)]
+    force: bool,
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
@@ -116,7 +119,7 @@ impl RestoreArgs {
         if !self.yes && !nomad::is_active() && stdin::ask("Replace the cluster's state?").await? == Some(false) {
             bail!("the snapshot was not restored");
         }
-        client.restore_snapshot(bytes).await?;
+        if self.force { client.force_snapshot_restore(bytes).await } else { client.restore_snapshot(bytes).await }?;
         print(nomad::choose(&format!("State of index {} restored from {}", meta.index, self.file.display()), "Snapshot Restored"))?;
         Ok(Exit::Ok)
     }
