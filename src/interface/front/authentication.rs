@@ -50,10 +50,15 @@ pub fn api_token(state: &State, token: &str, now: Timestamp) -> Option<Principal
 /// The holder of the API token with this hash.
 pub fn holder_of(state: &State, digest: &Digest, now: Timestamp) -> Option<Principal> {
     match state.object::<Token>(digest) {
-        Some(token) => token.is_valid(now).then(|| rights::of_token(state, token)),
+        Some(token) => (token.is_valid(now) && !is_postdated(token, now)).then(|| rights::of_token(state, token)),
         // The operator's token, and those of earlier releases.
         None => state.security().access(digest, now).map(Principal::Token),
     }
+}
+
+/// A token that was made under a clock that was ahead would outlive its TTL by that time. Members' clocks may differ by a day.
+fn is_postdated(token: &Token, now: Timestamp) -> bool {
+    token.expires_at.is_some() && token.created_at.since(now) > std::time::Duration::from_secs(24 * 3600)
 }
 
 /// `None` if this cluster did not sign the token, it is for another audience, or its allocation has ended.
@@ -83,7 +88,7 @@ pub fn node(state: &State, node: NodeId, is_root: bool) -> Principal {
     let moves = state.objects::<VolumeMove>().filter(|row| row.is_active() && row.target == node);
     let held = state.objects::<PushedImage>().filter(|image| image.keepers().any(|holder| holder.node == node));
     let mut images: BTreeSet<String> = held.map(|image| image.repository()).collect();
-    for row in rows().filter(|row| !row.is_client_terminal()) {
+    for row in state.workloads_on_node(node) {
         let tasks = state.specification(&row.job).and_then(|job| job.group(&row.group)).into_iter().flat_map(|group| &group.tasks);
         images.extend(tasks.filter_map(Task::image).map(|image| repository_of(&row.job.key.namespace, image)));
     }

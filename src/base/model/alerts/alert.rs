@@ -125,14 +125,17 @@ pub struct Silence {
     pub creator: Option<Arc<Actor>>,
     pub create_index: u64,
     pub modify_index: u64,
+    /// `None` below format level 10.
+    #[serde(default)]
+    pub created_at: Option<Timestamp>,
 }
 
 impl Silence {
     pub const LONGEST: Duration = Duration::from_secs(366 * 24 * 3600);
 
-    /// One that would last longer than any silence may was added under a wrong clock.
+    /// One that begins in the future was added under a wrong clock.
     pub fn is_active(&self, now: Timestamp) -> bool {
-        now < self.until && !(self.until - Self::LONGEST).is_ahead_of(now)
+        now < self.until && !self.created_at.unwrap_or(self.until - Self::LONGEST).is_ahead_of(now)
     }
 }
 

@@ -81,7 +81,16 @@ impl Object for Silence {
             nodes: vec!["n1".into()],
             kinds: vec![pannier_model::condition::ConditionKind::NoCapacity],
         };
-        Self { id: "0a".into(), filter, until: Timestamp(1), comment: "known".into(), creator: None, create_index: 0, modify_index: 0 }
+        Self {
+            id: "0a".into(),
+            filter,
+            until: Timestamp(1),
+            comment: "known".into(),
+            creator: None,
+            created_at: None,
+            create_index: 0,
+            modify_index: 0,
+        }
     }
 }
 

@@ -136,7 +136,16 @@ fn a_dead_server_is_reported_before_it_is_removed_whatever_the_waiting_time() {
 fn a_silence_holds_back_an_alert_until_it_ends() {
     let mut leader = Leader::new(&["a", "web"], channel());
     let filter = AlertFilter { jobs: vec!["w*".into()], ..AlertFilter::default() };
-    let silence = Silence { id: "1".into(), filter, until: at(200), comment: "".into(), creator: None, create_index: 0, modify_index: 0 };
+    let silence = Silence {
+        id: "1".into(),
+        filter,
+        until: at(200),
+        created_at: None,
+        comment: "".into(),
+        creator: None,
+        create_index: 0,
+        modify_index: 0,
+    };
     let of_wrong_clock = Silence { id: "2".into(), until: at(0) + Silence::LONGEST * 2, ..silence.clone() };
     leader.state.must(Write::put(of_wrong_clock).into());
     leader.state.must(Write::put(silence).into());

@@ -45,6 +45,7 @@ impl Server {
     pub async fn change_variable(&self, key: VariableKey, request: VariableRequest) -> Result<u64, ServerError> {
         let invalid = |problem: pannier_model::variable::VariableProblem| ServerError::Invalid(vec![problem.to_string()]);
         check_path(&key.path).map_err(invalid)?;
+        Box::pin(self.redate_lock(&key)).await?;
         let change = match request {
             VariableRequest::Write { items, check_index, lock } => {
                 check_items(&items).map_err(invalid)?;
@@ -73,6 +74,15 @@ impl Server {
             VariableRequest::Release(id) => VariableChange::Release(id),
         };
         Ok(self.propose(Command::ChangeVariable { key, change: Box::new(change), at: Timestamp::now() }).await?.index)
+    }
+
+    /// Renews a lock that was taken under a clock that was ahead, so that it ends after its TTL.
+    async fn redate_lock(&self, key: &VariableKey) -> Result<(), ServerError> {
+        let (lock, at) = (self.store().load().variable(&key.namespace, &key.path).and_then(|row| row.lock.clone()), Timestamp::now());
+        if let Some(lock) = lock.filter(|lock| lock.renewed.is_ahead_of(at)) {
+            self.propose(Command::ChangeVariable { key: key.clone(), change: Box::new(VariableChange::Renew(lock.id)), at }).await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn sealed(&self, key: &VariableKey, items: &Items) -> Result<SealedItems, ServerError> {
