@@ -2,6 +2,7 @@
 //!
 //! Needs root and loop devices; some tests also need nft or VDE. Without them, the tests report that they are skipped.
 
+mod addresses;
 mod alerts;
 mod audit;
 mod backups;
@@ -19,6 +20,7 @@ mod migration;
 mod network;
 mod offline;
 mod rebalance;
+mod reboots;
 mod recovery;
 mod rolling_restarts;
 mod sites;
@@ -27,8 +29,10 @@ mod story;
 mod strain;
 mod trust;
 mod upkeep;
+mod uptime;
 mod versions;
 mod volume_copies;
 mod volume_moves;
 mod volume_placement;
 mod waiting;
+mod wrong_clock;

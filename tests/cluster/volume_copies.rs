@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use pannier_kit::cluster::can_filter;
 use pannier_kit::comes_true;
-use pannier_kit::ledger::{Ledger, run_seed};
+use pannier_kit::ledger::{Ledger, STORE, run_seed};
 use serde_json::{Value, json};
 
 fn running(test: &str) -> Option<Ledger> {
@@ -38,9 +38,9 @@ fn delete(ledger: &Ledger) {
 /// `scripts/soak-recovery` runs other seeds.
 #[test]
 fn no_sequence_of_acts_and_faults_loses_or_hides_a_write() {
-    let setting = |name: &str, default: u64| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
+    let (seed, steps) = pannier_kit::seed_and_steps();
     if can_filter() {
-        run_seed(setting("PANNIER_SEED", 1), setting("PANNIER_STEPS", 10) as usize);
+        run_seed(seed, steps);
     }
 }
 
@@ -219,4 +219,22 @@ fn the_volumes_of_stopped_jobs_can_be_copied_to_another_disk_before_a_backup() {
     ledger.cluster.reboot(node);
     ledger.submit();
     ledger.wait_for_writes();
+}
+
+#[test]
+fn the_open_files_of_a_directory_that_was_moved_under_a_task_are_saved() {
+    let Some(ledger) = Ledger::start("moved", false) else { return };
+    let writer = r#"["sh", "-c", "exec 3>>/data/count; for i in $(seq 3000); do echo $i >&3; echo $i; sleep 0.1; done"]"#;
+    fs::write(ledger.file("job.hcl"), STORE.replace(r#"["httpd", "-f", "-p", "8080", "-h", "/local"]"#, writer)).unwrap();
+    ledger.must(&["job", "run", &ledger.file("job.hcl")]);
+    let ([node, _], first) = (ledger.nodes(), text(&ledger.cluster.running("store")[0]["ID"]));
+    let shell = |script: &str| ledger.cluster.agent(node).shell(&format!("cd {:?} && {script}", ledger.volumes_dir(node)));
+    shell("cp -a _mkdir new && rm -r _mkdir && mv new _mkdir");
+    assert!(comes_true(|| ledger.must(&["status"]).contains("its open files were saved")));
+
+    let status = ledger.must(&["status"]);
+    shell(status.split('`').find(|part| part.starts_with("cp -r")).unwrap());
+    assert!(shell("cat _mkdir/*/0/count").starts_with(&ledger.must(&["alloc", "logs", &first])));
+    shell(&format!("rm {}", status.split(' ').find(|word| word.ends_with(".outdated")).unwrap()));
+    assert!(comes_true(|| ledger.cluster.running("store").iter().any(|row| row["ID"] != first)));
 }

@@ -41,6 +41,7 @@ pub mod servers;
 pub mod site;
 pub mod sleepers;
 pub mod table;
+pub mod uptime;
 pub mod wait;
 pub mod webhook;
 
@@ -49,3 +50,9 @@ pub use http::{free_port, request_by_socket};
 pub use process::{find_program, is_alive, is_root, must, shell, signal};
 pub use program::{program, program_for};
 pub use wait::comes_true;
+
+/// The seed and the number of steps of a random test. `scripts/soak-recovery` sets others.
+pub fn seed_and_steps() -> (u64, usize) {
+    let setting = |name: &str, default: u64| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
+    (setting("PANNIER_SEED", 1), setting("PANNIER_STEPS", 10) as usize)
+}

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::alert_requests::{PutAlertChannel, TestAlertChannel};
 use super::backup_requests::{BackupsChanged, ChangeBackups};
+use super::maintenance_requests::{CheckMaintenance, MaintenanceReport};
 use super::{Command, Rejection, Submission};
 use pannier_model::actor::Actor;
 pub use pannier_model::job_report::{DeploymentChange, Registered};
@@ -76,6 +77,7 @@ operations! {
     SetNodeEligibility -> NodeChange,
     DrainNode -> NodeChange,
     PurgeNode -> NodeChange,
+    CheckMaintenance -> MaintenanceReport,
     MoveVolume -> VolumeMove,
     ChangeRebalance -> Rebalance,
     ChangeVariable -> u64,
@@ -198,6 +200,8 @@ pub struct RevertJob {
     /// Only if this is the current version.
     pub enforce_prior: Option<u64>,
     pub submitter: Option<Arc<Actor>>,
+    /// Whether `run_once` groups run again.
+    pub repeats_steps: bool,
 }
 
 /// Starts a child of a periodic job now.

@@ -18,12 +18,14 @@
 mod apply_decision;
 mod decision;
 mod deployment;
+mod downloads;
 mod dry_run;
 mod explain;
 mod fair_order;
 mod feasibility;
 mod group_placement;
 mod in_flight;
+mod lost_addresses;
 mod neighbours;
 pub mod packing;
 mod preempt;
@@ -31,6 +33,7 @@ mod quota;
 mod rebalance;
 mod reconcile;
 mod same_node;
+mod silent_nodes;
 mod steps;
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "only tests and benchmarks use it")]
@@ -50,11 +53,12 @@ use pannier_model::{AllocId, EvalStatus, Evaluation, JobKey, MebiBytes, Node, No
 use pannier_util::clock::Timestamp;
 
 pub use deployment::{PromotionError, failure, next_deadline, promotable, promotion, resumption};
+pub use downloads::is_in_progress;
 pub use dry_run::{DryRun, dry_run};
 pub use explain::{Explanation, GroupExplanation, explain};
 pub use fair_order::FairOrder;
 pub use feasibility::{MISSING_VOLUMES, suitable_nodes};
-pub use rebalance::{MoveCheck, plan_rebalance};
+pub use rebalance::{MoveCheck, mounts_data_of_the_node, plan_rebalance};
 pub use reconcile::ChangeCounts;
 pub use view::StateView;
 pub use volumes::node_for_volume;

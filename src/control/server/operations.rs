@@ -22,9 +22,7 @@ impl Server {
             Operation::RetryJob(request, responder) => responder.send(Box::pin(self.retry_job(*request)).await?),
             Operation::EvaluateJob(request, responder) => responder.send(self.evaluate_job(request.key, request.force_reschedule).await?),
             Operation::ScaleJob(request, responder) => responder.send(self.scale_job(*request).await?),
-            Operation::RevertJob(request, responder) => {
-                responder.send(self.revert_job(request.key, request.version, request.enforce_prior, request.submitter).await?);
-            }
+            Operation::RevertJob(request, responder) => responder.send(Box::pin(self.revert_job(*request)).await?),
             Operation::DispatchJob(request, responder) => responder.send(self.dispatch_job(request.key, request.input).await?),
             Operation::ForcePeriodicJob(request, responder) => {
                 responder.send(self.force_periodic_job(request.key, request.submitter).await?);
@@ -47,6 +45,7 @@ impl Server {
             }
             Operation::DrainNode(request, responder) => responder.send(self.drain_node(*request).await?),
             Operation::PurgeNode(request, responder) => responder.send(self.purge_node(request.id).await?),
+            Operation::CheckMaintenance(request, responder) => responder.send(Box::pin(self.check_maintenance(request.node)).await?),
             Operation::MoveVolume(request, responder) => responder.send(Box::pin(self.move_volume(*request)).await?),
             Operation::ChangeRebalance(request, responder) => responder.send(Box::pin(self.change_rebalance(*request)).await?),
             Operation::ChangeVariable(request, responder) => responder.send(self.change_variable(request.key, request.change).await?),

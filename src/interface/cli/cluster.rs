@@ -65,7 +65,12 @@ pub struct RebalanceArgs {
 }
 
 impl RebalanceArgs {
-    async fn run(self) -> Outcome {
+    /// The arguments for a run that loads all nodes evenly.
+    pub fn even(json: bool, connection: Connection) -> Self {
+        Self { dry_run: false, pack: false, detach: false, monitor: false, cancel: false, json, connection }
+    }
+
+    pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
         let client = &session.client;
         let mut run = if self.cancel {

@@ -6,6 +6,7 @@ use hyper::Method;
 
 use super::{ApiRequest, Client, ClientError, Indexed, Rows};
 use pannier_wire::types::allocation::Allocation;
+use pannier_wire::types::maintenance::NodeMaintenance;
 use pannier_wire::types::node::{
     Node, NodeDrainRequest, NodeEligibilityRequest, NodeListStub, NodeMetaRequest, NodeMetaResponse, NodeUpdateResponse,
 };
@@ -44,6 +45,10 @@ impl Client {
         let eligibility = if eligible { "eligible" } else { "ineligible" }.to_owned();
         let body = NodeEligibilityRequest { node_id: id.to_owned(), eligibility };
         self.put(ApiRequest::new(Method::PUT, &["node", id, "eligibility"]), &body).await
+    }
+
+    pub async fn node_maintenance(&self, id: &str) -> Result<NodeMaintenance, ClientError> {
+        self.fetch(ApiRequest::get(&["node", id, "maintenance"])).await
     }
 
     pub async fn purge_node(&self, id: &str) -> Result<NodeUpdateResponse, ClientError> {

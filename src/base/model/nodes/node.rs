@@ -16,8 +16,14 @@ pub const DISK_PROBLEM: &str = "unique.storage.problem";
 /// The attribute that names the sticky disks which a node keeps for allocations that the servers do not know.
 pub const KEPT_DISKS: &str = "unique.storage.kept_disks";
 
+/// This key in the metadata of a drain says that the machine may be switched off at any time.
+pub const MAINTENANCE: &str = "maintenance";
+
 /// The attribute that describes a problem with the networks of the node's allocations, and its remedy. It is missing if there is none.
 pub const NETWORK_PROBLEM: &str = "unique.network.problem";
+
+/// The attribute that lists all addresses of the machine, separated by commas. Nodes of earlier releases lack it.
+pub const ADDRESSES: &str = "unique.network.addresses";
 
 /// The attribute of a node whose allocations get cluster addresses while the cluster network is on.
 pub const CLUSTER_NETWORK: &str = "network.cluster";

@@ -30,7 +30,7 @@ pub fn of_group(
 }
 
 /// Whether the options of a container mount something other than the allocation's own directories.
-fn mounts_data_of_the_node(task: &Task) -> bool {
+pub fn mounts_data_of_the_node(task: &Task) -> bool {
     let is_own = |source: &str| {
         let first = source.trim_start_matches("./").split(['/', ':']).next().unwrap_or_default();
         ["local", "secrets", "tmp", "..", "alloc"].contains(&first)

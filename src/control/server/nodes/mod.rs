@@ -2,8 +2,10 @@
 
 pub(crate) mod clones;
 pub(crate) mod data;
+mod downloads;
 pub mod heartbeats;
 pub mod link;
+mod maintenance;
 pub(crate) mod missed_heartbeats;
 pub(crate) mod packed_jobs;
 pub(crate) mod polls;

@@ -1,6 +1,7 @@
 //! Nodes: lists, one node, and operations on it.
 
 pub(crate) mod convert;
+mod maintenance;
 pub(crate) mod routes;
 
 use std::collections::BTreeMap;

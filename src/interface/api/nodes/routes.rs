@@ -10,5 +10,6 @@ routes! {
     Put "/v1/node/{id}/evaluate" NodeWrite(Node) Leader -> NodeUpdateResponse = nodes::evaluate => "Evaluate every job on a node again";
     Put "/v1/node/{id}/eligibility" NodeWrite(Node) Leader (NodeEligibilityRequest) -> NodeUpdateResponse = nodes::set_eligibility => "Allow or prevent new allocations on a node";
     Put "/v1/node/{id}/drain" NodeWrite(Node) Leader [enable] (NodeDrainRequest) -> NodeUpdateResponse = nodes::drain => "Start or stop a drain, which moves a node's allocations to other nodes";
+    Get "/v1/node/{id}/maintenance" NodeWrite(Node) Leader -> NodeMaintenance = nodes::maintenance::check => "Tell whether the cluster can do without a node, and what is left to do";
     Put "/v1/node/{id}/purge" NodeWrite(Node) Leader -> NodeUpdateResponse = nodes::purge => "Delete a node";
 }

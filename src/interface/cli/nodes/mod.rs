@@ -4,6 +4,7 @@ pub mod drain;
 mod drain_progress;
 pub mod eligibility;
 mod list;
+mod maintenance;
 mod meta;
 pub mod pool;
 pub mod purge;
@@ -24,6 +25,7 @@ use super::stopped_agent::Repairs;
 pub enum NodeCommand {
     Status(status::StatusArgs),
     Drain(drain::DrainArgs),
+    Maintenance(maintenance::MaintenanceArgs),
     Eligibility(eligibility::EligibilityArgs),
     Purge(purge::PurgeArgs),
     ResetIdentity(reset_identity::ResetIdentityArgs),
@@ -42,6 +44,7 @@ impl NodeCommand {
             Self::Status(args) => args.run().await,
             Self::Drain(args) => args.run().await,
             Self::Eligibility(args) => args.run().await,
+            Self::Maintenance(args) => Box::pin(args.run()).await,
             Self::Purge(args) => args.run().await,
             Self::ResetIdentity(args) => Box::pin(args.run(repairs)).await,
             Self::Config(args) => args.run().await,

@@ -15,7 +15,7 @@ pub mod status;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 
-pub use move_volume::move_all;
+pub use move_volume::{move_all, move_away};
 
 use super::connection::Session;
 use super::exit::Outcome;

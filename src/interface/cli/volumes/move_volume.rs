@@ -73,7 +73,11 @@ impl MoveArgs {
         if self.cancel || self.detach {
             show(self.json, &row, || if self.cancel { status(&row) } else { headline(&row) })?;
         } else {
-            follow(&client, row, self.json).await?;
+            let row = follow(&client, row, self.json).await?;
+            if self.json {
+                print_json(&row)?;
+            }
+            conclude(&row, self.json)?;
         }
         Ok(Exit::Ok)
     }
@@ -91,13 +95,17 @@ pub async fn move_all(session: &Session, node_id: &str) -> anyhow::Result<()> {
             session.client.in_namespace(&volume.namespace).move_volume(&volume.id, &check).await?;
         }
         let Some(volume) = volumes.first() else { return Ok(()) };
-        let client = session.client.in_namespace(&volume.namespace);
-        follow(&client, client.move_volume(&volume.id, &VolumeMoveRequest::default()).await?, false).await?;
+        move_away(&session.client.in_namespace(&volume.namespace), &volume.id, false).await?;
     }
 }
 
-/// Prints each phase until the move has ended. It is an error unless the volumes have moved.
-async fn follow(client: &Client, mut row: VolumeMove, as_json: bool) -> anyhow::Result<()> {
+/// Moves a volume to the node that the servers choose, and waits for the end.
+pub async fn move_away(client: &Client, id: &str, as_json: bool) -> anyhow::Result<()> {
+    conclude(&follow(client, client.move_volume(id, &VolumeMoveRequest::default()).await?, as_json).await?, as_json)
+}
+
+/// Prints each phase until the move has ended.
+async fn follow(client: &Client, mut row: VolumeMove, as_json: bool) -> anyhow::Result<VolumeMove> {
     let id = row.volume_ids.first().cloned().unwrap_or_default();
     let has_bar = !as_json && io::stderr().is_terminal();
     let (mut index, mut printed) = (0, None);
@@ -115,13 +123,15 @@ async fn follow(client: &Client, mut row: VolumeMove, as_json: bool) -> anyhow::
         row = moves.value.into_iter().find(|other| other.number == row.number).context("the servers no longer know the move")?;
     }
     redraw(has_bar, "");
-    if as_json {
-        print_json(&row)?;
-    }
+    Ok(row)
+}
+
+/// It is an error unless the volumes have moved.
+fn conclude(row: &VolumeMove, as_json: bool) -> anyhow::Result<()> {
     if row.phase != MovePhase::Done {
-        bail!("{}", status(&row));
+        bail!("{}", status(row));
     }
-    if as_json { Ok(()) } else { Ok(print(&status(&row))?) }
+    if as_json { Ok(()) } else { Ok(print(&status(row))?) }
 }
 
 /// Replaces the last line of the terminal.

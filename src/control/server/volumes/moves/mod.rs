@@ -4,7 +4,7 @@
 //! proposes what they return.
 
 pub(super) mod decision;
-pub(super) mod start;
+pub(crate) mod start;
 #[cfg(test)]
 mod tests;
 

@@ -22,7 +22,7 @@ const MAX_CANDIDATES: usize = 32;
 const SUSPECT: &str = "the node is suspect, because its heartbeats are missing; wait for it, or choose another one";
 
 /// The move of `volume` to `target`, or to the suitable node with the largest disk. The error is for the user.
-pub(super) fn new_move(state: &State, volume: &Arc<Volume>, target: Option<NodeId>, now: Timestamp) -> Result<VolumeMove, String> {
+pub(crate) fn new_move(state: &State, volume: &Arc<Volume>, target: Option<NodeId>, now: Timestamp) -> Result<VolumeMove, String> {
     let volumes = used_together(state, volume);
     for other in &volumes {
         let together = if other.id == volume.id { String::new() } else { format!(", which is used together with {:?},", volume.name) };
@@ -152,7 +152,7 @@ fn check_target(state: &State, volumes: &[&Arc<Volume>], target: &Node, now: Tim
 }
 
 /// A copy of the state in which the users of the volumes have stopped, and the volumes are on the target.
-pub(in crate::volumes) fn as_if_moved(state: &State, volumes: &[&Arc<Volume>], target: NodeId, now: Timestamp) -> Result<State, String> {
+pub(crate) fn as_if_moved(state: &State, volumes: &[&Arc<Volume>], target: NodeId, now: Timestamp) -> Result<State, String> {
     let users = volumes.iter().flat_map(|volume| state.volume_users(volume));
     let stops = users.map(|user| Stop {
         alloc: user.id,
@@ -171,7 +171,7 @@ pub(in crate::volumes) fn as_if_moved(state: &State, volumes: &[&Arc<Volume>], t
     Ok(after)
 }
 
-fn reasons(metrics: &PlacementMetrics) -> String {
+pub(crate) fn reasons(metrics: &PlacementMetrics) -> String {
     let exhausted = metrics.dimension_exhausted.keys().map(|dimension| format!("not enough {dimension}"));
     // The source lacks the volumes now, so that reason says nothing about the target.
     let unmet = metrics.constraint_filtered.keys().filter(|reason| ***reason != *MISSING_VOLUMES).map(ToString::to_string);

@@ -121,6 +121,7 @@ impl FakeServer {
             Operation::PurgeNode(request, responder) => {
                 responder.send(self.change_node(Command::PurgeNode { node: request.id, evaluations: Vec::new(), at })?);
             }
+            Operation::CheckMaintenance(_, responder) => responder.send(Default::default()),
             Operation::ChangeRebalance(_, responder) => responder.send(Default::default()),
             Operation::MoveVolume(..) => return Err(ServerError::Internal("this server moves no volumes".to_owned())),
             Operation::ChangeVariable(request, responder) => responder.send(self.change_variable(*request)?),

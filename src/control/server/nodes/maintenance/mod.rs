@@ -1,0 +1,110 @@
+//! Decides whether the cluster can do without a node, and what is left to do until then.
+
+mod rehearsal;
+
+use std::collections::BTreeSet;
+
+use crate::drains::{healthy_from, job_type};
+use crate::snapshots::internal;
+use crate::{HealthReport, Server, ServerError};
+use pannier_model::node::{DrainStatus, MAINTENANCE};
+use pannier_model::{Eligibility, EvalStatus, JobKey, JobType, Node, NodeId, NodeStatus, Text};
+use pannier_state::State;
+use pannier_state::maintenance_requests::{Finding, MaintenanceReport};
+use pannier_util::blocking;
+use pannier_util::clock::Timestamp;
+
+impl Server {
+    pub(crate) async fn check_maintenance(&self, id: NodeId) -> Result<MaintenanceReport, ServerError> {
+        let (state, servers, own_name) = (self.store().load(), self.health()?, self.config().name.to_string());
+        let node = state.node(id).cloned().ok_or_else(|| ServerError::Invalid(vec![format!("there is no node {id}")]))?;
+        let checked = blocking::run(move || {
+            let (mut report, now) = (MaintenanceReport { is_leader: *node.name == *own_name, ..Default::default() }, Timestamp::now());
+            check_quorum(&state, &node, &servers, &own_name, &mut report);
+            check_ingress(&state, &node, &mut report);
+            rehearsal::run(&state, &node, now, &mut report)?;
+            report.pending = pending(&state, &node, now);
+            Ok(report)
+        });
+        checked.await.map_err(internal)?
+    }
+}
+
+fn is_in_maintenance(node: &Node) -> bool {
+    node.eligibility == Eligibility::Ineligible
+        && node.last_drain.as_ref().is_some_and(|drain| drain.status != DrainStatus::Cancelled && drain.meta.contains_key(MAINTENANCE))
+}
+
+fn general(text: String) -> Finding {
+    Finding { job: None, text }
+}
+
+fn about(job: &JobKey, group: &str, text: &str) -> Finding {
+    Finding { job: Some(job.clone()), text: format!("{}.{group} {text}", job.id) }
+}
+
+/// The membership may have the name that the leader had before its last start.
+fn check_quorum(state: &State, node: &Node, servers: &HealthReport, leader: &str, report: &mut MaintenanceReport) {
+    let voters = servers.servers.iter().filter(|server| server.progress.voter);
+    let voters: Vec<_> =
+        voters.map(|server| (if server.progress.leader { leader } else { &server.progress.name }, server.healthy)).collect();
+    let mut absent = Vec::new();
+    for (name, is_healthy) in voters.iter().filter(|(name, _)| **name != *node.name) {
+        if state.nodes().any(|other| *other.name == **name && is_in_maintenance(other)) {
+            absent.push(format!("{name} is in maintenance: `pannier node maintenance -end {name}`"));
+        } else if !is_healthy {
+            absent.push(format!("{name} is not healthy: see `pannier server members`"));
+        }
+    }
+    let (all, left) = (voters.len(), voters.len().saturating_sub(absent.len() + 1));
+    if voters.iter().any(|(name, _)| **name == *node.name) && left <= all / 2 {
+        let advice = if absent.is_empty() { "A cluster needs three servers for this".to_owned() } else { absent.join("; ") };
+        report.obstacles.push(general(format!("the servers would lose their quorum, with {left} of {all} voters left. {advice}")));
+    }
+}
+
+fn check_ingress(state: &State, node: &Node, report: &mut MaintenanceReport) {
+    if state.ingress_nodes().all(|other| other.id != node.id) || !state.jobs().any(|job| !job.stop && job.is_routed()) {
+        return;
+    }
+    if state.ingress_nodes().any(|other| other.id != node.id && other.status == NodeStatus::Ready && !is_in_maintenance(other)) {
+        let text = "its ingress answers until the machine is off; take its address out of DNS or the load balancer before that";
+        report.warnings.push(general(text.to_owned()));
+    } else {
+        report.obstacles.push(general("it has the only ingress; set `ingress { enabled = true }` on another node".to_owned()));
+    }
+}
+
+/// The node must be empty, and the services that it had must be healthy on the others.
+fn pending(state: &State, node: &Node, now: Timestamp) -> Vec<Finding> {
+    let mut pending = Vec::new();
+    let mut services: BTreeSet<(&JobKey, &Text)> = BTreeSet::new();
+    for row in state.allocations_on_node(node.id) {
+        let kind = job_type(state, row);
+        if row.occupies() {
+            pending.push(about(
+                &row.job.key,
+                &row.group,
+                if kind == Some(JobType::Batch) { "has to finish" } else { "has to leave the node" },
+            ));
+        } else if kind == Some(JobType::Service) {
+            services.insert((&row.job.key, &row.group));
+        }
+    }
+    for (key, name) in services {
+        let Some(group) = state.job(key).filter(|job| !job.stop).and_then(|job| job.group(name)) else { continue };
+        let migrate = group.migrate.clone().unwrap_or_default();
+        let live: Vec<_> = state.allocations_of_job(key).filter(|row| row.group == *name && !row.is_terminal()).collect();
+        let healthy = live.iter().filter(|row| healthy_from(state, row, &migrate, now).is_some_and(|at| at <= now)).count();
+        // The rehearsal has warned of a group that is short of room.
+        let lacks_room = state.evaluations_of_job(key).any(|row| row.status == EvalStatus::Blocked);
+        let wanted = (group.count as usize).min(if lacks_room { live.len().max(1) } else { usize::MAX });
+        if healthy < wanted {
+            pending.push(about(key, name, &format!("has {healthy} of {wanted} healthy instances")));
+        }
+    }
+    if pending.is_empty() && (node.drain.is_some() || node.eligibility == Eligibility::Eligible) {
+        pending.push(general("the node has to be drained".to_owned()));
+    }
+    pending
+}

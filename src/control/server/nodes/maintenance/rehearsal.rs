@@ -1,0 +1,122 @@
+//! Empties a node in a copy of the state, to find what has no other place.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::about;
+use crate::drains::job_type;
+use crate::snapshots::internal;
+use crate::volumes::moves::start::{as_if_moved, new_move, reasons};
+use crate::{ServerError, View, evaluation_of};
+use pannier_model::plan::{Plan, Stop};
+use pannier_model::{AllocClientStatus, AllocDesiredStatus, Allocation, Eligibility, EvalTrigger, Job, JobKey, JobStatus, JobType, Node};
+use pannier_scheduler::{Scheduler, dry_run, mounts_data_of_the_node};
+use pannier_state::command::Request;
+use pannier_state::maintenance_requests::{Finding, MaintenanceReport};
+use pannier_state::{Command, State};
+use pannier_util::clock::Timestamp;
+use pannier_util::random::random_u128;
+
+struct Rehearsal<'a> {
+    state: State,
+    node: &'a Node,
+    now: Timestamp,
+    report: &'a mut MaintenanceReport,
+}
+
+pub(super) fn run(state: &State, node: &Node, now: Timestamp, report: &mut MaintenanceReport) -> Result<(), ServerError> {
+    let mut rehearsal = Rehearsal { state: state.clone(), node, now, report };
+    rehearsal.move_volumes()?;
+    rehearsal.drain()
+}
+
+impl Rehearsal<'_> {
+    fn move_volumes(&mut self) -> Result<(), ServerError> {
+        let before = self.state.clone();
+        for volume in before.volumes_of_node(self.node.id).filter(|volume| !volume.is_deleted() && !volume.is_per_node()) {
+            if self.state.volume(volume.id).is_none_or(|row| row.node != self.node.id) {
+                continue;
+            }
+            let jobs: Vec<_> = before.jobs_of_volume(volume).into_iter().filter(|job| !job.stop && job.status != JobStatus::Dead).collect();
+            match new_move(&self.state, volume, None, self.now) {
+                Ok(planned) => {
+                    let together: Vec<_> = planned.volumes.iter().filter_map(|moved| before.volume(moved.id)).collect();
+                    self.state = as_if_moved(&self.state, &together, planned.target, self.now).map_err(internal)?;
+                    self.report.volumes.push(Arc::clone(volume));
+                    for job in jobs.into_iter().filter(|job| job.job_type == JobType::Service) {
+                        let text = format!("{} pauses at the end of the move of volume {:?}", job.key.id, volume.name);
+                        self.report.warnings.push(Finding { job: Some(job.key.clone()), text });
+                        self.schedule(job)?;
+                    }
+                }
+                // A volume that no job uses may stay.
+                Err(text) => self.report.obstacles.extend(jobs.first().map(|job| Finding { job: Some(job.key.clone()), text })),
+            }
+        }
+        Ok(())
+    }
+
+    fn drain(&mut self) -> Result<(), ServerError> {
+        let (before, node, at) = (self.state.clone(), self.node.id, self.now);
+        self.apply(Command::SetNodeEligibility { node, eligibility: Eligibility::Ineligible, evaluations: Vec::new(), at, event: None })?;
+        let blocked: BTreeSet<JobKey> = self.report.obstacles.iter().filter_map(|finding| finding.job.clone()).collect();
+        let mut leaving: BTreeMap<&JobKey, Vec<&Arc<Allocation>>> = BTreeMap::new();
+        for row in before.allocations_on_node(node).filter(|row| !row.is_terminal() && !blocked.contains(&row.job.key)) {
+            if job_type(&before, row) == Some(JobType::Service) {
+                leaving.entry(&row.job.key).or_default().push(row);
+            }
+        }
+        for (job, rows) in leaving.iter().filter_map(|(key, rows)| Some((before.job(key)?, rows))) {
+            let plan = Box::new(Plan { created_at: at, stops: rows.iter().map(|row| stop(row)).collect(), ..Plan::default() });
+            self.apply(Command::ApplyPlan { plan })?;
+            self.judge(job, rows);
+            self.schedule(job)?;
+        }
+        Ok(())
+    }
+
+    /// `rows` have just been stopped.
+    fn judge(&mut self, job: &Job, rows: &[&Arc<Allocation>]) {
+        let outcome = dry_run(&View(&self.state), job, self.now);
+        for group in &job.groups {
+            let Some(row) = rows.iter().find(|row| row.group == group.name) else { continue };
+            let finding = |text: &str| about(&job.key, &group.name, text);
+            if let Some(metrics) = outcome.failed.get(&group.name) {
+                let (missing, why) = (metrics.coalesced_failures + 1, reasons(metrics));
+                // The drain would wait for ever if more were missing than may move at once.
+                if missing < group.count && missing <= group.migrate.clone().unwrap_or_default().max_parallel.max(1) {
+                    self.report.warnings.push(finding(&format!("runs with {} of {} instances: {why}", group.count - missing, group.count)));
+                } else {
+                    self.report.obstacles.push(finding(&format!("has no room on other nodes ({why}); scale it down, or add a node")));
+                }
+            } else if !outcome.evicted.is_empty() {
+                self.report.obstacles.push(finding("would preempt other instances; scale it down, or add a node"));
+            } else if let Some(request) = self.state.volume_requests(row).find(|request| request.writes()) {
+                let name = request.source_of(row.index);
+                self.report.obstacles.push(finding(&format!("would start without its data in host volume {name:?}; stop the job first")));
+            } else if group.ephemeral_disk.sticky && !group.ephemeral_disk.migrate {
+                self.report.obstacles.push(finding("would start without its sticky disk; set `migrate = true` in `ephemeral_disk`"));
+            } else if group.tasks.iter().any(mounts_data_of_the_node) {
+                self.report.obstacles.push(finding("would start without the files that it mounts from this machine; stop the job first"));
+            } else if group.count == 1 && group.ingresses().next().is_none() {
+                self.report.warnings.push(finding("has one instance, and pauses while that moves"));
+            }
+        }
+    }
+
+    /// Later jobs find less room.
+    fn schedule(&mut self, job: &Job) -> Result<(), ServerError> {
+        let evaluation = evaluation_of(job, EvalTrigger::NodeDrain, self.now);
+        let plan = Scheduler::new().process(&View(&self.state), &[Arc::new(evaluation)], random_u128(), self.now);
+        self.apply(Command::ApplyPlan { plan: Box::new(plan) })
+    }
+
+    fn apply(&mut self, command: Command) -> Result<(), ServerError> {
+        self.state.apply(self.state.log_index() + 1, &Request { id: 0, command }).0.map(drop).map_err(internal)
+    }
+}
+
+fn stop(row: &Allocation) -> Stop {
+    let (desired, client_status) = (AllocDesiredStatus::Stop, Some(AllocClientStatus::Complete));
+    Stop { alloc: row.id, desired, description: "".into(), client_status, follow_up_eval: None, preempted_by: None }
+}
