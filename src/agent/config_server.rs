@@ -8,7 +8,7 @@ use serde::de::{Deserialize as _, Deserializer, Error as _};
 
 use super::config_address;
 use pannier_model::job::MAX_INSTANCES;
-use pannier_raft::SnapshotThresholds;
+use pannier_raft::{Multiplier, SnapshotThresholds};
 use pannier_server::autoscaling::OperatorUrl;
 use pannier_server::garbage::GarbageConfig;
 use pannier_server::heartbeats::HeartbeatConfig;
@@ -48,6 +48,8 @@ settings! {
         pub deployment_gc_threshold: Duration = GarbageConfig::default().deployment_threshold;
         /// `https://` address at which others get the keys to verify workload identities.
         pub oidc_issuer: Option<String> = None, from parse_issuer;
+        /// Factor from 1 to 10 for the times of elections, for slow machines.
+        pub raft_multiplier: u32 = 1, from parse_multiplier;
         /// Number of Raft log entries between two snapshots.
         pub raft_snapshot_threshold: u64 = SnapshotThresholds::default().entries;
         /// Number of state changes kept for event subscribers; by default 10000.
@@ -109,6 +111,10 @@ impl std::str::FromStr for SharedSecret {
         let bytes = STANDARD.decode(text.trim()).ok().filter(|bytes| matches!(bytes.len(), 16 | 24 | 32));
         bytes.map(Self).ok_or("expected 16, 24 or 32 bytes in base64, such as `openssl rand -base64 32` prints")
     }
+}
+
+fn parse_multiplier(factor: u32) -> Result<u32, String> {
+    if factor <= Multiplier::MAX { Ok(factor) } else { Err(format!("expected a factor from 1 to {}", Multiplier::MAX)) }
 }
 
 fn parse_issuer(address: String) -> Result<Option<String>, String> {

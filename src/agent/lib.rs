@@ -3,6 +3,7 @@
 //! The start begins with steps that may fail (configuration, port, data directory). The node, which starts tasks, comes last. The shutdown
 //! has the reverse order. A second signal ends the process immediately, which loses nothing that was acknowledged.
 
+mod address_change;
 pub mod bundle;
 mod clock;
 mod cluster;
@@ -174,6 +175,11 @@ pub fn run(args: AgentArgs) -> ExitCode {
         Ok(End::Replaced) => {
             let error = upgrade.start_new();
             error!("the new program cannot be started, nor this one again: {error}");
+            1
+        }
+        Ok(End::AddressChanged) => {
+            let error = upgrade.restart();
+            error!("the agent cannot be started again: {error}");
             1
         }
         Ok(End::Stopped) => {

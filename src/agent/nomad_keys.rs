@@ -58,7 +58,6 @@ const UNUSED: &[(&str, &[&str])] = &[
             "protocol_version",
             "raft_boltdb",
             "raft_logstore",
-            "raft_multiplier",
             "raft_protocol",
             "raft_snapshot_interval",
             "raft_trailing_logs",

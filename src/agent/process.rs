@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use super::AgentError;
+use super::address_change::{AddressWatch, FIXED_ADDRESS_ADVICE};
 use super::cluster;
 use super::cluster::clone_check::{CloneCheck, addresses_of};
 use super::cluster::trust::TrustDirectory;
@@ -56,6 +57,8 @@ pub enum End {
     Stopped,
     /// The agent's program was replaced, and the new one starts next.
     Replaced,
+    /// The machine has another address, and the agent starts again.
+    AddressChanged,
 }
 
 /// Runs until a signal or a fatal error, then stops the parts in order: the node, the API's connections, consensus.
@@ -67,6 +70,7 @@ pub async fn run(
     upgrade: Arc<Upgrade>,
     disk: Option<DataDisk>,
 ) -> Result<End, AgentError> {
+    let addresses = AddressWatch::new(&config, reload.args());
     let stop_signal = StopSignal::install(reload)?;
     let parts = if config.is_clustered() {
         let starting = Box::pin(cluster::start::start(&config, data_dir, lines, &upgrade));
@@ -83,7 +87,7 @@ pub async fn run(
     if let Some(disk) = disk {
         disk.record();
     }
-    parts.run(&config, stop_signal, &upgrade).await
+    parts.run(&config, stop_signal, &upgrade, addresses).await
 }
 
 /// Starts a server, and a node if it is enabled, in one process on loopback without a cluster.
@@ -131,6 +135,8 @@ pub struct Parts {
     /// `None` outside a cluster.
     pub clone_check: Option<Arc<CloneCheck>>,
     link: Option<Arc<dyn NodeLink>>,
+    /// The address by which other members know this one. `None` outside a cluster.
+    advertised: Option<IpAddr>,
     ingress: Option<Arc<LocalIngress>>,
     history: Option<Arc<LocalHistory>>,
     runtime: Arc<TaskRuntime>,
@@ -152,6 +158,7 @@ impl Parts {
             node: None,
             clone_check: None,
             link: None,
+            advertised: None,
             ingress: None,
             history: None,
             callers: Callers::new(runtime.cgroups().disabled_reason().is_none()),
@@ -178,6 +185,7 @@ impl Parts {
         node_config.attributes = self.ingress.as_ref().map(|ingress| ingress.attributes()).unwrap_or_default();
         node_config.attributes.extend(self.clone_check.as_ref().map(|check| (BOOT_ATTRIBUTE.into(), check.boot().to_string().into())));
         self.link = Some(Arc::clone(&link));
+        self.advertised = config.is_clustered().then_some(address.ip());
         node_config.helper_cgroup = self.runtime.cgroups().shims_group();
         let consul = consul_api::bind(config).await;
         let mut name_server = None;
@@ -291,7 +299,13 @@ impl Parts {
         }
     }
 
-    async fn run(mut self, config: &AgentConfig, stop_signal: StopSignal, upgrade: &Upgrade) -> Result<End, AgentError> {
+    async fn run(
+        mut self,
+        config: &AgentConfig,
+        stop_signal: StopSignal,
+        upgrade: &Upgrade,
+        addresses: Option<AddressWatch>,
+    ) -> Result<End, AgentError> {
         self.tasks.spawn(service_manager::announce(is_ready(self.node.clone(), self.raft.clone())));
         self.tasks.spawn(pannier_util::heap::release_when_quiet());
         let raft = self.raft.clone();
@@ -311,6 +325,7 @@ impl Parts {
         self.tasks.spawn(super::idle::release_program_pages());
         let trial = upgrade.trial(ready);
         let cloned = Box::pin(refuse_if_cloned(self.clone_check.clone().zip(self.link.clone()), self.node.clone()));
+        let readdressed = OptionFuture::from(addresses.map(|watch| Box::pin(watch.changed(self.advertised, self.node.clone(), upgrade))));
         let mut outcome = tokio::select! {
             biased;
             reason = consensus_ended => Err(AgentError::ConsensusStopped(reason)),
@@ -322,31 +337,37 @@ impl Parts {
                 Ok(End::Stopped)
             }
             () = upgrade.replaced() => Ok(End::Replaced),
+            Some(()) = readdressed => Ok(End::AddressChanged),
             refusal = cloned => Err(refusal),
             problem = trial => Err(problem),
         };
-        let goes_on = matches!(outcome, Ok(End::Replaced)) || (outcome.is_err() && upgrade.is_unconfirmed());
+        let goes_on = matches!(outcome, Ok(End::Replaced | End::AddressChanged)) || (outcome.is_err() && upgrade.is_unconfirmed());
         // After `STOPPING=1` the service manager expects the process to exit.
         service_manager::notify(if goes_on { "STATUS=starting another program" } else { "STOPPING=1" });
         let is_clone = matches!(outcome, Err(AgentError::Cloned));
         // The tasks of a temporary data directory could not be found again after it is deleted.
         let kill_tasks = config.data_dir.is_none() || stop_signal.ends_tasks() || is_clone;
-        let halts = !kill_tasks && matches!(outcome, Ok(End::Stopped)) && service_manager::is_system_stopping().await;
+        let may_halt = !kill_tasks && matches!(outcome, Ok(End::Stopped));
         // Otherwise the proxy keeps its connections, and the next agent adopts it.
         let ending_ingress = self.ingress.clone().filter(|_| kill_tasks || config.dev);
         let orderly = async {
             if let Some(history) = &self.history {
                 history.save();
             }
+            let halts = may_halt && service_manager::is_system_stopping().await;
             match &self.node {
                 Some(node) if halts => {
                     info!("the machine is shutting down: stopping its tasks; they start again with the machine");
-                    node.halt().await;
+                    service_manager::extend_timeout_during(Box::pin(node.halt())).await;
                 }
-                // The allocations go on running on the other machine, so their end here must not be reported.
-                Some(node) if is_clone => node.halt().await,
-                Some(node) => node.shutdown(kill_tasks).await,
+                Some(node) if is_clone => Box::pin(node.abandon()).await,
+                Some(node) if kill_tasks => service_manager::extend_timeout_during(Box::pin(node.shutdown(true))).await,
+                Some(node) => Box::pin(node.shutdown(false)).await,
                 None => {}
+            }
+            // The drains are over, so none of them has to find the new leader.
+            if halts && let Some(raft) = &raft {
+                cluster::handover::hand_over_leadership(raft).await;
             }
             if let Some(ingress) = &ending_ingress {
                 ingress.stop().await;
@@ -421,6 +442,7 @@ pub async fn listen(mut address: SocketAddr) -> Result<(TcpListener, SocketAddr)
     let refused = |error: std::io::Error| {
         let reason = match error.kind() {
             std::io::ErrorKind::AddrInUse => "the port is taken (another agent?); choose another with -http-port or -rpc-port".to_owned(),
+            std::io::ErrorKind::AddrNotAvailable => format!("this machine does not have that address; {FIXED_ADDRESS_ADVICE}"),
             _ => error.to_string(),
         };
         AgentError::Listen { address, reason }

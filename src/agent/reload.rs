@@ -25,12 +25,12 @@ impl Reload {
         Self { args, running: Mutex::new(config), log_level }
     }
 
+    pub fn args(&self) -> &AgentArgs {
+        &self.args
+    }
+
     pub fn run(&self) {
-        let read = config_file::load(&self.args).and_then(|config| match config.problems() {
-            problems if problems.is_empty() => Ok(config),
-            problems => Err(super::AgentError::Configuration(problems)),
-        });
-        let config = match read {
+        let config = match read(&self.args) {
             Ok(config) => config,
             Err(problem) => return error!("SIGHUP: the configuration is wrong, and nothing has changed: {problem}"),
         };
@@ -51,6 +51,13 @@ impl Reload {
             warn!(changed = waiting.join(", "), "SIGHUP: these settings need a restart of the agent; tasks run on meanwhile");
         }
     }
+}
+
+/// Reads and checks the configuration as it is now.
+pub fn read(args: &AgentArgs) -> Result<AgentConfig, super::AgentError> {
+    let config = config_file::load(args)?;
+    let problems = config.problems();
+    if problems.is_empty() { Ok(config) } else { Err(super::AgentError::Configuration(problems)) }
 }
 
 /// The changed settings that need a restart.

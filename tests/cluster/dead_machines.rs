@@ -1,4 +1,4 @@
-//! Three machines, each server and node, with the default heartbeat settings. One of them dies, or its link is weak.
+//! Machines die, or their links fail. Most tests have three, each server and node, with the default heartbeat settings.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -29,7 +29,7 @@ fn three_machines(test: &str) -> Option<Cluster> {
 }
 
 /// Runs a service with one instance on each of `nodes`. Each instance lists the addresses of `web` in `local/web`.
-fn run_service(cluster: &mut Cluster, name: &str, nodes: &[&str]) {
+pub fn run_service(cluster: &mut Cluster, name: &str, nodes: &[&str]) {
     let template = "{{ range nomadService \"web\" }}{{ .Address }} {{ end }}";
     let task = json!({
         "Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/sleep", "args": ["1000"]}, "Resources": {"CPU": 20, "MemoryMB": 16},
@@ -47,7 +47,7 @@ fn run_service(cluster: &mut Cluster, name: &str, nodes: &[&str]) {
     cluster.wait("an instance on each node", |cluster| in_catalogue(cluster, "s1", name) == addresses(cluster, nodes));
 }
 
-fn addresses(cluster: &Cluster, names: &[&str]) -> BTreeSet<String> {
+pub fn addresses(cluster: &Cluster, names: &[&str]) -> BTreeSet<String> {
     names.iter().map(|name| cluster.agent(name).ip.clone()).collect()
 }
 
@@ -59,7 +59,7 @@ fn get(cluster: &Cluster, at: &str, path: &str) -> Value {
     cluster.agent(at).try_get(path).map(|(_, value)| value).unwrap_or_default()
 }
 
-fn in_catalogue(cluster: &Cluster, at: &str, service: &str) -> BTreeSet<String> {
+pub fn in_catalogue(cluster: &Cluster, at: &str, service: &str) -> BTreeSet<String> {
     texts(&get(cluster, at, &format!("/v1/service/{service}")), "/Address")
 }
 
@@ -152,4 +152,54 @@ fn a_weak_link_costs_traffic_but_no_instance() {
     wait_for_discovery(&mut cluster, &MACHINES, &MACHINES);
     assert_eq!(allocations(&cluster, &leader), before);
     assert_eq!(cluster.running("web").len(), 3);
+}
+
+#[test]
+fn instances_that_nothing_replaces_stay_listed_and_go_on_when_the_link_returns() {
+    let nodes = ["c1", "c2"];
+    let Some(mut cluster) = Cluster::new("kept", &["s1", "c1", "c2"]) else { return };
+    cluster.configure("server { heartbeat_grace = \"6s\" }");
+    cluster.bootstrap("s1");
+    cluster.join_clients(&nodes);
+    run_service(&mut cluster, "web", &nodes);
+    let instances = |cluster: &Cluster| (allocations(cluster, "s1"), nodes.map(|name| cluster.agent(name).task_pids()));
+    let before = instances(&cluster);
+
+    cluster.cut_off("s1");
+    cluster.wait("the nodes to be down", |cluster| {
+        nodes.iter().all(|name| cluster.node_status(name) == "down") && cluster.running("web").is_empty()
+    });
+    assert_eq!(in_catalogue(&cluster, "s1", "web"), addresses(&cluster, &nodes));
+    cluster.heal("s1");
+    cluster.wait("the reports of the nodes", |cluster| cluster.running("web").len() == 2);
+    assert_eq!(instances(&cluster), before);
+}
+
+#[test]
+fn the_node_of_a_server_works_through_any_other_server() {
+    let Some(mut cluster) = three_machines("path") else { return };
+    let leader = cluster.leader();
+    let walled = if leader == "s3" { "s2" } else { "s3" };
+    cluster.agent(walled).drop_packets("tcp dport 4647");
+    run_service(&mut cluster, "web", &[walled]);
+    let files = format!("/v1/client/fs/ls/{}", cluster.running("web")[0]["ID"].as_str().expect("an id"));
+    cluster.wait("its files", |cluster| cluster.agent(&leader).request("GET", &files, None).0 == 200);
+
+    // Only the way through the other follower is left.
+    cluster.part(walled, &leader);
+    run_service(&mut cluster, "second", &[walled]);
+}
+
+#[test]
+fn a_multiplier_delays_the_election() {
+    let Some(mut cluster) = Cluster::new("slow", &MACHINES) else { return };
+    cluster.configure("server { raft_multiplier = 5 }");
+    cluster.form();
+    let leader = cluster.leader();
+    let other = cluster.other_servers(&leader).remove(0);
+    let last_write = Instant::now();
+    cluster.wait("a write", |cluster| cluster.agent(&other).register("before", 0).0 == 200);
+    cluster.kill(&leader);
+    cluster.wait("another leader", |cluster| cluster.agent(&other).register("after", 0).0 == 200);
+    assert!(last_write.elapsed() >= Duration::from_secs(5), "{:?}", last_write.elapsed());
 }

@@ -30,6 +30,8 @@ fn a_dead_server_leaves_by_itself_and_a_wiped_one_comes_back_as_another() {
         let (status, health) = cluster.agent(&leader).try_get("/v1/operator/autopilot/health").unwrap_or_default();
         status == 429 && health["FailureTolerance"] == json!(0)
     });
+    // By default, three voters stay three.
+    cluster.cli(&leader, &["operator", "autopilot", "set-config", "-min-quorum", "2"]);
     cluster.wait("the dead server to be out", |cluster| !raft_ids(cluster).contains(&old));
 
     // With its old data, the server rejoins under its id, since its log and its certificate are still valid.

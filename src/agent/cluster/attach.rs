@@ -15,6 +15,7 @@ use super::trust::TrustDirectory;
 use crate::AgentError;
 use crate::clock::{ClockMonitor, ClockStatus};
 use pannier_front::Front;
+use pannier_model::NodeId;
 use pannier_rpc::{RemoteLink, RpcError};
 use pannier_tls::{NewKey, TlsContext, is_issued_by};
 use pannier_util::backoff::{Backoff, with_jitter};
@@ -33,12 +34,12 @@ const RENEWAL_TICK: Duration = Duration::from_secs(30);
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Keeps a tunnel to the current server open. Never returns.
-pub async fn keep_attached(link: Arc<RemoteLink>, front: Arc<Front>) {
+pub async fn keep_attached(link: Arc<RemoteLink>, front: Arc<Front>, node_of_server: Option<NodeId>) {
     let mut backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(15));
     loop {
         let channel = link.channel();
         // A server that hangs may keep its connections open.
-        let opened = tokio::time::timeout(CALL_TIMEOUT, channel.tunnel()).await;
+        let opened = tokio::time::timeout(CALL_TIMEOUT, channel.tunnel(node_of_server)).await;
         match opened.unwrap_or_else(|_| Err(RpcError::Timeout(channel.address().to_owned()))) {
             Ok(stream) => {
                 tracing::debug!(server = channel.address(), "attached");

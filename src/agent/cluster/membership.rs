@@ -209,7 +209,7 @@ impl Membership {
 }
 
 fn is_in_touch(raft: &Raft) -> bool {
-    raft.is_leader() || raft.last_contact().is_some_and(|age| age < LEADER_CONTACT_TIMEOUT)
+    raft.is_leader() || raft.last_contact().is_some_and(|age| age < raft.multiplier().scale(LEADER_CONTACT_TIMEOUT))
 }
 
 /// Announces this server's address until the leader has recorded it. Announces it again when the leader stops sending messages: this server

@@ -10,17 +10,22 @@
 //! | `recovery` | continues a cluster whose servers were lost |
 //! | `rotation` | replaces the certificate authority in steps |
 //! | `service` | handles requests that arrive over mTLS |
+//! | `own_node_link` | connects a server's own node to another server while that is needed |
+//! | `moved_server` | tells nodes the new address of a server |
 //! | `attach` | keeps a node's tunnel open, and renews a member's certificate |
 
 pub mod addresses;
 mod attach;
 pub mod bootstrap;
 pub mod clone_check;
+pub mod handover;
 pub mod join;
 pub mod membership;
 pub mod messages;
+mod moved_server;
 pub mod new_identity;
 pub mod own_address;
+mod own_node_link;
 pub mod recovery;
 pub mod rotation;
 pub mod service;

@@ -48,12 +48,16 @@ fn any_ip(known_by: &[IpAddr]) -> IpAddr {
     still_there.or(own.first()).or(known).copied().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
 }
 
-fn is_useful(ip: &IpAddr) -> bool {
+pub fn is_useful(ip: &IpAddr) -> bool {
     let is_link_local = match ip {
         IpAddr::V4(ip) => ip.is_link_local(),
         IpAddr::V6(ip) => ip.is_unicast_link_local(),
     };
     !ip.is_loopback() && !is_link_local
+}
+
+pub fn is_bridge(name: &str) -> bool {
+    Path::new("/sys/class/net").join(name).join("bridge").exists()
 }
 
 /// The addresses with the names of their interfaces.
@@ -65,9 +69,17 @@ fn own_addresses() -> Vec<(String, IpAddr)> {
 /// How long to wait for a route to other networks. A machine that already has an address may never get one. Addresses of bridges do not
 /// count, because they exist before the network is up.
 fn timeout() -> Duration {
-    let is_bridge = |name: &str| Path::new("/sys/class/net").join(name).join("bridge").exists();
     let has_address = own_addresses().iter().any(|(name, _)| !is_bridge(name));
     if has_address { Duration::from_secs(1) } else { NETWORK_TIMEOUT }
+}
+
+/// Replaces a configured address by the one that `interface` now has in the same subnet, as `install -subnet` would choose it. An address
+/// outside that subnet stays: it may belong to a router.
+pub fn renumbered(configured: SocketAddr, interface: Option<&str>) -> SocketAddr {
+    let all = interfaces::list().unwrap_or_default();
+    let is_gone = all.iter().all(|found| found.ip() != configured.ip()) && is_useful(&configured.ip());
+    let successor = all.iter().find(|found| is_gone && Some(found.name.as_str()) == interface && found.network.contains(&configured.ip()));
+    successor.map_or(configured, |found| SocketAddr::new(found.ip(), configured.port()))
 }
 
 /// The address at which others reach `bound`. For a wildcard address, this is the address with a route to the other servers or to the

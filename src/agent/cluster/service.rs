@@ -59,7 +59,9 @@ impl ClusterService {
     async fn handle_member(self: Arc<Self>, caller: Caller, identity: Identity, request: Request<Incoming>) -> Response<Body> {
         let path = request.uri().path();
         if request.method() == Method::CONNECT {
-            return match identity.node() {
+            let named = || request.headers().get(pannier_rpc::NODE_HEADER)?.to_str().ok()?.parse().ok();
+            let node = if identity.is_server() { named() } else { identity.node() };
+            return match node {
                 Some(node) => self.attach(node, request),
                 None => pannier_rpc::rejection(&RpcError::Forbidden("only nodes attach".to_owned())),
             };

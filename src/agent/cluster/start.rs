@@ -15,7 +15,9 @@ use super::clone_check::{CloneCheck, former_addresses};
 use super::join::{self, join, names_another_authority};
 use super::membership::{self, Membership};
 use super::messages::Announcement;
-use super::own_address::{own_ip_towards, reachable};
+use super::moved_server;
+use super::own_address::{own_ip_towards, reachable, renumbered};
+use super::own_node_link::OwnNodeLink;
 use super::recovery;
 use super::service::ClusterService;
 use super::trust::{self, NewCluster, TrustDirectory};
@@ -31,7 +33,7 @@ use pannier_auth::Secret;
 use pannier_front::Tunnels;
 use pannier_model::acl::AclBootstrap;
 use pannier_model::security::{Authority, ClusterSecurity, Identity, SecurityChange};
-use pannier_raft::{Formation, OpenedLog, RaftConfig};
+use pannier_raft::{Formation, Multiplier, OpenedLog, RaftConfig};
 use pannier_rpc::{Channel, Listener, ListenerConfig, NodeLink as _, RemoteLink};
 use pannier_server::node_link::LocalLink;
 use pannier_server::{Server, ServerError};
@@ -66,6 +68,7 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     let (rpc_listener, rpc_address) = listen(config.rpc_address()).await?;
     let mut servers = with_ports(&config.cluster.join);
     let advertised = match config.advertise.rpc {
+        Some(address) if rpc_address.ip().is_unspecified() => renumbered(address, config.client.network_interface.as_deref()),
         Some(address) => address,
         None => {
             // The node of a member starts its tasks without the other servers.
@@ -106,6 +109,7 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
                 Channel::new(address, dialler.clone(), Some(expected))
             })),
             formation: entry.formation,
+            multiplier: Multiplier::new(config.server.raft_multiplier),
             snapshot: config.snapshot_thresholds(),
             is_unconfirmed: upgrade.is_unconfirmed(),
             ..RaftConfig::new(data_dir.join("server"))
@@ -130,7 +134,8 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     let asked = if former.is_empty() || raft.is_leader() { Vec::new() } else { link.relay_servers() };
     clone_check.check_node(&asked).await?;
     parts.clone_check = Some(Arc::clone(&clone_check));
-    parts.start_node(config, data_dir, api_advertised, Arc::new(link.clone())).await?;
+    let node_link = Arc::new(OwnNodeLink::new(link.clone(), tls.clone(), entry.servers.clone()));
+    parts.start_node(config, data_dir, api_advertised, Arc::clone(&node_link) as _).await?;
     let agent = LocalAgent::new(config, api_advertised, advertised, lines, upgrade);
     let tunnels = Arc::new(Tunnels::default());
     let backend = Backend::Server {
@@ -141,6 +146,12 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
         tunnels: Arc::clone(&tunnels),
     };
     let front = http::start(&mut parts, config, data_dir, backend, agent, api_listeners);
+    if let Some(node) = parts.node_id() {
+        parts.tasks.spawn(node_link.keep_attached(node, Arc::clone(&front)));
+    }
+    if !former.is_empty() && !config.cluster.known_by.contains(&advertised.ip()) {
+        parts.tasks.spawn(moved_server::notify_nodes(Arc::clone(&server), advertised));
+    }
     let membership = Arc::new(Membership {
         server: Arc::clone(&server),
         seal_key,
@@ -406,7 +417,11 @@ async fn start_client(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     let backend = Backend::Client { link: Arc::clone(&link), tls: tls.clone() };
     let front = http::start(&mut parts, config, data_dir, backend, agent, vec![api_listener]);
 
-    parts.tasks.spawn(attach::keep_attached(Arc::clone(&link), front));
+    parts.tasks.spawn(attach::keep_attached(Arc::clone(&link), front, None));
+    if let Some(node) = parts.node.clone() {
+        let server_file = server_file.clone();
+        parts.tasks.spawn(moved_server::follow(node, Arc::clone(&link), tls.clone(), move |servers| remember(&server_file, servers)));
+    }
     let configured = with_ports(&config.cluster.join);
     parts.tasks.spawn(attach::keep_servers(Arc::clone(&link), configured, move |servers| remember(&server_file, servers)));
     parts.tasks.spawn(attach::keep_certificate(tls, directory, Issuer::Servers(link), Vec::new()));

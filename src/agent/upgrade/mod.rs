@@ -59,8 +59,8 @@ pub struct Upgrade {
 impl Upgrade {
     /// Must be called before there are other threads.
     pub fn of_this_process() -> Arc<Self> {
-        let start::Handover { earlier, rollback_reason } = start::take_handover();
-        let follows_another = earlier.is_some() || rollback_reason.is_some();
+        let start::Handover { earlier, rollback_reason, is_restarted } = start::take_handover();
+        let follows_another = earlier.is_some() || rollback_reason.is_some() || is_restarted;
         let program = std::env::current_exe().unwrap_or_default();
         // The kernel adds this suffix if the file was replaced after the start.
         let program = program.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map_or(program.clone(), PathBuf::from);

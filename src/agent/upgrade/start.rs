@@ -17,10 +17,14 @@ const EARLIER_PROGRAM: &str = "PANNIER_EARLIER_PROGRAM";
 /// Set for a restored program: why the new one failed.
 const ROLLBACK_REASON: &str = "PANNIER_UPGRADE_TAKEN_BACK";
 
+/// Set for a program that has started itself again.
+const RESTARTED: &str = "PANNIER_RESTARTED";
+
 /// The variables that the previous program of this process has set.
 pub struct Handover {
     pub earlier: Option<PathBuf>,
     pub rollback_reason: Option<String>,
+    pub is_restarted: bool,
 }
 
 /// Reads and removes the variables, so that tasks do not inherit them.
@@ -37,6 +41,7 @@ pub fn take_handover() -> Handover {
     Handover {
         earlier: take(EARLIER_PROGRAM).map(PathBuf::from),
         rollback_reason: take(ROLLBACK_REASON).map(|text| text.to_string_lossy().into_owned()),
+        is_restarted: take(RESTARTED).is_some(),
     }
 }
 
@@ -57,6 +62,15 @@ impl Upgrade {
         let earlier = lock(&self.backup).as_ref().map(|backup| backup.path().to_owned()).unwrap_or_default();
         let error = start(&self.program, EARLIER_PROGRAM, earlier.as_os_str());
         self.restore_earlier(&error.to_string()).unwrap_or(error)
+    }
+
+    /// Starts the installed program again in this process. Returns only if that fails.
+    pub fn restart(&self) -> io::Error {
+        // An upload may have replaced the program a moment ago.
+        if lock(&self.backup).is_some() {
+            return self.start_new();
+        }
+        start(&self.program, RESTARTED, "1".as_ref())
     }
 
     /// Whether the earlier program is restored if this one fails.

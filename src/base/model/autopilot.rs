@@ -12,7 +12,7 @@ pub struct AutopilotConfig {
     pub last_contact_threshold: Duration,
     /// A server that is more than this many entries behind is unhealthy.
     pub max_trailing_logs: u64,
-    /// Dead servers are not removed if fewer voters than this would remain; 0: no additional limit.
+    /// Dead servers are not removed if fewer voters than this would remain; 0 means three.
     pub min_quorum: u32,
     /// How long a new server must have kept up before it votes.
     pub server_stabilization: Duration,

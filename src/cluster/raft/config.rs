@@ -28,12 +28,37 @@ pub struct RaftConfig {
     /// If the leader refuses connections, the election starts right after the lease.
     pub election_timeout_min: Duration,
     pub election_timeout_max: Duration,
+    /// Stretches these three times, and all limits that depend on them.
+    pub multiplier: Multiplier,
     pub snapshot: SnapshotThresholds,
     /// The schema level that this build understands: [`LEVEL`].
     pub level: u32,
     /// Whether an earlier program comes back if this one does not work. Until [`Raft::confirm_upgrade`](super::Raft::confirm_upgrade), the
     /// log then gets nothing that the earlier program cannot read.
     pub is_unconfirmed: bool,
+}
+
+/// A factor for the times of consensus, for machines or links that are too slow for the usual ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Multiplier(u32);
+
+impl Multiplier {
+    pub const MAX: u32 = 10;
+
+    /// The nearest factor from 1 to [`Self::MAX`].
+    pub fn new(factor: u32) -> Self {
+        Self(factor.clamp(1, Self::MAX))
+    }
+
+    pub fn scale(self, time: Duration) -> Duration {
+        time * self.0
+    }
+}
+
+impl Default for Multiplier {
+    fn default() -> Self {
+        Self(1)
+    }
 }
 
 /// What a server with a new directory does.
@@ -70,6 +95,7 @@ impl RaftConfig {
             heartbeat_interval: Duration::from_millis(400),
             election_timeout_min: Duration::from_millis(600),
             election_timeout_max: Duration::from_millis(1000),
+            multiplier: Multiplier::default(),
             snapshot: SnapshotThresholds::default(),
             level: LEVEL,
             is_unconfirmed: false,
@@ -80,7 +106,7 @@ impl RaftConfig {
         if self.snapshot.entries == 0 || self.snapshot.bytes == 0 {
             return Err(RaftError::Settings("snapshot thresholds must not be 0".to_owned()));
         }
-        let milliseconds = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        let milliseconds = |duration: Duration| u64::try_from(self.multiplier.scale(duration).as_millis()).unwrap_or(u64::MAX);
         openraft::Config {
             cluster_name: "pannier".to_owned(),
             heartbeat_interval: milliseconds(self.heartbeat_interval),

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::types::TypeConfig;
-use super::{Core, Raft};
+use super::{Core, Multiplier, Raft};
 
 /// A leader that has not heard from a quorum for this long no longer answers. A new leader is elected before that.
 const QUORUM_CONTACT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -48,7 +48,7 @@ impl Raft {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             let timeout = if Instant::now() < deadline { QUORUM_CONTACT_TIMEOUT } else { SHORT_CONTACT_TIMEOUT };
-            if !self.is_leader() || self.quorum_contact_age().is_none_or(|silence| silence > timeout) {
+            if !self.is_leader() || self.quorum_contact_age().is_none_or(|silence| silence > self.multiplier().scale(timeout)) {
                 return;
             }
         }
@@ -65,8 +65,22 @@ impl Raft {
     /// How old the state of this server may be: the time since it last heard from the leader or, as leader, from a quorum. If it has heard
     /// from neither, the time since its start.
     pub fn staleness(&self) -> Duration {
-        let age = if self.is_leader() { self.quorum_contact_age().map(|age| age.saturating_sub(LEASE)) } else { self.last_contact() };
+        let age = if self.is_leader() {
+            self.quorum_contact_age().map(|age| age.saturating_sub(self.multiplier().scale(LEASE)))
+        } else {
+            self.last_contact()
+        };
         age.unwrap_or_else(|| self.inner.started.elapsed())
+    }
+
+    /// Whether this server has recently heard from a leader, and so gets the changes of the state.
+    pub fn hears_leader(&self) -> bool {
+        self.last_contact().is_some_and(|age| age <= self.multiplier().scale(LEADER_CONTACT_TIMEOUT))
+    }
+
+    /// Whether reads may rely on openraft's lease. Followers with a smaller multiplier vote again before a stretched lease has ended.
+    pub(super) fn is_lease_safe(&self) -> bool {
+        self.multiplier() == Multiplier::default() || self.quorum_contact_age().is_some_and(|age| age < LEASE)
     }
 
     /// Duration of the slowest log write since the previous call, including a write that is still running.
@@ -88,7 +102,7 @@ impl Raft {
             let _ = tokio::time::timeout(POLL_INTERVAL, term.changed()).await;
             let timeout = if Instant::now() < deadline { LEADER_CONTACT_TIMEOUT } else { SHORT_CONTACT_TIMEOUT };
             let known = self.inner.core.metrics().borrow_watched().current_leader;
-            if known != Some(id) || self.last_contact().is_some_and(|age| age > timeout) {
+            if known != Some(id) || self.last_contact().is_some_and(|age| age > self.multiplier().scale(timeout)) {
                 return;
             }
         }

@@ -48,7 +48,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::compaction::SnapshotPressure;
-pub use self::config::{Formation, RaftConfig, SnapshotThresholds};
+pub use self::config::{Formation, Multiplier, RaftConfig, SnapshotThresholds};
 pub use self::error::{ProposeError, RaftError, ReadError};
 use self::levels::Levels;
 use self::log_store::LogStore;
@@ -80,7 +80,7 @@ const RETRY: Duration = Duration::from_millis(50);
 /// Time-out for asking the leader up to which index a read must wait.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Callers get a response within 5 s.
+/// Callers get a response within 5 s, unless there is a multiplier.
 const _: () = assert!(LEADER_WAIT.as_millis() + READ_TIMEOUT.as_millis() < 5_000);
 
 /// Size limit of an encoded request.
@@ -108,6 +108,7 @@ struct Inner {
     /// When this server last received a message from a leader.
     leader_heard: watch::Sender<Option<tokio::time::Instant>>,
     started: tokio::time::Instant,
+    multiplier: Multiplier,
     /// See [`Raft::set_stabilization`].
     stabilization: watch::Sender<Duration>,
     /// See [`RaftConfig::level`].
@@ -135,10 +136,11 @@ impl Raft {
         let settings = Arc::new(config.openraft()?);
         let pressure = Arc::new(SnapshotPressure::new(config.snapshot));
         let id = recovered.id;
+        let lease = config.multiplier.scale(config.election_timeout_max);
         // A follower promises not to vote or campaign while its leader may answer reads by its lease. openraft does not persist this
         // promise, so a restarted follower starts the core only after the lease has expired.
         let has_promised = config.dialer.is_some() && recovered.vote.is_some_and(|vote| vote.leader_id.node_id != id);
-        let lease_left = has_promised.then(|| tokio::time::sleep(config.election_timeout_max));
+        let lease_left = has_promised.then(|| tokio::time::sleep(lease));
         let incoming = config.data_dir.join("snapshots").join("incoming");
         let (snapshots, Restored { meta, state, level }) = {
             let (data_dir, incoming) = (config.data_dir.clone(), incoming.clone());
@@ -170,13 +172,12 @@ impl Raft {
         let (stopped_sender, stopped) = watch::channel(None);
         let (applied_term, leader_heard) = (watch::Sender::new(0), watch::Sender::new(None));
         let following = leadership::follow(core.clone(), leads_sender, applied_term.clone(), stopped_sender);
-        let lease = config.election_timeout_max;
         let electing = config.dialer.clone().map(|dial| early_election::run(core.clone(), dial, leader_heard.subscribe(), lease));
         // Both wait for the core's metrics. In one task they share each wake-up.
         tasks.spawn(join(following, OptionFuture::from(electing)).map(drop));
         tasks.spawn(compaction::run(core.clone(), log.clone(), pressure, snapshots));
         if config.dialer.is_some() {
-            tasks.spawn(membership::keep(core.clone(), own.clone(), stabilization.subscribe()));
+            tasks.spawn(membership::keep(core.clone(), own.clone(), stabilization.subscribe(), config.multiplier));
         }
         let closing = AtomicBool::new(false);
         let (tasks, channels) = (Mutex::new(tasks), Mutex::default());
@@ -189,6 +190,7 @@ impl Raft {
             stopped,
             leader_heard,
             started: tokio::time::Instant::now(),
+            multiplier: config.multiplier,
             stabilization,
             level: config.level,
             levels,
@@ -237,6 +239,11 @@ impl Raft {
     /// This server's id in the group. It is created with the log and lost with it.
     pub fn id(&self) -> u64 {
         *self.inner.core.node_id()
+    }
+
+    /// See [`RaftConfig::multiplier`].
+    pub fn multiplier(&self) -> Multiplier {
+        self.inner.multiplier
     }
 
     /// The published state and its feed of changes.
@@ -295,7 +302,7 @@ impl Raft {
 
     async fn index_to_read(&self, lease: bool) -> Result<u64, RpcError> {
         match self.leader().and_then(|(id, address)| self.channel_to(id, &address)) {
-            Some(leader) => leader.call(service::path::READ_INDEX, lease, READ_TIMEOUT).await,
+            Some(leader) => leader.call(service::path::READ_INDEX, lease, self.multiplier().scale(READ_TIMEOUT)).await,
             None => self.read_index(lease).await,
         }
     }

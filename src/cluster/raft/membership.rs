@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::types::{Member, Membership, TypeConfig};
-use super::{Core, Raft};
+use super::{Core, Multiplier, Raft};
 
 /// A learner has caught up if it is at most this many entries behind the leader.
 const MAX_LAG: u64 = 256;
@@ -83,7 +83,7 @@ impl Raft {
         let leads = metrics.state.is_leader();
         let heard = |id: u64| {
             let heard_of = metrics.heartbeat.as_ref()?.get(&id).copied().flatten()?;
-            Some(heard_of.into_inner().elapsed() < HEARTBEAT_TIMEOUT)
+            Some(heard_of.into_inner().elapsed() < self.multiplier().scale(HEARTBEAT_TIMEOUT))
         };
         let members = metrics.membership_config.nodes().map(|(id, member)| ServerMember {
             id: *id,
@@ -207,11 +207,11 @@ impl Raft {
 }
 
 /// While this server leads, keeps its own address in the membership current, finishes interrupted changes and promotes learners.
-pub(super) async fn keep(core: Core, own: Member, stabilization: watch::Receiver<Duration>) {
+pub(super) async fn keep(core: Core, own: Member, stabilization: watch::Receiver<Duration>, multiplier: Multiplier) {
     let mut metrics = core.metrics();
     let mut close_since: BTreeMap<u64, Instant> = BTreeMap::new();
     loop {
-        let step = next(&metrics.borrow_and_update(), &own, &mut close_since, *stabilization.borrow(), Instant::now());
+        let step = next(&metrics.borrow_and_update(), &own, &mut close_since, *stabilization.borrow(), multiplier, Instant::now());
         if let Some(change) = step {
             let change_text = describe(&change, &core.metrics().borrow_watched());
             tracing::info!(change = change_text, "changing the servers of the group");
@@ -242,6 +242,7 @@ fn next(
     own: &Member,
     close_since: &mut BTreeMap<u64, Instant>,
     stabilization: Duration,
+    multiplier: Multiplier,
     now: Instant,
 ) -> Option<ChangeMembers<u64, Member>> {
     let Some(replication) = metrics.replication.as_ref().filter(|_| metrics.state.is_leader()) else {
@@ -258,9 +259,9 @@ fn next(
     }
     let last = metrics.last_log_index.unwrap_or(0);
     // On an idle cluster a dead learner never falls behind. Promoted to voter, it could prevent every further commit.
-    let is_heard = |id: u64| {
-        metrics.heartbeat.as_ref().and_then(|heard| heard.get(&id).copied().flatten()).is_some_and(|at| at.elapsed() < HEARTBEAT_TIMEOUT)
-    };
+    let timeout = multiplier.scale(HEARTBEAT_TIMEOUT);
+    let is_heard =
+        |id: u64| metrics.heartbeat.as_ref().and_then(|heard| heard.get(&id).copied().flatten()).is_some_and(|at| at.elapsed() < timeout);
     let is_close = |id: u64| is_heard(id) && replication.get(&id).copied().flatten().is_some_and(|matched| matched.index + MAX_LAG >= last);
     let close: BTreeSet<u64> = membership.learner_ids().filter(|id| is_close(*id)).collect();
     close_since.retain(|id, _| close.contains(id));

@@ -77,7 +77,7 @@ impl Raft {
     /// The index that must be applied before a read is linearizable. Fails if this server does not lead. With `lease` the leader relies on
     /// its lease, otherwise it asks a quorum.
     pub(super) async fn read_index(&self, lease: bool) -> Result<u64, RpcError> {
-        let policy = if lease { ReadPolicy::LeaseRead } else { ReadPolicy::ReadIndex };
+        let policy = if lease && self.is_lease_safe() { ReadPolicy::LeaseRead } else { ReadPolicy::ReadIndex };
         match self.inner.core.get_read_linearizer(policy).await {
             Ok(linearizer) => Ok(linearizer.read_log_id().index()),
             Err(openraft::errors::RaftError::APIError(_)) => Err(RpcError::NoLeader),

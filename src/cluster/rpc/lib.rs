@@ -38,7 +38,7 @@ pub use listener::{Caller, Handler, Listener, ListenerConfig};
 pub use message::Message;
 pub use node_link::{Assignment, AssignmentBatch, HeartbeatReply, LinkError, NodeLink, PackedBatch, TokenRequest, WorkloadToken, pack_job};
 pub use remote_link::RemoteLink;
-pub use tunnel::{serve_tunnel, tunnel_channel, tunnel_of};
+pub use tunnel::{NODE_HEADER, serve_tunnel, tunnel_channel, tunnel_of};
 #[cfg(any(test, feature = "testing"))]
 pub use {body::gathered, channel::Wire};
 

@@ -22,6 +22,7 @@ use super::{Channel, Message, RpcError, body};
 use pannier_codec::Persisted;
 use pannier_model::boot::BootId;
 use pannier_model::cluster_network::NetworkReport;
+use pannier_model::download::{DownloadKey, DownloadStatus};
 use pannier_model::node_usage::NodeUsage;
 use pannier_model::workload_identity::TokenName;
 use pannier_model::{AllocId, Allocation, AllocationUpdate, Job, Node, NodeId, Text};
@@ -29,6 +30,8 @@ use pannier_model::{AllocId, Allocation, AllocationUpdate, Job, Node, NodeId, Te
 /// Request paths. Each response is the method's `Result` as a message.
 pub mod path {
     pub const PREFIX: &str = "/v1/node/";
+    /// The query with which a server marks the requests of its own node. Its other requests are forwarded ones.
+    pub const OWN_NODE: &str = "own-node";
     pub const REGISTER: &str = "/v1/node/register";
     pub const HEARTBEAT: &str = "/v1/node/heartbeat";
     pub const ASSIGNMENTS: &str = "/v1/node/assignments";
@@ -39,6 +42,9 @@ pub mod path {
     pub const ROUTE_TABLE: &str = "/v1/node/route-table";
     pub const INGRESS_REPORT: &str = "/v1/node/ingress-report";
     pub const DRAINED: &str = "/v1/node/drained";
+    pub const DOWNLOAD_REPORT: &str = "/v1/node/download-report";
+    /// Only the leader asks this, of the other servers.
+    pub const NETWORK_APPLIED: &str = "/v1/node/network-applied";
     pub const USAGE_REPORT: &str = "/v1/node/usage-report";
     pub const VOLUME_REPORT: &str = "/v1/node/volume-report";
     pub const NETWORK_UPDATE: &str = "/v1/node/network-update";
@@ -58,6 +64,14 @@ impl Persisted for Assignment {
     const VERSION: u16 = 2;
 }
 
+/// Asks a node to fetch the images and artifacts of a group, and to keep them for as long as it has this order.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DownloadOrder {
+    pub key: DownloadKey,
+    /// What is known of the coming allocation. `None` once the servers have the result.
+    pub assignment: Option<Assignment>,
+}
+
 /// The assignments of one node that changed after a given index.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AssignmentBatch {
@@ -71,6 +85,8 @@ pub struct AssignmentBatch {
     pub volumes: Option<VolumeWork>,
     /// Whether the cluster network is on or draining. Only then the node asks for its table.
     pub cluster_network: bool,
+    /// All orders of the node. `None`: they are unchanged, or in a complete batch, there are none.
+    pub downloads: Option<Vec<DownloadOrder>>,
 }
 
 /// An encoded [`AssignmentBatch`]. It contains the specification of a job once, even for many instances.
@@ -86,6 +102,8 @@ pub struct PackedBatch {
     volumes: Option<VolumeWork>,
     #[serde(default)]
     cluster_network: bool,
+    #[serde(default)]
+    downloads: Option<Vec<DownloadOrder>>,
 }
 
 impl PackedBatch {
@@ -111,6 +129,7 @@ impl PackedBatch {
             allocations,
             volumes: batch.volumes,
             cluster_network: batch.cluster_network,
+            downloads: batch.downloads,
         })
     }
 
@@ -127,6 +146,7 @@ impl PackedBatch {
             assignments,
             volumes: self.volumes,
             cluster_network: self.cluster_network,
+            downloads: self.downloads,
         })
     }
 }
@@ -235,8 +255,12 @@ pub trait NodeLink: Send + Sync + 'static {
     /// Tells the leader what the ingress of this node does.
     fn report_ingress(&self, node: NodeId, report: IngressReport) -> BoxFuture<'_, Result<(), LinkError>>;
 
-    /// Returns whether no ingress has requests in flight to the withdrawn instances of an allocation. Waits some seconds for that.
+    /// Returns whether no service address leads to the withdrawn instances of an allocation, and no ingress has requests in flight to them.
+    /// Waits some seconds for that.
     fn is_drained(&self, node: NodeId, allocation: AllocId) -> BoxFuture<'_, Result<bool, LinkError>>;
+
+    /// Tells the leader the result of a [`DownloadOrder`]. Durable when it returns.
+    fn report_download(&self, key: DownloadKey, status: DownloadStatus) -> BoxFuture<'_, Result<(), LinkError>>;
 
     /// Tells the leader about the volumes of this node.
     fn report_volumes(&self, node: NodeId, report: VolumeReport) -> BoxFuture<'_, Result<(), LinkError>>;
@@ -269,7 +293,7 @@ mod tests {
         let job = Arc::new(fixtures::job("web", JobType::Service, 9));
         let allocation = |index| Arc::new(fixtures::allocation(&job, index, NodeId(1)));
         let assignments = (0..9).map(|index| Assignment { allocation: allocation(index), job: Arc::clone(&job) }).collect();
-        let batch = AssignmentBatch { index: 7, complete: true, assignments, volumes: None, cluster_network: false };
+        let batch = AssignmentBatch { index: 7, complete: true, assignments, volumes: None, cluster_network: false, downloads: None };
         let mut packed = PackedBatch::new(batch.clone(), |job| pack_job(job, LEVEL)).unwrap();
         assert_eq!(packed.jobs.len(), 1);
         assert_eq!(PackedBatch::new(batch.clone(), |job| pack_job(job, LEVEL)).unwrap().unpack(), Ok(batch));
@@ -298,6 +322,7 @@ mod tests {
             assignments: vec![Assignment { allocation, job }],
             volumes: None,
             cluster_network: false,
+            downloads: None,
         };
         assert_golden("register", fixtures::node(1));
         assert_golden("heartbeat", node);

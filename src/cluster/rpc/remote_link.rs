@@ -1,5 +1,6 @@
 //! The connection of a node to a server over the network. If that server fails, the node moves to another one.
 
+use std::borrow::Cow;
 use std::pin::pin;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -20,6 +21,7 @@ use super::restart_turn::TurnRequest;
 use super::volumes::VolumeReport;
 use super::{AssignmentBatch, Channel, HeartbeatReply, LinkError, NodeLink, PackedBatch, RpcError, TokenRequest, WorkloadToken};
 use pannier_model::cluster_network::NetworkReport;
+use pannier_model::download::{DownloadKey, DownloadStatus};
 use pannier_model::node_usage::NodeUsage;
 use pannier_model::{AllocId, AllocationUpdate, Node, NodeId};
 use pannier_tls::TlsContext;
@@ -45,6 +47,7 @@ pub struct RemoteLink {
     dial: Box<dyn Fn(&str) -> Channel + Send + Sync>,
     servers: Mutex<Servers>,
     moved: Notify,
+    is_of_server: bool,
 }
 
 struct Servers {
@@ -81,7 +84,18 @@ impl RemoteLink {
             dial: Box::new(dial),
             servers: Mutex::new(Servers { addresses, current, round_trip: Duration::ZERO }),
             moved: Notify::new(),
+            is_of_server: false,
         })
+    }
+
+    /// Makes this the link of a node that uses the certificate of the server in its process.
+    #[must_use]
+    pub fn of_server(self) -> Self {
+        Self { is_of_server: true, ..self }
+    }
+
+    fn target<'a>(&self, route: &'a str) -> Cow<'a, str> {
+        if self.is_of_server { format!("{route}?{}", path::OWN_NODE).into() } else { route.into() }
     }
 
     /// The channel to the current server.
@@ -105,7 +119,8 @@ impl RemoteLink {
         }
     }
 
-    fn move_to(&self, failed: &Channel, next: Channel) {
+    /// Like [`Self::move_on`], to a given server.
+    pub fn move_to(&self, failed: &Channel, next: Channel) {
         let mut servers = lock(&self.servers);
         if servers.current.address() == failed.address() {
             tracing::info!(from = failed.address(), to = next.address(), "moving to another server");
@@ -133,7 +148,7 @@ impl RemoteLink {
         A: Serialize + DeserializeOwned,
     {
         let channel = self.channel();
-        let calling = async { self.settle(&channel, channel.call(path, message, timeout).await).await };
+        let calling = async { self.settle(&channel, channel.call(&self.target(path), message, timeout).await).await };
         tokio::select! {
             biased;
             result = calling => result,
@@ -165,7 +180,7 @@ impl RemoteLink {
     /// quickly, but no heartbeat would ever succeed on a slow link.
     async fn hedged_heartbeat(&self, node: NodeId) -> Result<HeartbeatReply, LinkError> {
         let (current, began) = (self.channel(), Instant::now());
-        let mut first = pin!(send_heartbeat(&current, node));
+        let mut first = pin!(self.send_heartbeat(&current, node));
         let (other, reply, round_trip) = tokio::select! {
             biased;
             response = &mut first => {
@@ -184,13 +199,17 @@ impl RemoteLink {
         let responds = tokio::select! {
             biased;
             Ok(Ok(_)) = &mut first => true,
-            Ok(Ok(_)) = send_heartbeat(&fresh, node) => true,
+            Ok(Ok(_)) = self.send_heartbeat(&fresh, node) => true,
             () = tokio::time::sleep(MIN_HEDGE_DELAY + round_trip * 2) => false,
         };
         if !responds {
             self.move_to(&current, other);
         }
         Ok(reply)
+    }
+
+    async fn send_heartbeat(&self, channel: &Channel, node: NodeId) -> Response<HeartbeatReply> {
+        channel.call(&self.target(path::HEARTBEAT), node, CALL_TIMEOUT).await
     }
 
     /// Sends heartbeats over new connections, to one server after another, until one succeeds. Returns its channel, reply and duration.
@@ -211,17 +230,13 @@ impl RemoteLink {
             address = lock(&self.servers).after(&address);
             let (channel, began) = ((self.dial)(&address), Instant::now());
             attempts.push(async move {
-                let reply = send_heartbeat(&channel, node).await.ok()?.ok()?;
+                let reply = self.send_heartbeat(&channel, node).await.ok()?.ok()?;
                 Some((channel, reply, began.elapsed()))
             });
             delay += delay / 2;
             timer.as_mut().reset(began + delay);
         }
     }
-}
-
-async fn send_heartbeat(channel: &Channel, node: NodeId) -> Response<HeartbeatReply> {
-    channel.call(path::HEARTBEAT, node, CALL_TIMEOUT).await
 }
 
 async fn spread() {
@@ -271,6 +286,10 @@ impl NodeLink for RemoteLink {
 
     fn is_drained(&self, node: NodeId, allocation: AllocId) -> BoxFuture<'_, Result<bool, LinkError>> {
         self.call(path::DRAINED, (node, allocation), CALL_TIMEOUT).boxed()
+    }
+
+    fn report_download(&self, key: DownloadKey, status: DownloadStatus) -> BoxFuture<'_, Result<(), LinkError>> {
+        self.call(path::DOWNLOAD_REPORT, (key, status), CALL_TIMEOUT).boxed()
     }
 
     fn report_usage(&self, node: NodeId, usage: NodeUsage) -> BoxFuture<'_, Result<(), LinkError>> {

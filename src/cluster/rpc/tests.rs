@@ -136,7 +136,7 @@ async fn a_server_reaches_a_node_through_the_nodes_own_connection() {
     let authority = TestAuthority::new();
     let (address, echo, _serving) = listen(authority.member(Identity::server(1))).await;
     let channel = Channel::new(address.to_string(), authority.member(Identity::client(NodeId(9))), None);
-    let stream = channel.tunnel().await.unwrap();
+    let stream = channel.tunnel(None).await.unwrap();
     let service = service_fn(|request: Request<Incoming>| async move {
         Ok::<_, std::convert::Infallible>(Response::new(full(format!("node says {}", request.uri().path()))))
     });
@@ -160,7 +160,7 @@ async fn a_tunnel_that_was_never_used_is_broken_when_its_node_is_gone() {
     let authority = TestAuthority::new();
     let (address, echo, _serving) = listen(authority.member(Identity::server(1))).await;
     let channel = Channel::new(address.to_string(), authority.member(Identity::client(NodeId(9))), None);
-    let stream = channel.tunnel().await.unwrap();
+    let stream = channel.tunnel(None).await.unwrap();
     let to_node = echo.attached().await;
     assert!(!to_node.is_broken());
     drop((stream, channel));

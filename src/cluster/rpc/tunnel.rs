@@ -18,18 +18,25 @@ use super::body::{self, Body};
 use super::channel::{Channel, Connection, handshake};
 use super::{PROTOCOL, PROTOCOL_HEADER, RpcError, rejection};
 use pannier_codec::FIRST_LEVEL;
+use pannier_model::NodeId;
 use pannier_util::task::OwnedTask;
 
 /// Limit of what a node sends through its tunnel before the first request, in bytes. It sends only its HTTP/2 settings.
 const MAX_UNREQUESTED: usize = 1024;
 
+/// Names the node of a tunnel that is opened with the certificate of a server.
+pub const NODE_HEADER: &str = "pannier-node";
+
 impl Channel {
-    /// The node's side: opens a tunnel to the server.
-    pub async fn tunnel(&self) -> Result<Upgraded, RpcError> {
+    /// The node's side: opens a tunnel to the server. `node` is only needed if the certificate does not name it.
+    pub async fn tunnel(&self, node: Option<NodeId>) -> Result<Upgraded, RpcError> {
         let mut request = Request::new(body::empty());
         *request.method_mut() = Method::CONNECT;
         *request.uri_mut() = hyper::Uri::from_static("node.pannier.internal:1");
         request.headers_mut().insert(PROTOCOL_HEADER, HeaderValue::from_static(PROTOCOL));
+        if let Some(value) = node.and_then(|node| HeaderValue::from_str(&node.to_string()).ok()) {
+            request.headers_mut().insert(NODE_HEADER, value);
+        }
         let response = self.send(request).await?;
         if !response.status().is_success() {
             return Err(RpcError::Forbidden(format!("the server refuses the tunnel: {}", response.status())));

@@ -15,7 +15,7 @@ const MAX_ALERTS: usize = 1000;
 /// Of the jobs that a condition affects, the record keeps only this many. Messages have all of them while the condition lasts.
 const MAX_STORED_JOBS: usize = 30;
 
-/// A dead server is removed after a minute, and its condition with it. With a longer wait it would never be reported.
+/// A dead server may be removed after a minute, and its condition with it. With a longer wait it would never be reported.
 const MAX_SERVER_WAIT: Duration = Duration::from_secs(30);
 
 /// Measures how long conditions last. A new leader measures again, which delays an alert but does not lose it.

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::deployment;
+use super::downloads;
 use super::feasibility::{GroupProfile, misplaced};
 use super::group_placement::{self, GroupRequest, Live};
+use super::lost_addresses::unreachable_allocations;
 use super::packing::Fleet;
 use super::preempt::Preemptor;
 use super::quota::Budget;
@@ -14,10 +16,12 @@ use super::reconcile::{
     self, ChangeCounts, Comparison, Context, GroupChanges, Instance, Placeability, PredecessorAction, StopOrder, WaitingAllocation,
 };
 use super::same_node::SameNode;
+use super::silent_nodes::UnsteadyNodes;
 use super::steps;
 use super::view::StateView;
 use super::volumes::{self, JobVolumes, VolumeCheck};
 use super::{DueJob, Scheduler};
+use pannier_model::download::Download;
 use pannier_model::plan::{DeploymentUpdate, Placement, PlacementMetrics};
 use pannier_model::{
     AllocId, Allocation, Deployment, DeploymentId, DeploymentStatus, EvalId, EvalStatus, Job, JobKey, JobRef, JobType, NodeId, StopReason,
@@ -47,11 +51,13 @@ pub struct Decision {
     /// Number of instances without a place, by group.
     pub queued: BTreeMap<Text, u32>,
     pub put_off: u32,
-    /// When the next set of postponed updates may start.
+    /// When the next set of postponed updates or replacements may start.
     pub next_set: Option<Timestamp>,
     pub change_counts: BTreeMap<Text, ChangeCounts>,
     /// Allocations that are preempted.
     pub evicted: Vec<Arc<Allocation>>,
+    /// The new orders, if the update waits for downloads.
+    pub downloads: Option<Vec<Download>>,
 }
 
 /// A group with its changes, before it is placed.
@@ -63,6 +69,15 @@ struct Reconciled<'a> {
 
 impl Scheduler {
     pub(super) fn decide(&mut self, view: &dyn StateView, due: &DueJob, seed: u128, now: Timestamp) -> Decision {
+        let (start, evictions) = (self.fleet.checkpoint(), self.residents.checkpoint());
+        let decision = self.decide_once(view, due, seed, now, false);
+        let Some(orders) = downloads::awaited(view, &due.key, &decision) else { return decision };
+        self.fleet.roll_back(start);
+        self.residents.roll_back(evictions);
+        Decision { downloads: Some(orders), ..self.decide_once(view, due, seed, now, true) }
+    }
+
+    fn decide_once(&mut self, view: &dyn StateView, due: &DueJob, seed: u128, now: Timestamp, awaits_downloads: bool) -> Decision {
         let job = match view.job(&due.key) {
             Some(job) if !job.stop && !job.is_template() => job,
             stopped => return stop_everything(view, &due.key, stopped.as_deref(), &view.allocations_of_job(&due.key)),
@@ -71,7 +86,7 @@ impl Scheduler {
         let due_ids = due.ids();
         let waiting = waiting_evaluations(view, &due.key, &due_ids);
         let deployment::DeploymentState { current, update } = deployment::current_state(view, &job, &allocations, now);
-        let mut decision = Decision { reference: Some(job.reference()), ..Decision::default() };
+        let mut decision = Decision { reference: Some(job.reference()), downloads: awaits_downloads.then(Vec::new), ..Decision::default() };
         decision.again = update.as_ref().is_some_and(|update| update.revert_to.is_some());
         decision.deployment_updates.extend(update);
         if decision.again {
@@ -82,8 +97,10 @@ impl Scheduler {
         let reference = job.reference();
         let same_node = job.same_node.then(|| self.same_node(view, &job));
         let taken = volumes::displaced(view, &allocations);
-        let displaced = &same_node.iter().flat_map(|rule| rule.strays(view, &allocations)).chain(taken.iter().copied()).collect();
-        let context = Context { view, job: &job, reference, now, due: &due_ids, waiting: &waiting, deployment: current, displaced };
+        let readdressed = unreachable_allocations(view, &job, &allocations);
+        let displaced = &same_node.iter().flat_map(|rule| rule.strays(view, &job, &allocations)).chain(&taken | &readdressed).collect();
+        let context =
+            Context { view, job: &job, reference, now, due: &due_ids, waiting: &waiting, deployment: current, awaits_downloads, displaced };
 
         let mut by_group: BTreeMap<&str, Vec<Arc<Allocation>>> = BTreeMap::new();
         for allocation in &allocations {
@@ -100,12 +117,12 @@ impl Scheduler {
             let volumes = has_volumes.then(|| JobVolumes::new(view).check(&job, group, 0, &BTreeSet::new()));
             let fit = NodeFit { fleet: &self.fleet, profile: &profile, misplaced, volumes };
             let mut changes = reconcile::reconcile_group(&context, group, step.as_deref(), &own, &mut comparison, &fit);
-            for stop in changes.stops.iter_mut().filter(|stop| stop.reason == StopReason::Migrating && taken.contains(&stop.alloc)) {
-                stop.reason = StopReason::VolumeTaken;
-            }
+            changes.explain_migrations(&taken, StopReason::VolumeTaken);
+            changes.explain_migrations(&readdressed, StopReason::AddressChanged);
+            changes.prefer_same_node(&readdressed);
             reconciled.push(Reconciled { group, profile, changes });
         }
-        for (name, removed) in by_group {
+        for (name, removed) in by_group.into_iter().filter(|_| !awaits_downloads) {
             let stops = reconcile::stop_all(view, &removed);
             decision.tally_stops(name, &stops);
             decision.stops.extend(stops);
@@ -118,7 +135,10 @@ impl Scheduler {
         if budget.is_limited() {
             leaving(&allocations, &decision.stops, &reconciled).into_iter().for_each(|row| budget.release(row));
         }
-        self.place_all(view, &job, due.primary.id, seed, reconciled, same_node, &members, &stopping, &mut budget, &mut decision);
+        let silent: Vec<_> = reconciled.iter().flat_map(|group| &group.changes.silent).cloned().collect();
+        let unsteady = UnsteadyNodes::of(view, &self.fleet, &silent, now);
+        self.place_all(view, &job, due.primary.id, seed, reconciled, same_node, &unsteady, &members, &stopping, &mut budget, &mut decision);
+        decision.keep_unreplaced(silent, &unsteady);
         volumes::note_left_volumes(view, &job, &allocations, &mut decision.placements);
         decision
     }
@@ -152,6 +172,7 @@ impl Scheduler {
         seed: u128,
         reconciled: Vec<Reconciled<'_>>,
         mut same_node: Option<SameNode>,
+        unsteady: &UnsteadyNodes,
         members: &BTreeSet<Text>,
         stopping: &[&Allocation],
         budget: &mut Budget<'_>,
@@ -169,6 +190,7 @@ impl Scheduler {
         reconciled.iter().filter(|row| !row.group.volumes.is_empty()).for_each(|row| volumes.add_group(row.group, &row.profile));
         for (position, Reconciled { group, profile, changes }) in reconciled.into_iter().enumerate() {
             let deployment = decision.deployment.filter(|_| members.contains(&group.name) && !changes.holds_deployment);
+            let replaces_silent = !changes.silent.is_empty() && job.job_type != JobType::System;
             let GroupChanges { stops, mut in_place, waiting_allocations, places, put_off, capacity, next_set, mut counts, keep, .. } =
                 changes;
             let wanted = Instance::number(&places);
@@ -204,6 +226,7 @@ impl Scheduler {
                     instance: None,
                     volumes: None,
                     same_node: same_node.as_ref(),
+                    unsteady: Some(&unsteady.nodes).filter(|nodes| replaces_silent && !nodes.is_empty()),
                     neighbours: &self.neighbours,
                     stopping,
                 };
@@ -284,7 +307,7 @@ impl Decision {
         if let Some(current) = current {
             self.deployment = Some(current.id);
             let mut members = reconciled.iter().filter(|group| current.groups.contains_key(&group.group.name));
-            let is_held = reconciled.iter().any(|group| group.changes.holds_deployment);
+            let is_held = self.downloads.is_some() || reconciled.iter().any(|group| group.changes.holds_deployment);
             if current.status == DeploymentStatus::Running && !is_held && members.all(|group| !group.changes.unfinished) {
                 // Supersedes a promotion decided in the same evaluation, after which nothing is left to do.
                 self.deployment_updates.push(deployment::succeeded(current));

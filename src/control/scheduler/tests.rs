@@ -5,6 +5,7 @@ mod cases;
 mod devices;
 mod events;
 mod explained;
+mod lost_addresses;
 mod nearby;
 mod placement;
 mod preemption;
@@ -12,6 +13,7 @@ mod properties;
 mod replacements;
 mod roll_out;
 mod same_node;
+mod silent_nodes;
 mod tight_fleet;
 mod volumes;
 

@@ -11,7 +11,7 @@ use tracing::{info, warn};
 use super::controller::{Controller, OnError, RoundError};
 use super::{Server, ServerError};
 use pannier_model::autopilot::AutopilotConfig;
-use pannier_raft::ServerProgress;
+use pannier_raft::{Multiplier, ServerProgress};
 use pannier_state::Command;
 use pannier_util::clock::Timestamp;
 use pannier_util::sync::lock;
@@ -28,6 +28,9 @@ const ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// If a log write takes this long, the leader hands over the leadership.
 const SLOW_WRITE: Duration = Duration::from_secs(2);
+
+/// Two voters tolerate no failure, just like three with a dead one. But the third can restore a majority when it returns.
+const DEFAULT_MIN_QUORUM: u32 = 3;
 
 /// The health of the servers at the leader's last check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -71,6 +74,7 @@ pub struct ServerHealth {
 #[derive(Default)]
 pub(super) struct Autopilot {
     seen: BTreeMap<u64, Seen>,
+    multiplier: Multiplier,
 }
 
 struct Seen {
@@ -84,7 +88,9 @@ impl Autopilot {
     /// Computes the health of the servers, and the ids of those to remove.
     pub(super) fn step(&mut self, progress: Vec<ServerProgress>, config: &AutopilotConfig, now: Timestamp) -> (HealthReport, Vec<u64>) {
         self.seen.retain(|id, _| progress.iter().any(|server| server.id == *id));
-        let is_alive = |server: &ServerProgress| server.silence.is_some_and(|silence| silence <= ALIVE_TIMEOUT);
+        let alive_timeout = self.multiplier.scale(ALIVE_TIMEOUT);
+        let contact_threshold = config.last_contact_threshold.max(self.multiplier.scale(MIN_CONTACT_THRESHOLD));
+        let is_alive = |server: &ServerProgress| server.silence.is_some_and(|silence| silence <= alive_timeout);
         let alive: Vec<(u64, String)> =
             progress.iter().filter(|server| is_alive(server)).map(|server| (server.id, server.address.clone())).collect();
         let newest = progress.iter().map(|server| (server.last_term, server.last_index)).max().unwrap_or_default();
@@ -95,16 +101,16 @@ impl Autopilot {
             let silence = progress.silence.unwrap_or_else(|| now.since(seen.first));
             let keeps_up = progress.last_index + config.max_trailing_logs >= newest.1;
             // The terms are not compared: if nothing was replicated to a server yet, its last entry has the previous leader's term.
-            let healthy = progress.silence.is_some() && silence <= config.last_contact_threshold.max(MIN_CONTACT_THRESHOLD) && keeps_up;
+            let healthy = progress.silence.is_some() && silence <= contact_threshold && keeps_up;
             if seen.healthy != healthy {
                 (seen.healthy, seen.since) = (healthy, now);
             }
             // A machine that lost its disk joins as a new server, and the old one never returns.
             let is_replaced = alive.iter().any(|(id, address)| *id != progress.id && *address == progress.address);
-            if silence > config.dead_after || (silence > ALIVE_TIMEOUT && is_replaced) {
+            if silence > config.dead_after || (silence > alive_timeout && is_replaced) {
                 dead.push((progress.id, progress.voter));
             }
-            servers.push(ServerHealth { alive: silence <= ALIVE_TIMEOUT, healthy, since: seen.since, progress });
+            servers.push(ServerHealth { alive: silence <= alive_timeout, healthy, since: seen.since, progress });
         }
         let voters = servers.iter().filter(|server| server.progress.voter).count();
         let healthy_voters = servers.iter().filter(|server| server.progress.voter && server.healthy).count();
@@ -119,6 +125,7 @@ fn may_leave(dead: &[(u64, bool)], voters: usize, min_quorum: u32) -> Vec<u64> {
     let learners = dead.iter().filter(|(_, voter)| !voter).map(|(id, _)| *id);
     let dead_voters: Vec<u64> = dead.iter().filter(|(_, voter)| *voter).map(|(id, _)| *id).collect();
     let majority_lives = (voters - dead_voters.len()) * 2 > voters;
+    let min_quorum = if min_quorum == 0 { DEFAULT_MIN_QUORUM } else { min_quorum };
     let enough_stay = voters > min_quorum as usize;
     learners.chain(dead_voters.first().copied().filter(|_| majority_lives && enough_stay)).collect()
 }
@@ -132,8 +139,8 @@ impl Controller for AutopilotController {
     const NAME: &'static str = "autopilot";
     const ON_ERROR: OnError = OnError::Wait;
 
-    fn new(_: &Server) -> Self {
-        Self { autopilot: Autopilot::default(), leads_since: Instant::now() }
+    fn new(server: &Server) -> Self {
+        Self { autopilot: Autopilot { multiplier: server.raft().multiplier(), ..Autopilot::default() }, leads_since: Instant::now() }
     }
 
     async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
@@ -142,7 +149,7 @@ impl Controller for AutopilotController {
         server.raft().set_stabilization(config.server_stabilization);
         let (report, leaving) = self.autopilot.step(progress, &config, Timestamp::now());
         let slowest = server.raft().slowest_write();
-        if slowest > SLOW_WRITE {
+        if slowest > server.raft().multiplier().scale(SLOW_WRITE) {
             // Every new leader gives the nodes extra time for their heartbeats. If all disks are slow and the leadership changed too
             // often, no leader would ever notice a missed heartbeat. So each leads for a minimum time.
             let shortest_lead = server.with_heartbeats(|heartbeats| heartbeats.failover_ttl()) + TICK * 10;
@@ -232,7 +239,7 @@ mod tests {
         let (report, leaving) = step(&mut autopilot, &[server(1, Some(0)), server(2, Some(0)), server(3, Some(59))], 0);
         assert_eq!((leaving, report.failure_tolerance, report.is_healthy()), (vec![], 0, false));
         let (_, leaving) = step(&mut autopilot, &[server(1, Some(0)), server(2, Some(0)), server(3, Some(61))], 1);
-        assert_eq!(leaving, [3]);
+        assert_eq!(leaving, Vec::<u64>::new(), "three voters stay three");
         // Two of four are silent: the leader cannot know whether they are dead or cut off.
         let half = [server(1, Some(0)), server(2, Some(0)), server(3, Some(61)), server(4, Some(61))];
         assert_eq!(step(&mut autopilot, &half, 2).1, Vec::<u64>::new());
@@ -242,20 +249,24 @@ mod tests {
     }
 
     #[test]
-    fn a_server_whose_machine_joined_anew_goes_at_once() {
+    fn a_server_whose_machine_joined_anew_goes_when_its_successor_votes() {
         let lost = server(3, Some(5));
         let successor = ServerProgress { voter: false, address: lost.address.clone(), ..server(4, Some(0)) };
         let servers = [server(1, Some(0)), server(2, Some(0)), lost];
         assert_eq!(step(&mut Autopilot::default(), &servers, 0).1, Vec::<u64>::new());
-        assert_eq!(step(&mut Autopilot::default(), &[servers.as_slice(), &[successor]].concat(), 0).1, [3]);
+        let leaving = |successor| step(&mut Autopilot::default(), &[servers.as_slice(), &[successor]].concat(), 0).1;
+        assert_eq!(leaving(successor.clone()), Vec::<u64>::new());
+        assert_eq!(leaving(ServerProgress { voter: true, ..successor }), [3]);
     }
 
     #[test]
     fn what_the_operator_set_holds_the_dead_back() {
-        let dead = [server(1, Some(0)), server(2, Some(0)), server(3, Some(61))];
+        let dead = [server(1, Some(0)), server(2, Some(0)), server(3, Some(61)), server(4, Some(0))];
+        let config = AutopilotConfig { min_quorum: 2, ..AutopilotConfig::default() };
+        assert_eq!(Autopilot::default().step(dead[..3].to_vec(), &config, at(0)).1, [3]);
         let config = AutopilotConfig { cleanup_dead_servers: false, ..AutopilotConfig::default() };
         assert_eq!(Autopilot::default().step(dead.to_vec(), &config, at(0)).1, Vec::<u64>::new());
-        let config = AutopilotConfig { min_quorum: 3, ..AutopilotConfig::default() };
+        let config = AutopilotConfig { min_quorum: 4, ..AutopilotConfig::default() };
         assert_eq!(Autopilot::default().step(dead.to_vec(), &config, at(0)).1, Vec::<u64>::new());
     }
 

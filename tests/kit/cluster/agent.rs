@@ -48,12 +48,13 @@ impl ClusterAgent {
             fs::write(&path, text).expect("the configuration is written");
             path
         });
-        let options = ["-node", &self.name, "-bind", &self.ip, "-cgroup-parent", &self.cgroup, "-memory-total-mb", "1024"];
+        let options = ["-node", &self.name, "-cgroup-parent", &self.cgroup, "-memory-total-mb", "1024"];
         let (options, data_dir) = (options.map(str::to_owned), self.data_dir());
+        let bind = if arguments.contains(&"-bind") { Vec::new() } else { vec!["-bind".to_owned(), self.ip.clone()] };
         let binary = self.binary.as_ref().map_or(program_for(&self.env), |path| path.to_str().expect("UTF-8"));
         self.machine.start_service(binary, |command| {
             command.args(["agent", "-config"]).arg(&files[0]).arg("-config").arg(&files[1]).arg("-data-dir").arg(data_dir);
-            command.args(options).args(arguments).envs(self.env.iter().cloned());
+            command.args(options).args(&bind).args(arguments).envs(self.env.iter().cloned());
         });
     }
 

@@ -74,7 +74,7 @@ impl Fleet {
                     link
                 };
                 let _tunnel = match tunnels {
-                    Tunnels::Open => Some(link.channel().tunnel().await.expect("a tunnel")),
+                    Tunnels::Open => Some(link.channel().tunnel(None).await.expect("a tunnel")),
                     Tunnels::None => None,
                 };
                 registered.fetch_add(1, Ordering::Relaxed);

@@ -21,10 +21,12 @@ pub enum StopReason {
     NodeUnfit,
     /// Its volume is held for a move, a backup or a restore, or is no longer on its node.
     VolumeTaken,
+    /// Its node has lost the address at which its ports are published.
+    AddressChanged,
 }
 
 impl StopReason {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::NotNeeded,
         Self::NodeLost,
         Self::DisconnectedTooLong,
@@ -35,6 +37,7 @@ impl StopReason {
         Self::CanaryOver,
         Self::NodeUnfit,
         Self::VolumeTaken,
+        Self::AddressChanged,
     ];
 
     /// The text for users.
@@ -50,6 +53,7 @@ impl StopReason {
             Self::CanaryOver => "alloc not needed as its deployment is over",
             Self::NodeUnfit => "alloc stopped since its node no longer fits the job",
             Self::VolumeTaken => "alloc stopped for an operation on its volume",
+            Self::AddressChanged => "alloc is replaced since its node has another address",
         }
     }
 
@@ -66,6 +70,7 @@ impl StopReason {
             Self::CanaryOver => "alloc not needed as its deployment is over",
             Self::NodeUnfit => "alloc stopped since its node no longer fits the job",
             Self::VolumeTaken => "alloc stopped for an operation on its volume",
+            Self::AddressChanged => "alloc is replaced since its node has another address",
         }
     }
 
@@ -105,6 +110,7 @@ mod tests {
             ("alloc not needed as its deployment is over", StopReason::CanaryOver),
             ("alloc stopped since its node no longer fits the job", StopReason::NodeUnfit),
             ("alloc stopped for an operation on its volume", StopReason::VolumeTaken),
+            ("alloc is replaced since its node has another address", StopReason::AddressChanged),
         ];
         for (code, reason) in released {
             assert_eq!(reason.code(), code);

@@ -153,6 +153,13 @@ pub enum Reconcile {
     KeepReplacement,
 }
 
+impl DisconnectStrategy {
+    /// Whether only a replacement ends an instance on a silent node, and no time limit. This is the default.
+    pub fn lasts_until_replaced(&self) -> bool {
+        self.replace && self.lost_after.is_none() && self.stop_on_client_after.is_none()
+    }
+}
+
 impl Default for DisconnectStrategy {
     fn default() -> Self {
         Self { lost_after: None, stop_on_client_after: None, replace: true, reconcile: Reconcile::BestScore }

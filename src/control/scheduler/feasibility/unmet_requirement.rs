@@ -29,6 +29,8 @@ pub enum UnmetRequirement {
     ManagedVolume(Text),
     /// What keeps the node from running the whole job.
     SameNode(Text),
+    /// The node is suspect, or has only just returned.
+    SteadyHeartbeats,
     /// The node has not enough left of an amount, a port or devices.
     Exhausted(Dimension),
     NoDynamicPort,
@@ -50,6 +52,7 @@ impl fmt::Display for UnmetRequirement {
             Self::HostNetwork(name) => write!(f, "host network {name}"),
             Self::HostVolume(name) => write!(f, "host volume {name}"),
             Self::WritableVolume(name) => write!(f, "host volume {name} for writing"),
+            Self::SteadyHeartbeats => f.write_str("steady heartbeats, to replace an instance that may still run"),
             Self::Exhausted(dimension) => dimension.fmt(f),
             Self::NoDynamicPort => f.write_str("network: no free dynamic port"),
         }

@@ -11,7 +11,7 @@ mod shortage;
 mod shortlist;
 mod volumes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::feasibility::{GroupProfile, UnmetRequirement};
@@ -71,6 +71,8 @@ pub struct GroupRequest<'a> {
     pub volumes: Option<&'a VolumeCheck<'a>>,
     /// Set for a job with `same_node`.
     pub same_node: Option<&'a SameNode>,
+    /// The nodes to avoid, if the group replaces instances of a silent node.
+    pub unsteady: Option<&'a BTreeSet<NodeId>>,
     /// Where the instances of other jobs are.
     pub neighbours: &'a Neighbours,
     /// Allocations of the job that are being stopped and still hold their resources.
@@ -85,14 +87,15 @@ impl GroupRequest<'_> {
             && self.unmet_for_job(fleet, ord).is_none()
     }
 
-    /// What keeps a job with `same_node` from this node.
+    /// What keeps the instances from this node because of the job's other instances.
     fn unmet_for_job(&self, fleet: &Fleet, ord: NodeOrd) -> Option<UnmetRequirement> {
-        self.same_node?.unmet(fleet, ord)
+        let is_unsteady = self.unsteady.is_some_and(|nodes| nodes.contains(&fleet.node(ord).id));
+        self.same_node.and_then(|rule| rule.unmet(fleet, ord)).or(is_unsteady.then_some(UnmetRequirement::SteadyHeartbeats))
     }
 
     /// Whether nodes of one class can differ for the instances.
     fn asks_each_node(&self) -> bool {
-        self.profile.requirements.asks_each_node() || self.volumes.is_some() || self.same_node.is_some()
+        self.profile.requirements.asks_each_node() || self.volumes.is_some() || self.same_node.is_some() || self.unsteady.is_some()
     }
 
     /// What this one node lacks in addition to its class.

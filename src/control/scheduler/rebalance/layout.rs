@@ -213,6 +213,7 @@ impl<'a> Layout<'a> {
             instance: None,
             volumes: None,
             same_node: None,
+            unsteady: None,
             neighbours,
             stopping: &[],
         };

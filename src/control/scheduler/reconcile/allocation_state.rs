@@ -103,7 +103,7 @@ fn has_live_replacement(context: &Context<'_>, allocation: &Allocation) -> bool 
 /// - With `lost_after`: until that time has passed since the allocation was marked.
 /// - With `stop_on_client_after`: until the node must have stopped the allocation by itself. Only then may another one take its name.
 /// - With neither, and `replace = false`: until the node is back or somebody stops the allocation.
-/// - Otherwise: not at all.
+/// - Otherwise: not at all, but see [`may_still_work`].
 fn disconnected(context: &Context<'_>, group: &TaskGroup, allocation: &Allocation, node: &Node) -> AllocationState {
     let replaced = allocation.history.next.is_some();
     let unknown = allocation.client_status == AllocClientStatus::Unknown;
@@ -128,6 +128,15 @@ fn disconnected(context: &Context<'_>, group: &TaskGroup, allocation: &Allocatio
         return AllocationState::Lost { wanted: !replaced, why };
     }
     AllocationState::Away { lost_at: Some(lost_at), marked: follows_up(context.waiting), replaced, holds }
+}
+
+/// Whether an allocation that counts as lost is kept as long as nothing replaces it. A canary is only an additional instance.
+pub fn may_still_work(context: &Context<'_>, group: &TaskGroup, allocation: &Allocation) -> bool {
+    let transition = allocation.desired_transition;
+    group.disconnect.lasts_until_replaced()
+        && is_away(context.view, allocation)
+        && allocation.client_status != AllocClientStatus::Pending
+        && !(transition.migrate || transition.reschedule || allocation.is_canary() || context.displaced.contains(&allocation.id))
 }
 
 /// Whether the group's allocations keep their place, without a replacement, while their node is away.

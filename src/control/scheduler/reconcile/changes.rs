@@ -12,6 +12,8 @@ use pannier_util::clock::Timestamp;
 pub struct GroupChanges {
     /// Stops that depend on no other change.
     pub stops: Vec<StopOrder>,
+    /// The exceptions among `stops`: allocations on silent nodes that are lost only if a replacement gets a place.
+    pub silent: Vec<Arc<Allocation>>,
     /// Allocations that continue under the newest specification.
     pub in_place: Vec<Arc<Allocation>>,
     /// Allocations that wait for a later evaluation.
@@ -43,6 +45,20 @@ pub struct GroupChanges {
 }
 
 impl GroupChanges {
+    /// Gives a more exact reason to the migrations of these allocations.
+    pub fn explain_migrations(&mut self, allocations: &BTreeSet<AllocId>, reason: StopReason) {
+        for stop in self.stops.iter_mut().filter(|stop| stop.reason == StopReason::Migrating && allocations.contains(&stop.alloc)) {
+            stop.reason = reason;
+        }
+    }
+
+    /// Places the successors of these allocations on the same nodes, if there is room.
+    pub fn prefer_same_node(&mut self, allocations: &BTreeSet<AllocId>) {
+        for place in &mut self.places {
+            place.planned = place.planned.or(place.previous.as_ref().filter(|row| allocations.contains(&row.id)).map(|row| row.node_id));
+        }
+    }
+
     /// Whether the group has instances, and all are on nodes that are away.
     pub fn is_all_away(&self) -> bool {
         !self.away.is_empty() && self.places.is_empty() && self.keep.iter().all(|allocation| self.away.contains(&allocation.id))

@@ -108,6 +108,9 @@ impl Replacements<'_, '_> {
         for (allocation, name) in sorted.away.into_iter().chain(lost).take(left as usize) {
             left -= 1;
             changes.counts.place += u32::from(!self.canary);
+            if name == allocation.index && allocation_state::may_still_work(self.context, self.group, &allocation) {
+                changes.silent.push(Arc::clone(&allocation));
+            }
             changes.places.push(self.successor(allocation, name));
         }
         free - left

@@ -77,6 +77,8 @@ pub fn sort<'a>(
             }
         }
     }
+    // If the group has become smaller, the lowest names are still needed.
+    sorted.lost.sort_by_key(|allocation| allocation.index);
     changes.counts.reschedule_later += len(&sorted.later);
     sorted.drop_repeated_work(context, allocations);
     sorted

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::changes::{GroupChanges, Instance};
 use super::{Comparison, Context, Placeability, group, stop_all};
 use pannier_model::workflow::{Gate, IndexSet, Outcome, Step};
-use pannier_model::{Allocation, NodeStatus, TaskGroup};
+use pannier_model::{AllocClientStatus, Allocation, NodeStatus, TaskGroup};
 
 pub fn reconcile(
     context: &Context<'_>,
@@ -23,6 +23,10 @@ pub fn reconcile(
         if !is_open {
             // An update in place would start the group's progress deadline.
             changes.in_place.clear();
+            // A replacement that has had to wait starts in its order, as after the restore of a volume.
+            let overdue = changes.silent.iter().filter(|row| row.client_status == AllocClientStatus::Unknown);
+            let overdue: BTreeSet<_> = overdue.map(|row| row.id).collect();
+            changes.places.retain(|place| place.spec.is_some() || place.previous.as_ref().is_none_or(|row| !overdue.contains(&row.id)));
             (changes.unfinished, changes.holds_deployment) = (is_unsettled, is_unsettled);
         }
         return changes;
@@ -41,7 +45,7 @@ pub fn reconcile(
     let is_reachable = |row: &&Arc<Allocation>| context.node(row.node_id).is_some_and(|node| node.status == NodeStatus::Ready);
     // Two runs of a step, such as two migrations, never overlap.
     let earlier_run_goes_on = obsolete.iter().filter(is_reachable).any(|row| row.create_index < step.since);
-    if is_open && !earlier_run_goes_on {
+    if is_open && !earlier_run_goes_on && !context.awaits_downloads {
         let present = current.iter().filter(|row| !row.is_server_terminal() || (row.occupies() && is_reachable(row)));
         let taken: BTreeSet<u32> = present.map(|row| row.index).chain(changes.places.iter().map(|place| place.index)).collect();
         let room = group.max_running.unwrap_or(u32::MAX).saturating_sub(u32::try_from(taken.len()).unwrap_or(u32::MAX));

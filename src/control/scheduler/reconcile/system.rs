@@ -36,6 +36,10 @@ pub fn reconcile(
             nodes.changes.stops.push(allocation_state::stop(allocation, StopReason::Rescheduled));
             continue;
         }
+        // A run of a sysbatch job would never end if it waited for a dead node.
+        if context.job.job_type == JobType::System && allocation_state::may_still_work(context, group, allocation) {
+            nodes.changes.silent.push(Arc::clone(allocation));
+        }
         nodes.sort_in(allocation, state, group, &rollout, comparison, placeability);
     }
     let Nodes { mut changes, mut served, outdated, unsettled, is_unhealthy } = nodes;
@@ -44,7 +48,8 @@ pub fn reconcile(
     // A node holds one instance, so a canary replaces an outdated instance.
     let running_canaries = allocations.iter().filter(|row| rollout.is_canary(row) && rollout.wants_canary(row) && !row.is_terminal());
     let running_canaries = running_canaries.filter(|row| !changes.away.contains(&row.id) || allocation_state::has_started(row));
-    let missing_canaries = if rollout.is_paused() { 0 } else { (canaries as usize).saturating_sub(running_canaries.count()) };
+    let missing_canaries =
+        if rollout.is_paused() || context.awaits_downloads { 0 } else { (canaries as usize).saturating_sub(running_canaries.count()) };
     let unsettled = unsettled + rollout.suspiciously_silent(allocations, &changes.away);
     let mut capacity = rollout.capacity(outdated.len(), unsettled, is_unhealthy);
     let next_set = rollout.next_set(allocations, context).filter(|_| capacity > 0 && canaries == 0 && !outdated.is_empty());

@@ -206,7 +206,7 @@ fn system_jobs_run_once_on_every_node_that_fits() {
     state.edit_node(1, |node| drop(node.meta.insert("edge".into(), "yes".into())));
     state.edit_node(2, |node| node.status = NodeStatus::Down);
     let plan = run(&mut state, &registered);
-    assert_eq!((plan.stops.len(), placed(&plan)), (2, 0));
+    assert_eq!((plan.stops.len(), plan.in_place.len(), placed(&plan)), (1, 1, 0), "the instance on the silent node is only marked");
     let changed = state.register(with_env(&registered, "2"));
     let plan = run(&mut state, &changed);
     assert_eq!((plan.stops.len(), placed(&plan), plan.placements[0].runs[0].node), (1, 1, NodeId(4)));

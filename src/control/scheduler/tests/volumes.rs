@@ -74,8 +74,8 @@ fn an_instance_waits_for_its_own_volume_and_no_other() {
     let registered = state.register(asking(2, &[VolumeRequest { per_alloc: true, ..volume("db") }]));
     run(&mut state, &registered);
     state.edit_node(1, |node| node.status = pannier_model::NodeStatus::Down);
-    run(&mut state, &registered);
-    assert_eq!(places(&state, &registered), [(1, 2)]);
+    assert_eq!(placed(&run(&mut state, &registered)), 0);
+    assert_eq!(places(&state, &registered), [(0, 1), (1, 2)]);
     state.edit_node(4, |node| offer(node, "db[0]", false));
     run(&mut state, &registered);
     assert_eq!(places(&state, &registered), [(0, 4), (1, 2)]);

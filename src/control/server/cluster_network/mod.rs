@@ -7,9 +7,11 @@
 //! | `recovery` | the members of a lost cluster, from its backup |
 //! | `derive` | the nodes' table, as a function of the state |
 //! | `feed` | keeps that table on every server, and sends its changes to nodes |
+//! | `drain` | when a change of the table is in effect on all nodes |
 
 mod addresses;
 mod derive;
+mod drain;
 mod feed;
 mod members;
 mod recovery;
@@ -25,7 +27,7 @@ pub(super) use feed::{Feed, publish};
 pub(super) use members::drop_foreign_addresses;
 pub(super) use recovery::recovered_members;
 
-use super::node_link::LocalLink;
+use super::node_link::{LocalLink, is_forwarded};
 use super::{Server, ServerError};
 use pannier_model::NodeId;
 use pannier_model::cluster_network::{ClusterNetwork, NetworkReport, Phase, Settings};
@@ -69,10 +71,11 @@ impl LocalLink {
         }
         let source = request.extensions().get::<Caller>().map(|caller| caller.address.ip().to_canonical());
         let source = source.filter(|address: &IpAddr| !caller.is_server() && !address.is_loopback());
+        let passed_on = is_forwarded(caller, &request);
         let record = |(node, mut report): (NodeId, NetworkReport)| async move {
             may_speak_for(node)?;
             // A forwarded request is not forwarded again.
-            if caller.is_server() && !self.0.raft().is_leader() {
+            if passed_on && !self.0.raft().is_leader() {
                 return Ok(Err(LinkError::NoLeader));
             }
             report.public_address = report.public_address.or(source);

@@ -51,6 +51,9 @@ impl Controller for GarbageCollector {
                 (server.config().garbage.clone(), server.deletion_time())
             }
         };
+        for node in garbage::nodes_to_purge(&server.store().load(), &thresholds, now) {
+            server.purge_node(node).await.map_err(|error| RoundError::new("a dead node could not be removed", error))?;
+        }
         let state = server.store().load();
         let collected = blocking::in_place(|| garbage::collect(&state, &thresholds, now));
         let parts = (collected.rows() > 0).then(|| collected.into_parts(MAX_COLLECTED));

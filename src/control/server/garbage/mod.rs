@@ -6,7 +6,9 @@ mod results;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pannier_model::{AllocClientStatus, AllocId, DeploymentStatus, EvalId, Job, JobKey, JobStatus, JobType, NodeStatus};
+use pannier_model::{
+    AllocClientStatus, AllocId, Allocation, DeploymentStatus, EvalId, Job, JobKey, JobStatus, JobType, NodeId, NodeStatus,
+};
 use pannier_state::State;
 use pannier_state::command::Collected;
 use pannier_util::clock::Timestamp;
@@ -100,15 +102,27 @@ pub fn collect(state: &State, config: &GarbageConfig, now: Timestamp) -> Collect
             collected.deployments.push(row.id);
         }
     }
-    for node in state.nodes().filter(|node| node.status == NodeStatus::Down && is_older(node.status_updated_at, config.node_threshold)) {
-        // A node is removed together with its last allocations, or later. It stays as long as it has the data of a volume.
-        let has_data = state.volumes_of_node(node.id).next().is_some() || state.has_current_copies(node.id);
-        if state.allocations_on_node(node.id).all(|row| !kept(&row.id)) && !has_data {
-            collected.nodes.push(node.id);
-        }
-    }
+    // A node is removed together with its last allocations, or later.
+    collected.nodes = expired_nodes(state, config, now).filter(|node| state.allocations_on_node(*node).all(|row| !kept(&row.id))).collect();
     results::add(state, &mut collected, now);
     collected
+}
+
+/// The nodes that have been down for too long. A node stays as long as it has the data of a volume.
+fn expired_nodes(state: &State, config: &GarbageConfig, now: Timestamp) -> impl Iterator<Item = NodeId> {
+    let threshold = config.node_threshold;
+    let down = state.nodes().filter(move |node| node.status == NodeStatus::Down && now.since(node.status_updated_at) >= threshold);
+    down.map(|node| node.id).filter(move |node| state.volumes_of_node(*node).next().is_none() && !state.has_current_copies(*node))
+}
+
+/// The expired nodes on which only instances of system jobs are left. Nothing ever replaces those, so they end with a purge of their node.
+fn nodes_to_purge(state: &State, config: &GarbageConfig, now: Timestamp) -> Vec<NodeId> {
+    let is_system = |row: &Allocation| state.specification(&row.job).is_some_and(|job| job.job_type == JobType::System);
+    let has_only_such = |node: &NodeId| {
+        let mut left = state.allocations_on_node(*node).filter(|row| row.occupies()).peekable();
+        left.peek().is_some() && left.all(|row| state.is_unreplaced(row) && is_system(row))
+    };
+    expired_nodes(state, config, now).filter(has_only_such).collect()
 }
 
 /// Whether the job has the result of a `run_once` step. Without the job, its next start would repeat the step, so only a purge removes it.

@@ -275,3 +275,14 @@ fn the_result_of_a_job_that_has_just_ended_outlives_it_for_an_hour() {
         assert_eq!(state.job_results().count(), 0);
     }
 }
+
+#[test]
+fn instances_of_system_jobs_do_not_keep_a_dead_node_forever() {
+    for (job_type, age, is_purged) in [(JobType::System, 25, true), (JobType::System, 23, false), (JobType::Service, 25, false)] {
+        let (mut state, _, id) = cluster(job_type, age);
+        let (node, status, at) = (NodeId(1), NodeStatus::Down, ago(age));
+        state.must(Command::SetNodeStatus { node, status, description: "".into(), evaluations: Vec::new(), at, event: None });
+        state.report(id, AllocClientStatus::Unknown, at);
+        assert_eq!(nodes_to_purge(&state, &GarbageConfig::default(), NOW) == [node], is_purged, "{job_type:?} after {age} h");
+    }
+}

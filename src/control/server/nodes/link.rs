@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::{Server, ServerError, cluster_network};
 use pannier_model::cluster_network::NetworkReport;
+use pannier_model::download::{DownloadKey, DownloadStatus};
 use pannier_model::node_usage::NodeUsage;
 use pannier_model::security::Identity;
 use pannier_model::{AllocId, Allocation, AllocationUpdate, Node, NodeId, NodeStatus};
@@ -62,11 +63,15 @@ impl NodeLink for LocalLink {
     fn register(&self, node: Node) -> BoxFuture<'_, Result<HeartbeatReply, LinkError>> {
         async move {
             if !self.0.raft().is_leader() {
+                self.check_contact()?;
                 return self.forward(path::REGISTER, node).await;
             }
             let id = node.id;
+            self.await_first_heartbeat(id);
             let complete = self.0.register_node(node).await.map_err(link_error)?;
-            Ok(HeartbeatReply { complete, ..self.granted(id) })
+            let reply = self.granted(id);
+            self.await_first_heartbeat(id);
+            Ok(HeartbeatReply { complete, ..reply })
         }
         .boxed()
     }
@@ -156,7 +161,18 @@ impl NodeLink for LocalLink {
             if !self.0.raft().is_leader() {
                 return self.forward(path::DRAINED, (node, allocation)).await;
             }
-            Ok(self.0.is_drained(allocation).await)
+            let (is_idle, ()) = tokio::join!(self.0.is_drained(allocation), Box::pin(self.0.wait_for_service_addresses(allocation)));
+            Ok(is_idle)
+        }
+        .boxed()
+    }
+
+    fn report_download(&self, key: DownloadKey, status: DownloadStatus) -> BoxFuture<'_, Result<(), LinkError>> {
+        async move {
+            if !self.0.raft().is_leader() {
+                return self.forward(path::DOWNLOAD_REPORT, (key, status)).await;
+            }
+            self.0.finish_download(key, status).await.map_err(link_error)
         }
         .boxed()
     }
@@ -219,7 +235,7 @@ impl LocalLink {
             _ => Ok(()),
         };
         // A forwarded request is not forwarded again. Otherwise it could circulate while leadership changes.
-        let passed_on = caller.is_server();
+        let passed_on = is_forwarded(caller, &request);
         let here = move |link: &Self| if passed_on && !link.0.raft().is_leader() { Err(LinkError::NoLeader) } else { Ok(()) };
         // The large futures are boxed. Otherwise the requests that wait for a minute would have their size.
         match request.uri().path() {
@@ -311,6 +327,23 @@ impl LocalLink {
                 };
                 pannier_rpc::respond(request, 1024, drained).await
             }
+            path::DOWNLOAD_REPORT => {
+                let report = |(key, status): (DownloadKey, DownloadStatus)| async move {
+                    may_speak_for(key.node)?;
+                    Ok(match here(self) {
+                        Ok(()) => self.report_download(key, status).await,
+                        Err(error) => Err(error),
+                    })
+                };
+                Box::pin(pannier_rpc::respond(request, MAX_MESSAGE_SIZE, report)).await
+            }
+            path::NETWORK_APPLIED if passed_on => {
+                let wait = |index: u64| async move {
+                    self.0.wait_for_own_followers(index).await;
+                    Ok(())
+                };
+                Box::pin(pannier_rpc::respond(request, 1024, wait)).await
+            }
             path::USAGE_REPORT => {
                 let report = |(node, usage): (NodeId, NodeUsage)| async move {
                     may_speak_for(node)?;
@@ -384,6 +417,7 @@ impl LocalLink {
 
     async fn try_heartbeat(&self, node: NodeId) -> Result<HeartbeatReply, LinkError> {
         if !self.0.raft().is_leader() {
+            self.check_contact()?;
             return self.forward(path::HEARTBEAT, node).await;
         }
         // A leader that is cut off still believes that it leads. Its nodes must learn that they are cut off, too.
@@ -395,6 +429,16 @@ impl LocalLink {
             Some(NodeStatus::Down | NodeStatus::Disconnected) | None => Err(LinkError::UnknownNode),
             Some(_) => Ok(self.granted(node)),
         }
+    }
+
+    /// A follower that reaches the leader but does not hear it has no new work for its nodes. They have to use another server.
+    fn check_contact(&self) -> Result<(), LinkError> {
+        if self.0.raft().hears_leader() { Ok(()) } else { Err(LinkError::NoLeader) }
+    }
+
+    fn await_first_heartbeat(&self, node: NodeId) {
+        let pace = self.0.with_heartbeats(|heartbeats| heartbeats.pace());
+        self.0.with_suspicion(|suspicion| suspicion.record_registration(node, pace, Instant::now()));
     }
 
     /// Records a heartbeat, and tells the node when to send the next one.
@@ -428,12 +472,17 @@ impl LocalLink {
     }
 }
 
+pub(crate) fn is_forwarded<B>(caller: Identity, request: &Request<B>) -> bool {
+    caller.is_server() && request.uri().query() != Some(path::OWN_NODE)
+}
+
 /// Whether [`assignments_since`] would return any assignment, or the work on volumes.
 fn has_changes(state: &State, node: NodeId, after: u64) -> bool {
     after == 0
         || state.last_collection(node) > after
         || state.volume_work_index() > after
         || state.table_index(Table::ClusterNetworks) > after
+        || state.table_index(Table::Downloads) > after
         || state.allocations_changed_on_node(node, after).next().is_some()
 }
 
@@ -455,7 +504,9 @@ fn assignments_since(server: &Server, state: &State, node: NodeId, after: u64) -
     let assignments = changed.filter_map(assignment).collect();
     let volumes = (complete || state.volume_work_index() > after).then(|| server.volume_work(state, node));
     let volumes = volumes.filter(|work| !(complete && work.is_empty()));
-    AssignmentBatch { index: state.index(), complete, assignments, volumes, cluster_network: state.network_settings().is_some() }
+    let downloads = (complete || state.table_index(Table::Downloads) > after).then(|| super::downloads::orders(state, node));
+    let downloads = downloads.filter(|orders| !(complete && orders.is_empty()));
+    AssignmentBatch { index: state.index(), complete, assignments, volumes, downloads, cluster_network: state.network_settings().is_some() }
 }
 
 fn link_error(error: ServerError) -> LinkError {

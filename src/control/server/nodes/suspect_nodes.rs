@@ -50,7 +50,7 @@ impl Controller for SuspectNodes {
             if gap > STALL_THRESHOLD {
                 suspicion.record_stall(gap, pace, now);
             }
-            suspicion.retain(|node| state.node(node).is_some());
+            suspicion.retain(|node| state.node(node).is_some(), now);
             suspicion.verdicts(state.nodes().map(|node| &**node), &silent_servers, now)
         });
         self.next_round = next.map_or(self.next_round, |next| next.min(self.next_round));

@@ -29,6 +29,8 @@ const SERVER_RESPONSE_TIME: Duration = Duration::from_millis(1500);
 #[derive(Debug)]
 pub(crate) struct Suspicion {
     heard: BTreeMap<NodeId, Heard>,
+    /// The nodes that have sent no heartbeat since their registration, with the time that they have for it.
+    starting: BTreeMap<NodeId, Instant>,
     elected_at: Instant,
     /// When the nodes that this leader has never heard become suspect.
     unheard_deadline: Instant,
@@ -60,10 +62,22 @@ fn allowed_silence(pace: Pace) -> Duration {
 impl Suspicion {
     /// The state of a leader that was just elected. Nodes that found no leader pause for up to one ttl before they try again.
     pub(crate) fn new(pace: Pace, now: Instant) -> Self {
-        Self { heard: BTreeMap::new(), elected_at: now, unheard_deadline: now + pace.ttl + allowed_silence(pace), paused_until: now }
+        Self {
+            heard: BTreeMap::new(),
+            starting: BTreeMap::new(),
+            elected_at: now,
+            unheard_deadline: now + pace.ttl + allowed_silence(pace),
+            paused_until: now,
+        }
+    }
+
+    /// A node is ready in the state before it gets the response to its registration, and is busiest right after that.
+    pub(crate) fn record_registration(&mut self, node: NodeId, pace: Pace, now: Instant) {
+        self.starting.insert(node, now + pace.ttl.max(allowed_silence(pace)));
     }
 
     pub(crate) fn record_heartbeat(&mut self, node: NodeId, pace: Pace, now: Instant) {
+        self.starting.remove(&node);
         let in_time = self.heard.get(&node).filter(|before| now < before.deadline);
         let steady_at = in_time.map_or(now + RECOVERY, |before| before.steady_at);
         self.heard.insert(node, Heard { deadline: now + allowed_silence(pace), steady_at });
@@ -75,7 +89,8 @@ impl Suspicion {
     }
 
     /// Forgets the nodes that were removed.
-    pub(crate) fn retain(&mut self, exists: impl Fn(NodeId) -> bool) {
+    pub(crate) fn retain(&mut self, exists: impl Fn(NodeId) -> bool, now: Instant) {
+        self.starting.retain(|_, deadline| now < *deadline);
         self.heard.retain(|node, _| exists(*node));
     }
 
@@ -96,6 +111,7 @@ impl Suspicion {
                 None if silent_servers.contains(&*node.name) => self.elected_at + SERVER_RESPONSE_TIME,
                 None => self.unheard_deadline,
             };
+            let deadline = self.starting.get(&node.id).map_or(deadline, |first| deadline.max(*first));
             match deadline.max(self.paused_until) {
                 deadline if deadline <= now => verdicts.suspect.push(node.id),
                 deadline => verdicts.next = verdicts.next.into_iter().chain([deadline]).min(),

@@ -162,7 +162,7 @@ fn a_job_stays_with_the_volume_that_it_made() {
     assert_eq!((world.nodes(&job), world.0.allocations().count()), (vec![volume.node], 2));
 
     world.set_status(volume.node, NodeStatus::Down);
-    assert_eq!(world.nodes(&job), []);
+    assert_eq!(world.nodes(&job), [volume.node]);
     assert_has(&world.why(&job), "which is down\nwait, or bring node-");
     assert_has(&world.0.condition(world.0.job(&job.key).unwrap(), NOW).problems[0].cause, "which is down");
     world.purge(&job);
@@ -241,7 +241,7 @@ fn a_claim_binds_until_it_is_deleted() {
     let node = world.nodes(&job)[0];
     assert_eq!((&claim.job, claim.volume), (&JobKey::new("default", "parent"), VolumeId(node.0)));
     world.set_status(node, NodeStatus::Down);
-    assert_eq!(world.nodes(&job), []);
+    assert_eq!(world.nodes(&job), [node]);
     world.0.must(Write::<VolumeClaim>::delete(claim.id).into());
     world.schedule();
     assert_eq!(world.nodes(&job), [NodeId(3 - node.0)]);

@@ -1,6 +1,7 @@
 //! Jobs with steps, with the real scheduler and the real `apply`.
 
 mod batch;
+mod downloads;
 mod restores;
 mod service;
 
@@ -128,7 +129,7 @@ impl World {
 
     /// The instances that are wanted and have not ended.
     fn live(&self) -> String {
-        let rows = self.state.allocations().filter(|row| !row.is_terminal());
+        let rows = self.state.allocations().filter(|row| !row.is_terminal() && !self.state.is_unreplaced(row));
         let mut names: Vec<_> = rows.map(|row| format!("{}[{}]", row.group, row.index)).collect();
         names.sort();
         names.join(" ")

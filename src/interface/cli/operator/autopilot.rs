@@ -80,7 +80,7 @@ pub struct SetConfigArgs {
     /// Number of log entries behind the leader at which a server is unhealthy
     #[arg(long, value_name = "COUNT")]
     max_trailing_logs: Option<u64>,
-    /// Number of voting servers below which no dead server is removed
+    /// Number of voting servers below which no dead server is removed; 0 means 3
     #[arg(long, value_name = "COUNT")]
     min_quorum: Option<u32>,
     /// How long a new server must be healthy before it may vote

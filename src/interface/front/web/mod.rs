@@ -49,8 +49,10 @@ impl WebAccess {
             async move { access.serve_for_page(request).await }.boxed()
         });
         let (raft, is_standalone) = (server.raft().clone(), access.protection.is_standalone());
+        // With a multiplier, a longer pause between two messages of the leader is normal.
+        let allowance = raft.multiplier().scale(Duration::from_secs(1)).saturating_sub(Duration::from_secs(1));
         // A single server is its own leader, so its state is never stale.
-        let staleness = Arc::new(move || if is_standalone { Duration::ZERO } else { raft.staleness() });
+        let staleness = Arc::new(move || if is_standalone { Duration::ZERO } else { raft.staleness().saturating_sub(allowance) });
         let pages = pannier_web::router(Site::new(Arc::clone(server.store()), api, staleness, form_key(&seal_key)));
         Self { access, server, pages, seal_key, attempts: Attempts::default(), logout_limit: CredentialRateLimit::default() }
     }

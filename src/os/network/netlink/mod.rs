@@ -26,7 +26,7 @@ use message::Message;
 
 pub use conntrack::{Flow, forget_udp};
 pub use link::{Link, LinkKind, VethPeer, VethRole};
-pub use monitor::{Change, Monitor};
+pub use monitor::{AddressMonitor, Change, Monitor};
 pub use nftables::{Protocol, Redirect, replace_redirects};
 pub use route::Route;
 pub use routing_rule::{RoutingRule, RuleAction};

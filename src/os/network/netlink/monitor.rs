@@ -21,6 +21,9 @@ const FIREWALL_GROUPS: [u32; 1] = [7];
 /// `RTNLGRP_LINK`, `_IPV4_IFADDR`, `_IPV4_ROUTE`, `_IPV4_RULE`, `_IPV6_ROUTE`, `_IPV6_RULE`, `_IPV4_NETCONF` and `_IPV6_NETCONF`.
 const ROUTE_GROUPS: [u32; 8] = [1, 5, 7, 8, 11, 19, 24, 25];
 
+/// `RTNLGRP_IPV4_IFADDR`, `_IPV4_ROUTE`, `_IPV6_IFADDR` and `_IPV6_ROUTE`.
+const ADDRESS_GROUPS: [u32; 4] = [5, 7, 9, 11];
+
 // Message types of nftables, including the number of the subsystem.
 const NEW_ELEMENT: u16 = 0xa0c;
 const DELETE_ELEMENT: u16 = 0xa0e;
@@ -89,6 +92,25 @@ impl Monitor {
         for socket in [&self.firewall, &self.routes] {
             while matches!(recv(socket.as_raw_fd(), &mut self.buffer, MsgFlags::empty()), Ok(_) | Err(Errno::ENOBUFS)) {}
         }
+    }
+}
+
+/// Receives the notifications about addresses and routes. It needs no privileges.
+#[derive(Debug)]
+pub struct AddressMonitor(AsyncFd<OwnedFd>);
+
+impl AddressMonitor {
+    /// # Errors
+    /// The kernel sends no notifications.
+    pub fn open() -> io::Result<Self> {
+        subscribe(SockProtocol::NetlinkRoute, &ADDRESS_GROUPS).map(Self)
+    }
+
+    /// Waits until an address or a route has changed since the previous call.
+    pub async fn changed(&self) {
+        let Ok(mut readiness) = self.0.readable().await else { return };
+        while matches!(recv(self.0.as_raw_fd(), &mut [0], MsgFlags::empty()), Ok(_) | Err(Errno::ENOBUFS)) {}
+        readiness.clear_ready();
     }
 }
 

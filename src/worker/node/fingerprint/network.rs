@@ -7,6 +7,7 @@ use std::path::Path;
 use super::Facts;
 use crate::config::{HostNetwork, NodeConfig};
 use pannier_model::Node;
+use pannier_model::node::ADDRESSES;
 use pannier_model::resources::NodeNetwork;
 use pannier_util::default_route;
 use pannier_util::interfaces::{self, Interface};
@@ -21,6 +22,8 @@ pub fn add(facts: &mut Facts, config: &NodeConfig) {
             return;
         }
     };
+    let routable: BTreeSet<IpAddr> = up.iter().map(Interface::ip).filter(|ip| interfaces::is_routable(*ip)).collect();
+    facts.set(ADDRESSES, &routable.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(","));
     let advertised = config.http_address.parse().ok().map(|address: SocketAddr| address.ip());
     let addresses = up.iter().map(|found| (found.name.as_str(), found.ip()));
     let by_route = || default_route::interface().or_else(|| without_route(addresses.collect(), advertised).map(str::to_owned));

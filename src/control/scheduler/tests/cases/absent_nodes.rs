@@ -50,3 +50,18 @@ fn system_jobs_do_not_wait_for_absent_nodes() {
         ("no second canary after the return", "system nodes2 up1 canary50 noreplace dep=successful", "n0h o0", "+n0 -o0 new(2,0)"),
     ]);
 }
+
+#[test]
+fn without_a_place_for_its_replacement_an_instance_is_kept() {
+    check(&[
+        ("a service", "n1 same nodes0", "n0d", "?n0"),
+        ("batch work", "n1 same batch nodes0", "n0d", "?n0"),
+        ("marked once", "n1 same nodes0", "n0d?", ""),
+        ("also in an update", "n1 nodes0", "o0d?", ""),
+        ("until there is a place", "n1 same", "n0d?", "+n0 -n0!"),
+        ("or it is not needed", "n1 same nodes0", "n1d? n0d?", "-n1!"),
+        ("or somebody stops it", "n1 same nodes0", "n0dm?", "-n0!"),
+        ("one that never ran is not kept", "n1 same nodes0", "n0dp", "-n0!"),
+        ("it goes on when its node is back", "n1 same", "n0?", ""),
+    ]);
+}

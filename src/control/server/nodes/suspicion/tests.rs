@@ -123,3 +123,14 @@ fn a_node_of_an_older_release_is_never_suspect() {
     leader.run(60.0, |_, time| every(10.0, 19.0, time));
     assert_eq!(leader.changes, []);
 }
+
+#[test]
+fn a_node_that_registers_has_time_for_its_first_heartbeat() {
+    let mut leader = Leader::of(3);
+    leader.elapsed = seconds(60.0);
+    for node in &leader.nodes {
+        leader.suspicion.record_registration(node.id, leader.pace, leader.start + leader.elapsed);
+    }
+    leader.run(90.0, |node, time| (node == 0 && every(1.0, 68.0, time)) || (node == 1 && time <= 61.0));
+    assert_eq!(leader.changes, [(64.0, 1, true), (70.0, 2, true)]);
+}

@@ -35,6 +35,7 @@ fn lost(backup_after: i64) -> (World, Job) {
     world.state.must(Command::SetNodeStatus { node: NodeId(1), status, description: "".into(), evaluations, at: world.now, event: None });
     world.schedule();
     assert_eq!(world.live(), "");
+    assert_eq!(world.state.allocations().filter(|row| world.state.is_unreplaced(row)).count(), 2);
     (world, job)
 }
 

@@ -81,7 +81,8 @@ pub async fn all(client: &Client, checksum: &str, processor: &str) -> anyhow::Re
     let health = client.autopilot_health().await?;
     if let Some(server) = health.servers.iter().find(|server| !server.healthy) {
         bail!(
-            "server {} is not healthy: look at `pannier operator autopilot health`, and upgrade when all servers are healthy",
+            "server {} is not healthy: look at `pannier operator autopilot health`, and upgrade when all servers are healthy. \
+             `pannier server force-leave` removes one that will not return",
             server.name
         );
     }
