@@ -53,6 +53,8 @@ settings! {
         pub offline_cache: OfflineCacheOptions = OfflineCacheOptions::default();
         /// Whether to stop allocations that exceed `ephemeral_disk`.
         pub enforce_ephemeral_disk: bool = false;
+        /// Whether to download before an update stops a task, and keep the old image.
+        pub download_before_stop: bool = true;
         /// Directories in which `backup` blocks may store backups.
         pub backup_dirs: Option<Vec<PathBuf>> = None;
         /// Number of ended allocations whose files are kept.
@@ -67,6 +69,8 @@ settings! {
         pub gc_parallel_destroys: u16 = GarbageOptions::default().parallel_removals;
         /// Maximum `kill_timeout` of a task.
         pub max_kill_timeout: Duration = NodeConfig::DEFAULT_MAX_KILL_TIMEOUT;
+        /// Whether an OOM kill ends the whole task (cgroup v2).
+        pub oom_kills_task: bool = true;
         /// Parent cgroup of all tasks.
         pub cgroup_parent: String = NodeConfig::DEFAULT_CGROUP_PARENT.to_owned();
         /// Name of the bridge for groups in `bridge` mode.

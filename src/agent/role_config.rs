@@ -90,6 +90,7 @@ pub fn node_config(config: &AgentConfig, data_dir: &Path, address: SocketAddr) -
         offline_cache: section.offline_cache.clone(),
         garbage: section.garbage(),
         enforce_ephemeral_disk: section.enforce_ephemeral_disk,
+        download_before_stop: section.download_before_stop,
         backup_dirs: section.backup_dirs.clone().unwrap_or_default(),
         cgroup_parent: section.cgroup_parent.as_str().into(),
         ..defaults

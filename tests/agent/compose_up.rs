@@ -12,7 +12,7 @@ use pannier_kit::namespace::enter_own_network;
 use pannier_kit::{TestAgent, program};
 use serde_json::{Value, json};
 
-const PROGRAMS: [&str; 4] = ["busybox", "docker-registry", "nft", "skopeo"];
+pub const PROGRAMS: [&str; 4] = ["busybox", "docker-registry", "nft", "skopeo"];
 
 /// Does what the entry point of the official image does.
 const POSTGRES_ENTRYPOINT: &str = r#"
@@ -37,48 +37,52 @@ busybox chmod +x /tmp/cgi-bin/rows
 exec httpd -f -p 8080 -h /tmp
 "#;
 
-struct Project {
-    agent: TestAgent,
-    registry: Registry,
+pub struct Project {
+    pub agent: TestAgent,
+    pub registry: Registry,
     directory: tempfile::TempDir,
 }
 
 impl Project {
-    fn new() -> Self {
-        enter_own_network();
-        Self { registry: Registry::start(), agent: TestAgent::start(), directory: tempfile::tempdir().expect("a directory") }
+    pub fn new() -> Self {
+        Self::with(TestAgent::start)
     }
 
-    fn write(&self, name: &str, text: &str) {
+    pub fn with(agent: fn() -> TestAgent) -> Self {
+        enter_own_network();
+        Self { registry: Registry::start(), agent: agent(), directory: tempfile::tempdir().expect("a directory") }
+    }
+
+    pub fn write(&self, name: &str, text: &str) {
         fs::write(self.directory.path().join(name), text).expect("a file of the project");
     }
 
-    fn run(&self, arguments: &[&str]) -> Output {
+    pub fn run(&self, arguments: &[&str]) -> Output {
         let file = self.directory.path().to_str().expect("UTF-8");
         self.agent.cli(&[&["compose", "--project-directory", file], arguments].concat())
     }
 
-    fn ok(&self, arguments: &[&str]) -> String {
+    pub fn ok(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments);
         assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    fn fails(&self, arguments: &[&str]) -> String {
+    pub fn fails(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments);
         assert_eq!(output.status.code(), Some(1), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stderr).into_owned()
     }
 
     /// The allocation of each running service, found without the file.
-    fn running(&self) -> BTreeMap<String, String> {
+    pub fn running(&self) -> BTreeMap<String, String> {
         let rows: Vec<Value> = serde_json::from_str(&self.agent.cli_ok(&["compose", "-p", "shop", "ps", "-json"])).expect("JSON");
         let text = |value: &Value| value.as_str().expect("a text").to_owned();
         rows.iter().map(|row| (text(&row["Service"]), text(&row["ID"]))).collect()
     }
 
     /// Runs `up`, and returns the services that have a new allocation.
-    fn replaced_by_up(&self) -> Vec<String> {
+    pub fn replaced_by_up(&self) -> Vec<String> {
         let before = self.running();
         self.ok(&["up", "--wait"]);
         self.running().into_iter().filter(|(service, id)| before.get(service) != Some(id)).map(|(service, _)| service).collect()

@@ -23,6 +23,7 @@ pub fn job(id: &str, job_type: JobType, count: u32) -> Job {
         all_at_once: false,
         same_node: false,
         image_tags: Vec::new(),
+        release: None,
         constraints: Vec::new(),
         affinities: Vec::new(),
         spreads: Vec::new(),

@@ -14,6 +14,7 @@ use pannier_codec::Persisted;
 use pannier_model::actor::Actor;
 use pannier_model::allocation::DesiredTransition;
 use pannier_model::autopilot::AutopilotConfig;
+use pannier_model::download::{DownloadKey, DownloadStatus};
 use pannier_model::follow_image::ImageTag;
 use pannier_model::job_result::JobResult;
 use pannier_model::namespace::Namespace;
@@ -24,10 +25,10 @@ use pannier_model::scaling::ScalingEvent;
 use pannier_model::scheduler_config::SchedulerConfig;
 use pannier_model::security::{Digest, JoinRejection, SecurityChange};
 use pannier_model::signing_key::{KeyId, SigningKey};
-use pannier_model::variable::{RootKeyChange, VariableChange, VariableKey};
+use pannier_model::variable::{RootKeyChange, SealedItems, VariableChange, VariableKey};
 use pannier_model::version_tag::VersionTag;
 use pannier_model::{
-    AllocId, AllocationUpdate, DeploymentId, Eligibility, EvalId, Evaluation, Job, JobKey, Node, NodeId, NodeStatus, Plan, Text,
+    AllocId, AllocationUpdate, DeploymentId, Eligibility, EvalId, Evaluation, Job, JobKey, JobRef, Node, NodeId, NodeStatus, Plan, Text,
 };
 use pannier_util::clock::Timestamp;
 
@@ -286,6 +287,19 @@ pub enum Command {
     SetImageTag {
         key: JobKey,
         tag: Box<ImageTag>,
+    },
+    /// Stores the result that a node has reported for a download.
+    FinishDownload {
+        key: DownloadKey,
+        status: DownloadStatus,
+        evaluation: Option<Box<Evaluation>>,
+        at: Timestamp,
+    },
+    /// Replaces the items of a release's variable by the same items under another key.
+    ReencryptRelease {
+        version: JobRef,
+        group: Text,
+        items: Box<SealedItems>,
     },
 }
 

@@ -9,6 +9,7 @@ use tokio::sync::{broadcast, watch};
 use super::changes::AllocationChange;
 use super::{Change, Changes, State, Table};
 use pannier_model::NodeId;
+use pannier_model::download::Download;
 use pannier_util::sync::lock;
 
 /// How many publications a slow listener may fall behind before it gets an error.
@@ -99,7 +100,7 @@ impl Store {
         let concerned = changes.iter().flat_map(|entry| &entry.changes).filter_map(|change| match change {
             Change::Allocation { source: AllocationChange::Client, .. } => None,
             Change::Allocation { before, after, .. } => after.as_ref().or(before.as_ref()).map(|row| row.node_id),
-            _ => None,
+            _ => change.of_object::<Download>().and_then(|change| change.after.or(change.before)).map(|row| row.key.node),
         });
         let with_volumes = changes.iter().flat_map(|entry| &entry.changes).flat_map(Change::volume_nodes);
         for node in concerned.chain(with_volumes).collect::<BTreeSet<NodeId>>() {

@@ -47,6 +47,7 @@ pub fn apply_decision(view: &dyn StateView, due: &DueJob, mut decision: Decision
     plan.new_deployments.extend(decision.new_deployment.take());
     plan.deployment_updates.append(&mut decision.deployment_updates);
     plan.evaluations.extend(follow_ups);
+    plan.downloads.extend(decision.downloads.iter().flatten().cloned());
     if let Some(at) = decision.next_set {
         writer.next_set(at, plan);
     }
@@ -186,7 +187,9 @@ impl DecisionWriter<'_> {
         if is_blocked(&self.due.primary) && has_failed {
             return;
         }
-        let description = if decision.put_off > 0 {
+        let description = if decision.downloads.is_some() {
+            "old allocations run until the new images and artifacts are downloaded".to_owned()
+        } else if decision.put_off > 0 {
             format!("{} allocations wait for the newest ones to be healthy before they are updated", decision.put_off)
         } else if decision.waits_for_own_instances {
             "new allocations are placed when the old ones have stopped".to_owned()

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::downloads;
 use super::reconcile::{RescheduleDecision, is_away, reschedule_decision, waits_for_nodes};
 use super::steps;
 use super::view::StateView;
@@ -37,15 +38,18 @@ pub fn current_state(view: &dyn StateView, job: &Job, allocations: &[Arc<Allocat
         return DeploymentState { current: None, update };
     }
     let mut current = Deployment::clone(&latest);
-    let update = match latest.status {
-        DeploymentStatus::Successful | DeploymentStatus::Cancelled => return DeploymentState::default(),
-        DeploymentStatus::Failed | DeploymentStatus::Paused => None,
-        DeploymentStatus::Running => steps::failure(view, &latest, job).or_else(|| match verdict(view, &latest, job, allocations, now) {
-            Verdict::GoOn => None,
-            Verdict::Promote(groups) => Some(promotion(&latest, groups)),
-            Verdict::Fail(why) => Some(failure(view, &latest, why)),
-        }),
-    };
+    let update =
+        match latest.status {
+            DeploymentStatus::Successful | DeploymentStatus::Cancelled => return DeploymentState::default(),
+            DeploymentStatus::Failed | DeploymentStatus::Paused => None,
+            DeploymentStatus::Running => steps::failure(view, &latest, job)
+                .or_else(|| downloads::failure(view, &latest, allocations))
+                .or_else(|| match verdict(view, &latest, job, allocations, now) {
+                    Verdict::GoOn => None,
+                    Verdict::Promote(groups) => Some(promotion(&latest, groups)),
+                    Verdict::Fail(why) => Some(failure(view, &latest, why)),
+                }),
+        };
     if let Some(update) = &update {
         current.status = update.status;
         for name in &update.promote {
@@ -128,7 +132,9 @@ fn deadlines<'a>(
     deployment: &'a Deployment,
     allocations: &'a [Arc<Allocation>],
 ) -> impl Iterator<Item = Timestamp> + 'a {
-    deployment.groups.iter().filter_map(|(name, group)| {
+    // Downloads have their own time limits.
+    let is_downloading = view.downloads_of(deployment.id).iter().flatten().any(|row| downloads::is_in_progress(view, row));
+    deployment.groups.iter().filter(move |_| !is_downloading).filter_map(|(name, group)| {
         let due = deadline(view, deployment, allocations, name, group)?;
         allow_for_absent_nodes(view, deployment, allocations, name, group, due)
     })

@@ -69,13 +69,18 @@ impl SameNode {
     }
 
     /// The running instances that have to follow the others.
-    pub fn strays(&self, view: &dyn StateView, allocations: &[Arc<Allocation>]) -> BTreeSet<AllocId> {
-        let Self::On { node: home, .. } = self else { return BTreeSet::new() };
+    pub fn strays(&self, view: &dyn StateView, job: &Job, allocations: &[Arc<Allocation>]) -> BTreeSet<AllocId> {
+        let Self::On { node: home, volume } = self else { return BTreeSet::new() };
         if !view.node(*home).is_some_and(|node| node.is_placeable()) {
             return BTreeSet::new();
         }
-        let is_reachable = |row: &Allocation| view.node(row.node_id).is_some_and(|node| node.status == NodeStatus::Ready);
-        allocations.iter().filter(|row| !row.is_terminal() && row.node_id != *home && is_reachable(row)).map(|row| row.id).collect()
+        // If every group has replicas, those that are left go on serving, and a drain moves them at the pace of `migrate`.
+        let has_replicas =
+            volume.is_none() && !job.job_type.is_batch() && job.groups.iter().all(|group| group.run_once || group.count != 1);
+        let follows_now = |row: &Allocation| {
+            view.node(row.node_id).is_some_and(|node| node.status == NodeStatus::Ready && !(has_replicas && node.drain.is_some()))
+        };
+        allocations.iter().filter(|row| !row.is_terminal() && row.node_id != *home && follows_now(row)).map(|row| row.id).collect()
     }
 
     /// The first placement decides for all others.

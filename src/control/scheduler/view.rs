@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use pannier_model::download::Download;
 use pannier_model::fit::Usage;
 use pannier_model::group::VolumeRequest;
 use pannier_model::quota_usage::{QuotaState, ShareUsage};
 use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
 use pannier_model::volume_access::NamedVolumes;
 use pannier_model::workflow::{StepStatus, StepWork};
-use pannier_model::{AllocId, Allocation, Deployment, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text, Volume, VolumeId};
+use pannier_model::{AllocId, Allocation, Deployment, DeploymentId, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text, Volume, VolumeId};
 use pannier_util::clock::Timestamp;
 
 /// A consistent snapshot of the state: all responses of one view belong to the same Raft index.
@@ -44,6 +45,10 @@ pub trait StateView {
         None
     }
     fn latest_deployment(&self, key: &JobKey) -> Option<Arc<Deployment>>;
+    /// `None` in a view for plans and explanations, which show an update without its wait for downloads.
+    fn downloads_of(&self, _deployment: DeploymentId) -> Option<Vec<Arc<Download>>> {
+        None
+    }
     fn evaluations_of_job(&self, key: &JobKey) -> Vec<Arc<Evaluation>>;
     /// `None` for a job that has no steps, and does not wait for earlier runs.
     fn step_work(&self, _job: &Job) -> Option<StepWork> {

@@ -192,7 +192,9 @@ async fn an_earlier_version_needs_the_permissions_of_a_new_one() {
         })
     };
     restrict(vec![driver]).await.unwrap();
-    let problem = server.revert_job(key.clone(), 0, None, None).await.unwrap_err();
+    let revert =
+        || pannier_state::requests::RevertJob { key: key.clone(), version: 0, enforce_prior: None, submitter: None, repeats_steps: false };
+    let problem = server.revert_job(revert()).await.unwrap_err();
     assert!(problem.to_string().contains("is not allowed in namespace"), "{problem}");
     restrict(Vec::new()).await.unwrap();
 
@@ -201,9 +203,9 @@ async fn an_earlier_version_needs_the_permissions_of_a_new_one() {
         server.propose(Command::SetSchedulerConfig { config, check_index: None })
     };
     reject(true).await.unwrap();
-    assert!(matches!(server.revert_job(key.clone(), 0, None, None).await, Err(ServerError::Forbidden(_))));
+    assert!(matches!(server.revert_job(revert()).await, Err(ServerError::Forbidden(_))));
     reject(false).await.unwrap();
-    server.revert_job(key, 0, None, None).await.unwrap();
+    server.revert_job(revert()).await.unwrap();
 }
 
 /// Checks on a server with a real log that variables are stored encrypted.

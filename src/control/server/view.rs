@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use pannier_model::cluster_network::Phase;
+use pannier_model::download::Download;
 use pannier_model::fit::Usage;
 use pannier_model::group::VolumeRequest;
 use pannier_model::quota_usage::{QuotaState, ShareUsage};
@@ -11,7 +12,7 @@ use pannier_model::scheduler_config::{SchedulerAlgorithm, SchedulerConfig};
 use pannier_model::volume_access::NamedVolumes;
 use pannier_model::volume_backup::{BackupSubject, Backups};
 use pannier_model::workflow::{StepStatus, StepWork};
-use pannier_model::{AllocId, Allocation, Deployment, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text, Volume, VolumeId};
+use pannier_model::{AllocId, Allocation, Deployment, DeploymentId, Evaluation, Job, JobKey, JobRef, Node, NodeId, Text, Volume, VolumeId};
 use pannier_scheduler::StateView;
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
@@ -82,6 +83,10 @@ impl StateView for View<'_> {
 
     fn latest_deployment(&self, key: &JobKey) -> Option<Arc<Deployment>> {
         self.0.latest_deployment(key).cloned()
+    }
+
+    fn downloads_of(&self, deployment: DeploymentId) -> Option<Vec<Arc<Download>>> {
+        Some(self.0.downloads_of(deployment).cloned().collect())
     }
 
     fn evaluations_of_job(&self, key: &JobKey) -> Vec<Arc<Evaluation>> {

@@ -150,9 +150,8 @@ impl Client {
         self.fetch_list(ApiRequest::get(&["job", id, "deployments"]).flag("all", all)).await
     }
 
-    pub async fn revert_job(&self, id: &str, version: u64) -> Result<JobRegisterResponse, ClientError> {
-        let body = JobRevertRequest { job_id: id.to_owned(), job_version: version, ..Default::default() };
-        self.put(ApiRequest::new(Method::PUT, &["job", id, "revert"]), &body).await
+    pub async fn revert_job(&self, request: &JobRevertRequest) -> Result<JobRegisterResponse, ClientError> {
+        self.put(ApiRequest::new(Method::PUT, &["job", &request.job_id, "revert"]), request).await
     }
 
     pub async fn job_versions(&self, id: &str, diffs: bool) -> Result<JobVersions, ClientError> {

@@ -86,15 +86,16 @@ async fn restart(context: &PageContext, id: AllocId) -> Result<(), String> {
             Err(format!("instance {} did not start again", id.short()))
         }
         Ok(_) => Ok(()),
-        Err(_) => Err(format!("instance {} is not running after {} minutes", id.short(), TIMEOUT.as_secs() / 60)),
+        Err(_) => Err(format!("instance {} is not ready after {} minutes", id.short(), TIMEOUT.as_secs() / 60)),
     }
 }
 
-/// Whether every task that was running has been restarted.
+/// Whether every task that was running has been restarted, and checks that passed do so again.
 fn is_back(before: &Allocation, now: &Allocation) -> bool {
-    before.task_states.iter().filter(|(_, old)| old.state == TaskRunState::Running).all(|(task, old)| {
-        now.task_states.get(task).is_some_and(|state| state.state != TaskRunState::Pending && state.started_at != old.started_at)
-    })
+    (now.endpoints.passes_checks() || !before.endpoints.passes_checks())
+        && before.task_states.iter().filter(|(_, old)| old.state == TaskRunState::Running).all(|(task, old)| {
+            now.task_states.get(task).is_some_and(|state| state.state != TaskRunState::Pending && state.started_at != old.started_at)
+        })
 }
 
 #[cfg(test)]

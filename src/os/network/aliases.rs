@@ -4,7 +4,7 @@
 //! the node, and an instance keeps its address until the job's last network is gone. The name server reads one file per network, with lines
 //! as in `/etc/hosts`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::net::Ipv4Addr;
@@ -43,15 +43,28 @@ struct JobRecord {
     reserved: BTreeMap<String, Ipv4Addr>,
     /// The group and the address of each network.
     networks: BTreeMap<String, (String, Ipv4Addr)>,
+    /// The networks whose tasks run, pass their checks and are not about to stop.
+    #[serde(default)]
+    ready: BTreeSet<String>,
+    /// The networks that are not ready, but were so, or have joined a ready one. Replicas that start together are not hidden, because a
+    /// program that resolves their name once must find them all.
+    #[serde(default)]
+    hidden: BTreeSet<String>,
 }
 
 impl JobRecord {
-    /// A group has the addresses of its networks. Without any, it has the address that its first instance will get.
+    fn has_ready(&self, group: &str) -> bool {
+        self.networks.iter().any(|(network, (own, _))| own == group && self.ready.contains(network))
+    }
+
+    /// A group has the addresses of its networks, but not of hidden ones while another is ready. Without any, it has the address that its
+    /// first instance will get.
     fn names(&self) -> Vec<(String, Ipv4Addr)> {
         let mut names = Vec::new();
         for (group, aliases) in &self.aliases {
-            let mut addresses: Vec<Ipv4Addr> =
-                self.networks.values().filter(|(own, _)| own == group).map(|(_, address)| *address).collect();
+            let has_ready = self.has_ready(group);
+            let shown = self.networks.iter().filter(|(network, (own, _))| own == group && !(has_ready && self.hidden.contains(*network)));
+            let mut addresses: Vec<Ipv4Addr> = shown.map(|(_, (_, address))| *address).collect();
             if addresses.is_empty() {
                 addresses.extend(self.reserved.get(&instance(group, 0)));
             }
@@ -117,6 +130,9 @@ impl Aliases {
         }
         if job.networks.insert(network.to_owned(), (member.group.clone(), address)).is_none() {
             job.reserved.insert(instance(&member.group, member.index), address);
+            if job.has_ready(&member.group) {
+                job.hidden.insert(network.to_owned());
+            }
         }
         job.aliases.keys().filter(|group| !job.reserved.contains_key(&instance(group, 0))).cloned().collect()
     }
@@ -128,11 +144,25 @@ impl Aliases {
         }
     }
 
+    /// Sets whether the name of the group should lead to this network.
+    pub fn set_ready(&mut self, network: &str, is_ready: bool) -> Result<(), NetworkError> {
+        let Some((name, job)) = self.jobs.iter_mut().find(|(_, job)| job.networks.contains_key(network)) else { return Ok(()) };
+        let name = name.clone();
+        let has_changed = if is_ready { job.ready.insert(network.to_owned()) } else { job.ready.remove(network) };
+        if !has_changed {
+            return Ok(());
+        }
+        _ = if is_ready { job.hidden.remove(network) } else { job.hidden.insert(network.to_owned()) };
+        self.publish(&name).map(drop)
+    }
+
     /// Does nothing for a network without aliases.
     pub fn leave(&mut self, network: &str) -> Result<(), NetworkError> {
         let Some((name, job)) = self.jobs.iter_mut().find(|(_, job)| job.networks.contains_key(network)) else { return Ok(()) };
         let name = name.clone();
         job.networks.remove(network);
+        job.ready.remove(network);
+        job.hidden.remove(network);
         self.jobs.retain(|_, job| !job.networks.is_empty());
         fs::remove_file(file(&self.state_dir, network)).or_log();
         self.publish(&name).map(drop)

@@ -48,7 +48,7 @@ pub struct Leases {
     directory: PathBuf,
     by_alloc: BTreeMap<String, Lease>,
     last: Option<Ipv4Addr>,
-    aliases: Aliases,
+    pub aliases: Aliases,
 }
 
 impl Lease {

@@ -129,6 +129,11 @@ impl NetworkManager {
         }
     }
 
+    /// The aliases of a group leave out an instance that stops or starts while another one is ready.
+    pub async fn set_ready(&self, alloc: String, is_ready: bool) -> Result<(), NetworkError> {
+        self.with_node(move |node| node.set_ready(&alloc, is_ready)).await
+    }
+
     /// Creates the network of an allocation, or completes it. Further calls return the same result; other ports replace the previous ones.
     /// A failed call leaves nothing behind.
     pub async fn create(&self, request: &NetworkRequest) -> Result<AllocNetwork, NetworkError> {

@@ -122,6 +122,10 @@ impl Node {
         self.leases.join(alloc, member, may_move, pool)
     }
 
+    pub fn set_ready(&mut self, alloc: &str, is_ready: bool) -> Result<(), NetworkError> {
+        self.leases.aliases.set_ready(alloc, is_ready)
+    }
+
     /// Connects a virtual machine. Also returns what its DHCP server needs, unless it has one (`is_served`).
     pub fn connect_guest(&mut self, request: &GuestRequest, is_served: bool) -> Result<(Guest, Option<(UdpSocket, Offer)>), NetworkError> {
         let nft = Nft::new(self.config.nft.clone().ok_or(NetworkError::NoGuests)?);

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::File;
+use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::{ArtifactError, Problem, shown};
@@ -39,6 +41,12 @@ pub struct Request {
 }
 
 impl Request {
+    /// Whether both differ at most in their allocation and in the owner of the files.
+    pub fn is_like(&self, other: &Self) -> bool {
+        (&self.source, &self.mode, &self.options, &self.headers, self.insecure, &self.destination.path)
+            == (&other.source, &other.mode, &other.options, &other.headers, other.insecure, &other.destination.path)
+    }
+
     /// The source without parts that may be secret.
     pub fn shown(&self) -> String {
         shown(&self.source)
@@ -67,7 +75,22 @@ pub struct Downloaded {
 struct Staged {
     placement: Placement,
     input: Input,
-    scratch: Scratch,
+    scratch: Arc<Scratch>,
+}
+
+impl Downloaded {
+    /// The same content for another allocation, with the same path in it. `None` if it has to be downloaded again.
+    pub fn copy_for(&self, destination: &Destination) -> Option<Self> {
+        let Staged { placement, input, scratch } = self.content.as_ref()?;
+        // A duplicate of the descriptor would share its offset.
+        let reopen = |file: &File| File::open(format!("/proc/self/fd/{}", file.as_raw_fd())).ok();
+        let input = match input {
+            Input::File(file) => Input::File(reopen(file)?),
+            Input::Directory(directory) => Input::Directory(reopen(directory)?),
+        };
+        let placement = Placement { root: destination.root.clone(), owner: destination.owner, ..placement.clone() };
+        Some(Self { shown: self.shown.clone(), content: Some(Staged { placement, input, scratch: Arc::clone(scratch) }) })
+    }
 }
 
 /// Fetches the artifacts of a node.
@@ -155,7 +178,7 @@ impl Fetcher {
             max_bytes: if matches!(content, Content::File | Content::Tree) { u64::MAX } else { self.options.decompression_size_limit },
             max_entries: self.options.decompression_file_count_limit,
         };
-        Ok(Some(Staged { placement, input, scratch }))
+        Ok(Some(Staged { placement, input, scratch: Arc::new(scratch) }))
     }
 
     async fn obtain(&self, request: &Request, plan: &Plan, scratch: &Scratch, progress: &(dyn Fn(u64) + Sync)) -> Result<Input, Problem> {

@@ -86,6 +86,7 @@ mod tests {
             task_states: BTreeMap::new(),
             run_dirs: Vec::new(),
             usage_sources: Default::default(),
+            passes_checks: false,
             over,
         }
     }
@@ -106,6 +107,7 @@ mod tests {
             assignments: assignments.iter().map(|assignment| (*assignment).clone()).collect(),
             volumes: None,
             cluster_network: false,
+            downloads: None,
         };
         let waits = |view: &AllocView, batch: &AssignmentBatch, wanted: &Assignment| {
             Occupants::new(std::iter::once((id, view)), batch, &BTreeSet::new()).in_the_way_of(&node, &wanted.allocation)

@@ -336,6 +336,20 @@ impl AllocNetworks {
         }
     }
 
+    /// Removes the networks of all allocations. No task may run.
+    pub async fn remove_all(&self) {
+        let entries = std::fs::read_dir(&self.files).into_iter().flatten().flatten();
+        let names = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+        self.remove(&names).await;
+    }
+
+    /// See [`NetworkManager::set_ready`].
+    pub async fn set_ready(&self, name: String, is_ready: bool) {
+        if let Err(error) = self.manager.set_ready(name, is_ready).await {
+            tracing::warn!(%error, "aliases may lead to an instance that is not ready");
+        }
+    }
+
     async fn detach(&self, name: &str) {
         if let Some(services) = &self.services {
             services.detach(name).await;

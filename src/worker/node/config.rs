@@ -65,6 +65,8 @@ pub struct NodeConfig {
     pub garbage: GarbageOptions,
     /// Whether to end allocations that use more disk space than their group's `ephemeral_disk`.
     pub enforce_ephemeral_disk: bool,
+    /// Whether the disk has room for two versions of a job: the running one, and the next or the previous one.
+    pub download_before_stop: bool,
     /// The directories in which backups may be stored.
     pub backup_dirs: Vec<PathBuf>,
     /// The cgroup, relative to the cgroup mounts, below which tasks run.
@@ -103,10 +105,11 @@ impl NodeConfig {
     pub const DEFAULT_REGION: &str = "global";
     pub const DEFAULT_DATACENTER: &str = "dc1";
     pub const DEFAULT_POOL: &str = "default";
-    pub const DEFAULT_MAX_KILL_TIMEOUT: Duration = Duration::from_secs(30);
+    /// systemd forces a reboot after this time.
+    pub const DEFAULT_MAX_KILL_TIMEOUT: Duration = Duration::from_secs(30 * 60);
     pub const DEFAULT_CGROUP_PARENT: &str = "pannier";
 
-    /// Nomad's defaults.
+    /// The defaults.
     pub fn new(data_dir: PathBuf) -> Self {
         Self {
             bridge: NetworkConfig::new(data_dir.join("client/network")),
@@ -138,6 +141,7 @@ impl NodeConfig {
             offline_cache: OfflineCacheOptions::default(),
             garbage: GarbageOptions::default(),
             enforce_ephemeral_disk: false,
+            download_before_stop: true,
             backup_dirs: Vec::new(),
             cgroup_parent: Self::DEFAULT_CGROUP_PARENT.into(),
         }

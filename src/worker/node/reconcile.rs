@@ -56,6 +56,7 @@ mod tests {
             assignments: assignments.iter().map(|assignment| (*assignment).clone()).collect(),
             volumes: None,
             cluster_network: false,
+            downloads: None,
         }
     }
 

@@ -35,8 +35,12 @@ impl Reports {
         self.is_frozen.store(true, Ordering::Relaxed);
     }
 
+    pub fn is_frozen(&self) -> bool {
+        self.is_frozen.load(Ordering::Relaxed)
+    }
+
     pub fn push(&self, update: AllocationUpdate) {
-        if self.is_frozen.load(Ordering::Relaxed) {
+        if self.is_frozen() {
             return;
         }
         self.pending().insert(update.id, update);
@@ -68,7 +72,7 @@ impl Reports {
                 let pending = self.pending();
                 pending.contains_key(&id) || lock(&self.in_flight).contains(&id)
             };
-            if !is_open && !self.is_frozen.load(Ordering::Relaxed) {
+            if !is_open && !self.is_frozen() {
                 return;
             }
             confirmed.await;

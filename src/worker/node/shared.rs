@@ -15,6 +15,7 @@ use super::journal::Journal;
 use super::last_contact::LastContact;
 use super::reporter::Reports;
 use super::task_api::TaskApis;
+use super::task_runner::prefetch::PrefetchedArtifacts;
 use super::task_runtime::Runtime;
 use super::transfer::OtherNodes;
 use super::volumes::NodeVolumes;
@@ -36,6 +37,7 @@ pub struct Shared {
     pub followed: Arc<FollowedData>,
     pub link: Arc<dyn NodeLink>,
     pub artifacts: Fetcher,
+    pub prefetched: PrefetchedArtifacts,
     /// Set once the agent's API answers, if the agent belongs to a cluster.
     pub other_nodes: OnceLock<Arc<dyn OtherNodes>>,
     pub task_api: TaskApis,

@@ -82,6 +82,7 @@ impl Node {
             followed,
             link: Arc::clone(&link),
             artifacts: Fetcher::new(config.artifacts.clone(), config.client_dir().join("artifacts"), placer),
+            prefetched: Default::default(),
             other_nodes: Default::default(),
             task_api: Default::default(),
             journal,

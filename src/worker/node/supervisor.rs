@@ -8,6 +8,7 @@ use tokio::sync::{Notify, watch};
 
 use super::admission::Occupants;
 use super::alloc_runner::{AllocMessage, AllocRunner, AllocView};
+use super::downloads::Downloads;
 use super::kept_disks::KeptDisks;
 use super::last_contact;
 use super::offline_start;
@@ -56,6 +57,7 @@ impl Supervisor {
         let mut index = 0;
         let mut followed = None;
         let mut ending = BTreeSet::new();
+        let mut downloads = Downloads::default();
         // The servers answer index 0 from a current state. That state has the end of every allocation that was removed before the request.
         let mut confirmed_removals = 0;
         loop {
@@ -94,6 +96,7 @@ impl Supervisor {
                         continue;
                     }
                     self.apply(&batch, &known, &mut ending);
+                    downloads.update(&self.shared, &batch);
                     has_assignments.notify_one();
                     index = batch.index;
                 }

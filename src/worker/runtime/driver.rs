@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::cgroup::CgroupPaths;
 use super::exec::{ExecError, ExecRequest, ExecSession};
 use super::launch::{HealthPlan, LaunchPlan};
+use pannier_images::Image;
 use pannier_isolation::plan::{DevicePlan, LinkPlan, MountPlan};
 use pannier_model::task::LogConfig;
 use pannier_model::{AllocId, ConfigValue, DriverInfo, TaskResources};
@@ -239,6 +240,20 @@ pub trait TaskDriver: Send + Sync + 'static {
     fn host_user<'a>(&self, named: &'a str) -> &'a str {
         named
     }
+
+    /// Downloads and unpacks the image of a task that will start later. `None` if it has none, or if `config` has unresolved references in
+    /// the image's name or credentials. The directories of `context` do not exist.
+    fn prefetch<'a>(&'a self, _context: &'a TaskContext) -> BoxFuture<'a, Result<Option<Image>, StartError>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
+    /// The digest that the registry has for the image of a prepared start.
+    fn image_digest(&self, _run_dir: &Path) -> Option<String> {
+        None
+    }
+
+    /// Keeps another image for as long as the prepared start exists, if the node has it and its disk has room.
+    fn keep_image(&self, _context: &TaskContext, _name: &str) {}
 
     /// Downloads, unpacks, resolves: everything before the first instruction of the task.
     fn prepare<'a>(&'a self, context: &'a TaskContext) -> BoxFuture<'a, Result<LaunchPlan, StartError>>;

@@ -9,6 +9,7 @@ use crate::actor::Actor;
 use crate::copy_on_write::CopyOnWrite;
 use crate::follow_image::ImageTag;
 use crate::policy::UpdateStrategy;
+use crate::release::Release;
 use crate::{Affinity, ConfigValue, Constraint, JobKey, JobRef, Spread, TaskGroup, Text};
 use pannier_util::clock::Timestamp;
 use pannier_util::cron;
@@ -63,6 +64,9 @@ pub struct Job {
     /// One entry for each tag that its tasks follow. The state sets it.
     #[serde(default)]
     pub image_tags: Vec<ImageTag>,
+    /// `None` if the job needs none, or if the cluster had a server below [`Release::SINCE`].
+    #[serde(default)]
+    pub release: Option<Arc<Release>>,
 }
 
 impl Job {
@@ -107,6 +111,7 @@ impl Job {
             job_modify_index: 0,
             submitter: None,
             image_tags: Vec::new(),
+            release: None,
             ..job.clone()
         };
         let [one, other] = [self, other].map(|job| {

@@ -38,6 +38,9 @@ pub struct DeploymentGroup {
     /// The canaries' percentage of the requests, if an operator has replaced that of the job.
     #[serde(default)]
     pub canary_weight: Option<u8>,
+    /// The number of nodes that download the images and artifacts of the group now.
+    #[serde(default)]
+    pub downloading: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +50,17 @@ pub enum DeploymentStatus {
     Failed,
     Successful,
     Cancelled,
+}
+
+impl Deployment {
+    /// The description for users. It also names the groups that wait for downloads.
+    pub fn description(&self) -> String {
+        let downloading: Vec<&str> = self.groups.iter().filter(|(_, group)| group.downloading > 0).map(|(name, _)| &**name).collect();
+        match downloading.is_empty() {
+            true => self.status_description.to_string(),
+            false => format!("{} - downloading for {} before old instances stop", self.status_description, downloading.join(", ")),
+        }
+    }
 }
 
 impl DeploymentGroup {

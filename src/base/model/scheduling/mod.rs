@@ -2,6 +2,7 @@
 
 pub mod config;
 pub mod deployment;
+pub mod download;
 pub mod evaluation;
 pub mod fit;
 pub mod plan;

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::allocation::RescheduleEvent;
 use crate::copy_on_write::CopyOnWrite;
+use crate::download::Download;
 use crate::quota::QuotaExhausted;
 use crate::{
     AllocClientStatus, AllocDesiredStatus, AllocId, AssignedDevice, AssignedPort, Deployment, DeploymentId, DeploymentStatus, EvalId,
@@ -31,6 +32,8 @@ pub struct Plan {
     pub deployment_updates: Vec<DeploymentUpdate>,
     /// Evaluations that this plan finishes, blocks or creates (an upsert each).
     pub evaluations: Vec<Evaluation>,
+    #[serde(default)]
+    pub downloads: Vec<Download>,
 }
 
 impl Plan {
@@ -41,6 +44,7 @@ impl Plan {
             && self.new_deployments.is_empty()
             && self.deployment_updates.is_empty()
             && self.evaluations.is_empty()
+            && self.downloads.is_empty()
     }
 }
 
@@ -59,6 +63,7 @@ impl Plan {
         self.new_deployments.append(&mut next.new_deployments);
         self.deployment_updates.append(&mut next.deployment_updates);
         self.evaluations.append(&mut next.evaluations);
+        self.downloads.append(&mut next.downloads);
     }
 }
 

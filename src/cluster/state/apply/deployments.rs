@@ -8,13 +8,14 @@ use super::{Change, Transaction};
 use pannier_model::actor::ActorKind;
 use pannier_model::allocation::DeploymentHealth;
 use pannier_model::plan::DeploymentUpdate;
+use pannier_model::release::Revert;
 use pannier_model::{AllocId, Allocation, Deployment, DeploymentId, DeploymentStatus, Job};
 use pannier_util::clock::Timestamp;
 
 impl Transaction<'_> {
     /// The deployment as this command has changed it so far. [`Self::settle_deployments`] writes it once, even if the
     /// command touches thousands of its allocations.
-    fn deployment_mut(&mut self, id: DeploymentId) -> Option<&mut Deployment> {
+    pub(super) fn deployment_mut(&mut self, id: DeploymentId) -> Option<&mut Deployment> {
         if !self.deployments.contains_key(&id) {
             let row = Deployment::clone(self.state.deployments.get(&id)?);
             self.deployments.insert(id, row);
@@ -97,6 +98,9 @@ impl Transaction<'_> {
             row.status_description = update.description.clone();
             row.modify_time = at;
             for (name, group) in &mut row.groups {
+                if !update.status.is_active() {
+                    group.downloading = 0;
+                }
                 let promotes = update.promote.contains(name) && !group.promoted;
                 if promotes {
                     group.promoted = true;
@@ -149,7 +153,10 @@ impl Transaction<'_> {
         // If the failed version has a submitter, every server knows the field.
         let failed = self.state.jobs.get(&deployed.key).and_then(|job| job.submitter.as_ref());
         let submitter = failed.map(|_| Arc::new(ActorKind::AutoRevert.into()));
-        let job = Arc::new(Job { stop: false, submitter, ..Job::clone(&older) });
+        // The same holds for a release.
+        let with_release = self.state.jobs.get(&deployed.key).filter(|failed| failed.release.is_some() || older.release.is_some());
+        let older = with_release.map_or_else(|| Job::clone(&older), |failed| older.restored(failed, Revert::default()));
+        let job = Arc::new(Job { stop: false, submitter, ..older });
         // The deployment must fail all the same.
         if let Some(clash) = self.state.ingress_clash(&job) {
             if let Some(row) = self.deployment_mut(deployment) {

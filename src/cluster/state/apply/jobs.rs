@@ -30,6 +30,7 @@ impl Transaction<'_> {
         // An identical registration only asks to be evaluated again.
         if let Some(current) = &current
             && current.same_specification(job)
+            && !self.state.reverts_more_than_specification(job, current)
         {
             self.touched_jobs.insert(job.key.clone());
             return Ok(());
@@ -76,6 +77,10 @@ impl Transaction<'_> {
         };
         row.continue_counts(current);
         row.continue_image_tags(current);
+        if let Some(current) = current {
+            self.close_release(current);
+        }
+        self.open_release(&mut row, at);
         self.state.share_with_family(&mut row);
         if let Some(submission) = submission {
             self.state.submissions.insert((row.key.clone(), self.index), Arc::clone(submission));
@@ -108,8 +113,9 @@ impl Transaction<'_> {
                 job_modify_index: self.index,
                 submit_time: at,
                 submitter,
-                ..Job::clone(&current)
+                ..self.state.with_current_release(&current)
             };
+            self.close_release(&current);
             if let Some(submission) = self.state.submissions.get(&(key.clone(), current.job_modify_index)).cloned() {
                 self.state.submissions.insert((key.clone(), self.index), submission);
             }
@@ -169,7 +175,8 @@ impl Transaction<'_> {
     pub(super) fn set_job_stability(&mut self, key: &JobKey, version: u64, stable: bool) -> Result<(), Rejection> {
         let current = self.state.jobs.get(key).cloned().ok_or(Rejection::JobNotFound)?;
         let row = self.state.job_versions(key).into_iter().find(|job| job.version == version).ok_or(Rejection::VersionNotFound)?;
-        let row = Arc::new(Job { stable, modify_index: self.index, ..Job::clone(&row) });
+        let row = if row.version == current.version { self.state.with_current_release(&row) } else { Job::clone(&row) };
+        let row = Arc::new(Job { stable, modify_index: self.index, ..row });
         if row.version == current.version {
             self.put_job_row(row, false);
         } else {
@@ -192,6 +199,9 @@ impl Transaction<'_> {
             self.state.allocations_of_job(key).map(|allocation| allocation.job.modify_index).collect();
         let newest_stop = self.state.job_versions(key).iter().find(|job| job.stop).map(|job| job.job_modify_index);
         let newest_stop = newest_stop.filter(|stop| in_use.first().is_some_and(|oldest| oldest < stop));
+        // The target of `job revert` stays, however many versions have failed or changed counts since.
+        let with_release = self.state.jobs.get(key).filter(|job| job.release.is_some());
+        let target = with_release.and_then(|job| job.previous_stable(&self.state.job_versions(key)).map(|job| job.job_modify_index));
         let stale: Vec<u64> = self
             .state
             .specifications
@@ -199,7 +209,7 @@ impl Transaction<'_> {
             .filter(|((_, index), job)| {
                 let is_tagged = job.create_index == newest_create && self.state.version_tags.contains_key(&(key.clone(), *index));
                 let is_old = *index < first_tracked || job.create_index != newest_create;
-                is_old && !is_tagged && !in_use.contains(index) && newest_stop != Some(*index)
+                is_old && !is_tagged && !in_use.contains(index) && newest_stop != Some(*index) && target != Some(*index)
             })
             .map(|((_, index), _)| *index)
             .collect();

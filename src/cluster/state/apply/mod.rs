@@ -6,6 +6,7 @@
 mod allocations;
 mod children;
 mod deployments;
+mod downloads;
 mod evaluations;
 mod garbage;
 mod jobs;
@@ -13,6 +14,7 @@ mod lost_volumes;
 mod nodes;
 mod objects;
 mod plan;
+mod releases;
 mod restore;
 mod runs;
 mod security;
@@ -65,6 +67,7 @@ impl State {
         debug_assert!(transaction.unindexed.is_empty(), "only plans add allocations, and they index them");
         if outcome.is_ok() {
             transaction.settle_deployments();
+            transaction.settle_downloads();
             transaction.settle_workflows();
         }
         let changes = transaction.changes;
@@ -190,6 +193,11 @@ impl Transaction<'_> {
                 self.set_allocation_health(*deployment, healthy, unhealthy, *at)?;
                 self.put_evaluations(evaluation.as_deref());
             }
+            Command::FinishDownload { key, status, evaluation, at } => {
+                self.finish_download(key, status, *at);
+                self.put_evaluations(evaluation.as_deref());
+            }
+            Command::ReencryptRelease { version, group, items } => self.reencrypt_release(version, group, items),
             Command::SetImageTag { key, tag } => self.set_image_tag(key, tag)?,
             Command::SetCanaryWeight { deployment, weight, at } => self.set_canary_weight(*deployment, *weight, *at)?,
             Command::LaunchPeriodic { parent, scheduled, child, at, rewinds } => {

@@ -45,6 +45,9 @@ impl Transaction<'_> {
             // This fails if an operator has ended the deployment meanwhile. That change created an evaluation, which decides again.
             let _ = self.update_deployment(update, plan.created_at);
         }
+        for download in &plan.downloads {
+            self.put_download(download.clone());
+        }
         for stop in &plan.stops {
             self.stop_allocation(stop, plan.created_at);
         }

@@ -69,7 +69,7 @@ impl Transaction<'_> {
     }
 
     /// Without `items`, the items of `before` stay.
-    fn put_variable(
+    pub(super) fn put_variable(
         &mut self,
         key: &VariableKey,
         before: Option<Arc<Variable>>,
@@ -100,6 +100,7 @@ impl Transaction<'_> {
                     || seals_secrets
                     || self.state.objects::<AlertChannel>().any(|channel| channel.secret.as_ref().is_some_and(|sealed| sealed.key == *id))
                     || self.state.certificates_use(*id)
+                    || self.state.variables_of_releases().any(|(_, _, own)| own.items.key == *id)
                     || self.state.variables.values().any(|row| row.items.key == *id)
                 {
                     return Err(Rejection::RootKeyInUse);

@@ -12,6 +12,7 @@ mod backups;
 mod certificate;
 mod cluster_network;
 mod define;
+mod download;
 mod legacy;
 mod namespace;
 mod node_copies;
@@ -70,5 +71,6 @@ define::tables! {
     ServiceAddresses(service_addresses: pannier_model::cluster_network::ServiceAddress),
     Sources(sources: pannier_model::source::Source),
     NodeCopies(node_copies: pannier_model::volume_copy::NodeCopies),
+    Downloads(downloads: pannier_model::download::Download),
     // The order is stored: add new tables at the end.
 }

@@ -216,6 +216,27 @@ fn samples() -> Vec<(&'static str, Command)> {
                 }),
             },
         ),
+        (
+            "finish-download",
+            Command::FinishDownload {
+                key: pannier_model::download::DownloadKey {
+                    node: NodeId(1),
+                    deployment: pannier_model::DeploymentId(2),
+                    group: "web".into(),
+                },
+                status: pannier_model::download::DownloadStatus::Complete,
+                evaluation: None,
+                at,
+            },
+        ),
+        (
+            "reencrypt-release",
+            Command::ReencryptRelease {
+                version: pannier_model::JobRef { key: JobKey::new("default", "golden"), modify_index: 3, version: 1 },
+                group: "web".into(),
+                items: Box::new(pannier_model::variable::SealedItems { key: pannier_model::signing_key::KeyId::new(4), bytes: vec![5] }),
+            },
+        ),
     ]
 }
 
@@ -248,6 +269,8 @@ fn snapshots_keep_their_bytes() {
         "set-count",
         "set-canary-weight",
         "retry-job",
+        "finish-download",
+        "reencrypt-release",
         "set-image-tag",
     ];
     let left_out = ["deregister-job", "change-security", "set-node-status", "purge-node", "collect-garbage", "delete-node-pool", "restore"];

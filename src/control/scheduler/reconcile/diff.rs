@@ -72,7 +72,8 @@ fn compare(context: &Context<'_>, old: &JobRef, group: &TaskGroup) -> VersionCom
     let Some(old_group) = old_job.group(&group.name) else {
         return destructive;
     };
-    if !runs_alike(&old_job, old_group, context.job, group) {
+    let is_pinned = group.tasks.iter().any(|task| context.job.pinned_digest(&group.name, task).is_some());
+    if !runs_alike(&old_job, old_group, context.job, group) || (is_pinned && context.job.has_other_digests(&old_job, group)) {
         return destructive;
     }
     let between = |job: &Arc<Job>| (old.version + 1..context.reference.version).contains(&job.version);

@@ -132,7 +132,9 @@ fn update(
         }
     }
     // Instances that do not work are replaced first, because that interrupts nothing.
-    outdated.sort_by_key(|allocation| is_proven(allocation));
+    outdated.sort_by_key(|allocation| {
+        (allocation.client_status == AllocClientStatus::Running && allocation.endpoints.passes_checks(), is_proven(allocation))
+    });
     let capacity = rollout.capacity(outdated.len(), unsettled, is_unhealthy);
     changes.capacity = capacity;
     let now = outdated.len().min(capacity);

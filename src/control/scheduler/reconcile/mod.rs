@@ -42,6 +42,8 @@ pub struct Context<'a> {
     pub deployment: Option<&'a Deployment>,
     /// Allocations that must stop because a volume is held, or is no longer on their node.
     pub displaced: &'a BTreeSet<AllocId>,
+    /// No instance may stop for the newest specification, and no migration may start.
+    pub awaits_downloads: bool,
 }
 
 impl Context<'_> {

@@ -20,6 +20,7 @@ pub struct Rollout<'a> {
     is_rolled_out: bool,
     /// The group's conditions do not hold yet. It is treated as in a paused deployment.
     is_waiting: bool,
+    awaits_downloads: bool,
 }
 
 impl<'a> Rollout<'a> {
@@ -30,7 +31,14 @@ impl<'a> Rollout<'a> {
         let is_system = context.job.job_type == JobType::System;
         let proves = |row: &Arc<Allocation>| row.job == context.reference && row.health() == Some(true) && !row.is_canary();
         let is_rolled_out = strategy.is_some_and(|update| update.canary > 0) && allocations.iter().any(proves);
-        Self { strategy, deployment: context.deployment.and_then(state), is_system, is_rolled_out, is_waiting: false }
+        Self {
+            strategy,
+            deployment: context.deployment.and_then(state),
+            is_system,
+            is_rolled_out,
+            is_waiting: false,
+            awaits_downloads: context.awaits_downloads,
+        }
     }
 
     pub fn waiting(self, is_waiting: bool) -> Self {
@@ -125,7 +133,7 @@ impl<'a> Rollout<'a> {
     /// How many instances may be replaced now: `max_parallel` less the `unsettled`, none while one is unhealthy.
     pub fn capacity(&self, outdated: usize, unsettled: u32, is_unhealthy: bool) -> usize {
         match self.strategy {
-            _ if self.is_waiting => 0,
+            _ if self.is_waiting || self.awaits_downloads => 0,
             None => usize::MAX,
             Some(_) if is_unhealthy || self.holds_back(outdated) => 0,
             Some(strategy) => strategy.max_parallel.saturating_sub(unsettled) as usize,

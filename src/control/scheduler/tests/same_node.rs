@@ -72,3 +72,22 @@ fn a_spread_job_comes_together() {
     (0..4).for_each(|_| drop(run(&mut state, &together)));
     assert_eq!((nodes(&state, &together).len(), state.live(&together.key).len()), (1, 3));
 }
+
+#[test]
+fn replicas_do_not_all_leave_a_draining_node_at_once() {
+    let mut state = FakeState::new(2);
+    let shop = state.register(Job { groups: vec![group("web", 2)].into(), ..project(&state, "shop", 10) });
+    run(&mut state, &shop);
+    let first = state.live(&shop.key)[0].clone();
+    state.edit_node(first.node_id.0, |node| {
+        node.drain = Some(pannier_model::node::DrainStrategy {
+            started_at: first.create_time,
+            force_at: None,
+            ignore_system_jobs: false,
+            meta: Default::default(),
+        });
+    });
+    state.edit(first.id, |row| row.desired_transition.migrate = true);
+    (0..2).for_each(|_| drop(run(&mut state, &shop)));
+    assert_eq!(nodes(&state, &shop).len(), 2);
+}

@@ -1,6 +1,6 @@
 //! Keeps the nodes' table and its last changes, on every server that a node asks. One task derives them for all nodes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::derive::{Derived, Outdated};
+use super::drain::SILENCE_LIMIT;
 use crate::Server;
 use pannier_model::NodeId;
 use pannier_model::cluster_network::TableChange;
@@ -28,6 +29,9 @@ const KEPT_CHANGES: usize = 4096;
 /// A round that takes longer than this is followed by a pause of its own length, so that large jobs do not occupy a core.
 const LONG_ROUND: Duration = Duration::from_millis(5);
 
+/// How often a drain looks at the followers. Thousands of them may ask at once, so they do not wake it.
+const FOLLOWER_POLL: Duration = Duration::from_millis(20);
+
 #[derive(Default)]
 pub(crate) struct Feed {
     /// Notified by every request. Until the first one, no table is derived.
@@ -38,6 +42,8 @@ pub(crate) struct Feed {
     changed: watch::Sender<()>,
     /// Held while the report of a node is written.
     pub(super) reporting: tokio::sync::Mutex<()>,
+    /// The position in the log that each node has in effect.
+    followers: Mutex<BTreeMap<NodeId, u64>>,
 }
 
 #[derive(Default)]
@@ -137,6 +143,22 @@ fn note(publication: Publication, state: &mut Arc<State>, outdated: &mut Outdate
 }
 
 impl Server {
+    /// Waits until the nodes that ask this server have the table of the state `index` in effect. Silent ones are forgotten until they ask
+    /// again.
+    pub(crate) async fn wait_for_own_followers(&self, index: u64) {
+        let (feed, deadline) = (&self.network, Instant::now() + SILENCE_LIMIT);
+        if lock(&feed.followers).is_empty() {
+            return;
+        }
+        let _ = tokio::time::timeout_at(deadline, feed.checked.subscribe().wait_for(|checked| *checked >= index)).await;
+        let wanted = feed.log().version.position;
+        let is_any_behind = || lock(&feed.followers).values().any(|position| *position < wanted);
+        while is_any_behind() && Instant::now() < deadline {
+            tokio::time::sleep(FOLLOWER_POLL).await;
+        }
+        lock(&feed.followers).retain(|_, position| *position >= wanted);
+    }
+
     /// Waits until the table has changed for this node. Returns an update without changes after a minute.
     pub(crate) async fn next_network_update(&self, node: NodeId, mut known: FeedVersion) -> Result<NetworkUpdate, LinkError> {
         let feed = &self.network;
@@ -151,11 +173,20 @@ impl Server {
         let mut changed = feed.changed.subscribe();
         loop {
             let update = feed.log().since(node, known);
+            let is_current = !update.is_complete && update.changes.is_empty();
+            let position = if is_current {
+                update.version.position
+            } else if update.is_complete {
+                0
+            } else {
+                known.position
+            };
+            lock(&feed.followers).insert(node, position);
             // The node may have been removed meanwhile.
             if !is_member() {
                 return Err(LinkError::UnknownNode);
             }
-            if update.is_complete || !update.changes.is_empty() || tokio::time::timeout_at(deadline, changed.changed()).await.is_err() {
+            if !is_current || tokio::time::timeout_at(deadline, changed.changed()).await.is_err() {
                 return Ok(update);
             }
             known = update.version;

@@ -2,6 +2,7 @@
 
 pub(crate) mod children;
 pub(crate) mod periodic;
+mod releases;
 pub(crate) mod retry;
 pub(crate) mod steps;
 
@@ -10,8 +11,9 @@ use std::sync::Arc;
 
 use super::{RegisterJob, Registered, ScaleJob, Server, ServerError, View, check_registration, evaluation_of};
 use pannier_model::actor::Actor;
+use pannier_model::release::Release;
 use pannier_model::scaling::ScalingEvent;
-use pannier_model::{Deployment, DeploymentStatus, EvalTrigger, Evaluation, Job, JobKey, TaskGroup, Text};
+use pannier_model::{EvalTrigger, Evaluation, Job, JobKey, TaskGroup, Text};
 use pannier_scheduler::{DryRun, Explanation, dry_run, explain};
 use pannier_state::{Command, State, Submission};
 use pannier_util::clock::Timestamp;
@@ -44,6 +46,9 @@ impl Server {
         trigger: EvalTrigger,
     ) -> Result<Registered, ServerError> {
         job.submitter = self.storable(job.submitter.take()).await;
+        if job.release.is_none() && self.can_have_release(&job).await {
+            job.release = Some(Arc::default());
+        }
         let now = Timestamp::now();
         let key = job.key.clone();
         let evaluation = self.evaluation_for(&job, trigger, eval_priority, now);
@@ -52,6 +57,10 @@ impl Server {
         let reply = self.propose(Command::RegisterJob { job: Arc::new(job), submission, enforce_index, evaluation, at: now }).await?;
         let job_modify_index = self.store().load().job(&key).map_or(reply.index, |job| job.job_modify_index);
         Ok(Registered { eval_id, index: reply.index, job_modify_index })
+    }
+
+    async fn can_have_release(&self, job: &Job) -> bool {
+        job.needs_release() && Box::pin(self.raft().can_use_level(Release::SINCE)).await
     }
 
     /// `None` while a server does not know submitters: the request must not fail because of that.
@@ -161,46 +170,6 @@ impl Server {
         let reply = self.propose(command).await?;
         let job_modify_index = self.store().load().job(&key).map_or(reply.index, |job| job.job_modify_index);
         Ok(Registered { eval_id, index: reply.index, job_modify_index })
-    }
-
-    /// Registers an earlier version as a new version.
-    pub async fn revert_job(
-        &self,
-        key: JobKey,
-        version: u64,
-        enforce_prior: Option<u64>,
-        submitter: Option<Arc<Actor>>,
-    ) -> Result<Registered, ServerError> {
-        if let Some(before) = self.registered_before(&key) {
-            return Ok(before);
-        }
-        check_registration(&self.store().load())?;
-        let current = self.existing_job(&key)?;
-        if let Some(expected) = enforce_prior.filter(|expected| *expected != current.version) {
-            return Err(ServerError::Invalid(vec![format!("Current job has version {}; enforcing version {expected}", current.version)]));
-        }
-        if version == current.version {
-            return Err(ServerError::Invalid(vec![format!("can't revert to current version {version}")]));
-        }
-        let state = self.store().load();
-        let earlier = state.job_versions(&key).into_iter().find(|job| job.version == version);
-        let earlier = earlier.ok_or(ServerError::NotFound("job version not found".into()))?;
-        let submission = state.submission(&earlier.reference()).map(|row| Submission::clone(row));
-        // If there is a source, every server knows the field.
-        let is_revert = state.source_of(&key).is_some();
-        let submitter = submitter.map(|actor| Arc::new(Actor { is_revert, ..Actor::clone(&actor) }));
-        let job = Job { stop: false, submitter, ..Job::clone(&earlier) };
-        // The namespace may have been restricted since that version was registered.
-        let problems = state.namespace(&key.namespace).map(|namespace| namespace.problems(&job)).unwrap_or_default();
-        if !problems.is_empty() {
-            return Err(ServerError::Invalid(problems));
-        }
-        let has_failed = |row: &Arc<Deployment>| row.job == current.reference() && row.status == DeploymentStatus::Failed;
-        if current.same_specification(&job) && state.latest_deployment(&key).is_some_and(has_failed) {
-            // A rollback has failed. A registration would change nothing.
-            return self.redeploy(&current, job.submitter).await;
-        }
-        self.register(job, submission, Some(current.job_modify_index), None, EvalTrigger::JobRegister).await
     }
 
     pub(super) async fn redeploy(&self, job: &Job, submitter: Option<Arc<Actor>>) -> Result<Registered, ServerError> {

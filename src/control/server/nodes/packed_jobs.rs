@@ -24,8 +24,9 @@ impl PackedJobs {
         if let Some((_, packed)) = self.known.get(&key) {
             return Ok(packed.clone());
         }
+        let release = job.release.as_ref().and_then(|release| release.for_nodes());
         // Nodes do not need the submitter and the tags. Without them, an earlier program can still read their journals.
-        let packed = pack_job(&Arc::new(Job { submitter: None, image_tags: Vec::new(), ..Job::clone(job) }), level)?;
+        let packed = pack_job(&Arc::new(Job { submitter: None, image_tags: Vec::new(), release, ..Job::clone(job) }), level)?;
         if self.bytes + packed.len() > MAX_BYTES {
             *self = Self::default();
         }

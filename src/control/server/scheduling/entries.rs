@@ -94,6 +94,7 @@ fn split_plan(plan: Plan, jobs: &BTreeSet<JobKey>, limits: Limits) -> Vec<Entry>
         first.new_deployments = plan.new_deployments;
         first.deployment_updates = plan.deployment_updates;
         first.evaluations = of_evicted;
+        first.downloads = plan.downloads;
     }
     for stop in plan.stops {
         let load = Load { rows: 1, bytes: STOP + stop.description.len() };

@@ -40,7 +40,7 @@ pub fn variables<'a>(state: &'a State, node: NodeId, subject: &'a Subject) -> Ve
 
 /// Whether an allocation on this node may read the subject.
 pub fn may_have(state: &State, node: NodeId, subject: &Subject) -> bool {
-    let mut running = state.allocations_on_node(node).filter(|row| !row.is_client_terminal());
+    let mut running = state.workloads_on_node(node);
     let in_namespace = |row: &Allocation, namespace: &Text| row.job.key.namespace == *namespace;
     match subject {
         Subject::Service { .. } | Subject::ServiceNames { .. } | Subject::Node { .. } | Subject::NodeAt { .. } => true,
@@ -48,13 +48,13 @@ pub fn may_have(state: &State, node: NodeId, subject: &Subject) -> bool {
         Subject::Variables { .. } => true,
         Subject::Variable { namespace, path } => match Reader::split(namespace) {
             (Some(reader), namespace) => policies_of(state, node, reader).is_some_and(|policies| reads(&policies, namespace, path)),
-            (None, _) => running.any(|row| in_namespace(row, namespace) && is_own(state, row, path)),
+            (None, _) => running.any(|row| in_namespace(&row, namespace) && is_own(state, &row, path)),
         },
         Subject::Keys { namespace, path } | Subject::KeysBelow { namespace, path } => {
-            is_below(path, KEYS) && running.any(|row| in_namespace(row, namespace))
+            is_below(path, KEYS) && running.any(|row| in_namespace(&row, namespace))
         }
         Subject::Secret { namespace, path } => {
-            !is_below(path, "nomad") && running.any(|row| in_namespace(row, namespace) && uses_vault(state, row))
+            !is_below(path, "nomad") && running.any(|row| in_namespace(&row, namespace) && uses_vault(state, &row))
         }
     }
 }
@@ -66,7 +66,7 @@ fn policies_of(state: &State, node: NodeId, reader: Reader<'_>) -> Option<Arc<Cl
         **job.parent_id.as_ref().unwrap_or(&job.key.id) == *reader.job
             && job.group(reader.group).is_some_and(|group| group.task(reader.task).is_some())
     };
-    let mut running = state.allocations_on_node(node).filter(|row| !row.is_client_terminal());
+    let mut running = state.workloads_on_node(node);
     let is_here = running.any(|row| {
         *row.job.key.namespace == *reader.namespace
             && *row.group == *reader.group

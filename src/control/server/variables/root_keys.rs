@@ -75,6 +75,7 @@ impl Server {
         if full {
             // The re-encryption gets an id of its own, because a retry of the request may need a different number of proposals.
             request_id::scope(random_u128(), self.reencrypt()).await?;
+            request_id::scope(random_u128(), Box::pin(self.reencrypt_releases())).await?;
             request_id::scope(random_u128(), Box::pin(self.reencrypt_auth_secrets())).await?;
             request_id::scope(random_u128(), Box::pin(self.reencrypt_certificates())).await?;
             request_id::scope(random_u128(), Box::pin(self.reencrypt_alert_secrets())).await?;
@@ -82,7 +83,7 @@ impl Server {
         Ok(id)
     }
 
-    /// Removes a key that no variable, auth method, alert channel or certificate uses. Returns the index of the change.
+    /// Removes a key that no variable, release, auth method, alert channel or certificate uses. Returns the index of the change.
     pub async fn remove_root_key(&self, id: KeyId) -> Result<u64, ServerError> {
         Ok(self.propose(Command::ChangeRootKeys { change: Box::new(RootKeyChange::Remove(id)) }).await?.index)
     }

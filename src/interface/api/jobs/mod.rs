@@ -13,6 +13,7 @@ pub mod plan;
 pub(crate) mod privileges;
 pub mod read;
 pub mod register;
+mod releases;
 pub mod results;
 pub(crate) mod routes;
 pub mod scale;

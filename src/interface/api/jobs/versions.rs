@@ -38,7 +38,9 @@ pub async fn versions(call: Call) -> HandlerResult {
     } else {
         Vec::new()
     };
-    call.found(&view, &JobVersionsResponse { versions, diffs })
+    let releases = super::releases::describe(&call, view.state.unfiltered(), &known);
+    let revert_version = super::releases::revert_version(view.state.unfiltered(), &known);
+    call.found(&view, &JobVersionsResponse { versions, diffs, releases, revert_version })
 }
 
 pub async fn revert(call: Call) -> HandlerResult {
@@ -50,6 +52,7 @@ pub async fn revert(call: Call) -> HandlerResult {
         version: request.job_version,
         enforce_prior: request.enforce_prior_version,
         submitter: call.submitter(),
+        repeats_steps: request.rerun,
     };
     let registered = call.api.server.submit(revert).await?;
     call.written(registered.index, &JobRegisterResponse::from(&registered))

@@ -38,7 +38,7 @@ pub(crate) fn warnings(principal: &Principal, state: &State, job: &Job) -> Vec<S
 }
 
 fn names(job: &Job) -> impl Iterator<Item = &Text> {
-    job.groups.iter().flat_map(|group| group.all_services()).map(|service| &service.name)
+    job.groups.iter().flat_map(pannier_model::TaskGroup::all_services).map(|service| &service.name)
 }
 
 fn has_service(job: &Job, name: &str) -> bool {

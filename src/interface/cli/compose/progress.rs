@@ -56,6 +56,8 @@ enum Absence {
     Waiting,
     /// A container of an earlier version runs.
     Outdated,
+    /// The same, and a node downloads the new image.
+    Downloading,
     /// A step that has succeeded earlier.
     HasRun,
 }
@@ -91,7 +93,11 @@ impl Entry {
     }
 
     fn text(&self) -> String {
-        let waiting = if self.absence == Some(Absence::Outdated) { "running, not updated yet" } else { "waiting" };
+        let waiting = match self.absence {
+            Some(Absence::Outdated) => "running, not updated yet",
+            Some(Absence::Downloading) => "running, downloading the new image",
+            _ => "waiting",
+        };
         match &self.container {
             Some((_, state)) => state.to_string(),
             None if self.has_run_before() => "has run before".to_owned(),
@@ -192,7 +198,7 @@ async fn snapshot(client: &Client, jobs: &[SubmittedJob]) -> Result<Snapshot, Cl
         let steps = client.job_summary(&job.id).await?.steps;
         let deployment = client.job_deployments(&job.id, false).await?.into_iter().find(|deployment| deployment.job_version == job.version);
         let is_deploying = !is_evaluated || deployment.as_ref().is_some_and(|deployment| deployment.status != DeploymentStatus::Successful);
-        if let Some(ended) = deployment.filter(|row| matches!(row.status, DeploymentStatus::Failed | DeploymentStatus::Cancelled)) {
+        if let Some(ended) = deployment.clone().filter(|row| matches!(row.status, DeploymentStatus::Failed | DeploymentStatus::Cancelled)) {
             snapshot.ended_deployment = Some(ended);
         }
         let mut rows = client.job_allocations(&job.id, false).await?;
@@ -229,7 +235,8 @@ async fn snapshot(client: &Client, jobs: &[SubmittedJob]) -> Result<Snapshot, Cl
             } else if is_step && steps.iter().any(|step| step.group == service && step.state == StepState::Succeeded) {
                 Absence::HasRun
             } else if outdated.iter().any(|group| group == service) {
-                Absence::Outdated
+                let downloading = deployment.as_ref().and_then(|row| row.task_groups.get(service)?.downloading_nodes);
+                if downloading.is_some() { Absence::Downloading } else { Absence::Outdated }
             } else {
                 Absence::Waiting
             };

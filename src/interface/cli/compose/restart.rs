@@ -10,6 +10,7 @@ use super::deployed::{DeployedProject, container_name, is_running, items};
 use super::service_state::task;
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
+use crate::jobs::restart::{is_serving_replica, until_healthy};
 use crate::output::print;
 use pannier_wire::types::allocation::AllocationRestartRequest;
 use pannier_wire::types::status::TaskRunState;
@@ -52,6 +53,7 @@ impl RestartArgs {
         }
         for row in &rows {
             let before = task(row).map_or(0, |task| task.restarts);
+            let was_serving = is_serving_replica(&client, row, &rows).await;
             client.restart_allocation(&row.id, &AllocationRestartRequest::default()).await?;
             let mut index = 0;
             loop {
@@ -65,6 +67,9 @@ impl RestartArgs {
                     bail!("{} does not start again; `pannier compose logs {}` shows its output", container_name(row), row.task_group);
                 }
                 index = now.index;
+            }
+            if was_serving {
+                until_healthy(&client, &row.id, Duration::ZERO).await?;
             }
             print(&format!("Restarted {}", container_name(row)))?;
         }

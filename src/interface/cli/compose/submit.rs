@@ -17,7 +17,7 @@ use pannier_client::{Client, StopOptions};
 use pannier_compose::{Jobspec, Project};
 use pannier_jobspec::VariableSources;
 use pannier_jobspec::json::shape::names_node_pool;
-use pannier_wire::types::job::{JobRegisterRequest, JobSubmission};
+use pannier_wire::types::job::{JobRegisterRequest, JobRevertRequest, JobSubmission};
 
 const LEFT: &str = "The project is left as it is; `pannier compose down` stops it.";
 const UNFINISHED: &str = "The change is neither finished nor undone: services may differ in their versions and passwords. \
@@ -155,9 +155,30 @@ impl Change<'_> {
         Ok(())
     }
 
+    /// Lets the servers restore job, digests and variables in one step. [`Self::undo`] then finds nothing left to write for these jobs.
+    async fn revert_releases(&self) -> anyhow::Result<()> {
+        let client = &self.session.client;
+        for SubmittedJob { job, .. } in self.jobs.iter().rev().filter(|submitted| !self.retried.contains(&submitted.job.id)) {
+            let Some(former) = self.before.job(&job.id).filter(|former| !former.stop && former.version != job.version) else { continue };
+            let releases = client.job_versions(&job.id, false).await?.releases;
+            if releases.iter().any(|release| release.version == former.version && release.recorded) {
+                let request = JobRevertRequest {
+                    job_id: job.id.clone(),
+                    job_version: former.version,
+                    enforce_prior_version: Some(job.version),
+                    rerun: false,
+                };
+                // It is refused if the job has gone back by itself, or if the token may only register jobs.
+                let _ = client.revert_job(&request).await;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns what was done, for the user.
     async fn undo(&mut self) -> anyhow::Result<Option<String>> {
         let client = &self.session.client;
+        self.revert_releases().await?;
         self.variables.undo(client).await?;
         let (mut restored, mut has_stopped) = (Vec::new(), false);
         for SubmittedJob { job, .. } in self.jobs.iter().rev() {

@@ -66,6 +66,11 @@ impl StoredVariables {
     /// Restores what [`Self::store`] has changed.
     pub async fn undo(&mut self, client: &Client) -> anyhow::Result<()> {
         for (path, former) in std::mem::take(&mut self.replaced) {
+            // A revert may have restored it.
+            if let Some(stored) = client.variable(&path).await.ok().filter(|stored| stored.items.as_ref() == Some(&former)) {
+                self.indexes.insert(path, stored.modify_index);
+                continue;
+            }
             let index = self.indexes.get(&path).copied().unwrap_or_default();
             self.write(client, &path, former, index).await?;
         }

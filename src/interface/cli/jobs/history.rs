@@ -11,9 +11,10 @@ use crate::output::{print, print_json, to_json};
 use crate::style::Style;
 use crate::table::Pairs;
 use crate::{resolve, time};
+use pannier_wire::types::job::JobRelease;
 use pannier_wire::types::job_fields::JobFields;
 
-/// List the versions of a job
+/// List the versions of a job, with their images and changes
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -82,7 +83,8 @@ impl HistoryArgs {
         }
         let mut parts = Vec::new();
         for (job, difference) in versions {
-            let mut text = render(&job, difference, session.style);
+            let release = response.releases.iter().find(|release| release.version == job.version);
+            let mut text = render(&job, release, difference, session.style);
             if self.full {
                 text = format!("{text}\n{}", to_json(&job)?);
             }
@@ -93,7 +95,7 @@ impl HistoryArgs {
     }
 }
 
-fn render(job: &JobFields, difference: Option<JobDiff>, style: Style) -> String {
+fn render(job: &JobFields, release: Option<&JobRelease>, difference: Option<JobDiff>, style: Style) -> String {
     let mut facts = Pairs::default();
     facts.add("Version", job.version);
     facts.add("Stable", job.stable);
@@ -107,6 +109,20 @@ fn render(job: &JobFields, difference: Option<JobDiff>, style: Style) -> String 
     if let Some(tag) = &job.version_tag {
         facts.add("Tag Name", &tag.name);
         facts.add_some("Tag Description", nomad::choose("", &tag.description));
+    }
+    if let Some(release) = release {
+        if let Some(version) = release.reverts_to {
+            facts.add("Reverts To", version);
+        }
+        for change in &release.changes {
+            facts.add("Changed", change);
+        }
+        for (task, image) in &release.images {
+            facts.add("Image", format!("{task}: {image}"));
+        }
+        for note in &release.notes {
+            facts.add("Note", note);
+        }
     }
     let text = facts.for_nomad("Version|Stable|Submit Date|Tag Name?|Tag Description?").render(style);
     match difference {

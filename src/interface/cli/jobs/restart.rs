@@ -16,6 +16,7 @@ use crate::{follow, resolve, stdin};
 use pannier_client::Client;
 use pannier_util::go_duration;
 use pannier_wire::types::allocation::{Allocation, AllocationListStub, AllocationRestartRequest};
+use pannier_wire::types::check::CheckResult;
 use pannier_wire::types::status::{CheckMode, CheckStatus, ClientStatus, DesiredStatus, TaskRunState};
 use pannier_wire::types::task::TaskState;
 
@@ -111,8 +112,7 @@ impl RestartArgs {
                 None => break,
             }
             let is_last = number == last;
-            let outcome =
-                if self.reschedule { self.replace(&session, batch).await } else { self.restart(&session.client, batch, is_last).await };
+            let outcome = self.run_batch(&session, batch, &rows, is_last).await;
             if !matches!(outcome, Ok(Exit::Ok)) {
                 if is_last || !self.should_continue(&outcome).await? {
                     return outcome;
@@ -141,6 +141,30 @@ impl RestartArgs {
         Ok(stdin::ask(&format!("{problem}\nContinue with the next batch?")).await? == Some(true))
     }
 
+    /// Returns when the next instance may stop. After the last batch, another command may stop it.
+    async fn run_batch(&self, session: &Session, batch: &[AllocationListStub], all: &[AllocationListStub], is_last: bool) -> Outcome {
+        let client = &session.client;
+        let mut awaited = Vec::new();
+        for row in batch {
+            if !is_last || is_serving_replica(client, row, all).await {
+                awaited.push(&row.id);
+            }
+        }
+        let exit = if self.reschedule { self.replace(session, batch).await? } else { self.restart(client, batch).await? };
+        if exit != Exit::Ok {
+            return Ok(exit);
+        }
+        for id in awaited {
+            let mut allocation = client.allocation(id).await?;
+            if self.reschedule && !allocation.next_allocation.is_empty() {
+                allocation = client.allocation(&allocation.next_allocation).await?;
+            }
+            let time = if is_last || self.reschedule { Duration::ZERO } else { min_healthy_time(&allocation) };
+            until_healthy(client, &allocation.id, time).await?;
+        }
+        Ok(Exit::Ok)
+    }
+
     async fn replace(&self, session: &Session, batch: &[AllocationListStub]) -> Outcome {
         let mut evaluations = Vec::new();
         for row in batch {
@@ -158,7 +182,7 @@ impl RestartArgs {
         Ok(Exit::Ok)
     }
 
-    async fn restart(&self, client: &Client, batch: &[AllocationListStub], is_last: bool) -> Outcome {
+    async fn restart(&self, client: &Client, batch: &[AllocationListStub]) -> Outcome {
         let mut before = Vec::new();
         for row in batch {
             before.push(client.allocation(&row.id).await?);
@@ -171,9 +195,6 @@ impl RestartArgs {
             let shown = if self.verbose { &allocation.id } else { short(&allocation.id) };
             self.until_restarted(client, &allocation).await?;
             print(&format!("Allocation {shown:?} runs again"))?;
-            if !is_last {
-                until_healthy(client, &allocation).await?;
-            }
         }
         Ok(Exit::Ok)
     }
@@ -204,26 +225,30 @@ fn batch_size(text: &str, running: usize) -> anyhow::Result<usize> {
     }
 }
 
-/// Returns when the allocation would count as healthy in an update.
-async fn until_healthy(client: &Client, allocation: &Allocation) -> anyhow::Result<()> {
+/// Whether the checks of the allocation pass, and its group has others among `all`.
+pub async fn is_serving_replica(client: &Client, row: &AllocationListStub, all: &[AllocationListStub]) -> bool {
+    all.iter().any(|other| other.task_group == row.task_group && other.id != row.id)
+        && client.allocation_checks(&row.id).await.is_ok_and(|checks| !checks.values().any(is_failing))
+}
+
+fn is_failing(check: &CheckResult) -> bool {
+    check.mode != CheckMode::Readiness && check.status != CheckStatus::Success
+}
+
+/// Returns when the checks of the allocation have passed for this time.
+pub async fn until_healthy(client: &Client, id: &str, min_healthy_time: Duration) -> anyhow::Result<()> {
     let began = Instant::now();
-    let min_healthy_time = min_healthy_time(allocation);
     let mut healthy_since = None;
     loop {
-        let checks = client.allocation_checks(&allocation.id).await?;
-        let failing = checks.values().find(|check| check.mode != CheckMode::Readiness && check.status != CheckStatus::Success);
+        let checks = client.allocation_checks(id).await?;
+        let failing = checks.values().find(|check| is_failing(check));
         match failing {
             None if healthy_since.get_or_insert_with(Instant::now).elapsed() >= min_healthy_time => return Ok(()),
             None => {}
             Some(_) => healthy_since = None,
         }
         if let Some(check) = failing.filter(|_| began.elapsed() > HEALTH_TIMEOUT) {
-            bail!(
-                "allocation {:?} runs again, but the check {:?} of its service {:?} does not pass",
-                allocation.id,
-                check.check,
-                check.service
-            );
+            bail!("allocation {id:?} runs again, but the check {:?} of its service {:?} does not pass", check.check, check.service);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

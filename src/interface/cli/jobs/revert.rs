@@ -6,24 +6,33 @@ use clap::Args;
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::nomad;
-use crate::output::print;
+use crate::output::{note, print};
+use crate::style::printable;
 use crate::{follow, resolve};
 use pannier_client::Client;
+use pannier_wire::types::job::JobRevertRequest;
 
 /// Go back to an earlier version of a job
+///
+/// The version gets the image digests that it ran, and the variables that `compose up` stored for it. Variables that an operator has set
+/// stay, and so does data. Migrations do not run again.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
   pannier job history web
+  pannier job revert web
   pannier job revert web 3
-  pannier job revert web golden")]
+  pannier job revert -rerun web golden")]
 pub struct RevertArgs {
     /// Id of the job, or the beginning of it
     #[arg(value_name = "JOB")]
     job: String,
-    /// Number or name of the version to go back to
+    /// Number or name of the version to go back to [default: the previous stable version]
     #[arg(value_name = "VERSION|TAG")]
-    version: String,
+    version: Option<String>,
+    /// Run the `run_once` groups of that version, such as migrations, again
+    #[arg(long)]
+    rerun: bool,
     /// Return as soon as the request is accepted, printing the evaluation's id
     #[arg(long)]
     detach: bool,
@@ -38,11 +47,28 @@ impl RevertArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
         let resolve::JobTarget { client, id } = resolve::job(&session, &self.job).await?;
-        let version = match self.version.parse() {
-            Ok(version) => version,
-            Err(_) => tagged(&client, &id, &self.version).await?,
+        let (version, enforce_prior_version) = match &self.version {
+            Some(text) => match text.parse() {
+                Ok(version) => (version, None),
+                Err(_) => (tagged(&client, &id, text).await?, None),
+            },
+            None => previous_stable(&client, &id).await?,
         };
-        let response = client.revert_job(&id, version).await?;
+        if Some(version) == enforce_prior_version {
+            print(&format!(
+                "Job {id:?} has already gone back to its last stable version. To go further, name one of `pannier job history`."
+            ))?;
+            return Ok(Exit::Ok);
+        }
+        let request = JobRevertRequest { job_id: id.clone(), job_version: version, enforce_prior_version, rerun: self.rerun };
+        let response = client.revert_job(&request).await?;
+        if !nomad::is_active() {
+            note(&format!("Going back to version {version}. Data, and variables that an operator has set, stay as they are."));
+            // The revert has succeeded even if this token may not read the versions.
+            let releases = client.job_versions(&id, false).await.map(|found| found.releases).unwrap_or_default();
+            let own = releases.iter().filter(|release| release.job_modify_index == response.index);
+            own.flat_map(|release| &release.notes).for_each(|text| note(&printable(text)));
+        }
         if self.detach || response.eval_id.is_empty() {
             print(&format!(
                 "{}Evaluation ID: {}",
@@ -53,6 +79,13 @@ impl RevertArgs {
         }
         follow::evaluation(&Session { client, style: session.style }, &response.eval_id, self.verbose).await
     }
+}
+
+/// Also returns the current version.
+async fn previous_stable(client: &Client, job: &str) -> anyhow::Result<(u64, Option<u64>)> {
+    let found = client.job_versions(job, false).await?;
+    let missing = || format!("no earlier stable version of job {job:?} is known; name one of those that `pannier job history {job}` lists");
+    Ok((found.revert_version.with_context(missing)?, found.versions.first().map(|current| current.version)))
 }
 
 async fn tagged(client: &Client, job: &str, tag: &str) -> anyhow::Result<u64> {

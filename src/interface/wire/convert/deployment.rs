@@ -17,7 +17,7 @@ impl From<&pannier_model::Deployment> for Deployment {
             job_create_index: deployment.job_create_index,
             task_groups: deployment.groups.iter().map(|(name, group)| (name.to_string(), group.into())).collect(),
             status: deployment.status.into(),
-            status_description: deployment.status_description.to_string(),
+            status_description: deployment.description(),
             create_index: deployment.create_index,
             modify_index: deployment.modify_index,
             create_time: deployment.create_time.0,
@@ -42,6 +42,7 @@ impl From<&pannier_model::DeploymentGroup> for DeploymentState {
             healthy_allocs: group.healthy.into(),
             unhealthy_allocs: group.unhealthy.into(),
             canary_weight: group.canary_weight,
+            downloading_nodes: Some(group.downloading).filter(|nodes| *nodes > 0),
         }
     }
 }

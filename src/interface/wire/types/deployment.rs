@@ -59,6 +59,9 @@ pub struct DeploymentState {
     /// The canaries' percentage of the requests, if it was set for this deployment. Nomad has no such field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub canary_weight: Option<u8>,
+    /// The number of nodes that download images or artifacts before old instances stop. Nomad has no such field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub downloading_nodes: Option<u32>,
 }
 
 /// Body of `PUT /v1/deployment/promote/:id`.

@@ -107,6 +107,9 @@ pub struct JobVersions {
     /// The n-th diff compares the n-th version with its predecessor.
     #[serde(deserialize_with = "null_as_default")]
     pub diffs: Vec<JobDiff>,
+    #[serde(deserialize_with = "null_as_default")]
+    pub releases: Vec<super::job::JobRelease>,
+    pub revert_version: Option<u64>,
 }
 
 fn items<'a>(object: &'a Value, field: &str) -> &'a [Value] {

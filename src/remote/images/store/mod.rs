@@ -145,6 +145,11 @@ impl ImageStore {
         crate::archive::load(&self.shared, archive, name).await.map_err(|cause| ImageError::Load { archive: archive.to_owned(), cause })
     }
 
+    /// An image that is in the store. `pushed_to`: the namespace, if it is a pushed image.
+    pub fn find(&self, name: &Reference, pushed_to: Option<&str>) -> Option<Image> {
+        self.shared.find(&pushed_to.map_or_else(|| name.clone(), |namespace| name.in_directory(namespace)))
+    }
+
     pub async fn list(&self) -> Vec<Image> {
         let index = self.shared.index();
         index.images().map(|record| self.shared.image(&index, record)).collect()
@@ -201,6 +206,14 @@ impl Shared {
             config: record.config.clone(),
             in_use: Arc::clone(record),
         }
+    }
+}
+
+impl Image {
+    /// The digest by which the repository of `name` has delivered it. An imported image has none.
+    pub fn manifest_digest(&self, name: &Reference) -> Option<Digest> {
+        let mut digests = self.names.iter().filter_map(|known| known.split_once('@')?.1.parse::<Digest>().ok());
+        digests.find(|digest| self.names.contains(&name.with_digest(*digest).to_string()))
     }
 }
 

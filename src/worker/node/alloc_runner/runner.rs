@@ -6,6 +6,7 @@
 //! journal cannot be written, the servers get the report all the same.
 
 mod ended;
+mod halt;
 mod messages;
 mod restore;
 
@@ -79,6 +80,8 @@ pub struct AllocRunner {
     pub(super) checks: Checks,
     /// The turn to restart for a changed template.
     pub(super) turn: Option<Turn>,
+    /// Whether the aliases of its group lead to it. `None`: as an earlier agent has left them.
+    pub(super) has_aliases: Option<bool>,
     /// The networks are removed as soon as all tasks have ended.
     are_networks_removed: bool,
     is_disk_exceeded: bool,
@@ -89,6 +92,8 @@ pub struct AllocRunner {
     /// Each search for the facts of an adopted task holds a reference.
     pub(super) describing: Arc<()>,
     pub(super) stop: Option<KillReason>,
+    /// The machine goes down, so nothing more is journalled, reported or released.
+    is_halted: bool,
     /// When its first task started.
     ran_since: Option<Timestamp>,
     may_start: bool,
@@ -204,6 +209,7 @@ impl AllocRunner {
         self.follow_checks();
         self.roll_restarts();
         self.judge_health();
+        Box::pin(self.update_aliases()).await;
         if let Err(error) = self.journal().await {
             tracing::error!(alloc = %self.id(), %error, "cannot journal; nothing of this allocation starts until that works");
             self.journal_retry = Some(self.clock.now() + JOURNAL_RETRY);
@@ -270,7 +276,7 @@ impl AllocRunner {
     async fn journal(&mut self) -> Result<(), JournalError> {
         let is_known = self.journalled_assignment.as_ref().is_some_and(|journalled| same_orders(journalled, &self.assignment));
         let records = self.tasks.unjournalled();
-        if is_known && records.is_empty() {
+        if self.is_halted || (is_known && records.is_empty()) {
             return Ok(());
         }
         self.shared.journal.put(self.id(), (!is_known).then_some(&self.assignment), &records).await?;
@@ -301,7 +307,7 @@ impl AllocRunner {
         self.read_outputs();
         let view = self.publish();
         // A report would lack the services of adopted tasks, and take them out of load balancing for a moment.
-        if Arc::strong_count(&self.describing) > 1 {
+        if Arc::strong_count(&self.describing) > 1 || self.is_halted {
             return;
         }
         let (_, description) = self.status(&view.task_states, view.over);
@@ -361,7 +367,9 @@ impl AllocRunner {
         let (client_status, _) = self.status(&task_states, over);
         let run_dirs = self.tasks.slots.values().filter_map(|slot| slot.run_dir()).map(Path::to_owned).collect();
         let usage_sources = if over { UsageSources::default() } else { UsageSources::of(&self.tasks, self.disk_used) };
-        let view = AllocView { assignment: self.assignment.clone(), client_status, task_states, run_dirs, usage_sources, over };
+        let passes_checks = self.checks.satisfied_since().is_some();
+        let view =
+            AllocView { assignment: self.assignment.clone(), client_status, task_states, run_dirs, usage_sources, passes_checks, over };
         self.view.send_if_modified(|current| {
             let changed = *current != view;
             current.clone_from(&view);
@@ -390,7 +398,7 @@ impl AllocRunner {
 
     /// Removes the networks and the secrets of an allocation that has ended.
     fn release_when_over(&mut self) {
-        if self.are_networks_removed || !self.is_over() {
+        if self.are_networks_removed || self.is_halted || !self.is_over() {
             return;
         }
         self.are_networks_removed = true;

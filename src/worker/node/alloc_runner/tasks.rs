@@ -22,6 +22,8 @@ pub struct TaskEnvironment {
     pub env: BTreeMap<String, String>,
     /// `None`: the task uses the host's network.
     pub network: Option<AttachedNetwork>,
+    /// What the tag of the task's image stood for.
+    pub digest: Option<Text>,
 }
 
 /// A task and what belongs to its current start.

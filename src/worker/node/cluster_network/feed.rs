@@ -1,6 +1,7 @@
 //! Follows the table of the cluster network, and keeps it on disk.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -52,7 +53,7 @@ impl ClusterNetwork {
         });
     }
 
-    pub(super) async fn follow(&self) {
+    pub(super) async fn follow(self: &Arc<Self>) {
         let mut backoff = Backoff::new(RETRY_BASE, RETRY_MAX);
         let mut inputs = self.inputs.subscribe();
         loop {
@@ -62,7 +63,7 @@ impl ClusterNetwork {
             match self.link.network_update(self.node, version).await {
                 Ok(update) => {
                     backoff.reset();
-                    self.inputs.send_if_modified(|inputs| {
+                    let is_news = self.inputs.send_if_modified(|inputs| {
                         let is_news = update.is_complete || !update.changes.is_empty();
                         let was_member = inputs.table.peers.contains_key(&self.node);
                         inputs.update(update);
@@ -71,6 +72,10 @@ impl ClusterNetwork {
                         }
                         is_news
                     });
+                    if is_news {
+                        // The next request tells the server that these changes are in effect. Drains wait for that.
+                        self.apply_now().await;
+                    }
                 }
                 Err(error) => {
                     tracing::debug!(%error, "cannot request the table of the cluster network");

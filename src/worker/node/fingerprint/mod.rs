@@ -59,6 +59,9 @@ pub fn fingerprint(config: &NodeConfig, id: NodeId, drivers: &[Arc<dyn TaskDrive
     facts.set("unique.consul.name", &name);
     facts.set("consul.datacenter", &config.datacenter);
     facts.set(pannier_model::attributes::REGION, &config.region);
+    if config.download_before_stop {
+        facts.set(pannier_model::download::ATTRIBUTE, &true);
+    }
     Node {
         id,
         name,
@@ -100,6 +103,7 @@ pub fn refresh(node: &Node, config: &NodeConfig, drivers: &[Arc<dyn TaskDriver>]
     fresh.attributes.retain(|name, _| !name.starts_with("driver.") && ![DISK_PROBLEM, KEPT_DISKS].contains(&&**name));
     fresh.attributes.extend(facts.attributes);
     fresh.drivers = facts.drivers;
+    device::refresh(&mut fresh.resources.devices, config);
     fresh.meta = node_meta::effective(config);
     fresh
 }

@@ -85,6 +85,9 @@ pub async fn fetch(request: &LaunchRequest, env: &BTreeMap<String, String>, owne
 async fn download(request: &LaunchRequest, wanted: &[Request]) -> Result<(), LaunchFailure> {
     request.events.send_as(DOWNLOADING_ARTIFACTS, "Client is downloading artifacts".to_owned());
     let fetching = wanted.iter().map(|wanted| async move {
+        if let Some(downloaded) = request.shared.prefetched.get(&request.assignment.allocation.job, wanted) {
+            return Ok(downloaded);
+        }
         let last = AtomicI64::new(Timestamp::now().0);
         let progress = |bytes: u64| {
             let now = Timestamp::now();
@@ -124,7 +127,11 @@ async fn sync(dir: &Path) {
     }
 }
 
-fn resolve(request: &LaunchRequest, env: &BTreeMap<String, String>, owner: Option<&Credentials>) -> Result<Vec<Request>, LaunchFailure> {
+pub(super) fn resolve(
+    request: &LaunchRequest,
+    env: &BTreeMap<String, String>,
+    owner: Option<&Credentials>,
+) -> Result<Vec<Request>, LaunchFailure> {
     let LaunchRequest { shared, dirs, .. } = request;
     let (task, node) = (request.task()?, shared.node.load());
     let interpolation = Interpolation { env, node: &node, region: &shared.config.region };

@@ -30,7 +30,7 @@ use crate::task_user;
 use crate::templates::{Access, Places, Scope, TaskTemplates, TemplateError};
 use crate::volumes::{self, ClaimedVolumes};
 use crate::workload_tokens::TaskTokens;
-use pannier_model::{Task, TaskGroup};
+use pannier_model::{ConfigValue, Task, TaskGroup, Text};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::{EventSink, FileView, Recovered, SandboxContext, StartError, TaskContext, TaskHandle};
 use pannier_runtime::launch::LaunchPlan;
@@ -75,6 +75,8 @@ pub struct TaskFacts {
     pub tokens: TaskTokens,
     /// The socket for the API. `None` if it could not be created.
     pub socket: Option<UnixListener>,
+    /// What the tag of the task's image stood for. `None` if the job has the digest, or the image is from no registry.
+    pub digest: Option<Text>,
 }
 
 /// Why a task did not start.
@@ -144,6 +146,11 @@ pub async fn launch(request: LaunchRequest, mut cancel: oneshot::Receiver<()>) -
         _ = &mut cancel => return LaunchOutcome::Cancelled,
         _ = request.inherited.get_or_init(|| ephemeral_disk::begin(&request.shared, &request.assignment, &request.dirs, &request.events)) => {}
     }
+    tokio::select! {
+        biased;
+        _ = &mut cancel => return LaunchOutcome::Cancelled,
+        () = devices::wait_for_devices(&request) => {}
+    }
     // This is not cancelled. Otherwise files could be created after the cancelling code has removed them.
     let set_up = async { set_up_blocking(&request, connect(&request).await?).await };
     let set_up = match set_up.await {
@@ -179,7 +186,7 @@ pub async fn facts_of_running(request: LaunchRequest) -> Result<TaskFacts, Launc
     let tokens = request.tokens(&env, owner.clone())?;
     let mut templates = request.templates(&env, owner)?;
     templates.adopt();
-    Ok(TaskFacts { env, network, templates, tokens, socket: request.socket() })
+    Ok(TaskFacts { env, network, templates, tokens, socket: request.socket(), digest: request.digest() })
 }
 
 fn invalid(problem: String) -> LaunchFailure {
@@ -209,7 +216,7 @@ async fn connect(request: &LaunchRequest) -> Result<Option<AttachedNetwork>, Lau
 
 /// The data of a start before templates and the driver add to it.
 pub(super) struct SetUp {
-    env: BTreeMap<String, String>,
+    pub env: BTreeMap<String, String>,
     user: String,
     /// The owner of the task's files. `None` means the agent's user.
     owner: Option<Credentials>,
@@ -267,10 +274,13 @@ async fn prepare(request: &LaunchRequest, mut set_up: SetUp) -> Result<(LaunchPl
     context.sandbox.guest = guest::connect(request, &*driver, &context, set_up.network.as_ref()).await?;
     host_dns::apply(request, &*driver, &mut context)?;
     let plan = driver.prepare(&context).await?;
+    if let Some(image) = request.previous_image() {
+        driver.keep_image(&context, image);
+    }
     if let Err(error) = ephemeral_disk::count_too(&request.dirs, &plan.run_dir) {
         tracing::warn!(task = %task.name, %error, "cannot limit what the container writes to its own files");
     }
-    Ok((plan, TaskFacts { env: set_up.env, network: set_up.network, templates, tokens, socket: set_up.socket }))
+    Ok((plan, TaskFacts { env: set_up.env, network: set_up.network, templates, tokens, socket: set_up.socket, digest: request.digest() }))
 }
 
 impl LaunchRequest {
@@ -287,13 +297,24 @@ impl LaunchRequest {
         self.shared.followed.cache().task(self.assignment.allocation.id, self.task.as_str().into())
     }
 
+    fn digest(&self) -> Option<Text> {
+        let task = self.task().ok().filter(|task| task.tagged_image().is_some() && !self.assignment.job.job_type.is_batch())?;
+        self.shared.runtime.driver(&task.driver)?.image_digest(&self.run_dir).map(Text::from)
+    }
+
+    /// The image that the node keeps for a revert.
+    fn previous_image(&self) -> Option<&Text> {
+        let release = self.assignment.job.release.as_ref().filter(|_| self.shared.config.download_before_stop)?;
+        release.previous_images.get(&(self.assignment.allocation.group.clone(), Text::from(self.task.as_str())))
+    }
+
     fn file_view(&self) -> FileView {
         let driver = self.task().ok().and_then(|task| self.shared.runtime.driver(&task.driver));
         driver.map_or(FileView::Host, |driver| driver.file_view())
     }
 
     /// Computes the data without any changes to the machine.
-    fn describe(&self, network: Option<AttachedNetwork>) -> Result<SetUp, LaunchFailure> {
+    pub(super) fn describe(&self, network: Option<AttachedNetwork>) -> Result<SetUp, LaunchFailure> {
         let Self { shared, assignment, dirs, .. } = self;
         let Assignment { allocation, job } = assignment;
         let (group, task) = (self.group()?, self.task()?);
@@ -379,13 +400,19 @@ impl LaunchRequest {
             device_links: devices.links.clone(),
             guest: None,
         };
+        let mut config = interpolation.config(&task.config);
+        if let (Some(digest), ConfigValue::Map(keys)) = (job.pinned_digest(&group.name, task), &mut config)
+            && let Some(ConfigValue::String(image)) = keys.get_mut("image")
+        {
+            *image = format!("{image}@{digest}");
+        }
         Ok(TaskContext {
             alloc_id: allocation.id,
             namespace: job.key.namespace.to_string(),
             job_id: job.key.id.to_string(),
             group: group.name.to_string(),
             task: task.name.to_string(),
-            config: interpolation.config(&task.config),
+            config,
             user: user.clone(),
             env: env.clone(),
             resources: task.resources.clone(),

@@ -11,6 +11,7 @@ mod host_dns;
 pub mod launch;
 pub mod machine;
 pub mod policy;
+pub mod prefetch;
 pub mod restart;
 mod secret_artifacts;
 pub mod secrets;

@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use pannier_model::policy::{RestartMode, RestartPolicy};
-use pannier_model::{Job, LifecycleHook, Task, TaskGroup};
+use pannier_model::{Job, JobType, LifecycleHook, Task, TaskGroup};
 
 /// The first signal of a stop if neither the task nor its driver names one.
 const FALLBACK_KILL_SIGNAL: &str = "SIGINT";
+
+/// For a task without an `ingress` block. The steps of its drain have shorter limits.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskPolicy {
@@ -18,7 +21,7 @@ pub struct TaskPolicy {
     pub kill_timeout: Duration,
     /// The time between removing the task from service discovery and its kill signal.
     pub shutdown_delay: Duration,
-    /// The longest wait for requests of the ingress, before `shutdown_delay`. Zero: the task gets none.
+    /// The longest wait for requests and connections, before `shutdown_delay`. Zero: the task gets none.
     pub drain_timeout: Duration,
 }
 
@@ -37,14 +40,30 @@ impl TaskPolicy {
         }
         // Any task may take part in a request. Sidecars are stopped last, so they wait only for their own services.
         let routed = group.ingresses().filter(|routed| !task.is_sidecar() || routed.task.is_some_and(|owner| owner.name == task.name));
+        let has_clients = match task.is_sidecar() {
+            true => task.services.iter().any(|service| !service.port_label.is_empty()),
+            false => {
+                group.all_services().any(|service| !service.port_label.is_empty())
+                    || (group.aliases().next().is_some() && has_replicas(job, group))
+            }
+        };
         Self {
             restart,
             restart_on_success,
-            drain_timeout: routed.map(|routed| routed.ingress.drain_timeout).max().unwrap_or_default(),
+            drain_timeout: routed.map(|routed| routed.ingress.drain_timeout).max().unwrap_or(if has_clients {
+                DRAIN_TIMEOUT
+            } else {
+                Duration::ZERO
+            }),
             kill_signal: kill_signal.to_owned(),
             kill_timeout: task.kill_timeout.min(max_kill_timeout),
             // Sidecars are stopped after the other tasks, which have already waited for the group's delay.
             shutdown_delay: if task.is_sidecar() { task.shutdown_delay } else { task.shutdown_delay.max(group.shutdown_delay) },
         }
     }
+}
+
+/// Whether another instance of the group may serve while one stops.
+pub fn has_replicas(job: &Job, group: &TaskGroup) -> bool {
+    job.job_type == JobType::System || group.max_scaled_count() > 1 || group.update.as_ref().is_some_and(|update| update.canary > 0)
 }

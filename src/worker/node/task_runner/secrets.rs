@@ -18,6 +18,7 @@ use crate::followed_data::Follower;
 use crate::interpolate::Interpolation;
 use crate::offline_cache::{MAX_FILE_BYTES, fallback_notice};
 use crate::templates::Access;
+use pannier_model::secret_references::SecretReference;
 use pannier_model::{ConfigValue, Task};
 use pannier_rpc::node_data::{Data, Subject};
 use pannier_template::paths;
@@ -79,7 +80,7 @@ fn forms_of(value: &str) -> Vec<String> {
 /// has `secret` blocks. If the servers do not respond, a task that restarts gets the values of its previous start.
 pub async fn read(request: &LaunchRequest, env: &BTreeMap<String, String>) -> Result<bool, LaunchFailure> {
     let task = request.task()?;
-    if blocks(task).is_empty() {
+    if task.secret_blocks().is_empty() {
         return Ok(false);
     }
     let subjects = subjects(request, task, env).map_err(|problem| LaunchFailure::permanent(FailureKind::Validation, problem))?;
@@ -134,6 +135,25 @@ pub async fn read(request: &LaunchRequest, env: &BTreeMap<String, String>) -> Re
     Ok(true)
 }
 
+/// Like [`read`], but stores nothing, and waits only for the servers' response. If a value is missing, all references stay unresolved.
+pub(super) async fn peek(request: &LaunchRequest, env: &BTreeMap<String, String>) -> Option<()> {
+    let task = request.task().ok()?;
+    let subjects = subjects(request, task, env).ok().filter(|subjects| !subjects.is_empty())?;
+    let mut follower = Follower::new(Arc::clone(&request.shared.followed));
+    let mut changes = follower.data().changes();
+    follower.follow(subjects.values().map(|(subject, _)| subject.clone()).collect());
+    let mut items = BTreeMap::new();
+    for (name, (subject, _)) in &subjects {
+        while follower.get(subject).is_none() {
+            changes.changed().await.ok()?;
+        }
+        let data = follower.get(subject)?;
+        let Data::Variables(found) = &*data else { return None };
+        items.insert(*name, found.first()?.items.clone());
+    }
+    request.secrets.0.set(values(task, &items).ok()?).ok()
+}
+
 /// Sets the values of `request.secrets` to those that an earlier agent started the task with.
 pub fn adopt(request: &LaunchRequest) {
     let Some(values) = stored(request) else { return };
@@ -158,13 +178,6 @@ fn stored(request: &LaunchRequest) -> Option<Values> {
     let mut values: Values = serde_json::from_slice(&content).ok()?;
     values.retain(|reference, _| reference.starts_with("secret."));
     Some(values)
-}
-
-fn blocks(task: &Task) -> &[ConfigValue] {
-    match task.other.get("Secrets") {
-        Some(ConfigValue::List(blocks)) => blocks,
-        _ => &[],
-    }
 }
 
 /// The subject and the variable's path for the name of each block.
@@ -193,21 +206,13 @@ fn subjects<'a>(
         };
         Ok((name, (subject, path)))
     };
-    blocks(task).iter().map(subject).collect()
+    task.secret_blocks().iter().map(subject).collect()
 }
 
 /// The values of the task's references. `items`: the items of each block's variable.
 fn values(task: &Task, items: &BTreeMap<&str, BTreeMap<String, String>>) -> Result<Values, String> {
-    let mut texts: Vec<&str> = task.env.values().map(|value| &**value).collect();
-    texts_of(&task.config, &mut texts);
-    for artifact in &task.artifacts {
-        let all = [&artifact.source, &artifact.destination].into_iter().chain(artifact.options.values()).chain(artifact.headers.values());
-        texts.extend(all.map(|text| &**text));
-    }
-    let references = texts.iter().flat_map(|text| text.split("${").skip(1)).filter_map(|rest| Some(rest.split_once('}')?.0.trim()));
     let mut values = Values::new();
-    for reference in references {
-        let Some((name, item)) = parse_reference(reference) else { continue };
+    for SecretReference { text: reference, name, item } in task.secret_references() {
         let Some(items) = items.get(name) else { continue };
         let value = items.get(item).ok_or_else(|| {
             let known: Vec<&str> = items.keys().map(String::as_str).collect();
@@ -216,21 +221,6 @@ fn values(task: &Task, items: &BTreeMap<&str, BTreeMap<String, String>>) -> Resu
         values.insert(reference.to_owned(), value.clone());
     }
     Ok(values)
-}
-
-/// Splits `secret.NAME.ITEM` and `secret.NAME["ITEM"]`.
-fn parse_reference(reference: &str) -> Option<(&str, &str)> {
-    let rest = reference.strip_prefix("secret.")?;
-    rest.strip_suffix("\"]").map_or_else(|| rest.split_once('.'), |rest| rest.split_once("[\""))
-}
-
-fn texts_of<'a>(value: &'a ConfigValue, texts: &mut Vec<&'a str>) {
-    match value {
-        ConfigValue::String(text) => texts.push(text),
-        ConfigValue::List(items) => items.iter().for_each(|item| texts_of(item, texts)),
-        ConfigValue::Map(items) => items.values().for_each(|item| texts_of(item, texts)),
-        _ => {}
-    }
 }
 
 #[cfg(test)]

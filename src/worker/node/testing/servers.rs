@@ -8,6 +8,7 @@ use futures_util::future::{BoxFuture, FutureExt};
 use tokio::sync::watch;
 
 use pannier_model::cluster_network::NetworkReport;
+use pannier_model::download::{DownloadKey, DownloadStatus};
 use pannier_model::volume::Volume;
 use pannier_model::{AllocId, AllocationUpdate, Node, NodeId};
 use pannier_rpc::cluster_network::{FeedVersion, NetworkUpdate};
@@ -41,7 +42,8 @@ pub struct FakeServers {
 
 impl FakeServers {
     pub fn new() -> Arc<Self> {
-        let empty = AssignmentBatch { index: 1, complete: true, assignments: Vec::new(), volumes: None, cluster_network: false };
+        let empty =
+            AssignmentBatch { index: 1, complete: true, assignments: Vec::new(), volumes: None, cluster_network: false, downloads: None };
         Arc::new(Self {
             slice: watch::Sender::new(empty),
             stale: Mutex::default(),
@@ -193,6 +195,10 @@ impl NodeLink for FakeServers {
 
     fn is_drained(&self, _node: NodeId, _allocation: AllocId) -> BoxFuture<'_, Result<bool, LinkError>> {
         async { self.reach().map(|()| true) }.boxed()
+    }
+
+    fn report_download(&self, _key: DownloadKey, _status: DownloadStatus) -> BoxFuture<'_, Result<(), LinkError>> {
+        async { self.reach() }.boxed()
     }
 
     fn report_volumes(&self, _node: NodeId, _report: VolumeReport) -> BoxFuture<'_, Result<(), LinkError>> {

@@ -13,6 +13,7 @@ pub const VARIABLE_INDEX_KEY: &str = "compose_variables";
 /// `before` is the previous version, and `earlier` gives its group and step of a name. `stable` is the newest stable version.
 ///
 /// - A `run_once` step starts over unless only counts have changed, or the job goes back to `stable` after a version that never was stable.
+/// - A revert repeats no `run_once` step that has succeeded in its target, unless it asks for that.
 /// - Any other step starts over if its work has changed, if the job was stopped, or if a step before it starts over.
 /// - A `run_once` step that keeps its result waits again if a step before it starts over, and so do the steps after it.
 /// - What has failed or was skipped is tried again.
@@ -25,15 +26,20 @@ pub fn steps_of_version<'a>(
 ) -> Vec<Step> {
     let fresh = Step { since: job.job_modify_index, ..Step::default() };
     let Some(before) = before else { return vec![fresh; job.groups.len()] };
-    let is_same_version = differs_only_in_counts(before, job);
-    let goes_back = !before.stable && stable.is_some_and(|stable| differs_only_in_counts(&unmarked(stable), &unmarked(job)));
+    let is_same_version = before.differs_only_in_counts(job);
+    let goes_back = !before.stable && stable.is_some_and(|stable| unmarked(stable).differs_only_in_counts(&unmarked(job)));
     let is_same_run = !before.stop && (before.job_type, &before.meta, &before.payload) == (job.job_type, &job.meta, &job.payload);
     let keep = |group: &TaskGroup| match earlier(&group.name)? {
         (_, step) if group.run_once && is_same_version => Some(step.clone()),
         (_, step) if group.run_once => Some(Step { since: fresh.since, ..Step::clone(step.stable.as_ref().filter(|_| goes_back)?) }),
         (old, step) => (is_same_run && does_same_work(old, group)).then(|| step.clone()),
     };
-    let mut kept: Vec<Option<Step>> = job.groups.iter().map(keep).collect();
+    let keep_or_restore = |group: &TaskGroup| match job.revert().filter(|_| group.run_once) {
+        Some(revert) if revert.repeats_steps => None,
+        Some(_) => keep(group).filter(|step| step.ended.without(&step.failed).count() >= group.count).or_else(|| restored(job, group)),
+        None => keep(group),
+    };
+    let mut kept: Vec<Option<Step>> = job.groups.iter().map(keep_or_restore).collect();
     let mut changed: Vec<usize> = (0..kept.len()).filter(|position| kept[*position].is_none()).collect();
     while let Some(position) = changed.pop() {
         for &later in graph.dependents(position) {
@@ -65,6 +71,13 @@ pub fn steps_of_version<'a>(
     job.groups.iter().zip(kept).map(renew).collect()
 }
 
+/// The step as it has ended in the version that `job` restores.
+fn restored(job: &Job, group: &TaskGroup) -> Option<Step> {
+    let outputs = job.release.as_ref()?.finished_steps.get(&group.name)?.clone();
+    let ended = IndexSet::from(0..group.count);
+    Some(Step { since: job.job_modify_index, ended, outputs, finished_at: Some(job.submit_time), ..Step::default() })
+}
+
 fn does_same_work(old: &TaskGroup, new: &TaskGroup) -> bool {
     (&old.tasks, &old.meta, &old.networks, &old.volumes, old.run_once) == (&new.tasks, &new.meta, &new.networks, &new.volumes, new.run_once)
 }
@@ -77,17 +90,4 @@ fn unmarked(job: &Job) -> Job {
         task.meta.remove(VARIABLE_INDEX_KEY);
     }
     job
-}
-
-fn differs_only_in_counts(one: &Job, other: &Job) -> bool {
-    let bare = |job: &Job| {
-        let mut job = Job { stop: false, ..job.clone() };
-        for group in job.groups.iter_mut() {
-            group.count = 0;
-            // The default of `min` is the count.
-            group.scaling = None;
-        }
-        job
-    };
-    bare(one).same_specification(&bare(other))
 }

@@ -233,6 +233,7 @@ fn deploy(state: &mut FakeState, tokens: &[&str], older: &Job, newest: &Job) {
             unhealthy: judged(false),
             progress_deadline: update.progress_deadline,
             canary_weight: None,
+            downloading: 0,
             require_progress_by: Some(Timestamp(NOW.0 + if late { -1 } else { 600_000_000_000 })),
         };
         let groups = [(job.groups[0].name.clone(), group)].into();

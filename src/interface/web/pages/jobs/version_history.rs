@@ -81,7 +81,7 @@ pub fn of(state: &VisibleState, key: &JobKey) -> Vec<Version> {
         if outcome == Outcome::Failed && versions.last().is_some_and(|next| next.restores.is_some() || is_automatic(&next.job)) {
             outcome = Outcome::RolledBack;
         }
-        let restores = restored(job, older);
+        let restores = job.revert().map(|revert| revert.target).or_else(|| restored(job, older));
         let change = match (restores, older.first()) {
             (Some(number), _) => format!("rollback to v{number}"),
             _ if is_automatic(job) => "rollback".to_owned(),
@@ -157,6 +157,7 @@ fn change(before: &Job, job: &Job) -> String {
             add(task.env != old.env, "environment");
             add(task.templates != old.templates, "templates");
         }
+        add(group.variable_mark() != old.variable_mark(), "variables");
         add(group.count != old.count, &format!("{} {} → {}", group.name, old.count, group.count));
     }
     match parts.len() {

@@ -45,6 +45,9 @@ pub async fn render(context: &PageContext, name: &str, search: &Search) -> Resul
                     @if can_go_back(version, &versions) { div class="actions end" { (go_back(context, &key, version.job.version)) } }
                 }
                 @if !version.cause.is_empty() { p class="foot" { (version.cause) "." } }
+                @for release in found.releases.iter().filter(|release| release.version == version.job.version) {
+                    @for note in &release.notes { p class="foot" { (note) } }
+                }
                 @if let Some(diff) = diff(version.job.version).filter(|diff| diff.r#type != DiffType::None) { (difference::render(&diff)) }
             }
         }
@@ -64,7 +67,10 @@ fn go_back(context: &PageContext, key: &JobKey, number: u64) -> Markup {
         name: "revert-job",
         target: &number.to_string(),
         label: &format!("Go back to version {number}…"),
-        effect: format!("Registers version {number} again as a new version. Instances are replaced as the job's update block says."),
+        effect: format!(
+            "Registers version {number} again as a new version, with its image digests and its own variables. Data, and \
+             variables that an operator has set, stay. Migrations do not run again. Instances are replaced as the job's update block says."
+        ),
         command: format!("pannier job revert {} {number}", job_arguments(key)),
         hidden: &[("namespace", &*key.namespace), ("job", &*key.id), ("version", &number.to_string())],
         inputs: None,

@@ -1,5 +1,7 @@
 //! The versions of a job, and their names.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::types::null_as_default;
@@ -14,6 +16,30 @@ pub struct JobVersionsResponse {
     pub versions: Vec<serde_json::Value>,
     #[serde(deserialize_with = "null_as_default")]
     pub diffs: Vec<serde_json::Value>,
+    /// One for each version. Nomad has no such field.
+    #[serde(deserialize_with = "null_as_default")]
+    pub releases: Vec<JobRelease>,
+    /// Where `job revert` goes without a number. It is the current version if that has undone a failed one. Nomad has no such field.
+    pub revert_version: Option<u64>,
+}
+
+/// What a version has run with, and what it has changed.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct JobRelease {
+    pub version: u64,
+    pub job_modify_index: u64,
+    /// Whether the cluster keeps the digests and the own variables of the version for a revert.
+    pub recorded: bool,
+    /// The version that it has restored.
+    pub reverts_to: Option<u64>,
+    /// By `GROUP.TASK`, with their digests as far as these are known.
+    pub images: BTreeMap<String, String>,
+    /// The differences from the stored version before it, for people. They have no values but images and counts.
+    pub changes: Vec<String>,
+    /// What a revert has restored and what it has left, for people.
+    pub notes: Vec<String>,
 }
 
 /// The name of a version.
@@ -58,4 +84,6 @@ pub struct JobRevertRequest {
     pub job_id: String,
     pub job_version: u64,
     pub enforce_prior_version: Option<u64>,
+    /// Whether `run_once` groups, such as migrations, run again.
+    pub rerun: bool,
 }

@@ -31,6 +31,7 @@ impl AllocRunner {
         let entry = JournalledAllocation { assignment, tasks: BTreeMap::new() };
         let (mut runner, handle) = Self::build(shared, entry);
         runner.journalled_assignment = None;
+        runner.note_limited_kill_timeouts();
         runner.publish();
         (runner, handle)
     }
@@ -94,6 +95,7 @@ impl AllocRunner {
             task_states: Default::default(),
             run_dirs: Vec::new(),
             usage_sources: Default::default(),
+            passes_checks: false,
             over: false,
         };
         let (view, view_receiver) = watch::channel(initial);
@@ -106,6 +108,7 @@ impl AllocRunner {
             health: None,
             checks: Checks::default(),
             turn: None,
+            has_aliases: None,
             are_networks_removed: false,
             is_disk_exceeded: false,
             disk_used: None,
@@ -113,6 +116,7 @@ impl AllocRunner {
             proxies: Arc::default(),
             describing: Arc::default(),
             stop: None,
+            is_halted: false,
             ran_since: None,
             may_start: false,
             forget: false,

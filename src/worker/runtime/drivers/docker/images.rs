@@ -19,6 +19,12 @@ use pannier_util::task::TaskSet;
 /// The file in a run directory that holds the digest of the container's image.
 const IMAGE_FILE: &str = "image";
 
+/// The same for the digest by which the registry knows that image.
+const MANIFEST_FILE: &str = "image-manifest";
+
+/// The same for the image of the job's previous stable version.
+const PREVIOUS_FILE: &str = "image-previous";
+
 /// The interval between removals of unused images. It is shorter if images are kept for less time.
 const COLLECT_INTERVAL: Duration = Duration::from_secs(60);
 const MIN_COLLECT_INTERVAL: Duration = Duration::from_secs(1);
@@ -68,8 +74,17 @@ impl Images {
     }
 
     /// Marks an image as used for as long as the run directory exists.
-    pub fn note_use(&self, run_dir: &Path, image: &Image) -> io::Result<()> {
+    pub fn note_use(&self, run_dir: &Path, name: &Reference, image: &Image) -> io::Result<()> {
+        if let Some(digest) = image.manifest_digest(name) {
+            fs::write(run_dir.join(MANIFEST_FILE), digest.to_string()).or_log();
+        }
         fs::write(run_dir.join(IMAGE_FILE), image.digest.to_string())
+    }
+
+    /// Keeps an image for a revert, for as long as the run directory exists.
+    pub fn note_previous(&self, run_dir: &Path, name: &Reference, pushed_to: Option<&str>) -> io::Result<()> {
+        let image = self.store.get().and_then(|store| store.find(name, pushed_to));
+        image.map_or(Ok(()), |image| fs::write(run_dir.join(PREVIOUS_FILE), image.digest.to_string()))
     }
 
     /// Imports images from an archive. They are kept until [`Self::prune`].
@@ -84,8 +99,12 @@ impl Images {
 
     /// The images of existing containers.
     pub fn in_use(&self) -> BTreeSet<Digest> {
+        self.noted_in(IMAGE_FILE)
+    }
+
+    fn noted_in(&self, file: &str) -> BTreeSet<Digest> {
         let run_dirs = fs::read_dir(&self.place.run_root).into_iter().flatten().flatten();
-        run_dirs.flat_map(|run_dir| read_digests(&run_dir.path().join(IMAGE_FILE))).collect()
+        run_dirs.flat_map(|run_dir| read_digests(&run_dir.path().join(file))).collect()
     }
 
     /// Removes all images that no container uses.
@@ -102,7 +121,15 @@ impl Images {
         let mut kept = self.in_use();
         kept.extend(read_digests(&self.place.imported));
         let total = statvfs(&self.place.images).map_or(0, |disk| disk.blocks() * disk.fragment_size());
-        store.remove_unused(&kept, keep_for, total / 100 * MIN_FREE).await
+        let (min_free, previous) = (total / 100 * MIN_FREE, self.noted_in(PREVIOUS_FILE));
+        let mut removed = store.remove_unused(&(&kept | &previous), keep_for, min_free).await?;
+        if !previous.is_subset(&kept) {
+            // The images for reverts go last, and only for lack of space.
+            let last = store.remove_unused(&kept, Duration::MAX, min_free).await?;
+            removed.images.extend(last.images);
+            removed.layers += last.layers;
+        }
+        Ok(removed)
     }
 }
 
@@ -120,6 +147,10 @@ async fn collect(images: Weak<Images>) {
             Err(error) => tracing::warn!(%error, "cannot remove unused container images"),
         }
     }
+}
+
+pub(super) fn manifest_digest(run_dir: &Path) -> Option<Digest> {
+    read_digests(&run_dir.join(MANIFEST_FILE)).pop()
 }
 
 /// Reads one digest per line. A missing file contains none.

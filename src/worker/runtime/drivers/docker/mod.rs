@@ -20,6 +20,7 @@ mod settings;
 mod tests;
 mod unsupported;
 
+use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
@@ -31,6 +32,7 @@ use self::settings::Settings;
 use super::isolated;
 use crate::driver::{ConfigProblem, FileView, OWN_STOP_SIGNAL, StartError, TaskContext, TaskDriver, TaskNetwork};
 use crate::launch::LaunchPlan;
+use pannier_images::{Image, Reference};
 use pannier_isolation::support;
 use pannier_model::{ConfigValue, DriverInfo, pushed_image};
 use pannier_util::errors::OrLog as _;
@@ -84,7 +86,7 @@ impl DockerDriver {
         // No `await` from here on: a cancelled start leaves no run directory.
         let node = plan::Node { options: &self.options, store: images.place(), core_mhz: self.core_mhz };
         let built = plan::build(&settings, &image, context, &node).and_then(|plan| {
-            let noted = images.note_use(&context.run_dir, &image);
+            let noted = images.note_use(&context.run_dir, name, &image);
             noted.map_err(|error| StartError::Transient(format!("cannot note the image's use: {error}")))?;
             Ok(plan)
         });
@@ -151,6 +153,28 @@ impl TaskDriver for DockerDriver {
 
     fn file_view(&self) -> FileView {
         FileView::OwnRoot
+    }
+
+    fn prefetch<'a>(&'a self, context: &'a TaskContext) -> BoxFuture<'a, Result<Option<Image>, StartError>> {
+        async move {
+            let (settings, _) = self.read(&context.config);
+            let is_known = settings.load.is_none() && !context.config.get("auth").is_some_and(super::config::has_reference);
+            let Some((images, name)) = self.images.as_ref().zip(settings.image.as_ref()).filter(|_| is_known) else { return Ok(None) };
+            let store = images.store().await.map_err(|error| StartError::Transient(error.to_string()))?;
+            pull::ensure(store, images.blobs(), name, &settings, self.options.image_pull_timeout, context).await.map(Some)
+        }
+        .boxed()
+    }
+
+    fn image_digest(&self, run_dir: &Path) -> Option<String> {
+        images::manifest_digest(run_dir).map(|digest| digest.to_string())
+    }
+
+    fn keep_image(&self, context: &TaskContext, name: &str) {
+        if let Some((images, name)) = self.images.as_ref().zip(name.trim_start_matches("https://").parse::<Reference>().ok()) {
+            let pushed_to = (name.registry() == pushed_image::REGISTRY).then_some(&*context.namespace);
+            images.note_previous(&context.run_dir, &name, pushed_to).or_log();
+        }
     }
 
     fn prepare<'a>(&'a self, context: &'a TaskContext) -> BoxFuture<'a, Result<LaunchPlan, StartError>> {

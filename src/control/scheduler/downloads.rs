@@ -1,0 +1,128 @@
+//! Holds an update back until nodes have the images and artifacts of the new version.
+//!
+//! The scheduler first decides as if nothing had to be downloaded. That shows which nodes get the new instances. If one of them is not
+//! prepared, it decides again without the stops, and orders the downloads. So a download reserves nothing, and `max_parallel` limits how
+//! many nodes download at once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::decision::Decision;
+use super::deployment;
+use super::view::StateView;
+use pannier_model::download::{Download, DownloadKey, DownloadStatus, can_download};
+use pannier_model::plan::DeploymentUpdate;
+use pannier_model::pushed_image::short_name;
+use pannier_model::{
+    AllocClientStatus, AllocId, Allocation, Deployment, DeploymentStatus, Job, JobKey, NodeId, StopReason, Task, TaskGroup,
+};
+
+/// Whether the node will report on this download.
+pub fn is_in_progress(view: &dyn StateView, download: &Download) -> bool {
+    download.status == DownloadStatus::Pending
+        && view.allocation(download.stand_in).is_some()
+        && view.node(download.key.node).is_some_and(|node| can_download(&node))
+}
+
+/// The downloads to order if the decision has to wait. The list is empty if it waits for earlier orders.
+pub fn awaited(view: &dyn StateView, key: &JobKey, decision: &Decision) -> Option<Vec<Download>> {
+    let deployment = decision.deployment.filter(|_| !decision.again)?;
+    // Without a release, some server may not know downloads.
+    let job = view.job(key).filter(|job| job.release.is_some())?;
+    let known = view.downloads_of(deployment)?;
+    if known.iter().any(|row| row.failure().is_some()) {
+        return Some(Vec::new());
+    }
+    if !is_running(view, key, decision) || !is_hard_to_undo(view, &job, decision) {
+        return None;
+    }
+    let mut orders = None;
+    for ((node, group), stand_in) in needed(view, &job, decision, &known) {
+        let key = DownloadKey { node, deployment, group: group.into() };
+        match known.iter().find(|row| row.key == key) {
+            Some(row) if row.status == DownloadStatus::Complete => {}
+            Some(row) if is_in_progress(view, row) => _ = orders.get_or_insert_with(Vec::new),
+            _ => orders.get_or_insert_with(Vec::new).push(Download::pending(key, stand_in)),
+        }
+    }
+    orders
+}
+
+/// Whether the deployment of the decision goes on.
+fn is_running(view: &dyn StateView, key: &JobKey, decision: &Decision) -> bool {
+    let has_failed = decision.deployment_updates.iter().any(|update| update.status == DeploymentStatus::Failed);
+    decision.new_deployment.is_some() || (!has_failed && view.latest_deployment(key).is_some_and(|row| row.status.is_active()))
+}
+
+/// Whether the decision stops an instance for the new version, or starts a migration.
+fn is_hard_to_undo(view: &dyn StateView, job: &Job, decision: &Decision) -> bool {
+    let is_removed = |id| view.allocation(id).is_some_and(|row| job.group(&row.group).is_none());
+    decision.stops.iter().any(|stop| stop.reason == StopReason::Updated || is_removed(stop.alloc))
+        || decision.placements.iter().any(|placement| job.group(&placement.group).is_some_and(|group| group.run_once))
+}
+
+/// The nodes and groups of the downloads that the decision depends on, each with its [`Download::stand_in`].
+fn needed<'a>(view: &dyn StateView, job: &'a Job, decision: &Decision, known: &[Arc<Download>]) -> BTreeMap<(NodeId, &'a str), AllocId> {
+    let mut running = view.allocations_of_job(&job.key);
+    running.retain(|row| !row.is_terminal() && row.client_status == AllocClientStatus::Running);
+    let can_ask = |node: NodeId| view.node(node).is_some_and(|node| can_download(&node));
+    let replaced: BTreeSet<AllocId> =
+        decision.stops.iter().filter(|stop| stop.reason == StopReason::Updated).map(|stop| stop.alloc).collect();
+    let runs = decision.placements.iter().flat_map(|placement| &placement.runs);
+    let chosen: BTreeMap<AllocId, NodeId> = runs.filter_map(|run| Some((run.previous?, run.node))).collect();
+    let mut needed = BTreeMap::new();
+    for group in job.groups.iter().filter(|group| group.count > 0 && group.has_downloads()) {
+        let own = || running.iter().filter(|row| row.group == group.name);
+        let before = needed.len();
+        for old in own().filter(|row| replaced.contains(&row.id)) {
+            // An instance without a place gets that of the old one.
+            let node = chosen.get(&old.id).copied().unwrap_or(old.node_id);
+            let has_all = || own().any(|row| row.node_id == node && has_same_sources(view, row, job, group));
+            if can_ask(node) && (group.tasks.iter().any(is_fetched_at_each_start) || !has_all()) {
+                needed.insert((node, &*group.name), old.id);
+            }
+        }
+        // One node tries the sources of a group whose turn comes later. So a mistake in one group stops no other.
+        let is_tried = needed.len() > before
+            || known.iter().any(|row| row.key.group == group.name && row.status == DownloadStatus::Complete)
+            || own().any(|row| has_same_sources(view, row, job, group));
+        let is_skipped = group.run_once && job.release.as_ref().is_some_and(|release| release.finished_steps.contains_key(&group.name));
+        if !is_tried && !is_skipped {
+            let mut candidates = own().chain(&running).filter(|row| row.job.modify_index != job.job_modify_index && can_ask(row.node_id));
+            let suits = |id| view.node(id).is_some_and(|node| !crate::suitable_nodes(job, group, &mut std::iter::once(&*node)).is_empty());
+            needed.extend(candidates.find(|row| suits(row.node_id)).map(|row| ((row.node_id, &*group.name), row.id)));
+        }
+    }
+    needed
+}
+
+fn is_fetched_at_each_start(task: &Task) -> bool {
+    let may_change = |image: &str| image.contains("${") || short_name(image).ends_with(":latest") || task.config.is_true("force_pull");
+    !task.artifacts.is_empty() || task.image().is_some_and(may_change)
+}
+
+/// Whether the allocation has started from the images and artifacts that `group` names.
+fn has_same_sources(view: &dyn StateView, row: &Allocation, job: &Job, group: &TaskGroup) -> bool {
+    let Some(old_job) = view.job_spec(&row.job) else { return false };
+    let Some(old_group) = old_job.group(&group.name) else { return false };
+    let is_same = |task: &Task, old: &Task| {
+        let has_references = task.image().into_iter().chain(task.artifacts.iter().map(|row| &*row.source)).any(|text| text.contains("${"));
+        let resolves_alike = (&task.env, &task.meta, &group.meta, &job.meta) == (&old.env, &old.meta, &old_group.meta, &old_job.meta);
+        task.image() == old.image() && task.artifacts == old.artifacts && (!has_references || resolves_alike)
+    };
+    !job.has_other_digests(&old_job, group)
+        && group.tasks.iter().all(|task| old_group.task(&task.name).is_some_and(|old| is_same(task, old)))
+}
+
+/// The end of a deployment with a failed download. If it has stopped nothing yet, the job goes back even without `auto_revert`: the old
+/// instances need their variables when they restart.
+pub fn failure(view: &dyn StateView, deployment: &Deployment, allocations: &[Arc<Allocation>]) -> Option<DeploymentUpdate> {
+    let downloads = view.downloads_of(deployment.id)?;
+    let (key, cause) = downloads.iter().find_map(|row| Some((&row.key, row.failure()?)))?;
+    let node = view.node(key.node).map_or_else(|| key.node.short(), |node| node.name.to_string());
+    let why = format!("Failed due to a download for group {:?} on node {node}: {cause}", key.group);
+    let has_stopped = |row: &Arc<Allocation>| row.is_server_terminal() && row.alloc_modify_index >= deployment.create_index;
+    let follows_stable = view.job_versions(&deployment.job.key).get(1).is_some_and(|job| job.stable && !job.stop);
+    let goes_back = follows_stable && !allocations.iter().any(has_stopped);
+    Some(if goes_back { deployment::rollback(view, deployment, &why) } else { deployment::failure(view, deployment, &why) })
+}

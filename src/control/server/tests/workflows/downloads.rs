@@ -1,0 +1,94 @@
+//! An update waits for the downloads of the nodes that get its instances.
+
+use super::*;
+use pannier_model::download::{ATTRIBUTE, Download, DownloadStatus};
+use pannier_model::task::Artifact;
+use pannier_model::{DeploymentStatus, NodeId};
+
+fn version(job_type: JobType, source: &str) -> Job {
+    let mut job = Job { release: Some(Arc::default()), ..fixtures::job("app", job_type, 1) };
+    let (options, headers) = Default::default();
+    let artifact = Artifact { source: source.into(), destination: "local/".into(), mode: "any".into(), options, headers, insecure: false };
+    job.groups[0].tasks[0].artifacts.push(artifact);
+    job.groups[0].update = Some(pannier_model::policy::UpdateStrategy { stagger: Duration::ZERO, ..Default::default() });
+    job
+}
+
+impl World {
+    fn with_first_version(job_type: JobType) -> Self {
+        let mut world = Self::new();
+        for number in [1, 2] {
+            world.set_node(number, true);
+        }
+        world.run(&version(job_type, "first"));
+        world.start_all();
+        world
+    }
+
+    fn set_node(&mut self, number: u128, downloads: bool) {
+        let mut node = fixtures::node(number);
+        node.attributes.extend(downloads.then(|| (ATTRIBUTE.into(), "true".into())));
+        self.state.must(Command::RegisterNode { node: node.into(), evaluations: Vec::new(), at: self.now });
+    }
+
+    fn start_all(&mut self) {
+        let rows: Vec<_> = self.state.allocations().filter(|row| !row.is_terminal()).cloned().collect();
+        rows.iter().for_each(|row| self.report(row, AllocClientStatus::Running, ""));
+        self.schedule();
+    }
+
+    /// The version and the node of each instance.
+    fn instances(&self) -> Vec<(u64, NodeId)> {
+        let mut found: Vec<_> =
+            self.state.allocations().filter(|row| !row.is_terminal()).map(|row| (row.job.version, row.node_id)).collect();
+        found.sort();
+        found
+    }
+
+    /// Ends the only pending download, and returns its node.
+    fn finish(&mut self, job: &Job, status: DownloadStatus) -> NodeId {
+        let pending: Vec<_> = self.state.objects::<Download>().filter(|row| row.status == DownloadStatus::Pending).cloned().collect();
+        assert_eq!(pending.len(), 1);
+        self.state.must(Command::FinishDownload { key: pending[0].key.clone(), status, evaluation: None, at: self.now });
+        self.run(job);
+        pending[0].key.node
+    }
+}
+
+#[test]
+fn the_node_that_gets_the_instance_downloads_unless_it_opts_out() {
+    for opts_out in [false, true] {
+        let mut world = World::with_first_version(JobType::Service);
+        let before = world.instances();
+        let other = NodeId(3 - before[0].1.0);
+        let mut job = version(JobType::Service, "second");
+        let (left, right) = ("${node.unique.id}".into(), other.to_string().into());
+        job.constraints.push(pannier_model::Constraint { left, right, operand: pannier_model::Operand::Equal });
+        world.run(&job);
+        assert_eq!(world.instances(), before);
+        if opts_out {
+            world.set_node(other.0, false);
+            world.run(&job);
+        } else {
+            assert_eq!(world.finish(&job, DownloadStatus::Complete), other);
+        }
+        assert_eq!(world.instances(), [(1, other)]);
+        world.start_all();
+        assert_eq!(world.state.objects::<Download>().count(), 0);
+    }
+}
+
+#[test]
+fn nodes_download_in_turn_without_a_progress_deadline_and_a_late_failure_stops_nothing() {
+    let mut world = World::with_first_version(JobType::System);
+    let job = version(JobType::System, "second");
+    world.run(&job);
+    let first = world.finish(&job, DownloadStatus::Complete);
+    world.start_all();
+    world.pass(3600);
+    world.run(&job);
+    let second = world.finish(&job, DownloadStatus::Failed("the disk is full".into()));
+    assert_eq!(world.instances(), [(0, second), (1, first)]);
+    let deployment = world.state.latest_deployment(&job.key).unwrap();
+    assert!(deployment.status == DeploymentStatus::Failed && deployment.description().ends_with("the disk is full"), "{deployment:?}");
+}

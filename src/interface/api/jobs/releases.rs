@@ -1,0 +1,138 @@
+//! Describes the releases of a job.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::call::Call;
+use pannier_auth::{Capability, Resource, authorize};
+use pannier_model::actor::ActorKind;
+use pannier_model::variable::{Items, Variable};
+use pannier_model::workflow::VARIABLE_INDEX_KEY;
+use pannier_model::{DeploymentStatus, Job, TaskGroup};
+use pannier_state::State;
+use pannier_wire::types::diff::{FieldDiff, JobDiff, ObjectDiff, jobspec_name};
+use pannier_wire::types::job::JobRelease;
+use pannier_wire::types::status::DiffType;
+
+/// `versions` begins with the newest.
+pub fn describe(call: &Call, state: &State, versions: &[Arc<Job>]) -> Vec<JobRelease> {
+    let describe_one = |(position, job): (usize, &Arc<Job>)| {
+        let job = &if position == 0 { state.with_current_release(job) } else { Job::clone(job) };
+        let tasks = job.groups.iter().flat_map(|group| group.tasks.iter().map(move |task| (&group.name, task)));
+        JobRelease {
+            version: job.version,
+            job_modify_index: job.job_modify_index,
+            recorded: job.release.is_some(),
+            reverts_to: job.revert().map(|revert| revert.target),
+            images: tasks.filter_map(|(group, task)| Some((format!("{group}.{}", task.name), job.exact_image(group, task)?))).collect(),
+            changes: versions.get(position + 1).map(|before| changes(call, state, before, job)).unwrap_or_default(),
+            notes: notes(job),
+        }
+    };
+    versions.iter().enumerate().map(describe_one).collect()
+}
+
+/// Where `job revert` goes without a number.
+pub fn revert_version(state: &State, versions: &[Arc<Job>]) -> Option<u64> {
+    let (current, earlier) = versions.split_first()?;
+    let deployment = state.latest_deployment(&current.key).filter(|row| row.job == current.reference());
+    let last_stable = earlier.iter().find(|job| job.stable && !job.stop);
+    if current.stop || deployment.is_some_and(|row| row.status == DeploymentStatus::Failed) {
+        return last_stable.map(|job| job.version);
+    }
+    // Someone who has seen an update fail may not know that it was undone, and does not want to go back twice.
+    let is_revert = current.revert().is_some() || current.submitter.as_ref().is_some_and(|actor| actor.kind == ActorKind::AutoRevert);
+    if is_revert && !earlier.first()?.stable && last_stable.is_some_and(|stable| stable.differs_only_in_counts(current)) {
+        return Some(current.version);
+    }
+    current.previous_stable(earlier).map(|job| job.version)
+}
+
+fn notes(job: &Job) -> Vec<String> {
+    let Some((release, revert)) = job.release.as_ref().zip(job.revert()) else { return Vec::new() };
+    let target = revert.target;
+    let mut notes = Vec::new();
+    for group in &revert.restored {
+        notes.push(format!("The variable {} has the values of version {target} again.", job.variable_path(group)));
+    }
+    for group in &revert.kept {
+        let why = if job.own_variable(group).is_some() { "an operator has set it" } else { "its former ones were not recorded" };
+        notes.push(format!("The variable {} keeps its values, because {why}.", job.variable_path(group)));
+    }
+    for group in &revert.skipped {
+        notes.push(format!("The group {group:?} does not run again; `job revert -rerun` would repeat it."));
+    }
+    if !release.digests.is_empty() {
+        notes.push(format!("Images keep the digests of version {target} until the job is changed."));
+    }
+    notes
+}
+
+/// One line for the job's own settings, and one for each group.
+fn changes(call: &Call, state: &State, before: &Job, job: &Job) -> Vec<String> {
+    let diff: JobDiff = serde_json::from_value(super::json::diff(Some(before), job, &BTreeMap::new())).unwrap_or_default();
+    let mut lines = vec![("job", changed_names(diff.fields.as_deref(), diff.objects.as_deref()))];
+    for group in job.groups.iter() {
+        let Some(old) = before.group(&group.name) else {
+            lines.push((&*group.name, vec!["added".to_owned()]));
+            continue;
+        };
+        let mut parts = Vec::from_iter((old.count != group.count).then(|| format!("count {} -> {}", old.count, group.count)));
+        parts.extend(changed_images((before, old), (job, group)));
+        if old.variable_mark() != group.variable_mark() && job.revert().is_none_or(|revert| !revert.kept.contains(&group.name)) {
+            parts.extend(changed_items(own_items(call, state, before, group).zip(own_items(call, state, job, group))));
+        }
+        for diff in diff.task_groups.iter().flatten().filter(|diff| *diff.name == *group.name) {
+            parts.extend(changed_names(diff.fields.as_deref(), diff.objects.as_deref()));
+            for task in diff.tasks.iter().flatten() {
+                match task.r#type {
+                    DiffType::Added => parts.push(format!("task {} added", task.name)),
+                    DiffType::Deleted => parts.push(format!("task {} removed", task.name)),
+                    _ => parts.extend(changed_names(task.fields.as_deref(), task.objects.as_deref())),
+                }
+            }
+        }
+        parts.dedup();
+        lines.push((&*group.name, parts));
+    }
+    lines.extend(before.groups.iter().filter(|old| job.group(&old.name).is_none()).map(|old| (&*old.name, vec!["removed".to_owned()])));
+    lines.into_iter().filter(|(_, parts)| !parts.is_empty()).map(|(name, parts)| format!("{name}: {}", parts.join(", "))).collect()
+}
+
+fn changed_images((before, old): (&Job, &TaskGroup), (job, group): (&Job, &TaskGroup)) -> Vec<String> {
+    let mut parts = Vec::new();
+    for (task, old) in group.tasks.iter().filter_map(|task| Some((task, old.task(&task.name)?))) {
+        let (from, to) = (old.config.text("image"), task.config.text("image"));
+        let digests = before.recorded_digest(&group.name, old).zip(job.recorded_digest(&group.name, task));
+        if from != to {
+            parts.push(format!("image {from} -> {to}"));
+        } else if let Some((from, to)) = digests.filter(|(from, to)| from != to) {
+            parts.push(format!("image {:.19} -> {:.19}", &**from, &**to));
+        }
+    }
+    parts
+}
+
+/// Leaves out counts, images and the marks of variables, which are described with more detail.
+fn changed_names(fields: Option<&[FieldDiff]>, objects: Option<&[ObjectDiff]>) -> Vec<String> {
+    let is_named = |field: &&FieldDiff| {
+        field.r#type != DiffType::None && !matches!(&*field.name, "Count" | "image") && !field.name.contains(VARIABLE_INDEX_KEY)
+    };
+    let has_changes = |object: &&ObjectDiff| !changed_names(object.fields.as_deref(), object.objects.as_deref()).is_empty();
+    let objects = objects.into_iter().flatten().filter(has_changes).map(|object| &object.name);
+    fields.into_iter().flatten().filter(is_named).map(|field| &field.name).chain(objects).map(|name| jobspec_name(name)).collect()
+}
+
+/// `None` also if the caller may not read the variable.
+fn own_items(call: &Call, state: &State, job: &Job, group: &TaskGroup) -> Option<Items> {
+    let row = state.variable_of_group(job, &group.name)?;
+    let resource = Resource::Variable { namespace: &row.key.namespace, path: &row.key.path };
+    let items = job.own_variable(&group.name).filter(|_| authorize(&call.principal, Capability::VariablesRead, resource))?.items.clone();
+    call.api.server.variable_items(state, &Variable { items, ..Variable::clone(row) }).ok()
+}
+
+fn changed_items(items: Option<(Items, Items)>) -> Vec<String> {
+    let Some((old, new)) = items else { return vec!["variables".to_owned()] };
+    let names: BTreeSet<&String> = old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name)).collect();
+    names.into_iter().map(|name| format!("variable {name}")).collect()
+}

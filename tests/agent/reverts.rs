@@ -1,0 +1,142 @@
+//! A revert restores a release: the job, the digests of its images, and its own variables.
+
+use std::fs;
+
+use pannier_kit::TestAgent;
+use pannier_kit::containers::can_run;
+use serde_json::json;
+
+use crate::compose_up::{PROGRAMS, Project};
+
+/// Like most tools, the migration fails on a schema that is newer than its own.
+const SHOP: &str = r#"
+name: shop
+services:
+  migrate:
+    image: IMAGE
+    command: [sh, -c, "test 0$$(cat /db/schema) -le SCHEMA && echo SCHEMA > /db/schema && echo run >> /db/runs"]
+    volumes: ["db:/db"]
+  web:
+    image: WEB
+    stop_signal: SIGKILL
+    command: [sleep, "600"]
+    env_file: web.env
+    volumes: ["db:/db"]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+volumes: {db: {}}
+"#;
+
+fn write_shop(project: &Project, tag: &str, schema: &str, variables: &str) {
+    let image = |tag: &str| format!("{}/app:{tag}", project.registry.address);
+    project.write("compose.yaml", &SHOP.replace("IMAGE", &image("1")).replace("WEB", &image(tag)).replace("SCHEMA", schema));
+    project.write("web.env", variables);
+}
+
+/// Returns whether the command has succeeded, and both outputs.
+fn revert(project: &Project, arguments: &[&str]) -> (bool, String) {
+    let output = project.agent.cli(&[&["job", "revert"], arguments].concat());
+    (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+fn echo(project: &Project, text: &str) -> String {
+    project.ok(&["exec", "web", "sh", "-c", &format!("echo {text}")]).trim().to_owned()
+}
+
+fn up(project: &Project) {
+    project.ok(&["up", "--wait"]);
+    until_stable(&project.agent);
+}
+
+fn until_stable(agent: &TestAgent) {
+    agent.wait("a stable version", || agent.get("/v1/job/shop")["Stable"] == true);
+}
+
+#[test]
+fn a_revert_restores_variables_repeats_no_migration_and_keeps_what_an_operator_has_set() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let agent = &project.agent;
+    project.registry.push("app:1", &json!({}));
+    let write_first = || write_shop(&project, "1", "1", "PASSWORD=good-one\nOLD_TOKEN=dropped\n");
+    write_first();
+    up(&project);
+    write_shop(&project, "1", "2", "PASSWORD=bad-one\n");
+    up(&project);
+
+    let keys = agent.get("/v1/operator/keyring/keys");
+    agent.cli_ok(&["operator", "root", "keyring", "rotate", "-full", "-now"]);
+    agent.cli_ok(&["operator", "root", "keyring", "remove", keys[0]["KeyID"].as_str().expect("an ID")]);
+
+    let (is_done, text) = revert(&project, &["shop"]);
+    assert!(is_done && text.contains("values of version 0") && text.contains("\"migrate\" does not run again"), "{text}");
+    assert_eq!(echo(&project, "$PASSWORD $OLD_TOKEN $(cat /db/runs)"), "good-one dropped run run");
+    let history = agent.cli_ok(&["job", "history", "shop"]);
+    assert!(["Reverts To", "variable PASSWORD", "migrate: config", "app:1@sha256:"].iter().all(|part| history.contains(part)), "{history}");
+    assert!(!history.contains("-one"), "{history}");
+    write_first();
+    assert_eq!(project.replaced_by_up(), [""; 0]);
+
+    agent.cli_ok(&["var", "put", "-force", "nomad/jobs/shop/web", "PASSWORD=rotated"]);
+    let (is_done, text) = revert(&project, &["-rerun", "shop", "1"]);
+    assert!(is_done && text.contains("nomad/jobs/shop/web keeps its values"), "{text}");
+    assert_eq!(echo(&project, "$PASSWORD $(cat /db/runs)"), "rotated run run run");
+    let (is_done, text) = revert(&project, &["shop", "0"]);
+    assert!(!is_done && text.contains("OLD_TOKEN"), "{text}");
+    assert_eq!(agent.get("/v1/job/shop")["Version"], 3);
+}
+
+#[test]
+fn a_wrong_tag_stops_nothing_runs_no_migration_and_the_servers_restore_the_variables() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    project.registry.push("app:1", &json!({}));
+    write_shop(&project, "1", "1", "PASSWORD=first\n");
+    up(&project);
+    let before = project.running();
+    write_shop(&project, "typo", "2", "PASSWORD=second\n");
+    for arguments in [&["up", "-d"][..], &["up", "-d", "--no-rollback"]] {
+        let error = project.fails(arguments);
+        assert!(error.contains("app:typo") && !error.contains("could not be undone"), "{error}");
+        until_stable(&project.agent);
+        assert_eq!((&project.running(), &*echo(&project, "$(cat /db/runs)")), (&before, "run"));
+        assert_eq!(project.agent.get("/v1/var/nomad/jobs/shop/web")["Items"]["PASSWORD"], "first");
+    }
+    let (is_done, text) = revert(&project, &["shop"]);
+    assert!(is_done && text.contains("already gone back"), "{text}");
+}
+
+#[test]
+fn a_revert_gets_the_former_image_of_a_moved_tag_without_the_registry() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let mut project = Project::with(|| {
+        let mut agent = TestAgent::new(&[]);
+        let file = agent.dir.path().join("images.hcl");
+        fs::write(&file, "plugin \"docker\" {\n config {\n gc {\n image_delay = \"5s\"\n }\n }\n}\n").expect("a file");
+        agent.add_arguments(&["-config", file.to_str().expect("UTF-8")]);
+        agent.launch();
+        agent
+    });
+    for build in ["0", "1", "2"] {
+        let image = project.registry.push("app:latest", &json!({"Env": [format!("BUILD={build}")]}));
+        let web = json!({"image": image, "stop_signal": "SIGKILL", "command": ["sleep", format!("60{build}")]});
+        project.write("compose.yaml", &json!({"name": "shop", "services": {"web": web}}).to_string());
+        up(&project);
+        assert_eq!(echo(&project, "$BUILD"), build);
+    }
+    // This image is used last, so all other unused ones are gone before it.
+    project.agent.cli_ok(&["image", "pull", &project.registry.push("unused:1", &json!({}))]);
+    project.registry.stop();
+    project.agent.wait("the removal of images", || !project.agent.cli_ok(&["image", "list"]).contains("unused:1"));
+    let (is_done, text) = revert(&project, &["shop", "1"]);
+    assert!(is_done, "{text}");
+    let before = project.running();
+    assert_eq!(echo(&project, "$BUILD"), "1");
+    project.ok(&["restart"]);
+    assert_eq!((project.running(), &*echo(&project, "$BUILD")), (before, "1"));
+}
