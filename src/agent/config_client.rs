@@ -53,7 +53,7 @@ settings! {
         pub offline_cache: OfflineCacheOptions = OfflineCacheOptions::default();
         /// Whether to stop allocations that exceed `ephemeral_disk`.
         pub enforce_ephemeral_disk: bool = false;
-        /// Whether to download before an update stops a task, and keep the old image.
+        /// Whether to download before a stop, and keep the old image.
         pub download_before_stop: bool = true;
         /// Directories in which `backup` blocks may store backups.
         pub backup_dirs: Option<Vec<PathBuf>> = None;

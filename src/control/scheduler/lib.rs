@@ -58,7 +58,7 @@ pub use dry_run::{DryRun, dry_run};
 pub use explain::{Explanation, GroupExplanation, explain};
 pub use fair_order::FairOrder;
 pub use feasibility::{MISSING_VOLUMES, suitable_nodes};
-pub use rebalance::{MoveCheck, mounts_data_of_the_node, plan_rebalance};
+pub use rebalance::{MoveCheck, mounts_of_the_node, plan_rebalance};
 pub use reconcile::ChangeCounts;
 pub use view::StateView;
 pub use volumes::node_for_volume;

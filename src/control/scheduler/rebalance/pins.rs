@@ -30,7 +30,12 @@ pub fn of_group(
 }
 
 /// Whether the options of a container mount something other than the allocation's own directories.
-pub fn mounts_data_of_the_node(task: &Task) -> bool {
+fn mounts_data_of_the_node(task: &Task) -> bool {
+    !mounts_of_the_node(task).is_empty()
+}
+
+/// For each mount of a container from outside its allocation, whether it is read-only.
+pub fn mounts_of_the_node(task: &Task) -> Vec<bool> {
     let is_own = |source: &str| {
         let first = source.trim_start_matches("./").split(['/', ':']).next().unwrap_or_default();
         ["local", "secrets", "tmp", "..", "alloc"].contains(&first)
@@ -44,6 +49,9 @@ pub fn mounts_data_of_the_node(task: &Task) -> bool {
         "bind" => !is_own(mount.text("source")),
         _ => true,
     };
-    items("volumes").iter().filter_map(ConfigValue::as_str).any(|volume| !is_own(volume))
-        || items("mount").iter().chain(items("mounts")).any(is_data)
+    let volumes = items("volumes").iter().filter_map(ConfigValue::as_str).filter(|volume| !is_own(volume));
+    let mounts = items("mount").iter().chain(items("mounts")).filter(|mount| is_data(mount));
+    let is_read_only =
+        |mount: &ConfigValue| matches!(mount, ConfigValue::Map(fields) if fields.get("readonly") == Some(&ConfigValue::Bool(true)));
+    volumes.map(|volume| volume.split([':', ',']).skip(2).any(|option| option == "ro")).chain(mounts.map(is_read_only)).collect()
 }

@@ -10,7 +10,7 @@ use crate::volumes::moves::start::{as_if_moved, new_move, reasons};
 use crate::{ServerError, View, evaluation_of};
 use pannier_model::plan::{Plan, Stop};
 use pannier_model::{AllocClientStatus, AllocDesiredStatus, Allocation, Eligibility, EvalTrigger, Job, JobKey, JobStatus, JobType, Node};
-use pannier_scheduler::{Scheduler, dry_run, mounts_data_of_the_node};
+use pannier_scheduler::{Scheduler, dry_run, mounts_of_the_node};
 use pannier_state::command::Request;
 use pannier_state::maintenance_requests::{Finding, MaintenanceReport};
 use pannier_state::{Command, State};
@@ -96,8 +96,10 @@ impl Rehearsal<'_> {
                 self.report.obstacles.push(finding(&format!("would start without its data in host volume {name:?}; stop the job first")));
             } else if group.ephemeral_disk.sticky && !group.ephemeral_disk.migrate {
                 self.report.obstacles.push(finding("would start without its sticky disk; set `migrate = true` in `ephemeral_disk`"));
-            } else if group.tasks.iter().any(mounts_data_of_the_node) {
+            } else if group.tasks.iter().flat_map(mounts_of_the_node).any(|is_read_only| !is_read_only) {
                 self.report.obstacles.push(finding("would start without the files that it mounts from this machine; stop the job first"));
+            } else if group.tasks.iter().flat_map(mounts_of_the_node).next().is_some() {
+                self.report.warnings.push(finding("reads files of this machine, which the other nodes must have, too"));
             } else if group.count == 1 && group.ingresses().next().is_none() {
                 self.report.warnings.push(finding("has one instance, and pauses while that moves"));
             }
