@@ -223,18 +223,44 @@ fn the_volumes_of_stopped_jobs_can_be_copied_to_another_disk_before_a_backup() {
 
 #[test]
 fn the_open_files_of_a_directory_that_was_moved_under_a_task_are_saved() {
-    let Some(ledger) = Ledger::start("moved", false) else { return };
+    save_open_files("moved", false);
+}
+
+#[test]
+fn the_open_files_of_a_directory_that_was_moved_under_a_task_are_saved_in_a_reboot() {
+    save_open_files("moved-reboot", true);
+}
+
+#[test]
+fn a_directory_that_was_moved_under_a_task_without_its_agent_is_refused() {
+    let Some(mut ledger) = running("moved-unseen") else { return };
+    let [node, _] = ledger.nodes();
+    ledger.cluster.kill(node);
+    ledger
+        .cluster
+        .agent(node)
+        .shell(&format!("cd {:?} && cp -a _mkdir new && mv _mkdir old && mv new _mkdir && sync -f .", ledger.volumes_dir(node)));
+    ledger.cluster.cut_power(node);
+    ledger.cluster.start(node);
+    assert!(comes_true(|| ledger.must(&["status"]).contains("was replaced while a task used it")));
+}
+
+fn save_open_files(test: &str, reboots: bool) {
+    let Some(mut ledger) = Ledger::start(test, false) else { return };
     let writer = r#"["sh", "-c", "exec 3>>/data/count; for i in $(seq 3000); do echo $i >&3; echo $i; sleep 0.1; done"]"#;
-    fs::write(ledger.file("job.hcl"), STORE.replace(r#"["httpd", "-f", "-p", "8080", "-h", "/local"]"#, writer)).unwrap();
+    fs::write(ledger.file("job.hcl"), STORE.replace(r#"["httpd", "-f", "-p", "8080", "-h", "/local"]"#, writer)).expect("a file");
     ledger.must(&["job", "run", &ledger.file("job.hcl")]);
     let ([node, _], first) = (ledger.nodes(), text(&ledger.cluster.running("store")[0]["ID"]));
-    let shell = |script: &str| ledger.cluster.agent(node).shell(&format!("cd {:?} && {script}", ledger.volumes_dir(node)));
-    shell("cp -a _mkdir new && rm -r _mkdir && mv new _mkdir");
+    let shell = |ledger: &Ledger, script: &str| ledger.cluster.agent(node).shell(&format!("cd {:?} && {script}", ledger.volumes_dir(node)));
+    shell(&ledger, "cp -a _mkdir new && rm -r _mkdir && mv new _mkdir");
+    if reboots {
+        ledger.cluster.reboot(node);
+    }
     assert!(comes_true(|| ledger.must(&["status"]).contains("its open files were saved")));
 
     let status = ledger.must(&["status"]);
-    shell(status.split('`').find(|part| part.starts_with("cp -r")).unwrap());
-    assert!(shell("cat _mkdir/*/0/count").starts_with(&ledger.must(&["alloc", "logs", &first])));
-    shell(&format!("rm {}", status.split(' ').find(|word| word.ends_with(".outdated")).unwrap()));
-    assert!(comes_true(|| ledger.cluster.running("store").iter().any(|row| row["ID"] != first)));
+    shell(&ledger, status.split('`').find(|part| part.starts_with("cp -r")).expect("it exists"));
+    assert!(shell(&ledger, "cat _mkdir/*/0/count").starts_with(&ledger.must(&["alloc", "logs", &first])));
+    shell(&ledger, &format!("rm {}", status.split(' ').find(|word| word.ends_with(".outdated")).expect("it exists")));
+    assert!(comes_true(|| ledger.cluster.running("store").iter().any(|row| row["TaskStates"]["t"]["State"] == "running")));
 }

@@ -24,7 +24,9 @@ use super::stats::{self, HostStats};
 use super::task_api::TaskApi;
 use super::transfer::OtherNodes;
 use pannier_model::cluster_network::{NodeNetwork, Probe, ProbeResult};
+use pannier_model::memory_limit::MemoryLimit;
 use pannier_model::network::NetworkMode;
+use pannier_model::node_usage::Utilization;
 use pannier_model::volume_move::PassRequest;
 use pannier_model::{AllocId, MegaHertz, NodeId, TaskRunState, TaskState, Text};
 use pannier_runtime::driver::TaskStats;
@@ -174,9 +176,9 @@ impl NodeHandle {
     }
 
     /// Adds an event to a task that goes on although `total` of its processes were killed for memory. `state` identifies its run.
-    pub fn report_memory_kills(&self, alloc: AllocId, task: &Text, state: &TaskState, total: u64) {
+    pub fn report_memory_kills(&self, alloc: AllocId, task: &Text, state: &TaskState, total: u64, limit: MemoryLimit) {
         // The allocation may have been removed.
-        let _ = self.send(alloc, AllocMessage::MemoryKills { task: task.clone(), started_at: state.started_at, total });
+        let _ = self.send(alloc, AllocMessage::MemoryKills { task: task.clone(), started_at: state.started_at, total, limit });
     }
 
     /// Runs a command inside a running task, which needs no name when it is the only one.
@@ -241,6 +243,11 @@ impl NodeHandle {
         stats::read(&path, self.shared.now()).map_err(|source| NodeError::Directory { path, source })
     }
 
+    /// What all tasks use of their common limit, if they have one.
+    pub fn task_memory(&self) -> Option<Utilization> {
+        self.shared.runtime.task_memory()
+    }
+
     /// The tunnel's peers, the refused connections and the node's other networks.
     pub async fn network_status(&self) -> NodeNetwork {
         let cluster = Arc::clone(&self.shared.networks.cluster);
@@ -294,7 +301,8 @@ impl NodeHandle {
     }
 
     async fn stop_all(&self, message: impl Fn() -> AllocMessage) {
-        reboot::stop::in_order(&self.runners, self.shared.config.max_kill_timeout, message).await;
+        let stopping = reboot::stop::in_order(&self.runners, self.shared.config.max_kill_timeout, message);
+        crate::volumes::while_all_stop(&self.shared, Box::pin(stopping)).await;
         if tokio::time::timeout(FINAL_REPORT_TIMEOUT, self.shared.reports.flushed()).await.is_err() {
             tracing::warn!("the servers did not confirm the last reports in time");
         }

@@ -33,7 +33,7 @@ pub enum VolumeError {
     )]
     DiskMissing { path: PathBuf, record: PathBuf },
     #[error(
-        "{} was replaced while a task used it, and lacks what that task has written since. {}. Then remove the file {} on the node",
+        "{} was replaced while a task used it, and may lack what that task has written last. {}. Then remove the file {} on the node",
         path.display(),
         how_to_complete(path, saved.as_deref()),
         record.display()
@@ -59,6 +59,6 @@ pub(crate) fn failed<'a>(action: &'static str, path: &'a Path) -> impl FnOnce(io
 fn how_to_complete(path: &Path, saved: Option<&Path>) -> String {
     match saved {
         Some(saved) => format!("The task was stopped, and its open files were saved: run `cp -r {}/. {}`", saved.display(), path.display()),
-        None => "Save the data from the running task or from the earlier directory, stop the job, and put the data there".to_owned(),
+        None => "Stop the job, and copy the earlier directory again; if that is gone, check the data or restore a backup".to_owned(),
     }
 }

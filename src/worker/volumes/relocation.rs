@@ -13,6 +13,9 @@ use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::clock::Timestamp;
 use pannier_util::errors::OrLog as _;
 
+/// The extension of a file that exists from the start of a copy's tasks until the agent has seen them end on the same directory.
+const IN_USE: &str = "in-use";
+
 /// `records` is a directory for this volume on the agent's disk. A record that cannot be written keeps no task from its data.
 pub(crate) fn check(path: &Path, id: VolumeId, copy: u32, records: &Path) -> Result<(), VolumeError> {
     let record = records.join(copy.to_string());
@@ -24,7 +27,7 @@ pub(crate) fn check(path: &Path, id: VolumeId, copy: u32, records: &Path) -> Res
         return Ok(());
     }
     if !mark.exists() {
-        if mounts(id, copy).is_empty() {
+        if !record.with_extension(IN_USE).exists() && mounts(id, copy).is_empty() {
             // Files of an earlier accident must not be mixed with those of the next one.
             let saved = saved_files(&record);
             if saved.exists() {
@@ -40,7 +43,17 @@ pub(crate) fn check(path: &Path, id: VolumeId, copy: u32, records: &Path) -> Res
 }
 
 pub(crate) fn mark_outdated(record: &Path) -> io::Result<()> {
-    atomic_file::write(&record.with_extension("outdated"), b"", Mode::Private, Durability::Synced)
+    atomic_file::write(&record.with_extension("outdated"), b"", Mode::Private, Durability::Synced)?;
+    set_in_use(record, false)
+}
+
+pub(crate) fn set_in_use(record: &Path, is_used: bool) -> io::Result<()> {
+    let mark = record.with_extension(IN_USE);
+    match (mark.exists(), is_used) {
+        (false, true) => atomic_file::write(&mark, b"", Mode::Private, Durability::Synced),
+        (true, false) => fs::remove_file(mark),
+        _ => Ok(()),
+    }
 }
 
 pub(crate) fn saved_files(record: &Path) -> PathBuf {

@@ -110,6 +110,13 @@ impl Store {
         Ok(path)
     }
 
+    /// Records whether tasks use the copy. A directory that replaces it meanwhile counts as outdated, also after a reboot.
+    pub fn note_use(&self, id: VolumeId, copy: u32, is_used: bool) -> Result<(), VolumeError> {
+        self.in_use(id, copy)?;
+        let Some(records) = self.identities(id) else { return Ok(()) };
+        crate::relocation::set_in_use(&records.join(copy.to_string()), is_used).map_err(failed("write", &records))
+    }
+
     /// What tasks have open in the copy, if its directory was deleted under them.
     pub fn deleted_files(&self, id: VolumeId, copy: u32) -> Option<crate::DeletedFiles> {
         crate::DeletedFiles::open(id, copy, &self.identities(id)?)

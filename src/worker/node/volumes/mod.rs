@@ -35,6 +35,7 @@ pub use claim::{ClaimedVolumes, claim};
 pub use context::{Context, WorkReceiver};
 pub use mounts::{give_to_user, mounts};
 pub use moves::send_pass;
+pub use rescue::while_all_stop;
 
 use self::records::Records;
 use crate::config::NodeConfig;
@@ -156,6 +157,11 @@ impl NodeVolumes {
             known.found.retain(|id, _| work.volume(*id).is_some());
         });
         self.work.send_replace(Some(Arc::new(work)));
+    }
+
+    /// The volumes whose directories pannier has made.
+    fn stored(&self) -> Vec<Arc<Volume>> {
+        self.known.borrow().volumes.iter().filter(|volume| *volume.plugin == *MKDIR_PLUGIN && volume.path().is_some()).cloned().collect()
     }
 
     fn volume(&self, id: VolumeId) -> Option<Arc<Volume>> {

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use super::{Context, on_disk};
 use crate::alloc_runner::AllocMessage;
+use crate::shared::Shared;
 use pannier_model::Volume;
+use pannier_util::blocking;
+use pannier_util::errors::OrLog as _;
 use pannier_volumes::VolumeError;
 
 /// Does nothing unless the directory is deleted. The tasks go on if their files cannot be saved, because these would end with them.
@@ -20,4 +23,26 @@ pub async fn run(context: &Arc<Context>, volume: &Volume) -> Result<(), VolumeEr
         user.over().await;
     }
     on_disk(move || files.save()).await
+}
+
+/// Does the same around `stopping`, which ends all tasks of the node. The volumes' worker has ended by then.
+pub async fn while_all_stop(shared: &Shared, stopping: impl Future<Output = ()>) {
+    let (store, volumes) = (shared.config.volume_store(), shared.volumes.stored());
+    let opened = blocking::run(move || {
+        let broken = volumes.iter().filter(|volume| store.in_use(volume.id, volume.copy).is_err());
+        let deleted: Vec<_> = broken.filter_map(|volume| store.deleted_files(volume.id, volume.copy)).collect();
+        (store, volumes, deleted)
+    });
+    let opened = opened.await;
+    stopping.await;
+    let Ok((store, volumes, deleted)) = opened else { return };
+    let saved = blocking::run(move || {
+        for error in deleted.iter().filter_map(|files| files.save().err()) {
+            tracing::warn!(%error, "cannot save the open files of a deleted directory");
+        }
+        for volume in volumes {
+            store.note_use(volume.id, volume.copy, false).or_log();
+        }
+    });
+    saved.await.or_log();
 }

@@ -34,6 +34,8 @@ pub async fn run(context: Arc<Context>) {
     loop {
         let mut ends: FuturesUnordered<_> = volumes.writers().into_iter().map(|mut writer| async move { writer.over().await }).collect();
         *has_writers = !ends.is_empty();
+        let own = Arc::clone(&context);
+        blocking::run(move || note_uses(&own)).await.or_log();
         if is_due {
             let own = Arc::clone(&context);
             blocking::run(move || record(&own)).await.or_log();
@@ -45,6 +47,12 @@ pub async fn run(context: Arc<Context>) {
             () = volumes.claimed.notified() => false,
             () = sleep_until(due_at), if *has_writers => true,
         };
+    }
+}
+
+fn note_uses(context: &Context) {
+    for volume in context.shared.volumes.stored() {
+        context.store.note_use(volume.id, volume.copy, !context.users(volume.id).is_empty()).or_log();
     }
 }
 
