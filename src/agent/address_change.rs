@@ -12,10 +12,13 @@ use tracing::{error, warn};
 use super::cluster::own_address::{is_bridge, is_useful, own_ip_towards_anywhere};
 use super::config::AgentConfig;
 use super::reload;
+use super::role_config::host_network;
 use super::upgrade::Upgrade;
 use pannier_cli::AgentArgs;
 use pannier_network::AddressMonitor;
 use pannier_node::NodeHandle;
+use pannier_node::config::HostNetwork;
+use pannier_node::fingerprint::network::belongs;
 use pannier_util::interfaces::{self, Interface};
 
 /// A DHCP client changes address and routes in several steps.
@@ -35,6 +38,7 @@ enum Rank {
 pub struct AddressWatch {
     args: AgentArgs,
     is_clustered: bool,
+    host_networks: Vec<HostNetwork>,
     /// The interfaces on which the agent's addresses were seen.
     seen: Vec<Interface>,
     rank_at_start: Option<Rank>,
@@ -46,7 +50,8 @@ impl AddressWatch {
         config.data_dir.as_ref().filter(|_| !config.dev)?;
         let (seen, is_clustered) = (interfaces::list().ok()?, config.is_clustered());
         let rank_at_start = main_address(&seen, is_clustered).map(|(rank, _)| rank);
-        Some(Self { args: args.clone(), is_clustered, seen, rank_at_start })
+        let host_networks = config.client.host_network.iter().map(host_network).collect();
+        Some(Self { args: args.clone(), is_clustered, host_networks, seen, rank_at_start })
     }
 
     /// Resolves when the agent should start again.
@@ -55,9 +60,10 @@ impl AddressWatch {
         loop {
             let facts = node.as_ref().map(|node| node.node());
             let of_node = facts.iter().flat_map(|node| &node.resources.networks).filter_map(|network| network.ip.parse().ok());
+            let main: Vec<IpAddr> = of_node.clone().take(1).chain(advertised).collect();
             let used: Vec<IpAddr> = of_node.chain(advertised).collect();
             let current = interfaces::list().unwrap_or_default();
-            let new = self.new_address(&used, &current);
+            let new = self.new_address(&used, &main, &current);
             if let Some(address) = new.filter(|_| !upgrade.is_unconfirmed()) {
                 match self.check_configuration(&current) {
                     Ok(()) => return warn!(%address, "this machine has a new address: the agent starts again, and its tasks keep running"),
@@ -72,14 +78,18 @@ impl AddressWatch {
         }
     }
 
-    fn new_address(&mut self, used: &[IpAddr], current: &[Interface]) -> Option<IpAddr> {
+    /// The addresses in `used` that are not in `main` only serve host networks.
+    fn new_address(&mut self, used: &[IpAddr], main: &[IpAddr], current: &[Interface]) -> Option<IpAddr> {
         self.seen.retain(|old| !has(current, old.ip()));
         self.seen.extend_from_slice(current);
         self.seen.retain(|old| used.contains(&old.ip()));
         // The agent may have started before the machine had its first lease.
         let is_better = |(rank, ip): &(Rank, IpAddr)| Some(*rank) > self.rank_at_start && used.iter().any(|used| used != ip);
         let late = || main_address(current, self.is_clustered).filter(is_better).map(|(_, ip)| ip);
-        self.seen.iter().find_map(|old| successor(old, current)).or_else(late)
+        let follow = |old: &Interface| {
+            if main.contains(&old.ip()) { successor(old, current) } else { successor_within(&self.host_networks, old, current) }
+        };
+        self.seen.iter().find_map(follow).or_else(late)
     }
 
     /// An agent that runs with an old address is better than one that does not start.
@@ -106,6 +116,12 @@ fn successor(old: &Interface, current: &[Interface]) -> Option<IpAddr> {
     of_interface.find(|new| is_useful(new) && new.is_ipv4() == old.ip().is_ipv4()).filter(|_| !has(current, old.ip()))
 }
 
+/// A floating address that has moved to another machine has no successor in its host network, and may come back.
+fn successor_within(networks: &[HostNetwork], old: &Interface, current: &[Interface]) -> Option<IpAddr> {
+    let shares_network = |new: &&Interface| networks.iter().any(|network| belongs(old, network) && belongs(new, network));
+    successor(old, &current.iter().filter(shares_network).cloned().collect::<Vec<_>>())
+}
+
 /// Only the members of a cluster need an address in a network without a default route.
 fn main_address(current: &[Interface], is_clustered: bool) -> Option<(Rank, IpAddr)> {
     if let Some(ip) = own_ip_towards_anywhere().filter(is_useful) {
@@ -129,6 +145,10 @@ mod tests {
         };
         let (old, new) = (on("eth0", "192.0.2.1/24"), on("eth0", "192.0.2.2/24"));
         assert_eq!(successor(&old, std::slice::from_ref(&new)), Some(new.ip()));
+        for (cidr, expected) in [("192.0.2.1/32", None), ("192.0.2.0/24", Some(new.ip()))] {
+            let network = HostNetwork { name: "public".into(), cidr: cidr.parse().ok(), interface: None };
+            assert_eq!(successor_within(&[network], &old, std::slice::from_ref(&new)), expected);
+        }
         assert_eq!(successor(&old, &[new, old.clone()]), None);
         assert_eq!(successor(&old, &[on("vpn", "198.51.100.1/24"), on("eth0", "2001:db8::1/64"), on("eth0", "169.254.0.7/16")]), None);
     }

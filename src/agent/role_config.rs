@@ -101,7 +101,7 @@ fn texts(pairs: &BTreeMap<String, String>) -> BTreeMap<Text, Text> {
     pairs.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect()
 }
 
-fn host_network((name, network): (&String, &config_client::HostNetwork)) -> HostNetwork {
+pub(super) fn host_network((name, network): (&String, &config_client::HostNetwork)) -> HostNetwork {
     HostNetwork { name: name.as_str().into(), cidr: network.cidr, interface: network.interface.as_deref().map(Into::into) }
 }
 

@@ -9,12 +9,15 @@ use futures_util::future::BoxFuture;
 
 use super::AgentError;
 use super::config::AgentConfig;
+use super::disk_reserve::TaskSpace;
 use super::node_images::LocalImages;
 use pannier_images::unpack;
 use pannier_model::MegaHertz;
+use pannier_model::node_usage::Utilization;
 use pannier_node::Runtime;
 use pannier_node::fingerprint::cpu::core_mhz;
-use pannier_runtime::cgroup::CgroupLayer;
+use pannier_node::fingerprint::memory;
+use pannier_runtime::cgroup::{CgroupLayer, total_memory};
 use pannier_runtime::driver::{Recovered, StartError, TaskDriver, TaskHandle};
 use pannier_runtime::drivers::docker::{Images, StorePlace};
 use pannier_runtime::drivers::isolated::IsolationOptions;
@@ -28,6 +31,7 @@ pub struct TaskRuntime {
     launcher: Launcher,
     /// `None` if this agent runs no tasks.
     images: Option<Arc<Images>>,
+    space: TaskSpace,
 }
 
 impl TaskRuntime {
@@ -35,7 +39,7 @@ impl TaskRuntime {
     /// cgroups, and must never remove those of another agent.
     pub fn new(config: &AgentConfig, data_dir: &Path) -> Result<Self, AgentError> {
         let own = format!("{}/{:08x}", config.client.cgroup_parent, crc32c::crc32c(data_dir.as_os_str().as_encoded_bytes()));
-        let launcher = LauncherConfig::new(CgroupLayer::detect(&own))
+        let launcher = LauncherConfig::new(cgroup_layer(config, &own))
             .map_err(|error| AgentError::System(format!("the path of this program is not known: {error}")))?;
         let images = config.client.enabled.then(|| Images::new(store_place(data_dir), config.plugin.docker.config.clone()));
         let drivers = drivers::builtin(&drivers_config(config, images.clone()));
@@ -44,7 +48,7 @@ impl TaskRuntime {
                 "no task driver is on, so this node runs no job: `plugin \"raw_exec\" {{ config {{ enabled = true }} }}` in its configuration changes that"
             );
         }
-        Ok(Self { drivers, launcher: Launcher::new(launcher), images })
+        Ok(Self { drivers, launcher: Launcher::new(launcher), images, space: TaskSpace::new(data_dir) })
     }
 
     pub fn images(&self) -> Option<Arc<LocalImages>> {
@@ -59,6 +63,20 @@ impl TaskRuntime {
     pub fn remove_groups(&self) {
         self.launcher.cgroup().remove_parent();
     }
+}
+
+fn cgroup_layer(config: &AgentConfig, parent: &str) -> CgroupLayer {
+    let mut layer = CgroupLayer::detect(parent);
+    layer.oom_kills_task = config.client.oom_kills_task;
+    // `memory_total_mb` may claim more than the machine has.
+    let limit = total_memory::limit(memory::total_bytes(), config.client.reserved.memory.saturating_mul(1 << 20));
+    if config.client.enabled
+        && limit > 0
+        && let Err(error) = layer.limit_total_memory(limit)
+    {
+        tracing::warn!(%error, "the tasks together can take the memory of the agent and the system");
+    }
+    layer
 }
 
 /// The drivers that the operator enabled.
@@ -99,6 +117,14 @@ impl Runtime for TaskRuntime {
 
     fn drivers(&self) -> Vec<Arc<dyn TaskDriver>> {
         self.drivers.iter().cloned().collect()
+    }
+
+    fn task_memory(&self) -> Option<Utilization> {
+        self.launcher.cgroup().task_memory()
+    }
+
+    fn make_disk_space(&self) {
+        self.space.provide();
     }
 
     fn launch<'a>(&'a self, plan: &'a LaunchPlan) -> BoxFuture<'a, Result<Arc<dyn TaskHandle>, StartError>> {

@@ -174,7 +174,31 @@ fn a_child_process_that_is_killed_for_memory_is_reported() {
     let script = "dd if=/dev/zero of=/dev/null bs=200M count=1; exec sleep 600";
     agent.run_job(&shell_job("pool", script, "resources { memory = 32 }"));
     agent.wait("the condition", || has_cause(&agent, "process-killed", "1 process was killed"));
+    assert!(has_cause(&agent, "process-killed", "raise `memory`"));
     assert!(agent.cli_ok(&["status"]).contains("Job pool lost a process for lack of memory"));
+}
+
+#[test]
+fn a_crashing_database_is_a_likelier_cause_than_a_killed_process() {
+    if !can_run(&crate::compose_up::PROGRAMS) {
+        return;
+    }
+    let project = crate::compose_up::Project::new();
+    let (agent, image) = (&project.agent, project.registry.push("box:1", &json!({})));
+    let web = json!({
+        "image": image, "stop_signal": "SIGKILL", "command": ["sleep", "600"], "mem_limit": "32m",
+        "x-pannier": {"hosts": [HOST], "port": 80, "ingress": {"tls": "off"}},
+    });
+    let db = json!({"image": image, "command": ["sh", "-c", "exit 3"], "restart": "always"});
+    project.write("compose.yaml", &json!({"name": "shop", "services": {"web": web, "db": db}}).to_string());
+    project.ok(&["up", "-d"]);
+    project.run(&["exec", "-T", "web", "busybox", "dd", "if=/dev/zero", "of=/dev/null", "bs=200M", "count=1"]);
+    agent.wait("the database as the cause and as the first problem", || {
+        let _ = request(port(agent, "http"), "GET", HOST, "/");
+        let status = agent.cli_ok(&["status"]);
+        let places = ["shop/db: ", "Job shop lost a process", "likely cause: db: "].map(|text| status.find(text));
+        places[0].is_some() && places.is_sorted()
+    });
 }
 
 #[test]

@@ -11,7 +11,7 @@ use pannier_node::NodeHandle;
 use pannier_node::alloc_runner::AllocView;
 use pannier_node::stats::HostStats;
 use pannier_runtime::cgroup::CgroupPaths;
-use pannier_runtime::cgroup::stats::read_brief;
+use pannier_runtime::cgroup::stats::{reached_limit, read_brief};
 use pannier_util::clock::Timestamp;
 
 /// The disk of an allocation gets a new value once in this many rounds. Equal samples take no memory.
@@ -91,6 +91,7 @@ impl Interval<'_> {
             memory: Utilization { used: host.memory.total.saturating_sub(host.memory.available), total: host.memory.total },
             disk: Utilization { used: host.disk_used, total: host.disk_used + host.disk_available },
             inodes: Utilization { used: host.inodes_used, total: host.inodes_total },
+            task_memory: self.node.task_memory().unwrap_or_default(),
         };
         for (used, capacity, values) in [
             (Metric::Cpu, Metric::CpuCapacity, usage.cpu),
@@ -128,9 +129,10 @@ impl Interval<'_> {
         for (name, state) in &view.task_states {
             let earlier = before.and_then(|before| before.tasks.iter().find(|task| task.name == *name));
             let running = sources.tasks.iter().find(|task| task.name == *name);
-            let stats = running.and_then(|task| task.handle.cgroup()).map(read_brief);
+            let cgroup = running.and_then(|task| task.handle.cgroup());
+            let stats = cgroup.map(read_brief);
             let cpu_total = stats.and_then(|stats| stats.cpu_total);
-            let all_kills = running.and_then(|task| task.handle.cgroup()).map(CgroupPaths::oom_kills);
+            let all_kills = cgroup.map(CgroupPaths::oom_kills);
             reading.tasks.push(TaskReading {
                 name: name.clone(),
                 restarts: state.restarts,
@@ -139,8 +141,8 @@ impl Interval<'_> {
                 kills: all_kills,
             });
             let new_kills = all_kills.zip(known_kills(earlier, state)).map_or(0, |(all, known)| all.saturating_sub(known));
-            if let Some(total) = all_kills.filter(|_| new_kills > 0) {
-                self.node.report_memory_kills(allocation.id, name, state, total);
+            if let Some((total, cgroup)) = all_kills.zip(cgroup).filter(|_| new_kills > 0) {
+                self.node.report_memory_kills(allocation.id, name, state, total, reached_limit(cgroup));
             }
 
             let restarts = state.restarts.saturating_sub(earlier.map_or(0, |earlier| earlier.restarts));

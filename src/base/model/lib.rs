@@ -49,6 +49,7 @@ pub use allocation::{AllocClientStatus, AllocDesiredStatus, Allocation, Allocati
 pub use allocations::allocation;
 pub use allocations::endpoint;
 pub use allocations::event_kind;
+pub use allocations::memory_limit;
 pub use allocations::readiness;
 pub use allocations::stop_reason;
 pub use allocations::task_event;
@@ -72,6 +73,7 @@ pub use jobs::connect;
 pub use jobs::constraint;
 pub use jobs::driver_keys;
 pub use jobs::group;
+pub use jobs::in_place;
 pub use jobs::job;
 pub use jobs::neighbours;
 pub use jobs::policy;

@@ -10,6 +10,7 @@ use super::problem_order::causes_first;
 use pannier_model::allocation::{TaskRunState, TaskState};
 use pannier_model::endpoint::ServiceStatus;
 pub use pannier_model::job_report::{JobHealth, ProblemKind};
+use pannier_model::memory_limit::MemoryLimit;
 use pannier_model::readiness::FailingCheck;
 use pannier_model::{
     AllocClientStatus, AllocId, Allocation, DeploymentStatus, EvalStatus, Evaluation, Job, JobType, NodeStatus, TaskEvent, Text,
@@ -113,7 +114,9 @@ impl State {
             .map(|evaluation| evaluation.create_time);
         let mut specifications = BTreeSet::new();
         // An instance that waits for its replacement counts below, as one without a place.
-        for row in rows.into_iter().filter(|row| !row.is_server_terminal() && !is_replaced(row) && !self.is_unreplaced(row)) {
+        let current = rows.into_iter().filter(|row| !row.is_server_terminal() && !is_replaced(row));
+        let (silent, others): (Vec<_>, Vec<_>) = current.partition(|row| self.is_unreplaced(row));
+        for row in others {
             if !(row.is_client_terminal() && runs_once(row)) {
                 specifications.insert(row.job.modify_index);
             }
@@ -149,7 +152,12 @@ impl State {
             match blocked.filter(|_| queued > 0) {
                 // The instances only wait until the job's old ones have stopped.
                 Some(evaluation) if evaluation.failed_groups.is_empty() => starting += queued,
-                Some(evaluation) => condition.problems.push(self.unplaced(job, &group.name, queued, evaluation)),
+                Some(evaluation) => {
+                    condition.problems.push(self.unplaced(job, &group.name, queued, evaluation));
+                    for row in silent.iter().filter(|row| row.group == group.name) {
+                        add(&mut condition.problems, on_silent_node(row));
+                    }
+                }
                 None => {}
             }
         }
@@ -290,6 +298,12 @@ impl State {
     }
 }
 
+/// Only the node's agent, or its connection to the servers, may have failed.
+fn on_silent_node(row: &Allocation) -> JobProblem {
+    let cause = format!("node {} is silent, and its instances may still serve", row.node_name);
+    JobProblem { kind: ProblemKind::Disconnected, group: row.group.clone(), count: 1, cause, example: None, next_try: None }
+}
+
 /// Adds a problem, or counts it together with an equal one.
 fn add(problems: &mut Vec<JobProblem>, new: JobProblem) {
     match problems.iter_mut().find(|known| known.kind == new.kind && known.group == new.group && known.cause == new.cause) {
@@ -387,7 +401,11 @@ fn cause(state: &TaskState) -> Option<String> {
     }
     let detail = |key: &str| event.details.get(key).map(|value| &**value).filter(|value| !value.is_empty());
     Some(match (detail("oom_killed"), detail("signal"), detail("exit_code")) {
-        (Some("true"), ..) => "it was killed because it used more memory than its limit; raise `memory` in its `resources`".to_owned(),
+        (Some("true"), ..) => String::from(match MemoryLimit::of(event) {
+            Some(MemoryLimit::Task) => "it was killed because it used more memory than its limit; raise `memory` in its `resources`",
+            Some(MemoryLimit::Node) => "it was killed because its node had no memory left for tasks; move work away, or add memory",
+            None => "it was killed for lack of memory; raise `memory` in its `resources`, unless its node is short of memory",
+        }),
         (_, Some(signal), _) if signal != "0" => format!("it was ended by signal {signal}"),
         (.., Some("0")) => "it ended by itself with exit code 0; a program that is to end needs `type = \"batch\"`".to_owned(),
         (.., Some(code)) => format!("it ended with exit code {code}"),

@@ -3,7 +3,8 @@
 //!
 //! Instances on suspect nodes are left out while their service has a passing instance on another node. Without one they stay listed: an
 //! address that may work is better than none.
-//! The same holds for an instance whose node is down, until it is replaced or its node reports on it again.
+//! The same holds for an instance whose node is down, until it is replaced or its node reports on it again. It also gives way to
+//! an instance that is only a fallback.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -32,11 +33,14 @@ struct Entry {
     suspect: isize,
     /// Number of passing instances on other nodes.
     reliable: isize,
+    /// Number of instances on other nodes that can get traffic.
+    usable: isize,
 }
 
 impl Entry {
-    fn hides_suspects(&self) -> bool {
-        self.suspect > 0 && self.reliable > 0
+    fn hides_suspect(&self, row: &Allocation) -> bool {
+        let alternatives = if row.client_status == AllocClientStatus::Unknown { self.usable } else { self.reliable };
+        self.suspect > 0 && alternatives > 0
     }
 }
 
@@ -71,7 +75,7 @@ impl Services {
         let step = if comes { 1 } else { -1 };
         for instance in &row.endpoints.services {
             let mut hasher = DefaultHasher::new();
-            (row.id, row.is_canary(), is_suspect, instance).hash(&mut hasher);
+            (row.id, row.is_canary(), is_suspect, row.client_status == AllocClientStatus::Unknown, instance).hash(&mut hasher);
             let hash = if comes { hasher.finish() } else { hasher.finish().wrapping_neg() };
             self.version = self.version.wrapping_add(hash);
             let key = (lower_case(&instance.name), row.job.key.namespace.clone());
@@ -79,8 +83,9 @@ impl Services {
             entry.version = entry.version.wrapping_add(hash);
             if is_suspect {
                 entry.suspect += step;
-            } else if instance.status == ServiceStatus::Passing {
-                entry.reliable += step;
+            } else {
+                entry.reliable += step * isize::from(instance.status == ServiceStatus::Passing);
+                entry.usable += step * isize::from(instance.readiness(row.is_canary()) != Readiness::Unready);
             }
             if comes {
                 entry.allocations.insert(row.id);
@@ -121,7 +126,7 @@ impl State {
     pub fn service_instances<'a>(&'a self, name: &'a str, namespace: Option<&'a str>) -> impl Iterator<Item = FoundInstance<'a>> {
         let listed = self.services.named(name, namespace).flat_map(move |entry| {
             let allocations = entry.allocations.iter().filter_map(move |id| self.allocations.get(id));
-            allocations.filter(move |row| !(entry.hides_suspects() && self.is_suspect(row)))
+            allocations.filter(move |row| !(entry.hides_suspect(row) && self.is_suspect(row)))
         });
         listed.flat_map(move |allocation| {
             let instances = allocation.endpoints.services.iter().filter(move |instance| instance.name.eq_ignore_ascii_case(name));
@@ -132,7 +137,8 @@ impl State {
     /// The instances of one allocation that [`Self::service_instances`] lists.
     pub fn service_instances_of<'a>(&'a self, allocation: &'a Arc<Allocation>) -> impl Iterator<Item = FoundInstance<'a>> {
         let is_hidden = move |name: &str| {
-            self.is_suspect(allocation) && self.services.named(name, Some(&allocation.job.key.namespace)).any(Entry::hides_suspects)
+            self.is_suspect(allocation)
+                && self.services.named(name, Some(&allocation.job.key.namespace)).any(|entry| entry.hides_suspect(allocation))
         };
         let listed = allocation.endpoints.services.iter().filter(move |instance| self.is_serving(allocation) && !is_hidden(&instance.name));
         listed.map(move |instance| FoundInstance { allocation, instance })

@@ -9,12 +9,13 @@ use tokio::sync::watch;
 use tracing::info;
 
 use super::controller::{Controller, OnError, RoundError, changed, until};
+use super::downloads::moves;
 use super::{Server, ServerError, evaluation_of};
 use pannier_model::allocation::DesiredTransition;
 use pannier_model::node::{DrainStatus, NodeEventKind};
 use pannier_model::policy::{HealthCheck, MigrateStrategy};
 use pannier_model::{
-    AllocClientStatus, AllocId, Allocation, Eligibility, EvalTrigger, JobKey, JobType, Node, NodeId, NodeStatus, TaskRunState, Text,
+    AllocId, Allocation, Eligibility, EvalTrigger, Evaluation, JobKey, JobType, Node, NodeId, NodeStatus, TaskRunState, Text,
 };
 use pannier_state::{Command, State, Table};
 use pannier_util::blocking;
@@ -117,7 +118,7 @@ impl MigrationLimit {
 /// healthy. A deployment's verdict "unhealthy" is ignored, because it may only mean that the instance was late. `None`: not before
 /// something changes, for example a failing service check.
 pub(super) fn healthy_from(state: &State, row: &Allocation, migrate: &MigrateStrategy, now: Timestamp) -> Option<Timestamp> {
-    if row.client_status != AllocClientStatus::Running {
+    if !row.runs_uninterrupted() {
         return None;
     }
     if migrate.health_check == HealthCheck::Checks && !row.endpoints.passes_checks() {
@@ -159,6 +160,7 @@ fn is_system(state: &State, row: &Allocation) -> bool {
 pub(super) struct Drainer {
     nodes: watch::Receiver<u64>,
     allocations: watch::Receiver<u64>,
+    downloads: watch::Receiver<u64>,
     is_draining: bool,
     /// How long the last step took.
     took: Duration,
@@ -192,18 +194,32 @@ impl Controller for Drainer {
 
     fn new(server: &Server) -> Self {
         let (nodes, allocations) = (server.store().watch_table(Table::Nodes), server.store().watch_table(Table::Allocations));
-        Self { nodes, allocations, is_draining: false, took: Duration::ZERO, next: None, postdated: BTreeMap::new() }
+        let downloads = server.store().watch_table(Table::Downloads);
+        Self { nodes, allocations, downloads, is_draining: false, took: Duration::ZERO, next: None, postdated: BTreeMap::new() }
     }
 
     async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
         self.nodes.mark_unchanged();
         self.allocations.mark_unchanged();
+        self.downloads.mark_unchanged();
         let state = server.store().load();
         let now = Timestamp::now();
         let began = tokio::time::Instant::now();
         let mut step = blocking::in_place(|| step(&state, now));
+        let orders = blocking::in_place(|| moves::for_drain(&state, &step.leave, now));
+        self.took = began.elapsed();
+        let writes = server.download_writes(&state, orders).await;
+        if !writes.is_empty() {
+            server
+                .propose(Command::WriteObjects { writes })
+                .await
+                .map_err(|error| RoundError::new("a drain cannot continue yet", error))?;
+            // The write causes another round, which sees the orders.
+            step.leave.clear();
+        }
+        moves::hold_back(&state, &mut step.leave, now);
         self.force_postdated(&state, &mut step, now);
-        (self.took, self.next) = (began.elapsed(), step.next);
+        self.next = step.next;
         self.is_draining = state.nodes().any(|node| node.drain.is_some());
         execute(server, &state, &step, now).await.map_err(|error| RoundError::new("a drain cannot continue yet", error))
     }
@@ -214,18 +230,25 @@ impl Controller for Drainer {
         tokio::select! {
             () = changed(&mut self.nodes) => {}
             () = changed(&mut self.allocations), if self.is_draining => {}
+            () = changed(&mut self.downloads), if self.is_draining => {}
             () = until(self.next) => {}
         }
     }
 }
 
+/// What makes the scheduler move these allocations.
+pub(super) fn migration(state: &State, leaving: &[AllocId], now: Timestamp) -> (Vec<(AllocId, DesiredTransition)>, Vec<Evaluation>) {
+    let migrate = DesiredTransition { migrate: true, ..DesiredTransition::default() };
+    let transitions = leaving.iter().map(|id| (*id, migrate)).collect();
+    let jobs: BTreeSet<&JobKey> = leaving.iter().filter_map(|id| state.allocation(*id)).map(|row| &row.job.key).collect();
+    let evaluations =
+        jobs.into_iter().filter_map(|key| state.job(key)).map(|job| evaluation_of(job, EvalTrigger::NodeDrain, now)).collect();
+    (transitions, evaluations)
+}
+
 async fn execute(server: &Server, state: &State, step: &Step, now: Timestamp) -> Result<(), ServerError> {
     if !step.leave.is_empty() {
-        let migrate = DesiredTransition { migrate: true, ..DesiredTransition::default() };
-        let transitions = step.leave.iter().map(|id| (*id, migrate)).collect();
-        let jobs: BTreeSet<&JobKey> = step.leave.iter().filter_map(|id| state.allocation(*id)).map(|row| &row.job.key).collect();
-        let evaluations =
-            jobs.into_iter().filter_map(|key| state.job(key)).map(|job| evaluation_of(job, EvalTrigger::NodeDrain, now)).collect();
+        let (transitions, evaluations) = migration(state, &step.leave, now);
         server.propose(Command::SetDesiredTransitions { transitions, evaluations, at: now }).await?;
     }
     for node in &step.done {

@@ -50,11 +50,12 @@ impl CpuTime {
 /// Reads `/proc` and the file system of `alloc_root`. Blocks for microseconds.
 pub fn read(alloc_root: &Path, now: Timestamp) -> io::Result<HostStats> {
     let disk = statvfs(alloc_root)?;
+    let arcstats = fs::read_to_string("/proc/spl/kstat/zfs/arcstats").unwrap_or_default();
     Ok(HostStats {
         at: now,
         uptime: parse_uptime(&fs::read_to_string("/proc/uptime")?),
         cpu: parse_cpu(&fs::read_to_string("/proc/stat")?),
-        memory: MemoryInfo::parse(&fs::read_to_string("/proc/meminfo")?),
+        memory: MemoryInfo::parse(&fs::read_to_string("/proc/meminfo")?).with_zfs_cache(&arcstats),
         disk_total: disk.blocks() * disk.fragment_size(),
         disk_used: disk.blocks().saturating_sub(disk.blocks_free()) * disk.fragment_size(),
         disk_available: disk.blocks_available() * disk.fragment_size(),

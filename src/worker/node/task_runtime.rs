@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
+use pannier_model::node_usage::Utilization;
 use pannier_runtime::driver::{Recovered, StartError, TaskDriver, TaskHandle};
 use pannier_runtime::launch::LaunchPlan;
 
@@ -13,6 +14,14 @@ pub trait Runtime: Send + Sync + 'static {
     fn driver(&self, name: &str) -> Option<Arc<dyn TaskDriver>>;
 
     fn drivers(&self) -> Vec<Arc<dyn TaskDriver>>;
+
+    /// Frees enough space for the start of a task, if the disk is full and there is a reserve.
+    fn make_disk_space(&self) {}
+
+    /// What all tasks use of their common limit, if they have one.
+    fn task_memory(&self) -> Option<Utilization> {
+        None
+    }
 
     /// Starts the task in `plan`. After an error nothing may still run, unless [`Runtime::recover`] finds it.
     fn launch<'a>(&'a self, plan: &'a LaunchPlan) -> BoxFuture<'a, Result<Arc<dyn TaskHandle>, StartError>>;

@@ -16,6 +16,7 @@ use super::exec::{ExecError, ExecRequest, ExecSession};
 use super::launch::{HealthPlan, LaunchPlan};
 use pannier_images::Image;
 use pannier_isolation::plan::{DevicePlan, LinkPlan, MountPlan};
+use pannier_model::memory_limit::MemoryLimit;
 use pannier_model::task::LogConfig;
 use pannier_model::{AllocId, ConfigValue, DriverInfo, TaskResources};
 use pannier_util::clock::Timestamp;
@@ -338,6 +339,9 @@ pub struct ExitRecord {
     pub finished_at: Timestamp,
     /// Set when the end is known and its status is not (the shim died too, on a kernel that cannot tell).
     pub unknown: bool,
+    /// The cause of `oom_killed`. The shims of releases before 0.10 do not tell it.
+    #[serde(default)]
+    pub oom_limit: Option<MemoryLimit>,
 }
 
 impl ExitRecord {

@@ -18,7 +18,8 @@ pub struct Endpoints {
     /// The addresses of its networks in the cluster network.
     #[serde(default)]
     pub cluster_addresses: Vec<Ipv4Addr>,
-    /// The running tasks whose `healthcheck` does not pass, with its status. It also counts in the status of their services.
+    /// The running tasks whose `healthcheck` does not pass, with its status, and those that a shutdown interrupts.
+    /// See [`Self::with_healthchecks`].
     #[serde(default)]
     pub unready_tasks: Vec<(Text, ServiceStatus)>,
     /// The names of the tasks whose image has a tag, each with the digest that it runs.
@@ -69,7 +70,8 @@ pub struct ServiceInstance {
     /// Where it listens in the cluster network. `None`: its task has no cluster address.
     #[serde(default)]
     pub cluster_address: Option<SocketAddrV4>,
-    /// Whether it gets traffic despite failing checks while no instance is ready: each `check` has passed since its start.
+    /// Whether it gets traffic despite failing checks while no instance is ready: each `check` has passed since its start. It is not
+    /// set while all checks pass, so that 0.9 can read the reports on healthy instances.
     #[serde(default)]
     pub keeps_traffic: bool,
 }

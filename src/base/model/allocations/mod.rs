@@ -3,6 +3,7 @@
 pub mod allocation;
 pub mod endpoint;
 pub mod event_kind;
+pub mod memory_limit;
 pub mod readiness;
 pub mod stop_reason;
 pub mod task_event;

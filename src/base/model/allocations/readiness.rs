@@ -1,7 +1,7 @@
 //! What the checks of an instance mean for its traffic, for those who wait for it, and for the status of its job.
 
-use crate::Text;
 use crate::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
+use crate::{AllocClientStatus, Allocation, TaskRunState, Text};
 
 /// Whether an instance of a service gets traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +49,29 @@ impl ServiceInstance {
     }
 }
 
+impl Allocation {
+    /// Whether it runs, and none of its tasks waits to start again, as during a reboot. Such a task has no checks that could fail.
+    pub fn runs_uninterrupted(&self) -> bool {
+        self.client_status == AllocClientStatus::Running
+            && !self.task_states.values().any(|task| task.state == TaskRunState::Pending && task.started_at.is_some())
+    }
+}
+
 impl Endpoints {
+    /// Lets each `healthcheck` count in the status of its services. Nodes leave this to the servers, because a server of 0.9 knows no
+    /// fallbacks, and would hide the only instance.
+    #[must_use]
+    pub fn with_healthchecks(mut self) -> Self {
+        for service in &mut self.services {
+            let own = self.unready_tasks.iter().filter(|(task, _)| service.task.is_empty() || *task == service.task);
+            if let Some(worst) = own.map(|(_, status)| *status).max() {
+                service.status = service.status.max(worst);
+                service.is_tolerated = false;
+            }
+        }
+        self
+    }
+
     /// Whether drains and dependent groups may go on.
     pub fn passes_checks(&self) -> bool {
         self.unready_tasks.is_empty()

@@ -15,6 +15,9 @@ pub struct NodeUsage {
     /// Of the same file system. The total is 0 if it has no limit.
     #[serde(default)]
     pub inodes: Utilization,
+    /// In bytes, of the limit for all tasks together. The total is 0 if there is none.
+    #[serde(default)]
+    pub task_memory: Utilization,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,13 +33,18 @@ impl NodeUsage {
     /// A node reports at least about this often.
     pub const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
-    /// Whether less than this share of the memory is available. On a large machine it is the share of 10 GiB, which is still enough.
+    /// Whether less than this share of the memory is available, to the machine or to its tasks.
     pub fn has_less_memory_than(&self, percent: u64) -> bool {
-        self.memory.total.saturating_sub(self.memory.used) < self.memory.total.min(10 << 30) * percent / 100
+        self.memory.has_less_memory_than(percent) || self.task_memory.has_less_memory_than(percent)
     }
 }
 
 impl Utilization {
+    /// Whether less than this share of the bytes is available. On a large machine it is the share of 10 GiB, which is still enough.
+    pub fn has_less_memory_than(self, percent: u64) -> bool {
+        self.total.saturating_sub(self.used) < self.total.min(10 << 30) * percent / 100
+    }
+
     /// Rounded down; 0 if the total is unknown.
     pub fn percent(self) -> u64 {
         self.used.saturating_mul(100).checked_div(self.total).unwrap_or(0)

@@ -15,9 +15,13 @@ use tokio::task::JoinHandle;
 
 use super::super::{Consistency, Formation, MembershipError, OpenedLog, Raft, RaftConfig, SnapshotThresholds};
 use super::{bytes, mark};
+use pannier_model::endpoint::{Endpoints, ServiceStatus};
 use pannier_model::security::Identity;
+use pannier_model::{AllocClientStatus, AllocId, AllocationUpdate};
 use pannier_rpc::testing::TestAuthority;
 use pannier_rpc::{Body, Caller, Channel, Handler, Listener, ListenerConfig};
+use pannier_state::Command;
+use pannier_util::clock::Timestamp;
 
 struct RaftHandler(Raft);
 
@@ -264,4 +268,32 @@ async fn what_an_older_server_does_not_understand_is_not_proposed() {
     newer.raft.all_understand(2).await.unwrap();
     upgraded.stop().await;
     newer.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_silent_server_costs_an_update_only_the_fields_that_are_not_in_use_yet() {
+    let directories = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+    let authority = TestAuthority::new();
+    let leader = Server::start(&authority, directories[0].path(), Formation::Alone, SnapshotThresholds::default()).await;
+    // The other server stays a learner, so the leader keeps its quorum.
+    leader.raft.set_stabilization(Duration::from_secs(3600));
+    let silent = Server::start(&authority, directories[1].path(), Formation::Join, SnapshotThresholds::default()).await;
+    leader.admit(&silent).await;
+    silent.stop().await;
+    leader.raft.inner.levels.note(8);
+
+    let of_level_8 = Endpoints { cluster_addresses: vec![[192, 0, 2, 1].into()], ..Endpoints::default() };
+    let update = AllocationUpdate {
+        id: AllocId(1),
+        client_status: AllocClientStatus::Running,
+        client_description: "".into(),
+        task_states: Default::default(),
+        health: None,
+        at: Timestamp(1),
+        endpoints: Endpoints { unready_tasks: vec![("main".into(), ServiceStatus::Pending)], ..of_level_8 },
+        outputs: Default::default(),
+    };
+    let command = Command::UpdateAllocations { updates: vec![update], evaluations: Vec::new(), at: Timestamp(1) };
+    assert_eq!(leader.raft.proposal(pannier_state::command::Request { id: 0, command }).await.unwrap().level(), 8);
+    leader.stop().await;
 }

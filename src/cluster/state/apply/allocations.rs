@@ -41,8 +41,9 @@ impl Transaction<'_> {
         if row.task_states != update.task_states {
             row.task_states = self.state.texts.share_states(&update.task_states);
         }
-        if *row.endpoints != update.endpoints {
-            row.endpoints = update.endpoints.clone().into();
+        let endpoints = update.endpoints.clone().with_healthchecks();
+        if *row.endpoints != endpoints {
+            row.endpoints = endpoints.into();
             self.state.share_endpoints(&mut row);
         }
         if let Some(report) = update.health.filter(|report| row.deployment == Some(report.deployment)) {

@@ -3,6 +3,7 @@
 use crate::command::Command;
 use crate::{State, Table, snapshot};
 use pannier_model::endpoint::{Endpoints, ServiceInstance, ServiceStatus};
+use pannier_model::readiness::Readiness;
 use pannier_model::{AllocClientStatus, AllocId, AllocationUpdate, JobType, NodeId, NodeStatus, fixtures};
 use pannier_util::clock::Timestamp;
 
@@ -40,7 +41,10 @@ fn cluster() -> (State, Vec<AllocId>) {
 }
 
 fn report(state: &mut State, id: AllocId, client_status: AllocClientStatus, services: Vec<ServiceInstance>) {
-    let endpoints = Endpoints { services, ..Endpoints::default() };
+    report_endpoints(state, id, client_status, Endpoints { services, ..Endpoints::default() });
+}
+
+fn report_endpoints(state: &mut State, id: AllocId, client_status: AllocClientStatus, endpoints: Endpoints) {
     let update = AllocationUpdate {
         id,
         client_status,
@@ -144,4 +148,28 @@ fn a_node_that_is_down_is_not_suspect() {
     assert!(!state.node(NodeId(1)).unwrap().is_suspect);
     set_suspects(&mut state, &[1], &[]);
     assert!(!state.node(NodeId(1)).unwrap().is_suspect);
+}
+
+#[test]
+fn an_instance_on_a_dead_machine_gives_way_to_a_live_fallback() {
+    let (mut state, ids) = cluster();
+    set_status(&mut state, NodeStatus::Down);
+    report(&mut state, ids[0], AllocClientStatus::Unknown, vec![instance("api", 1)]);
+    for (keeps_traffic, listed) in [(false, vec![1, 2]), (true, vec![2])] {
+        let failing = ServiceInstance { status: ServiceStatus::Critical, keeps_traffic, ..instance("api", 2) };
+        report(&mut state, ids[1], AllocClientStatus::Running, vec![failing]);
+        assert_eq!(ports(&state, "api"), listed);
+        assert!(snapshot::decode(&snapshot::encode(&state).unwrap()).unwrap() == state);
+    }
+}
+
+#[test]
+fn the_servers_add_a_healthcheck_to_the_services_of_its_task_and_group() {
+    let (mut state, ids) = cluster();
+    let services =
+        ["", "main", "other"].map(|task| ServiceInstance { task: task.into(), keeps_traffic: true, ..instance("api", 1) }).into();
+    let unready_tasks = vec![("main".into(), ServiceStatus::Pending)];
+    report_endpoints(&mut state, ids[0], AllocClientStatus::Running, Endpoints { services, unready_tasks, ..Endpoints::default() });
+    let found: Vec<_> = state.service_instances("api", None).map(|found| state.readiness(found)).collect();
+    assert_eq!(found, [Readiness::Fallback, Readiness::Fallback, Readiness::Ready]);
 }

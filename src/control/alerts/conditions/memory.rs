@@ -6,6 +6,7 @@ use super::jobs::{about_job, subject_of};
 use super::machines::{about_node, is_silent};
 use super::{Conditions, Observations};
 use pannier_model::condition::{Condition, ConditionKind, Importance, Subject};
+use pannier_model::memory_limit::MemoryLimit;
 use pannier_model::node_usage::NodeUsage;
 use pannier_model::{Job, Node, event_kind};
 use pannier_state::State;
@@ -34,8 +35,16 @@ pub(super) fn add(found: &mut Conditions, state: &State, observations: &Observat
 }
 
 fn memory_low(node: &Node, usage: &NodeUsage) -> Condition {
-    let [available, total] = [usage.memory.total.saturating_sub(usage.memory.used), usage.memory.total].map(human_size);
-    let cause = format!("only {available} of {total} are available; move work to another node, or add memory");
+    let cause = if usage.task_memory.has_less_memory_than(NodeUsage::MEMORY_NOTICE) && !usage.memory.has_less_memory_than(MEMORY_ALERT) {
+        let [used, limit] = [usage.task_memory.used, usage.task_memory.total].map(human_size);
+        format!(
+            "its tasks use {used} of their common limit of {limit}, at which one is killed; move work to another node, add memory, or \
+             leave less to the system with `client.reserved.memory`"
+        )
+    } else {
+        let [available, total] = [usage.memory.total.saturating_sub(usage.memory.used), usage.memory.total].map(human_size);
+        format!("only {available} of {total} are available; move work to another node, or add memory")
+    };
     Condition {
         importance: Importance::Harmless.when(!usage.has_less_memory_than(MEMORY_ALERT) || is_silent(node)),
         ..about_node(ConditionKind::MemoryLow, node, &format!("Node {} is short of memory", node.name), &cause)
@@ -48,7 +57,11 @@ fn process_killed(state: &State, job: &Job, now: Timestamp) -> Option<Condition>
             let event = task.events_of_run().iter().rfind(|event| *event.kind == *event_kind::PROCESS_KILLED)?;
             (now.waited_since(event.time) < KILL_SHOWN).then_some((name, event))
         })?;
-        let cause = format!("{}: {}; raise `memory` in the `resources` of the task {:?}", row.group, event.message, &**task);
+        let advice = match MemoryLimit::of(event) {
+            Some(MemoryLimit::Node) => format!("node {} had none left for tasks; move work away, or add memory", row.node_name),
+            _ => format!("raise `memory` in the `resources` of the task {:?}", &**task),
+        };
+        let cause = format!("{}: {}; {advice}", row.group, event.message);
         let commands = [job_command("status -stats", &job.key)];
         let condition = about_job(ConditionKind::ProcessKilled, &subject_of(job), "lost a process for lack of memory", &cause, &commands);
         Some(Condition { instance: Some((row.id, task.clone())), since: Some(event.time), ..condition })

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::jobs::{self, about_job};
 use super::{Conditions, Observations, failing_job};
-use pannier_model::condition::{Condition, ConditionKind, Importance};
+use pannier_model::condition::{Condition, ConditionKind, Importance, Subject};
 use pannier_model::ingress::{Ingress, RoutedService};
 use pannier_model::route_failure::RouteFailure;
 use pannier_model::{Job, Node, Text};
@@ -31,18 +31,24 @@ pub(super) fn add(found: &mut Conditions, state: &State, observations: &Observat
     }
     // A node that is down has its own condition.
     let ingresses: Vec<_> = state.nodes().filter(|node| node.has_ingress()).collect();
+    let causes: Vec<&Condition> = if failures.is_empty() { Vec::new() } else { found.iter().collect() };
+    let mut of_routes = Vec::new();
     for job in state.routed_jobs() {
         for (id, routed) in job.routes() {
             let listener = &routed.ingress.listener;
             if !ingresses.iter().any(|node| node.has_listener(listener)) {
                 let reason = format!("no node has an ingress with the listener {:?}; see `pannier docs ingress`", &**listener);
-                found.add(unserved(job, routed.ingress, &reason));
+                of_routes.push(unserved(job, routed.ingress, &reason));
             } else if let Some(reason) = problems.get(id.as_str()) {
-                found.add(unserved(job, routed.ingress, reason));
-            } else if let Some(condition) = failures.get(id.as_str()).and_then(|reports| failing(found, state, job, routed, reports, now)) {
-                found.add(condition);
+                of_routes.push(unserved(job, routed.ingress, reason));
+            } else if let Some(condition) = failures.get(id.as_str()).and_then(|reports| failing(&causes, state, job, routed, reports, now))
+            {
+                of_routes.push(condition);
             }
         }
+    }
+    for condition in of_routes {
+        found.add(condition);
     }
 }
 
@@ -65,7 +71,7 @@ fn is_serious(failure: &RouteFailure) -> bool {
 
 /// Each ingress is judged alone, because its visitors gain nothing from the others.
 fn failing(
-    found: &Conditions,
+    causes: &[&Condition],
     state: &State,
     job: &Job,
     routed: RoutedService<'_>,
@@ -80,7 +86,7 @@ fn failing(
         cause += &format!(" (allocation {} on node {})", row.id.short(), row.node_name);
         commands.push(format!("pannier alloc logs{} -stderr {}", namespace_flag(&job.key.namespace), row.id.short()));
     }
-    if let Some(likely) = likely_cause(found, state, job, routed, now) {
+    if let Some(likely) = likely_cause(causes, state, job, routed, now) {
         cause += &format!("; likely cause: {likely}");
     }
     let others: Vec<&str> = reports.iter().filter(|(other, _)| other.id != node.id).map(|(other, _)| &*other.name).collect();
@@ -95,7 +101,7 @@ fn failing(
     })
 }
 
-fn likely_cause(found: &Conditions, state: &State, job: &Job, routed: RoutedService<'_>, now: Timestamp) -> Option<String> {
+fn likely_cause(causes: &[&Condition], state: &State, job: &Job, routed: RoutedService<'_>, now: Timestamp) -> Option<String> {
     if routed.group.count == 0 && !routed.group.scales_on_requests() {
         return Some(format!("the group {:?} has the count 0", &*routed.group.name));
     }
@@ -104,11 +110,18 @@ fn likely_cause(found: &Conditions, state: &State, job: &Job, routed: RoutedServ
     let is_cause = |condition: &&Condition| match condition.kind {
         // A node whose instances were replaced long ago explains nothing.
         ConditionKind::NodeDown => condition.jobs.contains(&job.key) && (condition.since.is_none() || !problems.is_empty()),
-        kind => failing_job(condition).is_some_and(|key| needed.contains(key) || (kind == ConditionKind::ProcessKilled && *key == job.key)),
+        _ => failing_job(condition).is_some_and(|key| needed.contains(key)),
     };
-    found.iter().find(is_cause).map(|condition| condition.title.clone()).or_else(|| {
+    let own_problem = || {
         let (problem, explanation) =
             problems.iter().zip(state.explain(job, &problems, now)).find(|(problem, _)| !problem.group.is_empty())?;
         Some(jobs::cause(problem, &explanation.message))
-    })
+    };
+    // The task has survived the kill, so anything that still fails is more likely.
+    let is_kill = |condition: &&Condition| {
+        condition.kind == ConditionKind::ProcessKilled
+            && matches!(&condition.subject, Subject::Job(key) if *key == job.key || needed.contains(key))
+    };
+    let title = |condition: &Condition| condition.title.clone();
+    causes.iter().copied().find(is_cause).map(title).or_else(own_problem).or_else(|| causes.iter().copied().find(is_kill).map(title))
 }

@@ -29,7 +29,9 @@ pub fn reconcile(
     if context.job.job_type.is_batch() {
         sorted.stop_unnamed(group.count, &mut changes);
     }
-    sorted.stop_excess(group, group.count, 0..group.count, comparison, &mut changes);
+    // A lower count waits with the rest of the update, which may still fail.
+    let allowed = if context.awaits_downloads { group.count.max(len(&sorted.kept)) } else { group.count };
+    sorted.stop_excess(group, allowed, 0..group.count, comparison, &mut changes);
     sorted.deduplicate_names(group, comparison, &mut changes);
 
     let mut names = NameIndex::default();
@@ -132,9 +134,7 @@ fn update(
         }
     }
     // Instances that do not work are replaced first, because that interrupts nothing.
-    outdated.sort_by_key(|allocation| {
-        (allocation.client_status == AllocClientStatus::Running && allocation.endpoints.passes_checks(), is_proven(allocation))
-    });
+    outdated.sort_by_key(|allocation| (allocation.runs_uninterrupted() && allocation.endpoints.passes_checks(), is_proven(allocation)));
     let capacity = rollout.capacity(outdated.len(), unsettled, is_unhealthy);
     changes.capacity = capacity;
     let now = outdated.len().min(capacity);

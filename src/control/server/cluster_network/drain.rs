@@ -17,6 +17,9 @@ pub(super) const SILENCE_LIMIT: Duration = Duration::from_secs(3);
 /// The same for a server.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
+/// For a server that misses its heartbeats. It is still asked, because a new leader may not have heard from it yet.
+const SHORT_TIMEOUT: Duration = Duration::from_millis(250);
+
 impl Server {
     /// Waits until all nodes that respond have the current table in effect, if a service address may lead to the allocation.
     pub(crate) async fn wait_for_service_addresses(&self, allocation: AllocId) {
@@ -28,9 +31,10 @@ impl Server {
         }
         let (raft, index) = (self.raft(), state.index());
         let waits = raft.members().into_iter().map(|member| async move {
+            let timeout = if member.alive == Some(false) { SHORT_TIMEOUT } else { TIMEOUT };
             match raft.channel_to(member.id, &member.address) {
                 None => self.wait_for_own_followers(index).await,
-                Some(channel) => channel.call(path::NETWORK_APPLIED, index, TIMEOUT).await.unwrap_or(()),
+                Some(channel) => channel.call(path::NETWORK_APPLIED, index, timeout).await.unwrap_or(()),
             }
         });
         join_all(waits).await;

@@ -4,7 +4,7 @@ use super::*;
 use pannier_model::allocation::DeploymentHealth;
 use pannier_model::endpoint::{ServiceInstance, ServiceStatus};
 use pannier_model::node::DrainStrategy;
-use pannier_model::{AllocationUpdate, Plan, TaskState, fixtures};
+use pannier_model::{AllocClientStatus, AllocationUpdate, Plan, TaskState, fixtures};
 
 /// Seconds since the epoch.
 const fn at(seconds: i64) -> Timestamp {
@@ -284,6 +284,16 @@ fn the_verdict_of_a_deployment_counts_as_long_as_it_is_good() {
     assert!(by_its_tasks.is_some_and(|from| from > at(31)));
     assert_eq!(healthy_from(Some(true)), Some(row.create_time));
     assert_eq!(healthy_from(Some(false)), by_its_tasks, "late is not never");
+}
+
+#[test]
+fn an_instance_of_a_rebooting_machine_is_not_healthy_despite_its_verdict() {
+    let (state, replacement) = replaced();
+    let mut row = Allocation::clone(state.allocation(replacement).unwrap());
+    row.deployment_health = Some(DeploymentHealth { healthy: Some(true), canary: false, timestamp: at(31), modify_index: 1 });
+    let halted = TaskState { state: TaskRunState::Pending, started_at: Some(at(30)), ..TaskState::default() };
+    row.task_states = [("main".into(), halted)].into_iter().collect();
+    assert_eq!(healthy_from(&state, &row, &MigrateStrategy::default(), at(1_000)), None);
 }
 
 #[test]

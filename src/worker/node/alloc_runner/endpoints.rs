@@ -34,7 +34,8 @@ impl AllocRunner {
     pub(super) fn take_facts(&mut self, name: &Text, facts: TaskFacts) {
         let Some(slot) = self.tasks.slots.get_mut(name) else { return };
         let TaskFacts { env, network, templates, tokens, socket, digest } = facts;
-        slot.environment = Some(TaskEnvironment { env, network, digest });
+        slot.environment = Some(TaskEnvironment { env, network });
+        slot.digest = digest;
         let (task, start, sender) = (name.clone(), slot.start, self.sender.clone());
         let report = move |report| drop(sender.send(AllocMessage::Task { task: task.clone(), start, report }));
         let on_change = {
@@ -94,7 +95,7 @@ impl AllocRunner {
         let cluster_addresses = self.shared.networks.cluster.addresses_of(self.id());
         let unready_tasks = self.checks.unready_tasks();
         let slots = self.tasks.slots.iter();
-        let digests = slots.filter_map(|(name, slot)| Some((name.clone(), slot.environment.as_ref()?.digest.clone()?))).collect();
+        let digests = slots.filter_map(|(name, slot)| Some((name.clone(), slot.digest.clone()?))).collect();
         if !has_services && networks.is_empty() {
             return Endpoints { cluster_addresses, unready_tasks, digests, ..Endpoints::default() };
         }
@@ -103,18 +104,18 @@ impl AllocRunner {
         let services = self.running_services(group).into_iter().map(|RunningService { index, service, task, environment, is_of_task }| {
             let instance = addresses.instance(service, task, &environment.env, is_of_task);
             let status = self.checks.service_status(&instance.task, index);
-            let containers = unready_tasks.iter().filter(|(name, _)| !is_of_task || *name == task.name);
-            let of_containers = containers.map(|(_, status)| *status).max();
+            let is_passing = status == ServiceStatus::Passing;
             ServiceInstance {
-                status: status.max(of_containers.unwrap_or(status)),
-                is_tolerated: status != ServiceStatus::Passing
-                    && of_containers.is_none()
-                    && self.checks.is_tolerated(&instance.task, index),
-                keeps_traffic: self.checks.was_ready(&instance.task, index),
+                status,
+                is_tolerated: !is_passing && self.checks.is_tolerated(&instance.task, index),
+                keeps_traffic: !(is_passing && unready_tasks.is_empty()) && self.checks.was_ready(&instance.task, index),
                 ..instance
             }
         });
-        Endpoints { network: addresses.network_status(), services: services.collect(), cluster_addresses, unready_tasks, digests }
+        let endpoints =
+            Endpoints { network: addresses.network_status(), services: services.collect(), cluster_addresses, unready_tasks, digests };
+        // A canary is never a fallback, so servers of 0.9 may hide it, too.
+        if self.assignment.allocation.is_canary() { endpoints.with_healthchecks() } else { endpoints }
     }
 
     /// Makes the services known on this node, in the form in which the servers list them.
@@ -138,7 +139,7 @@ impl AllocRunner {
             job: allocation.job.key.id.clone(),
             allocation: allocation.id.to_string().into(),
         };
-        let instances = endpoints.services.iter().filter(|_| self.stop.is_none()).map(entry).collect();
+        let instances = endpoints.clone().with_healthchecks().services.iter().filter(|_| self.stop.is_none()).map(entry).collect();
         self.shared.followed.set_own_instances(allocation.id, instances);
     }
 

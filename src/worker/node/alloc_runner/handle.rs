@@ -13,6 +13,7 @@ use crate::checks::Finding;
 use crate::error::NodeError;
 use crate::task_runner::launch::{LaunchOutcome, TaskFacts};
 use crate::templates::{ChangeAction, ChangeScript};
+use pannier_model::memory_limit::MemoryLimit;
 use pannier_model::{AllocClientStatus, MebiBytes, TaskState, Text};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::{ExitRecord, LaunchEvent, TaskHandle, TaskStats};
@@ -68,6 +69,7 @@ pub enum AllocMessage {
         task: Text,
         started_at: Option<Timestamp>,
         total: u64,
+        limit: MemoryLimit,
     },
     Checks {
         reply: oneshot::Sender<Vec<CheckView>>,

@@ -461,7 +461,7 @@ fn same_orders(a: &Assignment, b: &Assignment) -> bool {
 }
 
 fn passing_services(update: &AllocationUpdate) -> usize {
-    update.endpoints.services.iter().filter(|service| service.status == ServiceStatus::Passing).count()
+    update.endpoints.clone().with_healthchecks().services.iter().filter(|service| service.status == ServiceStatus::Passing).count()
 }
 
 /// Sleeps forever if there is no duration.

@@ -100,6 +100,7 @@ pub fn refresh(node: &Node, config: &NodeConfig, drivers: &[Arc<dyn TaskDriver>]
         network::add(&mut facts, config);
         fresh.resources.networks = facts.resources.networks;
     }
+    network::add_late_host_networks(&mut fresh.resources.networks, config);
     fresh.attributes.retain(|name, _| !name.starts_with("driver.") && ![DISK_PROBLEM, KEPT_DISKS].contains(&&**name));
     fresh.attributes.extend(facts.attributes);
     fresh.drivers = facts.drivers;

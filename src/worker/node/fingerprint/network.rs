@@ -44,6 +44,19 @@ pub fn add(facts: &mut Facts, config: &NodeConfig) {
     }
 }
 
+/// Adds the host networks that have got an address since the start, such as a floating one.
+pub fn add_late_host_networks(networks: &mut Vec<NodeNetwork>, config: &NodeConfig) {
+    for named in &config.host_networks {
+        // The first network is the default one.
+        if networks.is_empty() || networks.iter().any(|known| known.device == named.name) {
+            continue;
+        }
+        let all = interfaces::list().unwrap_or_default();
+        let found = interfaces::preferred(all.iter().filter(|found| found.is_up && belongs(found, named)));
+        networks.extend(found.map(|found| network(found, &named.name)));
+    }
+}
+
 /// Whether the node has a configured interface that had no address yet, so that tasks get a loopback or link-local one.
 pub fn awaits_address(node: &Node, config: &NodeConfig) -> bool {
     let has_address = node.resources.networks.first().is_some_and(|network| network.ip.parse().is_ok_and(interfaces::is_routable));
@@ -69,7 +82,7 @@ fn without_route(mut addresses: Vec<(&str, IpAddr)>, advertised: Option<IpAddr>)
     if names.len() == 1 { names.into_iter().next() } else { None }
 }
 
-fn belongs(interface: &Interface, network: &HostNetwork) -> bool {
+pub fn belongs(interface: &Interface, network: &HostNetwork) -> bool {
     network.cidr.is_none_or(|cidr| cidr.contains(&interface.ip())) && network.interface.as_deref().is_none_or(|name| name == interface.name)
 }
 
@@ -93,6 +106,12 @@ mod tests {
         add(&mut facts, &config);
         let found: Vec<(&str, &str)> = facts.resources.networks.iter().map(|network| (&*network.device, &*network.cidr)).collect();
         assert_eq!(found, [("lo", "127.0.0.1/8"), ("inner", "127.0.0.1/8")]);
+
+        let mut late = facts.resources.networks[..1].to_vec();
+        for _ in 0..2 {
+            add_late_host_networks(&mut late, &config);
+            assert_eq!(late, facts.resources.networks);
+        }
     }
 
     #[test]

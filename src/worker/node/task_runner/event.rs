@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use pannier_model::endpoint::ServiceStatus;
+use pannier_model::memory_limit::MemoryLimit;
 use pannier_model::task_event::{EventBody, TaskEvent, Usual};
 use pannier_model::{TaskState, event_kind};
 use pannier_runtime::driver::{ExitRecord, LaunchEvent};
@@ -52,8 +53,9 @@ pub fn terminated(at: Timestamp, exit: &ExitRecord) -> TaskEvent {
     if exit.oom_killed {
         message += ", Exit Message: \"OOM Killed\"";
     }
-    let details =
-        [("exit_code", exit.exit_code.to_string()), ("signal", exit.signal.to_string()), ("oom_killed", exit.oom_killed.to_string())];
+    let mut details =
+        vec![("exit_code", exit.exit_code.to_string()), ("signal", exit.signal.to_string()), ("oom_killed", exit.oom_killed.to_string())];
+    details.extend(exit.oom_limit.map(MemoryLimit::detail));
     event(event_kind::TERMINATED, at, message, &details)
 }
 
@@ -129,10 +131,10 @@ pub fn last_check_status(state: &TaskState, code: &str) -> Option<ServiceStatus>
 }
 
 /// The kernel has killed `total` processes of the task since its start, and the main process goes on.
-pub fn process_killed(at: Timestamp, total: u64) -> TaskEvent {
+pub fn process_killed(at: Timestamp, total: u64, limit: MemoryLimit) -> TaskEvent {
     let what = if total == 1 { "1 process was".to_owned() } else { format!("{total} processes were") };
     let message = format!("{what} killed for lack of memory since the task's start");
-    event(event_kind::PROCESS_KILLED, at, message, &[(event_kind::KILLS_DETAIL, total.to_string())])
+    event(event_kind::PROCESS_KILLED, at, message, &[(event_kind::KILLS_DETAIL, total.to_string()), limit.detail()])
 }
 
 pub fn waiting_for_shutdown_delay(at: Timestamp, delay: Duration) -> TaskEvent {

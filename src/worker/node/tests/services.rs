@@ -74,11 +74,23 @@ async fn services_are_reported_while_their_tasks_run() {
         update.endpoints.services.iter().map(|found| (&*found.name, &*found.address, found.port, &*found.tags[0])).collect();
     let own = node.node().attributes["unique.network.ip-address"].to_string();
     assert_eq!(shown, [("web", "10.0.0.7", 20_001, "v0"), ("admin", &own, 9000, "v0")]);
+    assert!(update.endpoints.services.iter().all(|found| !found.keeps_traffic), "0.9 can read the report");
 
     machine.runtime.running("task").await.exit(1);
     machine.runtime.running("task").await.exit(1);
     assert_eq!(machine.reported(&web, AllocClientStatus::Failed).await.endpoints.services, []);
     node.shutdown(false).await;
+}
+
+#[tokio::test]
+async fn an_instance_passes_no_checks_while_its_machine_shuts_down() {
+    let machine = Machine::new();
+    let node = machine.boot().await;
+    let web = testing::assignment("web");
+    machine.servers.assign(std::slice::from_ref(&web));
+    assert!(machine.reported(&web, AllocClientStatus::Running).await.endpoints.passes_checks());
+    node.halt().await;
+    machine.servers.update(web.allocation.id, |update| !update.endpoints.passes_checks()).await;
 }
 
 #[tokio::test]

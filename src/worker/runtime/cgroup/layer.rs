@@ -12,8 +12,9 @@ use std::path::{Component, Path, PathBuf};
 
 use super::detect::{CgroupMode, Hierarchies, Hierarchy};
 use super::paths::{ALLOCS, protect_above, remove_dir, siblings, subdirectories, write_value};
-use super::{CgroupError, CgroupPaths, Controller, limits, v1_limits};
+use super::{CgroupError, CgroupPaths, Controller, limits, stats, total_memory, v1_limits};
 use crate::launch::CgroupPlan;
+use pannier_model::node_usage::Utilization;
 use pannier_util::errors::OrLog as _;
 
 /// The controllers that limits need. `Freezer` is added where v2 is not there to kill with.
@@ -36,6 +37,10 @@ pub struct CgroupLayer {
     parent: PathBuf,
     /// Why groups are not used at all.
     disabled: Option<String>,
+    /// Whether the OOM killer ends all processes of a task together. Only v2 can do that.
+    pub oom_kills_task: bool,
+    /// The common group of all tasks, and its limit in bytes.
+    total_memory: Option<(CgroupPaths, u64)>,
 }
 
 impl CgroupLayer {
@@ -51,14 +56,20 @@ impl CgroupLayer {
 
     /// A layer over known hierarchies.
     pub fn with_hierarchies(hierarchies: Hierarchies, parent: &str) -> Self {
-        let mut layer = Self { hierarchies, parent: PathBuf::from(parent), disabled: None };
+        let mut layer = Self { hierarchies, parent: PathBuf::from(parent), disabled: None, oom_kills_task: true, total_memory: None };
         layer.disabled = layer.probe().err();
         layer
     }
 
     /// A layer that makes no groups.
     pub fn disabled(reason: &str) -> Self {
-        Self { hierarchies: Hierarchies::default(), parent: PathBuf::new(), disabled: Some(reason.to_owned()) }
+        Self {
+            hierarchies: Hierarchies::default(),
+            parent: PathBuf::new(),
+            disabled: Some(reason.to_owned()),
+            oom_kills_task: true,
+            total_memory: None,
+        }
     }
 
     pub fn mode(&self) -> CgroupMode {
@@ -121,6 +132,29 @@ impl CgroupLayer {
             paths.remove().or_log();
         }
         Ok(Cgroup { warnings: made?, paths })
+    }
+
+    /// Limits the memory of all tasks together, including those that run already. Blocks.
+    pub fn limit_total_memory(&mut self, bytes: u64) -> Result<(), CgroupError> {
+        if self.disabled.is_some() {
+            return Ok(());
+        }
+        let mut group = CgroupPaths::default();
+        if let Some(hierarchy) = self.hierarchies.v1.get(&Controller::Memory) {
+            group.v1.insert(Controller::Memory, self.base(hierarchy).join(ALLOCS));
+        } else if let Some(hierarchy) = &self.hierarchies.v2 {
+            // The start of each task reports the controllers that are missing.
+            self.pass_controllers_on(&hierarchy.mount, group.v2.insert(self.base(hierarchy).join(ALLOCS)), &mut Vec::new());
+        }
+        total_memory::apply(&group, bytes).map_err(CgroupError::io("limit the memory of", self.parent.join(ALLOCS)))?;
+        self.total_memory = Some((group, bytes));
+        Ok(())
+    }
+
+    /// What all tasks use of their common limit. A limit that was raised for running tasks does not count: it ends with the next boot.
+    pub fn task_memory(&self) -> Option<Utilization> {
+        let (group, total) = self.total_memory.as_ref()?;
+        Some(Utilization { used: stats::unreclaimable_memory(group)?, total: *total })
     }
 
     /// The groups of tasks that exist below the parent, whoever made them.
@@ -191,7 +225,7 @@ impl CgroupLayer {
         if let (Some(dir), Some(hierarchy)) = (&paths.v2, &self.hierarchies.v2) {
             make_dir(dir)?;
             let passed_on = self.pass_controllers_on(&hierarchy.mount, dir, &mut warnings);
-            for setting in limits::v2_settings(plan, &passed_on) {
+            for setting in limits::v2_settings(plan, &passed_on, self.oom_kills_task) {
                 let path = dir.join(setting.file);
                 if let Err(error) = write_value(&path, &setting.value) {
                     warnings.push(format!("{}: cannot write {}: {error}", path.display(), setting.value));

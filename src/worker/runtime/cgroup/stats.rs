@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::paths::field;
 use super::{CgroupPaths, Controller};
 use crate::driver::TaskStats;
+use pannier_model::memory_limit::MemoryLimit;
 use pannier_util::clock::Timestamp;
 
 /// Ticks per second in `cpuacct.stat`. Linux reports 100 to user space on every architecture.
@@ -47,6 +48,26 @@ pub fn read_brief(paths: &CgroupPaths) -> BriefStats {
     let [anonymous, shared, mapped] = names.map(|name| field(&memory, name));
     // Shared memory that is mapped counts as both.
     BriefStats { cpu_total, memory: anonymous.map(|anonymous| anonymous + shared.max(mapped).unwrap_or(0)) }
+}
+
+/// The bytes that the kernel cannot free without swap. Mapped files do not count, because a database may fill any limit with them.
+pub(super) fn unreclaimable_memory(paths: &CgroupPaths) -> Option<u64> {
+    let (dir, [anonymous, shared]) = match paths.v1.get(&Controller::Memory) {
+        Some(dir) => (dir, ["total_rss", "total_shmem"]),
+        None => (paths.v2.as_ref()?, ["anon", "shmem"]),
+    };
+    let memory = small_text(dir, "memory.stat");
+    Some(field(&memory, anonymous)? + field(&memory, shared).unwrap_or(0))
+}
+
+/// Why processes of the group were killed. The kernel counts a kill in the victim's group, whichever limit was reached.
+pub fn reached_limit(paths: &CgroupPaths) -> MemoryLimit {
+    let is_own = match paths.v1.get(&Controller::Memory) {
+        // v1 does not count the events, and its peak can stay some pages below the limit.
+        Some(dir) => number(dir, "memory.max_usage_in_bytes") + (1 << 20) >= number(dir, "memory.limit_in_bytes"),
+        None => paths.v2.as_ref().and_then(|dir| field(&text(dir, "memory.events"), "oom")) != Some(0),
+    };
+    if is_own { MemoryLimit::Task } else { MemoryLimit::Node }
 }
 
 /// The beginning of a file. `fs::read_to_string` needs several system calls for a file whose size is unknown.
@@ -131,5 +152,14 @@ mod tests {
         assert_eq!(stats.memory_max_usage, 0, "memory.peak is newer than this host");
         let brief = read_brief(&CgroupPaths { v2: Some(dir.path().to_path_buf()), v1: BTreeMap::new() });
         assert_eq!(brief, BriefStats { cpu_total: Some(Duration::from_micros(300)), memory: Some(1000) });
+    }
+
+    #[test]
+    fn a_kill_without_an_event_of_the_group_is_due_to_the_node() {
+        let dir = tempfile::tempdir().unwrap();
+        for (events, limit) in [("max 7\noom 0\noom_kill 1\n", MemoryLimit::Node), ("max 7\noom 1\noom_kill 1\n", MemoryLimit::Task)] {
+            fs::write(dir.path().join("memory.events"), events).unwrap();
+            assert_eq!(reached_limit(&CgroupPaths { v2: Some(dir.path().to_owned()), v1: BTreeMap::new() }), limit);
+        }
     }
 }

@@ -177,6 +177,9 @@ impl Supervisor {
             }
         }
         let mut exit = exit_record(self.task.status().ok().flatten(), self.task.oom_kills(), finished_at);
+        if exit.oom_killed {
+            exit.oom_limit = self.task.reached_limit();
+        }
         self.handle_signals(signals);
         if exit.is_success() {
             // The emulator has ended successfully, so the exit code of the guest counts.
@@ -243,7 +246,7 @@ fn exit_record(status: Option<ExitStatus>, oom_kills: u64, finished_at: Timestam
         None => (-1, 0),
     };
     // If the task exits successfully although the OOM killer ended one of its processes, it does not count as killed.
-    ExitRecord { exit_code, signal, oom_killed: oom_kills > 0 && exit_code != 0, finished_at, unknown: status.is_none() }
+    ExitRecord { exit_code, signal, oom_killed: oom_kills > 0 && exit_code != 0, finished_at, unknown: status.is_none(), oom_limit: None }
 }
 
 #[cfg(test)]

@@ -13,6 +13,8 @@ use super::identity::parent;
 use super::pidfd::{ExitStatus, Pidfd, reap_any};
 use super::protocol::Response;
 use crate::cgroup::CgroupPaths;
+use crate::cgroup::stats::reached_limit;
+use pannier_model::memory_limit::MemoryLimit;
 
 /// A task's processes.
 pub struct Task {
@@ -77,6 +79,10 @@ impl Task {
 
     pub fn oom_kills(&self) -> u64 {
         self.cgroup.as_ref().map_or(0, CgroupPaths::oom_kills)
+    }
+
+    pub fn reached_limit(&self) -> Option<MemoryLimit> {
+        self.cgroup.as_ref().map(reached_limit)
     }
 
     pub fn signal(&self, number: i32) -> Response {

@@ -44,14 +44,14 @@ impl AllocRunner {
             AllocMessage::Stats { reply } => self.collect_stats(reply),
             AllocMessage::Handle { task, reply } => drop(reply.send(self.running_task(task))),
             AllocMessage::DiskUsage { used, limit, is_held, is_low } => self.judge_disk(used, limit, is_held, is_low),
-            AllocMessage::MemoryKills { task, started_at, total } => {
+            AllocMessage::MemoryKills { task, started_at, total, limit } => {
                 if self
                     .tasks
                     .slots
                     .get(&task)
                     .is_some_and(|slot| slot.machine.is_running() && slot.machine.state().started_at == started_at)
                 {
-                    self.feed(&task, TaskInput::Record(process_killed(self.clock.now(), total)));
+                    self.feed(&task, TaskInput::Record(process_killed(self.clock.now(), total, limit)));
                 }
             }
             AllocMessage::Checks { reply } => drop(reply.send(self.checks.views())),
@@ -244,5 +244,7 @@ impl AllocRunner {
 
 /// Whether the servers' row lacks something that the node has reported.
 pub(super) fn is_unknown_to_servers(report: &AllocationUpdate, row: &Allocation) -> bool {
-    report.client_status != row.client_status || (report.health.is_some() && row.health().is_none()) || report.endpoints != *row.endpoints
+    report.client_status != row.client_status
+        || (report.health.is_some() && row.health().is_none())
+        || report.endpoints.clone().with_healthchecks() != *row.endpoints
 }

@@ -1,0 +1,44 @@
+//! Stops an allocation because its machine goes down.
+//!
+//! The allocation has to run again after the boot. So neither the journal nor the servers learn of its end, and it keeps its addresses and
+//! its cached data, as after a power cut. The servers only learn that it serves no more, which lets its tasks drain.
+
+use std::sync::Arc;
+
+use super::AllocRunner;
+use crate::task_runner::{KillReason, event};
+use pannier_model::endpoint::ServiceStatus;
+use pannier_model::{TaskRunState, TaskState, Text, event_kind};
+use pannier_runtime::driver::LaunchEvent;
+
+impl AllocRunner {
+    pub(super) fn halt(&mut self) {
+        // An allocation that is ending anyway does so as usual.
+        if self.stop.is_some() || self.is_over() {
+            return;
+        }
+        // The report need not wait for the services of adopted tasks.
+        self.describing = Arc::default();
+        self.report();
+        self.is_halted = true;
+        self.stop = Some(KillReason::AllocationStopped("the machine is shutting down".to_owned()));
+        let Some(mut update) = self.last_report.clone() else { return };
+        let now = self.clock.now();
+        let interrupted = |(name, state): (&Text, &TaskState)| {
+            let mut state = state.clone();
+            if state.state == TaskRunState::Running {
+                let message = "The machine is shutting down; the task starts again when it is back".to_owned();
+                state.push(event::progress(now, LaunchEvent { kind: event_kind::KILLING, message }));
+                state.state = TaskRunState::Pending;
+            }
+            (name.clone(), state)
+        };
+        let running = update.task_states.iter().filter(|(_, state)| state.state == TaskRunState::Running);
+        update.endpoints.unready_tasks = running.map(|(name, _)| (name.clone(), ServiceStatus::Pending)).collect();
+        update.task_states = update.task_states.iter().map(interrupted).collect();
+        update.endpoints.services.clear();
+        update.at = now;
+        self.publish_instances(&update.endpoints);
+        self.shared.reports.push(update);
+    }
+}
