@@ -1,5 +1,6 @@
 //! What precedes a planned stop: the downloads of the new version, and the drain of the old instance.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 
@@ -56,6 +57,38 @@ fn instances_run_until_the_new_artifact_is_there_and_it_is_downloaded_once() {
     }
     let downloads = agent.data_dir().join("client/artifacts");
     agent.wait("the removal of the download", || downloads.read_dir().expect("a directory").next().is_none());
+}
+
+#[test]
+fn a_wrong_source_with_another_count_stops_nothing() {
+    let agent = TestAgent::start();
+    agent.cli_ok(&["var", "put", "nomad/jobs/app", "key=sesame"]);
+    let until_stable = |version: u64| {
+        agent.wait("a stable version", || {
+            let job = agent.get("/v1/job/app");
+            job["Version"] == version && job["Stable"] == true
+        })
+    };
+    let wanted = || {
+        let rows = agent.allocations("app").into_iter().filter(|row| row["DesiredStatus"] == "run");
+        rows.map(|row| row["ID"].to_string()).collect::<BTreeSet<_>>()
+    };
+    agent.run_job(&WITH_ARTIFACT.replace("ARTIFACT", ""));
+    until_stable(0);
+    let before = wanted();
+    let server = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let artifact = format!("artifact {{\n source = \"http://{}/typo\"\n }}", server.local_addr().expect("an address"));
+    std::thread::spawn(move || {
+        for mut stream in server.incoming().flatten() {
+            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            let _ = stream.write_all(b"HTTP/1.1 404 Not Found\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+        }
+    });
+    for (count, version) in [("count = 1", 2), ("count = 3", 4)] {
+        agent.run_job(&WITH_ARTIFACT.replace("ARTIFACT", &artifact).replace("count = 2", count));
+        until_stable(version);
+        assert_eq!(wanted(), before, "{count}");
+    }
 }
 
 /// It listens only after a second, and each response takes another one.

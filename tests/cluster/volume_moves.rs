@@ -7,7 +7,7 @@ use std::process::Command;
 
 use pannier_kit::cluster::Cluster;
 use pannier_kit::disk::SmallDisk;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// The task prints each key after its commit. It does not stop while the file `gate` exists.
 const JOB: &str = r#"
@@ -192,4 +192,46 @@ fn a_move_survives_the_kill_of_each_agent_in_each_phase() {
         verify(&mut cluster, target);
         (source, target) = (target, source);
     }
+}
+
+#[test]
+fn instances_stay_until_their_next_node_has_downloaded() {
+    let Some(mut cluster) = Cluster::new("movedl", &["s1", "c1", "c2"]) else { return };
+    cluster.configure("server {\n heartbeat_grace = \"120s\"\n }");
+    cluster.bootstrap("s1");
+    cluster.join_clients(&["c1"]);
+    let page = cluster.agent("s1").data_dir().with_file_name("page");
+    fs::write(&page, "content").expect("a file");
+    let run = |cluster: &mut Cluster, id: &str, kind: &str, group: Value| {
+        let file = page.with_file_name("job.json");
+        fs::write(&file, json!({"Job": {"ID": id, "Type": kind, "TaskGroups": [group]}}).to_string()).expect("a file");
+        cluster.cli("s1", &["job", "run", "-detach", "-json", file.to_str().expect("UTF-8")]);
+        cluster.wait(id, |cluster| cluster.running(id).len() == 1);
+    };
+    let config = json!({"command": "busybox", "args": ["httpd", "-f", "-p", "127.0.0.1:8099", "-h", page.parent()]});
+    run(&mut cluster, "files", "system", json!({"Name": "g", "Tasks": [{"Name": "t", "Driver": "raw_exec", "Config": config}]}));
+    let tasks = json!([{
+        "Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/sleep", "args": ["600"]},
+        "Artifacts": [{"GetterSource": "http://127.0.0.1:8099/page"}],
+    }]);
+    let volumes = json!({"v": {"Name": "v", "Type": "host", "Source": "db", "Create": true}});
+    run(&mut cluster, "db", "service", json!({"Name": "g", "Tasks": tasks, "Volumes": volumes}));
+    run(&mut cluster, "web", "service", json!({"Name": "g", "Tasks": tasks}));
+    cluster.join_clients(&["c2"]);
+    cluster.wait("a second file server", |cluster| cluster.running("files").len() == 2);
+
+    fs::remove_file(&page).expect("the file");
+    let refusal = cluster.cli_refused("s1", &["volume", "move", "db", "c2"]);
+    assert!(refusal.contains("cannot download") && latest(&cluster)["HoldTime"] == 0, "{refusal}");
+    let (source, target) = (cluster.node_id("c1"), cluster.node_id("c2"));
+    let runs_on = |cluster: &Cluster, node: &str| {
+        ["db", "web"].iter().all(|job| cluster.running(job).iter().any(|row| row["NodeID"] == node && row["DesiredStatus"] == "run"))
+    };
+    cluster.cli("s1", &["node", "drain", "-enable", "-detach", "-yes", &source]);
+    cluster.wait("a failed download", |cluster| cluster.get(&format!("/v1/node/{source}/maintenance")).to_string().contains("which fails"));
+    assert!(runs_on(&cluster, &source));
+
+    fs::write(&page, "content").expect("a file");
+    cluster.cli("s1", &["volume", "move", "db", "c2"]);
+    cluster.wait("both instances on the other node", |cluster| runs_on(cluster, &target));
 }

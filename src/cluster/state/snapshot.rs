@@ -139,6 +139,7 @@ pub fn encode_rows(state: &State) -> impl Iterator<Item = Result<Vec<u8>, CodecE
         evaluations_by_job: _,
         open_evaluations: _,
         deployments_by_job: _,
+        downloads_by_purpose: _,
         creation_order: _,
         requests: _,
         texts: _,
@@ -348,7 +349,7 @@ fn insert(state: &mut State, common: &mut Vec<Arc<Common>>, unindexed: &mut Vec<
             state.root_keys.insert(index, key);
         }
         Row::Namespace(row) => state.objects.insert(Namespace::into_any(row)),
-        Row::Object(object) => state.objects.insert(object),
+        Row::Object(object) => object.load(state),
         Row::VersionTag(key, index, tag) => {
             state.version_tags.insert((key, index), tag);
         }

@@ -18,6 +18,7 @@ use super::text_interner::TextInterner;
 use super::volumes::VolumeIndex;
 use super::workflows::Workflows;
 use pannier_model::autopilot::AutopilotConfig;
+use pannier_model::download::Purpose;
 use pannier_model::fit::Usage;
 pub use pannier_model::job_report::Submission;
 use pannier_model::job_result::JobResult;
@@ -89,6 +90,7 @@ pub struct State {
     pub(super) creation_order: CreationOrder,
     pub(super) scheduler_config: SchedulerConfig,
     pub(super) objects: Objects,
+    pub(super) downloads_by_purpose: OrdSet<(Purpose, NodeId, Text)>,
     pub(super) variables: OrdMap<VariableKey, Arc<Variable>>,
     /// By the index at which they were added. The newest key encrypts variables, all keys decrypt.
     pub(super) root_keys: OrdMap<u64, Arc<RootKey>>,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::decision::Decision;
 use super::deployment;
 use super::view::StateView;
-use pannier_model::download::{Download, DownloadKey, DownloadStatus, can_download};
+use pannier_model::download::{Download, DownloadKey, DownloadStatus, Purpose, can_download};
 use pannier_model::plan::DeploymentUpdate;
 use pannier_model::pushed_image::short_name;
 use pannier_model::{
@@ -38,7 +38,7 @@ pub fn awaited(view: &dyn StateView, key: &JobKey, decision: &Decision) -> Optio
     }
     let mut orders = None;
     for ((node, group), stand_in) in needed(view, &job, decision, &known) {
-        let key = DownloadKey { node, deployment, group: group.into() };
+        let key = DownloadKey { node, purpose: Purpose::Update(deployment), group: group.into() };
         match known.iter().find(|row| row.key == key) {
             Some(row) if row.status == DownloadStatus::Complete => {}
             Some(row) if is_in_progress(view, row) => _ = orders.get_or_insert_with(Vec::new),
@@ -54,10 +54,15 @@ fn is_running(view: &dyn StateView, key: &JobKey, decision: &Decision) -> bool {
     decision.new_deployment.is_some() || (!has_failed && view.latest_deployment(key).is_some_and(|row| row.status.is_active()))
 }
 
-/// Whether the decision stops an instance for the new version, or starts a migration.
+/// Whether the decision stops an instance for the new version, begins the update with a change of a count, or starts a migration.
 fn is_hard_to_undo(view: &dyn StateView, job: &Job, decision: &Decision) -> bool {
     let is_removed = |id| view.allocation(id).is_some_and(|row| job.group(&row.group).is_none());
-    decision.stops.iter().any(|stop| stop.reason == StopReason::Updated || is_removed(stop.alloc))
+    let changes_count = || {
+        decision.stops.iter().any(|stop| stop.reason == StopReason::NotNeeded)
+            || decision.placements.iter().any(|placement| !placement.canary && placement.job == job.reference())
+    };
+    (decision.put_off > 0 && changes_count())
+        || decision.stops.iter().any(|stop| stop.reason == StopReason::Updated || is_removed(stop.alloc))
         || decision.placements.iter().any(|placement| job.group(&placement.group).is_some_and(|group| group.run_once))
 }
 
@@ -121,7 +126,9 @@ pub fn failure(view: &dyn StateView, deployment: &Deployment, allocations: &[Arc
     let (key, cause) = downloads.iter().find_map(|row| Some((&row.key, row.failure()?)))?;
     let node = view.node(key.node).map_or_else(|| key.node.short(), |node| node.name.to_string());
     let why = format!("Failed due to a download for group {:?} on node {node}: {cause}", key.group);
-    let has_stopped = |row: &Arc<Allocation>| row.is_server_terminal() && row.alloc_modify_index >= deployment.create_index;
+    let has_stopped = |row: &Arc<Allocation>| {
+        row.is_server_terminal() && row.create_index < deployment.create_index && row.alloc_modify_index >= deployment.create_index
+    };
     let follows_stable = view.job_versions(&deployment.job.key).get(1).is_some_and(|job| job.stable && !job.stop);
     let goes_back = follows_stable && !allocations.iter().any(has_stopped);
     Some(if goes_back { deployment::rollback(view, deployment, &why) } else { deployment::failure(view, deployment, &why) })

@@ -58,7 +58,7 @@ pub trait StateView {
     fn steps(&self, _job: &Job) -> Vec<StepStatus> {
         Vec::new()
     }
-    /// The node to which a rebalancing moves this allocation.
+    /// The node to which a rebalancing moves this allocation, or which has downloaded for it during a drain.
     fn planned_node(&self, _alloc: AllocId) -> Option<NodeId> {
         None
     }

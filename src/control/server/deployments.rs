@@ -11,7 +11,6 @@ use super::controller::{Controller, OnError, RoundError, changed, until};
 use super::repeated_request::deployment_changed_before;
 use super::{DeploymentChange, Server, ServerError, View, evaluation_of};
 use pannier_model::deployment::description;
-use pannier_model::download::{Download, DownloadStatus};
 use pannier_model::plan::DeploymentUpdate;
 use pannier_model::{AllocId, Deployment, DeploymentId, DeploymentStatus, EvalStatus, EvalTrigger, Evaluation};
 use pannier_state::{Command, State, Table};
@@ -118,12 +117,6 @@ fn overdue(state: &State, now: Timestamp) -> (Vec<Evaluation>, Option<Timestamp>
         // A healthy instance may end. This changes the deadline without changing the deployment, so the deadline is computed again
         // regularly.
         next = next.into_iter().chain([now + POLL_INTERVAL]).min();
-        // The loss of a node causes no evaluation of a job that only downloads there.
-        let is_abandoned = |row: &Arc<Download>| row.status == DownloadStatus::Pending && !pannier_scheduler::is_in_progress(&view, row);
-        if state.downloads_of(deployment.id).any(is_abandoned) && !is_about_to_be_evaluated(state, deployment) {
-            evaluations.extend(deployment_evaluation(state, deployment, now));
-            continue;
-        }
         let Some(deadline) = pannier_scheduler::next_deadline(&view, deployment, now) else { continue };
         if deadline > now {
             next = next.into_iter().chain([deadline]).min();

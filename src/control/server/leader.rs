@@ -13,6 +13,7 @@ use super::certificates::Certificates;
 use super::cluster_network::NetworkAddresses;
 use super::controller::run;
 use super::deployments::DeploymentWatcher;
+use super::downloads::DownloadCollector;
 use super::drains::Drainer;
 use super::follow_image::ImageFollower;
 use super::heartbeats::Heartbeats;
@@ -37,6 +38,7 @@ fn start_controllers(server: &Arc<Server>) -> JoinSet<()> {
     tasks.spawn(run::<SuspectNodes>(Arc::clone(server)));
     tasks.spawn(run::<Drainer>(Arc::clone(server)));
     tasks.spawn(run::<Rebalancer>(Arc::clone(server)));
+    tasks.spawn(run::<DownloadCollector>(Arc::clone(server)));
     tasks.spawn(run::<VolumeMover>(Arc::clone(server)));
     tasks.spawn(run::<DeploymentWatcher>(Arc::clone(server)));
     tasks.spawn(run::<PeriodicJobs>(Arc::clone(server)));

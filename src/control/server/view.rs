@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pannier_model::cluster_network::Phase;
-use pannier_model::download::Download;
+use pannier_model::download::{Download, Purpose};
 use pannier_model::fit::Usage;
 use pannier_model::group::VolumeRequest;
 use pannier_model::quota_usage::{QuotaState, ShareUsage};
@@ -86,7 +86,7 @@ impl StateView for View<'_> {
     }
 
     fn downloads_of(&self, deployment: DeploymentId) -> Option<Vec<Arc<Download>>> {
-        Some(self.0.downloads_of(deployment).cloned().collect())
+        Some(self.0.downloads_for(Purpose::Update(deployment)).cloned().collect())
     }
 
     fn evaluations_of_job(&self, key: &JobKey) -> Vec<Arc<Evaluation>> {
@@ -102,7 +102,8 @@ impl StateView for View<'_> {
     }
 
     fn planned_node(&self, alloc: AllocId) -> Option<NodeId> {
-        self.0.object::<Rebalance>(&())?.target_of(alloc)
+        let prepared = self.0.downloads_for(Purpose::Drain(alloc)).find(|row| row.failure().is_none());
+        prepared.map(|row| row.key.node).or_else(|| self.0.object::<Rebalance>(&())?.target_of(alloc))
     }
 
     fn has_volumes(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Carries out the servers' orders to download for an update, and reports the results.
+//! Carries out the servers' orders to download for an update or a move, and reports the results.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +19,9 @@ const ATTEMPTS: u32 = 3;
 
 const RETRY_BASE: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(10);
+
+/// The longest pause between the attempts for a drain.
+const REPEAT_MAX: Duration = Duration::from_secs(60);
 
 /// In characters.
 const MAX_CAUSE: usize = 600;
@@ -44,18 +47,22 @@ impl Downloads {
 
 /// `is_awaited` is notified whenever the servers lack the result. After the restore of a snapshot, they may need it a second time.
 async fn run(shared: Arc<Shared>, key: DownloadKey, assignment: Assignment, is_awaited: Arc<Notify>) {
-    tracing::info!(job = %assignment.job.key.id, group = %key.group, "downloading for an update");
+    tracing::info!(job = %assignment.job.key.id, group = %key.group, "downloading for a coming instance");
     let (mut backoff, mut attempts) = (Backoff::new(RETRY_BASE, RETRY_MAX), 1);
+    let mut pauses = Backoff::new(RETRY_BASE, REPEAT_MAX);
+    let failed = |problem: &str| DownloadStatus::Failed(problem.chars().take(MAX_CAUSE).collect::<String>().into());
     let held = loop {
         match Box::pin(prefetch(&shared, &assignment)).await {
             Err(failure) if !failure.permanent && attempts < ATTEMPTS => attempts += 1,
+            // The next attempt repeats a lost report.
+            Err(failure) if key.is_repeated() => _ = shared.link.report_download(key.clone(), failed(&failure.problem)).await,
             result => break result,
         }
-        sleep(backoff.next_delay()).await;
+        sleep(pauses.next_delay()).await;
     };
     let status = match &held {
         Ok(_) => DownloadStatus::Complete,
-        Err(failure) => DownloadStatus::Failed(failure.problem.chars().take(MAX_CAUSE).collect::<String>().into()),
+        Err(failure) => failed(&failure.problem),
     };
     loop {
         is_awaited.notified().await;

@@ -1,4 +1,4 @@
-//! The downloads that precede the stops of an update.
+//! The downloads that precede the stops of an update or a move.
 
 use super::{Change, Transaction};
 use crate::objects::Write;
@@ -10,18 +10,21 @@ impl Transaction<'_> {
     pub(super) fn put_download(&mut self, download: Download) {
         let pending = |row: &Download| u32::from(row.status == DownloadStatus::Pending);
         let before = self.state.object::<Download>(&download.key).map_or(0, |row| pending(row));
-        let Some(deployment) = self.deployment_mut(download.key.deployment).filter(|row| row.status.is_active()) else { return };
-        if let Some(group) = deployment.groups.get_mut(&download.key.group) {
-            group.downloading = group.downloading.saturating_sub(before) + pending(&download);
+        if let Some(id) = download.key.deployment() {
+            let Some(deployment) = self.deployment_mut(id).filter(|row| row.status.is_active()) else { return };
+            if let Some(group) = deployment.groups.get_mut(&download.key.group) {
+                group.downloading = group.downloading.saturating_sub(before) + pending(&download);
+            }
         }
-        self.changes.extend(Write::put(download).apply(self.state, self.index).ok());
+        let write = if download.status == DownloadStatus::Abandoned { Write::delete(download.key) } else { Write::put(download) };
+        self.changes.extend(write.apply(self.state, self.index).ok());
     }
 
     pub(super) fn finish_download(&mut self, key: &DownloadKey, status: &DownloadStatus, at: Timestamp) {
-        let Some(row) = self.state.object::<Download>(key).filter(|row| row.status == DownloadStatus::Pending).cloned() else { return };
+        let Some(row) = self.state.object::<Download>(key).filter(|row| row.is_open() && row.status != *status).cloned() else { return };
         self.put_download(Download { status: status.clone(), ..Download::clone(&row) });
         // All groups have waited for it.
-        for group in self.deployment_mut(key.deployment).into_iter().flat_map(|row| row.groups.values_mut()) {
+        for group in key.deployment().and_then(|id| self.deployment_mut(id)).into_iter().flat_map(|row| row.groups.values_mut()) {
             group.require_progress_by = group.require_progress_by.map(|_| at + group.progress_deadline);
         }
     }
@@ -37,7 +40,8 @@ impl Transaction<'_> {
             return;
         }
         let is_needed = |download: &Download| {
-            self.state.deployment(download.key.deployment).is_some_and(|deployment| {
+            let Some(id) = download.key.deployment() else { return true };
+            self.state.deployment(id).is_some_and(|deployment| {
                 let is_current = self.state.job(&deployment.job.key).is_some_and(|job| job.job_modify_index == deployment.job.modify_index);
                 is_current && (deployment.status.is_active() || download.failure().is_some())
             })

@@ -59,6 +59,14 @@ macro_rules! tables {
         }
 
         impl AnyObject {
+            /// Adds the object of a snapshot to its table and to the indexes of its type.
+            pub(crate) fn load(self, state: &mut crate::State) {
+                match &self {
+                    $($(Self::$table(_, row) => <$object>::reindex(state, &<$object as Object>::key(row), true),)?)*
+                }
+                state.objects.insert(self);
+            }
+
             pub fn table(&self) -> Table {
                 match self {
                     $($(Self::$table(..) => <$object>::TABLE,)?)*

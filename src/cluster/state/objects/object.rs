@@ -46,6 +46,9 @@ pub trait Object: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Sen
         Ok(())
     }
 
+    /// Updates the indexes of the type, when an object is stored or deleted.
+    fn reindex(_state: &mut State, _key: &Self::Key, _is_stored: bool) {}
+
     /// The rejection of a delete of a key without an object.
     fn not_found(_key: &Self::Key) -> Rejection {
         Rejection::ObjectNotFound { noun: Self::NOUN.into() }

@@ -53,11 +53,13 @@ impl<T: Listed> Write<T> {
                 object.check_put(state)?;
                 let (create_index, modify_index) = object.indexes_after_put(state, index).unwrap_or((create_index, index));
                 let after = Arc::new(object.with_indexes(create_index, modify_index));
+                T::reindex(state, &key, true);
                 T::rows_mut(&mut state.objects).insert(key, T::into_any(Arc::clone(&after)));
                 Some(after)
             }
             Action::Delete(_) => {
                 before.as_ref().ok_or_else(|| T::not_found(&key))?.check_delete(state)?;
+                T::reindex(state, &key, false);
                 T::rows_mut(&mut state.objects).remove(&key);
                 None
             }

@@ -221,7 +221,7 @@ fn samples() -> Vec<(&'static str, Command)> {
             Command::FinishDownload {
                 key: pannier_model::download::DownloadKey {
                     node: NodeId(1),
-                    deployment: pannier_model::DeploymentId(2),
+                    purpose: pannier_model::download::Purpose::Update(pannier_model::DeploymentId(2)),
                     group: "web".into(),
                 },
                 status: pannier_model::download::DownloadStatus::Complete,
@@ -235,6 +235,7 @@ fn samples() -> Vec<(&'static str, Command)> {
                 version: pannier_model::JobRef { key: JobKey::new("default", "golden"), modify_index: 3, version: 1 },
                 group: "web".into(),
                 items: Box::new(pannier_model::variable::SealedItems { key: pannier_model::signing_key::KeyId::new(4), bytes: vec![5] }),
+                former: Box::new(pannier_model::variable::SealedItems { key: pannier_model::signing_key::KeyId::new(6), bytes: vec![7] }),
             },
         ),
     ]

@@ -59,7 +59,7 @@ impl Server {
         Ok(Registered { eval_id, index: reply.index, job_modify_index })
     }
 
-    async fn can_have_release(&self, job: &Job) -> bool {
+    pub(crate) async fn can_have_release(&self, job: &Job) -> bool {
         job.needs_release() && Box::pin(self.raft().can_use_level(Release::SINCE)).await
     }
 

@@ -1,4 +1,4 @@
-//! Passes the downloads of updates to nodes, and stores their results.
+//! Passes the downloads of updates and moves to nodes, and stores their results.
 
 use std::sync::Arc;
 
@@ -22,12 +22,17 @@ pub(super) fn orders(state: &State, node: NodeId) -> Vec<DownloadOrder> {
 }
 
 impl Server {
-    pub(super) async fn finish_download(&self, key: DownloadKey, status: DownloadStatus) -> Result<(), ServerError> {
+    pub(crate) async fn finish_download(&self, key: DownloadKey, status: DownloadStatus) -> Result<(), ServerError> {
         let (state, at) = (self.store().load(), Timestamp::now());
         // A new leader may not have the order yet. The node tries again for as long as it has it.
-        let deployment = state.object::<Download>(&key).and(state.deployment(key.deployment));
-        let deployment = deployment.ok_or(ServerError::NotFound("download not found".into()))?;
-        let evaluation = deployment_evaluation(&state, deployment, at).map(Box::new);
+        let row = state.object::<Download>(&key).ok_or(ServerError::NotFound("download not found".into()))?;
+        if row.status == status {
+            return Ok(());
+        }
+        if let (DownloadStatus::Failed(cause), true) = (&status, key.is_repeated()) {
+            tracing::warn!(alloc = %row.stand_in, node = %key.node, %cause, "a drain waits, because a download on the next node fails");
+        }
+        let evaluation = key.deployment().and_then(|id| deployment_evaluation(&state, state.deployment(id)?, at)).map(Box::new);
         self.propose(Command::FinishDownload { key, status, evaluation, at }).await.map(drop)
     }
 }

@@ -16,7 +16,8 @@ const MAX_FIELDS: usize = 20;
 pub(super) fn read(value: &Json) -> Result<(ApiJob, Vec<Problem>), WrongField> {
     let (job, unread) = decode(value)?;
     let warning = |path: String| Problem::warning(format!("job.{path}"), "is not a field that pannier knows, and is ignored");
-    Ok((job, unread.into_iter().map(warning).collect()))
+    // `job history -json` adds `Release` to jobs that may be submitted again.
+    Ok((job, unread.into_iter().filter(|path| path != "Release").map(warning).collect()))
 }
 
 /// What `value` says, and a sentence for each field that says something and is not read, except for the fields in `ignored`.

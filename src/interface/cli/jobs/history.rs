@@ -48,6 +48,15 @@ pub struct HistoryArgs {
     connection: Connection,
 }
 
+/// An entry of `-json`.
+#[derive(serde::Serialize)]
+struct Version<'a> {
+    #[serde(flatten)]
+    job: &'a serde_json::Value,
+    #[serde(rename = "Release", skip_serializing_if = "Option::is_none")]
+    release: Option<&'a JobRelease>,
+}
+
 impl HistoryArgs {
     pub async fn run(self) -> Outcome {
         let session = self.connection.open()?;
@@ -74,17 +83,22 @@ impl HistoryArgs {
                 bail!("job {id:?} has no version {wanted}");
             }
         }
+        let release_of = |job: &JobFields| response.releases.iter().find(|release| release.version == job.version);
         if self.json {
             match versions.first().filter(|_| nomad::is_active() && self.version.is_some()) {
                 Some((job, _)) => print_json(job)?,
-                None => print_json(&versions.iter().map(|(job, _)| job).collect::<Vec<_>>())?,
+                None => {
+                    let rows = versions
+                        .iter()
+                        .map(|(job, _)| Version { job: job.json(), release: release_of(job).filter(|_| !nomad::is_active()) });
+                    print_json(&rows.collect::<Vec<_>>())?;
+                }
             }
             return Ok(Exit::Ok);
         }
         let mut parts = Vec::new();
         for (job, difference) in versions {
-            let release = response.releases.iter().find(|release| release.version == job.version);
-            let mut text = render(&job, release, difference, session.style);
+            let mut text = render(&job, release_of(&job), difference, session.style);
             if self.full {
                 text = format!("{text}\n{}", to_json(&job)?);
             }

@@ -1,7 +1,7 @@
 //! The index of the store's images and their names.
 //!
 //! `images/<digest>.json` is the original configuration of an image. The file's modification time is when the image was last used.
-//! `names.json` maps names to digests.
+//! `names.json` maps names to digests. `tags.json` maps the names with a tag to the manifest or index that they last resolved to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -14,10 +14,12 @@ use super::layer_id::LayerId;
 use crate::config::{self, ImageConfig};
 use pannier_download::digest::Digest;
 use pannier_util::atomic_file::{self, Durability, Mode};
+use pannier_util::errors::OrLog as _;
 
 pub struct Index {
     root: PathBuf,
     names: BTreeMap<String, Digest>,
+    tags: BTreeMap<String, Digest>,
     images: BTreeMap<Digest, Arc<Record>>,
 }
 
@@ -49,13 +51,8 @@ impl Index {
                 }
             }
         }
-        let names = match fs::read(root.join("names.json")) {
-            Ok(content) => serde_json::from_slice(&content).unwrap_or_default(),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
-            Err(error) => return Err(error),
-        };
-        let names = names.into_iter().filter(|(_, digest)| images.contains_key(digest)).collect();
-        Ok(Self { root: root.to_owned(), names, images })
+        let names = read_digests(&root.join("names.json"))?.into_iter().filter(|(_, digest)| images.contains_key(digest)).collect();
+        Ok(Self { root: root.to_owned(), names, tags: read_digests(&root.join("tags.json"))?, images })
     }
 
     pub fn find(&self, name: &str) -> Option<Arc<Record>> {
@@ -95,16 +92,28 @@ impl Index {
     pub fn name(&mut self, digest: Digest, names: Vec<String>) -> io::Result<()> {
         if names.iter().any(|name| self.names.get(name) != Some(&digest)) {
             self.names.extend(names.into_iter().map(|name| (name, digest)));
-            self.write_names()?;
+            self.write("names.json", &self.names)?;
         }
         Ok(())
+    }
+
+    pub fn manifest_of(&self, tag: &str) -> Option<Digest> {
+        self.tags.get(tag).copied()
+    }
+
+    /// Records what a tag has resolved to. A failure is only logged, so that a present image starts on a full disk.
+    pub fn set_manifest(&mut self, tag: String, manifest: Digest) {
+        if self.tags.insert(tag, manifest) != Some(manifest) {
+            self.tags.retain(|tag, _| self.names.contains_key(tag));
+            self.write("tags.json", &self.tags).or_log();
+        }
     }
 
     pub fn remove(&mut self, digest: Digest) -> io::Result<()> {
         fs::remove_file(record_path(&self.root, digest))?;
         self.images.remove(&digest);
         self.names.retain(|_, named| *named != digest);
-        self.write_names()
+        self.write("names.json", &self.names)
     }
 
     /// Marks an image as used now.
@@ -116,8 +125,8 @@ impl Index {
         fs::metadata(record_path(&self.root, digest))?.modified()
     }
 
-    fn write_names(&self) -> io::Result<()> {
-        atomic_file::write(&self.root.join("names.json"), &serde_json::to_vec_pretty(&self.names)?, Mode::Default, Durability::Synced)
+    fn write(&self, file: &str, digests: &BTreeMap<String, Digest>) -> io::Result<()> {
+        atomic_file::write(&self.root.join(file), &serde_json::to_vec_pretty(digests)?, Mode::Default, Durability::Synced)
     }
 }
 
@@ -125,6 +134,14 @@ impl Record {
     fn parse(digest: Digest, content: &[u8]) -> Option<Self> {
         let (config, layers) = config::parse(content).ok()?;
         Some(Self { digest, config, layers: LayerId::chain(&layers) })
+    }
+}
+
+fn read_digests(path: &Path) -> io::Result<BTreeMap<String, Digest>> {
+    match fs::read(path) {
+        Ok(content) => Ok(serde_json::from_slice(&content).unwrap_or_default()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeMap::new()),
+        Err(error) => Err(error),
     }
 }
 

@@ -3,7 +3,7 @@
 //! | in the store's directory | content |
 //! |---|---|
 //! | `lock` | locked by the agent |
-//! | `images/`, `names.json` | the images, see [`index`] |
+//! | `images/`, `names.json`, `tags.json` | the images, see [`index`] |
 //! | `layers/<id>/` | the files of a layer, in the format of overlayfs |
 //! | `downloads/` | partial downloads of compressed layers, which are resumed after a failure |
 //! | `unfinished/` | layers that are being unpacked or removed |
@@ -63,6 +63,8 @@ pub struct Image {
     /// directory and relative names, the mount options fit into one page.
     pub layers: Vec<PathBuf>,
     pub config: ImageConfig,
+    /// What those of `names` that have a tag last resolved to.
+    manifests: Vec<(String, Digest)>,
     in_use: Arc<Record>,
 }
 
@@ -174,14 +176,22 @@ impl Shared {
         let mut index = self.index();
         let Some(record) = index.find(&stored_name(&name.with_digest(manifest))) else { return Ok(None) };
         index.name(record.digest, vec![stored_name(name)])?;
+        if name.digest().is_none() {
+            index.set_manifest(name.to_string(), manifest);
+        }
         index.touch(record.digest, garbage::now())?;
         Ok(Some(self.image(&index, &record)))
     }
 
-    /// Adds an image whose layers are in the store.
+    /// Adds an image whose layers are in the store. A pull gives two names: the requested one, and the one that it has resolved to.
     pub fn add(&self, config: &[u8], names: &[Reference]) -> Result<Image, Cause> {
         let mut index = self.index();
         let record = index.add(config, names.iter().map(stored_name).collect())?;
+        if let [tag, pinned] = names
+            && let (None, Some(manifest)) = (tag.digest(), pinned.digest())
+        {
+            index.set_manifest(tag.to_string(), manifest);
+        }
         index.touch(record.digest, garbage::now())?;
         Ok(self.image(&index, &record))
     }
@@ -199,9 +209,11 @@ impl Shared {
     }
 
     fn image(&self, index: &Index, record: &Arc<Record>) -> Image {
+        let names = index.names_of(record.digest);
         Image {
             digest: record.digest,
-            names: index.names_of(record.digest),
+            manifests: names.iter().filter_map(|name| Some((name.clone(), index.manifest_of(name)?))).collect(),
+            names,
             layers: record.layers.iter().map(|id| self.layers.path(id)).collect(),
             config: record.config.clone(),
             in_use: Arc::clone(record),
@@ -212,8 +224,11 @@ impl Shared {
 impl Image {
     /// The digest by which the repository of `name` has delivered it. An imported image has none.
     pub fn manifest_digest(&self, name: &Reference) -> Option<Digest> {
-        let mut digests = self.names.iter().filter_map(|known| known.split_once('@')?.1.parse::<Digest>().ok());
-        digests.find(|digest| self.names.contains(&name.with_digest(*digest).to_string()))
+        let tag = name.to_string();
+        // Several indexes can lead to one image, and a registry may keep only the one with the tag.
+        let resolved = name.digest().or_else(|| self.manifests.iter().find(|(known, _)| *known == tag).map(|(_, digest)| *digest));
+        let others = self.names.iter().filter_map(|known| known.split_once('@')?.1.parse::<Digest>().ok());
+        resolved.into_iter().chain(others).find(|digest| self.names.contains(&name.with_digest(*digest).to_string()))
     }
 }
 

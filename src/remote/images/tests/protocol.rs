@@ -1,14 +1,15 @@
 //! Parts of the specifications, and habits of registries, that the well-known providers do not cover.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 
-use pannier_images::{Credentials, Digest, PullRequest, RegistryConfig, RegistryOptions};
+use pannier_images::{Credentials, Digest, PullPolicy, PullRequest, RegistryConfig, RegistryOptions};
 use serde_json::json;
 
 use crate::support::image::{Archive, TestImage, architecture};
 use crate::support::providers::{Hosted, PASSWORD, PRIVATE, PUBLIC, Provider};
 use crate::support::server::{Response, Server, serve_image};
-use crate::support::{request, store, store_with};
+use crate::support::{open, request, store, store_with};
 
 fn image() -> TestImage {
     TestImage::new(&[Archive::new().file("a", b"x").finish()])
@@ -152,4 +153,22 @@ async fn the_platform_in_an_index_counts_more_than_that_in_the_configuration() {
     })
     .await;
     store.ensure(&request(&server.name("a:1"))).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_image_with_several_manifests_has_the_digest_that_its_tag_last_resolved_to() {
+    let Some(store) = store().await else { return };
+    let served = Arc::new(Mutex::new(image()));
+    let shared = Arc::clone(&served);
+    let registry = Server::start(move |request| serve_image(&shared.lock().unwrap(), request)).await;
+    let pull = PullRequest { policy: PullPolicy::IfChanged, ..request(&registry.name("app:latest")) };
+    let mut manifests = [image().manifest, [&image().manifest[..], b" "].concat()];
+    manifests.sort_by_key(|manifest| Digest::of(manifest).to_string());
+    for manifest in manifests.iter().chain(&manifests) {
+        served.lock().unwrap().manifest.clone_from(manifest);
+        assert_eq!(store.ensure(&pull).await.unwrap().manifest_digest(&pull.image), Some(Digest::of(manifest)));
+    }
+    drop(store.store);
+    let reopened = open(store.directory.path(), RegistryConfig::default()).await;
+    assert_eq!(reopened.find(&pull.image, None).unwrap().manifest_digest(&pull.image), Some(Digest::of(&manifests[1])));
 }

@@ -92,3 +92,20 @@ fn nodes_download_in_turn_without_a_progress_deadline_and_a_late_failure_stops_n
     let deployment = world.state.latest_deployment(&job.key).unwrap();
     assert!(deployment.status == DeploymentStatus::Failed && deployment.description().ends_with("the disk is full"), "{deployment:?}");
 }
+
+#[test]
+fn a_download_that_its_node_will_not_report_is_removed() {
+    let mut world = World::with_first_version(JobType::Service);
+    let job = version(JobType::Service, "second");
+    world.run(&job);
+    let download = Arc::clone(world.state.objects::<Download>().next().unwrap());
+    assert!(crate::downloads::is_needed(&world.state, &download, world.now));
+    for number in [1, 2] {
+        world.set_node(number, false);
+    }
+    assert!(!crate::downloads::is_needed(&world.state, &download, world.now));
+    world.finish(&job, DownloadStatus::Abandoned);
+    let deployment = world.state.latest_deployment(&job.key).unwrap();
+    assert!(deployment.status.is_active() && deployment.groups.values().all(|group| group.downloading == 0), "{deployment:?}");
+    assert_eq!(world.state.objects::<Download>().count(), 0);
+}

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::start;
+use crate::downloads::moves::of_volume_move;
 use pannier_model::volume::{Volume, VolumeOperation};
 use pannier_model::volume_move::{MoveEvent, MovePhase, MovedVolume, VolumeMove};
 use pannier_model::{NodeId, NodeStatus};
@@ -51,6 +52,10 @@ pub(super) fn after_report(state: &State, row: &VolumeMove, node: NodeId, event:
     let (phase, progress) = match (&row.phase, event) {
         (_, MoveEvent::Failed(reason)) => (MovePhase::Failed(reason), row.progress),
         (MovePhase::Copying | MovePhase::Finishing, MoveEvent::Progress(progress)) => (row.phase.clone(), progress),
+        // The target repeats its report.
+        (MovePhase::Copying, MoveEvent::CaughtUp(progress)) if of_volume_move(state, row).any(|download| download.is_open()) => {
+            (MovePhase::Copying, progress)
+        }
         (MovePhase::Copying, MoveEvent::CaughtUp(progress)) => {
             // The copy may have taken hours. Nothing is stopped for a target that no longer fits.
             (start::check_again(state, row, now).map_or_else(|reason| MovePhase::Failed(reason.into()), |()| MovePhase::Stopping), progress)
@@ -110,6 +115,9 @@ fn obstacle(state: &State, row: &VolumeMove) -> Option<String> {
     }
     if let Some(conflict) = volumes(state, row).find_map(|volume| state.volume_conflict(volume)) {
         return Some(conflict.message());
+    }
+    if let Some((group, cause)) = of_volume_move(state, row).find_map(|download| Some((&download.key.group, download.failure()?))) {
+        return Some(format!("the target cannot download for group {group:?}: {cause}; correct that or stop the job, and move again"));
     }
     let is_intact = |moved: &MovedVolume| {
         state.volume(moved.id).is_some_and(|volume| {

@@ -14,12 +14,12 @@ use tokio::sync::watch;
 use tracing::info;
 
 use crate::controller::{Controller, OnError, RoundError, changed, until};
-use crate::{Server, ServerError};
+use crate::{Server, ServerError, downloads};
 use pannier_model::NodeId;
 use pannier_model::volume_move::{MovePhase, MoveReport, VolumeMove};
 use pannier_state::objects::Write;
 use pannier_state::requests::{MoveAction, MoveVolume};
-use pannier_state::{Rejection, State, Table};
+use pannier_state::{Command, Rejection, State, Table};
 use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
 
@@ -94,7 +94,13 @@ impl Server {
         if matches!(request.action, MoveAction::Check(_)) {
             return Ok(next);
         }
-        let modify_index = self.propose(decision::write(&state, &next)).await?.index;
+        let mut command = decision::write(&state, &next);
+        if let Command::WriteObjects { writes } = &mut command
+            && next.is_active()
+        {
+            writes.extend(self.download_writes(&state, downloads::moves::for_volumes(&state, &next)).await);
+        }
+        let modify_index = self.propose(command).await?.index;
         info!(number = next.number, volume = %volume.name, phase = ?next.phase, "the move of a volume has a new phase");
         Ok(VolumeMove { modify_index, ..next })
     }
