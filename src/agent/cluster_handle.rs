@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
+use super::cluster::messages::REACHED;
 use super::cluster::rotation;
 use pannier_api::audit::AuditFilter;
 use pannier_api::handles::{ClusterHandle, ClusterHealth, NewApiToken, NewJoinToken, PendingResult, SavedState, ServerError, ServerHealth};
@@ -22,6 +23,9 @@ use pannier_tls::{TlsContext, fingerprint};
 use pannier_util::clock::Timestamp;
 use pannier_util::task::detach;
 use pannier_wire::types::audit::AuditPage;
+
+/// The server that is asked waits for half a second itself.
+const REACHED_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Changes the cluster through its [`Server`]. Requests are forwarded to the leader before they get here.
 pub struct LocalCluster {
@@ -184,6 +188,17 @@ impl ClusterHandle for LocalCluster {
 
     fn builds(&self) -> BoxFuture<'_, BTreeMap<String, String>> {
         async move { self.server.raft().builds().await.into_iter().map(|(id, build)| (id.to_string(), build)).collect() }.boxed()
+    }
+
+    fn reached_by(&self, server: String) -> BoxFuture<'_, Vec<String>> {
+        async move {
+            let channel = self.member(&server).ok().and_then(|member| self.server.raft().channel_to(member.id, &member.address));
+            let Some(channel) = channel else { return Vec::new() };
+            // Earlier releases do not know the question.
+            let ids: Vec<u64> = channel.call(REACHED, (), REACHED_TIMEOUT).await.unwrap_or_default();
+            ids.iter().map(u64::to_string).collect()
+        }
+        .boxed()
     }
 
     fn audit_records(&self, filter: AuditFilter) -> PendingResult<'_, AuditPage> {

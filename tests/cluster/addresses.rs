@@ -79,3 +79,30 @@ fn one_of_three_servers_follows_its_address() {
         });
     }
 }
+
+#[test]
+fn machines_in_one_subnet_find_each_other_when_all_addresses_change() {
+    let Some(mut cluster) = Cluster::new("subnet", &["s1", "s2", "s3"]) else { return };
+    cluster.form();
+    cluster.add("c1");
+    cluster.join_clients(&["c1"]);
+    let machines = ["s1", "s2", "s3", "c1"];
+    machines.iter().for_each(|name| cluster.kill(name));
+    for (name, number) in machines.iter().zip(101..) {
+        cluster.readdress(name, &format!("10.77.0.{number}"));
+    }
+    cluster.start("s1");
+    cluster.wait("its API", |cluster| cluster.agent("s1").request("GET", "/v1/status/peers", None).0 == 200);
+    let advice = cluster.cli_refused("s1", &["namespace", "list"]);
+    assert!(advice.contains("restart them with `-join`"), "{advice}");
+
+    cluster.start("s2");
+    let new_addresses =
+        |cluster: &Cluster, name: &str| cluster.agent(name).request("GET", "/v1/status/peers", None).1.matches("10.77.0.10").count();
+    cluster.wait("a majority", |cluster| new_addresses(cluster, "s1") == 2 && new_addresses(cluster, "s2") == 2);
+    // These boot when the first two no longer listen.
+    cluster.start("s3");
+    cluster.start("c1");
+    cluster.wait("the late server", |cluster| new_addresses(cluster, "s3") == 3);
+    cluster.wait("the node", |cluster| cluster.get("/v1/nodes").to_string().contains("10.77.0.104"));
+}

@@ -191,6 +191,20 @@ fn the_node_of_a_server_works_through_any_other_server() {
 }
 
 #[test]
+fn a_server_without_a_link_to_the_leader_serves_requests_and_names_the_link() {
+    let Some(mut cluster) = Cluster::of_servers("detour", &MACHINES) else { return };
+    let leader = cluster.leader();
+    let parted = cluster.other_servers(&leader).remove(0);
+    cluster.part(&parted, &leader);
+    cluster.wait("a write", |cluster| cluster.agent(&parted).register("later", 0).0 == 200);
+    cluster.wait("a read", |cluster| cluster.agent(&parted).request("GET", "/v1/job/later", None).0 == 200);
+    for (from, to) in [(&parted, &leader), (&leader, &parted)] {
+        let link = format!("the link from server {from}.global to {to}.global");
+        cluster.wait(&link, |cluster| cluster.cli(from, &["status"]).contains(&link));
+    }
+}
+
+#[test]
 fn a_multiplier_delays_the_election() {
     let Some(mut cluster) = Cluster::new("slow", &MACHINES) else { return };
     cluster.configure("server { raft_multiplier = 5 }");

@@ -13,6 +13,8 @@ pub const SERVERS: &str = "/v1/cluster/servers";
 pub const AUTHORITIES: &str = "/v1/cluster/authorities";
 pub const ANNOUNCE: &str = "/v1/cluster/announce";
 pub const PEER_STATUS: &str = "/v1/cluster/standing";
+/// Returns the ids of the servers that answer this one.
+pub const REACHED: &str = "/v1/cluster/reached";
 /// Returns the server's boot.
 pub const BOOT: &str = "/v1/cluster/boot";
 /// Asks the leader whether a machine may run as its node.

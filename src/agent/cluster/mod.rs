@@ -11,7 +11,7 @@
 //! | `rotation` | replaces the certificate authority in steps |
 //! | `service` | handles requests that arrive over mTLS |
 //! | `own_node_link` | connects a server's own node to another server while that is needed |
-//! | `moved_server` | tells nodes the new address of a server |
+//! | `moved_server` | tells nodes and other servers the new address of a server |
 //! | `attach` | keeps a node's tunnel open, and renews a member's certificate |
 
 pub mod addresses;

@@ -8,7 +8,7 @@ use hyper::body::Incoming;
 use hyper::{Method, Request, Response};
 
 use super::membership::Membership;
-use super::messages::{ANNOUNCE, AUTHORITIES, BOOT, CHECK_BOOT, JOIN, PEER_STATUS, RENEW, REPORT_CLONE, SERVERS};
+use super::messages::{ANNOUNCE, AUTHORITIES, BOOT, CHECK_BOOT, JOIN, PEER_STATUS, REACHED, RENEW, REPORT_CLONE, SERVERS};
 use pannier_front::{API_PREFIX, Front, Tunnels};
 use pannier_model::NodeId;
 use pannier_model::boot::BootId;
@@ -84,6 +84,10 @@ impl ClusterService {
             }
             ANNOUNCE => pannier_rpc::respond(request, SMALL, |announcement| self.membership.announce(caller, announcement)).await,
             BOOT => pannier_rpc::respond(request, SMALL, |(): ()| async move { Ok(self.boot) }).await,
+            REACHED => {
+                let reached = |(): ()| async move { Ok(self.membership.server.raft().builds().await.into_keys().collect::<Vec<u64>>()) };
+                pannier_rpc::respond(request, SMALL, reached).await
+            }
             PEER_STATUS => pannier_rpc::respond(request, SMALL, |(): ()| async move { Ok(self.membership.peer_status()) }).await,
             _ if path.starts_with(RAFT_PREFIX) => self.membership.server.raft().handle(request).await,
             other => pannier_rpc::rejection(&RpcError::Unknown(other.to_owned())),

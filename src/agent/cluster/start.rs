@@ -149,9 +149,6 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     if let Some(node) = parts.node_id() {
         parts.tasks.spawn(node_link.keep_attached(node, Arc::clone(&front)));
     }
-    if !former.is_empty() && !config.cluster.known_by.contains(&advertised.ip()) {
-        parts.tasks.spawn(moved_server::notify_nodes(Arc::clone(&server), advertised));
-    }
     let membership = Arc::new(Membership {
         server: Arc::clone(&server),
         seal_key,
@@ -166,6 +163,12 @@ async fn start_server(config: &AgentConfig, data_dir: &Path, lines: LogLines, up
     info!(address = %rpc_address, %advertised, id = raft.id(), "listening for other agents");
 
     let announcement = Announcement { id: raft.id(), address: advertised.to_string(), name: config.node_name() };
+    let has_moved = !former.is_empty() && !config.cluster.known_by.contains(&advertised.ip());
+    if has_moved || moved_server::is_unrecorded(&raft, &announcement.address) {
+        parts.tasks.spawn(moved_server::notify_nodes(server, advertised));
+        parts.tasks.spawn(moved_server::notify_servers(raft.clone(), advertised));
+        parts.tasks.spawn(moved_server::answer_servers(raft.clone(), announcement.clone(), tls.clone(), Arc::clone(&clone_check)));
+    }
     let dialler = tls.clone();
     let dial = move |address: &str| Channel::new(address, dialler.clone(), None);
     if membership.new_authority.is_some() {

@@ -152,7 +152,8 @@ fn explain_missing_leader(members: &[AgentMember]) -> String {
         return format!("{NO_LEADER} at the moment; try again");
     }
     format!(
-        "{NO_LEADER}: {} of {all} servers do not answer ({}), and a majority is needed. Start them again; if they are lost for good, \
+        "{NO_LEADER}: {} of {all} servers do not answer ({}), and a majority is needed. Start them again; if they run at other \
+         addresses, restart them with `-join` and the address of this server; if they are lost for good, \
          run `pannier operator recover` on this server; `pannier docs backup` says how to go on",
         silent.len(),
         silent.join(", ")

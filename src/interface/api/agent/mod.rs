@@ -66,11 +66,24 @@ fn statistics(status: &ServerStatus, agent: &AgentDescription, own_node: Option<
 pub async fn members(call: Call) -> HandlerResult {
     let status = call.api.server.status();
     let builds = call.api.cluster.builds().await;
+    let has_failed = status.peers.iter().any(|peer| !builds.contains_key(&peer.id));
+    let witnesses: Vec<&Peer> = status.peers.iter().filter(|peer| has_failed && builds.contains_key(&peer.id)).collect();
+    let questions: Vec<_> = witnesses.iter().map(|peer| call.api.cluster.reached_by(peer.id.clone())).collect();
+    let reached = futures_util::future::join_all(questions).await;
+    let describe = |peer: &Peer| {
+        let mut member = member(peer, &status, builds.get(&peer.id));
+        if member.status == MemberStatus::Failed
+            && let Some((witness, _)) = witnesses.iter().zip(&reached).find(|(_, ids)| ids.contains(&peer.id))
+        {
+            member.tags.insert(AgentMember::REACHED_BY.to_owned(), witness.name.clone());
+        }
+        member
+    };
     let members = ServerMembers {
         server_name: status.name.clone(),
         server_region: status.region.clone(),
         server_dc: status.datacenter.clone(),
-        members: status.peers.iter().map(|peer| member(peer, &status, builds.get(&peer.id))).collect(),
+        members: status.peers.iter().map(describe).collect(),
     };
     call.plain(&members)
 }

@@ -72,6 +72,11 @@ pub trait ClusterHandle: Send + Sync + 'static {
         async { BTreeMap::new() }.boxed()
     }
 
+    /// The ids of the servers that answer another server. Empty if that one cannot be asked.
+    fn reached_by(&self, _server: String) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async { Vec::new() })
+    }
+
     /// One page of the audit logs of all servers.
     fn audit_records(&self, filter: AuditFilter) -> PendingResult<'_, AuditPage> {
         async { Ok(AuditPage::default()) }.boxed()

@@ -20,6 +20,9 @@ use pannier_util::clock::Timestamp;
 pub struct ForwardedCaller {
     proof: Proof,
     pub source: Option<IpAddr>,
+    /// The first server cannot reach the leader, so the receiver may forward the request once more.
+    #[serde(default)]
+    pub is_detour: bool,
 }
 
 /// What the first server has found out. The names are part of the protocol between servers.
@@ -55,7 +58,7 @@ impl ForwardedCaller {
             Principal::Agent => Proof::Agent,
             Principal::Unrestricted => Proof::Unrestricted,
         };
-        Self { proof, source: extensions.get::<Source>().map(|source| source.0) }
+        Self { proof, source: extensions.get::<Source>().map(|source| source.0), is_detour: false }
     }
 
     pub fn to_header(&self) -> Option<HeaderValue> {
@@ -67,7 +70,7 @@ impl ForwardedCaller {
         match headers.get(FORWARDED) {
             Some(value) if value != "1" => serde_json::from_slice(value.as_bytes()).ok(),
             // The other server has made the whole decision: the request is for a node, or that server is of an earlier release.
-            _ => Some(Self { proof: Proof::Agent, source: None }),
+            _ => Some(Self { proof: Proof::Agent, source: None, is_detour: false }),
         }
     }
 

@@ -18,7 +18,7 @@ const HANG_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const HANG_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Size limit of a small body, in bytes. A larger body may itself delay a check that is sent after it.
-const SMALL: usize = 64 << 10;
+pub(super) const SMALL: usize = 64 << 10;
 
 /// No server has responded. It holds the reason for the last one.
 struct NoServer(String);
@@ -86,7 +86,7 @@ async fn send_to_servers(link: &RemoteLink, buffered: &BufferedRequest, may_repe
 }
 
 /// Resolves when a server does not respond to a simple request in time. The original request itself may take long.
-async fn hangs(channel: &Channel) {
+pub(super) async fn hangs(channel: &Channel) {
     loop {
         tokio::time::sleep(HANG_CHECK_INTERVAL).await;
         let mut probe = Request::new(Body::empty());

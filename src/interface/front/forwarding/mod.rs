@@ -7,10 +7,12 @@
 //! | a new program for an agent | that agent, see `program_upload` |
 //! | a write, and the servers' health | the leader; forwarded over at most one hop, and retried with the same id if the leader changes |
 //! | a read | this server: the API asks the leader how new the state must be, unless the read is `stale` |
+//! | a read or a write on a server without contact to the leader | another server that has contact; see `detour` |
 //! | any request to an agent that is not a server | its own node if the request is about that node, otherwise a server; see `client` |
 
 pub mod caller;
 mod client;
+mod detour;
 mod node_history;
 mod node_registries;
 mod other_nodes;
@@ -30,6 +32,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::time::Instant;
 use tower::ServiceExt as _;
 
+use self::caller::ForwardedCaller;
 pub(crate) use self::client::ask_servers;
 pub use self::tunnels::Tunnels;
 use self::wire::{BufferedRequest, FORWARDED, HEAD_TIMEOUT, NOT_LEADER, no_leader};
@@ -122,7 +125,16 @@ impl Forwarder {
             _ => target.served_by(),
         };
         match (&self.role, served_by) {
-            (Role::Client { link }, _) => self.serve_on_client(link, &target, request).await,
+            (Role::Server { server, .. }, ServedBy::Server | ServedBy::Leader) if detour::is_needed(server.raft(), &request) => {
+                detour::serve(server.raft(), request, |request| self.serve_directly(&target, served_by, request).boxed()).boxed().await
+            }
+            _ => self.serve_directly(&target, served_by, request).await,
+        }
+    }
+
+    async fn serve_directly(&self, target: &Target, served_by: ServedBy, request: Request<Body>) -> Response<Body> {
+        match (&self.role, served_by) {
+            (Role::Client { link }, _) => self.serve_on_client(link, target, request).await,
             (Role::Server { server, tunnels }, ServedBy::Node) => self.serve_node_request(server, tunnels, request).await,
             (Role::Server { server, .. }, ServedBy::Leader) => on_leader(server, request, |request| self.local(request)).await,
             (Role::Server { .. }, ServedBy::Server | ServedBy::Agent) | (Role::Standalone { .. }, _) => self.local(request).await,
@@ -203,7 +215,8 @@ pub async fn on_leader<F: Future<Output = Response<Body>>>(
     serve: impl Fn(Request<Body>) -> F,
 ) -> Response<Body> {
     let raft = server.raft();
-    let was_forwarded = request.headers().contains_key(FORWARDED);
+    let is_detour = ForwardedCaller::read(request.headers()).is_some_and(|caller| caller.is_detour);
+    let is_last_hop = request.headers().contains_key(FORWARDED) && !is_detour;
     let buffered = match BufferedRequest::read(request).await {
         Ok(buffered) => buffered,
         Err(rejection) => return *rejection,
@@ -220,7 +233,7 @@ pub async fn on_leader<F: Future<Output = Response<Body>>>(
             // This server no longer leads, or leads without a quorum. Its last proposals may or may not be committed. The request goes
             // to the next leader with the same id, so it is applied only once.
         }
-        if was_forwarded {
+        if is_last_hop {
             return no_leader();
         }
         if let Some((id, address)) = raft.leader()

@@ -26,7 +26,7 @@ pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-pannier-request-id
 /// The operator's token, as Nomad's clients send it.
 pub const TOKEN: HeaderName = HeaderName::from_static("x-nomad-token");
 
-/// Set by a server that forwards a request. The receiver must not forward it again. Its value is a [`ForwardedCaller`].
+/// Set by a server that forwards a request. The receiver forwards it again only on a detour. Its value is a [`ForwardedCaller`].
 pub const FORWARDED: HeaderName = HeaderName::from_static("x-pannier-forwarded");
 
 /// Set by a node that forwards a request from root's socket.
@@ -108,8 +108,19 @@ pub async fn send(channel: &Channel, mut request: Request<ApiBody>, is_last_hop:
 }
 
 /// Forwards a request with its caller, including the token.
-pub async fn send_to_leader(channel: &Channel, mut request: Request<ApiBody>) -> Result<Response<ApiBody>, RpcError> {
-    let caller = ForwardedCaller::of(request.extensions()).to_header().ok_or_else(|| RpcError::Failed("bad caller".to_owned()))?;
+pub async fn send_to_leader(channel: &Channel, request: Request<ApiBody>) -> Result<Response<ApiBody>, RpcError> {
+    send_as(ForwardedCaller::of(request.extensions()), channel, request).await
+}
+
+/// The same, to a server that may pass the request on to the leader.
+pub async fn send_on_detour(channel: &Channel, request: Request<ApiBody>) -> Result<Response<ApiBody>, RpcError> {
+    let mut caller = ForwardedCaller::of(request.extensions());
+    caller.is_detour = true;
+    send_as(caller, channel, request).await
+}
+
+async fn send_as(caller: ForwardedCaller, channel: &Channel, mut request: Request<ApiBody>) -> Result<Response<ApiBody>, RpcError> {
+    let caller = caller.to_header().ok_or_else(|| RpcError::Failed("bad caller".to_owned()))?;
     let headers = request.headers_mut();
     remove_hop_headers(headers, false);
     headers.remove(header::COOKIE);

@@ -42,6 +42,11 @@ pub struct AgentMember {
     pub delegate_cur: u8,
 }
 
+impl AgentMember {
+    /// The tag of a failed server that still answers another one. Its value is the name of that one.
+    pub const REACHED_BY: &str = "reached_by";
+}
+
 /// `GET /v1/agent/host`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
