@@ -18,6 +18,7 @@ mod indexes;
 mod ingress;
 mod ingress_protection;
 mod job_status;
+mod maintenance;
 pub mod maintenance_requests;
 mod namespace_usage;
 mod node_view;

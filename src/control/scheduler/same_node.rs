@@ -7,13 +7,14 @@ use std::sync::Arc;
 use crate::feasibility::{GroupProfile, UnmetRequirement};
 use crate::packing::{Fleet, NodeOrd};
 use crate::view::StateView;
+use crate::volumes::explain_absent_node;
 use pannier_model::plan::{Missing, PlacementMetrics};
 use pannier_model::{AllocId, Allocation, Job, NodeId, NodeStatus, ResourceRequest, Text, Volume, fit};
 
 /// Where the instances of the job may be placed.
 pub enum SameNode {
     /// `volume`: the one that keeps the job there.
-    On { node: NodeId, volume: Option<Text> },
+    On { node: NodeId, volume: Option<Arc<Volume>> },
     /// On any node that suits the whole job.
     Open(Needs),
     /// Nowhere, because these volumes are on different nodes.
@@ -36,7 +37,7 @@ impl SameNode {
         if let Some(first) = volumes.first() {
             return match volumes.iter().find(|other| other.node != first.node) {
                 Some(other) => Self::Split(Arc::clone(first), Arc::clone(other)),
-                None => Self::On { node: first.node, volume: Some(first.name.clone()) },
+                None => Self::On { node: first.node, volume: Some(Arc::clone(first)) },
             };
         }
         let can_stay = |id: NodeId| {
@@ -107,6 +108,10 @@ impl SameNode {
         let advice = match self {
             Self::Open(_) => "all groups must fit on one node (`same_node`): ask for less, free the ports, or add a larger node".to_owned(),
             Self::Split(one, other) => {
+                if explain_absent_node(view, one, metrics) || explain_absent_node(view, other, metrics) {
+                    return;
+                }
+                let (one, other) = if view.node(one.node).is_some_and(|node| node.is_placeable()) { (one, other) } else { (other, one) };
                 let (first, second) = (name(one.node), name(other.node));
                 metrics.missing = missing(format!("same_node: volume {:?} is on {first}, and {:?} is on {second}", one.name, other.name));
                 metrics.changes.clear();
@@ -114,16 +119,14 @@ impl SameNode {
             }
             Self::On { volume: Some(_), .. } if has_volumes => return,
             Self::On { node, volume } => {
+                if volume.as_ref().is_some_and(|volume| explain_absent_node(view, volume, metrics)) {
+                    return;
+                }
                 if !view.node(*node).is_some_and(|node| node.is_placeable()) {
                     metrics.missing = missing(format!("same_node: the job is on {}, which takes no allocations now", name(*node)));
                     metrics.changes.clear();
                 }
-                match volume {
-                    // A volume cannot be moved without its node.
-                    Some(volume) if view.node(*node).is_none_or(|node| node.status != NodeStatus::Ready) => format!(
-                        "it can only run on {}, with the job's volume {volume:?}: bring that node back, or restore the volume elsewhere",
-                        name(*node)
-                    ),
+                match volume.as_ref().map(|volume| &volume.name) {
                     Some(volume) => format!(
                         "it can only run on {}, with the job's volume {volume:?}: `pannier volume move {volume} NODE` moves the job",
                         name(*node)

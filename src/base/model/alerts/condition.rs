@@ -57,7 +57,9 @@ kinds! {
     NodeCloned "node-cloned" 0,
     RouteFailing "route-failing" 5,
     MemoryLow "memory-low" 2,
-    ProcessKilled "process-killed" 3,
+    ProcessKilled "process-killed" 4,
+    NodeMaintenance "node-maintenance" 1,
+    DrainBlocked "drain-blocked" 2,
 }
 
 impl ConditionKind {
@@ -74,6 +76,7 @@ impl ConditionKind {
     pub fn is_critical(self) -> bool {
         let is_about_image = matches!(self, Self::ImageAvailable | Self::ImageCheckFailing);
         !is_about_image
+            && !matches!(self, Self::NodeMaintenance | Self::DrainBlocked)
             && !matches!(
                 self,
                 Self::QuorumAtRisk | Self::DiskFilling | Self::MemoryLow | Self::RolledBack | Self::RunMissed | Self::CertificateExpiring

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::maintenance::may_be_off;
 use super::{Conditions, Observations, condition, jobs, volumes};
 use pannier_model::boot::RefusedClone;
 use pannier_model::condition::{Condition, ConditionKind, Importance, Subject};
@@ -17,6 +18,8 @@ const DISK_ALERT: u64 = 90;
 
 /// Below this usage, the alert ends.
 const DISK_NOTICE: u64 = 85;
+
+const IN_MAINTENANCE: &str = "the machine is in maintenance";
 
 /// Returns the jobs whose current version has instances on dead nodes that were not replaced.
 pub(super) fn add_nodes(found: &mut Conditions, state: &State, observations: &Observations, now: Timestamp) -> BTreeSet<JobKey> {
@@ -59,7 +62,11 @@ fn node_down(state: &State, observations: &Observations, node: &Node, displaced:
     let verb = if node.status == NodeStatus::Down { "is down" } else { "does not answer" };
     let is_dead_server = observations.servers.iter().any(|server| server.name == node.name && !server.is_alive);
     let also = if is_dead_server { "; it is also a server" } else { "" };
-    let cause = format!("its heartbeats are missing; check the machine, its network and its agent{also}");
+    let cause = if affected.is_empty() && state.maintenance_since(node).is_some() {
+        IN_MAINTENANCE.to_owned()
+    } else {
+        format!("its heartbeats are missing; check the machine, its network and its agent{also}")
+    };
     Condition {
         // It was drained, and then shut down on purpose.
         importance: Importance::Harmless.when(node.eligibility == Eligibility::Ineligible && affected.is_empty()),
@@ -98,16 +105,22 @@ pub(super) fn add_clones(found: &mut Conditions, observations: &Observations) {
     }
 }
 
-pub(super) fn add_servers(found: &mut Conditions, state: &State, observations: &Observations) {
+pub(super) fn add_servers(found: &mut Conditions, state: &State, observations: &Observations, now: Timestamp) {
     let servers = &observations.servers;
+    let is_planned = |name: &str| state.nodes().any(|node| *node.name == *name && may_be_off(state, node, now));
     let commands = ["pannier operator autopilot health".to_owned()];
     // A machine that has joined again has two entries until the old one is removed.
     for server in servers.iter().filter(|server| servers.iter().all(|other| other.name != server.name || !other.is_alive)) {
-        let (name, cause) = (&server.name, "it does not answer the leader; check the machine, its network and its agent");
+        let name = &server.name;
         let title = format!("Server {name} is down");
         let is_dead_node = state.nodes().any(|node| node.name == *name && is_silent(node) && node.eligibility == Eligibility::Eligible);
+        let (importance, cause) = if is_planned(name) {
+            (Importance::Harmless, IN_MAINTENANCE)
+        } else {
+            (Importance::Effect.when(is_dead_node), "it does not answer the leader; check the machine, its network and its agent")
+        };
         found.add(Condition {
-            importance: Importance::Effect.when(is_dead_node),
+            importance,
             ..condition(ConditionKind::ServerDown, Subject::Server(name.clone()), name, &title, cause, &commands)
         });
     }
@@ -118,6 +131,8 @@ pub(super) fn add_servers(found: &mut Conditions, state: &State, observations: &
     if voters > 1 && alive <= needed {
         let title = "The cluster cannot lose another server";
         let cause = format!("{alive} of {voters} servers answer, and changes need {needed}; bring a server back, or add one");
-        found.add(condition(ConditionKind::QuorumAtRisk, Subject::Cluster, "", title, &cause, &commands));
+        let mut absent = servers.iter().filter(|server| server.is_voter && !server.is_alive);
+        let importance = Importance::Harmless.when(alive < voters && absent.all(|server| is_planned(&server.name)));
+        found.add(Condition { importance, ..condition(ConditionKind::QuorumAtRisk, Subject::Cluster, "", title, &cause, &commands) });
     }
 }

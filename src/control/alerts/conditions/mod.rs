@@ -5,6 +5,7 @@
 mod data;
 mod jobs;
 mod machines;
+mod maintenance;
 mod memory;
 mod routes;
 mod volume_copies;
@@ -56,7 +57,8 @@ impl Conditions {
         let mut found = Self::default();
         let displaced = machines::add_nodes(&mut found, state, observations, now);
         machines::add_clones(&mut found, observations);
-        machines::add_servers(&mut found, state, observations);
+        machines::add_servers(&mut found, state, observations, now);
+        maintenance::add(&mut found, state, now);
         volume_copies::add(&mut found, state);
         jobs::add(&mut found, state, &displaced, now);
         memory::add(&mut found, state, observations, now);
@@ -111,7 +113,7 @@ impl Conditions {
 fn failing_job(condition: &Condition) -> Option<&JobKey> {
     use ConditionKind::*;
     match (&condition.subject, condition.kind) {
-        (Subject::Job(key), OutOfMemory | RestartLoop | JobFailed | RunFailed | ProcessKilled | NoCapacity | ChecksFailing) => Some(key),
+        (Subject::Job(key), OutOfMemory | RestartLoop | JobFailed | RunFailed | NoCapacity | ChecksFailing) => Some(key),
         _ => None,
     }
 }

@@ -69,6 +69,6 @@ pub fn restore_note(state: &State, alert: &Alert) -> Option<String> {
     }
 }
 
-fn whole_seconds(time: Timestamp) -> String {
+pub(super) fn whole_seconds(time: Timestamp) -> String {
     Timestamp(time.seconds() * 1_000_000_000).rfc3339()
 }

@@ -3,6 +3,7 @@
 mod conditions;
 mod decisions;
 mod formats;
+mod maintenance;
 
 use std::time::Duration;
 

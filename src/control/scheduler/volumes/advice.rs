@@ -18,18 +18,24 @@ struct Wait {
     ways_out: Vec<String>,
 }
 
+impl Wait {
+    fn record(self, metrics: &mut PlacementMetrics) {
+        let reason = Text::from(self.reason);
+        // `job run`, `job plan` and Nomad's clients show only these counts.
+        if let Some(nodes) = metrics.constraint_filtered.remove(MISSING_VOLUMES) {
+            metrics.constraint_filtered.insert(reason.clone(), nodes);
+        }
+        metrics.missing = vec![Missing { class: Text::default(), nodes: 1, what: reason }];
+        metrics.changes = self.ways_out.into_iter().map(Text::from).collect();
+    }
+}
+
 impl JobVolumes<'_> {
     /// Completes the metrics of an instance that found no place.
     pub fn explain(&self, fleet: &Fleet, check: &VolumeCheck<'_>, metrics: &mut PlacementMetrics) {
         let away = check.bound_volumes().find_map(|volume| wait_for_node(self.view, volume));
-        if let Some(Wait { reason, ways_out }) = away.or_else(|| self.wait_on_suitable_node(fleet, check)) {
-            let reason = Text::from(reason);
-            // `job run`, `job plan` and Nomad's clients show only these counts.
-            if let Some(nodes) = metrics.constraint_filtered.remove(MISSING_VOLUMES) {
-                metrics.constraint_filtered.insert(reason.clone(), nodes);
-            }
-            metrics.missing = vec![Missing { class: Text::default(), nodes: 1, what: reason }];
-            metrics.changes = ways_out.into_iter().map(Text::from).collect();
+        if let Some(wait) = away.or_else(|| self.wait_on_suitable_node(fleet, check)) {
+            wait.record(metrics);
         } else if let Some(volume) = check.bound_volumes().next() {
             let (name, node) = (&volume.name, node_name(self.view, volume));
             let advice = format!("it can only run on {node}, which has volume {name:?}: `pannier volume move {name} NODE` moves that");
@@ -126,6 +132,14 @@ pub fn problem(wanted: &VolumeUse<'_>, name: &str, refusal: &Refusal) -> String 
     }
 }
 
+/// Completes the metrics if the volume's node does not answer, and returns whether that is so. Such a volume cannot be moved.
+pub fn explain_absent_node(view: &dyn StateView, volume: &Volume, metrics: &mut PlacementMetrics) -> bool {
+    let is_absent = view.node(volume.node).is_none_or(|node| node.status != NodeStatus::Ready);
+    let Some(wait) = wait_for_node(view, volume).filter(|_| is_absent) else { return false };
+    wait.record(metrics);
+    true
+}
+
 /// The wait for the volume's node, if that takes no allocations.
 fn wait_for_node(view: &dyn StateView, volume: &Volume) -> Option<Wait> {
     let (name, node_name, id) = (&volume.name, node_name(view, volume), volume.node.short());
@@ -146,9 +160,11 @@ fn wait_for_node(view: &dyn StateView, volume: &Volume) -> Option<Wait> {
             ("is ineligible".to_owned(), vec![moved, format!("make it eligible again: `pannier node eligibility -enable {id}`")])
         }
         node => {
-            let wait = format!("wait, or bring {node_name} back: the instance then starts with its data");
+            let wait = format!("wait, or bring {node_name} back: the volume then keeps all its data");
+            let is_dead = node.as_ref().is_none_or(|node| node.status == NodeStatus::Down);
+            let otherwise = restore(view, volume).or_else(|| is_dead.then(|| give_up(volume)));
             let status = node.map_or("gone", |node| node.status.name());
-            (format!("is {status}"), [wait].into_iter().chain(restore(view, volume)).collect())
+            (format!("is {status}"), [wait].into_iter().chain(otherwise).collect())
         }
     };
     Some(Wait { reason: format!("volume {name:?} is on {node_name}, which {condition}"), ways_out })
@@ -158,6 +174,15 @@ fn wait_for_node(view: &dyn StateView, volume: &Volume) -> Option<Wait> {
 fn restore(view: &dyn StateView, volume: &Volume) -> Option<String> {
     let (time, name) = (view.last_backup(volume.id)?.rfc3339(), &volume.name);
     Some(format!("restore the backup of {time}, without what was written since: `pannier volume restore {name}`"))
+}
+
+/// The advice for a volume without a backup on a dead node.
+fn give_up(volume: &Volume) -> String {
+    format!(
+        "the volume has no backup; if the machine is lost, give up its data for good: `pannier volume delete -force -purge {}`. \
+         A Compose project, or a job with `create = true`, then starts with an empty volume",
+        volume.id.short()
+    )
 }
 
 fn node_name(view: &dyn StateView, volume: &Volume) -> String {

@@ -18,6 +18,7 @@ use pannier_model::volume_access::{AddedCapacity, NamedVolumes, VolumeUse, Volum
 use pannier_model::{AllocId, Allocation, Job, MebiBytes, Node, NodeId, TaskGroup, Text, Volume, VolumeId};
 use pannier_util::clock::Timestamp;
 
+pub use advice::explain_absent_node;
 pub use check::VolumeCheck;
 pub use left::note_left_volumes;
 pub use node_choice::node_for_volume;

@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
+use crate::volumes::moves::start::new_move;
 use crate::{View, evaluation_of};
 use pannier_model::group::VolumeRequest;
 use pannier_model::namespace::Namespace;
 use pannier_model::quota::{Quota, RegionLimit};
-use pannier_model::volume::{AccessMode, MKDIR_PLUGIN, VolumeClaim, VolumeStatus, plugin_attribute};
+use pannier_model::volume::{AccessMode, MKDIR_PLUGIN, VolumeClaim, VolumeOperation, VolumeStatus, plugin_attribute};
 use pannier_model::{
     AllocClientStatus, EvalTrigger, Evaluation, HostVolume, Job, JobKey, JobType, MebiBytes, Node, NodeId, NodeStatus, StopReason, Volume,
     VolumeId, fixtures,
 };
 use pannier_scheduler::{Scheduler, explain, node_for_volume};
 use pannier_state::command::{Collected, Request};
+use pannier_state::condition::ProblemKind;
 use pannier_state::objects::Write;
 use pannier_state::{Command, State, snapshot};
 use pannier_util::clock::Timestamp;
@@ -326,4 +328,48 @@ fn capacity_counts_in_the_quota() {
     assert_has(&world.rejection(Write::put(Volume { namespace: "team".into(), ..by_hand(9, 1) }).into()), "needs a capacity");
     world.purge(&job);
     assert_has(&world.rejection(Write::<Namespace>::delete("team".into()).into()), "has volumes");
+}
+
+/// A running job with `same_node`, whose two groups have the volumes `data` and `uploads`.
+fn project() -> (World, Job) {
+    let (mut world, mut job) = (World::new(1), Job { same_node: true, ..service(created("data")) });
+    let mut second = service(created("uploads")).groups.remove(0);
+    second.name = "second".into();
+    job.groups.push(second);
+    world.run(&job);
+    for volume in ["data", "uploads"].map(|name| world.volume(name)) {
+        world.edit(&volume, |volume| volume.status = ready());
+    }
+    world.join(2, |_| {});
+    (world, job)
+}
+
+#[test]
+fn the_volumes_of_a_job_with_same_node_move_together() {
+    let (world, _) = project();
+    for name in ["data", "uploads"] {
+        assert_eq!(new_move(&world.0, &world.volume(name), None, NOW).unwrap().volumes.len(), 2);
+    }
+}
+
+#[test]
+fn instances_on_a_silent_node_may_still_serve() {
+    let (mut world, job) = project();
+    world.set_status(NodeId(1), NodeStatus::Down);
+    let problems = world.0.condition(world.0.job(&job.key).unwrap(), NOW).problems;
+    assert_eq!(problems.iter().filter(|problem| problem.kind == ProblemKind::Disconnected).count(), 2, "{problems:?}");
+}
+
+#[test]
+fn a_volume_that_is_left_on_a_dead_node_can_be_given_up() {
+    for names in [["data", "uploads"], ["uploads", "data"]] {
+        let (mut world, job) = project();
+        let [restored, left] = names.map(|name| world.volume(name));
+        world.set_status(NodeId(1), NodeStatus::Down);
+        world.edit(&restored, |volume| volume.node = NodeId(2));
+        let why = world.why(&job);
+        assert!(why.contains(&format!("volume delete -force -purge {}", left.id.short())) && !why.contains("volume move"), "{why}");
+        world.edit(&left, |volume| (volume.deleted_at, volume.operation) = (Some(NOW), Some(VolumeOperation::Purge)));
+        assert_eq!(world.nodes(&job).into_iter().filter(|node| *node == NodeId(2)).count(), 2);
+    }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::failures::plural;
 use crate::allocations::tail;
+use crate::progress::is_unplaced;
 use crate::style::{Paint, Style, printable};
 use pannier_client::{Client, LogRequest};
 use pannier_wire::types::job::{JobCondition, JobProblem};
@@ -31,6 +32,7 @@ pub fn brief(condition: &JobCondition) -> String {
         | ConditionStatus::Stopped
         | ConditionStatus::Waiting
         | ConditionStatus::Template => status.to_string(),
+        _ if lacks_only_silent(condition) => format!("unknown ({} of {} on a silent node)", silent(condition), condition.wanted),
         _ => format!("{status} ({} run)", condition.counts()),
     }
 }
@@ -47,8 +49,20 @@ pub fn sentence(condition: &JobCondition) -> String {
         ConditionStatus::Waiting => "waiting: it starts when earlier runs have ended (max_running)".to_owned(),
         ConditionStatus::Complete => format!("complete: {complete} of {instances} finished"),
         ConditionStatus::Running if running == *wanted => format!("running: {instances}{canaries}"),
+        _ if lacks_only_silent(condition) => format!("unknown: {} of {instances} on a silent node may still serve", silent(condition)),
         _ => format!("{status}: {running} of {instances}{canaries} run"),
     }
+}
+
+/// The number of instances whose nodes do not answer.
+fn silent(condition: &JobCondition) -> u32 {
+    condition.problems.iter().filter(|problem| problem.kind == ProblemKind::Disconnected).map(|problem| problem.count).sum()
+}
+
+/// Whether the instances without a place would only replace those on silent nodes.
+fn lacks_only_silent(condition: &JobCondition) -> bool {
+    let unplaced: u32 = condition.problems.iter().filter(|problem| is_unplaced(problem)).map(|problem| problem.count).sum();
+    condition.status == ConditionStatus::Unplaced && (1..=silent(condition)).contains(&unplaced)
 }
 
 /// A job's problems, each with the last lines of the affected task's standard error.
@@ -116,6 +130,16 @@ mod tests {
 
     fn condition(status: &str, running: u32) -> JobCondition {
         JobCondition { status: status.into(), wanted: 2, running, ..Default::default() }
+    }
+
+    #[test]
+    fn instances_on_a_silent_node_are_not_called_unplaced() {
+        let problem = |kind, count| JobProblem { kind, count, ..Default::default() };
+        let with = |silent| {
+            let problems = vec![problem(ProblemKind::Unplaced, 2), problem(ProblemKind::Disconnected, silent)];
+            brief(&JobCondition { problems, ..condition("unplaced", 0) })
+        };
+        assert_eq!([2, 1].map(with), ["unknown (2 of 2 on a silent node)", "unplaced (0 of 2 run)"]);
     }
 
     #[test]

@@ -10,8 +10,10 @@ use crate::table::{Cell, Table};
 use crate::{nomad, time};
 use pannier_model::condition::ConditionKind;
 use pannier_util::clock::Timestamp;
+use pannier_wire::types::agent::{AgentMember, ServerMembers};
 use pannier_wire::types::alert::Condition;
 use pannier_wire::types::job::JobListStub;
+use pannier_wire::types::node::NodeListStub;
 use pannier_wire::types::status::{ConditionStatus, JobStatus, MemberStatus, NodeStatus};
 
 /// Maximum number of jobs, and of nodes, whose problems are shown above the job list.
@@ -30,25 +32,38 @@ pub async fn render(session: &Session, jobs: &[JobListStub]) -> String {
     let of_jobs = async {
         // Jobs are listed even if conditions cannot be.
         let conditions = session.client.conditions().await.unwrap_or_default();
-        (other_problems(&conditions, session.style), problems_of(session, jobs, &conditions).await)
+        let of_jobs = problems_of(session, jobs, &conditions).await;
+        // Causes come first: machines and volumes, then failing instances.
+        let last = [ConditionKind::ProcessKilled, ConditionKind::RouteFailing].map(ConditionKind::name);
+        let (after, before): (Vec<_>, Vec<_>) = conditions.iter().cloned().partition(|row| last.contains(&row.kind.as_str()));
+        ([other_problems(&before, session.style), of_jobs, other_problems(&after, session.style)], conditions)
     };
-    let (servers, nodes, (others, of_jobs), backups) =
-        tokio::join!(server_problems(session), node_problems(session), Box::pin(of_jobs), backups);
-    let problems = [servers, nodes, others, of_jobs].into_iter().filter(|text| !text.is_empty());
+    let (servers, nodes, (others, conditions), backups) =
+        tokio::join!(session.client.server_members(), session.client.list_nodes(""), Box::pin(of_jobs), backups);
+    // Jobs are listed even if machines cannot be.
+    let servers = server_problems(&servers.unwrap_or_default(), &conditions, session.style);
+    let nodes = node_problems(&nodes.unwrap_or_default(), &conditions, session.style);
+    let problems = [servers, nodes].into_iter().chain(others).filter(|text| !text.is_empty());
     let problems = problems.collect::<Vec<_>>().join("\n");
     let heading = session.style.bold("Problems");
     let table = if backups.is_empty() { table } else { format!("{table}\n{backups}") };
     if problems.is_empty() { table } else { format!("{heading}\n{problems}\n\n{table}") }
 }
 
+/// The conditions of the machines that are in maintenance, unless their absence has raised an alert.
+fn planned_absences(conditions: &[Condition]) -> impl Iterator<Item = &Condition> {
+    let outages = [ConditionKind::NodeDown, ConditionKind::ServerDown].map(ConditionKind::name);
+    let is_missed = move |name: &str| conditions.iter().any(|row| row.name == name && !row.minor && outages.contains(&row.kind.as_str()));
+    conditions.iter().filter(move |row| row.kind == ConditionKind::NodeMaintenance.name() && !is_missed(&row.name))
+}
+
 /// Reports failed servers, and a cluster of two servers, which tolerates no failure.
-async fn server_problems(session: &Session) -> String {
-    // Jobs are listed even if servers cannot be.
-    let members = session.client.server_members().await.map(|found| found.members).unwrap_or_default();
-    let bad = |text: &str| session.style.paint(Paint::Bad, &printable(text));
-    let failed_servers = members.iter().filter(|member| member.status == MemberStatus::Failed);
-    let failed_servers: Vec<String> =
-        failed_servers.map(|member| bad(&format!("server {} at {} does not answer: start its agent", member.name, member.addr))).collect();
+fn server_problems(ServerMembers { members, server_name, .. }: &ServerMembers, conditions: &[Condition], style: Style) -> String {
+    let bad = |text: &str| style.paint(Paint::Bad, &printable(text));
+    // A member's name ends with its region.
+    let is_planned = |name: &str| name.rsplit_once('.').is_some_and(|(name, _)| planned_absences(conditions).any(|row| row.name == name));
+    let failed_servers = members.iter().filter(|member| member.status == MemberStatus::Failed && !is_planned(&member.name));
+    let failed_servers: Vec<String> = failed_servers.map(|member| bad(&failed_server(member, server_name))).collect();
     if failed_servers.is_empty() && members.len() == 2 {
         let problem = bad("the cluster has only 2 servers and stops if one fails: start the missing one, or add another");
         return format!("{problem}\n  pannier token join create -role server");
@@ -56,20 +71,41 @@ async fn server_problems(session: &Session) -> String {
     failed_servers.join("\n")
 }
 
+/// Describes a server that does not answer the server `asker`.
+fn failed_server(member: &AgentMember, asker: &str) -> String {
+    let AgentMember { name, addr, port, .. } = member;
+    match member.tags.get(AgentMember::REACHED_BY) {
+        Some(witness) => format!(
+            "the link from server {asker} to {name} at {addr} is broken, although {witness} reaches it: check the network and the \
+             firewalls between them (TCP port {port})"
+        ),
+        None => format!(
+            "server {name} at {addr} does not answer: start its agent, or check the network; if it has another address now, restart it \
+             with `-join` and the address of {asker}"
+        ),
+    }
+}
+
 /// Nodes that do not answer or report a problem.
-async fn node_problems(session: &Session) -> String {
-    // Jobs are listed even if nodes cannot be.
-    let nodes = session.client.list_nodes("").await.unwrap_or_default();
+fn node_problems(nodes: &[NodeListStub], conditions: &[Condition], style: Style) -> String {
+    let is_unreachable = |node: &NodeListStub| node.suspect || matches!(node.status, NodeStatus::Down | NodeStatus::Disconnected);
+    let is_planned = |node: &NodeListStub| is_unreachable(node) && planned_absences(conditions).any(|row| row.node_id == node.id);
     let troubled = nodes.iter().filter(|node| {
         node.suspect || !matches!(node.status, NodeStatus::Ready | NodeStatus::Initializing) || !node.status_description.is_empty()
     });
-    let lines = troubled.take(MAX_LISTED).map(|node| {
+    let lines = troubled.filter(|node| !is_planned(node)).take(MAX_LISTED).map(|node| {
         let why = if node.status_description.is_empty() { String::new() } else { format!(": {}", node.status_description) };
         let status = if node.suspect { "suspect".to_owned() } else { node.status.to_string() };
-        let is_unreachable = node.suspect || matches!(node.status, NodeStatus::Down | NodeStatus::Disconnected);
-        let advice = if is_unreachable { "; start its agent, or check its connection to the servers" } else { "" };
+        let is_successor = |other: &NodeListStub| other.name == node.name && other.create_index > node.create_index;
+        let (advice, verb) = if node.status == NodeStatus::Down && nodes.iter().any(is_successor) {
+            ("; a newer node has its name. If that replaces it, remove the old one", "purge")
+        } else if is_unreachable(node) {
+            ("; start its agent, or check its connection to the servers", "status")
+        } else {
+            ("", "status")
+        };
         let line = printable(&format!("node {} at {} is {status}{why}{advice}", node.name, node.address));
-        format!("{}\n  pannier node status {}", session.style.paint(Paint::Bad, &line), short(&node.id))
+        format!("{}\n  pannier node {verb} {}", style.paint(Paint::Bad, &line), short(&node.id))
     });
     lines.collect::<Vec<_>>().join("\n")
 }
@@ -77,10 +113,12 @@ async fn node_problems(session: &Session) -> String {
 /// The conditions that the status of no job or node shows. They matter even while all instances run.
 pub fn other_problems(conditions: &[Condition], style: Style) -> String {
     use ConditionKind::*;
-    let kinds = [VolumeConflict, VolumeUnavailable, NodeCloned, DiskFilling, MemoryLow, ProcessKilled].map(ConditionKind::name);
-    let mut found = conditions
-        .iter()
-        .filter(|condition| condition.kind == RouteFailing.name() || (kinds.contains(&condition.kind.as_str()) && !condition.minor));
+    let kinds =
+        [VolumeConflict, VolumeUnavailable, NodeCloned, DiskFilling, MemoryLow, ProcessKilled, DrainBlocked].map(ConditionKind::name);
+    let even_if_minor = [RouteFailing, NodeMaintenance].map(ConditionKind::name);
+    let mut found = conditions.iter().filter(|condition| {
+        even_if_minor.contains(&condition.kind.as_str()) || (kinds.contains(&condition.kind.as_str()) && !condition.minor)
+    });
     let mut lines = Vec::new();
     for condition in found.by_ref().take(MAX_LISTED) {
         lines.push(style.paint(Paint::Bad, &printable(&condition.title)));
@@ -186,6 +224,21 @@ mod tests {
         ]))
         .unwrap();
         assert_eq!(current(&jobs).iter().map(|job| &job.id).collect::<Vec<_>>(), ["a", "a/1", "a/3", "b"]);
+    }
+
+    #[test]
+    fn a_replaced_node_is_to_be_purged_and_one_in_maintenance_may_be_off() {
+        let nodes: Vec<NodeListStub> = serde_json::from_value(json!([
+            {"ID": "old", "Name": "a", "Status": "down", "CreateIndex": 1},
+            {"ID": "new", "Name": "a", "Status": "ready", "CreateIndex": 2},
+            {"ID": "off", "Name": "b", "Status": "down", "CreateIndex": 3},
+        ]))
+        .unwrap();
+        assert!(node_problems(&nodes, &[], Style::PLAIN).contains("start its agent"));
+        let conditions = [Condition { kind: "node-maintenance".into(), node_id: "off".into(), minor: true, ..Default::default() }];
+        let text = node_problems(&nodes, &conditions, Style::PLAIN);
+        assert!(text.ends_with("pannier node purge old") && !text.contains("start its agent"), "{text}");
+        assert!(!other_problems(&conditions, Style::PLAIN).is_empty());
     }
 
     #[test]

@@ -68,6 +68,9 @@ impl MaintenanceArgs {
             show(self.json, &report, || format!("The cluster can do without node {:?}. Nothing was changed", node.name))?;
             return Ok(Exit::Ok);
         }
+        if !report.volumes.is_empty() {
+            self.say("The maintenance begins when the volumes have moved. After an interruption, repeat this command")?;
+        }
         // Before the drain, so that a job can start here again if its move fails.
         while let Some(volume) = report.volumes.first() {
             move_away(&client.in_namespace(&volume.namespace), &volume.id, self.json).await.context("the drain has not started")?;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use crate::drains::{healthy_from, job_type};
 use crate::snapshots::internal;
 use crate::{HealthReport, Server, ServerError};
-use pannier_model::node::{DrainStatus, MAINTENANCE};
+use pannier_model::download::Purpose;
 use pannier_model::{Eligibility, EvalStatus, JobKey, JobType, Node, NodeId, NodeStatus, Text};
 use pannier_state::State;
 use pannier_state::maintenance_requests::{Finding, MaintenanceReport};
@@ -19,7 +19,8 @@ impl Server {
         let (state, servers, own_name) = (self.store().load(), self.health()?, self.config().name.to_string());
         let node = state.node(id).cloned().ok_or_else(|| ServerError::Invalid(vec![format!("there is no node {id}")]))?;
         let checked = blocking::run(move || {
-            let (mut report, now) = (MaintenanceReport { is_leader: *node.name == *own_name, ..Default::default() }, Timestamp::now());
+            let is_leader = *node.name == *own_name && !state.is_replaced_node(&node);
+            let (mut report, now) = (MaintenanceReport { is_leader, ..Default::default() }, Timestamp::now());
             check_quorum(&state, &node, &servers, &own_name, &mut report);
             check_ingress(&state, &node, &mut report);
             rehearsal::run(&state, &node, now, &mut report)?;
@@ -28,11 +29,6 @@ impl Server {
         });
         checked.await.map_err(internal)?
     }
-}
-
-fn is_in_maintenance(node: &Node) -> bool {
-    node.eligibility == Eligibility::Ineligible
-        && node.last_drain.as_ref().is_some_and(|drain| drain.status != DrainStatus::Cancelled && drain.meta.contains_key(MAINTENANCE))
 }
 
 fn general(text: String) -> Finding {
@@ -45,19 +41,25 @@ fn about(job: &JobKey, group: &str, text: &str) -> Finding {
 
 /// The membership may have the name that the leader had before its last start.
 fn check_quorum(state: &State, node: &Node, servers: &HealthReport, leader: &str, report: &mut MaintenanceReport) {
+    // The server of this name belongs to the newer machine.
+    if state.is_replaced_node(node) {
+        return;
+    }
     let voters = servers.servers.iter().filter(|server| server.progress.voter);
     let voters: Vec<_> =
         voters.map(|server| (if server.progress.leader { leader } else { &server.progress.name }, server.healthy)).collect();
     let mut absent = Vec::new();
     for (name, is_healthy) in voters.iter().filter(|(name, _)| **name != *node.name) {
-        if state.nodes().any(|other| *other.name == **name && is_in_maintenance(other)) {
+        if state.nodes().any(|other| *other.name == **name && state.maintenance_since(other).is_some()) {
             absent.push(format!("{name} is in maintenance: `pannier node maintenance -end {name}`"));
         } else if !is_healthy {
             absent.push(format!("{name} is not healthy: see `pannier server members`"));
         }
     }
-    let (all, left) = (voters.len(), voters.len().saturating_sub(absent.len() + 1));
-    if voters.iter().any(|(name, _)| **name == *node.name) && left <= all / 2 {
+    // A replaced machine has two entries until the old one is removed, and neither is left.
+    let own = voters.iter().filter(|(name, _)| **name == *node.name).count();
+    let (all, left) = (voters.len(), voters.len() - absent.len() - own);
+    if own > 0 && left <= all / 2 {
         let advice = if absent.is_empty() { "A cluster needs three servers for this".to_owned() } else { absent.join("; ") };
         report.obstacles.push(general(format!("the servers would lose their quorum, with {left} of {all} voters left. {advice}")));
     }
@@ -67,7 +69,10 @@ fn check_ingress(state: &State, node: &Node, report: &mut MaintenanceReport) {
     if state.ingress_nodes().all(|other| other.id != node.id) || !state.jobs().any(|job| !job.stop && job.is_routed()) {
         return;
     }
-    if state.ingress_nodes().any(|other| other.id != node.id && other.status == NodeStatus::Ready && !is_in_maintenance(other)) {
+    if state
+        .ingress_nodes()
+        .any(|other| other.id != node.id && other.status == NodeStatus::Ready && state.maintenance_since(other).is_none())
+    {
         let text = "its ingress answers until the machine is off; take its address out of DNS or the load balancer before that";
         report.warnings.push(general(text.to_owned()));
     } else {
@@ -81,7 +86,10 @@ fn pending(state: &State, node: &Node, now: Timestamp) -> Vec<Finding> {
     let mut services: BTreeSet<(&JobKey, &Text)> = BTreeSet::new();
     for row in state.allocations_on_node(node.id) {
         let kind = job_type(state, row);
-        if row.occupies() {
+        if let Some(download) = state.downloads_for(Purpose::Drain(row.id)).find(|download| download.is_open()) {
+            let failure = download.failure().map(|cause| format!(", which fails: {cause}")).unwrap_or_default();
+            pending.push(about(&row.job.key, &row.group, &format!("waits for a download on its next node{failure}")));
+        } else if row.occupies() {
             pending.push(about(
                 &row.job.key,
                 &row.group,

@@ -10,7 +10,7 @@ use crate::volumes::moves::start::{as_if_moved, new_move, reasons};
 use crate::{ServerError, View, evaluation_of};
 use pannier_model::plan::{Plan, Stop};
 use pannier_model::{AllocClientStatus, AllocDesiredStatus, Allocation, Eligibility, EvalTrigger, Job, JobKey, JobStatus, JobType, Node};
-use pannier_scheduler::{Scheduler, dry_run, mounts_of_the_node};
+use pannier_scheduler::{Scheduler, dry_run};
 use pannier_state::command::Request;
 use pannier_state::maintenance_requests::{Finding, MaintenanceReport};
 use pannier_state::{Command, State};
@@ -33,18 +33,21 @@ pub(super) fn run(state: &State, node: &Node, now: Timestamp, report: &mut Maint
 impl Rehearsal<'_> {
     fn move_volumes(&mut self) -> Result<(), ServerError> {
         let before = self.state.clone();
+        let is_wanted = |job: &&Arc<Job>| !job.stop && job.status != JobStatus::Dead;
         for volume in before.volumes_of_node(self.node.id).filter(|volume| !volume.is_deleted() && !volume.is_per_node()) {
             if self.state.volume(volume.id).is_none_or(|row| row.node != self.node.id) {
                 continue;
             }
-            let jobs: Vec<_> = before.jobs_of_volume(volume).into_iter().filter(|job| !job.stop && job.status != JobStatus::Dead).collect();
+            let jobs: Vec<_> = before.jobs_of_volume(volume).into_iter().filter(is_wanted).collect();
             match new_move(&self.state, volume, None, self.now) {
                 Ok(planned) => {
                     let together: Vec<_> = planned.volumes.iter().filter_map(|moved| before.volume(moved.id)).collect();
                     self.state = as_if_moved(&self.state, &together, planned.target, self.now).map_err(internal)?;
                     self.report.volumes.push(Arc::clone(volume));
-                    for job in jobs.into_iter().filter(|job| job.job_type == JobType::Service) {
-                        let text = format!("{} pauses at the end of the move of volume {:?}", job.key.id, volume.name);
+                    let users = together.iter().flat_map(|volume| before.jobs_of_volume(volume)).filter(is_wanted);
+                    let users: BTreeMap<_, _> = users.map(|job| (&job.key, job)).collect();
+                    for job in users.into_values().filter(|job| job.job_type == JobType::Service) {
+                        let text = format!("{} restarts when its volumes move: its connections are refused for some seconds", job.key.id);
                         self.report.warnings.push(Finding { job: Some(job.key.clone()), text });
                         self.schedule(job)?;
                     }
@@ -96,12 +99,12 @@ impl Rehearsal<'_> {
                 self.report.obstacles.push(finding(&format!("would start without its data in host volume {name:?}; stop the job first")));
             } else if group.ephemeral_disk.sticky && !group.ephemeral_disk.migrate {
                 self.report.obstacles.push(finding("would start without its sticky disk; set `migrate = true` in `ephemeral_disk`"));
-            } else if group.tasks.iter().flat_map(mounts_of_the_node).any(|is_read_only| !is_read_only) {
+            } else if group.tasks.iter().flat_map(|task| task.node_mounts()).any(|(_, writes)| writes) {
                 self.report.obstacles.push(finding("would start without the files that it mounts from this machine; stop the job first"));
-            } else if group.tasks.iter().flat_map(mounts_of_the_node).next().is_some() {
+            } else if group.tasks.iter().flat_map(|task| task.node_mounts()).next().is_some() {
                 self.report.warnings.push(finding("reads files of this machine, which the other nodes must have, too"));
             } else if group.count == 1 && group.ingresses().next().is_none() {
-                self.report.warnings.push(finding("has one instance, and pauses while that moves"));
+                self.report.warnings.push(finding("has one instance: its connections are refused while that moves"));
             }
         }
     }

@@ -64,13 +64,22 @@ pub(super) fn check_again(state: &State, row: &VolumeMove, now: Timestamp) -> Re
     check_target(state, &volumes, target, now).map_err(|reason| format!("node {:?} is no longer suitable: {reason}", target.name))
 }
 
-/// `first`, and every volume of its node that an instance needs beside one of the result.
+/// `first`, and every volume of its node that an instance, or a job with `same_node`, needs beside one of the result.
 fn used_together<'a>(state: &'a State, first: &'a Arc<Volume>) -> Vec<&'a Arc<Volume>> {
     let is_neighbour = |other: &&Arc<Volume>| other.namespace == first.namespace && !other.is_deleted() && other.id != first.id;
     let mut others: Vec<&Arc<Volume>> = state.volumes_of_node(first.node).filter(is_neighbour).collect();
+    // A name that also exists elsewhere keeps no job on this node.
+    let is_unique =
+        |volume: &Volume| state.volumes_named(&volume.namespace, &volume.name).all(|other| other.id == volume.id || other.is_deleted());
     let (mut together, mut position) = (vec![first], 0);
     while let Some(volume) = together.get(position).copied() {
-        for group in state.jobs_of_volume(volume).into_iter().flat_map(|job| &job.groups) {
+        let jobs = state.jobs_of_volume(volume);
+        for group in jobs.iter().filter(|job| job.same_node && is_unique(volume)).flat_map(|job| &job.groups) {
+            together.extend(
+                others.extract_if(.., |other| is_unique(other) && group.volumes.values().any(|request| request.names(&other.name))),
+            );
+        }
+        for group in jobs.iter().flat_map(|job| &job.groups) {
             for request in group.volumes.values().filter(|request| request.names(&volume.name)) {
                 let instance = request.instance_of(&volume.name);
                 together.extend(others.extract_if(.., |other| {

@@ -1,0 +1,65 @@
+//! The conditions of nodes that are taken out of service.
+
+use super::*;
+use crate::conditions::ServerObservation;
+use pannier_model::group::VolumeRequest;
+use pannier_model::node::{DrainStrategy, MAINTENANCE, NodeEventKind};
+use pannier_model::volume::VolumeStatus;
+use pannier_model::{Eligibility, Node, Volume, VolumeId};
+use pannier_state::objects::Write;
+
+const NODE: NodeId = NodeId(1);
+
+fn set_drain(state: &mut State, meta_key: &str, is_running: bool) {
+    let meta = [(meta_key.into(), "true".into())].into();
+    let strategy = DrainStrategy { started_at: at(0), force_at: Some(at(3600)), ignore_system_jobs: false, meta };
+    let (record, drain, eligibility) = (Some(Box::new(strategy.record())), is_running.then_some(strategy), Eligibility::Ineligible);
+    state.must(Command::SetNodeDrain { node: NODE, drain, eligibility, evaluations: Vec::new(), at: at(0), event: None, record });
+}
+
+fn in_maintenance() -> State {
+    let mut state = cluster(&[]);
+    set_drain(&mut state, MAINTENANCE, true);
+    set_drain(&mut state, MAINTENANCE, false);
+    state
+}
+
+#[test]
+fn maintenance_explains_a_dead_server_for_a_day_or_until_it_is_replaced() {
+    let mut state = in_maintenance();
+    kill_node(&mut state);
+    let name = state.node(NODE).unwrap().name.clone();
+    let server = |name: &str, is_alive| ServerObservation { name: name.into(), is_alive, is_voter: true };
+    let observations = Observations { servers: vec![server(&name, false), server("b", true), server("c", true)], ..Default::default() };
+    assert_eq!(kinds(&state, &observations, 1), ["(node-down)", "(server-down)", "(quorum-at-risk)", "(node-maintenance)"]);
+    assert_eq!(kinds(&state, &observations, 86_400), ["(node-down)", "server-down", "quorum-at-risk", "node-maintenance"]);
+    state.must(Command::RegisterNode { node: Box::new(Node { name, ..fixtures::node(2) }), evaluations: Vec::new(), at: at(1) });
+    assert_eq!(kinds(&state, &observations, 1), ["(node-down)", "server-down", "quorum-at-risk"]);
+}
+
+#[test]
+fn an_ended_maintenance_does_not_return_when_the_node_becomes_ineligible() {
+    let mut state = in_maintenance();
+    assert_eq!(kinds(&state, &Observations::default(), 1), ["(node-maintenance)"]);
+    for (eligibility, event) in [(Eligibility::Eligible, NodeEventKind::Eligible), (Eligibility::Ineligible, NodeEventKind::Ineligible)] {
+        state.must(Command::SetNodeEligibility { node: NODE, eligibility, evaluations: Vec::new(), at: at(1), event: Some(event) });
+        assert!(kinds(&state, &Observations::default(), 1).is_empty());
+    }
+}
+
+#[test]
+fn a_drain_is_blocked_only_by_a_service_with_a_volume() {
+    for (source, expected) in [(None, ""), (Some("data"), "drain-blocked")] {
+        let (mut state, mut job) = (cluster(&[]), fixtures::job("db", JobType::Service, 1));
+        let status = VolumeStatus::Ready { path: "/data".into(), size: 0 };
+        state.must(Write::put(Volume { status, ..Volume::new(VolumeId(1), "default".into(), "data".into(), NODE, at(0)) }).into());
+        if let Some(name) = source {
+            let request = VolumeRequest { name: name.into(), kind: "host".into(), source: name.into(), ..VolumeRequest::default() };
+            job.groups[0].volumes.insert(name.into(), request);
+        }
+        let job = state.register(job, at(0));
+        place(&mut state, &job);
+        set_drain(&mut state, "message", true);
+        assert_eq!(kinds(&state, &Observations::default(), 1).concat(), expected);
+    }
+}
