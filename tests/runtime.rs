@@ -227,6 +227,30 @@ async fn a_task_beyond_its_memory_is_seen_to_be_killed_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_limit_of_all_tasks_ends_a_whole_task_or_only_its_largest_process() {
+    for oom_kills_task in [true, false] {
+        let mut bench = Bench::new();
+        if !bench.has_groups() {
+            return;
+        }
+        bench.layer.oom_kills_task = oom_kills_task;
+        bench.layer.limit_total_memory(48 << 20).unwrap();
+        // With v2, a task with a limit of its own does not swap. `ulimit` keeps it below that limit.
+        let mut plan = bench.shell("leak", "ulimit -v 200000; tail /dev/zero; [ $? = 137 ] && sleep 1");
+        plan.cgroup.as_mut().unwrap().memory_hard = Some(512 << 20);
+        let is_unified = bench.layer.mode() == CgroupMode::Unified;
+        for group in bench.layer.hierarchies().v1.values().map(|hierarchy| hierarchy.mount.join(&bench.parent)) {
+            // With v1, this keeps it from swapping.
+            let _ = fs::write(group.join("allocs/memory.swappiness"), "0");
+        }
+        let task = bench.launcher().launch(&plan).await.unwrap();
+        let exit = task.wait().await;
+        assert_eq!(exit.exit_code, if oom_kills_task && is_unified { 137 } else { 0 }, "{exit:?}");
+        task.release().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn limits_are_held_by_the_kernel_and_usage_is_counted() {
     let bench = Bench::new();
     if !bench.has_groups() {

@@ -1,12 +1,14 @@
 //! Disk space that the agent sets aside, so that it can start and run its tasks when the disk is full.
 //!
-//! The reserve is a directory of equal files, so it holds both blocks and inodes. It is released only at a start: a process that fills the
-//! disk while the agent runs would take the released space, too. Afterwards the reserve grows back as space becomes free.
+//! The reserve is a directory of equal files, so it holds both blocks and inodes. The agent's start releases all of it. The start of a
+//! task releases only what it needs, because a process that fills the disk takes the released space, too. Afterwards the reserve grows back
+//! as space becomes free.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -15,7 +17,9 @@ use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statvfs::statvfs;
 use tracing::{info, warn};
 
+use pannier_util::blocking;
 use pannier_util::byte_size::human_size;
+use pannier_util::sync::lock;
 
 const DIRECTORY: &str = "reserve";
 
@@ -32,6 +36,19 @@ const DISK_FRACTION: u64 = 8;
 
 /// How often an incomplete reserve checks for free space. The kernel has no notification for this.
 const RESTORE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The space and the inodes for the directories, the templates and the first logs of a task.
+const TASK_BYTES: u64 = 2 << 20;
+const TASK_INODES: u64 = 64;
+
+/// Held while files are added to the reserve or taken from it.
+static RESIZING: Mutex<()> = Mutex::new(());
+
+/// Gives parts of the reserve to tasks that start on a full disk.
+pub struct TaskSpace {
+    data_dir: PathBuf,
+    reserve: Mutex<DiskReserve>,
+}
 
 /// Restores the reserve in a thread, which ends when the reserve is complete or this is dropped.
 pub struct DiskReserve {
@@ -57,17 +74,22 @@ impl DiskReserve {
         if count_files(&directory) >= disk.reserve_files() {
             return Self { restoring: None };
         }
+        let consequence = if is_released { "the agent starts with its reserved space" } else { "the agent has no reserved space" };
+        Self::restore(data_dir, disk, is_full.then_some(consequence))
+    }
+
+    /// Starts the thread. `consequence` is that of a full disk, for the log.
+    fn restore(data_dir: &Path, disk: Disk, consequence: Option<&'static str>) -> Self {
         let (stop, stopped) = mpsc::channel();
         let data_dir = data_dir.to_owned();
         let thread = std::thread::Builder::new().name("disk-reserve".to_owned()).spawn(move || {
-            if is_full {
-                let consequence = if is_released { "the agent starts with its reserved space" } else { "the agent has no reserved space" };
+            if let Some(consequence) = consequence {
                 warn!("the disk of {} is full, and {consequence}. {}", data_dir.display(), advice(&data_dir, disk));
             }
             // The start needs the free space first, unless there is plenty.
             let first_delay = if disk.free_files() >= 4 * disk.reserve_files() { Duration::ZERO } else { RESTORE_INTERVAL };
             match restore(&data_dir, first_delay, &stopped) {
-                Ok(true) if is_full => info!("the disk has free space again, and the reserve is restored"),
+                Ok(true) if consequence.is_some() => info!("the disk has free space again, and the reserve is restored"),
                 Ok(_) => {}
                 Err(error) => warn!(%error, "no disk space can be reserved: the agent will not start when the disk is full"),
             }
@@ -85,6 +107,39 @@ impl Drop for DiskReserve {
             let _ = thread.join();
         }
     }
+}
+
+impl TaskSpace {
+    pub fn new(data_dir: &Path) -> Self {
+        Self { data_dir: data_dir.to_owned(), reserve: Mutex::new(DiskReserve { restoring: None }) }
+    }
+
+    /// Releases files until a task can start. Half of the reserve stays for the agent's next start.
+    pub fn provide(&self) {
+        let Ok(disk) = Disk::of(&self.data_dir) else { return };
+        if (disk.free_bytes >= TASK_BYTES && disk.free_inodes >= TASK_INODES) || blocking::in_place(|| self.release(disk)) == 0 {
+            return;
+        }
+        let mut reserve = lock(&self.reserve);
+        if reserve.restoring.as_ref().is_none_or(|(_, thread)| thread.is_finished()) {
+            *reserve = DiskReserve::restore(&self.data_dir, disk, Some("tasks start with the agent's reserved space"));
+        }
+    }
+
+    /// Returns the number of released files.
+    fn release(&self, disk: Disk) -> usize {
+        let (_resizing, directory) = (lock(&RESIZING), self.data_dir.join(DIRECTORY));
+        let spare = (disk.reserve_files() / 2..count_files(&directory)).rev();
+        spare.take_while(|number| !fits_task(&directory) && fs::remove_file(directory.join(number.to_string())).is_ok()).count()
+    }
+}
+
+/// Tries to allocate the space, because `statvfs` does not tell how many of the blocks that ext4 keeps for root are left.
+fn fits_task(directory: &Path) -> bool {
+    let path = directory.join("probe");
+    let has_space = File::create(&path).is_ok_and(|file| fallocate(&file, FallocateFlags::empty(), 0, TASK_BYTES.cast_signed()).is_ok());
+    let _ = fs::remove_file(path);
+    has_space && Disk::of(directory).is_ok_and(|disk| disk.free_inodes >= TASK_INODES)
 }
 
 impl Disk {
@@ -119,6 +174,7 @@ fn restore(data_dir: &Path, first_delay: Duration, stopped: &mpsc::Receiver<()>)
     let directory = data_dir.join(DIRECTORY);
     let mut delay = first_delay;
     while stopped.recv_timeout(delay) == Err(RecvTimeoutError::Timeout) {
+        let _resizing = lock(&RESIZING);
         let (disk, held) = (Disk::of(data_dir)?, count_files(&directory));
         let allowed = disk.allowed_files(held);
         match (held..allowed).try_for_each(|number| add_file(&directory, number)) {

@@ -1,5 +1,6 @@
 //! The `doctor` command: checks whether this machine can join a cluster, and prints one line for each requirement.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs as _, UdpSocket};
@@ -20,7 +21,7 @@ use pannier_api::client::{Address, Client, ClientOptions};
 use pannier_artifacts::git_process::is_installed;
 use pannier_cli::{AgentArgs, DoctorArgs};
 use pannier_model::cluster_network::{DEFAULT_PORT, Phase};
-use pannier_network::{Inspection, NetworkConfig, NetworkManager, NftSupport};
+use pannier_network::{InputFilters, Inspection, NetworkConfig, NetworkManager, NftSupport, Protocol};
 use pannier_runtime::cgroup::{CgroupLayer, CgroupMode, Controller};
 use pannier_runtime::drivers::raw_exec::RawExecOptions;
 use pannier_runtime::drivers::{self, DriversConfig};
@@ -57,6 +58,19 @@ impl Finding {
     fn new(verdict: Verdict, subject: &str, text: impl Into<String>) -> Self {
         Self { verdict, subject: subject.to_owned(), text: text.into() }
     }
+
+    /// Adds what the machine's firewalls do to the port that this finding is about.
+    fn behind(mut self, filters: &InputFilters, protocol: Protocol, port: u16) -> Self {
+        if let Some(closed) = filters.check(protocol, port) {
+            self.text = format!("{}; {closed}", self.text);
+            if self.verdict == Verdict::Fine && !closed.has_exceptions() {
+                self.verdict = Verdict::Limited;
+            }
+        } else if !nix::unistd::geteuid().is_root() {
+            self.text += "; only root can see whether a firewall closes it";
+        }
+        self
+    }
 }
 
 /// Prints the findings. Returns 1 if an agent would not work.
@@ -68,8 +82,10 @@ pub fn run(args: &DoctorArgs) -> ExitCode {
     findings.extend(network(config.client.network(data_dir)));
     findings.extend([clock(args, config, data_dir), resolver(), disk(data_dir), git()]);
     findings.extend(cfg!(target_feature = "crt-static").then(name_services));
-    findings.extend(ports(config, data_dir));
-    findings.extend(cluster_network(data_dir));
+    let filters = InputFilters::read(&config.client.network(data_dir));
+    findings.extend(ports(config, data_dir, &filters));
+    findings.extend(ingress_ports(config, &filters));
+    findings.extend(cluster_network(data_dir, &filters));
     findings.extend(task_drivers());
     findings.extend(with_ports(&args.join).iter().map(|address| server(address)));
     findings.extend(installed.iter().flat_map(installed_agent));
@@ -277,11 +293,23 @@ fn disk(data_dir: &Path) -> Finding {
 }
 
 /// Checks the ports of the HTTP API and of RPC.
-fn ports(config: &AgentConfig, data_dir: &Path) -> [Finding; 2] {
+fn ports(config: &AgentConfig, data_dir: &Path, filters: &InputFilters) -> [Finding; 2] {
     // Only root can tell.
     let agent_runs = UnixStream::connect(data_dir.join(ROOT_SOCKET)).is_ok();
     let rpc = config.ports.rpc.unwrap_or(DEFAULT_RPC_PORT);
-    [port(config.ports.http, "the HTTP API", agent_runs), port(rpc, "servers and nodes", agent_runs)]
+    // A node only opens connections.
+    let is_only_node = config.client.enabled && !config.server.enabled;
+    [(config.ports.http, "the HTTP API"), (rpc, "servers and nodes")].map(|(number, purpose)| {
+        let finding = port(number, purpose, agent_runs);
+        if is_only_node { finding } else { finding.behind(filters, Protocol::Tcp, number) }
+    })
+}
+
+fn ingress_ports(config: &AgentConfig, filters: &InputFilters) -> Vec<Finding> {
+    let listeners = if config.ingress.enabled { config.ingress_listeners() } else { Vec::new() };
+    let ports: BTreeSet<u16> = listeners.iter().flat_map(|listener| [listener.http_port, listener.https_port]).flatten().collect();
+    let finding = |port| Finding::new(Verdict::Fine, &format!("port {port}"), "for the ingress").behind(filters, Protocol::Tcp, port);
+    ports.into_iter().filter(|port| *port > 0).map(finding).collect()
 }
 
 fn port(port: u16, purpose: &str, agent_runs: bool) -> Finding {
@@ -301,7 +329,7 @@ fn port(port: u16, purpose: &str, agent_runs: bool) -> Finding {
 }
 
 /// Checks the UDP port of the tunnels. A running agent knows the cluster's port, and whether packets of other nodes arrive there.
-fn cluster_network(data_dir: &Path) -> Vec<Finding> {
+fn cluster_network(data_dir: &Path, filters: &InputFilters) -> Vec<Finding> {
     let status = fs::read_to_string(data_dir.join("client/node-id")).ok().and_then(|node| {
         let address = Address::Unix { path: data_dir.join(ROOT_SOCKET) };
         let client = Client::new(ClientOptions { address, token: None, namespace: None, region: None, tls: None });
@@ -322,7 +350,7 @@ fn cluster_network(data_dir: &Path) -> Vec<Finding> {
         Ok(_) => (Verdict::Fine, "free, for the cluster network".to_owned()),
         Err(error) => (Verdict::Limited, format!("{error}; `pannier network enable -port` sets another one for the cluster network")),
     };
-    let mut findings = vec![Finding::new(verdict, &format!("UDP port {port}"), text)];
+    let mut findings = vec![Finding::new(verdict, &format!("UDP port {port}"), text).behind(filters, Protocol::Udp, port)];
     findings.extend(node.problems.into_iter().map(|problem| Finding::new(Verdict::Limited, "cluster network", problem)));
     findings
 }

@@ -12,7 +12,16 @@ use tokio::process::Command;
 /// After this time the agent counts as started, so that services that depend on it can start. Without servers it still runs its tasks.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// systemd is busiest when it stops all units. `systemctl` itself gives up after 25 seconds.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+const ATTEMPTS: u32 = 3;
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// The time that the agent asks for, again and again, while it stops its tasks.
+const EXTENSION: Duration = Duration::from_secs(120);
+
+/// systemd creates this file early in a shutdown. It also exists during the boot, so it only counts if systemd does not answer.
+const NO_LOGIN: &str = "/run/nologin";
 
 /// Reports when the agent is ready. Never returns, like the agent's other tasks.
 pub async fn announce(ready: impl Future<Output = ()>) {
@@ -38,18 +47,37 @@ pub fn notify(state: &str) {
     }
 }
 
-/// Whether the agent stops because the machine does.
-pub async fn is_system_stopping() -> bool {
-    let asked: [(&str, &str, &[&str], &[&str]); 2] = [
-        ("/run/systemd/system", "systemctl", &["is-system-running"], &["stopping"]),
-        ("/run/openrc", "rc-status", &["--runlevel"], &["shutdown", "reboot"]),
-    ];
-    for (runs, program, arguments, expected) in asked {
-        if Path::new(runs).exists()
-            && let Ok(Ok(response)) = tokio::time::timeout(RESPONSE_TIMEOUT, Command::new(program).args(arguments).output()).await
-        {
-            return expected.contains(&String::from_utf8_lossy(&response.stdout).trim());
+/// Keeps systemd from killing the agent after `TimeoutStopSec`. `stopping` must have a time limit of its own.
+pub async fn extend_timeout_during(mut stopping: impl Future<Output = ()> + Unpin) {
+    loop {
+        notify(&format!("STATUS=stopping the tasks\nEXTEND_TIMEOUT_USEC={}", EXTENSION.as_micros()));
+        if tokio::time::timeout(EXTENSION / 4, &mut stopping).await.is_ok() {
+            return;
         }
     }
-    false
+}
+
+/// Whether the agent stops because the machine does.
+pub async fn is_system_stopping() -> bool {
+    if Path::new("/run/systemd/system").exists() {
+        return ask("systemctl", "is-system-running").await.map_or_else(|| Path::new(NO_LOGIN).exists(), |state| state == "stopping");
+    }
+    Path::new("/run/openrc").exists() && matches!(ask("rc-status", "--runlevel").await.as_deref(), Some("shutdown" | "reboot"))
+}
+
+/// `None`: the service manager does not answer.
+async fn ask(program: &str, argument: &str) -> Option<String> {
+    for _ in 0..ATTEMPTS {
+        if let Ok(Ok(response)) =
+            tokio::time::timeout(RESPONSE_TIMEOUT, Command::new(program).arg(argument).kill_on_drop(true).output()).await
+        {
+            let state = String::from_utf8_lossy(&response.stdout).trim().to_owned();
+            if !matches!(&*state, "" | "unknown") {
+                return Some(state);
+            }
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+    tracing::warn!("`{program} {argument}` does not say whether the machine shuts down");
+    None
 }

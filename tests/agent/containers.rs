@@ -3,13 +3,16 @@
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::process::Command;
 
 use pannier::runtime::shim::plan::PLAN_FILE;
 use pannier::runtime::shim::record::STATE_FILE;
 use pannier::util::skipped::skipped;
 use pannier_kit::containers::{Registry, can_run, serve, write_image};
 use pannier_kit::leftovers::leftovers;
+use pannier_kit::must;
 use pannier_kit::namespace::enter_own_network;
+use pannier_kit::scripts::{CONTAINER, Script, import_image};
 use pannier_kit::{TestAgent, is_alive};
 use serde_json::json;
 
@@ -368,6 +371,33 @@ fn tasks_get_the_devices_that_they_reserved() {
         let state = &agent.get(&format!("/v1/allocation/{alloc}"))["TaskStates"]["t"];
         assert_eq!(agent.cli_ok(&["alloc", "logs", &alloc]), "device\nof the vendor\nof the vendor\nyes first\n", "{id}: {state:#}");
     }
+}
+
+/// The machine's `true` stands for a program of the vendor, and the C library for the driver's.
+#[test]
+fn the_libraries_of_a_device_are_found_outside_of_the_images_search_path() {
+    if !can_run(&["busybox", "ldd"]) {
+        return;
+    }
+    let mut agent = TestAgent::new(&[]);
+    let dir = agent.dir.path().to_owned();
+    let needed = must(Command::new("ldd").arg("/bin/true"));
+    let mount = |path: &str| {
+        let inside = if path.contains("/libc.so") { "/opt/vendor/libc.so.550.1" } else { path };
+        json!({"hostPath": path, "containerPath": inside, "options": ["ro"]})
+    };
+    let mounts: Vec<_> = needed.split_whitespace().filter(|word| word.starts_with('/')).chain(["/bin/true"]).map(mount).collect();
+    let edits = json!({"mounts": mounts, "hooks": [{"args": ["hook", "update-ldcache", "--folder", "/opt/vendor"]}]});
+    fs::write(dir.join("acme.json"), json!({"kind": "acme.com/gpu", "devices": [{"name": "a"}], "containerEdits": edits}).to_string())
+        .unwrap();
+    let config = dir.join("devices.hcl");
+    fs::write(&config, format!("client {{\n cdi_spec_dirs = [{dir:?}]\n device \"acme/gpu/x\" {{\n ids = [\"a\"]\n }}\n }}")).unwrap();
+    agent.add_arguments(&["-config", config.to_str().unwrap()]);
+    agent.launch();
+    import_image(&agent, &json!({}));
+
+    let (config, task) = ("network_mode = \"host\"\n readonly_rootfs = true", "resources {\n device \"acme/gpu\" {}\n }");
+    assert_eq!(Script { config, task, ..CONTAINER }.output(&agent, "card", "env -i /bin/true && echo found"), "found\n");
 }
 
 /// The operator can choose another OCI runtime. Jobs must behave the same with it.

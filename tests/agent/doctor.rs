@@ -1,10 +1,13 @@
 //! Tests `pannier doctor` on this machine.
 
 use std::fs;
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
+use pannier_kit::firewalls::{Firewall, Iptables};
+use pannier_kit::hosts::{HOST, Host};
 use pannier_kit::program;
 use serde_json::Value;
 
@@ -33,4 +36,37 @@ fn no_cgroup_stays_behind() {
     let hierarchies = fs::read_dir(root).into_iter().flatten().flatten().map(|entry| entry.path()).chain([root.to_owned()]);
     let left: Vec<PathBuf> = hierarchies.map(|hierarchy| hierarchy.join(&name)).filter(|group| group.exists()).collect();
     assert!(left.is_empty(), "{left:?}");
+}
+
+#[test]
+fn a_port_that_a_firewall_closes_is_not_fine_until_it_is_opened() {
+    let finding = |subject: &str| {
+        let output = Command::new(program()).args(["doctor", "-json"]).output().expect("the CLI runs");
+        let findings: Vec<Value> = serde_json::from_slice(&output.stdout).expect("JSON");
+        findings.into_iter().find(|finding| finding["Subject"] == subject).expect("the subject is checked")
+    };
+    let by_nft = "nft insert rule inet filter input tcp dport 4647 accept";
+    for (firewall, advice, effect) in [
+        (Firewall::Ufw(Iptables::Nft), "ufw allow 4647/tcp", "iptables-nft -A ufw-user-input -p tcp --dport 4647 -j ACCEPT"),
+        (Firewall::Ufw(Iptables::Legacy), "ufw allow 4647/tcp", "iptables-legacy -A ufw-user-input -p tcp -s 198.51.100.0/24 -j ACCEPT"),
+        (
+            Firewall::Firewalld { forward: true },
+            "--add-port=4647/tcp",
+            "nft insert rule inet firewalld filter_IN_public tcp dport 4640-4650 accept",
+        ),
+        (Firewall::Nftables, by_nft, by_nft),
+    ] {
+        let on_new_host = || {
+            let Some(host) = Host::enter() else { return };
+            host.load(firewall);
+            let closed = finding("port 4647");
+            assert!(closed["Verdict"] == "limited" && closed["Text"].to_string().contains(advice), "{firewall:?}: {closed}");
+
+            host.operate(effect);
+            assert_eq!([&finding("port 4647")["Verdict"], &finding("UDP port 4649")["Verdict"]], ["fine", "limited"], "{firewall:?}");
+            let listener = TcpListener::bind((HOST, 4647)).unwrap();
+            host.neighbour.run(|| TcpStream::connect_timeout(&listener.local_addr()?, Duration::from_secs(10))).unwrap();
+        };
+        std::thread::scope(|scope| drop(scope.spawn(on_new_host)));
+    }
 }

@@ -4,12 +4,15 @@ use std::fs;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use pannier_kit::containers::{can_run, write_image};
+use pannier_kit::hosts::{Host, NEIGHBOUR};
 use pannier_kit::namespace::enter_own_network;
-use pannier_kit::{TestAgent, is_alive, signal};
+use pannier_kit::wait::{comes_true, comes_true_within};
+use pannier_kit::{TestAgent, is_alive, shell, signal};
 use serde_json::json;
 
 const PROGRAMS: [&str; 5] = ["busybox", "dig", "ip", "nft", "nsenter"];
@@ -253,4 +256,37 @@ job "{driver}" {{
         assert_eq!(logs, "nameserver 127.0.0.53\nsearch other.test\noptions edns0 ndots:2\n", "{driver}");
     }
     node.stop();
+}
+
+#[test]
+fn a_query_of_systemd_resolved_is_not_sent_back_to_it() {
+    let Some(_host) = Host::enter().filter(|_| can_run(&PROGRAMS)) else { return };
+    shell(&format!("echo nameserver 127.0.0.53 >/etc/resolv.conf; echo nameserver {NEIGHBOUR} >/run/systemd/resolve/resolv.conf"));
+    upstream("127.0.0.53", 7);
+    let _agent = TestAgent::start();
+    let answer = || run(&["dig", "@127.0.0.1", "-p", "8600", "+short", "example.test"]).unwrap();
+    assert_eq!(answer(), "198.51.100.7");
+
+    fs::create_dir_all("/etc/systemd/resolved.conf.d").unwrap();
+    fs::write("/etc/systemd/resolved.conf.d/pannier.conf", include_str!("../../src/os/installer/files/resolved.conf")).unwrap();
+    assert_eq!(answer(), "203.0.113.9", "the neighbour answers");
+}
+
+/// `uninstall -purge` removes the data directory next.
+#[test]
+fn an_agent_that_ends_with_its_tasks_leaves_no_mount_although_the_name_server_is_slow() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let node = Node::start();
+    let (name_server, mut agent) = (node.name_servers()[0], node.agent);
+    signal(name_server, "STOP");
+    signal(agent.pid(), "USR2");
+    signal(agent.pid(), "TERM");
+    agent.wait("the task to end", || agent.task_pids().is_empty());
+    let has_ended = comes_true_within(Duration::from_secs(2), || agent.ended().is_some());
+    signal(name_server, "CONT");
+    assert!(has_ended || comes_true(|| agent.ended().is_some()));
+    let mounts = fs::read_to_string("/proc/thread-self/mounts").unwrap();
+    assert_eq!(mounts.lines().find(|line| line.contains(agent.data_dir().to_str().unwrap())), None);
 }

@@ -6,6 +6,8 @@
 mod config_files;
 mod error;
 mod installed;
+#[cfg(target_os = "linux")]
+mod leftovers;
 mod machine;
 mod mounts;
 mod nomad_link;
@@ -219,6 +221,10 @@ pub async fn uninstall(options: &UninstallOptions) -> Result<String, InstallErro
     }
     if stops {
         service::stop_with_tasks(machine.manager)?;
+    }
+    #[cfg(target_os = "linux")]
+    if options.purge && !machine::has_processes(&root.path(&data_dir)) {
+        leftovers::unmount(&root.path(&data_dir));
     }
     // The agent changes its files until it has stopped.
     let steps = remaining();

@@ -125,9 +125,11 @@ fn bin_dir_of(service: &str) -> Option<&Path> {
 /// directory. The proxy of the ingress has a socket there.
 pub fn has_tasks(data_dir: &Path) -> bool {
     // The routes, the rules and the tunnel of the cluster network outlive the agent as well.
-    if data_dir.join("client/network/cluster").exists() {
-        return true;
-    }
+    data_dir.join("client/network/cluster").exists() || has_processes(data_dir)
+}
+
+/// Whether a task or the ingress of this data directory runs.
+pub fn has_processes(data_dir: &Path) -> bool {
     std::fs::read_dir("/proc").into_iter().flatten().flatten().any(|process| {
         let command = std::fs::read_to_string(process.path().join("cmdline")).unwrap_or_default();
         let arguments: Vec<&str> = command.split_terminator('\0').collect();

@@ -107,12 +107,12 @@ impl Sandbox {
 
 pub(crate) fn make_link(link: &LinkPlan) -> Result<(), IsolationError> {
     let (Some(parent), Some(name)) = (link.path.parent(), link.path.file_name()) else { return Ok(()) };
-    let made = || match symlink(&link.target, mount_point::make(parent, false)?.join(name)) {
+    let made = match mount_point::make(parent, false).and_then(|parent| symlink(&link.target, parent.join(name))) {
         // Either the image already contains the path, or the root is read-only and has the same files as the host.
         Err(error) if matches!(error.kind(), ErrorKind::AlreadyExists | ErrorKind::ReadOnlyFilesystem) => Ok(()),
         made => made,
     };
-    made().at("cannot make the link", &link.path)
+    made.at("cannot make the link", &link.path)
 }
 
 fn enter_namespaces(plan: &IsolationPlan, network: Option<&File>) -> Result<(), IsolationError> {

@@ -35,6 +35,7 @@ mod name_servers;
 mod names;
 mod query;
 mod relay;
+mod resolved;
 mod resolver;
 mod server;
 mod service_names;

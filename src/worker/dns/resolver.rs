@@ -1,6 +1,6 @@
 //! Turns an encoded query into an encoded answer.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,6 +28,8 @@ pub struct Settings {
     pub domains: Vec<String>,
     /// Name servers for all other domains.
     pub upstream: NameServers,
+    /// The address at which the machine's own resolver may ask this one.
+    pub address: Option<SocketAddr>,
     /// Time-out for all name servers together. glibc and musl wait 5 seconds.
     pub upstream_timeout: Duration,
     /// Time-out for the catalogue.
@@ -43,6 +45,7 @@ impl Default for Settings {
         Self {
             domains: vec!["consul".to_owned(), "pannier".to_owned()],
             upstream: NameServers::Fixed(Vec::new()),
+            address: None,
             upstream_timeout: Duration::from_millis(4_500),
             lookup_timeout: Duration::from_secs(2),
             forwarded: 1_000,

@@ -20,6 +20,7 @@ use tokio::time::{sleep, timeout};
 use crate::answer::{self, host_name};
 use crate::name_servers::{Current, NameServers};
 use crate::query::{Query, Transport};
+use crate::resolved;
 use crate::resolver::Settings;
 use pannier_util::random::random_u128;
 use pannier_util::sync::lock;
@@ -38,6 +39,8 @@ const MARGIN: Duration = Duration::from_millis(500);
 
 pub(crate) struct Upstream {
     servers: NameServers,
+    /// See [`Settings::address`].
+    own: Option<SocketAddr>,
     limit: Duration,
     free: Semaphore,
     /// The servers that left a query unanswered, and when.
@@ -47,7 +50,7 @@ pub(crate) struct Upstream {
 impl Upstream {
     pub(crate) fn new(settings: &Settings) -> Self {
         let free = Semaphore::new(settings.forwarded);
-        Self { servers: settings.upstream.clone(), limit: settings.upstream_timeout, free, silent: Mutex::default() }
+        Self { servers: settings.upstream.clone(), own: settings.address, limit: settings.upstream_timeout, free, silent: Mutex::default() }
     }
 
     pub(crate) fn is_configured(&self) -> bool {
@@ -65,7 +68,10 @@ impl Upstream {
 
     async fn ask(&self, query: &[u8], transport: Transport) -> Result<Vec<u8>, OptRcode> {
         let _permit = self.free.try_acquire().map_err(|_| OptRcode::SERVFAIL)?;
-        let Current { servers, timeout: configured } = self.servers.current();
+        let Current { mut servers, timeout: configured } = self.servers.current();
+        if let Some(own) = self.own {
+            resolved::bypass_stub(&mut servers, own);
+        }
         // Allocations have the node's options, so their programs wait that long, too.
         let limit = self.limit.max(configured.unwrap_or_default().saturating_sub(MARGIN));
         let share = limit.checked_div(u32::try_from(servers.len()).unwrap_or(u32::MAX)).ok_or(OptRcode::REFUSED)?;

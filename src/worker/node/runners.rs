@@ -13,6 +13,7 @@ use super::admission::Occupants;
 use super::alloc_runner::{AllocMessage, AllocRunner, AllocRunnerHandle, AllocView, EndedAllocation, RunnerExit};
 use super::ephemeral_disk;
 use super::kept_disks::{KeptDisks, instance};
+use super::reboot;
 use super::shared::Shared;
 use pannier_model::{AllocId, Allocation, Node};
 use pannier_rpc::Assignment;
@@ -194,9 +195,19 @@ impl Runners {
             let is_own = ephemeral_disk::is_sticky(&view.assignment) && old.id != allocation.id && instance(old) == instance(allocation);
             is_own && KeptDisks::of(&self.shared.config).has(old.id)
         };
-        let kept: Vec<AllocRunnerHandle> = occupants.leaving().filter(has_disk).filter_map(|old| self.get(old.id)).collect();
+        let job = &view.assignment.job;
+        let has_data = |old: &Allocation| {
+            let is_removed = old.job.key == job.key && job.group(&old.group).is_none();
+            let Some(group) = job.group(&allocation.group).filter(|_| is_removed) else { return false };
+            self.get(old.id).is_some_and(|runner| group.takes_data_of(&runner.view().assignment.job, &old.group))
+        };
+        let kept: Vec<AllocRunnerHandle> =
+            occupants.leaving().filter(|old| has_disk(old) || has_data(old)).filter_map(|old| self.get(old.id)).collect();
         let has_address = |old: &&Arc<Allocation>| crate::network_aliases::takes_address(&view.assignment.job, allocation, old);
         let predecessor = predecessor.or_else(|| self.get(occupants.leaving().find(has_address)?.id));
+        if reboot::start::must_wait(&view) {
+            return self.spawn_work(reboot::start::after_dependencies(Arc::clone(&self.shared), Arc::clone(self), handle));
+        }
         if view.has_started() || (in_the_way.is_empty() && predecessor.is_none() && kept.is_empty()) {
             handle.send(AllocMessage::MayStart);
             return;

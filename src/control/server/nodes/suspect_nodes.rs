@@ -18,6 +18,9 @@ const TICK: Duration = Duration::from_secs(1);
 /// A longer time between two rounds means that this process was suspended or had no quorum.
 const STALL_THRESHOLD: Duration = Duration::from_millis(1900);
 
+/// A leader whose machine goes down still responds to its successor for a moment.
+const SERVER_SILENCE: Duration = Duration::from_secs(5);
+
 pub(crate) struct SuspectNodes {
     /// The last round with a quorum.
     checked_at: Instant,
@@ -78,9 +81,10 @@ impl Controller for SuspectNodes {
     }
 }
 
-/// The names of the servers that have never responded to this leader.
+/// The names of the servers that do not respond to this leader.
 fn silent_servers(server: &Server) -> BTreeSet<String> {
-    let (silent, responding): (Vec<_>, Vec<_>) = server.raft().progress().into_iter().flatten().partition(|peer| peer.silence.is_none());
+    let (silent, responding): (Vec<_>, Vec<_>) =
+        server.raft().progress().into_iter().flatten().partition(|peer| peer.silence.is_none_or(|silence| silence > SERVER_SILENCE));
     // A machine that has joined again has two entries until the old one is removed.
     silent.into_iter().map(|peer| peer.name).filter(|name| responding.iter().all(|peer| peer.name != *name)).collect()
 }

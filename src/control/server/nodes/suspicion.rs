@@ -94,7 +94,7 @@ impl Suspicion {
         self.heard.retain(|node, _| exists(*node));
     }
 
-    /// `silent_servers` are the names of the servers that have never responded to this leader. A node with such a name is in the same
+    /// `silent_servers` are the names of the servers that do not respond to this leader. A node with such a name is in the same
     /// process, so the leader need not wait for it to find its way.
     pub(crate) fn verdicts<'a>(&self, nodes: impl Iterator<Item = &'a Node>, silent_servers: &BTreeSet<String>, now: Instant) -> Verdicts {
         let mut verdicts = Verdicts::default();

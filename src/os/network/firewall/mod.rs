@@ -16,7 +16,7 @@ use crate::config::NetworkConfig;
 use crate::forwarding::Isolation;
 use crate::request::PortMapping;
 
-pub use foreign::{Obstacle, close_docker, has_legacy_rules};
+pub use foreign::{ClosedPort, InputFilters, Obstacle, close_docker, has_legacy_rules};
 pub use nft::{FirewallError, Nft, NftSupport, Running};
 
 /// A published port, and the address to which its connections go.

@@ -13,6 +13,10 @@ use pannier_isolation::plan::LinkPlan;
 use pannier_model::AssignedDevice;
 use pannier_template::yaml_to_json;
 
+/// Without its cache, the loader searches the first one on Debian, Ubuntu and Alpine, and the second one on RHEL and SUSE. Links there come
+/// after the image's own libraries and outlast a script that sets `LD_LIBRARY_PATH`, unlike an entry in that variable.
+const LOADER_DIRS: [&str; 2] = ["/usr/lib", "/usr/lib64"];
+
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Specification {
@@ -50,18 +54,25 @@ struct Hook {
 
 impl Edits {
     /// The links that the hook `create-symlinks` would create. For `update-ldcache`, the links by whose names programs find the mounted
-    /// libraries.
+    /// libraries, wherever the machine has them.
     pub fn links(&self) -> Vec<LinkPlan> {
         let is_asked = |hook: &&Hook, name: &str| hook.args.iter().any(|argument| argument == name);
         let listed = self.hooks.iter().filter(|hook| is_asked(hook, "create-symlinks")).flat_map(|hook| &hook.args);
         let listed = listed.filter_map(|argument| argument.trim_start_matches("--link=").split_once("::"));
         let mut links: Vec<LinkPlan> = listed.map(|(target, path)| LinkPlan { path: path.into(), target: target.into() }).collect();
         if self.hooks.iter().any(|hook| is_asked(&hook, "update-ldcache")) {
-            links.extend(self.mounts.iter().filter_map(|mount| {
-                let file = mount.container_path.file_name().filter(|name| name.to_string_lossy().contains(".so"))?;
-                let name = shared_library::name(&mount.host_path).filter(|name| **name != *file)?;
-                Some(LinkPlan { path: mount.container_path.with_file_name(name), target: file.into() })
-            }));
+            let is_library = |path: &PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().contains(".so"));
+            let mut libraries: Vec<PathBuf> = links.iter().map(|link| link.path.clone()).filter(is_library).collect();
+            for Mount { host_path, container_path, .. } in self.mounts.iter().filter(|mount| is_library(&mount.container_path)) {
+                let (Some(name), Some(file)) = (shared_library::name(host_path), container_path.file_name()) else { continue };
+                let path = container_path.with_file_name(name);
+                links.extend((path != *container_path).then(|| LinkPlan { path: path.clone(), target: file.into() }));
+                libraries.push(path);
+            }
+            for library in libraries {
+                let paths = LOADER_DIRS.iter().filter_map(|directory| Some(Path::new(directory).join(library.file_name()?)));
+                links.extend(paths.filter(|path| *path != library).map(|path| LinkPlan { path, target: library.clone() }));
+            }
         }
         links
     }

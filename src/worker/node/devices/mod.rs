@@ -1,11 +1,13 @@
 //! The device files of a task's reserved devices, and the additions from the machine's CDI specifications.
 
+mod arrival;
 mod cdi;
 mod shared_library;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+pub use arrival::wait_for_devices;
 use cdi::{Edits, Specification};
 use pannier_isolation::plan::{DevicePlan, LinkPlan, MountPlan};
 use pannier_model::{AssignedDevice, Node, device};

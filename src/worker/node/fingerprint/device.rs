@@ -13,13 +13,24 @@ const NVIDIA_CARDS: &str = "/proc/driver/nvidia/gpus";
 const PCI_DEVICES: &str = "/sys/bus/pci/devices";
 
 pub fn add(facts: &mut Facts, config: &NodeConfig) {
+    refresh(&mut facts.resources.devices, config);
+}
+
+/// A card's driver may be loaded after the agent has started.
+pub fn refresh(known: &mut Vec<DeviceGroup>, config: &NodeConfig) {
+    let groups = detect(config);
+    for group in groups.iter().filter(|group| !known.contains(group)) {
+        tracing::info!(device = %group, count = group.instances.len(), "found devices");
+    }
+    *known = groups;
+}
+
+/// The devices that the machine has now.
+pub fn detect(config: &NodeConfig) -> Vec<DeviceGroup> {
     let mut groups = config.devices.clone();
     let listed: BTreeSet<Text> = groups.iter().flat_map(|group| &group.instances).map(|instance| instance.id.clone()).collect();
     groups.extend(nvidia_cards(Path::new(NVIDIA_CARDS), Path::new(PCI_DEVICES), &listed));
-    for group in &groups {
-        tracing::info!(device = %group, count = group.instances.len(), "found devices");
-    }
-    facts.resources.devices = groups;
+    groups
 }
 
 /// Cards by model, except those that the operator listed.

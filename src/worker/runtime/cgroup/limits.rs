@@ -45,7 +45,7 @@ pub fn weight_of_shares(shares: u64) -> u64 {
 }
 
 /// The values to write into a new v2 group, in order. Covers only the controllers in `available`.
-pub fn v2_settings(plan: &CgroupPlan, available: &BTreeSet<Controller>) -> Vec<Setting> {
+pub fn v2_settings(plan: &CgroupPlan, available: &BTreeSet<Controller>, oom_kills_task: bool) -> Vec<Setting> {
     let mut settings = Vec::new();
     if available.contains(&Controller::Cpu) {
         if plan.cpu_shares > 0 {
@@ -67,8 +67,8 @@ pub fn v2_settings(plan: &CgroupPlan, available: &BTreeSet<Controller>) -> Vec<S
         if plan.memory_soft > 0 {
             settings.push(Setting::new("memory.low", plan.memory_soft.to_string()));
         }
-        // If the OOM killer hits one process, it kills the whole task: a task that lost a process is broken.
-        settings.push(Setting::new("memory.oom.group", "1"));
+        // Most tasks that have lost a process are broken, but some replace their workers.
+        settings.push(Setting::new("memory.oom.group", if oom_kills_task { "1" } else { "0" }));
     }
     if available.contains(&Controller::Pids)
         && let Some(most) = plan.pids_max
@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn v2_files_have_the_kernels_form() {
         let all = Controller::ALL.into_iter().collect();
-        let written: Vec<String> = v2_settings(&plan(), &all).into_iter().map(|s| format!("{}={}", s.file, s.value)).collect();
+        let written: Vec<String> = v2_settings(&plan(), &all, true).into_iter().map(|s| format!("{}={}", s.file, s.value)).collect();
         let expected = [
             "cpu.weight=59",
             "cpu.max=25000 100000",
@@ -120,13 +120,14 @@ mod tests {
             "pids.max=64",
         ];
         assert_eq!(written, expected);
+        assert!(v2_settings(&plan(), &all, false).contains(&Setting::new("memory.oom.group", "0")));
     }
 
     #[test]
     fn nothing_is_written_for_a_controller_that_is_not_there() {
-        assert_eq!(v2_settings(&plan(), &BTreeSet::new()), []);
+        assert_eq!(v2_settings(&plan(), &BTreeSet::new(), true), []);
         let unlimited = CgroupPlan { cpu_quota_us: None, cores: vec![], memory_hard: None, pids_max: None, ..plan() };
         let all = Controller::ALL.into_iter().collect();
-        assert!(v2_settings(&unlimited, &all).iter().all(|s| !["cpu.max", "memory.max", "pids.max"].contains(&s.file)));
+        assert!(v2_settings(&unlimited, &all, true).iter().all(|s| !["cpu.max", "memory.max", "pids.max"].contains(&s.file)));
     }
 }

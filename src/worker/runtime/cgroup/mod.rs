@@ -14,6 +14,7 @@ pub mod layer;
 pub mod limits;
 pub mod paths;
 pub mod stats;
+pub mod total_memory;
 mod v1_limits;
 
 pub use controller::Controller;

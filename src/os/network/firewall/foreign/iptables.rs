@@ -14,6 +14,7 @@ use pannier_util::errors::OrLog as _;
 use pannier_util::system_program;
 
 pub const FORWARD: &str = "FORWARD";
+pub const INPUT: &str = "INPUT";
 
 /// Seconds to wait for the lock of the legacy back end.
 const WAIT: [&str; 2] = ["-w", "5"];
@@ -38,6 +39,8 @@ pub struct Filter {
     pub table: Table,
     /// Whether the policy of [`FORWARD`] is to drop.
     pub policy_drops: bool,
+    /// The same for [`INPUT`].
+    pub input_policy_drops: bool,
 }
 
 impl Iptables {
@@ -90,6 +93,7 @@ pub fn parse(listing: &str) -> Filter {
     for line in listing.lines() {
         match words(line).as_slice() {
             ["-P", FORWARD, policy] => filter.policy_drops = *policy != "ACCEPT",
+            ["-P", INPUT, policy] => filter.input_policy_drops = *policy != "ACCEPT",
             ["-N", chain] => drop(filter.table.chains.entry((*chain).to_owned()).or_default()),
             ["-A", chain, rest @ ..] => filter.table.chains.entry((*chain).to_owned()).or_default().extend(rule(rest)),
             _ => {}
@@ -123,15 +127,22 @@ fn rule(words: &[&str]) -> Option<Rule> {
             "-g" => return Some(Rule { conditions, verdict: Verdict::Goto(words.next()?.to_owned()) }),
             "-m" | "--comment" => {
                 // Some modules are a condition even without options.
-                if !matches!((option, words.next()?), ("--comment", _) | (_, "comment" | "conntrack" | "state")) {
+                if !matches!(
+                    (option, words.next()?),
+                    ("--comment", _) | (_, "comment" | "conntrack" | "state" | "tcp" | "udp" | "multiport" | "addrtype")
+                ) {
                     conditions.push(Condition::Unknown);
                 }
                 continue;
             }
             "--dport" | "--dports" | "--ctorigdstport" => {
-                conditions.push(Condition::Port);
+                let bounds = words.next()?.split(',').map(|range| range.split_once(':').unwrap_or((range, range)));
+                let ranges = bounds.filter_map(|(first, last)| Some(first.parse().ok()?..=last.parse().ok()?)).collect();
+                conditions.push(Condition::Port { ranges, is_negated });
                 continue;
             }
+            "-p" => Some(vec![Test::of_protocol(words.next()?)]),
+            "--dst-type" => Some(words.next()?.split(',').map(|kind| Test::IsLocal(kind == "LOCAL")).collect()),
             "-i" => Some(vec![Test::Input(interface(words.next()?))]),
             "-o" => Some(vec![Test::Output(interface(words.next()?))]),
             "-s" => subnet(words.next()?).map(|subnet| vec![Test::Source(subnet)]),

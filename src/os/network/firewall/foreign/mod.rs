@@ -3,6 +3,7 @@
 //! Docker sets the policy of `FORWARD` to drop without being asked, so the agent adds rules for its bridge there. Every other firewall is
 //! the operator's decision. The agent leaves it alone, and reports the command that opens it.
 
+mod input;
 mod iptables;
 mod nftables;
 mod rules;
@@ -12,6 +13,7 @@ use std::net::IpAddr;
 
 use ipnet::Ipv4Net;
 
+pub use self::input::{ClosedPort, InputFilters};
 use self::iptables::{Backend, FORWARD, Filter, Iptables};
 use self::nftables::BaseChain;
 use self::rules::{DroppedBy, Packet, Table};
@@ -142,7 +144,7 @@ impl Traffic<'_> {
         let Self { bridge, uplink, address } = *self;
         let of_connection = |is_published| {
             let packets = [false, true].map(|is_inbound| Packet { bridge, uplink, address, is_inbound, is_published });
-            packets.iter().filter_map(|packet| table.drops(chain, policy_drops, packet)).max()
+            packets.iter().filter_map(|packet| table.drops(chain, policy_drops, &|rule| rule.applies(packet))).max()
         };
         let drops = Drops { outgoing: of_connection(false), published: of_connection(true) };
         drops.outgoing.or(drops.published).map(|_| drops)
@@ -177,7 +179,7 @@ impl Drops {
 impl Firewall {
     /// The firewalls that drop packets between allocations and the interface `uplink`, or the tunnel. Changes nothing.
     pub fn obstacles(&self, uplink: &str, cluster: Option<&ClusterSettings>) -> Result<Vec<Obstacle>, FirewallError> {
-        let mut chains = nftables::forward_chains(&self.nft.list(&["chains"])?);
+        let mut chains = nftables::base_chains(&self.nft.list(&["chains"])?, "forward");
         chains.retain(|chain| chain.table != self.table() && chain.table != cluster::TABLE);
         let addresses = [Some(self.subnet.broadcast().into()), self.subnet_v6.map(|subnet| subnet.network().into())];
         let of_bridge = |address| (Subject::Bridge(self.bridge.clone()), Traffic { bridge: &self.bridge, uplink, address });

@@ -1,11 +1,13 @@
 //! Reads the rules of other programs from the output of `nft -j`.
 
+use std::ops::RangeInclusive;
+
 use serde_json::Value;
 
 use super::rules::{Condition, Rule, Table, Test, Verdict, subnet};
 use crate::firewall::listing::objects;
 
-/// A chain that sees every forwarded packet.
+/// A chain that sees every packet of a hook.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BaseChain {
     pub family: String,
@@ -15,9 +17,9 @@ pub struct BaseChain {
 }
 
 /// Parses the output of `nft list chains`.
-pub fn forward_chains(listing: &str) -> Vec<BaseChain> {
+pub fn base_chains(listing: &str, hook: &str) -> Vec<BaseChain> {
     let objects = objects(listing);
-    let chains = objects.iter().filter_map(|object| object.get("chain")).filter(|chain| chain["hook"] == "forward");
+    let chains = objects.iter().filter_map(|object| object.get("chain")).filter(|chain| chain["hook"] == hook);
     let base_chain = |chain: &Value| {
         let [family, table, name] = ["family", "table", "name"].map(|field| chain[field].as_str().unwrap_or_default().to_owned());
         BaseChain { family, table, name, policy_drops: chain["policy"] == "drop" }
@@ -55,6 +57,9 @@ fn rules(statements: &[Value], objects: &[Value]) -> Vec<Rule> {
             if let Some(protocol @ ("ip" | "ip6")) = found["left"]["payload"]["protocol"].as_str() {
                 conditions.push(Condition::Any(vec![Test::IsIpv4(protocol == "ip")]));
             }
+            if let Some(protocol @ ("tcp" | "udp")) = found["left"]["payload"]["protocol"].as_str() {
+                conditions.push(Condition::Any(vec![Test::of_protocol(protocol)]));
+            }
             conditions.push(match found["op"].as_str() {
                 Some(operator @ ("==" | "in" | "!=")) => condition(&found["left"], &elements(&found["right"], objects), operator == "!="),
                 _ => Condition::Unknown,
@@ -91,10 +96,17 @@ fn elements<'a>(value: &'a Value, objects: &'a [Value]) -> Vec<&'a Value> {
 
 fn condition(subject: &Value, values: &[&Value], is_negated: bool) -> Condition {
     if subject["payload"]["field"] == "dport" || subject["ct"]["key"] == "proto-dst" {
-        return Condition::Port;
+        return Condition::Port { ranges: values.iter().filter_map(|value| ports(value)).collect(), is_negated };
     }
     let tests: Option<Vec<Test>> = values.iter().map(|value| test(subject, value)).collect();
     tests.map_or(Condition::Unknown, |tests| Condition::new(tests, is_negated))
+}
+
+fn ports(element: &Value) -> Option<RangeInclusive<u16>> {
+    // An element with a comment or a counter is wrapped.
+    let value = element.pointer("/elem/val").unwrap_or(element);
+    let bound = |index: usize| u16::try_from(value["range"].get(index).unwrap_or(value).as_u64()?).ok();
+    Some(bound(0)?..=bound(1)?)
 }
 
 fn test(subject: &Value, value: &Value) -> Option<Test> {
@@ -105,6 +117,7 @@ fn test(subject: &Value, value: &Value) -> Option<Test> {
     match (subject["meta"]["key"].as_str(), subject["ct"]["key"].as_str(), subject["payload"]["field"].as_str()) {
         (Some("iifname" | "iif"), ..) => Some(Test::Input(value.as_str()?.to_owned())),
         (Some("oifname" | "oif"), ..) => Some(Test::Output(value.as_str()?.to_owned())),
+        (Some("l4proto"), ..) | (.., Some("protocol")) => Some(Test::of_protocol(value.as_str()?)),
         (Some("nfproto"), ..) => Some(Test::IsIpv4(value == "ipv4")),
         (_, Some("state" | "status"), _) => Some(Test::of_state(value.as_str()?)),
         (.., Some("saddr")) => addresses().map(Test::Source),

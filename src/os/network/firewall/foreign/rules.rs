@@ -1,12 +1,15 @@
-//! The filter rules of another program, and what they do to a forwarded packet.
+//! The filter rules of another program, and what they do to a packet.
 //!
-//! Only conditions on interfaces, addresses and the state of the connection are evaluated. A rule with another condition concerns only a
-//! part of the traffic. It is skipped, unless it shows that the operator has chosen what allocations may do.
+//! For a forwarded packet, only conditions on interfaces, addresses and the state of the connection are evaluated. Any other concerns only a
+//! part of the traffic. Its rule is skipped, unless it shows that the operator has chosen what allocations may do.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
 use ipnet::IpNet;
+
+use crate::netlink::Protocol;
 
 /// The kernel's limit for nested chains.
 const MAX_DEPTH: usize = 16;
@@ -30,7 +33,10 @@ pub enum Condition {
     /// Holds if none of the tests does.
     NoneOf(Vec<Test>),
     /// A condition on the destination port.
-    Port,
+    Port {
+        ranges: Vec<RangeInclusive<u16>>,
+        is_negated: bool,
+    },
     Unknown,
 }
 
@@ -42,6 +48,10 @@ pub enum Test {
     Source(IpNet),
     Destination(IpNet),
     IsIpv4(bool),
+    /// `None`: neither TCP nor UDP.
+    Protocol(Option<Protocol>),
+    /// Whether the destination is an address of this machine.
+    IsLocal(bool),
     New,
     Established,
     Dnat,
@@ -88,7 +98,7 @@ impl Condition {
         match self {
             Self::Any(tests) => any(tests),
             Self::NoneOf(tests) => any(tests).map(|found| !found),
-            Self::Port | Self::Unknown => None,
+            Self::Port { .. } | Self::Unknown => None,
         }
     }
 
@@ -101,13 +111,21 @@ impl Condition {
         };
         match self {
             Self::Any(tests) => tests.iter().filter(is_about_allocation).any(|test| test.holds(packet) == Some(true)),
-            Self::Port => packet.is_published,
+            Self::Port { .. } => packet.is_published,
             Self::NoneOf(_) | Self::Unknown => false,
         }
     }
 }
 
 impl Test {
+    pub fn of_protocol(name: &str) -> Self {
+        Self::Protocol(match name {
+            "tcp" | "6" => Some(Protocol::Tcp),
+            "udp" | "17" => Some(Protocol::Udp),
+            _ => None,
+        })
+    }
+
     /// The test for a name of `ct state`, `ct status` or `--ctstate`.
     pub fn of_state(name: &str) -> Self {
         match name.to_ascii_lowercase().as_str() {
@@ -135,12 +153,13 @@ impl Test {
             Self::Established => Some(!is_new),
             Self::Dnat => Some(packet.is_published),
             Self::OtherState => Some(false),
+            Self::Protocol(_) | Self::IsLocal(_) => None,
         }
     }
 }
 
 impl Rule {
-    fn applies(&self, packet: &Packet<'_>) -> bool {
+    pub fn applies(&self, packet: &Packet<'_>) -> bool {
         let results = || self.conditions.iter().map(|condition| condition.holds(packet));
         let is_chosen = || self.verdict == Verdict::Accept && self.conditions.iter().any(|condition| condition.selects(packet));
         results().all(|result| result != Some(false)) && (results().all(|result| result.is_some()) || is_chosen())
@@ -149,24 +168,24 @@ impl Rule {
 
 impl Table {
     /// Follows a packet through the base chain `chain`. `None`: it is accepted.
-    pub fn drops(&self, chain: &str, policy_drops: bool, packet: &Packet<'_>) -> Option<DroppedBy> {
-        match self.accepts(chain, packet, 0) {
+    pub fn drops(&self, chain: &str, policy_drops: bool, applies: &dyn Fn(&Rule) -> bool) -> Option<DroppedBy> {
+        match self.accepts(chain, applies, 0) {
             Some(is_accepted) => (!is_accepted).then_some(DroppedBy::Rule),
             None => policy_drops.then_some(DroppedBy::Policy),
         }
     }
 
     /// `None`: the chain does not decide.
-    fn accepts(&self, chain: &str, packet: &Packet<'_>, depth: usize) -> Option<bool> {
+    fn accepts(&self, chain: &str, applies: &dyn Fn(&Rule) -> bool, depth: usize) -> Option<bool> {
         let rules = self.chains.get(chain).filter(|_| depth <= MAX_DEPTH)?;
-        for rule in rules.iter().filter(|rule| rule.applies(packet)) {
+        for rule in rules.iter().filter(|rule| applies(rule)) {
             match &rule.verdict {
                 Verdict::Accept => return Some(true),
                 Verdict::Drop => return Some(false),
                 Verdict::Return => return None,
-                Verdict::Goto(next) => return self.accepts(next, packet, depth + 1),
+                Verdict::Goto(next) => return self.accepts(next, applies, depth + 1),
                 Verdict::Jump(next) => {
-                    if let Some(is_accepted) = self.accepts(next, packet, depth + 1) {
+                    if let Some(is_accepted) = self.accepts(next, applies, depth + 1) {
                         return Some(is_accepted);
                     }
                 }

@@ -33,6 +33,7 @@ impl EndedAllocation {
             task_states: self.report.task_states.iter().map(|(name, state)| (name.clone(), state.clone())).collect(),
             run_dirs: Vec::new(),
             usage_sources: Default::default(),
+            passes_checks: false,
             over: true,
         }
     }

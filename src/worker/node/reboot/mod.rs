@@ -1,0 +1,6 @@
+//! The order in which a node stops its allocations when its machine goes down, and starts them when it is back. The node decides it alone,
+//! from the `depends_on` blocks in its journal, because the servers may go down with it.
+
+mod dependencies;
+pub mod start;
+pub mod stop;

@@ -1,0 +1,81 @@
+//! Lets an allocation that a reboot has interrupted wait for the groups that it depends on. The servers check `depends_on` only before they
+//! place an allocation.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::dependencies::{KnownJobs, Needed, key_of};
+use crate::alloc_runner::{AllocMessage, AllocRunnerHandle, AllocView};
+use crate::runners::Runners;
+use crate::shared::{CONTACT_TIMEOUT, Shared};
+use pannier_model::TaskRunState;
+use pannier_model::endpoint::ServiceStatus;
+use pannier_model::workflow::Condition;
+use pannier_rpc::node_data::{Data, Subject};
+use pannier_util::go_duration;
+
+/// For a block without `timeout`. The allocation then starts all the same: it has run before, and may be of use without the other group.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Whether the allocation has dependencies, and has run before but does not run now.
+pub fn must_wait(view: &AllocView) -> bool {
+    let allocation = &view.assignment.allocation;
+    view.assignment.job.group(&allocation.group).is_some_and(|group| !group.depends_on.is_empty())
+        && view.has_started()
+        && !(view.over || allocation.is_terminal())
+        && view.task_states.values().all(|task| task.state != TaskRunState::Running)
+}
+
+/// Waits for the dependencies, and then lets the allocation start.
+pub async fn after_dependencies(shared: Arc<Shared>, runners: Arc<Runners>, handle: AllocRunnerHandle) {
+    let (began, jobs, assignment) = (Instant::now(), KnownJobs::of(&runners), handle.view().assignment);
+    for needed in jobs.needed_by(&assignment) {
+        let Some(condition) = condition_of(&needed) else { continue };
+        let handles = runners.all().into_iter().map(|(_, other)| other);
+        let local: Vec<_> = handles.filter(|other| key_of(&other.view().assignment) == needed.key).collect();
+        let timeout = needed.block.timeout.unwrap_or(DEFAULT_TIMEOUT);
+        let mut event = Some(format!("Waiting up to {} for {} {}", go_duration::format(timeout), needed.block, condition.infinitive()));
+        while began.elapsed() < timeout && must_wait(&handle.view()) && !holds(&shared, &needed, condition, &local).await {
+            if let Some(event) = event.take() {
+                handle.send(AllocMessage::Wait(event));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+    handle.send(AllocMessage::MayStart);
+}
+
+/// `None` for a group that does not run again, such as a migration, and for one that the node does not know.
+fn condition_of(needed: &Needed<'_>) -> Option<Condition> {
+    let job = needed.job?;
+    job.group(&needed.block.group).filter(|group| !job.runs_to_end(group) && group.count > 0)?;
+    Some(needed.block.condition.unwrap_or(Condition::Healthy)).filter(|condition| !condition.needs_end())
+}
+
+/// One instance is enough. `local` are the group's allocations on this node.
+async fn holds(shared: &Shared, needed: &Needed<'_>, condition: Condition, local: &[AllocRunnerHandle]) -> bool {
+    let live: Vec<_> = local.iter().map(AllocRunnerHandle::view).filter(|view| !view.over).collect();
+    if live.is_empty() {
+        return holds_elsewhere(shared, needed, condition).await.unwrap_or(true);
+    }
+    live.iter().any(|view| {
+        let runs = |name: &str| view.task_states.get(name).is_some_and(|task| task.state == TaskRunState::Running);
+        let group = view.assignment.job.group(&needed.block.group);
+        group.is_none_or(|group| group.main_tasks().all(|task| runs(&task.name))) && (condition == Condition::Started || view.passes_checks)
+    })
+}
+
+/// A node sees only the services of other nodes. `None`: the group has none, or the servers do not answer.
+async fn holds_elsewhere(shared: &Shared, needed: &Needed<'_>, condition: Condition) -> Option<bool> {
+    let job = needed.job.filter(|_| !shared.followed.is_offline())?;
+    let group = job.group(&needed.block.group)?;
+    let mut services = group.services.iter().chain(group.main_tasks().flat_map(|task| &task.services));
+    let name = services.find(|service| !service.name.contains("${"))?.name.clone();
+    let data = shared.followed.fetch(&Subject::Service { name, namespace: Some(job.key.namespace.clone()) }, CONTACT_TIMEOUT).await?;
+    let Data::Instances(instances) = &*data else { return None };
+    Some(instances.iter().any(|instance| condition == Condition::Started || *instance.status != *ServiceStatus::Critical.name()))
+}
