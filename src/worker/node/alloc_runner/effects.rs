@@ -23,7 +23,11 @@ impl AllocRunner {
                 return;
             };
             match effect {
-                TaskEffect::Launch => slot.want_launch(&self.shared.config.run_root()),
+                TaskEffect::Launch => {
+                    // The journal is the first to need it.
+                    self.shared.runtime.make_disk_space();
+                    slot.want_launch(&self.shared.config.run_root());
+                }
                 TaskEffect::CancelLaunch => {
                     if slot.withdraw_launch() {
                         self.feed(name, TaskInput::LaunchCancelled);
