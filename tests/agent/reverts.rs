@@ -80,11 +80,15 @@ fn a_revert_restores_variables_repeats_no_migration_and_keeps_what_an_operator_h
 
     agent.cli_ok(&["var", "put", "-force", "nomad/jobs/shop/web", "PASSWORD=rotated"]);
     let (is_done, text) = revert(&project, &["-rerun", "shop", "1"]);
-    assert!(is_done && text.contains("nomad/jobs/shop/web keeps its values"), "{text}");
+    assert!(is_done && text.contains("nomad/jobs/shop/web keeps what an operator has set: PASSWORD."), "{text}");
     assert_eq!(echo(&project, "$PASSWORD $(cat /db/runs)"), "rotated run run run");
     let (is_done, text) = revert(&project, &["shop", "0"]);
     assert!(!is_done && text.contains("OLD_TOKEN"), "{text}");
     assert_eq!(agent.get("/v1/job/shop")["Version"], 3);
+
+    agent.cli_ok(&["var", "purge", "nomad/jobs/shop/web"]);
+    let (is_done, text) = revert(&project, &["shop", "0"]);
+    assert!(!is_done && text.contains("PASSWORD"), "{text}");
 }
 
 #[test]
@@ -105,6 +109,9 @@ fn a_wrong_tag_stops_nothing_runs_no_migration_and_the_servers_restore_the_varia
         assert_eq!((&project.running(), &*echo(&project, "$(cat /db/runs)")), (&before, "run"));
         assert_eq!(project.agent.get("/v1/var/nomad/jobs/shop/web")["Items"]["PASSWORD"], "first");
     }
+    let history: serde_json::Value = serde_json::from_str(&project.agent.cli_ok(&["job", "history", "-json", "shop"])).expect("JSON");
+    let release = &history[0]["Release"];
+    assert!(release["Images"].to_string().contains("app:1@sha256:") && release["Changes"].to_string().contains("app:typo"), "{release}");
     let (is_done, text) = revert(&project, &["shop"]);
     assert!(is_done && text.contains("already gone back"), "{text}");
 }
@@ -139,4 +146,114 @@ fn a_revert_gets_the_former_image_of_a_moved_tag_without_the_registry() {
     assert_eq!(echo(&project, "$BUILD"), "1");
     project.ok(&["restart"]);
     assert_eq!((project.running(), &*echo(&project, "$BUILD")), (before, "1"));
+}
+
+#[test]
+fn a_stop_and_start_follows_the_tag_again_after_a_rollback() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let write = |image: &str| {
+        let web = json!({"image": image, "stop_signal": "SIGKILL", "command": ["sleep", "600"]});
+        project.write("compose.yaml", &json!({"name": "shop", "services": {"web": web}}).to_string());
+    };
+    let image = project.registry.push("app:latest", &json!({"Env": ["BUILD=old"]}));
+    write(&image);
+    up(&project);
+    write(&image.replace("latest", "typo"));
+    project.fails(&["up", "-d"]);
+    write(&project.registry.push("app:latest", &json!({"Env": ["BUILD=new"]})));
+    project.ok(&["down"]);
+    up(&project);
+    assert_eq!(echo(&project, "$BUILD"), "new");
+}
+
+#[test]
+fn a_rotated_password_survives_failed_updates_and_a_revert_of_the_other_items() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    project.registry.push("app:1", &json!({}));
+    for variables in ["PASSWORD=old\nTOKEN=good\n", "PASSWORD=old\nTOKEN=bad\n"] {
+        write_shop(&project, "1", "1", variables);
+        up(&project);
+    }
+    let before = project.running();
+    // The file has the old password, or already the new one.
+    for (rotated, in_file, flag) in [("one", "old", "--wait"), ("two", "old", "--no-rollback"), ("three", "three", "--wait")] {
+        project.agent.cli_ok(&["var", "put", "-force", "nomad/jobs/shop/web", &format!("PASSWORD={rotated}"), "TOKEN=bad"]);
+        write_shop(&project, "typo", "1", &format!("PASSWORD={in_file}\nTOKEN=bad\n"));
+        let error = project.fails(&["up", "-d", flag]);
+        assert!(!error.contains("could not be undone"), "{error}");
+        until_stable(&project.agent);
+        assert_eq!(project.agent.get("/v1/var/nomad/jobs/shop/web")["Items"]["PASSWORD"], rotated);
+        assert_eq!(project.running(), before);
+    }
+    let keys = project.agent.get("/v1/operator/keyring/keys");
+    project.agent.cli_ok(&["operator", "root", "keyring", "rotate", "-full", "-now"]);
+    project.agent.cli_ok(&["operator", "root", "keyring", "remove", keys[0]["KeyID"].as_str().expect("an ID")]);
+    let (is_done, text) = revert(&project, &["shop", "0"]);
+    assert!(is_done && text.contains("again: TOKEN.") && text.contains("has set: PASSWORD.") && !text.contains("three"), "{text}");
+    assert_eq!(echo(&project, "$PASSWORD $TOKEN"), "three good");
+}
+
+#[test]
+fn each_revert_goes_further_back_and_settings_repeat_no_superseded_migration() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    project.registry.push("app:1", &json!({}));
+    let deploy = |schema: &str, token: &str| {
+        write_shop(&project, "1", schema, &format!("TOKEN={token}\n"));
+        up(&project);
+        echo(&project, "$TOKEN $(cat /db/schema)")
+    };
+    for schema in ["1", "2", "3"] {
+        deploy(schema, schema);
+    }
+    for expected in ["2", "1"] {
+        let (is_done, text) = revert(&project, &["shop"]);
+        assert!(is_done && echo(&project, "$TOKEN") == expected, "{text}");
+    }
+    let (is_done, text) = revert(&project, &["shop"]);
+    assert!(!is_done && text.contains("no earlier stable version"), "{text}");
+    assert_eq!([deploy("1", "a"), deploy("1", "b"), deploy("4", "b")], ["a 3", "b 3", "b 4"]);
+}
+
+#[test]
+fn a_tag_has_one_digest_within_a_release() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let push = |build: &str| project.registry.push("app:latest", &json!({"Env": [format!("BUILD={build}")]}));
+    let image = push("1");
+    let service = |script: &str| json!({"image": image, "stop_signal": "SIGKILL", "volumes": ["db:/db"], "command": ["sh", "-c", script]});
+    let mut services = json!({"migrate": service("echo $$BUILD >> /db/runs"), "web": service("echo $$BUILD >> /db/web; sleep 600")});
+    services["web"]["depends_on"] = json!({"migrate": {"condition": "service_completed_successfully"}});
+    let mut change = |name: &str, key: &str, value: serde_json::Value| {
+        services[name][key] = value;
+        project.write("compose.yaml", &json!({"name": "shop", "services": services, "volumes": {"db": {}}}).to_string());
+        up(&project);
+    };
+    let assert_starts = |runs: &str, web: &str| {
+        project.agent.wait("all starts", || echo(&project, "$(cat /db/web)").len() >= web.len());
+        assert_eq!(echo(&project, "$(cat /db/runs), $(cat /db/web)"), format!("{runs}, {web}"));
+    };
+    change("web", "pull_policy", json!("always"));
+    push("2");
+    change("web", "deploy", json!({"replicas": 2}));
+    change("migrate", "mem_limit", json!("99m"));
+    assert_starts("1 1", "1 1");
+    project.ok(&["restart", "web"]);
+    assert_starts("1 1", "1 1 2 2");
+    push("3");
+    change("web", "mem_limit", json!("99m"));
+    assert_starts("1 1 3", "1 1 2 2 3 3");
+    let (is_done, text) = revert(&project, &["-rerun", "shop", "0"]);
+    assert!(is_done, "{text}");
+    assert_starts("1 1 3 1", "1 1 2 2 3 3 1");
 }

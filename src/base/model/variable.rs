@@ -160,6 +160,8 @@ pub enum VariableChange {
         items: SealedItems,
         modify_index: u64,
     },
+    /// Copies the items into the release of the job that owns the variable. The leader proposes this before a write.
+    Record,
 }
 
 /// A change of the root keys. Written to the log: append only.

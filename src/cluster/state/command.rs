@@ -295,11 +295,12 @@ pub enum Command {
         evaluation: Option<Box<Evaluation>>,
         at: Timestamp,
     },
-    /// Replaces the items of a release's variable by the same items under another key.
+    /// Replaces the `former` items of a release's variable by the same items under another key.
     ReencryptRelease {
         version: JobRef,
         group: Text,
         items: Box<SealedItems>,
+        former: Box<SealedItems>,
     },
 }
 

@@ -149,8 +149,13 @@ async fn write_job(api: &dyn Api, object: &Object, step: &Step, undo: &mut Vec<R
     let mut indexes = BTreeMap::new();
     for VariableStep { path, action, check_index } in &step.variables {
         let mut index = *check_index;
-        if *action != Action::None {
-            let target = format!("/v1/var/{}?namespace={namespace}", percent::encode_path(path));
+        let target = format!("/v1/var/{}?namespace={namespace}", percent::encode_path(path));
+        if *action == Action::None {
+            // This changes nothing, but the servers note that the running version has had these items. A token may lack the right.
+            if let Ok(stored) = send(api, Request { method: Method::Get, target: target.clone(), body: Vec::new() }).await {
+                let _ = send(api, put(format!("{target}&cas={index}"), &json!({"Items": stored["Items"]}))).await;
+            }
+        } else {
             let former = match action {
                 Action::Update => Some(send(api, Request { method: Method::Get, target: target.clone(), body: Vec::new() }).await?),
                 _ => None,

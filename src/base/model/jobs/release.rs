@@ -1,27 +1,32 @@
 //! What a version of a job ran with, beyond its specification: the digests of its images, its own variables, and its migrations. A revert
 //! restores these, too.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::pushed_image::short_name;
 use crate::variable::SealedItems;
 use crate::workflow::{VARIABLE_INDEX_KEY, Variables};
-use crate::{Job, Task, TaskGroup, Text};
+use crate::{Allocation, Job, Task, TaskGroup, Text};
 
 /// The leader adds an empty one to a job when all servers know the type. The state fills it in.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Release {
     /// The digests that tags stood for, by group and task. They are recorded when the version becomes stable, and when it is replaced.
     pub digests: BTreeMap<(Text, Text), Text>,
+    /// The digests of the instances that this version has left running, by the name of the image. Its new instances get the same ones.
+    pub shared_digests: BTreeMap<Text, Text>,
     /// What `compose up` has stored for this version, by group.
     pub variables: BTreeMap<Text, OwnVariable>,
     /// The `run_once` groups that have succeeded, with their outputs.
     pub finished_steps: BTreeMap<Text, Variables>,
+    /// The finished steps of which a later version had run before a revert. They would meet a newer schema, so settings do not repeat them.
+    pub superseded_steps: BTreeSet<Text>,
     /// The images of the previous stable version, by group and task. Nodes keep them, so that a revert needs no registry.
     pub previous_images: BTreeMap<(Text, Text), Text>,
-    /// Set by a revert, and kept while only counts change. Tasks then start from `digests` instead of their tags.
+    /// Set by a revert, and kept while the job runs and only counts change. Tasks then start from `digests` instead of their tags.
     pub revert: Option<Revert>,
 }
 
@@ -30,6 +35,29 @@ pub struct OwnVariable {
     pub items: SealedItems,
     /// The modify index at which the variable had these items. A revert changes it, but not the mark in the group's tasks.
     pub index: u64,
+    /// What the variable held when the version last ran, if that is not `items`. The differences are an operator's.
+    pub edited: Option<SealedItems>,
+}
+
+impl OwnVariable {
+    /// What a revert to this version writes.
+    pub fn last_items(&self) -> &SealedItems {
+        self.edited.as_ref().unwrap_or(&self.items)
+    }
+
+    pub fn set_last_items(&mut self, items: &SealedItems) {
+        self.edited = (*items != self.items).then(|| items.clone());
+    }
+}
+
+/// What a revert does with the items of a variable. The leader decides this, because the state cannot decrypt them.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct RevertedItems {
+    /// The modify index of the variable that the leader has read.
+    pub index: u64,
+    pub restored: Vec<Text>,
+    /// The items that stay, because an operator has set them.
+    pub kept: Vec<Text>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -40,8 +68,8 @@ pub struct Revert {
     pub version: u64,
     /// Whether `run_once` groups run again.
     pub repeats_steps: bool,
-    /// The modify indexes of variables that were written again with the items of a release. They do not count as set by an operator.
-    pub rewritten: Vec<u64>,
+    /// By group. Empty for an automatic revert.
+    pub items: BTreeMap<Text, RevertedItems>,
     /// The groups whose variable has got its former items back.
     pub restored: Vec<Text>,
     /// The groups whose variable stays, because an operator has set it, or because its former items are not known.
@@ -56,12 +84,23 @@ impl Release {
 
     /// The part that nodes use, if there is any.
     pub fn for_nodes(&self) -> Option<Arc<Self>> {
-        let is_needed = !self.previous_images.is_empty() || (self.revert.is_some() && !self.digests.is_empty());
-        is_needed.then(|| Arc::new(Self { variables: BTreeMap::new(), finished_steps: BTreeMap::new(), ..self.clone() }))
+        let is_needed =
+            !self.previous_images.is_empty() || !self.shared_digests.is_empty() || (self.revert.is_some() && !self.digests.is_empty());
+        let revert = self.revert.clone().map(|revert| Revert { items: BTreeMap::new(), ..revert });
+        is_needed.then(|| Arc::new(Self { variables: BTreeMap::new(), finished_steps: BTreeMap::new(), revert, ..self.clone() }))
     }
 }
 
 impl Task {
+    pub fn forces_pull(&self) -> bool {
+        self.config.is_true("force_pull")
+    }
+
+    /// Whether a new instance asks the registry for its tag even if the node has it.
+    pub fn refreshes_tag(&self) -> bool {
+        self.tagged_image().is_some_and(|image| self.forces_pull() || short_name(image).ends_with(":latest"))
+    }
+
     /// The image, if its name is the same on every node and has no digest.
     pub fn tagged_image(&self) -> Option<&str> {
         self.image().filter(|image| !image.contains('@') && !image.contains("${"))
@@ -69,6 +108,12 @@ impl Task {
 }
 
 impl TaskGroup {
+    /// Whether both name the same images, commands and artifacts.
+    pub fn has_same_programs(&self, other: &Self) -> bool {
+        let [own, other] = [self, other].map(|group| group.tasks.iter().map(|task| (&task.name, &task.config, &task.artifacts)));
+        own.eq(other)
+    }
+
     pub fn has_downloads(&self) -> bool {
         self.tasks.iter().any(|task| task.image().is_some() || !task.artifacts.is_empty())
     }
@@ -111,6 +156,17 @@ impl Job {
         self.release.as_ref()?.revert.as_ref().and_then(|_| self.recorded_digest(group, task))
     }
 
+    /// The digest for one start of a task. `None`: the node resolves the tag.
+    pub fn digest_for_start(&self, allocation: &Allocation, task: &Task, is_online_restart: bool) -> Option<&Text> {
+        self.pinned_digest(&allocation.group, task).or_else(|| {
+            let shared = self.release.as_ref()?.shared_digests.get(task.image()?)?;
+            // Restarts, and replacements outside of an update, are how an operator gets a newer image.
+            let is_of_update = allocation.deployment.is_some() || self.group(&allocation.group)?.run_once;
+            let asks_registry = task.forces_pull() || (task.refreshes_tag() && !task.config.is_true("keep_rootfs"));
+            (is_of_update && !(is_online_restart && asks_registry)).then_some(shared)
+        })
+    }
+
     /// A task's image, with the digest if that is known.
     pub fn exact_image(&self, group: &Text, task: &Task) -> Option<String> {
         let image = task.image()?;
@@ -129,15 +185,25 @@ impl Job {
         self.release.as_ref()?.revert.as_ref().filter(|revert| revert.version == self.version)
     }
 
+    /// Versions from before releases have no record of their steps. Those of a stable one have succeeded.
+    pub fn release_or_assumed(&self) -> Release {
+        self.release.as_deref().cloned().unwrap_or_else(|| {
+            let finished = self.groups.iter().filter(|group| group.run_once && self.stable);
+            Release { finished_steps: finished.map(|group| (group.name.clone(), Variables::default())).collect(), ..Release::default() }
+        })
+    }
+
+    /// See [`Release::superseded_steps`].
+    pub fn is_superseded(&self, group: &str) -> bool {
+        self.release.as_ref().is_some_and(|release| release.superseded_steps.contains(group))
+    }
+
     /// This version, for a registration that replaces `current`. Sets the numbers in `revert`.
     pub fn restored(&self, current: &Self, revert: Revert) -> Self {
-        let mut release = self.release.as_deref().cloned().unwrap_or_default();
-        // Versions from before releases have no record of their steps.
-        for group in self.groups.iter().filter(|group| group.run_once && self.stable && self.release.is_none()) {
-            release.finished_steps.insert(group.name.clone(), Variables::default());
-        }
+        let mut release = Release { shared_digests: BTreeMap::new(), ..self.release_or_assumed() };
         if revert.repeats_steps {
             release.finished_steps.clear();
+            release.superseded_steps.clear();
         }
         let skipped = release.finished_steps.keys().cloned().collect();
         let revert = Revert { target: self.version, version: current.version + 1, skipped, ..revert };
@@ -168,10 +234,22 @@ impl Job {
         bare(self).same_specification(&bare(other))
     }
 
-    /// The newest stable version before this one that differs in more than counts. `versions` begins with the newest.
+    /// The newest stable version before this one that differs in more than counts, and that no revert has abandoned. `versions` begins
+    /// with the newest.
     pub fn previous_stable<'a>(&self, versions: &'a [Arc<Self>]) -> Option<&'a Arc<Self>> {
         let differs =
             |other: &Self| !self.differs_only_in_counts(other) || self.groups.iter().any(|group| self.has_other_digests(other, group));
-        versions.iter().find(|other| other.version < self.version && other.stable && !other.stop && differs(other))
+        let origin =
+            |job: &Self| job.release.as_ref().and_then(|release| release.revert.as_ref()).map_or(job.version, |revert| revert.target);
+        let mut newest = origin(self);
+        for other in versions.iter().filter(|other| other.version < self.version) {
+            if other.version <= newest {
+                if other.stable && !other.stop && differs(other) {
+                    return Some(other);
+                }
+                newest = origin(other);
+            }
+        }
+        None
     }
 }

@@ -78,7 +78,7 @@ impl Transaction<'_> {
         row.continue_counts(current);
         row.continue_image_tags(current);
         if let Some(current) = current {
-            self.close_release(current);
+            self.close_release(current, &row);
         }
         self.open_release(&mut row, at);
         self.state.share_with_family(&mut row);
@@ -115,7 +115,7 @@ impl Transaction<'_> {
                 submitter,
                 ..self.state.with_current_release(&current)
             };
-            self.close_release(&current);
+            self.close_release(&current, &row);
             if let Some(submission) = self.state.submissions.get(&(key.clone(), current.job_modify_index)).cloned() {
                 self.state.submissions.insert((key.clone(), self.index), submission);
             }

@@ -14,6 +14,7 @@ mod lost_volumes;
 mod nodes;
 mod objects;
 mod plan;
+mod release_variables;
 mod releases;
 mod restore;
 mod runs;
@@ -197,7 +198,7 @@ impl Transaction<'_> {
                 self.finish_download(key, status, *at);
                 self.put_evaluations(evaluation.as_deref());
             }
-            Command::ReencryptRelease { version, group, items } => self.reencrypt_release(version, group, items),
+            Command::ReencryptRelease { version, group, items, former } => self.reencrypt_release(version, group, former, items),
             Command::SetImageTag { key, tag } => self.set_image_tag(key, tag)?,
             Command::SetCanaryWeight { deployment, weight, at } => self.set_canary_weight(*deployment, *weight, *at)?,
             Command::LaunchPeriodic { parent, scheduled, child, at, rewinds } => {

@@ -1,13 +1,15 @@
-//! Records the release of each version, and restores its variables with a revert.
+//! Records the release of each version.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Transaction;
+use super::release_variables::has_mark;
 use crate::State;
-use pannier_model::release::{OwnVariable, Release, Revert};
-use pannier_model::variable::{SealedItems, Variable, VariableKey};
-use pannier_model::{Job, JobRef, TaskGroup, Text};
+use pannier_model::in_place::runs_alike;
+use pannier_model::release::Release;
+use pannier_model::workflow::Variables;
+use pannier_model::{Job, JobRef, Task, TaskGroup, Text};
 use pannier_util::clock::Timestamp;
 
 impl State {
@@ -16,18 +18,72 @@ impl State {
         let Some(mut release) = job.release.as_deref().filter(|_| !job.stop).cloned() else { return job.clone() };
         if release.revert.is_none() {
             let is_own = |reference: &JobRef| reference.modify_index == job.job_modify_index;
-            for row in self.allocations_of_job(&job.key).filter(|row| is_own(&row.job) && !row.is_terminal()) {
+            let is_step = |name: &str| job.group(name).is_some_and(|group| group.run_once);
+            for row in self
+                .allocations_of_job(&job.key)
+                .filter(|row| is_own(&row.job) && (!row.is_terminal() || (is_step(&row.group) && row.ran_successfully())))
+            {
                 for (task, digest) in &row.endpoints.digests {
                     release.digests.insert((row.group.clone(), task.clone()), digest.clone());
                 }
             }
         }
         for group in job.groups.iter().filter(|group| group.run_once) {
-            if let Some(step) = self.step(&job.key, &group.name).filter(|step| step.ended.without(&step.failed).count() >= group.count) {
-                release.finished_steps.insert(group.name.clone(), step.outputs.clone());
+            if let Some(outputs) = self.outputs_of_finished(job, group) {
+                release.finished_steps.insert(group.name.clone(), outputs.clone());
             }
         }
         Job { release: Some(Arc::new(release)), ..job.clone() }
+    }
+
+    /// See [`Release::shared_digests`]. If instances differ, the newest one counts.
+    fn shared_digests(&self, job: &Job) -> BTreeMap<Text, Text> {
+        let mut rows: Vec<_> =
+            self.allocations_of_job(&job.key).filter(|row| !row.is_terminal() && !row.endpoints.digests.is_empty()).collect();
+        rows.sort_by_key(|row| (row.create_index, row.id));
+        let (mut digests, mut pulled, mut compared) = (BTreeMap::<Text, Text>::new(), BTreeSet::new(), BTreeMap::new());
+        for row in rows.into_iter().filter(|row| row.job.modify_index >= job.create_index) {
+            let Some(group) = job.group(&row.group).filter(|group| !group.run_once && group.count > 0) else { continue };
+            let stays = || {
+                self.specification(&row.job).is_some_and(|old| old.group(&group.name).is_some_and(|own| runs_alike(old, own, job, group)))
+            };
+            if *compared.entry((row.job.modify_index, &group.name)).or_insert_with(stays) {
+                for (task, digest) in &row.endpoints.digests {
+                    digests.extend(group.task(task).and_then(Task::tagged_image).map(|image| (image.into(), digest.clone())));
+                }
+            } else {
+                pulled.extend(group.tasks.iter().filter(|task| task.forces_pull()).filter_map(Task::image));
+            }
+        }
+        digests.retain(|image, _| !pulled.contains(&**image));
+        digests
+    }
+
+    /// Passes on the superseded steps that would run the same program on the same volumes.
+    fn keep_superseded_steps(&self, current: &Job, job: &Job, release: &mut Release) {
+        let volumes = |job: &Job| -> BTreeSet<Text> {
+            job.groups.iter().flat_map(|group| group.volumes.values()).map(|volume| volume.source.clone()).collect()
+        };
+        for group in job.groups.iter().filter(|group| group.run_once && current.is_superseded(&group.name)) {
+            let has_same_image = |task: &Task| match task.image().and_then(|image| release.shared_digests.get(image)) {
+                Some(shared) => current.recorded_digest(&group.name, task).is_none_or(|digest| digest == shared),
+                None => !task.refreshes_tag(),
+            };
+            let is_same = current.group(&group.name).is_some_and(|old| old.has_same_programs(group))
+                && group.tasks.iter().all(has_same_image)
+                && volumes(current).is_subset(&volumes(job));
+            let Some(outputs) = self.outputs_of_finished(job, group).filter(|_| is_same) else { continue };
+            release.finished_steps.insert(group.name.clone(), outputs.clone());
+            release.superseded_steps.insert(group.name.clone());
+            for task in &group.tasks {
+                let digest = current.recorded_digest(&group.name, task);
+                release.digests.extend(digest.map(|digest| ((group.name.clone(), task.name.clone()), digest.clone())));
+            }
+        }
+    }
+
+    fn outputs_of_finished(&self, job: &Job, group: &TaskGroup) -> Option<&Variables> {
+        self.step(&job.key, &group.name).filter(|step| step.ended.without(&step.failed).count() >= group.count).map(|step| &step.outputs)
     }
 
     /// Whether the revert `job` does anything although its specification is that of `current`.
@@ -37,49 +93,30 @@ impl State {
             job.groups.iter().any(|group| (revert.repeats_steps && group.run_once) || job.has_other_digests(&current, group))
         })
     }
-
-    /// The items that the revert `job` writes to the variable of a group. `None` if the variable stays as it is.
-    pub fn items_to_restore<'a>(&self, job: &'a Job, group: &str) -> Option<&'a SealedItems> {
-        let (own, revert) = (job.own_variable(group)?, job.revert()?);
-        let Some(row) = self.variable_of_group(job, group) else { return Some(&own.items) };
-        let has_stored = |version: &Arc<Job>| {
-            let index = version.own_variable(group).map(|own| own.index).or_else(|| version.group(group)?.variable_mark());
-            index == Some(row.modify_index)
-        };
-        let is_of_release = revert.rewritten.contains(&row.modify_index) || self.job_versions(&job.key).iter().any(has_stored);
-        (is_of_release && row.lock.is_none() && !has_items(row, own)).then_some(&own.items)
-    }
-
-    pub fn variable_of_group(&self, job: &Job, group: &str) -> Option<&Arc<Variable>> {
-        self.variable(&job.key.namespace, &job.variable_path(group))
-    }
-
-    /// The variables of all stored releases, each with its version and its group.
-    pub fn variables_of_releases(&self) -> impl Iterator<Item = (&Arc<Job>, &Text, &OwnVariable)> {
-        let releases = self.specifications.values().filter_map(|job| Some((job, job.release.as_ref()?)));
-        releases.flat_map(|(job, release)| release.variables.iter().map(move |(group, own)| (job, group, own)))
-    }
-
-    /// Whether an instance that the revert would leave running has started with the items of `variable`.
-    fn has_read_newer_items(&self, job: &Job, group: &TaskGroup, variable: &Variable) -> bool {
-        self.allocations_of_job(&job.key).filter(|row| row.group == group.name && !row.is_terminal()).any(|row| {
-            let mark = self.specification(&row.job).and_then(|job| job.group(&group.name)?.variable_mark());
-            mark == group.variable_mark() && row.task_states.values().any(|task| task.started_at >= Some(variable.modify_time))
-        })
-    }
 }
 
-fn has_items(row: &Variable, own: &OwnVariable) -> bool {
-    row.modify_index == own.index || row.items == own.items
+/// Whether the step has succeeded in the version `other`, with another program than it has in `job`.
+fn has_run_other_program(other: &Job, job: &Job, step: &str) -> bool {
+    let differs = |(own, ran): (&TaskGroup, &TaskGroup)| !own.has_same_programs(ran) || job.has_other_digests(other, own);
+    job.group(step).zip(other.group(step)).is_some_and(differs)
+        && other.release_or_assumed().finished_steps.contains_key(step)
+        && !other.is_superseded(step)
 }
 
 impl Transaction<'_> {
-    /// Records what the newest version has run with, just before another one replaces it.
-    pub(super) fn close_release(&mut self, current: &Job) {
-        if current.release.is_some() {
-            let closed = Arc::new(self.state.with_current_release(current));
-            self.state.specifications.insert((current.key.clone(), current.job_modify_index), closed);
+    /// Records what the newest version has run with, just before `next` replaces it.
+    pub(super) fn close_release(&mut self, current: &Job, next: &Job) {
+        if current.release.is_none() {
+            return;
         }
+        let mut closed = self.state.with_current_release(current);
+        for (group, own) in closed.release.iter_mut().flat_map(|release| &mut Arc::make_mut(release).variables) {
+            // Items that were written for the next version are not those of this one.
+            if let Some(row) = self.state.variable_of_group(current, group).filter(|row| !has_mark(next, group, row.modify_index)) {
+                own.set_last_items(&row.items);
+            }
+        }
+        self.state.specifications.insert((current.key.clone(), current.job_modify_index), Arc::new(closed));
     }
 
     /// Fills in the release of the new version `job`.
@@ -87,11 +124,26 @@ impl Transaction<'_> {
         let Some(given) = job.release.clone() else { return };
         let versions = self.state.job_versions(&job.key);
         let mut release = match job.revert().cloned() {
-            Some(revert) => self.restore_variables(job, Release::clone(&given), revert, at),
+            Some(revert) => {
+                let mut release = Release::clone(&given);
+                let later = || versions.iter().filter(|other| other.version > revert.target);
+                let superseded = revert.skipped.iter().filter(|name| later().any(|other| has_run_other_program(other, job, name)));
+                release.superseded_steps.extend(superseded.cloned());
+                self.restore_variables(job, release, revert, at)
+            }
             None => {
                 let continued = versions.first().filter(|current| current.differs_only_in_counts(job));
-                let continued = continued.and_then(|current| current.release.as_deref().cloned());
-                Release { variables: self.own_variables(job, &versions), ..continued.unwrap_or_default() }
+                let is_started = continued.is_some_and(|current| current.stop && !job.stop);
+                let mut continued = continued.and_then(|current| current.release.as_deref().cloned()).unwrap_or_default();
+                if is_started {
+                    // All instances are new, so they may start from the tags again.
+                    (continued.revert, continued.digests) = Default::default();
+                }
+                if let Some(current) = versions.first() {
+                    continued.shared_digests = if current.stop { BTreeMap::new() } else { self.state.shared_digests(job) };
+                    self.state.keep_superseded_steps(current, job, &mut continued);
+                }
+                Release { variables: self.own_variables(job, &versions), ..continued }
             }
         };
         job.release = Some(Arc::new(release.clone()));
@@ -105,54 +157,5 @@ impl Transaction<'_> {
             }
         }
         job.release = Some(Arc::new(release));
-    }
-
-    /// The items that the marks of the job stand for.
-    fn own_variables(&self, job: &Job, versions: &[Arc<Job>]) -> BTreeMap<Text, OwnVariable> {
-        let of_group = |group: &TaskGroup| {
-            let mark = group.variable_mark()?;
-            let stored = self.state.variable_of_group(job, &group.name).filter(|row| row.modify_index == mark);
-            stored.map(|row| OwnVariable { items: row.items.clone(), index: mark }).or_else(|| {
-                let earlier = versions.iter().find(|other| other.group(&group.name).and_then(TaskGroup::variable_mark) == Some(mark))?;
-                earlier.own_variable(&group.name).cloned()
-            })
-        };
-        job.groups.iter().filter_map(|group| Some((group.name.clone(), of_group(group)?))).collect()
-    }
-
-    fn restore_variables(&mut self, job: &mut Job, mut release: Release, mut revert: Revert, at: Timestamp) -> Release {
-        let target = job.clone();
-        for group in job.groups.iter_mut().filter(|group| group.variable_mark().is_some()) {
-            let stored = self.state.variable_of_group(&target, &group.name).cloned();
-            match (release.variables.get_mut(&group.name), stored) {
-                (Some(own), stored) if self.state.items_to_restore(&target, &group.name).is_some() => {
-                    if stored.as_ref().is_some_and(|row| self.state.has_read_newer_items(&target, group, row)) {
-                        group.set_variable_mark(self.index);
-                    }
-                    let key = VariableKey { namespace: target.key.namespace.clone(), path: target.variable_path(&group.name).into() };
-                    self.put_variable(&key, stored, Some(&own.items), None, at);
-                    own.index = self.index;
-                    revert.restored.push(group.name.clone());
-                }
-                (Some(own), Some(row)) if has_items(&row, own) => own.index = row.modify_index,
-                (None, Some(row)) if group.variable_mark() == Some(row.modify_index) => {
-                    release.variables.insert(group.name.clone(), OwnVariable { items: row.items.clone(), index: row.modify_index });
-                }
-                _ => revert.kept.push(group.name.clone()),
-            }
-        }
-        Release { revert: Some(revert), ..release }
-    }
-
-    /// Does nothing if the version is gone.
-    pub(super) fn reencrypt_release(&mut self, version: &JobRef, group: &Text, items: &SealedItems) {
-        let Some(mut job) = self.state.specification(version).map(|job| Job::clone(job)) else { return };
-        let Some(own) = job.release.as_mut().and_then(|release| Arc::make_mut(release).variables.get_mut(group)) else { return };
-        own.items = items.clone();
-        if self.state.job(&version.key).is_some_and(|newest| newest.job_modify_index == version.modify_index) {
-            self.put_job_row(Arc::new(Job { modify_index: self.index, ..job }), false);
-        } else {
-            self.state.specifications.insert((version.key.clone(), version.modify_index), Arc::new(job));
-        }
     }
 }

@@ -27,6 +27,7 @@ impl Transaction<'_> {
                 require_lock(holder, *id)?;
                 if before.is_some() {
                     self.state.set_variable(key, None);
+                    self.remove_from_releases(key);
                     self.changes.push(Change::Variable { before, after: None });
                 }
             }
@@ -49,6 +50,7 @@ impl Transaction<'_> {
                 let row = self.locked_by(key, holder, *id)?;
                 self.put_variable(key, Some(row), None, None, at);
             }
+            VariableChange::Record => self.record_in_releases(key),
             VariableChange::Reencrypt { items, modify_index } => {
                 if let Some(row) = before.filter(|row| row.modify_index == *modify_index) {
                     self.state.set_variable(key, Some(Arc::new(Variable { items: items.clone(), ..Variable::clone(&row) })));
@@ -100,7 +102,7 @@ impl Transaction<'_> {
                     || seals_secrets
                     || self.state.objects::<AlertChannel>().any(|channel| channel.secret.as_ref().is_some_and(|sealed| sealed.key == *id))
                     || self.state.certificates_use(*id)
-                    || self.state.variables_of_releases().any(|(_, _, own)| own.items.key == *id)
+                    || self.state.variables_of_releases().any(|(_, _, items)| items.key == *id)
                     || self.state.variables.values().any(|row| row.items.key == *id)
                 {
                     return Err(Rejection::RootKeyInUse);

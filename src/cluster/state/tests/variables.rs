@@ -1,11 +1,15 @@
 //! Variables: index checks and locks.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
 use crate::Table;
+use pannier_model::release::Revert;
 use pannier_model::signing_key::KeyId;
 use pannier_model::variable::{LockId, RootKey, RootKeyChange, SealedItems, VariableChange, VariableKey};
+use pannier_model::workflow::VARIABLE_INDEX_KEY;
+use pannier_model::{Job, JobType, fixtures};
 use pannier_util::clock::Timestamp;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -106,4 +110,23 @@ fn keys_stay_as_long_as_they_are_needed() {
 
     let restored = crate::snapshot::decode(&crate::snapshot::encode(&state).unwrap()).unwrap();
     assert!(restored == state);
+}
+
+#[test]
+fn a_version_from_before_releases_gets_its_items_back() {
+    let (mut state, at) = (State::default(), Timestamp(1));
+    let key = VariableKey { namespace: "default".into(), path: "nomad/jobs/shop/web".into() };
+    let register = |job| Command::RegisterJob { job: Arc::new(job), submission: None, enforce_index: None, evaluation: None, at };
+    let mut job = fixtures::job("shop", JobType::Service, 1);
+    job.groups[0].name = "web".into();
+    for (byte, release) in [(1, None), (2, Some(Arc::default()))] {
+        for change in [VariableChange::Record, write(byte, None, None)] {
+            must(&mut state, Command::ChangeVariable { key: key.clone(), change: Box::new(change), at });
+        }
+        job.groups[0].tasks[0].meta.insert(VARIABLE_INDEX_KEY.into(), state.index().to_string().into());
+        must(&mut state, register(Job { release, ..job.clone() }));
+    }
+    let versions = state.job_versions(&job.key);
+    must(&mut state, register(versions[1].restored(&versions[0], Revert::default())));
+    assert_eq!(state.variable("default", &key.path).unwrap().items, items(1));
 }

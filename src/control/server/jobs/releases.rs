@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use crate::{Registered, Server, ServerError, check_registration};
 use pannier_model::actor::Actor;
-use pannier_model::release::Revert;
-use pannier_model::variable::VariableKey;
-use pannier_model::{Deployment, DeploymentStatus, EvalTrigger, Job, TaskGroup};
+use pannier_model::release::{Release, Revert, RevertedItems};
+use pannier_model::variable::{Items, SealedItems, VariableChange, VariableKey};
+use pannier_model::{Deployment, DeploymentStatus, EvalTrigger, Job};
 use pannier_state::requests::RevertJob;
 use pannier_state::{Command, State, Submission};
+use pannier_util::clock::Timestamp;
 
 impl Server {
     /// Registers an earlier version as a new version.
@@ -35,8 +36,14 @@ impl Server {
         let submitter = submitter.map(|actor| Arc::new(Actor { is_revert, ..Actor::clone(&actor) }));
         let mut job = Job { stop: false, submitter, ..Job::clone(&earlier) };
         if self.can_have_release(&job).await {
-            job = job
-                .restored(&current, Revert { repeats_steps, rewritten: self.rewritten_variables(&state, &current), ..Revert::default() });
+            let mut revert = Revert { repeats_steps, ..Revert::default() };
+            for (group, own) in job.release.iter_mut().flat_map(|release| &mut Arc::make_mut(release).variables) {
+                if let Some((items, names)) = self.revert_items(&state, &earlier, group) {
+                    own.set_last_items(&items);
+                    revert.items.insert(group.clone(), names);
+                }
+            }
+            job = job.restored(&current, revert);
         }
         // The namespace may have been restricted since that version was registered.
         let mut problems = state.namespace(&key.namespace).map(|namespace| namespace.problems(&job)).unwrap_or_default();
@@ -53,14 +60,44 @@ impl Server {
         self.register(job, submission, Some(current.job_modify_index), None, EvalTrigger::JobRegister).await
     }
 
-    /// See [`Revert::rewritten`]. A `compose up` that the cluster has refused leaves such variables.
-    fn rewritten_variables(&self, state: &State, current: &Job) -> Vec<u64> {
-        let rewritten = |group: &TaskGroup| {
-            let own = current.own_variable(&group.name)?;
-            let row = state.variable_of_group(current, &group.name).filter(|row| row.modify_index != own.index)?;
-            (self.open_items(state, row).ok()? == self.unseal_items(state, &row.key, &own.items).ok()?).then_some(row.modify_index)
-        };
-        current.groups.iter().filter_map(rewritten).collect()
+    /// The items that `target` last ran with, except those whose present value is an operator's. `None` if the variable is missing,
+    /// locked or unreadable.
+    fn revert_items(&self, state: &State, target: &Job, group: &str) -> Option<(SealedItems, RevertedItems)> {
+        let row = state.variable_of_group(target, group).filter(|row| row.lock.is_none())?;
+        let open = |items: &SealedItems| self.unseal_items(state, &row.key, items).ok();
+        let own = target.own_variable(group)?;
+        let (present, stored, former) = (open(&row.items)?, open(&own.items)?, open(own.last_items())?);
+        // For each version since the target, what Compose has stored and what the variable held in the end.
+        let mut since: Vec<(Items, Items)> = Vec::new();
+        for version in state.job_versions(&target.key).iter().filter(|job| job.version >= target.version) {
+            let Some(own) = version.own_variable(group) else { continue };
+            let last = if since.is_empty() { present.clone() } else { open(own.last_items())? };
+            since.push((open(&own.items)?, last));
+        }
+        let (mut items, mut names) = (Items::new(), RevertedItems { index: row.modify_index, ..RevertedItems::default() });
+        for name in present.keys().chain(former.keys()).collect::<BTreeSet<_>>() {
+            let value = present.get(name);
+            let is_kept = since.iter().any(|(stored, last)| stored.get(name) != value && last.get(name) == value);
+            if is_kept {
+                names.kept.push(name.as_str().into());
+            } else if former.get(name) != value {
+                names.restored.push(name.as_str().into());
+            }
+            let chosen = if is_kept { value } else { former.get(name) };
+            items.extend(chosen.map(|value| (name.clone(), value.clone())));
+        }
+        Some((if items == stored { own.items.clone() } else { self.seal_items(state, &row.key, &items).ok()? }, names))
+    }
+
+    /// Saves the items that a write is about to replace, if they are those of a Compose service.
+    pub(crate) async fn record_in_releases(&self, key: &VariableKey, check_index: Option<u64>) -> Result<(), ServerError> {
+        let state = self.store().load();
+        let is_refused = check_index.is_some() && check_index != state.variable(&key.namespace, &key.path).map(|row| row.modify_index);
+        if !is_refused && !state.versions_to_record(key).is_empty() && self.raft().can_use_level(Release::SINCE).await {
+            self.propose(Command::ChangeVariable { key: key.clone(), change: Box::new(VariableChange::Record), at: Timestamp::now() })
+                .await?;
+        }
+        Ok(())
     }
 
     /// Why tasks could not start after the revert `job`. Only the job's own variables are examined: the caller may not know of others.
@@ -91,12 +128,17 @@ impl Server {
         let state = self.store().load();
         let newest = state.root_keys().next_back().map(|key| key.id);
         let mut commands = Vec::new();
-        for (job, group, own) in state.variables_of_releases().filter(|(_, _, own)| Some(own.items.key) != newest) {
+        for (job, group, former) in state.variables_of_releases().filter(|(_, _, items)| Some(items.key) != newest) {
             let key = VariableKey { namespace: job.key.namespace.clone(), path: job.variable_path(group).into() };
             // Items from the snapshot of another cluster cannot be read, and nobody can write them again.
-            let Ok(items) = self.unseal_items(&state, &key, &own.items) else { continue };
+            let Ok(items) = self.unseal_items(&state, &key, former) else { continue };
             let items = Box::new(self.seal_items(&state, &key, &items)?);
-            commands.push(Command::ReencryptRelease { version: job.reference(), group: group.clone(), items });
+            commands.push(Command::ReencryptRelease {
+                version: job.reference(),
+                group: group.clone(),
+                items,
+                former: Box::new(former.clone()),
+            });
         }
         for command in commands {
             self.propose(command).await?;

@@ -49,6 +49,7 @@ impl Server {
         let change = match request {
             VariableRequest::Write { items, check_index, lock } => {
                 check_items(&items).map_err(invalid)?;
+                Box::pin(self.record_in_releases(&key, check_index)).await?;
                 if let Some((row, found)) = self.variable_items(&key.namespace, &key.path).ok().flatten()
                     && found == items
                     && lock.is_none()

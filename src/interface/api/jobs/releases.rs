@@ -8,7 +8,7 @@ use pannier_auth::{Capability, Resource, authorize};
 use pannier_model::actor::ActorKind;
 use pannier_model::variable::{Items, Variable};
 use pannier_model::workflow::VARIABLE_INDEX_KEY;
-use pannier_model::{DeploymentStatus, Job, TaskGroup};
+use pannier_model::{DeploymentStatus, Job, TaskGroup, Text};
 use pannier_state::State;
 use pannier_wire::types::diff::{FieldDiff, JobDiff, ObjectDiff, jobspec_name};
 use pannier_wire::types::job::JobRelease;
@@ -26,7 +26,7 @@ pub fn describe(call: &Call, state: &State, versions: &[Arc<Job>]) -> Vec<JobRel
             reverts_to: job.revert().map(|revert| revert.target),
             images: tasks.filter_map(|(group, task)| Some((format!("{group}.{}", task.name), job.exact_image(group, task)?))).collect(),
             changes: versions.get(position + 1).map(|before| changes(call, state, before, job)).unwrap_or_default(),
-            notes: notes(job),
+            notes: notes(call, job, versions.get(position + 1).map(Arc::as_ref)),
         }
     };
     versions.iter().enumerate().map(describe_one).collect()
@@ -48,22 +48,44 @@ pub fn revert_version(state: &State, versions: &[Arc<Job>]) -> Option<u64> {
     current.previous_stable(earlier).map(|job| job.version)
 }
 
-fn notes(job: &Job) -> Vec<String> {
-    let Some((release, revert)) = job.release.as_ref().zip(job.revert()) else { return Vec::new() };
+fn notes(call: &Call, job: &Job, before: Option<&Job>) -> Vec<String> {
+    let Some(release) = &job.release else { return Vec::new() };
+    let Some(revert) = job.revert() else {
+        let note = |group| format!("The group {group:?} does not run again, because a later version of it had run before a revert.");
+        return release.superseded_steps.iter().map(note).collect();
+    };
     let target = revert.target;
     let mut notes = Vec::new();
-    for group in &revert.restored {
-        notes.push(format!("The variable {} has the values of version {target} again.", job.variable_path(group)));
+    for group in job.groups.iter().map(|group| &group.name).filter(|group| !revert.kept.contains(group)) {
+        let (path, items) = (job.variable_path(group), revert.items.get(group).cloned().unwrap_or_default());
+        let resource = Resource::Variable { namespace: &job.key.namespace, path: &path };
+        let may_read = authorize(&call.principal, Capability::VariablesRead, resource);
+        // Whoever reads the job sees the names that its tasks refer to.
+        let tasks = before.into_iter().chain([job]).filter_map(|job| job.group(group)).flat_map(|group| &group.tasks);
+        let public: BTreeSet<&str> = tasks.flat_map(|task| task.variable_items(&job.key.namespace)).map(|(_, name)| name).collect();
+        let list = |names: &[Text]| {
+            let names: Vec<&str> = names.iter().map(|name| &**name).filter(|name| may_read || public.contains(name)).collect();
+            if names.is_empty() { String::new() } else { format!(": {}", names.join(", ")) }
+        };
+        if revert.restored.contains(group) {
+            notes.push(format!("The variable {path} has the values of version {target} again{}.", list(&items.restored)));
+        }
+        if !items.kept.is_empty() {
+            notes.push(format!("The variable {path} keeps what an operator has set{}.", list(&items.kept)));
+        }
     }
     for group in &revert.kept {
-        let why = if job.own_variable(group).is_some() { "an operator has set it" } else { "its former ones were not recorded" };
-        notes.push(format!("The variable {} keeps its values, because {why}.", job.variable_path(group)));
+        let outcome = match job.own_variable(group) {
+            Some(_) => "keeps its values, because an operator has set it",
+            None => "is not restored, because its former values were deleted or not recorded",
+        };
+        notes.push(format!("The variable {} {outcome}.", job.variable_path(group)));
     }
     for group in &revert.skipped {
         notes.push(format!("The group {group:?} does not run again; `job revert -rerun` would repeat it."));
     }
     if !release.digests.is_empty() {
-        notes.push(format!("Images keep the digests of version {target} until the job is changed."));
+        notes.push(format!("Images keep the digests of version {target} until the job is changed or stopped."));
     }
     notes
 }

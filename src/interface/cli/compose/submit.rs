@@ -113,7 +113,8 @@ impl Change<'_> {
     async fn submit(&mut self, project: &Project, requests: Vec<JobRegisterRequest>) -> anyhow::Result<()> {
         self.variables.store(&self.session.client, &project.variables).await?;
         // The job of the global services goes first: the other one is refused if it depends on a group that does not exist.
-        for request in requests.into_iter().rev() {
+        for mut request in requests.into_iter().rev() {
+            self.variables.mark(&mut request.job);
             let mut submitted = self.register(request).await?;
             if let Some(again) = self.retry_failed_steps(&submitted).await? {
                 self.retried.push(again.job.id.clone());
@@ -136,9 +137,8 @@ impl Change<'_> {
         Ok(Some(SubmittedJob { job: client.job(&job.id).await?, evaluation }))
     }
 
-    async fn register(&self, mut request: JobRegisterRequest) -> anyhow::Result<SubmittedJob> {
+    async fn register(&self, request: JobRegisterRequest) -> anyhow::Result<SubmittedJob> {
         let client = &self.session.client;
-        self.variables.mark(&mut request.job);
         let response = client.register_job(&request).await?;
         if !response.warnings.is_empty() {
             note(&format!("Warnings:\n{}", response.warnings));
@@ -162,10 +162,12 @@ impl Change<'_> {
             let Some(former) = self.before.job(&job.id).filter(|former| !former.stop && former.version != job.version) else { continue };
             let releases = client.job_versions(&job.id, false).await?.releases;
             if releases.iter().any(|release| release.version == former.version && release.recorded) {
+                // The servers go back to the last stable version, which may be older.
+                let has_gone_further = releases.first().and_then(|newest| newest.reverts_to).is_some_and(|target| target != former.version);
                 let request = JobRevertRequest {
                     job_id: job.id.clone(),
                     job_version: former.version,
-                    enforce_prior_version: Some(job.version),
+                    enforce_prior_version: Some(job.version + u64::from(has_gone_further)),
                     rerun: false,
                 };
                 // It is refused if the job has gone back by itself, or if the token may only register jobs.
@@ -179,7 +181,7 @@ impl Change<'_> {
     async fn undo(&mut self) -> anyhow::Result<Option<String>> {
         let client = &self.session.client;
         self.revert_releases().await?;
-        self.variables.undo(client).await?;
+        let has_written = self.variables.undo(client).await?;
         let (mut restored, mut has_stopped) = (Vec::new(), false);
         for SubmittedJob { job, .. } in self.jobs.iter().rev() {
             match self.before.job(&job.id).filter(|former| !former.stop) {
@@ -187,7 +189,13 @@ impl Change<'_> {
                 Some(former) => {
                     note("Going back to the previous version:");
                     let submission = client.job_submission(&job.id, former.version).await.ok();
-                    let job: Value = former.json().clone();
+                    let versions = client.job_versions(&job.id, false).await?;
+                    let is_back = !has_written && versions.releases.first().is_some_and(|newest| newest.reverts_to == Some(former.version));
+                    let mut job: Value = former.json().clone();
+                    match versions.versions.first().filter(|_| is_back) {
+                        Some(newest) => job.clone_from(newest.json()),
+                        None => self.variables.mark(&mut job),
+                    }
                     restored.push(self.register(JobRegisterRequest { job, submission, ..JobRegisterRequest::default() }).await?);
                 }
                 None => {

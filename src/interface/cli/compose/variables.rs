@@ -19,8 +19,8 @@ type Items = BTreeMap<String, String>;
 pub struct StoredVariables {
     /// Modify indexes by path.
     indexes: BTreeMap<String, u64>,
-    /// The former content of the changed ones.
-    replaced: Vec<(String, Items)>,
+    /// The former and the new content of the changed ones.
+    replaced: Vec<(String, Items, Items)>,
     created: Vec<String>,
 }
 
@@ -38,12 +38,14 @@ impl StoredVariables {
             let index = former.as_ref().map_or(0, |former| former.modify_index);
             let former = former.map(|former| former.items.unwrap_or_default());
             if former.as_ref() == Some(items) {
+                // This changes nothing, but the servers note that the running version has had these items. A token may lack the right.
+                let _ = self.write(client, path, items.clone(), index).await;
                 self.indexes.insert(path.clone(), index);
                 continue;
             }
             self.write(client, path, items.clone(), index).await?;
             match former {
-                Some(former) => self.replaced.push((path.clone(), former)),
+                Some(former) => self.replaced.push((path.clone(), former, items.clone())),
                 None => self.created.push(path.clone()),
             }
         }
@@ -63,16 +65,22 @@ impl StoredVariables {
         Ok(())
     }
 
-    /// Restores what [`Self::store`] has changed.
-    pub async fn undo(&mut self, client: &Client) -> anyhow::Result<()> {
-        for (path, former) in std::mem::take(&mut self.replaced) {
-            // A revert may have restored it.
-            if let Some(stored) = client.variable(&path).await.ok().filter(|stored| stored.items.as_ref() == Some(&former)) {
+    /// Restores the items that still are as [`Self::store`] has left them. Returns false if there are none, as after a revert.
+    pub async fn undo(&mut self, client: &Client) -> anyhow::Result<bool> {
+        let mut has_written = false;
+        for (path, former, written) in std::mem::take(&mut self.replaced) {
+            let stored = client.variable(&path).await.with_context(|| format!("cannot read the variable {path}"))?;
+            let present = stored.items.unwrap_or_default();
+            let is_own = |name: &String| present.get(name) == written.get(name);
+            let mut items = present.clone();
+            items.retain(|name, _| !is_own(name));
+            items.extend(former.into_iter().filter(|(name, _)| is_own(name)));
+            if items == present {
                 self.indexes.insert(path, stored.modify_index);
-                continue;
+            } else {
+                self.write(client, &path, items, stored.modify_index).await?;
+                has_written = true;
             }
-            let index = self.indexes.get(&path).copied().unwrap_or_default();
-            self.write(client, &path, former, index).await?;
         }
         for path in std::mem::take(&mut self.created) {
             match client.delete_variable(&path, self.indexes.remove(&path)).await {
@@ -81,7 +89,7 @@ impl StoredVariables {
                 other => drop(other?),
             }
         }
-        Ok(())
+        Ok(has_written)
     }
 
     async fn write(&mut self, client: &Client, path: &str, items: Items, check_index: u64) -> anyhow::Result<()> {

@@ -14,7 +14,7 @@ use pannier_wire::types::job::JobRevertRequest;
 
 /// Go back to an earlier version of a job
 ///
-/// The version gets the image digests that it ran, and the variables that `compose up` stored for it. Variables that an operator has set
+/// The version gets the image digests that it ran, and the variables that `compose up` stored for it. Values that an operator has set
 /// stay, and so does data. Migrations do not run again.
 #[derive(Args)]
 #[command(after_help = "\
@@ -63,7 +63,7 @@ impl RevertArgs {
         let request = JobRevertRequest { job_id: id.clone(), job_version: version, enforce_prior_version, rerun: self.rerun };
         let response = client.revert_job(&request).await?;
         if !nomad::is_active() {
-            note(&format!("Going back to version {version}. Data, and variables that an operator has set, stay as they are."));
+            note(&format!("Going back to version {version}. Data, and values that an operator has set, stay as they are."));
             // The revert has succeeded even if this token may not read the versions.
             let releases = client.job_versions(&id, false).await.map(|found| found.releases).unwrap_or_default();
             let own = releases.iter().filter(|release| release.job_modify_index == response.index);

@@ -22,8 +22,6 @@ pub struct TaskEnvironment {
     pub env: BTreeMap<String, String>,
     /// `None`: the task uses the host's network.
     pub network: Option<AttachedNetwork>,
-    /// What the tag of the task's image stood for.
-    pub digest: Option<Text>,
 }
 
 /// A task and what belongs to its current start.
@@ -34,6 +32,8 @@ pub struct TaskSlot {
     pub cancel: Option<oneshot::Sender<()>>,
     /// Set while the task runs, for the addresses of its services.
     pub environment: Option<TaskEnvironment>,
+    /// What the tag of the task's image stood for at the last start.
+    pub digest: Option<Text>,
     /// Background work for the running task: templates, tokens and its API socket. Dropping the set ends the work.
     pub templates: JoinSet<()>,
     /// The task has to restart because a template has changed.
@@ -57,6 +57,7 @@ impl TaskSlot {
             handle: None,
             cancel: None,
             environment: None,
+            digest: None,
             templates: JoinSet::new(),
             is_outdated: false,
             awaits_drain: false,

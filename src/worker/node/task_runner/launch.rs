@@ -401,7 +401,8 @@ impl LaunchRequest {
             guest: None,
         };
         let mut config = interpolation.config(&task.config);
-        if let (Some(digest), ConfigValue::Map(keys)) = (job.pinned_digest(&group.name, task), &mut config)
+        let is_online_restart = self.ran_before && !shared.followed.is_offline();
+        if let (Some(digest), ConfigValue::Map(keys)) = (job.digest_for_start(allocation, task, is_online_restart), &mut config)
             && let Some(ConfigValue::String(image)) = keys.get_mut("image")
         {
             *image = format!("{image}@{digest}");

@@ -14,6 +14,7 @@ pub const VARIABLE_INDEX_KEY: &str = "compose_variables";
 ///
 /// - A `run_once` step starts over unless only counts have changed, or the job goes back to `stable` after a version that never was stable.
 /// - A revert repeats no `run_once` step that has succeeded in its target, unless it asks for that.
+/// - Neither do later versions, while the step is [superseded](Job::is_superseded).
 /// - Any other step starts over if its work has changed, if the job was stopped, or if a step before it starts over.
 /// - A `run_once` step that keeps its result waits again if a step before it starts over, and so do the steps after it.
 /// - What has failed or was skipped is tried again.
@@ -37,7 +38,7 @@ pub fn steps_of_version<'a>(
     let keep_or_restore = |group: &TaskGroup| match job.revert().filter(|_| group.run_once) {
         Some(revert) if revert.repeats_steps => None,
         Some(_) => keep(group).filter(|step| step.ended.without(&step.failed).count() >= group.count).or_else(|| restored(job, group)),
-        None => keep(group),
+        None => keep(group).or_else(|| restored(job, group).filter(|_| job.is_superseded(&group.name))),
     };
     let mut kept: Vec<Option<Step>> = job.groups.iter().map(keep_or_restore).collect();
     let mut changed: Vec<usize> = (0..kept.len()).filter(|position| kept[*position].is_none()).collect();
