@@ -223,6 +223,29 @@ fn a_failed_start_says_why_and_leaves_nothing() {
     assert_eq!(project.agent.get("/v1/job/other")["Version"], 0);
 }
 
+#[test]
+fn a_crashing_release_of_two_replicas_is_rolled_back() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let image = project.registry.push("busybox:1", &json!({}));
+    let write = |script: &str| {
+        let web = json!({
+            "image": image, "stop_signal": "SIGKILL", "command": ["sh", "-c", script], "deploy": {"replicas": 2},
+            "healthcheck": {"test": "test -e /tmp/up", "interval": "200ms", "retries": 100},
+        });
+        project.write("compose.yaml", &json!({"name": "shop", "services": {"web": web}}).to_string());
+    };
+    write("echo > /tmp/up; exec sleep 600");
+    project.ok(&["up", "--wait"]);
+    write("exit 1");
+    for flag in ["--wait", "-d"] {
+        let error = project.fails(&["up", flag, "--wait-timeout", "60"]);
+        assert!(error.contains("ends again and again") && error.contains("previous version runs again"), "{error}");
+    }
+}
+
 const MIGRATION: &str = r#"
 name: shop
 services:

@@ -56,6 +56,7 @@ mod purge;
 mod pushed_images;
 mod quotas;
 mod releases;
+mod renames;
 mod reverts;
 mod rounds;
 mod route_tags;

@@ -15,6 +15,7 @@ use super::quota::Budget;
 use super::reconcile::{
     self, ChangeCounts, Comparison, Context, GroupChanges, Instance, Placeability, PredecessorAction, StopOrder, WaitingAllocation,
 };
+use super::removed_groups;
 use super::same_node::SameNode;
 use super::silent_nodes::UnsteadyNodes;
 use super::steps;
@@ -58,26 +59,55 @@ pub struct Decision {
     pub evicted: Vec<Arc<Allocation>>,
     /// The new orders, if the update waits for downloads.
     pub downloads: Option<Vec<Download>>,
+    /// The instances of removed groups that go on until their successors have taken over.
+    pub serving: Vec<Arc<Allocation>>,
 }
 
 /// A group with its changes, before it is placed.
-struct Reconciled<'a> {
-    group: &'a TaskGroup,
+pub struct Reconciled<'a> {
+    pub group: &'a TaskGroup,
     profile: Arc<GroupProfile>,
-    changes: GroupChanges,
+    pub changes: GroupChanges,
+}
+
+/// What an earlier attempt at the same decision has found.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    First,
+    /// New instances need the room of removed groups.
+    NeedsRoom,
+    AwaitsDownloads,
 }
 
 impl Scheduler {
     pub(super) fn decide(&mut self, view: &dyn StateView, due: &DueJob, seed: u128, now: Timestamp) -> Decision {
         let (start, evictions) = (self.fleet.checkpoint(), self.residents.checkpoint());
-        let decision = self.decide_once(view, due, seed, now, false);
+        let mut decision = self.decide_once(view, due, seed, now, Attempt::First);
+        if self.needs_room_of_removed_groups(view, &due.key, &decision) {
+            self.fleet.roll_back(start);
+            self.residents.roll_back(evictions);
+            decision = self.decide_once(view, due, seed, now, Attempt::NeedsRoom);
+        }
         let Some(orders) = downloads::awaited(view, &due.key, &decision) else { return decision };
         self.fleet.roll_back(start);
         self.residents.roll_back(evictions);
-        Decision { downloads: Some(orders), ..self.decide_once(view, due, seed, now, true) }
+        Decision { downloads: Some(orders), ..self.decide_once(view, due, seed, now, Attempt::AwaitsDownloads) }
     }
 
-    fn decide_once(&mut self, view: &dyn StateView, due: &DueJob, seed: u128, now: Timestamp, awaits_downloads: bool) -> Decision {
+    fn needs_room_of_removed_groups(&mut self, view: &dyn StateView, key: &JobKey, decision: &Decision) -> bool {
+        if decision.serving.is_empty() || decision.waits_for_own_instances {
+            return false;
+        }
+        let Some(job) = view.job(key) else { return false };
+        decision.failed.keys().filter_map(|name| job.group(name)).any(|group| {
+            let profile = self.profile(view, &job, group);
+            let nodes = removed_groups::nodes_with_room(&self.fleet, &decision.serving, group);
+            nodes.into_iter().any(|ord| self.fleet.node(ord).is_placeable() && profile.allows(&self.fleet, ord, None))
+        })
+    }
+
+    fn decide_once(&mut self, view: &dyn StateView, due: &DueJob, seed: u128, now: Timestamp, attempt: Attempt) -> Decision {
+        let awaits_downloads = attempt == Attempt::AwaitsDownloads;
         let job = match view.job(&due.key) {
             Some(job) if !job.stop && !job.is_template() => job,
             stopped => return stop_everything(view, &due.key, stopped.as_deref(), &view.allocations_of_job(&due.key)),
@@ -122,12 +152,19 @@ impl Scheduler {
             changes.prefer_same_node(&readdressed);
             reconciled.push(Reconciled { group, profile, changes });
         }
+        decision.settle_deployment(&job, current, &reconciled, deployment::id_for(seed, due.primary.id), now);
+        if awaits_downloads {
+            removed_groups::postpone_successors(view, &job, &allocations, &mut reconciled);
+        }
         for (name, removed) in by_group.into_iter().filter(|_| !awaits_downloads) {
+            let serves =
+                |row: &Arc<Allocation>| attempt == Attempt::First && removed_groups::still_serves(&context, &decision, &reconciled, row);
+            let (serving, removed): (Vec<_>, Vec<_>) = removed.into_iter().partition(serves);
+            decision.serving.extend(serving);
             let stops = reconcile::stop_all(view, &removed);
             decision.tally_stops(name, &stops);
             decision.stops.extend(stops);
         }
-        decision.settle_deployment(&job, current, &reconciled, deployment::id_for(seed, due.primary.id), now);
         let deployed = current.or(decision.new_deployment.as_ref());
         let members: BTreeSet<Text> = deployed.iter().flat_map(|deployment| deployment.groups.keys().cloned()).collect();
         let stopping = stopping(&allocations, &decision.stops, &reconciled);

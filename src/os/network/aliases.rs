@@ -27,7 +27,7 @@ const RECORDS: &str = ".jobs.json";
 pub struct Member {
     /// Unique in the cluster.
     pub job: String,
-    /// The aliases of the job's highest version apply to all of its networks.
+    /// The aliases of the job's highest version apply to all of its networks. An instance also keeps those of its own version.
     pub version: u64,
     /// In lower case, by group.
     pub aliases: BTreeMap<String, Vec<String>>,
@@ -50,6 +50,9 @@ struct JobRecord {
     /// program that resolves their name once must find them all.
     #[serde(default)]
     hidden: BTreeSet<String>,
+    /// The aliases with which each network has joined. The highest version may lack them, and may have been rolled back.
+    #[serde(default)]
+    own_aliases: BTreeMap<String, Vec<String>>,
 }
 
 impl JobRecord {
@@ -57,8 +60,16 @@ impl JobRecord {
         self.networks.iter().any(|(network, (own, _))| own == group && self.ready.contains(network))
     }
 
+    /// Each alias that a network has only from its own version, with that network and its address.
+    fn earlier_names(&self) -> impl Iterator<Item = (&String, &String, Ipv4Addr)> {
+        self.networks.iter().flat_map(move |(network, (group, address))| {
+            let is_earlier = move |alias: &&String| !self.aliases.get(group).is_some_and(|aliases| aliases.contains(*alias));
+            self.own_aliases.get(network).into_iter().flatten().filter(is_earlier).map(move |alias| (alias, network, *address))
+        })
+    }
+
     /// A group has the addresses of its networks, but not of hidden ones while another is ready. Without any, it has the address that its
-    /// first instance will get.
+    /// first instance will get. It takes an alias over from another group only when it is ready, or when that group is gone.
     fn names(&self) -> Vec<(String, Ipv4Addr)> {
         let mut names = Vec::new();
         for (group, aliases) in &self.aliases {
@@ -68,8 +79,15 @@ impl JobRecord {
             if addresses.is_empty() {
                 addresses.extend(self.reserved.get(&instance(group, 0)));
             }
-            names.extend(aliases.iter().flat_map(|alias| addresses.iter().map(move |address| (alias.clone(), *address))));
+            let aliases = aliases.iter().filter(|alias| has_ready || !self.earlier_names().any(|(earlier, ..)| earlier == *alias));
+            names.extend(aliases.flat_map(|alias| addresses.iter().map(move |address| (alias.clone(), *address))));
         }
+        let (hidden, shown): (Vec<_>, Vec<_>) = self.earlier_names().partition(|(_, network, _)| self.hidden.contains(*network));
+        names.extend(shown.into_iter().map(|(alias, _, address)| (alias.clone(), address)));
+        let answered: BTreeSet<String> = names.iter().map(|(alias, _)| alias.clone()).collect();
+        names.extend(
+            hidden.into_iter().filter(|(alias, ..)| !answered.contains(*alias)).map(|(alias, _, address)| (alias.clone(), address)),
+        );
         names
     }
 }
@@ -128,6 +146,7 @@ impl Aliases {
         if member.version >= job.version {
             (job.version, job.aliases) = (member.version, member.aliases.clone());
         }
+        job.own_aliases.insert(network.to_owned(), member.aliases.get(&member.group).cloned().unwrap_or_default());
         if job.networks.insert(network.to_owned(), (member.group.clone(), address)).is_none() {
             job.reserved.insert(instance(&member.group, member.index), address);
             if job.has_ready(&member.group) {
@@ -161,6 +180,7 @@ impl Aliases {
         let Some((name, job)) = self.jobs.iter_mut().find(|(_, job)| job.networks.contains_key(network)) else { return Ok(()) };
         let name = name.clone();
         job.networks.remove(network);
+        job.own_aliases.remove(network);
         job.ready.remove(network);
         job.hidden.remove(network);
         self.jobs.retain(|_, job| !job.networks.is_empty());
@@ -188,6 +208,24 @@ impl Aliases {
 mod tests {
     use super::*;
     use crate::lease::{Leases, Pool};
+
+    #[test]
+    fn an_instance_keeps_its_name_beside_a_version_without_its_group() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut records = Aliases::load(directory.path(), &|_| true).unwrap();
+        for (version, group, alias) in [(1, "db", "db"), (2, "pg", "pg"), (3, "sql", "db")] {
+            let aliases = BTreeMap::from([(group.to_owned(), vec![alias.to_owned()])]);
+            let member = Member { job: "shop".to_owned(), version: version.into(), aliases, group: group.to_owned(), index: 0 };
+            records.join(group, &member, Ipv4Addr::new(10, 0, 0, version));
+        }
+        let names = || fs::read_to_string(file(directory.path(), "db")).unwrap();
+        records.leave("pg").unwrap();
+        assert_eq!(names(), "10.0.0.1 db\n");
+        records.set_ready("sql", true).unwrap();
+        assert_eq!(names(), "10.0.0.3 db\n10.0.0.1 db\n");
+        records.leave("sql").unwrap();
+        assert_eq!(names(), "10.0.0.1 db\n");
+    }
 
     #[test]
     fn an_instance_has_its_address_before_its_start_and_after_its_replacement() {

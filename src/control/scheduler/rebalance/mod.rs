@@ -11,7 +11,6 @@ mod tests;
 use std::collections::BTreeSet;
 
 use self::layout::{Layout, Place};
-pub use self::pins::mounts_of_the_node;
 use crate::StateView;
 use crate::packing::NodeOrd;
 use pannier_model::rebalance::{Gain, Move, Rebalance, Skip, Stage};

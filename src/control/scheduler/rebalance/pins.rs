@@ -3,7 +3,7 @@
 use crate::StateView;
 use crate::quota::Ledger;
 use pannier_model::rebalance::Pin;
-use pannier_model::{Allocation, ConfigValue, Job, Task, TaskGroup, neighbours};
+use pannier_model::{Allocation, Job, Task, TaskGroup, neighbours};
 
 /// `row` is any instance of the group. `is_referenced`: a constraint or affinity of some job is about this job.
 pub fn of_group(
@@ -31,27 +31,5 @@ pub fn of_group(
 
 /// Whether the options of a container mount something other than the allocation's own directories.
 fn mounts_data_of_the_node(task: &Task) -> bool {
-    !mounts_of_the_node(task).is_empty()
-}
-
-/// For each mount of a container from outside its allocation, whether it is read-only.
-pub fn mounts_of_the_node(task: &Task) -> Vec<bool> {
-    let is_own = |source: &str| {
-        let first = source.trim_start_matches("./").split(['/', ':']).next().unwrap_or_default();
-        ["local", "secrets", "tmp", "..", "alloc"].contains(&first)
-    };
-    let items = |key: &str| match task.config.get(key) {
-        Some(ConfigValue::List(items)) => items.as_slice(),
-        other => other.map(std::slice::from_ref).unwrap_or_default(),
-    };
-    let is_data = |mount: &ConfigValue| match mount.text("type") {
-        "tmpfs" => false,
-        "bind" => !is_own(mount.text("source")),
-        _ => true,
-    };
-    let volumes = items("volumes").iter().filter_map(ConfigValue::as_str).filter(|volume| !is_own(volume));
-    let mounts = items("mount").iter().chain(items("mounts")).filter(|mount| is_data(mount));
-    let is_read_only =
-        |mount: &ConfigValue| matches!(mount, ConfigValue::Map(fields) if fields.get("readonly") == Some(&ConfigValue::Bool(true)));
-    volumes.map(|volume| volume.split([':', ',']).skip(2).any(|option| option == "ro")).chain(mounts.map(is_read_only)).collect()
+    !task.node_mounts().is_empty()
 }

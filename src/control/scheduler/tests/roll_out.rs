@@ -192,6 +192,31 @@ fn removed_groups_go() {
 }
 
 #[test]
+fn a_renamed_group_serves_until_the_deployment_ends_unless_it_is_in_the_way() {
+    let stops_of_rename = |static_port: Option<u16>, has_volume: bool, memory_percent: [u64; 2]| {
+        let mut state = FakeState::new(1);
+        state.edit_node(1, |node| testing::offer(node, "data", false));
+        let version = |name: &str, percent: u64| {
+            let mut job = with_max_parallel(job("j", 1), 1);
+            let group = &mut job.groups[0];
+            (group.name, group.networks) = (name.into(), vec![testing::port("http", static_port)]);
+            group.volumes.extend(has_volume.then(|| ("data".into(), testing::volume("data"))));
+            group.tasks[0].resources.memory.0 = node(1).resources.memory.0 * percent / 100;
+            job
+        };
+        let old = state.register(version("web", memory_percent[0]));
+        run(&mut state, &old);
+        let new = state.register(version("app", memory_percent[1]));
+        [(); 2].map(|()| run(&mut state, &new).stops.len())
+    };
+    assert_eq!(stops_of_rename(None, false, [10, 10]), [0, 1]);
+    assert_eq!(stops_of_rename(Some(80), false, [10, 10]), [1, 0]);
+    assert_eq!(stops_of_rename(None, true, [10, 10]), [1, 0]);
+    assert_eq!(stops_of_rename(None, false, [60, 60]), [1, 0]);
+    assert_eq!(stops_of_rename(None, false, [60, 600]), [0, 0], "its room would not help");
+}
+
+#[test]
 fn system_jobs_run_once_on_every_node_that_fits() {
     let mut state = FakeState::new(3);
     state.edit_node(3, |node| drop(node.meta.insert("edge".into(), "yes".into())));

@@ -92,6 +92,11 @@ impl Entry {
         self.has_run_before() || (!self.is_unconfirmed && self.container.as_ref().is_some_and(|(_, state)| is_well(state)))
     }
 
+    /// Whether it stands for old replicas that are replaced only when the new replica `other` is healthy.
+    fn follows(&self, other: &Self) -> bool {
+        self.absence == Some(Absence::Outdated) && self.service == other.service && other.container.is_some()
+    }
+
     fn text(&self) -> String {
         let waiting = match self.absence {
             Some(Absence::Outdated) => "running, not updated yet",
@@ -152,12 +157,13 @@ pub async fn follow(session: &Session, jobs: &[SubmittedJob], goal: Goal) -> any
             }
         }
         // A service may crash until the others run, so its health counts only then, or if another one waits for it.
-        let have_all_started = entries.iter().all(Entry::has_started);
+        let have_all_started = entries.iter().all(|entry| entry.has_started() || entries.iter().any(|other| entry.follows(other)));
         for entry in &entries {
             let is_dependency = entries
                 .iter()
                 .any(|other| other.container.is_none() && !other.has_run_before() && other.dependencies.contains(&entry.service));
-            let is_awaited = is_dependency || (goal.needs_health && have_all_started);
+            let needs_health = goal.needs_health || entries.iter().any(|other| other.follows(entry));
+            let is_awaited = is_dependency || (needs_health && have_all_started);
             if let Some(((row, _), failure)) = entry.container.as_ref().zip(entry.failure(is_awaited)) {
                 let lines = logs::last_lines(&session.client, row, LAST_LINES).await;
                 return Ok(Some(format!("service {:?} {}{lines}", entry.service, printable(&failure))));

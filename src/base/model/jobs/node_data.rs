@@ -1,0 +1,54 @@
+//! The data that tasks keep outside their allocation: volumes, and the directories of the node that containers mount.
+
+use crate::{ConfigValue, Job, Task, TaskGroup};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source<'a> {
+    Volume(&'a str),
+    Mount(&'a str),
+}
+
+impl Task {
+    /// The source of each mount of a container from outside its allocation, and whether the task may write to it.
+    pub fn node_mounts(&self) -> Vec<(&str, bool)> {
+        let is_own = |source: &str| {
+            let first = source.trim_start_matches("./").split(['/', ':']).next().unwrap_or_default();
+            ["local", "secrets", "tmp", "..", "alloc"].contains(&first)
+        };
+        let items = |key: &str| match self.config.get(key) {
+            Some(ConfigValue::List(items)) => items.as_slice(),
+            other => other.map(std::slice::from_ref).unwrap_or_default(),
+        };
+        let is_data = |mount: &ConfigValue| match mount.text("type") {
+            "tmpfs" => false,
+            "bind" => !is_own(mount.text("source")),
+            _ => true,
+        };
+        let volumes = items("volumes").iter().filter_map(ConfigValue::as_str).filter(|volume| !is_own(volume));
+        let volumes =
+            volumes.map(|text| (text.split(':').next().unwrap_or(text), text.split([':', ',']).skip(2).all(|option| option != "ro")));
+        let mounts = items("mount").iter().chain(items("mounts")).filter(|mount| is_data(mount));
+        volumes.chain(mounts.map(|mount| (mount.text("source"), !mount.is_true("readonly")))).collect()
+    }
+}
+
+impl TaskGroup {
+    /// Whether this group uses data that the group `removed` of an earlier version writes, and has not shared it in that version. They may
+    /// be one database under two names, so they must not run together.
+    pub fn takes_data_of(&self, earlier: &Job, removed: &str) -> bool {
+        let Some(removed) = earlier.group(removed) else { return false };
+        let mut taken = removed.data().filter(|(source, writes)| *writes && self.uses_data(*source));
+        taken.any(|(source, _)| !earlier.group(&self.name).is_some_and(|before| before.uses_data(source)))
+    }
+
+    fn uses_data(&self, source: Source<'_>) -> bool {
+        self.data().any(|(own, _)| own == source)
+    }
+
+    /// Each source, and whether the group may write to it.
+    fn data(&self) -> impl Iterator<Item = (Source<'_>, bool)> {
+        let volumes = self.volumes.values().map(|request| (Source::Volume(&request.source), request.writes()));
+        let mounts = self.tasks.iter().flat_map(Task::node_mounts);
+        volumes.chain(mounts.map(|(source, writes)| (Source::Mount(source.trim_end_matches('/')), writes)))
+    }
+}
