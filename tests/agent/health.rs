@@ -186,7 +186,8 @@ fn a_crashing_database_is_a_likelier_cause_than_a_killed_process() {
     let project = crate::compose_up::Project::new();
     let (agent, image) = (&project.agent, project.registry.push("box:1", &json!({})));
     let web = json!({
-        "image": image, "stop_signal": "SIGKILL", "command": ["sleep", "600"], "mem_limit": "32m",
+        "image": image, "stop_signal": "SIGKILL", "mem_limit": "32m",
+        "command": ["sh", "-c", "echo > /tmp/index.html; exec httpd -f -p 80 -h /tmp"],
         "x-pannier": {"hosts": [HOST], "port": 80, "ingress": {"tls": "off"}},
     });
     let db = json!({"image": image, "command": ["sh", "-c", "exit 3"], "restart": "always"});
@@ -194,7 +195,7 @@ fn a_crashing_database_is_a_likelier_cause_than_a_killed_process() {
     project.ok(&["up", "-d"]);
     project.run(&["exec", "-T", "web", "busybox", "dd", "if=/dev/zero", "of=/dev/null", "bs=200M", "count=1"]);
     agent.wait("the database as the cause and as the first problem", || {
-        let _ = request(port(agent, "http"), "GET", HOST, "/");
+        let _ = request(port(agent, "http"), "PUT", HOST, "/");
         let status = agent.cli_ok(&["status"]);
         let places = ["shop/db: ", "Job shop lost a process", "likely cause: db: "].map(|text| status.find(text));
         places[0].is_some() && places.is_sorted()
