@@ -67,7 +67,7 @@ fn a_wrong_source_with_another_count_stops_nothing() {
         agent.wait("a stable version", || {
             let job = agent.get("/v1/job/app");
             job["Version"] == version && job["Stable"] == true
-        })
+        });
     };
     let wanted = || {
         let rows = agent.allocations("app").into_iter().filter(|row| row["DesiredStatus"] == "run");

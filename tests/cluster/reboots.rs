@@ -9,22 +9,10 @@ use pannier_kit::cluster::Cluster;
 use pannier_kit::http::Endpoint;
 use pannier_kit::scripts::{CONTAINER, Script};
 use pannier_kit::site::{plain, site};
+use pannier_kit::uptime::{MACHINE, MACHINES};
 use serde_json::Value;
 
 use crate::network;
-
-const MACHINES: [&str; 3] = ["s1", "s2", "s3"];
-
-/// With the default heartbeats, a quick reboot replaces nothing.
-const MACHINE: &str = r#"
-server {
-  enabled           = true
-  heartbeat_grace   = "10s"
-  min_heartbeat_ttl = "10s"
-}
-client { enabled = true }
-ingress { enabled = true }
-"#;
 
 fn machines(test: &str, names: &[&str]) -> Option<Cluster> {
     let mut cluster = Cluster::new(test, names)?;

@@ -19,7 +19,7 @@ fn needs_download(state: &State, row: &Allocation) -> bool {
     !row.is_terminal()
         && row.client_status == AllocClientStatus::Running
         && job_type(state, row) == Some(JobType::Service)
-        && state.specification(&row.job).and_then(|job| job.group(&row.group)).is_some_and(|group| group.has_downloads())
+        && state.specification(&row.job).and_then(|job| job.group(&row.group)).is_some_and(pannier_model::TaskGroup::has_downloads)
 }
 
 fn order(state: &State, row: &Allocation, node: NodeId, purpose: Purpose) -> Option<Download> {
