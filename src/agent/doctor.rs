@@ -84,6 +84,7 @@ pub fn run(args: &DoctorArgs) -> ExitCode {
     findings.extend(cfg!(target_feature = "crt-static").then(name_services));
     let filters = InputFilters::read(&config.client.network(data_dir));
     findings.extend(ports(config, data_dir, &filters));
+    findings.extend(closed_address_port(&filters));
     findings.extend(ingress_ports(config, &filters));
     findings.extend(cluster_network(data_dir, &filters));
     findings.extend(task_drivers());
@@ -303,6 +304,13 @@ fn ports(config: &AgentConfig, data_dir: &Path, filters: &InputFilters) -> [Find
         let finding = port(number, purpose, agent_runs);
         if is_only_node { finding } else { finding.behind(filters, Protocol::Tcp, number) }
     })
+}
+
+/// Servers and nodes receive the new address of a server at this UDP port, whatever their own RPC port is.
+fn closed_address_port(filters: &InputFilters) -> Option<Finding> {
+    filters.check(Protocol::Udp, DEFAULT_RPC_PORT)?;
+    let finding = Finding::new(Verdict::Fine, &format!("UDP port {DEFAULT_RPC_PORT}"), "needed only if the address of a server can change");
+    Some(finding.behind(filters, Protocol::Udp, DEFAULT_RPC_PORT))
 }
 
 fn ingress_ports(config: &AgentConfig, filters: &InputFilters) -> Vec<Finding> {

@@ -63,7 +63,8 @@ fn a_port_that_a_firewall_closes_is_not_fine_until_it_is_opened() {
             assert!(closed["Verdict"] == "limited" && closed["Text"].to_string().contains(advice), "{firewall:?}: {closed}");
 
             host.operate(effect);
-            assert_eq!([&finding("port 4647")["Verdict"], &finding("UDP port 4649")["Verdict"]], ["fine", "limited"], "{firewall:?}");
+            let verdicts = ["port 4647", "UDP port 4647", "UDP port 4649"].map(|subject| finding(subject)["Verdict"].clone());
+            assert_eq!(verdicts, ["fine", "limited", "limited"], "{firewall:?}");
             let listener = TcpListener::bind((HOST, 4647)).unwrap();
             host.neighbour.run(|| TcpStream::connect_timeout(&listener.local_addr()?, Duration::from_secs(10))).unwrap();
         };

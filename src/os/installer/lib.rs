@@ -86,7 +86,8 @@ pub fn data_dir() -> PathBuf {
 
 /// Warnings about the options on this machine. They are separate from [`install`], because they may also explain a failure of that.
 pub fn warnings(options: &InstallOptions) -> impl Iterator<Item = String> {
-    [bootstrap_warning(options), nftables_warning(options)].into_iter().flatten()
+    let resolver_warning = if options.resolver { resolver::other_servers_warning(&Root::new(&options.root)) } else { None };
+    [bootstrap_warning(options), nftables_warning(options), resolver_warning].into_iter().flatten()
 }
 
 fn nftables_warning(options: &InstallOptions) -> Option<String> {

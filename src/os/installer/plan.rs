@@ -399,6 +399,7 @@ mod tests {
         };
         let (unit, _) = text(service_path(Manager::Systemd)).unwrap();
         assert!(unit.contains(MARK) && unit.contains("\nExecStart=/opt/bin/pannier agent ") && !unit.contains("secret"), "{unit}");
+        assert!(unit.contains("\nAfter=tailscaled.service\n"), "the tunnel must outlast the agent: {unit}");
         assert_eq!(text(JOIN_TOKEN).unwrap(), ("secret\n".to_owned(), 0o600));
         assert!(text(FIRST_START).unwrap().0.contains("-token @/etc/pannier.d/join-token"));
         let removed = uninstall(&machine());
