@@ -27,7 +27,8 @@ pub(super) use feed::{Feed, publish};
 pub(super) use members::drop_foreign_addresses;
 pub(super) use recovery::recovered_members;
 
-use super::node_link::{LocalLink, is_forwarded};
+use super::node_link::LocalLink;
+use super::nodes::link_requests::is_forwarded;
 use super::{Server, ServerError};
 use pannier_model::NodeId;
 use pannier_model::cluster_network::{ClusterNetwork, NetworkReport, Phase, Settings};

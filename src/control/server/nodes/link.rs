@@ -1,4 +1,4 @@
-//! The server's side of node connections: a direct link for the node in the same process, and RPC for all others.
+//! The server's side of node connections. The node in the same process calls it directly, and all others through `link_requests`.
 //!
 //! Nodes may ask any server. A server forwards changes to the leader, at most once. It answers assignments from its own state, and first
 //! waits for that state to catch up where an old one would do harm.
@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use hyper::{Request, Response};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
@@ -17,7 +16,6 @@ use crate::{Server, ServerError, cluster_network};
 use pannier_model::cluster_network::NetworkReport;
 use pannier_model::download::{DownloadKey, DownloadStatus};
 use pannier_model::node_usage::NodeUsage;
-use pannier_model::security::Identity;
 use pannier_model::{AllocId, Allocation, AllocationUpdate, Node, NodeId, NodeStatus};
 use pannier_raft::{Consistency, LEADER_WAIT};
 use pannier_rpc::cluster_network::{FeedVersion, NetworkUpdate};
@@ -26,15 +24,9 @@ use pannier_rpc::node_data::{DataBatch, Followed};
 use pannier_rpc::node_link::path;
 use pannier_rpc::restart_turn::TurnRequest;
 use pannier_rpc::volumes::VolumeReport;
-use pannier_rpc::{
-    Assignment, AssignmentBatch, Body, HeartbeatReply, Inbound, LinkError, MAX_MESSAGE, NodeLink, PackedBatch, RpcError, TokenRequest,
-    WorkloadToken,
-};
+use pannier_rpc::{Assignment, AssignmentBatch, HeartbeatReply, LinkError, NodeLink, RpcError, TokenRequest, WorkloadToken};
 use pannier_state::{State, Table};
 use pannier_util::random::random_u128;
-
-/// Size limit of a registration or a list of followed subjects, in bytes. A registration has a few kilobytes.
-const MAX_MESSAGE_SIZE: usize = 1 << 20;
 
 /// How long a request for assignments waits for a change.
 const POLL: Duration = Duration::from_secs(60);
@@ -228,157 +220,6 @@ impl NodeLink for LocalLink {
 }
 
 impl LocalLink {
-    /// Answers a request to a path below `/v1/node/`. A client may speak only for itself; a server forwards requests of its clients.
-    pub async fn handle(&self, caller: Identity, request: Request<impl Inbound>) -> Response<Body> {
-        let may_speak_for = move |node: NodeId| match caller.node() {
-            Some(own) if own != node => Err(RpcError::Forbidden(format!("{caller} may not speak for node {node}"))),
-            _ => Ok(()),
-        };
-        // A forwarded request is not forwarded again. Otherwise it could circulate while leadership changes.
-        let passed_on = is_forwarded(caller, &request);
-        let here = move |link: &Self| if passed_on && !link.0.raft().is_leader() { Err(LinkError::NoLeader) } else { Ok(()) };
-        // The large futures are boxed. Otherwise the requests that wait for a minute would have their size.
-        match request.uri().path() {
-            path::REGISTER => {
-                let register = |node: Node| async move {
-                    may_speak_for(node.id)?;
-                    let claim = node.boot_claim().filter(|_| self.0.raft().is_leader());
-                    Ok(match here(self).and_then(|()| claim.map_or(Ok(()), |claim| self.0.check_boot(&claim))) {
-                        Ok(()) => self.register(node).await,
-                        Err(error) => Err(error),
-                    })
-                };
-                Box::pin(pannier_rpc::respond(request, MAX_MESSAGE_SIZE, register)).await
-            }
-            path::HEARTBEAT => {
-                let heartbeat = |node: NodeId| async move {
-                    may_speak_for(node)?;
-                    Ok(match here(self) {
-                        Ok(()) if passed_on => self.try_heartbeat(node).await,
-                        Ok(()) => self.heartbeat(node).await,
-                        Err(error) => Err(error),
-                    })
-                };
-                Box::pin(pannier_rpc::respond(request, 1024, heartbeat)).await
-            }
-            path::ASSIGNMENTS => {
-                let level = pannier_rpc::level_of_caller(&request);
-                let assignments = |(node, after): (NodeId, u64)| async move {
-                    may_speak_for(node)?;
-                    let batch = match self.assignments(node, after).await {
-                        Ok(batch) => batch,
-                        Err(error) => return Ok(Err(error)),
-                    };
-                    Ok(Ok(PackedBatch::new(batch, |job| self.0.packed_job(job, level))?))
-                };
-                pannier_rpc::respond(request, 1024, assignments).await
-            }
-            path::DATA => {
-                let follow = |(node, followed): (NodeId, Followed)| async move {
-                    may_speak_for(node)?;
-                    Ok(self.follow(node, followed).await)
-                };
-                pannier_rpc::respond(request, MAX_MESSAGE_SIZE, follow).await
-            }
-            path::TOKEN => {
-                let token = |(node, request): (NodeId, TokenRequest)| async move {
-                    may_speak_for(node)?;
-                    Ok(match here(self) {
-                        Ok(()) => self.token(node, request).await,
-                        Err(error) => Err(error),
-                    })
-                };
-                pannier_rpc::respond(request, 4096, token).await
-            }
-            path::RESTART_TURN => {
-                let turn = |(node, request): (NodeId, TurnRequest)| async move {
-                    may_speak_for(node)?;
-                    Ok(match here(self) {
-                        Ok(()) => self.restart_turn(node, request).await,
-                        Err(error) => Err(error),
-                    })
-                };
-                pannier_rpc::respond(request, 1024, turn).await
-            }
-            path::ROUTE_TABLE => {
-                let table = |(node, known): (NodeId, TableVersion)| async move {
-                    may_speak_for(node)?;
-                    Ok(self.route_table(node, known).await)
-                };
-                pannier_rpc::respond(request, 1024, table).await
-            }
-            path::INGRESS_REPORT => {
-                let report = |(node, report): (NodeId, IngressReport)| async move {
-                    may_speak_for(node)?;
-                    Ok(match here(self) {
-                        Ok(()) => self.report_ingress(node, report).await,
-                        Err(error) => Err(error),
-                    })
-                };
-                pannier_rpc::respond(request, MAX_MESSAGE_SIZE, report).await
-            }
-            path::DRAINED => {
-                let drained = |(node, allocation): (NodeId, AllocId)| async move {
-                    may_speak_for(node)?;
-                    Ok(match here(self) {
-                        Ok(()) => self.is_drained(node, allocation).await,
-                        Err(error) => Err(error),
-                    })
-                };
-                pannier_rpc::respond(request, 1024, drained).await
-            }
-            path::DOWNLOAD_REPORT => {
-                let report = |(key, status): (DownloadKey, DownloadStatus)| async move {
-                    may_speak_for(key.node)?;
-                    Ok(match here(self) {
-                        Ok(()) => self.report_download(key, status).await,
-                        Err(error) => Err(error),
-                    })
-                };
-                Box::pin(pannier_rpc::respond(request, MAX_MESSAGE_SIZE, report)).await
-            }
-            path::NETWORK_APPLIED if passed_on => {
-                let wait = |index: u64| async move {
-                    self.0.wait_for_own_followers(index).await;
-                    Ok(())
-                };
-                Box::pin(pannier_rpc::respond(request, 1024, wait)).await
-            }
-            path::USAGE_REPORT => {
-                let report = |(node, usage): (NodeId, NodeUsage)| async move {
-                    may_speak_for(node)?;
-                    Ok(match here(self) {
-                        Ok(()) => self.report_usage(node, usage).await,
-                        Err(error) => Err(error),
-                    })
-                };
-                Box::pin(pannier_rpc::respond(request, 1024, report)).await
-            }
-            path::NETWORK_UPDATE | path::NETWORK_REPORT => Box::pin(self.handle_network(caller, request)).await,
-            path::VOLUME_REPORT => {
-                let report = |(node, report): (NodeId, VolumeReport)| async move {
-                    may_speak_for(node)?;
-                    Ok(match here(self) {
-                        Ok(()) => self.report_volumes(node, report).await,
-                        Err(error) => Err(error),
-                    })
-                };
-                Box::pin(pannier_rpc::respond(request, MAX_MESSAGE_SIZE, report)).await
-            }
-            path::UPDATE => {
-                let update = |(node, updates): (NodeId, Vec<AllocationUpdate>)| async move {
-                    may_speak_for(node)?;
-                    Ok(match here(self) {
-                        Ok(()) => self.update_allocations(node, updates).await,
-                        Err(error) => Err(error),
-                    })
-                };
-                pannier_rpc::respond(request, MAX_MESSAGE, update).await
-            }
-            other => pannier_rpc::rejection(&RpcError::Unknown(other.to_owned())),
-        }
-    }
-
     async fn forward<Q, A>(&self, path: &str, message: Q) -> Result<A, LinkError>
     where
         Q: Serialize + DeserializeOwned,
@@ -415,7 +256,7 @@ impl LocalLink {
         }
     }
 
-    async fn try_heartbeat(&self, node: NodeId) -> Result<HeartbeatReply, LinkError> {
+    pub(super) async fn try_heartbeat(&self, node: NodeId) -> Result<HeartbeatReply, LinkError> {
         if !self.0.raft().is_leader() {
             self.check_contact()?;
             return self.forward(path::HEARTBEAT, node).await;
@@ -470,10 +311,6 @@ impl LocalLink {
         }
         updates
     }
-}
-
-pub(crate) fn is_forwarded<B>(caller: Identity, request: &Request<B>) -> bool {
-    caller.is_server() && request.uri().query() != Some(path::OWN_NODE)
 }
 
 /// Whether [`assignments_since`] would return any assignment, or the work on volumes.

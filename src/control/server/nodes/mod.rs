@@ -5,6 +5,7 @@ pub(crate) mod data;
 mod downloads;
 pub mod heartbeats;
 pub mod link;
+pub(crate) mod link_requests;
 mod maintenance;
 pub(crate) mod missed_heartbeats;
 pub(crate) mod packed_jobs;
