@@ -94,6 +94,26 @@ fn a_request_sent_twice_is_carried_out_once() {
     assert_eq!(agent.get("/v1/job/twice/evaluations").as_array().expect("a list").len(), 2);
 }
 
+/// The write of a job's own variable takes two entries of the log, and the leader may change between them.
+#[test]
+fn a_write_sent_again_is_carried_out_if_only_the_former_items_were_recorded() {
+    let agent = TestAgent::start();
+    let path = "/v1/var/nomad/jobs/shop/g";
+    let items = |password: &str| json!({"Items": {"PASSWORD": password}});
+    let mut job = sleeper("shop", 0);
+    let mark = agent.put(path, &items("first"))["ModifyIndex"].to_string();
+    job["Job"]["TaskGroups"][0]["Tasks"][0]["Meta"] = json!({"compose_variables": mark});
+    agent.put("/v1/jobs", &job);
+    agent.put(path, &items("second"));
+    // A write of the present items ends after the first entry, like an attempt that is interrupted.
+    for password in ["second", "third"] {
+        let response = agent.try_request_with("x-pannier-request-id: one\r\n", "PUT", path, &items(password).to_string());
+        let (status, text) = response.expect("an answer");
+        assert_eq!(status, 200, "{text}");
+    }
+    assert_eq!(agent.get(path)["Items"]["PASSWORD"], "third");
+}
+
 #[test]
 fn killed_shims_are_replaced_and_nothing_restarts() {
     let agent = TestAgent::start();

@@ -194,7 +194,16 @@ impl Server {
 
     async fn propose(&self, command: Command) -> Result<Reply, ServerError> {
         // Id 0 means that the request is not deduplicated.
-        let id = request_id::next_proposal().unwrap_or_default();
+        self.propose_with_id(request_id::next_proposal().unwrap_or_default(), command).await
+    }
+
+    /// For a command that may be repeated, and that only some attempts of a request need. If it took one of the request's ids, the next
+    /// attempt would give that id to another command, which would then count as applied.
+    async fn propose_preparation(&self, command: Command) -> Result<(), ServerError> {
+        self.propose_with_id(0, command).await.map(drop)
+    }
+
+    async fn propose_with_id(&self, id: u128, command: Command) -> Result<Reply, ServerError> {
         let begun = Instant::now();
         let reply = self.raft.propose_request(Request { id, command }).await?;
         self.server_metrics.commits.record(begun.elapsed());

@@ -94,8 +94,8 @@ impl Server {
         let state = self.store().load();
         let is_refused = check_index.is_some() && check_index != state.variable(&key.namespace, &key.path).map(|row| row.modify_index);
         if !is_refused && !state.versions_to_record(key).is_empty() && self.raft().can_use_level(Release::SINCE).await {
-            self.propose(Command::ChangeVariable { key: key.clone(), change: Box::new(VariableChange::Record), at: Timestamp::now() })
-                .await?;
+            let change = Box::new(VariableChange::Record);
+            self.propose_preparation(Command::ChangeVariable { key: key.clone(), change, at: Timestamp::now() }).await?;
         }
         Ok(())
     }

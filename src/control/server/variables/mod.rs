@@ -81,7 +81,8 @@ impl Server {
     async fn redate_lock(&self, key: &VariableKey) -> Result<(), ServerError> {
         let (lock, at) = (self.store().load().variable(&key.namespace, &key.path).and_then(|row| row.lock.clone()), Timestamp::now());
         if let Some(lock) = lock.filter(|lock| lock.renewed.is_ahead_of(at)) {
-            self.propose(Command::ChangeVariable { key: key.clone(), change: Box::new(VariableChange::Renew(lock.id)), at }).await?;
+            let change = Box::new(VariableChange::Renew(lock.id));
+            self.propose_preparation(Command::ChangeVariable { key: key.clone(), change, at }).await?;
         }
         Ok(())
     }
