@@ -98,6 +98,12 @@ impl State {
         self.nodes().filter(|node| node.has_ingress() && matches!(node.status, NodeStatus::Ready | NodeStatus::Initializing))
     }
 
+    /// The jobs with a route on a listener that `node` has, and none of the `others`.
+    pub fn jobs_routed_only_by<'a>(&'a self, node: &'a Node, others: &'a [&Arc<Node>]) -> impl Iterator<Item = &'a Arc<Job>> {
+        let is_only = move |listener: &str| node.has_listener(listener) && !others.iter().any(|other| other.has_listener(listener));
+        self.routed_jobs().filter(move |job| job.ingresses().any(|routed| is_only(&routed.ingress.listener)))
+    }
+
     /// The first reason why the routes of `job` cannot be registered.
     pub fn ingress_clash(&self, job: &Job) -> Option<Clash> {
         self.first_clash(job, &|own, other, _| other.ingress.competes_with(own.ingress))

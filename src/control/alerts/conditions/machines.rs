@@ -6,9 +6,9 @@ use super::maintenance::may_be_off;
 use super::{Conditions, Observations, condition, jobs, volumes};
 use pannier_model::boot::RefusedClone;
 use pannier_model::condition::{Condition, ConditionKind, Importance, Subject};
-use pannier_model::node::{DISK_PROBLEM, KEPT_DISKS};
+use pannier_model::node::{DISK_PROBLEM, KEPT_DISKS, NodeEventKind};
 use pannier_model::node_usage::NodeUsage;
-use pannier_model::{AllocClientStatus, Eligibility, JobKey, Node, NodeStatus};
+use pannier_model::{AllocClientStatus, Allocation, Eligibility, JobKey, Node, NodeStatus};
 use pannier_state::State;
 use pannier_util::byte_size::human_size;
 use pannier_util::clock::Timestamp;
@@ -52,12 +52,21 @@ pub(super) fn about_node(kind: ConditionKind, node: &Node, title: &str, cause: &
 
 fn node_down(state: &State, observations: &Observations, node: &Node, displaced: &mut BTreeSet<JobKey>) -> Condition {
     let mut affected = BTreeSet::new();
-    for row in state.allocations_on_node(node.id).filter(|row| row.occupies() || row.client_status == AllocClientStatus::Lost) {
+    // What was lost before a drain of the living node belongs to an earlier outage.
+    let drained_at = node.last_drain.as_ref().map(|drain| drain.started_at);
+    let missed_at = node.events.iter().rfind(|event| event.kind == NodeEventKind::HeartbeatMissed).map(|event| event.at);
+    let drained_at = drained_at.filter(|at| node.status == NodeStatus::Ready || Some(*at) <= missed_at);
+    let is_lost = |row: &Allocation| row.client_status == AllocClientStatus::Lost && drained_at.is_none_or(|at| row.modify_time >= at);
+    for row in state.allocations_on_node(node.id).filter(|row| row.occupies() || is_lost(row)) {
         let Some(job) = state.job(&row.job.key).filter(|job| !job.stop) else { continue };
         affected.insert(jobs::subject_of(job));
         if row.history.next.is_none() && row.job.version == job.version {
             displaced.insert(job.key.clone());
         }
+    }
+    if node.has_ingress() {
+        let others: Vec<_> = state.ingress_nodes().filter(|other| !is_silent(other)).collect();
+        affected.extend(state.jobs_routed_only_by(node, &others).map(|job| jobs::subject_of(job)));
     }
     let verb = if node.status == NodeStatus::Down { "is down" } else { "does not answer" };
     let is_dead_server = observations.servers.iter().any(|server| server.name == node.name && !server.is_alive);

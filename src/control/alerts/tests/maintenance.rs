@@ -3,6 +3,7 @@
 use super::*;
 use crate::conditions::ServerObservation;
 use pannier_model::group::VolumeRequest;
+use pannier_model::ingress::{Ingress, LISTENERS_ATTRIBUTE};
 use pannier_model::node::{DrainStrategy, MAINTENANCE, NodeEventKind};
 use pannier_model::volume::VolumeStatus;
 use pannier_model::{Eligibility, Node, Volume, VolumeId};
@@ -11,8 +12,12 @@ use pannier_state::objects::Write;
 const NODE: NodeId = NodeId(1);
 
 fn set_drain(state: &mut State, meta_key: &str, is_running: bool) {
+    set_drain_since(state, meta_key, is_running, at(0));
+}
+
+fn set_drain_since(state: &mut State, meta_key: &str, is_running: bool, started_at: Timestamp) {
     let meta = [(meta_key.into(), "true".into())].into();
-    let strategy = DrainStrategy { started_at: at(0), force_at: Some(at(3600)), ignore_system_jobs: false, meta };
+    let strategy = DrainStrategy { started_at, force_at: Some(at(3600)), ignore_system_jobs: false, meta };
     let (record, drain, eligibility) = (Some(Box::new(strategy.record())), is_running.then_some(strategy), Eligibility::Ineligible);
     state.must(Command::SetNodeDrain { node: NODE, drain, eligibility, evaluations: Vec::new(), at: at(0), event: None, record });
 }
@@ -61,5 +66,35 @@ fn a_drain_is_blocked_only_by_a_service_with_a_volume() {
         place(&mut state, &job);
         set_drain(&mut state, "message", true);
         assert_eq!(kinds(&state, &Observations::default(), 1).concat(), expected);
+    }
+}
+
+#[test]
+fn instances_lost_in_an_earlier_outage_do_not_make_a_maintenance_an_outage() {
+    for (down_at, expected) in [(3, "(node-down)"), (1, "node-down")] {
+        let mut state = cluster(&["web"]);
+        report(&mut state, "web", AllocClientStatus::Lost, TaskState::default());
+        set_drain_since(&mut state, MAINTENANCE, false, at(2));
+        let (status, description, event) = (NodeStatus::Down, "".into(), Some(NodeEventKind::HeartbeatMissed));
+        state.must(Command::SetNodeStatus { node: NODE, status, description, evaluations: Vec::new(), at: at(down_at), event });
+        assert_eq!(kinds(&state, &Observations::default(), 4)[0], expected, "down at {down_at}");
+    }
+}
+
+#[test]
+fn an_ineligible_node_is_missed_if_it_has_the_last_ingress_of_a_route() {
+    for (other_listeners, expected) in [("public", "(node-down)"), ("internal", "node-down")] {
+        let mut state = State::default();
+        for (number, listeners) in [(1, "public"), (2, other_listeners)] {
+            let mut node = fixtures::node(number);
+            node.attributes.insert(LISTENERS_ATTRIBUTE.into(), listeners.into());
+            state.must(Command::RegisterNode { node: Box::new(node), evaluations: Vec::new(), at: at(0) });
+        }
+        let mut job = fixtures::served_job("default", "shop", None);
+        job.groups[0].services[0].ingress = vec![Ingress { hosts: vec!["shop.test".into()], ..Ingress::default() }];
+        state.register(job, at(0));
+        set_drain(&mut state, "message", false);
+        kill_node(&mut state);
+        assert_eq!(kinds(&state, &Observations::default(), 1)[0], expected, "the other node has {other_listeners}");
     }
 }
