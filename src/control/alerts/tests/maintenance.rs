@@ -74,6 +74,7 @@ fn instances_lost_in_an_earlier_outage_do_not_make_a_maintenance_an_outage() {
     for (down_at, expected) in [(3, "(node-down)"), (1, "node-down")] {
         let mut state = cluster(&["web"]);
         report(&mut state, "web", AllocClientStatus::Lost, TaskState::default());
+        set_drain_since(&mut state, MAINTENANCE, true, at(2));
         set_drain_since(&mut state, MAINTENANCE, false, at(2));
         let (status, description, event) = (NodeStatus::Down, "".into(), Some(NodeEventKind::HeartbeatMissed));
         state.must(Command::SetNodeStatus { node: NODE, status, description, evaluations: Vec::new(), at: at(down_at), event });
@@ -93,6 +94,7 @@ fn an_ineligible_node_is_missed_if_it_has_the_last_ingress_of_a_route() {
         let mut job = fixtures::served_job("default", "shop", None);
         job.groups[0].services[0].ingress = vec![Ingress { hosts: vec!["shop.test".into()], ..Ingress::default() }];
         state.register(job, at(0));
+        set_drain(&mut state, "message", true);
         set_drain(&mut state, "message", false);
         kill_node(&mut state);
         assert_eq!(kinds(&state, &Observations::default(), 1)[0], expected, "the other node has {other_listeners}");
