@@ -15,8 +15,30 @@ use pannier_state::Table;
 
 struct Lone {
     server: Arc<Server>,
-    loops: JoinSet<()>,
+    // Dropped before the directory.
+    running: Running,
     directory: tempfile::TempDir,
+}
+
+/// Stops the server when it is dropped. A process aborts if it exits while RocksDB is being closed.
+struct Running {
+    server: Arc<Server>,
+    loops: JoinSet<()>,
+}
+
+impl Running {
+    async fn stop(&mut self) {
+        self.loops.shutdown().await;
+        self.server.raft().shutdown().await;
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if !self.loops.is_empty() {
+            tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(self.stop()));
+        }
+    }
 }
 
 impl Lone {
@@ -49,13 +71,12 @@ impl Lone {
             http_port: 4646,
         };
         let server = Server::start(raft, config, &mut loops);
-        Self { server, loops, directory }
+        Self { running: Running { server: Arc::clone(&server), loops }, server, directory }
     }
 
     /// Stops the server and returns its directory.
     async fn stop(mut self) -> tempfile::TempDir {
-        self.loops.shutdown().await;
-        self.server.raft().shutdown().await;
+        self.running.stop().await;
         self.directory
     }
 
