@@ -61,6 +61,7 @@ fn a_renamed_site_serves_until_its_successor_is_ready() {
     make_ready("web");
     start("app");
     assert!((0..10).all(|_| serves(port(&project.agent, "http"), "shop.test", "web")));
+    assert!(project.running().keys().eq(["app", "web"]));
     make_ready("app");
     project.agent.wait("the end of the old service", || project.running().keys().eq(["app"]));
 }

@@ -4,6 +4,7 @@ use std::fs;
 
 use pannier_kit::TestAgent;
 use pannier_kit::containers::can_run;
+use pannier_kit::scripts::{CONTAINER, Script};
 use serde_json::json;
 
 use crate::compose_up::{PROGRAMS, Project};
@@ -256,4 +257,62 @@ fn a_tag_has_one_digest_within_a_release() {
     let (is_done, text) = revert(&project, &["-rerun", "shop", "0"]);
     assert!(is_done, "{text}");
     assert_starts("1 1 3 1", "1 1 2 2 3 3 1");
+}
+
+#[test]
+fn a_wrong_tag_stops_nothing_in_an_update_of_all_instances_at_once() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let agent = &project.agent;
+    let run = |image: &str| {
+        let script = Script { kind: "service", group: "count = 2\nupdate {\nmax_parallel = 0\nmin_healthy_time = \"0s\"\n}", ..CONTAINER };
+        let file = agent.dir.path().join("app.hcl");
+        fs::write(&file, script.job("app", "exec sleep 600").replace("example/shell:1", image)).expect("a file");
+        agent.cli(&["job", "run", "-wait", "-timeout", "60s", file.to_str().expect("UTF-8")])
+    };
+    let [first, second] = ["app:1", "app:2"].map(|name| project.registry.push(name, &json!({})));
+    assert!(run(&first).status.success());
+    agent.wait_count("app", "running", 2);
+
+    let refused = run(&first.replace("app:1", "app:typo"));
+    let text = String::from_utf8_lossy(&refused.stdout);
+    assert!(!refused.status.success() && text.contains("app:typo") && text.contains("rolling back to job version 0"), "{text}");
+    assert_eq!((agent.allocations("app").len(), agent.count("app", "running")), (2, 2));
+
+    assert!(run(&second).status.success());
+    assert_eq!(agent.allocations("app").iter().filter(|row| row["JobVersion"] == 3 && row["ClientStatus"] == "running").count(), 2);
+}
+
+#[test]
+fn a_revert_needs_no_registry_although_the_service_always_pulls() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let mut project = Project::new();
+    for build in ["0", "1"] {
+        let image = project.registry.push("app:1", &json!({"Env": [format!("BUILD={build}")]}));
+        let web = json!({"image": image, "pull_policy": "always", "stop_signal": "SIGKILL", "command": ["sleep", format!("60{build}")]});
+        project.write("compose.yaml", &json!({"name": "shop", "services": {"web": web}}).to_string());
+        up(&project);
+    }
+    project.registry.stop();
+    let (is_done, text) = revert(&project, &["shop"]);
+    assert!(is_done && echo(&project, "$BUILD") == "0", "{text}");
+}
+
+#[test]
+fn an_update_warns_that_a_shared_tag_keeps_its_image() {
+    let agent = TestAgent::start();
+    let warnings = |web: &str, worker: &str| {
+        let group = |name: &str, release: &str| {
+            let task = json!({"Name": "t", "Driver": "docker", "Config": {"image": "app"}, "Env": {"RELEASE": release}});
+            json!({"Name": name, "Tasks": [task]})
+        };
+        let job = json!({"ID": "shop", "Datacenters": ["elsewhere"], "TaskGroups": [group("web", web), group("worker", worker)]});
+        agent.put("/v1/jobs", &json!({"Job": job}))["Warnings"].to_string()
+    };
+    let is_warned = [("1", "1"), ("2", "1"), ("3", "3")].map(|(web, worker)| warnings(web, worker).contains("even if app has moved"));
+    assert_eq!(is_warned, [false, true, false]);
 }

@@ -11,6 +11,7 @@ mod clones;
 mod dead_machines;
 mod faults;
 mod features;
+mod images;
 mod ingress;
 mod lab;
 mod linearizability;

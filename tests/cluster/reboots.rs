@@ -212,6 +212,10 @@ fn a_card_whose_driver_is_loaded_late_is_found_and_its_task_waits_for_it() {
     cluster.reboot("s1");
     cluster.wait("the task to wait", |cluster| has_event(cluster, "model", "Waiting for the device GPU-1"));
     assert!(cluster.agent("s1").task_pids().is_empty());
-    cluster.agent("s1").shell(load_driver);
+    let wants = "/run/systemd/system/multi-user.target.wants";
+    cluster.agent("s1").shell(&format!("mkdir -p {wants}; ln -s ../nvidia-cdi-refresh.service {wants}; {load_driver}"));
+    cluster.wait("the task to wait again", |cluster| has_event(cluster, "model", "Waiting for nvidia-cdi-refresh"));
+    assert!(cluster.agent("s1").task_pids().is_empty());
+    cluster.agent("s1").shell("mkdir /run/cdi; echo 'kind: nvidia.com/gpu' >/run/nvidia.yaml; mv /run/nvidia.yaml /run/cdi");
     cluster.wait("the task", |cluster| !cluster.agent("s1").task_pids().is_empty());
 }

@@ -194,6 +194,12 @@ impl Registry {
         full
     }
 
+    /// Removes all images of a repository.
+    pub fn delete(&self, repository: &str) {
+        let path = self.path("data/docker/registry/v2/repositories").join(repository);
+        fs::rename(path, self.path(&format!("deleted-{repository}"))).expect("the registry has the repository");
+    }
+
     /// Makes the registry send zeros for the blob with this content.
     pub fn damage_blob(&self, content: &[u8]) {
         let hex: String = Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect();

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 pub const FIRST_LEVEL: u32 = 1;
 
 /// The schema level of this build: the highest one that it writes and reads. The first addition after a release increases it by one.
-pub const LEVEL: u32 = 10;
+pub const LEVEL: u32 = 11;
 
 /// `(type, field or variant, level that it came with)`. A field of an enum's variant has the type `Enum::Variant`.
 const ADDED: &[(&str, &str, u32)] = &[
@@ -47,6 +47,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("Command::SetNodeEligibility", "event", 3),
     ("Command::SetNodeStatus", "event", 3),
     ("Common", "inputs", 7),
+    ("Common", "digests", 11),
     ("ConditionKind", "NodeCloned", 9),
     ("ConditionKind", "VolumeConflict", 9),
     ("ConditionKind", "RouteFailing", 10),
@@ -56,6 +57,8 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("ConditionKind", "DrainBlocked", 10),
     ("DeploymentGroup", "canary_weight", 6),
     ("DeploymentGroup", "downloading", 10),
+    ("DeploymentUpdate", "is_unproven", 11),
+    ("DesiredTransition", "is_requested", 11),
     ("DrainStrategy", "meta", 2),
     ("Endpoints", "cluster_addresses", 8),
     ("Endpoints", "digests", 10),
@@ -72,6 +75,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("Job", "release", 10),
     ("LinkError", "Contested", 9),
     ("LinkError", "Cloned", 9),
+    ("Move", "download_error", 11),
     ("Namespace", "capabilities", 3),
     ("Namespace", "quota", 6),
     ("Namespace", "node_pools", 6),
@@ -88,6 +92,8 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("PackedBatch", "downloads", 10),
     ("Parameterized", "max_running", 7),
     ("Periodic", "max_running", 7),
+    ("Pin", "OnlyInstance", 11),
+    ("Placement", "digests", 11),
     ("PlacementMetrics", "quota", 6),
     ("PlacementMetrics", "left_volumes", 7),
     ("Plan", "downloads", 10),
@@ -112,6 +118,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("ServiceInstance", "keeps_traffic", 10),
     ("SigningKey", "rsa", 2),
     ("Silence", "created_at", 10),
+    ("Skip", "DownloadFailed", 11),
     ("Task", "follow_image", 8),
     ("TaskGroup", "depends_on", 7),
     ("TaskGroup", "max_running", 7),

@@ -180,6 +180,7 @@ pub fn allocation(job: &Job, index: u32, node: NodeId) -> Allocation {
             create_index: 20,
             create_time: Timestamp(0),
             inputs: None,
+            digests: Default::default(),
         }),
         node_id: node,
         node_name: "".into(),
@@ -218,6 +219,7 @@ pub fn placing(job: &Job, node: NodeId, first: u32, count: u32, id_seed: u128) -
             deployment: None,
             canary: false,
             metrics: Arc::default(),
+            digests: Default::default(),
             runs: vec![plan::Run {
                 node,
                 first_index: first,

@@ -307,7 +307,7 @@ pub enum MoveAction {
 /// Starts or cancels the rebalancing of the cluster. A run that is not stored has the `modify_index` 0.
 #[derive(Clone, Copy, Debug)]
 pub enum ChangeRebalance {
-    Start { packs: bool, is_dry_run: bool },
+    Start { packs: bool, keeps_single: bool, is_dry_run: bool },
     Cancel,
 }
 

@@ -57,6 +57,7 @@ impl CommonRows {
             create_index: 0,
             create_time: Timestamp(0),
             inputs: None,
+            digests: Default::default(),
         };
         Self { by_value: HashMap::new(), by_address: HashMap::new(), previous: (std::ptr::null(), 0), none }
     }

@@ -8,6 +8,7 @@ use super::deployment;
 use super::downloads;
 use super::feasibility::{GroupProfile, misplaced};
 use super::group_placement::{self, GroupRequest, Live};
+use super::inherited_images;
 use super::lost_addresses::unreachable_allocations;
 use super::packing::Fleet;
 use super::preempt::Preemptor;
@@ -88,10 +89,16 @@ impl Scheduler {
             self.residents.roll_back(evictions);
             decision = self.decide_once(view, due, seed, now, Attempt::NeedsRoom);
         }
-        let Some(orders) = downloads::awaited(view, &due.key, &decision) else { return decision };
+        let id = decision.deployment.unwrap_or_else(|| deployment::id_for(seed, due.primary.id));
+        let Some(orders) = downloads::awaited(view, &due.key, id, &decision) else { return decision };
         self.fleet.roll_back(start);
         self.residents.roll_back(evictions);
-        Decision { downloads: Some(orders), ..self.decide_once(view, due, seed, now, Attempt::AwaitsDownloads) }
+        let mut decision = Decision { downloads: Some(orders), ..self.decide_once(view, due, seed, now, Attempt::AwaitsDownloads) };
+        if decision.deployment.is_none() {
+            decision.deployment = Some(id);
+            decision.new_deployment = view.job(&due.key).map(|job| deployment::for_downloads(&job, id, now));
+        }
+        decision
     }
 
     fn needs_room_of_removed_groups(&mut self, view: &dyn StateView, key: &JobKey, decision: &Decision) -> bool {
@@ -152,7 +159,10 @@ impl Scheduler {
             changes.prefer_same_node(&readdressed);
             reconciled.push(Reconciled { group, profile, changes });
         }
-        decision.settle_deployment(&job, current, &reconciled, deployment::id_for(seed, due.primary.id), now);
+        match current.filter(|current| current.only_downloads()) {
+            Some(current) => downloads::settle(&context, current, &allocations, &reconciled, &mut decision),
+            None => decision.settle_deployment(&job, current, &reconciled, deployment::id_for(seed, due.primary.id), now),
+        }
         if awaits_downloads {
             removed_groups::postpone_successors(view, &job, &allocations, &mut reconciled);
         }
@@ -177,6 +187,7 @@ impl Scheduler {
         self.place_all(view, &job, due.primary.id, seed, reconciled, same_node, &unsteady, &members, &stopping, &mut budget, &mut decision);
         decision.keep_unreplaced(silent, &unsteady);
         volumes::note_left_volumes(view, &job, &allocations, &mut decision.placements);
+        inherited_images::pass_on(&job, &allocations, &mut comparison, &mut decision.placements);
         decision
     }
 

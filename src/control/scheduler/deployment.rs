@@ -68,11 +68,19 @@ pub fn cancelled_with_job(view: &dyn StateView, key: &pannier_model::JobKey) -> 
 }
 
 pub fn succeeded(deployment: &Deployment) -> DeploymentUpdate {
-    ended(deployment, DeploymentStatus::Successful, description::SUCCESSFUL)
+    let description = if deployment.only_downloads() { description::DOWNLOADED } else { description::SUCCESSFUL };
+    DeploymentUpdate { is_unproven: deployment.only_downloads(), ..ended(deployment, DeploymentStatus::Successful, description) }
 }
 
 fn ended(deployment: &Deployment, status: DeploymentStatus, description: &str) -> DeploymentUpdate {
-    DeploymentUpdate { id: deployment.id, status, description: description.into(), promote: Vec::new(), revert_to: None }
+    DeploymentUpdate {
+        id: deployment.id,
+        status,
+        description: description.into(),
+        promote: Vec::new(),
+        revert_to: None,
+        is_unproven: false,
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -194,11 +202,14 @@ fn deadline(
     if healthy.len() >= wanted as usize { None } else { last_end.max(Some(due)) }
 }
 
-/// The first time at which a running deployment fails unless something becomes healthy before. A time after `now` may be too early: ask
+/// The first time at which a running deployment ends unless something becomes healthy before. A time after `now` may be too early: ask
 /// again then.
 pub fn next_deadline(view: &dyn StateView, deployment: &Deployment, now: Timestamp) -> Option<Timestamp> {
     if deployment.status != DeploymentStatus::Running {
         return None;
+    }
+    if deployment.only_downloads() {
+        return downloads::start_deadline(view, deployment, &view.allocations_of_job(&deployment.job.key));
     }
     // Allocations can only postpone a deadline, and reading them is expensive.
     let earliest = deployment.groups.values().filter_map(|group| group.require_progress_by).min()?;
@@ -217,15 +228,15 @@ fn healthy_canaries(view: &dyn StateView, group: &DeploymentGroup) -> u32 {
 /// A failed deployment; groups with `auto_revert` take the job back to its newest stable version.
 pub fn failure(view: &dyn StateView, deployment: &Deployment, why: &str) -> DeploymentUpdate {
     let reverts = deployment.groups.values().any(|group| group.auto_revert);
-    if reverts { rollback(view, deployment, why) } else { ended(deployment, DeploymentStatus::Failed, why) }
+    if reverts { rollback(view, deployment, why, |job| job.stable) } else { ended(deployment, DeploymentStatus::Failed, why) }
 }
 
-/// A failed deployment that takes the job back to its newest stable version, if there is one.
-pub fn rollback(view: &dyn StateView, deployment: &Deployment, why: &str) -> DeploymentUpdate {
+/// A failed deployment that takes the job back to its newest version that `is_stable`, if there is one.
+pub fn rollback(view: &dyn StateView, deployment: &Deployment, why: &str, is_stable: impl Fn(&Job) -> bool) -> DeploymentUpdate {
     let mut update = ended(deployment, DeploymentStatus::Failed, why);
     let versions = view.job_versions(&deployment.job.key);
     let failed = versions.iter().find(|job| job.reference() == deployment.job);
-    let stable = versions.iter().find(|job| job.stable && !job.stop && job.version < deployment.job.version);
+    let stable = versions.iter().find(|job| is_stable(job) && !job.stop && job.version < deployment.job.version);
     let Some(stable) = stable else {
         update.description = format!("{why} - no stable job version to auto revert to").into();
         return update;
@@ -245,7 +256,7 @@ pub fn rollback(view: &dyn StateView, deployment: &Deployment, why: &str) -> Dep
 pub fn promotion(deployment: &Deployment, groups: Vec<Text>) -> DeploymentUpdate {
     let remaining = deployment.groups.iter().filter(|(name, _)| !groups.contains(name)).map(|(_, group)| group);
     let description = running_description(remaining).into();
-    DeploymentUpdate { id: deployment.id, status: deployment.status, description, promote: groups, revert_to: None }
+    DeploymentUpdate { id: deployment.id, status: deployment.status, description, promote: groups, revert_to: None, is_unproven: false }
 }
 
 /// The update that resumes a paused deployment.
@@ -311,6 +322,11 @@ pub fn started(job: &Job, groups: BTreeMap<Text, DeploymentGroup>, id: Deploymen
         create_time: now,
         modify_time: now,
     }
+}
+
+/// See [`Deployment::only_downloads`].
+pub fn for_downloads(job: &Job, id: DeploymentId, now: Timestamp) -> Deployment {
+    Deployment { status_description: description::DOWNLOADS.into(), ..started(job, BTreeMap::new(), id, now) }
 }
 
 /// The id of the deployment that an evaluation starts.

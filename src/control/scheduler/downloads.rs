@@ -3,19 +3,27 @@
 //! The scheduler first decides as if nothing had to be downloaded. That shows which nodes get the new instances. If one of them is not
 //! prepared, it decides again without the stops, and orders the downloads. So a download reserves nothing, and `max_parallel` limits how
 //! many nodes download at once.
+//!
+//! An update with `max_parallel = 0` gets a deployment for this purpose alone, which shows the wait and reports a failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::decision::Decision;
+use super::decision::{Decision, Reconciled};
 use super::deployment;
+use super::reconcile::{Context, has_started};
 use super::view::StateView;
 use pannier_model::download::{Download, DownloadKey, DownloadStatus, Purpose, can_download};
 use pannier_model::plan::DeploymentUpdate;
 use pannier_model::pushed_image::short_name;
 use pannier_model::{
-    AllocClientStatus, AllocId, Allocation, Deployment, DeploymentStatus, Job, JobKey, NodeId, StopReason, Task, TaskGroup,
+    AllocClientStatus, AllocId, Allocation, Deployment, DeploymentId, DeploymentStatus, Job, JobKey, NodeId, StopReason, Task, TaskGroup,
 };
+use pannier_util::clock::Timestamp;
+
+/// How long a deployment that only downloads waits for the start of a new instance.
+const START_LIMIT: Duration = Duration::from_secs(300);
 
 /// Whether the node will report on this download.
 pub fn is_in_progress(view: &dyn StateView, download: &Download) -> bool {
@@ -25,12 +33,14 @@ pub fn is_in_progress(view: &dyn StateView, download: &Download) -> bool {
 }
 
 /// The downloads to order if the decision has to wait. The list is empty if it waits for earlier orders.
-pub fn awaited(view: &dyn StateView, key: &JobKey, decision: &Decision) -> Option<Vec<Download>> {
-    let deployment = decision.deployment.filter(|_| !decision.again)?;
+/// `deployment` is that of the decision, or the one that it gets if it has to wait.
+pub fn awaited(view: &dyn StateView, key: &JobKey, deployment: DeploymentId, decision: &Decision) -> Option<Vec<Download>> {
     // Without a release, some server may not know downloads.
-    let job = view.job(key).filter(|job| job.release.is_some())?;
+    let job = view.job(key).filter(|job| job.release.is_some() && !job.stop && !job.is_template() && !decision.again)?;
     let known = view.downloads_of(deployment)?;
-    if known.iter().any(|row| row.failure().is_some()) {
+    // Other deployments stop their groups themselves when they are paused or have failed.
+    let is_halted = |row: Arc<Deployment>| row.id == deployment && row.only_downloads() && row.status != DeploymentStatus::Running;
+    if known.iter().any(|row| row.failure().is_some()) || view.latest_deployment(key).is_some_and(is_halted) {
         return Some(Vec::new());
     }
     if !is_running(view, key, decision) || !is_hard_to_undo(view, &job, decision) {
@@ -48,10 +58,36 @@ pub fn awaited(view: &dyn StateView, key: &JobKey, decision: &Decision) -> Optio
     orders
 }
 
-/// Whether the deployment of the decision goes on.
+/// Ends a deployment that only downloads when the new instances have started. Until then, the nodes keep what they have downloaded.
+pub fn settle(context: &Context<'_>, current: &Deployment, rows: &[Arc<Allocation>], groups: &[Reconciled<'_>], decision: &mut Decision) {
+    decision.deployment = Some(current.id);
+    let is_open = groups.iter().any(|group| !group.changes.places.is_empty()) || rows.iter().any(|row| is_starting(current, row));
+    let is_overdue = start_deadline(context.view, current, rows).is_some_and(|deadline| deadline <= context.now);
+    if current.status == DeploymentStatus::Running && !context.awaits_downloads && (!is_open || is_overdue) {
+        decision.deployment_updates.push(deployment::succeeded(current));
+    }
+}
+
+/// When a deployment that only downloads ends although an instance has not started. `None` before the first stop.
+pub fn start_deadline(view: &dyn StateView, current: &Deployment, rows: &[Arc<Allocation>]) -> Option<Timestamp> {
+    if view.downloads_of(current.id)?.iter().any(|row| row.is_open()) {
+        return None;
+    }
+    let is_stopped = |row: &Allocation| row.is_server_terminal() && row.alloc_modify_index > current.create_index;
+    let last_change = rows.iter().filter(|row| is_stopped(row) || is_starting(current, row)).map(|row| row.modify_time).max()?;
+    Some(last_change + START_LIMIT)
+}
+
+fn is_starting(current: &Deployment, row: &Allocation) -> bool {
+    row.create_index > current.create_index && !row.is_terminal() && row.client_status == AllocClientStatus::Pending && !has_started(row)
+}
+
+/// Whether the update goes on.
 fn is_running(view: &dyn StateView, key: &JobKey, decision: &Decision) -> bool {
     let has_failed = decision.deployment_updates.iter().any(|update| update.status == DeploymentStatus::Failed);
-    decision.new_deployment.is_some() || (!has_failed && view.latest_deployment(key).is_some_and(|row| row.status.is_active()))
+    decision.deployment.is_none()
+        || decision.new_deployment.is_some()
+        || (!has_failed && view.latest_deployment(key).is_some_and(|row| row.status.is_active()))
 }
 
 /// Whether the decision stops an instance for the new version, begins the update with a change of a count, or starts a migration.
@@ -129,7 +165,12 @@ pub fn failure(view: &dyn StateView, deployment: &Deployment, allocations: &[Arc
     let has_stopped = |row: &Arc<Allocation>| {
         row.is_server_terminal() && row.create_index < deployment.create_index && row.alloc_modify_index >= deployment.create_index
     };
-    let follows_stable = view.job_versions(&deployment.job.key).get(1).is_some_and(|job| job.stable && !job.stop);
-    let goes_back = follows_stable && !allocations.iter().any(has_stopped);
-    Some(if goes_back { deployment::rollback(view, deployment, &why) } else { deployment::failure(view, deployment, &why) })
+    // Versions without a deployment never become stable.
+    let is_running = |job: &Job| allocations.iter().any(|row| !row.is_terminal() && row.job == job.reference());
+    let works = |job: &Job| if deployment.only_downloads() { is_running(job) } else { job.stable };
+    let versions = view.job_versions(&deployment.job.key);
+    let mut candidates = versions.iter().skip(1).take(if deployment.only_downloads() { usize::MAX } else { 1 });
+    let follows_working = candidates.any(|job| works(job) && !job.stop);
+    let goes_back = follows_working && !allocations.iter().any(has_stopped);
+    Some(if goes_back { deployment::rollback(view, deployment, &why, works) } else { deployment::failure(view, deployment, &why) })
 }

@@ -131,6 +131,7 @@ fn common_of(placement: &Placement, count: u32) -> Common {
         create_index: 0,
         create_time: Default::default(),
         inputs: None,
+        digests: Default::default(),
     }
 }
 

@@ -29,7 +29,11 @@ pub fn failure(view: &dyn StateView, deployment: &Deployment, job: &Job) -> Opti
         return None;
     }
     let why = format!("Failed due to group {:?}, which {}", failed.group, failed.reason);
-    Some(if failed.failed > 0 { deployment::rollback(view, deployment, &why) } else { deployment::failure(view, deployment, &why) })
+    Some(if failed.failed > 0 {
+        deployment::rollback(view, deployment, &why, |job| job.stable)
+    } else {
+        deployment::failure(view, deployment, &why)
+    })
 }
 
 /// The groups that have no canaries because their conditions do not hold. These may need the promotion of other groups first.

@@ -26,7 +26,8 @@ impl Server {
         let job = state.specification(&allocation.job).ok_or(ServerError::NotFound("job not found".into()))?;
         let evaluation = evaluation_of(job, EvalTrigger::AllocStop, now);
         let eval_id = Some(evaluation.id);
-        let transition = DesiredTransition { migrate: !reschedule, reschedule, no_shutdown_delay, ..DesiredTransition::default() };
+        let is_requested = job.release.is_some() && Box::pin(self.raft().can_use_level(DesiredTransition::REQUEST_SINCE)).await;
+        let transition = DesiredTransition { migrate: !reschedule, reschedule, no_shutdown_delay, is_requested, force_reschedule: false };
         let command = Command::SetDesiredTransitions { transitions: vec![(id, transition)], evaluations: vec![evaluation], at: now };
         let reply = self.propose(command).await?;
         Ok(Registered { eval_id, index: reply.index, job_modify_index: job.job_modify_index })
@@ -101,6 +102,10 @@ fn trigger(state: &State, allocation: &Arc<Allocation>, update: &AllocationUpdat
     }
     if allocation.is_terminal() {
         return None;
+    }
+    let has_started = allocation.client_status == AllocClientStatus::Pending && update.client_status == AllocClientStatus::Running;
+    if has_started && state.latest_deployment(&allocation.job.key).is_some_and(|row| row.status.is_active() && row.only_downloads()) {
+        return Some(EvalTrigger::DeploymentWatcher);
     }
     let runs_once = |job: &Job| job.group(&allocation.group).is_some_and(|group| group.run_once);
     let ends_early = || state.job(&allocation.job.key).is_some_and(|job| !job.job_type.is_batch() && !runs_once(job));

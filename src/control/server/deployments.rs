@@ -42,7 +42,14 @@ impl Server {
         let deployment = active(&state, id, over)?;
         let update = if pause {
             let status = DeploymentStatus::Paused;
-            DeploymentUpdate { id, status, description: description::PAUSED.into(), promote: Vec::new(), revert_to: None }
+            DeploymentUpdate {
+                id,
+                status,
+                description: description::PAUSED.into(),
+                promote: Vec::new(),
+                revert_to: None,
+                is_unproven: false,
+            }
         } else {
             pannier_scheduler::resumption(&deployment)
         };

@@ -48,6 +48,9 @@ pub struct RebalanceArgs {
     /// Empty as many nodes as possible, instead of loading all evenly
     #[arg(long, conflicts_with_all = ["cancel", "monitor"])]
     pack: bool,
+    /// Move no group that has only one instance, because that would interrupt it
+    #[arg(long, conflicts_with_all = ["cancel", "monitor"])]
+    keep_single: bool,
     /// Return as soon as the run has started
     #[arg(long, conflicts_with_all = ["cancel", "monitor"])]
     detach: bool,
@@ -65,9 +68,9 @@ pub struct RebalanceArgs {
 }
 
 impl RebalanceArgs {
-    /// The arguments for a run that loads all nodes evenly.
+    /// The arguments for a run that loads all nodes evenly, and interrupts no service.
     pub fn even(json: bool, connection: Connection) -> Self {
-        Self { dry_run: false, pack: false, detach: false, monitor: false, cancel: false, json, connection }
+        Self { dry_run: false, pack: false, keep_single: true, detach: false, monitor: false, cancel: false, json, connection }
     }
 
     pub async fn run(self) -> Outcome {
@@ -78,7 +81,7 @@ impl RebalanceArgs {
         } else if self.monitor {
             client.await_rebalance(0, WAIT).await?.value
         } else {
-            client.rebalance(&RebalanceRequest { pack: self.pack, dry_run: self.dry_run }).await?
+            client.rebalance(&RebalanceRequest { pack: self.pack, dry_run: self.dry_run, keep_single: self.keep_single }).await?
         };
         let say = |text: &str| if self.json || text.is_empty() { Ok(()) } else { print(text) };
         if !self.cancel {

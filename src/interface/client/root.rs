@@ -63,10 +63,12 @@ impl Client {
 
     /// The address of root's socket, if this user can open it.
     async fn socket_address(&self) -> Option<Address> {
+        // The agent closes the connection of a denied request whose body it has not read, and the pool may not know that yet.
+        let http = new_http(Connector::new(self.options.address.clone(), None));
         // This route is never denied, so it leaves no record in the audit log. Standalone agents and earlier releases need the other one.
-        let mut response = self.send_by(&self.http, ApiRequest::get(&["agent", "health"])).await.ok()?;
+        let mut response = self.send_by(&http, ApiRequest::get(&["agent", "health"])).await.ok()?;
         if !response.headers().contains_key(DATA_DIR_HEADER) {
-            response = self.send_by(&self.http, ApiRequest::get(&["agent", "self"])).await.ok()?;
+            response = self.send_by(&http, ApiRequest::get(&["agent", "self"])).await.ok()?;
         }
         let data_dir = match response.headers().get(DATA_DIR_HEADER) {
             Some(named) => String::from_utf8(named.as_bytes().to_vec()).ok()?,

@@ -28,6 +28,8 @@ pub struct ImageConfig {
     pub volumes: Vec<String>,
     pub labels: BTreeMap<String, String>,
     pub health_check: Option<HealthCheck>,
+    /// The program and arguments that run a shell command; empty for `/bin/sh -c`.
+    pub shell: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,6 +70,7 @@ struct Settings {
     volumes: Option<BTreeMap<String, serde::de::IgnoredAny>>,
     labels: Option<BTreeMap<String, String>>,
     healthcheck: Option<Check>,
+    shell: Option<Vec<String>>,
 }
 
 /// Times in nanoseconds.
@@ -107,6 +110,7 @@ pub fn parse(content: &[u8]) -> Result<(ImageConfig, Vec<Digest>), Cause> {
         volumes: keys(settings.volumes),
         labels: settings.labels.unwrap_or_default(),
         health_check: settings.healthcheck.and_then(health_check),
+        shell: settings.shell.unwrap_or_default(),
     };
     Ok((config, layers))
 }
@@ -135,7 +139,7 @@ mod tests {
             r#"{{"architecture": "amd64", "os": "linux", "rootfs": {{"type": "layers", "diff_ids": ["{digest}"]}}, "config": {{
                 "Env": ["A=b"], "Entrypoint": null, "Cmd": ["sh"], "User": "1:2", "WorkingDir": "/w", "StopSignal": "SIGQUIT",
                 "ExposedPorts": {{"80/tcp": {{}}}}, "Volumes": {{"/data": {{}}}}, "Labels": {{"a": "b"}}, "OnBuild": null,
-                "Healthcheck": {{"Test": ["CMD-SHELL", "true"], "Interval": 5000000000, "Retries": 2}}}}}}"#
+                "Shell": ["bash", "-c"], "Healthcheck": {{"Test": ["CMD-SHELL", "true"], "Interval": 5000000000, "Retries": 2}}}}}}"#
         );
         let (config, layers) = parse(content.as_bytes()).expect("valid");
         let expected = ImageConfig {
@@ -155,6 +159,7 @@ mod tests {
                 start_period: None,
                 retries: Some(2),
             }),
+            shell: vec!["bash".into(), "-c".into()],
         };
         assert_eq!((config, layers), (expected, vec![digest]));
         assert!(parse(br#"{"os": "windows", "rootfs": {}}"#).is_err());

@@ -49,6 +49,8 @@ pub struct PullRequest {
     pub timeout: Duration,
     /// Called with each change, often.
     pub progress: Option<ProgressCallback>,
+    /// Another image that will do if the node has it and the registry does not respond soon.
+    pub substitute: Option<Reference>,
     /// Called with the error if the pull fails and the image on the node is used instead.
     pub on_fallback: Option<FallbackCallback>,
 }
@@ -77,8 +79,14 @@ impl PullRequest {
             policy: PullPolicy::default(),
             timeout: Duration::from_secs(300),
             progress: None,
+            substitute: None,
             on_fallback: None,
         }
+    }
+
+    /// The name of the image on the node that is used if the pull fails.
+    pub(crate) fn fallback(&self) -> Option<&Reference> {
+        self.substitute.as_ref().or((self.policy == PullPolicy::IfChanged).then_some(&self.image))
     }
 
     pub(crate) fn error(&self, cause: Cause) -> ImageError {
@@ -170,7 +178,7 @@ impl Pull<'_> {
         let image = &request.image;
         let repository = Repository::new(&store.clients, &store.config, endpoint, image.repository(), credentials)?;
         let is_present = store.find(image).is_some();
-        let has_fallback = is_present && request.policy == PullPolicy::IfChanged;
+        let has_fallback = request.fallback().is_some_and(|name| store.find(name).is_some());
         let tries = if has_fallback || endpoint.is_mirror { 1 } else { store.config.tries };
         let limit = if has_fallback { CHECK_TIMEOUT } else { Duration::MAX };
         let lookup = tokio::time::timeout(limit, self.look_up(&repository, is_present, tries)).await;

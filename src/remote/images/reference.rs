@@ -46,7 +46,7 @@ impl Reference {
     }
 
     /// The name of the manifest with this digest in the same repository.
-    pub(crate) fn with_digest(&self, digest: Digest) -> Self {
+    pub fn with_digest(&self, digest: Digest) -> Self {
         Self { tag: None, digest: Some(digest), ..self.clone() }
     }
 

@@ -48,7 +48,10 @@ pub struct TaskContext {
     pub run_dir: PathBuf,
     pub logs: LogConfig,
     pub sandbox: SandboxContext,
-    /// The task has run here before, and the node cannot reach its servers. The driver uses what it has downloaded, without a check.
+    /// The digest of the image that the group's earlier instances have run. The tag is used only if that image cannot be had.
+    pub inherited_digest: Option<String>,
+    /// The task has run here before, and the node has rebooted or cannot reach its servers. The driver uses what it has downloaded,
+    /// without a check.
     pub is_offline_restart: bool,
     pub events: EventSink,
 }

@@ -68,6 +68,9 @@ pub struct Common {
     /// The outputs of earlier steps. `None` if the job has no steps.
     #[serde(default)]
     pub inputs: Option<Variables>,
+    /// The images that earlier instances of the group have run, by task. They are preferred to what the tags stand for now.
+    #[serde(default)]
+    pub digests: Vec<(Text, Text)>,
 }
 
 impl Deref for Allocation {
@@ -244,6 +247,14 @@ pub struct DesiredTransition {
     pub reschedule: bool,
     pub force_reschedule: bool,
     pub no_shutdown_delay: bool,
+    /// A user has stopped it (`alloc stop`). Its replacement resolves the tags of its images again.
+    #[serde(default)]
+    pub is_requested: bool,
+}
+
+impl DesiredTransition {
+    /// The format level that added `is_requested`.
+    pub const REQUEST_SINCE: u32 = 11;
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -101,9 +101,23 @@ impl Task {
         self.tagged_image().is_some_and(|image| self.forces_pull() || short_name(image).ends_with(":latest"))
     }
 
+    /// Whether a restart asks the registry for the tag, too.
+    fn restarts_from_registry(&self) -> bool {
+        self.forces_pull() || (self.refreshes_tag() && !self.config.is_true("keep_rootfs"))
+    }
+
     /// The image, if its name is the same on every node and has no digest.
     pub fn tagged_image(&self) -> Option<&str> {
         self.image().filter(|image| !image.contains('@') && !image.contains("${"))
+    }
+}
+
+impl Allocation {
+    /// The digest that one start of a task prefers to its tag. [`Job::digest_for_start`] overrides it.
+    pub fn inherited_digest(&self, task: &Task, is_online_restart: bool) -> Option<&Text> {
+        let asks_registry = task.forces_pull() || (is_online_restart && task.restarts_from_registry());
+        let (_, digest) = self.digests.iter().find(|(name, _)| *name == task.name)?;
+        (task.tagged_image().is_some() && !asks_registry).then_some(digest)
     }
 }
 
@@ -160,10 +174,9 @@ impl Job {
     pub fn digest_for_start(&self, allocation: &Allocation, task: &Task, is_online_restart: bool) -> Option<&Text> {
         self.pinned_digest(&allocation.group, task).or_else(|| {
             let shared = self.release.as_ref()?.shared_digests.get(task.image()?)?;
-            // Restarts, and replacements outside of an update, are how an operator gets a newer image.
+            // Restarts and `alloc stop` are how an operator gets a newer image.
             let is_of_update = allocation.deployment.is_some() || self.group(&allocation.group)?.run_once;
-            let asks_registry = task.forces_pull() || (task.refreshes_tag() && !task.config.is_true("keep_rootfs"));
-            (is_of_update && !(is_online_restart && asks_registry)).then_some(shared)
+            (is_of_update && !(is_online_restart && task.restarts_from_registry())).then_some(shared)
         })
     }
 

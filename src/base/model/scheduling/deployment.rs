@@ -53,6 +53,11 @@ pub enum DeploymentStatus {
 }
 
 impl Deployment {
+    /// An update with `max_parallel = 0` has a deployment only if nodes have to download for it. That one judges no instances.
+    pub fn only_downloads(&self) -> bool {
+        self.groups.is_empty()
+    }
+
     /// The description for users. It also names the groups that wait for downloads.
     pub fn description(&self) -> String {
         let downloading: Vec<&str> = self.groups.iter().filter(|(_, group)| group.downloading > 0).map(|(name, _)| &**name).collect();
@@ -80,6 +85,8 @@ pub mod description {
     pub const RUNNING: &str = "Deployment is running";
     pub const NEEDS_PROMOTION: &str = "Deployment is running but requires manual promotion";
     pub const AWAITS_AUTO_PROMOTION: &str = "Deployment is running pending automatic promotion";
+    pub const DOWNLOADS: &str = "Deployment is running - nodes download first, then all instances are replaced at once";
+    pub const DOWNLOADED: &str = "Deployment completed successfully - max_parallel = 0 does not wait for health";
     pub const PAUSED: &str = "Deployment is paused";
     pub const SUCCESSFUL: &str = "Deployment completed successfully";
     pub const JOB_STOPPED: &str = "Cancelled because job is stopped";

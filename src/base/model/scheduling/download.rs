@@ -18,7 +18,7 @@ pub struct DownloadKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Purpose {
     Update(DeploymentId),
-    /// The allocation leaves a draining node.
+    /// The allocation leaves its node, for a drain or a rebalancing.
     Drain(AllocId),
     /// The allocation follows the volumes of the move with this number.
     VolumeMove(u32, AllocId),

@@ -82,6 +82,9 @@ pub struct Placement {
     pub canary: bool,
     pub metrics: Arc<PlacementMetrics>,
     pub runs: Vec<Run>,
+    /// See [`Common::digests`](crate::allocation::Common::digests).
+    #[serde(default)]
+    pub digests: Vec<(Text, Text)>,
 }
 
 /// A job can only preempt allocations of jobs whose priority is lower by at least this much.
@@ -138,6 +141,9 @@ pub struct DeploymentUpdate {
     pub promote: Vec<Text>,
     /// `job_modify_index` of the specification that is registered again, unless the job has changed meanwhile.
     pub revert_to: Option<u64>,
+    /// A success does not make the version stable, because nobody has judged its instances.
+    #[serde(default)]
+    pub is_unproven: bool,
 }
 
 /// How a placement was chosen, or why it could not be: Nomad's `AllocMetric`.

@@ -31,6 +31,9 @@ pub struct Move {
     pub target: NodeId,
     pub gain: Gain,
     pub stage: Stage,
+    /// The cause of [`Skip::DownloadFailed`].
+    #[serde(default)]
+    pub download_error: Text,
 }
 
 /// Why the target is the better place.
@@ -64,6 +67,8 @@ pub enum Skip {
     Unhealthy,
     /// The run was cancelled, or another move has failed.
     Stopped,
+    /// The target cannot get an image or an artifact.
+    DownloadFailed,
 }
 
 /// A group of a service job whose instances stay where they are.
@@ -85,6 +90,7 @@ pub enum Pin {
     Deployment,
     NotRunning,
     OverQuota,
+    OnlyInstance,
 }
 
 impl Move {
@@ -94,6 +100,9 @@ impl Move {
 }
 
 impl Rebalance {
+    /// The format level that added [`Skip::DownloadFailed`] and [`Pin::OnlyInstance`].
+    pub const NEWER_REASONS_SINCE: u32 = 11;
+
     pub fn is_running(&self) -> bool {
         self.moves.iter().any(Move::is_open)
     }
@@ -105,6 +114,11 @@ impl Rebalance {
     /// The node for the replacement of this allocation.
     pub fn target_of(&self, alloc: AllocId) -> Option<NodeId> {
         self.moves.iter().find(|row| row.alloc == alloc && matches!(row.stage, Stage::Moving(_))).map(|row| row.target)
+    }
+
+    /// Whether the allocation is to move to this node, or is moving there.
+    pub fn plans(&self, alloc: AllocId, target: NodeId) -> bool {
+        self.moves.iter().any(|row| row.alloc == alloc && row.target == target && row.is_open())
     }
 
     /// No further move starts. Those that have started go on.

@@ -110,5 +110,6 @@ fn merge(current: DesiredTransition, wanted: DesiredTransition) -> DesiredTransi
         reschedule: current.reschedule || wanted.reschedule,
         force_reschedule: current.force_reschedule || wanted.force_reschedule,
         no_shutdown_delay: current.no_shutdown_delay || wanted.no_shutdown_delay,
+        is_requested: current.is_requested || wanted.is_requested,
     }
 }

@@ -115,7 +115,7 @@ impl Transaction<'_> {
         for id in promoted {
             self.end_canary(id, at);
         }
-        if update.status == DeploymentStatus::Successful {
+        if update.status == DeploymentStatus::Successful && !update.is_unproven {
             // The version may be gone by now. Then nobody can revert to it either.
             let _ = self.set_job_stability(&job.key, job.version, true);
         }

@@ -160,6 +160,7 @@ impl Transaction<'_> {
                 create_index: self.index,
                 create_time: plan.created_at,
                 inputs: self.state.inputs_of(&placement.job, &placement.group),
+                digests: placement.digests.clone(),
             });
             let has_volumes = |job: &&Job| job.group(&placement.group).is_some_and(|group| self.has_managed_volumes(job, group));
             let with_volumes = specification.as_deref().filter(has_volumes);

@@ -55,7 +55,9 @@ impl State {
         let mut row = Allocation::clone(self.allocation(download.stand_in).filter(|_| download.is_open())?);
         if let Some(id) = download.key.deployment() {
             row.job = self.deployment(id)?.job.clone();
-            row.inputs = None;
+            (row.inputs, row.digests) = Default::default();
+        } else {
+            row.digests = row.endpoints.digests.clone();
         }
         row.group = download.key.group.clone();
         (row.ports, row.cores, row.devices) = Default::default();

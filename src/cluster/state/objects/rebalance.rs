@@ -28,6 +28,7 @@ impl Object for Rebalance {
             target: NodeId(4),
             gain: Gain::EmptiesNode,
             stage,
+            download_error: Default::default(),
         };
         Self {
             packs: true,

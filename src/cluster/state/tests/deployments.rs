@@ -78,7 +78,7 @@ fn judge(state: &mut State, id: AllocId, deployment: DeploymentId, healthy: bool
 }
 
 fn update(status: DeploymentStatus) -> DeploymentUpdate {
-    DeploymentUpdate { id: ID, status, description: "so".into(), promote: Vec::new(), revert_to: None }
+    DeploymentUpdate { id: ID, status, description: "so".into(), promote: Vec::new(), revert_to: None, is_unproven: false }
 }
 
 fn change(update: DeploymentUpdate, at: Timestamp) -> Command {

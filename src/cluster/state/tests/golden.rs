@@ -82,6 +82,7 @@ fn samples() -> Vec<(&'static str, Command)> {
                     description: "Deployment is running".into(),
                     promote: vec!["web".into()],
                     revert_to: Some(4),
+                    is_unproven: false,
                 },
                 evaluation: None,
                 at,

@@ -65,7 +65,9 @@ fn node_down(state: &State, observations: &Observations, node: &Node, displaced:
         }
     }
     if node.has_ingress() {
-        let others: Vec<_> = state.ingress_nodes().filter(|other| !is_silent(other)).collect();
+        // A node that is kept free of work has not been taken out of service, so DNS still sends visitors to it.
+        let is_dedicated = node.eligibility == Eligibility::Ineligible && node.last_drain.is_none();
+        let others: Vec<_> = state.ingress_nodes().filter(|other| !is_dedicated && !is_silent(other)).collect();
         affected.extend(state.jobs_routed_only_by(node, &others).map(|job| jobs::subject_of(job)));
     }
     let verb = if node.status == NodeStatus::Down { "is down" } else { "does not answer" };

@@ -83,8 +83,10 @@ fn instances_lost_in_an_earlier_outage_do_not_make_a_maintenance_an_outage() {
 }
 
 #[test]
-fn an_ineligible_node_is_missed_if_it_has_the_last_ingress_of_a_route() {
-    for (other_listeners, expected) in [("public", "(node-down)"), ("internal", "node-down")] {
+fn an_ineligible_node_is_missed_if_it_has_the_last_ingress_of_a_route_or_was_not_drained() {
+    for (other_listeners, is_drained, expected) in
+        [("public", true, "(node-down)"), ("internal", true, "node-down"), ("public", false, "node-down")]
+    {
         let mut state = State::default();
         for (number, listeners) in [(1, "public"), (2, other_listeners)] {
             let mut node = fixtures::node(number);
@@ -94,8 +96,13 @@ fn an_ineligible_node_is_missed_if_it_has_the_last_ingress_of_a_route() {
         let mut job = fixtures::served_job("default", "shop", None);
         job.groups[0].services[0].ingress = vec![Ingress { hosts: vec!["shop.test".into()], ..Ingress::default() }];
         state.register(job, at(0));
-        set_drain(&mut state, "message", true);
-        set_drain(&mut state, "message", false);
+        if is_drained {
+            set_drain(&mut state, "message", true);
+            set_drain(&mut state, "message", false);
+        } else {
+            let eligibility = Eligibility::Ineligible;
+            state.must(Command::SetNodeEligibility { node: NODE, eligibility, evaluations: Vec::new(), at: at(0), event: None });
+        }
         kill_node(&mut state);
         assert_eq!(kinds(&state, &Observations::default(), 1)[0], expected, "the other node has {other_listeners}");
     }

@@ -117,6 +117,7 @@ impl<'a> RunBuilder<'a> {
             canary: request.canary,
             metrics: if pushes { pushing(&runs) } else { own_metrics.unwrap_or_else(|| Arc::clone(&metrics)) },
             runs,
+            digests: Default::default(),
         };
         parts.into_iter().map(placement).collect()
     }

@@ -148,6 +148,13 @@ impl<'a> Layout<'a> {
         }
     }
 
+    /// The move of a group's only instance interrupts its service.
+    pub fn pin_single_instances(&mut self) {
+        for group in self.groups.iter_mut().filter(|group| group.running == 1) {
+            group.pin.get_or_insert(Pin::OnlyInstance);
+        }
+    }
+
     pub fn fleet(&self) -> &Fleet {
         &self.scheduler.fleet
     }

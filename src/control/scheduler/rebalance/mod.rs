@@ -27,8 +27,20 @@ const MIN_LOAD_GAIN: f64 = 0.05;
 
 /// The moves and the groups that cannot move. The times of the result are not set.
 pub fn plan_rebalance(view: &dyn StateView, packs: bool) -> Rebalance {
+    plan(view, packs, false)
+}
+
+/// Like [`plan_rebalance`], but groups with one instance stay.
+pub fn plan_rebalance_keeping_single(view: &dyn StateView, packs: bool) -> Rebalance {
+    plan(view, packs, true)
+}
+
+fn plan(view: &dyn StateView, packs: bool, keeps_single: bool) -> Rebalance {
     let mut layout = Layout::new(view);
     layout.pin_incomplete_groups();
+    if keeps_single {
+        layout.pin_single_instances();
+    }
     let is_complete = if packs { pack(&mut layout) } else { even_out(&mut layout) };
     layout.shorten_chains();
     let node = |ord| layout.fleet().node(ord).id;
@@ -41,6 +53,7 @@ pub fn plan_rebalance(view: &dyn StateView, packs: bool) -> Rebalance {
         target: node(instance.at),
         gain: instance.gain,
         stage: Stage::Waiting,
+        download_error: Default::default(),
     });
     Rebalance {
         packs,

@@ -16,13 +16,12 @@ mod system;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use self::allocation_state::has_started;
 use crate::view::StateView;
 use pannier_model::workflow::Step;
 use pannier_model::{AllocId, Allocation, Deployment, EvalId, Job, JobRef, JobType, Node, NodeId, TaskGroup};
 use pannier_util::clock::Timestamp;
 
-pub use allocation_state::{is_away, waits_for_nodes};
+pub use allocation_state::{has_started, is_away, waits_for_nodes};
 pub use changes::{ChangeCounts, GroupChanges, Instance, PredecessorAction, StopOrder, WaitingAllocation};
 pub use diff::{Comparison, Difference};
 pub use reschedule::{RescheduleDecision, reschedule_decision};

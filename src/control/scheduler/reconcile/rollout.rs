@@ -21,6 +21,8 @@ pub struct Rollout<'a> {
     /// The group's conditions do not hold yet. It is treated as in a paused deployment.
     is_waiting: bool,
     awaits_downloads: bool,
+    /// The status of a deployment that only downloads, and so has no groups.
+    download_status: Option<DeploymentStatus>,
 }
 
 impl<'a> Rollout<'a> {
@@ -38,6 +40,7 @@ impl<'a> Rollout<'a> {
             is_rolled_out,
             is_waiting: false,
             awaits_downloads: context.awaits_downloads,
+            download_status: context.deployment.filter(|row| row.only_downloads()).map(|row| row.status),
         }
     }
 
@@ -46,7 +49,7 @@ impl<'a> Rollout<'a> {
     }
 
     fn status(&self) -> Option<DeploymentStatus> {
-        self.deployment.map(|(deployment, _)| deployment.status)
+        self.deployment.map(|(deployment, _)| deployment.status).or(self.download_status)
     }
 
     pub fn is_paused(&self) -> bool {
@@ -60,7 +63,7 @@ impl<'a> Rollout<'a> {
     /// Whether missing instances get the newest specification although its deployment failed, if no older one is left. This is the case
     /// if the deployment was past its canaries.
     pub fn is_all_there_is(&self) -> bool {
-        !self.is_waiting && self.has_failed() && self.deployment.is_some_and(|(_, state)| !state.awaits_promotion())
+        !self.is_waiting && self.has_failed() && self.deployment.is_none_or(|(_, state)| !state.awaits_promotion())
     }
 
     pub fn owns(&self, allocation: &Allocation) -> bool {
@@ -103,7 +106,8 @@ impl<'a> Rollout<'a> {
     /// Whether an instance keeps its version when it is replaced for another reason than the update. Before promotion only canaries run
     /// the newest version, and a version that failed or is paused gets no more instances.
     pub fn holds_back(&self, outdated: usize) -> bool {
-        self.is_paused() || self.has_failed() || self.canaries(outdated) > 0
+        let is_downloading = self.awaits_downloads && self.strategy.is_none() && outdated > 0;
+        self.is_paused() || self.has_failed() || is_downloading || self.canaries(outdated) > 0
     }
 
     /// Whether an instance of the newest specification is known to work.

@@ -11,6 +11,7 @@ use crate::controller::{Controller, OnError, RoundError, changed};
 use crate::{Server, View};
 use pannier_model::AllocClientStatus;
 use pannier_model::download::{Download, DownloadStatus, Purpose, can_download};
+use pannier_model::rebalance::Rebalance;
 use pannier_model::volume_move::{MovePhase, VolumeMove};
 use pannier_state::objects::Write;
 use pannier_state::{Command, State, Table};
@@ -33,7 +34,8 @@ pub(crate) fn is_needed(state: &State, download: &Download, now: Timestamp) -> b
             next.is_some_and(|next| !next.is_terminal() && next.client_status == AllocClientStatus::Pending)
         }
         (Purpose::Drain(_), Some((old, target))) => {
-            target.is_placeable() && state.node(old.node_id).is_some_and(|node| node.drain.is_some())
+            let is_rebalanced = || state.object::<Rebalance>(&()).is_some_and(|run| run.plans(old.id, target.id));
+            target.is_placeable() && (state.node(old.node_id).is_some_and(|node| node.drain.is_some()) || is_rebalanced())
         }
         (Purpose::VolumeMove(number, _), _) => state
             .object::<VolumeMove>(&number)

@@ -66,6 +66,12 @@ pub(crate) fn hold_back(state: &State, leaving: &mut Vec<AllocId>, now: Timestam
     leaving.retain(|id| !held.contains_key(id) && state.allocation(*id).is_none_or(|row| !jobs.contains(&row.job.key)));
 }
 
+/// The download that a move of a rebalancing depends on: the stored one, or a new order.
+pub(crate) fn for_rebalancing(state: &State, row: &Allocation, target: NodeId) -> Option<Download> {
+    let order = order(state, row, target, Purpose::Drain(row.id)).filter(|_| needs_download(state, row))?;
+    Some(state.object::<Download>(&order.key).map_or(order, |stored| Download::clone(stored)))
+}
+
 /// The orders for the users of the volumes, and for the instances that follow them.
 pub(crate) fn for_volumes(state: &State, new: &VolumeMove) -> Vec<Download> {
     let users: Vec<_> =

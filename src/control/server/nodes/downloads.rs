@@ -30,7 +30,7 @@ impl Server {
             return Ok(());
         }
         if let (DownloadStatus::Failed(cause), true) = (&status, key.is_repeated()) {
-            tracing::warn!(alloc = %row.stand_in, node = %key.node, %cause, "a drain waits, because a download on the next node fails");
+            tracing::warn!(alloc = %row.stand_in, node = %key.node, %cause, "an instance stays on its node, because a download on the next one fails");
         }
         let evaluation = key.deployment().and_then(|id| deployment_evaluation(&state, state.deployment(id)?, at)).map(Box::new);
         self.propose(Command::FinishDownload { key, status, evaluation, at }).await.map(drop)

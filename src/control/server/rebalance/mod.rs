@@ -14,8 +14,9 @@ use crate::controller::{Controller, OnError, RoundError, changed, until};
 use crate::{Server, ServerError, View, evaluation_of};
 use pannier_model::EvalTrigger;
 use pannier_model::allocation::DesiredTransition;
-use pannier_model::rebalance::Rebalance;
-use pannier_scheduler::plan_rebalance;
+use pannier_model::download::{Download, Purpose};
+use pannier_model::rebalance::{Pin, Rebalance, Skip, Stage};
+use pannier_scheduler::{plan_rebalance, plan_rebalance_keeping_single};
 use pannier_state::objects::Write;
 use pannier_state::requests::ChangeRebalance;
 use pannier_state::{Command, Table};
@@ -36,7 +37,7 @@ impl Server {
                     Rebalance { is_cancelled: true, ..run }
                 }
                 // A repeated request finds its own run.
-                (ChangeRebalance::Start { packs, is_dry_run: false }, Some(run)) if run.packs == packs && !run.is_cancelled => {
+                (ChangeRebalance::Start { packs, is_dry_run: false, .. }, Some(run)) if run.packs == packs && !run.is_cancelled => {
                     return Ok(run);
                 }
                 (ChangeRebalance::Start { .. }, Some(_)) => {
@@ -44,8 +45,12 @@ impl Server {
                         "a rebalancing is in progress: follow it with `pannier cluster rebalance -monitor`, or end it with `-cancel`",
                     );
                 }
-                (ChangeRebalance::Start { packs, is_dry_run }, None) => {
-                    let plan = blocking::in_place(|| plan_rebalance(&View(&state), packs));
+                (ChangeRebalance::Start { packs, keeps_single, is_dry_run }, None) => {
+                    let planner = if keeps_single { plan_rebalance_keeping_single } else { plan_rebalance };
+                    let mut plan = blocking::in_place(|| planner(&View(&state), packs));
+                    if keeps_single && !Box::pin(self.raft().can_use_level(Rebalance::NEWER_REASONS_SINCE)).await {
+                        plan.pinned.retain(|group| group.reason != Pin::OnlyInstance);
+                    }
                     let now = Timestamp::now();
                     let run = Rebalance { started_at: now, updated_at: now, ..plan };
                     if is_dry_run || run.moves.is_empty() {
@@ -99,14 +104,25 @@ impl Controller for Rebalancer {
         let run = state.object::<Rebalance>(&()).filter(|run| run.is_running());
         (self.is_running, self.next) = (run.is_some(), None);
         let Some(run) = run else { return Ok(()) };
+        let awaits_downloads = Box::pin(server.raft().can_use_level(Rebalance::NEWER_REASONS_SINCE)).await;
         let (began, now) = (Instant::now(), Timestamp::now());
-        let step = blocking::in_place(|| step::step(&state, run, now));
+        let step = blocking::in_place(|| step::step(&state, run, awaits_downloads, now));
         (self.took, self.next) = (began.elapsed(), step.next);
         let failed = |error: ServerError| RoundError::new("the rebalancing cannot continue yet", error);
         if step.run.moves != run.moves {
             // The scheduler reads the targets from the run, so it is written first.
-            let write = Write::put(Rebalance { updated_at: now, ..step.run }).if_index(Some(run.modify_index));
-            server.propose(write.into()).await.map_err(failed)?;
+            let write = Write::put(Rebalance { updated_at: now, ..step.run.clone() }).if_index(Some(run.modify_index));
+            // A run that starts right after this one must not find the failures of its downloads.
+            let skipped = step.run.moves.iter().filter(|row| row.stage == Stage::Skipped(Skip::DownloadFailed));
+            let downloads = skipped.flat_map(|row| state.downloads_for(Purpose::Drain(row.alloc)));
+            let deletions = downloads.filter(|row| row.failure().is_some()).map(|row| Write::<Download>::delete(row.key.clone()).into());
+            let writes = deletions.chain([write.into()]).collect();
+            server.propose(Command::WriteObjects { writes }).await.map_err(failed)?;
+        }
+        let orders = step.downloads.into_iter().filter(|order| state.object::<Download>(&order.key).is_none());
+        let writes: Vec<_> = orders.map(|order| Write::put(order).into()).collect();
+        if !writes.is_empty() {
+            server.propose(Command::WriteObjects { writes }).await.map_err(failed)?;
         }
         if step.leave.is_empty() {
             return Ok(());

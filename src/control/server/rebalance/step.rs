@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::View;
+use crate::downloads::moves;
 use crate::drains::{MigrationLimit, healthy_from};
+use pannier_model::download::{Download, DownloadStatus};
 use pannier_model::policy::MigrateStrategy;
 use pannier_model::rebalance::{Move, Rebalance, Skip, Stage};
 use pannier_model::{AllocClientStatus, AllocId, Allocation, EvalStatus};
@@ -18,11 +20,14 @@ pub struct Step {
     pub run: Rebalance,
     /// Allocations to migrate now.
     pub leave: Vec<AllocId>,
+    /// The downloads that further moves wait for.
+    pub downloads: Vec<Download>,
     /// When something may change without a change of the state.
     pub next: Option<Timestamp>,
 }
 
-pub fn step(state: &State, run: &Rebalance, now: Timestamp) -> Step {
+/// `awaits_downloads`: whether all servers know moves that wait for downloads.
+pub fn step(state: &State, run: &Rebalance, awaits_downloads: bool, now: Timestamp) -> Step {
     let (mut run, mut times) = (run.clone(), Vec::new());
     let (mut moving, mut is_placing) = (0, false);
     for row in &mut run.moves {
@@ -40,8 +45,9 @@ pub fn step(state: &State, run: &Rebalance, now: Timestamp) -> Step {
         run.stop();
     }
     // The room on a target is known only when earlier moves have taken theirs.
-    let leave = if is_placing { Vec::new() } else { start(state, &mut run, moving, now, &mut times) };
-    Step { run, leave, next: times.into_iter().filter(|time| *time > now).min() }
+    let (leave, downloads) =
+        if is_placing { Default::default() } else { start(state, &mut run, moving, awaits_downloads, now, &mut times) };
+    Step { run, leave, downloads, next: times.into_iter().filter(|time| *time > now).min() }
 }
 
 /// `None` if the job no longer wants the group.
@@ -82,13 +88,21 @@ fn progress(
     }
 }
 
-fn start(state: &State, run: &mut Rebalance, moving: usize, now: Timestamp, times: &mut Vec<Timestamp>) -> Vec<AllocId> {
+/// Returns the allocations that leave now, and the downloads that others wait for. A move takes its turn from the start of its download.
+fn start(
+    state: &State,
+    run: &mut Rebalance,
+    moving: usize,
+    awaits_downloads: bool,
+    now: Timestamp,
+    times: &mut Vec<Timestamp>,
+) -> (Vec<AllocId>, Vec<Download>) {
     let view = View(state);
-    let (mut check, mut limits, mut leave) = (None, BTreeMap::new(), Vec::new());
+    let (mut check, mut limits, mut leave, mut downloads) = (None, BTreeMap::new(), Vec::new(), Vec::new());
     // Moves that cannot start now, each with the reason and the time until which it may wait.
     let mut stalled = Vec::new();
     for row in run.moves.iter_mut().filter(|row| row.stage == Stage::Waiting) {
-        if moving + leave.len() >= MAX_MOVING {
+        if moving + leave.len() + downloads.len() >= MAX_MOVING {
             break;
         }
         let old = state.allocation(row.alloc).filter(|old| !old.is_terminal() && !old.desired_transition.migrate);
@@ -107,22 +121,31 @@ fn start(state: &State, run: &mut Rebalance, moving: usize, now: Timestamp, time
             stalled.push((row, Skip::Unhealthy, run.updated_at + migrate.healthy_deadline));
             continue;
         }
+        let download = moves::for_rebalancing(state, old, row.target).filter(|_| awaits_downloads);
+        if let Some(cause) = download.as_ref().and_then(Download::failure) {
+            (row.stage, row.download_error) = (Stage::Skipped(Skip::DownloadFailed), cause.clone());
+            continue;
+        }
         match check.get_or_insert_with(|| MoveCheck::new(&view)).reserve(row) {
             Ok(()) => {
                 *limit -= 1;
-                row.stage = Stage::Moving(now);
-                leave.push(row.alloc);
+                if let Some(download) = download.filter(|download| download.status != DownloadStatus::Complete) {
+                    downloads.push(download);
+                } else {
+                    row.stage = Stage::Moving(now);
+                    leave.push(row.alloc);
+                }
             }
             Err(Skip::NoRoom) => stalled.push((row, Skip::NoRoom, now)),
             Err(reason) => row.stage = Stage::Skipped(reason),
         }
     }
-    if moving == 0 && leave.is_empty() {
+    if moving == 0 && leave.is_empty() && downloads.is_empty() {
         // A move that waits for health may still free the room that another one needs.
         match stalled.iter().map(|(.., until)| *until).max().filter(|until| *until > now) {
             Some(until) => times.push(until),
             None => stalled.into_iter().for_each(|(row, reason, _)| row.stage = Stage::Skipped(reason)),
         }
     }
-    leave
+    (leave, downloads)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::step::step;
+use super::step::Step;
 use crate::{View, evaluation_of};
 use pannier_model::allocation::DesiredTransition;
 use pannier_model::policy::MigrateStrategy;
@@ -17,6 +17,10 @@ use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
 
 const START: Timestamp = Timestamp(1_000_000_000_000);
+
+fn step(state: &State, run: &Rebalance, now: Timestamp) -> Step {
+    super::step::step(state, run, true, now)
+}
 
 fn after(seconds: u64) -> Timestamp {
     START + Duration::from_secs(seconds)

@@ -140,7 +140,7 @@ impl PlanSplitter {
     }
 
     fn place(&mut self, placement: Placement) {
-        let header = Load { rows: 0, bytes: PLACEMENT + metrics_bytes(&placement.metrics) };
+        let header = Load { rows: 0, bytes: header_bytes(&placement) };
         let bare = Placement { runs: Vec::new(), ..placement.clone() };
         let mut is_first = true;
         for mut run in placement.runs {
@@ -204,6 +204,7 @@ struct Load {
 const STOP: usize = 96;
 const IN_PLACE: usize = 160;
 const PLACEMENT: usize = 512;
+const DIGEST: usize = 16;
 const RUN: usize = 64;
 const PORT: usize = 16;
 const DEVICE: usize = 128;
@@ -220,7 +221,7 @@ impl Load {
         load.bytes += plan.in_place.iter().map(|update| IN_PLACE + update.job.key.id.len()).sum::<usize>();
         load.bytes += (plan.new_deployments.len() + plan.deployment_updates.len()) * DEPLOYMENT;
         for placement in &plan.placements {
-            load.bytes += PLACEMENT + metrics_bytes(&placement.metrics);
+            load.bytes += header_bytes(placement);
             for run in &placement.runs {
                 load.rows += run.count as usize;
                 load.bytes += RUN + instance_bytes(run) * run.count as usize;
@@ -239,6 +240,11 @@ impl Load {
     fn fits(self, limits: Limits) -> bool {
         self.rows <= limits.rows && self.bytes <= limits.bytes
     }
+}
+
+fn header_bytes(placement: &Placement) -> usize {
+    let digests: usize = placement.digests.iter().map(|(task, digest)| DIGEST + task.len() + digest.len()).sum();
+    PLACEMENT + metrics_bytes(&placement.metrics) + digests
 }
 
 fn instance_bytes(run: &Run) -> usize {

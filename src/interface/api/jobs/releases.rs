@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::call::Call;
 use pannier_auth::{Capability, Resource, authorize};
 use pannier_model::actor::ActorKind;
+use pannier_model::in_place::runs_alike;
 use pannier_model::variable::{Items, Variable};
 use pannier_model::workflow::VARIABLE_INDEX_KEY;
 use pannier_model::{DeploymentStatus, Job, TaskGroup, Text};
@@ -13,6 +14,30 @@ use pannier_state::State;
 use pannier_wire::types::diff::{FieldDiff, JobDiff, ObjectDiff, jobspec_name};
 use pannier_wire::types::job::JobRelease;
 use pannier_wire::types::status::DiffType;
+
+/// Names the replaced groups that get no newer `latest`, because a group that stays runs the same tag.
+pub fn shared_tag_warnings(state: &State, job: &Job) -> Vec<String> {
+    let Some(current) = state.job(&job.key).filter(|current| !current.stop && current.release.is_some()) else { return Vec::new() };
+    let services = job.groups.iter().filter(|group| !group.run_once && group.count > 0);
+    let (staying, replaced): (Vec<_>, Vec<_>) = services
+        .filter_map(|group| Some((group, current.group(&group.name)?)))
+        .partition(|(group, old)| runs_alike(current, old, job, group));
+    let holders: BTreeMap<&str, &Text> =
+        staying.iter().flat_map(|(group, _)| group.tasks.iter().filter_map(|task| Some((task.tagged_image()?, &group.name)))).collect();
+    let mut warnings = Vec::new();
+    for (group, _) in replaced {
+        // As in Compose, a container that keeps its files is not expected to follow its tag.
+        for task in group.tasks.iter().filter(|task| task.refreshes_tag() && !task.forces_pull() && !task.config.is_true("keep_rootfs")) {
+            let Some((image, holder)) = task.image().and_then(|image| holders.get_key_value(image)) else { continue };
+            warnings.push(format!(
+                "job.group[{}]: gets the image that group {:?} runs, even if {image} has moved; to deploy the newest one, change both \
+                 groups, for example with a value in the job's `meta`",
+                group.name, &***holder
+            ));
+        }
+    }
+    warnings
+}
 
 /// `versions` begins with the newest.
 pub fn describe(call: &Call, state: &State, versions: &[Arc<Job>]) -> Vec<JobRelease> {

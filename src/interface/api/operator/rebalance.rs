@@ -18,8 +18,8 @@ pub async fn read(call: Call) -> HandlerResult {
 }
 
 pub async fn start(call: Call) -> HandlerResult {
-    let RebalanceRequest { pack, dry_run } = call.json_or_default()?;
-    submit(&call, ChangeRebalance::Start { packs: pack, is_dry_run: dry_run }).await
+    let RebalanceRequest { pack, dry_run, keep_single } = call.json_or_default()?;
+    submit(&call, ChangeRebalance::Start { packs: pack, keeps_single: keep_single, is_dry_run: dry_run }).await
 }
 
 pub async fn cancel(call: Call) -> HandlerResult {
@@ -48,7 +48,10 @@ fn convert(call: &Call, state: &State, run: &model::Rebalance) -> Rebalance {
             target_node_name: name_of(row.target),
             reason: gain(row.gain).to_owned(),
             status,
-            status_description: description.to_owned(),
+            status_description: match if_visible(row.download_error.to_string()) {
+                cause if cause.is_empty() => description.to_owned(),
+                cause => format!("{description}: {cause}"),
+            },
         }
     };
     let pinned = |row: &model::PinnedGroup| PinnedGroup {
@@ -83,6 +86,7 @@ fn status(stage: Stage) -> (MoveStatus, &'static str) {
         Stage::Skipped(Skip::NoRoom) => (MoveStatus::Skipped, "the target can no longer take it"),
         Stage::Skipped(Skip::Unhealthy) => (MoveStatus::Skipped, "the group has too few healthy instances, or is being drained"),
         Stage::Skipped(Skip::Stopped) => (MoveStatus::Skipped, "the run has stopped"),
+        Stage::Skipped(Skip::DownloadFailed) => (MoveStatus::Skipped, "the instance stays, because a download on the target has failed"),
         Stage::Failed => (MoveStatus::Failed, "the new instance has failed, or was not healthy within `migrate.healthy_deadline`"),
     }
 }
@@ -106,6 +110,7 @@ fn pin(pin: Pin) -> &'static str {
         Pin::CoresOrDevices => "it has cores or devices of its own",
         Pin::Deployment => "its newest version is not rolled out",
         Pin::NotRunning => "not all of its instances run",
+        Pin::OnlyInstance => "a move would interrupt its only instance",
         Pin::OverQuota => "its namespace is over its quota",
     }
 }

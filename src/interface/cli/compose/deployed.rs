@@ -57,7 +57,8 @@ impl DeployedProject {
         let mut all = Vec::new();
         for job in &self.jobs {
             let mut rows = client.job_allocations(&job.id, false).await?;
-            rows.retain(|row| job.task_groups.iter().any(|group| group.name == row.task_group));
+            // The containers of a renamed service run until their successors are ready.
+            rows.retain(|row| !row.client_status.is_terminal() || job.task_groups.iter().any(|group| group.name == row.task_group));
             rows.retain(|row| services.is_empty() || services.contains(&row.task_group));
             all.extend(containers(&rows));
         }

@@ -12,6 +12,8 @@ pub struct RebalanceRequest {
     pub pack: bool,
     /// Only returns the moves.
     pub dry_run: bool,
+    /// Moves no group that has only one instance, because that would interrupt it.
+    pub keep_single: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -105,8 +105,8 @@ impl ImageStore {
         }
         let pulled = self.shared_pulls.join(request, |progress| pull(Arc::clone(&self.shared), request.clone(), progress)).await;
         match pulled {
-            Err(error) if request.policy == PullPolicy::IfChanged => {
-                let present = self.shared.find(&request.image).ok_or(error.clone())?;
+            Err(error) if request.substitute.is_none() || error.is_temporary() => {
+                let present = request.fallback().and_then(|name| self.shared.find(name)).ok_or(error.clone())?;
                 // The error names the image, and the name may contain a secret.
                 tracing::warn!("cannot pull an image; using the one that is already on this node");
                 if let Some(callback) = &request.on_fallback {

@@ -120,6 +120,7 @@ impl AllocRunner {
                 inherited: Arc::clone(&self.inherited),
                 proxies: Arc::clone(&self.proxies),
                 ran_before: slot.machine.state().started_at.is_some(),
+                was_lost: crate::task_runner::event::was_lost(slot.machine.state()),
                 secrets: secrets.clone(),
                 events,
                 on_address: {

@@ -64,6 +64,7 @@ impl AllocRunner {
                 run_dir: run_dir.to_owned(),
                 dirs: self.dirs.clone(),
                 ran_before: true,
+                was_lost: false,
                 inherited: Arc::clone(&self.inherited),
                 proxies: Arc::clone(&self.proxies),
                 secrets: Default::default(),

@@ -21,7 +21,7 @@ const LOADER_DIRS: [&str; 2] = ["/usr/lib", "/usr/lib64"];
 #[serde(rename_all = "camelCase")]
 pub struct Specification {
     /// `vendor.com/class`.
-    kind: String,
+    pub kind: String,
     #[serde(default)]
     devices: Vec<Device>,
     /// Applies to each container with at least one of the devices.

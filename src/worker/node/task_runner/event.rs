@@ -69,6 +69,12 @@ pub fn is_lost(state: &TaskState) -> bool {
     state.events.iter().rfind(|event| *event.kind != *event_kind::DRIVER).is_some_and(|event| event.details.contains_key("lost"))
 }
 
+/// Whether the task was [`lost`] and has not run since.
+pub fn was_lost(state: &TaskState) -> bool {
+    let last = state.events.iter().rfind(|event| [event_kind::STARTED, event_kind::TERMINATED].contains(&&*event.kind));
+    last.is_some_and(|event| event.details.contains_key("lost"))
+}
+
 pub fn restarting(at: Timestamp, delay: Duration, reason: &str, failures: u32) -> TaskEvent {
     let message = format!("Task restarting in {}", go_duration::format(delay));
     event(

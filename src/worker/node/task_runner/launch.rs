@@ -47,6 +47,8 @@ pub struct LaunchRequest {
     pub dirs: AllocDir,
     /// Whether the task ran on this node before, so that its files exist.
     pub ran_before: bool,
+    /// Whether its last run has ended with the machine.
+    pub was_lost: bool,
     /// Set when the allocation has the data of its predecessor.
     pub inherited: Arc<OnceCell<()>>,
     /// The proxies of the group's `connect` blocks.
@@ -401,11 +403,18 @@ impl LaunchRequest {
             guest: None,
         };
         let mut config = interpolation.config(&task.config);
-        let is_online_restart = self.ran_before && !shared.followed.is_offline();
-        if let (Some(digest), ConfigValue::Map(keys)) = (job.digest_for_start(allocation, task, is_online_restart), &mut config)
-            && let Some(ConfigValue::String(image)) = keys.get_mut("image")
-        {
-            *image = format!("{image}@{digest}");
+        let is_offline_restart = self.ran_before && (shared.followed.is_offline() || (self.was_lost && !task.forces_pull()));
+        let is_online_restart = self.ran_before && !is_offline_restart;
+        let mut inherited_digest = allocation.inherited_digest(task, is_online_restart);
+        if let (Some(digest), ConfigValue::Map(keys)) = (job.digest_for_start(allocation, task, is_online_restart), &mut config) {
+            // The job has already run this image, and the registry may have deleted it since.
+            keys.remove("force_pull");
+            if allocation.deployment.is_none() && !group.run_once {
+                // No update can fail in its place, so the tag is better than no instance.
+                inherited_digest = Some(digest);
+            } else if let Some(ConfigValue::String(image)) = keys.get_mut("image") {
+                *image = format!("{image}@{digest}");
+            }
         }
         Ok(TaskContext {
             alloc_id: allocation.id,
@@ -424,7 +433,8 @@ impl LaunchRequest {
             run_dir: self.run_dir.clone(),
             logs: task.logs.clone(),
             sandbox,
-            is_offline_restart: self.ran_before && shared.followed.is_offline(),
+            inherited_digest: inherited_digest.map(ToString::to_string),
+            is_offline_restart,
             events: self.events.clone(),
         })
     }

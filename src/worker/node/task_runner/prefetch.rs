@@ -62,6 +62,7 @@ pub async fn prefetch(shared: &Arc<Shared>, Assignment { allocation, job }: &Ass
             run_dir: shared.config.run_root().join(id.to_string()),
             dirs: AllocDir::new(&shared.config.alloc_root(), id),
             ran_before: false,
+            was_lost: false,
             inherited: Arc::default(),
             proxies: Arc::default(),
             secrets: Default::default(),

@@ -79,6 +79,7 @@ pub mod tests {
             run_dir: PathBuf::new(),
             logs: LogConfig::default(),
             sandbox: Default::default(),
+            inherited_digest: None,
             is_offline_restart: false,
             events: Default::default(),
         }

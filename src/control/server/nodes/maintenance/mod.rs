@@ -69,14 +69,16 @@ fn check_ingress(state: &State, node: &Node, report: &mut MaintenanceReport) {
     if state.ingress_nodes().all(|other| other.id != node.id) || !state.jobs().any(|job| !job.stop && job.is_routed()) {
         return;
     }
-    if state
-        .ingress_nodes()
-        .any(|other| other.id != node.id && other.status == NodeStatus::Ready && state.maintenance_since(other).is_none())
-    {
+    let stays = |other: &Node| other.id != node.id && other.status == NodeStatus::Ready && state.maintenance_since(other).is_none();
+    let others: Vec<_> = state.ingress_nodes().filter(|other| stays(other)).collect();
+    if others.is_empty() {
+        report.obstacles.push(general("it has the only ingress; set `ingress { enabled = true }` on another node".to_owned()));
+    } else if let Some(job) = state.jobs_routed_only_by(node, &others).next() {
+        let text = format!("no other ingress has the listener of {}; add it to the `ingress` block of another node", job.key.id);
+        report.obstacles.push(Finding { job: Some(job.key.clone()), text });
+    } else {
         let text = "its ingress answers until the machine is off; take its address out of DNS or the load balancer before that";
         report.warnings.push(general(text.to_owned()));
-    } else {
-        report.obstacles.push(general("it has the only ingress; set `ingress { enabled = true }` on another node".to_owned()));
     }
 }
 
@@ -115,4 +117,30 @@ fn pending(state: &State, node: &Node, now: Timestamp) -> Vec<Finding> {
         pending.push(general("the node has to be drained".to_owned()));
     }
     pending
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pannier_model::fixtures;
+    use pannier_model::ingress::{Ingress, LISTENERS_ATTRIBUTE};
+    use pannier_state::Command;
+
+    #[test]
+    fn another_ingress_counts_only_if_it_has_the_listener() {
+        for (other_listeners, obstacles) in [("internal,public", 0), ("internal", 1)] {
+            let (mut state, at) = (State::default(), Timestamp(1));
+            for (number, listeners) in [(1, "public"), (2, other_listeners)] {
+                let mut node = fixtures::node(number);
+                node.attributes.insert(LISTENERS_ATTRIBUTE.into(), listeners.into());
+                state.must(Command::RegisterNode { node: Box::new(node), evaluations: Vec::new(), at });
+            }
+            let mut job = fixtures::served_job("default", "shop", None);
+            job.groups[0].services[0].ingress = vec![Ingress { hosts: vec!["shop.test".into()], ..Ingress::default() }];
+            state.register(job, at);
+            let mut report = MaintenanceReport::default();
+            check_ingress(&state, state.node(NodeId(1)).unwrap(), &mut report);
+            assert_eq!(report.obstacles.len(), obstacles, "the other node has {other_listeners}");
+        }
+    }
 }

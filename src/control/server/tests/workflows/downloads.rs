@@ -2,6 +2,7 @@
 
 use super::*;
 use pannier_model::download::{ATTRIBUTE, Download, DownloadStatus};
+use pannier_model::plan::DeploymentUpdate;
 use pannier_model::task::Artifact;
 use pannier_model::{DeploymentStatus, NodeId};
 
@@ -108,4 +109,71 @@ fn a_download_that_its_node_will_not_report_is_removed() {
     let deployment = world.state.latest_deployment(&job.key).unwrap();
     assert!(deployment.status.is_active() && deployment.groups.values().all(|group| group.downloading == 0), "{deployment:?}");
     assert_eq!(world.state.objects::<Download>().count(), 0);
+}
+
+/// A job with `max_parallel = 0`.
+fn at_once(source: &str) -> Job {
+    let mut job = version(JobType::Service, source);
+    job.groups[0].update = None;
+    job
+}
+
+fn world_at_once() -> (World, Job) {
+    let mut world = World::new();
+    world.set_node(1, true);
+    world.run(&at_once("first"));
+    world.start_all();
+    assert!(world.state.latest_deployment(&at_once("first").key).is_none());
+    world.run(&at_once("second"));
+    assert_eq!(world.instances(), [(0, NodeId(1))]);
+    (world, at_once("second"))
+}
+
+#[test]
+fn an_update_at_once_keeps_its_downloads_until_the_start_or_a_time_limit() {
+    for starts in [true, false] {
+        let (mut world, job) = world_at_once();
+        world.finish(&job, DownloadStatus::Complete);
+        assert_eq!((world.instances(), world.state.objects::<Download>().count()), (vec![(1, NodeId(1))], 1));
+        if starts {
+            world.start_all();
+        } else {
+            let (deployment, limit) = (world.state.latest_deployment(&job.key).unwrap(), world.now + Duration::from_secs(300));
+            assert_eq!(pannier_scheduler::next_deadline(&View(&world.state), deployment, world.now), Some(limit));
+            world.pass(300);
+            world.run(&job);
+        }
+        assert!(!world.state.job(&job.key).unwrap().stable && world.state.open_evaluations().next().is_none());
+        assert_eq!(world.state.latest_deployment(&job.key).unwrap().status, DeploymentStatus::Successful);
+        assert_eq!(world.state.objects::<Download>().count(), 0);
+    }
+}
+
+#[test]
+fn an_update_at_once_goes_back_after_a_failed_download() {
+    let (mut world, _) = world_at_once();
+    let (before, job) = (world.instance("web[0]").id, at_once("third"));
+    world.run(&job);
+    let key = world.state.objects::<Download>().next().unwrap().key.clone();
+    let evaluation = Some(Box::new(evaluation_of(&job, EvalTrigger::DeploymentWatcher, world.now)));
+    world.state.must(Command::FinishDownload { key, status: DownloadStatus::Failed("no such tag".into()), evaluation, at: world.now });
+    world.schedule();
+    assert_eq!((world.instances(), world.instance("web[0]").id), (vec![(3, NodeId(1))], before));
+    assert!(world.state.job(&job.key).unwrap().same_specification(&at_once("first")));
+}
+
+#[test]
+fn a_replacement_keeps_the_old_version_while_an_update_at_once_is_paused_or_has_failed() {
+    for status in [DeploymentStatus::Paused, DeploymentStatus::Failed] {
+        let (mut world, job) = world_at_once();
+        let deployment = world.state.latest_deployment(&job.key).unwrap();
+        let update = DeploymentUpdate { status, ..pannier_scheduler::resumption(deployment) };
+        world.state.must(Command::UpdateDeployment { update, evaluation: None, at: world.now });
+        let old = world.instance("web[0]").id;
+        let (transitions, evaluations) = crate::drains::migration(&world.state, &[old], world.now);
+        world.state.must(Command::SetDesiredTransitions { transitions, evaluations, at: world.now });
+        world.schedule();
+        let new = world.instance("web[0]");
+        assert!(new.id != old && new.job.version == 0, "{status:?}");
+    }
 }

@@ -164,7 +164,7 @@ impl FakeServer {
     }
 
     fn update_deployment(&self, id: DeploymentId, status: DeploymentStatus, promote: Vec<Text>) -> Result<DeploymentChange, ServerError> {
-        let update = DeploymentUpdate { id, status, description: "".into(), promote, revert_to: None };
+        let update = DeploymentUpdate { id, status, description: "".into(), promote, revert_to: None, is_unproven: false };
         self.change_deployment(Command::UpdateDeployment { update, evaluation: None, at: Timestamp(1) })
     }
 

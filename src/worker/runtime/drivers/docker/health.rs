@@ -44,9 +44,9 @@ pub fn read(reader: &mut Reader<'_>) -> Option<TaskCheck> {
     Some(TaskCheck { check, start_interval: time("start_interval") })
 }
 
-/// The check of a container. `None` if it has none.
-pub fn of_container(image: Option<&HealthCheck>, task: Option<&TaskCheck>) -> Option<HealthPlan> {
-    let Some(TaskCheck { check: own, start_interval }) = task else { return plan(image?) };
+/// The check of a container. `None` if it has none. `shell` is the image's `SHELL`, if any.
+pub fn of_container(image: Option<&HealthCheck>, task: Option<&TaskCheck>, shell: &[String]) -> Option<HealthPlan> {
+    let Some(TaskCheck { check: own, start_interval }) = task else { return plan(image?, shell) };
     let image = image.unwrap_or(own);
     let merged = HealthCheck {
         test: if own.test.is_empty() { image.test.clone() } else { own.test.clone() },
@@ -55,13 +55,14 @@ pub fn of_container(image: Option<&HealthCheck>, task: Option<&TaskCheck>) -> Op
         start_period: own.start_period.or(image.start_period),
         retries: own.retries.or(image.retries),
     };
-    Some(HealthPlan { start_interval: Some(start_interval.unwrap_or(START_INTERVAL)), ..plan(&merged)? })
+    Some(HealthPlan { start_interval: Some(start_interval.unwrap_or(START_INTERVAL)), ..plan(&merged, shell)? })
 }
 
 /// `None`: the health check has no command.
-fn plan(check: &HealthCheck) -> Option<HealthPlan> {
+fn plan(check: &HealthCheck, shell: &[String]) -> Option<HealthPlan> {
     let (kind, rest) = check.test.split_first()?;
     let argv = match kind.as_str() {
+        "CMD-SHELL" if !shell.is_empty() => [shell, rest].concat(),
         "CMD-SHELL" => ["/bin/sh", "-c"].map(str::to_owned).into_iter().chain(rest.iter().cloned()).collect(),
         _ => rest.to_vec(),
     };
@@ -83,7 +84,7 @@ mod tests {
     fn both_forms_are_understood() {
         let check = |test: &[&str]| {
             let test = test.iter().map(|text| (*text).to_owned()).collect();
-            plan(&HealthCheck { test, interval: None, timeout: None, start_period: None, retries: Some(5) })
+            plan(&HealthCheck { test, interval: None, timeout: None, start_period: None, retries: Some(5) }, &[])
         };
         let shell = check(&["CMD-SHELL", "curl -f localhost || exit 1"]).unwrap();
         assert_eq!(shell.argv, ["/bin/sh", "-c", "curl -f localhost || exit 1"]);
@@ -93,13 +94,21 @@ mod tests {
     }
 
     #[test]
+    fn a_shell_command_runs_in_the_shell_of_the_image() {
+        let test = vec!["CMD-SHELL".to_owned(), "[[ -f /ready ]]".to_owned()];
+        let image = HealthCheck { test, interval: None, timeout: None, start_period: None, retries: None };
+        let plan = of_container(Some(&image), None, &["/bin/bash".to_owned(), "-ec".to_owned()]).unwrap();
+        assert_eq!(plan.argv, ["/bin/bash", "-ec", "[[ -f /ready ]]"]);
+    }
+
+    #[test]
     fn the_image_fills_in_what_the_task_leaves_out() {
         let test = vec!["CMD".to_owned(), "/image".to_owned()];
         let image = HealthCheck { test, interval: None, timeout: None, start_period: None, retries: Some(5) };
         let merged = |key: &str, value: ConfigValue| {
             let config = ConfigValue::Map([("healthcheck".to_owned(), ConfigValue::Map([(key.to_owned(), value)].into()))].into());
             let mut reader = Reader::new(&config, Vec::new());
-            (of_container(Some(&image), read(&mut reader).as_ref()), reader.problems.len())
+            (of_container(Some(&image), read(&mut reader).as_ref(), &[]), reader.problems.len())
         };
         let text = |text: &str| ConfigValue::String(text.to_owned());
         let quick = merged("interval", text("2s")).0.unwrap();

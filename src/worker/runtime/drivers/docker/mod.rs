@@ -82,7 +82,8 @@ impl DockerDriver {
         }
         let name = settings.image.as_ref().ok_or_else(|| StartError::Permanent("config.image: is not resolved".to_owned()))?;
         let store = images.store().await.map_err(|error| StartError::Transient(error.to_string()))?;
-        let image = pull::ensure(store, images.blobs(), name, &settings, self.options.image_pull_timeout, context).await?;
+        let image =
+            pull::ensure(store, images.blobs(), name, &settings, self.options.image_pull_timeout, context, pull::Occasion::Start).await?;
         // No `await` from here on: a cancelled start leaves no run directory.
         let node = plan::Node { options: &self.options, store: images.place(), core_mhz: self.core_mhz };
         let built = plan::build(&settings, &image, context, &node).and_then(|plan| {
@@ -161,7 +162,9 @@ impl TaskDriver for DockerDriver {
             let is_known = settings.load.is_none() && !context.config.get("auth").is_some_and(super::config::has_reference);
             let Some((images, name)) = self.images.as_ref().zip(settings.image.as_ref()).filter(|_| is_known) else { return Ok(None) };
             let store = images.store().await.map_err(|error| StartError::Transient(error.to_string()))?;
-            pull::ensure(store, images.blobs(), name, &settings, self.options.image_pull_timeout, context).await.map(Some)
+            pull::ensure(store, images.blobs(), name, &settings, self.options.image_pull_timeout, context, pull::Occasion::Prefetch)
+                .await
+                .map(Some)
         }
         .boxed()
     }

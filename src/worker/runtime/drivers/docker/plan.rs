@@ -126,6 +126,7 @@ pub fn build(settings: &Settings, image: &Image, context: &TaskContext, node: &N
         health_check: health::of_container(
             image.config.health_check.as_ref().filter(|_| settings.has_health_check),
             settings.health_check.as_ref(),
+            &image.config.shell,
         )
         .map(Box::new),
         isolation: Some(Box::new(isolation)),

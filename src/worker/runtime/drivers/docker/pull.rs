@@ -9,7 +9,9 @@ use super::places::within;
 use super::settings::Settings;
 use crate::driver::{StartError, TaskContext};
 use crate::kept_root;
-use pannier_images::{Blobs, Image, ImageError, ImageStore, Progress, ProgressCallback, PullPolicy, PullRequest, PushedId, Reference};
+use pannier_images::{
+    Blobs, FallbackCallback, Image, ImageError, ImageStore, Progress, ProgressCallback, PullPolicy, PullRequest, PushedId, Reference,
+};
 use pannier_model::pushed_image::{REGISTRY, pushed_repository};
 use pannier_util::clock::Timestamp;
 
@@ -17,6 +19,13 @@ use pannier_util::clock::Timestamp;
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 const LATEST: &str = "latest";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Occasion {
+    Start,
+    /// The old instance still runs, so nothing but the inherited image will do.
+    Prefetch,
+}
 
 /// Takes the image from the task's archive, from the store, from the nodes that hold it or from its registry.
 pub async fn ensure(
@@ -26,6 +35,7 @@ pub async fn ensure(
     settings: &Settings,
     timeout: Duration,
     context: &TaskContext,
+    occasion: Occasion,
 ) -> Result<Image, StartError> {
     if let Some(archive) = &settings.load {
         return load(store, name, archive, context).await;
@@ -57,7 +67,32 @@ pub async fn ensure(
     request.on_fallback = Some(Arc::new(move |error: &ImageError| {
         events.send(format!("Using the image that is already on this node: {error}"));
     }));
-    store.ensure(&request).await.map_err(start_error)
+    let inherited = context.inherited_digest.as_ref().filter(|_| name.digest().is_none()).and_then(|digest| digest.parse().ok());
+    let has_started_before = context.is_offline_restart || kept_root::exists(context);
+    let inherited =
+        inherited.map(|digest| name.with_digest(digest)).filter(|image| !has_started_before || store.find(image, None).is_some());
+    let Some(image) = inherited else { return store.ensure(&request).await.map_err(start_error) };
+    let exact = PullRequest { image, policy: PullPolicy::IfMissing, ..request.clone() };
+    if occasion == Occasion::Prefetch {
+        return store.ensure(&exact).await.map_err(|error| match error.is_temporary() {
+            true => start_error(error),
+            false => {
+                StartError::Permanent(format!("{error}. This is the image that the job has run; `pannier alloc stop` uses {name} instead"))
+            }
+        });
+    }
+    let events = context.events.clone();
+    let report: FallbackCallback =
+        Arc::new(move |error| events.send(format!("Using the tag, because the image of the earlier instances is not available: {error}")));
+    match store.ensure(&PullRequest { substitute: Some(name.clone()), on_fallback: Some(Arc::clone(&report)), ..exact }).await {
+        // Registries may delete an image that has lost its tag.
+        Err(error) if !error.is_temporary() => {
+            report(&error);
+            store.ensure(&request).await
+        }
+        result => result,
+    }
+    .map_err(start_error)
 }
 
 async fn load(store: &ImageStore, name: &Reference, archive: &Path, context: &TaskContext) -> Result<Image, StartError> {

@@ -101,6 +101,7 @@ impl Bench {
             run_dir: self.run_dir(name),
             logs: LogConfig::default(),
             sandbox: Default::default(),
+            inherited_digest: None,
             is_offline_restart: false,
             events: Default::default(),
         };
