@@ -295,3 +295,32 @@ fn up_repeats_a_failed_migration_and_ctrl_c_undoes_a_change() {
     project.agent.wait("the first password", || project.run(&["exec", "db", "cat", "/tmp/password"]).stdout == b"first\n");
     project.ok(&["down"]);
 }
+
+#[test]
+fn the_data_of_a_bind_outlasts_down_with_volumes_and_is_not_hidden_by_a_new_file() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let image = project.registry.push("app:1", &json!({}));
+    let app =
+        json!({"image": image, "stop_signal": "SIGKILL", "command": ["sleep", "600"], "volumes": ["./data:/library", "bind-zones:/zones"]});
+    project.write("compose.yaml", &json!({"name": "shop", "services": {"app": app}, "volumes": {"bind-zones": {}}}).to_string());
+    let shell = |script: &str| project.ok(&["exec", "-T", "app", "sh", "-c", script]);
+    project.ok(&["up", "-d"]);
+    shell("echo kept > /library/row; echo deleted > /zones/row");
+    assert!(project.ok(&["down", "-v", "--yes"]).contains("Kept volume shop_bind-data"));
+    project.ok(&["up", "-d"]);
+    assert_eq!(shell("cat /library/*; ls /zones"), "kept\n");
+
+    fs::create_dir(project.directory.path().join("data")).expect("a directory");
+    project.write("data/settings", "new\n");
+    let assert_refused = || assert!(project.fails(&["up", "-d"]).contains("pannier volume delete shop_bind-data"));
+    assert_refused();
+    assert_eq!(shell("cat /library/*"), "kept\n");
+    project.ok(&["down"]);
+    assert_refused();
+    project.agent.cli_ok(&["volume", "delete", "-yes", "shop_bind-data"]);
+    project.ok(&["up", "-d"]);
+    assert_eq!(shell("cat /library/*"), "new\n");
+}

@@ -19,6 +19,8 @@ pub struct Project {
     /// The active services, in the order of the files.
     pub services: Vec<Service>,
     pub volumes: Vec<Volume>,
+    /// The volumes that writable binds would use if their directories were empty. An earlier `up` may have made them.
+    pub displaced_volumes: Vec<Volume>,
     /// They must be stored before the jobs are submitted, in the same namespace.
     pub variables: Vec<Variable>,
     pub warnings: Vec<Diagnostic>,
@@ -39,6 +41,11 @@ impl Project {
     /// The ids of all jobs that a project of this name can have.
     pub fn job_ids(name: &str) -> [String; 2] {
         [name.to_owned(), format!("{name}-global")]
+    }
+
+    /// Whether a volume has a name that the binds of this project get.
+    pub fn has_name_of_bind(project: &str, volume: &str) -> bool {
+        volume.strip_prefix(project).is_some_and(|rest| rest.starts_with("_bind-"))
     }
 
     pub fn service(&self, name: &str) -> Option<&Service> {
@@ -137,6 +144,8 @@ pub struct Volume {
     pub name: String,
     /// The project neither creates nor deletes it.
     pub is_external: bool,
+    /// The directory in whose place it is mounted.
+    pub bind: Option<String>,
 }
 
 /// The secret values of one service.

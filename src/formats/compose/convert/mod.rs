@@ -24,7 +24,7 @@ use self::volumes::VolumeUse;
 use crate::document::Document;
 use crate::field::{Field, Fields};
 use crate::hcl::{Block, Expression, escaped, quoted};
-use crate::project::{Project, Service, Variable};
+use crate::project::{Project, Service, Variable, Volume};
 use crate::sources::{Place, Sources};
 
 /// A job is searched for this many passwords.
@@ -59,6 +59,7 @@ struct Group<'a> {
     /// By destination.
     templates: BTreeMap<String, Block>,
     volumes: Vec<VolumeUse<'a>>,
+    displaced_volumes: Vec<Volume>,
     references: References,
     /// The ports of the container that the file names.
     exposed: Vec<u16>,
@@ -97,6 +98,7 @@ pub fn project(document: &Document, named_services: &[String], sources: &Sources
         directory: document.scope.directory.clone(),
         services: Vec::new(),
         volumes,
+        displaced_volumes: groups.iter().flat_map(|group| group.displaced_volumes.clone()).collect(),
         variables: Vec::new(),
         warnings: Vec::new(),
         files: Vec::new(),
@@ -139,6 +141,7 @@ fn convert<'a>(context: &Context<'a>, field: Field<'a>, role: Role) -> Group<'a>
         binds: Vec::new(),
         templates: BTreeMap::new(),
         volumes: Vec::new(),
+        displaced_volumes: Vec::new(),
         exposed: Vec::new(),
         is_on_bridge: true,
     };

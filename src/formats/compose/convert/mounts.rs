@@ -7,6 +7,7 @@ use super::volumes::{Declaration, VolumeUse};
 use super::{Context, Group, files};
 use crate::field::{Field, Fields, size};
 use crate::hcl::{Block, quoted};
+use crate::project::Volume;
 use crate::text::Text;
 
 const PROPAGATIONS: [&str; 6] = ["shared", "rshared", "slave", "rslave", "private", "rprivate"];
@@ -172,17 +173,39 @@ fn bind<'a>(context: &Context<'a>, mount: &Mount<'a>, group: &mut Group<'a>) {
         time_zone(context, field, group);
     } else if is_relative && context.sources.check_inside(&path, field.place).is_none() {
         // It is reported.
-    } else if is_relative && has_content(&path) {
-        files::send(context, mount, &path, group);
     } else if is_relative {
         let ups = project.ancestors().position(|ancestor| path.starts_with(ancestor)).unwrap_or(0);
         let rest = project.ancestors().nth(ups).and_then(|ancestor| path.strip_prefix(ancestor).ok()).unwrap_or(&path);
-        replace(context, mount, format!("{}{}", "../".repeat(ups), rest.display()), group);
-    } else if let Some(below) = below.filter(|below| !slug(below).is_empty() && !mount.is_read_only && !is_on_machine()) {
+        let origin = format!("{}{}", "../".repeat(ups), rest.display());
+        if has_content(&path) {
+            note_displaced(context, mount, &path, origin, group);
+            files::send(context, mount, &path, group);
+        } else {
+            replace(context, mount, origin, group);
+        }
+    } else if let Some(below) = below.filter(|below| !slug(below).is_empty() && !mount.is_read_only) {
         let variable = mount.source.marks.first().map_or("home", |mark| &mark.name);
-        replace(context, mount, format!("{variable}/{}", below.trim_matches('/')), group);
+        let origin = format!("{variable}/{}", below.trim_matches('/'));
+        if is_on_machine() {
+            note_displaced(context, mount, &path, origin, group);
+            of_node(mount, &path.display().to_string(), group);
+        } else {
+            replace(context, mount, origin, group);
+        }
     } else {
         of_node(mount, &path.display().to_string(), group);
+    }
+}
+
+fn label_of_bind(origin: &str) -> String {
+    slug(&format!("bind/{origin}"))
+}
+
+/// Only a directory that the service can write may have got data while it was a volume.
+fn note_displaced(context: &Context<'_>, mount: &Mount<'_>, path: &Path, origin: String, group: &mut Group<'_>) {
+    if !mount.is_read_only && path.is_dir() {
+        let name = implied(context, &label_of_bind(&origin)).name;
+        group.displaced_volumes.push(Volume { name, is_external: false, bind: Some(origin) });
     }
 }
 
@@ -196,7 +219,7 @@ fn has_content(path: &Path) -> bool {
 
 /// Mounts a volume in place of a directory that Docker would create.
 fn replace<'a>(context: &Context<'a>, mount: &Mount<'a>, origin: String, group: &mut Group<'a>) {
-    let label = slug(&format!("bind/{origin}"));
+    let label = label_of_bind(&origin);
     let declaration = implied(context, &label);
     let looks_like_file = Path::new(&origin).extension().is_some_and(|extension| extension != "d");
     let help = if looks_like_file { "if it should be a file, create it" } else { "declare a named volume to say so, and to back it up" };

@@ -77,7 +77,8 @@ pub fn attach(context: &Context<'_>, groups: &mut [Group<'_>]) -> Vec<Volume> {
         for (index, used) in group.volumes.iter().enumerate() {
             let Declaration { name, is_external, .. } = &used.declaration;
             let (origin, is_global, writers) = users.entry(name.clone()).or_insert_with(|| {
-                volumes.push(Volume { name: name.clone(), is_external: *is_external });
+                let bind = (!used.is_anonymous && !used.origin.is_empty()).then(|| used.origin.clone());
+                volumes.push(Volume { name: name.clone(), is_external: *is_external, bind });
                 (used.origin.clone(), group.role.is_global, 0)
             });
             let error = |message: String, help: &str| context.sources.error(used.place, message, help);

@@ -131,7 +131,7 @@ impl BundleArgs {
             let args =
                 JobspecArgs { path: path.clone(), json: false, var: self.var.clone(), var_file: self.var_file.clone(), hcl2_strict: false };
             let input = jobspec_input::read(&args, None)?;
-            if input.compose_variables.as_ref().is_some_and(|variables| !variables.is_empty()) {
+            if input.compose_project.as_ref().is_some_and(|project| !project.variables.is_empty()) {
                 anyhow::bail!(
                     "{path} has secrets, which a bundle cannot hold; bundle the output of `pannier compose convert`, and store its variables"
                 );

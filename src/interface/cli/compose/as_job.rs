@@ -8,14 +8,14 @@ use super::variables::StoredVariables;
 use crate::jobs::jobspec_input::{JobspecArgs, JobspecInput};
 use crate::output::note;
 use pannier_client::{Client, ClientError};
-use pannier_compose::{Project, Variable};
+use pannier_compose::Project;
 use pannier_wire::types::job::{JobRegisterRequest, JobRegisterResponse};
 
-/// The text of the job and its variables. `source` is the content of the file.
+/// The text of the job, and its project. `source` is the content of the file.
 ///
 /// # Errors
 /// All problems of the project.
-pub fn convert(args: &JobspecArgs, source: String) -> anyhow::Result<(String, Vec<Variable>)> {
+pub fn convert(args: &JobspecArgs, source: String) -> anyhow::Result<(String, Project)> {
     if args.hcl2_strict && !(args.var.is_empty() && args.var_file.is_empty()) {
         bail!("-var and -var-file are for job files; a Compose file takes its variables from the shell and from `.env`");
     }
@@ -24,7 +24,7 @@ pub fn convert(args: &JobspecArgs, source: String) -> anyhow::Result<(String, Ve
         bail!("the global services of this project are a job of their own; use `pannier compose up`");
     };
     note_builds(&project);
-    Ok((jobspec.text, project.variables))
+    Ok((jobspec.text, project))
 }
 
 pub fn note_builds(project: &Project) {
@@ -44,10 +44,11 @@ pub async fn register(
 ) -> anyhow::Result<JobRegisterResponse> {
     let mut stored = StoredVariables::default();
     let mut result = Ok(());
-    if let Some(variables) = &input.compose_variables {
+    if let Some(project) = &input.compose_project {
         // The job has the name of a directory, which another job may have by chance.
-        DeployedProject::find(client, input.id()).await?;
-        result = stored.store(client, variables).await;
+        let deployed = DeployedProject::find(client, input.id()).await?;
+        super::binds::check(client, &deployed, &project.displaced_volumes).await?;
+        result = stored.store(client, &project.variables).await;
         stored.mark(&mut request.job);
     }
     let response = match result {

@@ -52,6 +52,12 @@ impl DeployedProject {
         self.jobs.iter().find(|job| job.id == id)
     }
 
+    /// The `volume` blocks of all services.
+    pub fn volume_requests(&self) -> impl Iterator<Item = &Value> {
+        let groups = self.jobs.iter().flat_map(|job| items(job.json(), "TaskGroups"));
+        groups.filter_map(|group| group["Volumes"].as_object()).flat_map(serde_json::Map::values)
+    }
+
     /// The containers of `services`, or of all services if none is named: see [`containers`].
     pub async fn containers(&self, client: &Client, services: &[String]) -> Result<Vec<AllocationListStub>, ClientError> {
         let mut all = Vec::new();

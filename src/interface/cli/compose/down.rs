@@ -3,7 +3,7 @@
 use anyhow::bail;
 use clap::Args;
 
-use super::deployed::{DeployedProject, items};
+use super::deployed::DeployedProject;
 use super::{ProjectFlags, submit, variables};
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
@@ -20,7 +20,7 @@ Examples:
   pannier compose down
   pannier compose -p shop down -v --yes")]
 pub struct DownArgs {
-    /// Also delete the project's volumes with their data, its variables and its job; external volumes stay
+    /// Also delete the project's volumes with their data, its variables and its job; external volumes and the data of binds stay
     #[arg(short = 'v', long)]
     volumes: bool,
     /// Do not ask before deleting volumes
@@ -40,7 +40,8 @@ impl DownArgs {
         let (name, from_file) = self.project.name()?;
         let client = self.connection.open()?.client;
         let project = DeployedProject::find(&client, &name).await?;
-        let doomed = if self.volumes { own_volumes(&client, &project, from_file.as_ref()).await? } else { Vec::new() };
+        let own = if self.volumes { own_volumes(&client, &project, from_file.as_ref()).await? } else { Vec::new() };
+        let (binds, doomed): (Vec<_>, Vec<_>) = own.into_iter().partition(|volume| is_bind(&name, from_file.as_ref(), &volume.name));
         if project.jobs.is_empty() && doomed.is_empty() {
             print(&format!("The cluster has no project {name:?}. `pannier volume status` lists the volumes that are left of any."))?;
             return Ok(Exit::Ok);
@@ -70,6 +71,9 @@ impl DownArgs {
             client.delete_volume(&volume.id, false, true).await?;
             print(&format!("Deleted volume {}", volume.name))?;
         }
+        for HostVolume { name, .. } in &binds {
+            print(&format!("Kept volume {name}, which has the data of a bound directory; `pannier volume delete {name}` deletes it"))?;
+        }
         let mut paths: Vec<String> = from_file.iter().flat_map(|file| &file.variables).map(|variable| variable.path.clone()).collect();
         paths.extend(project.jobs.iter().flat_map(|job| variables::paths(job.json())));
         for path in &paths {
@@ -87,12 +91,16 @@ impl DownArgs {
     }
 }
 
+/// Whether the volume is mounted in the place of a directory. If the file does not list it, its name decides.
+fn is_bind(project: &str, from_file: Option<&Project>, name: &str) -> bool {
+    let listed = from_file.and_then(|file| file.volumes.iter().find(|volume| volume.name == name));
+    listed.map_or_else(|| Project::has_name_of_bind(project, name), |volume| volume.bind.is_some())
+}
+
 /// The volumes that the project creates. The file knows them even after its stopped job was collected.
 async fn own_volumes(client: &Client, project: &DeployedProject, from_file: Option<&Project>) -> Result<Vec<HostVolume>, ClientError> {
-    let groups = project.jobs.iter().flat_map(|job| items(job.json(), "TaskGroups"));
-    let requests = groups.filter_map(|group| group["Volumes"].as_object()).flat_map(serde_json::Map::values);
     let mut names: Vec<&str> =
-        requests.filter(|request| request["Create"] == true).filter_map(|request| request["Source"].as_str()).collect();
+        project.volume_requests().filter(|request| request["Create"] == true).filter_map(|request| request["Source"].as_str()).collect();
     for volume in from_file.iter().flat_map(|file| &file.volumes) {
         names.retain(|name| *name != volume.name);
         names.extend((!volume.is_external).then_some(volume.name.as_str()));

@@ -1,6 +1,7 @@
 //! `compose`: runs the services of a Compose file as a job, with the verbs and flags of `docker compose`.
 
 pub mod as_job;
+mod binds;
 mod build;
 mod convert;
 mod deployed;

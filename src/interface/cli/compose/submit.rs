@@ -72,6 +72,7 @@ pub async fn deploy_until(session: &Session, project: &Project, goal: Goal, roll
 /// The project as the cluster has it, and the requests that change it.
 async fn prepare(client: &Client, project: &Project) -> anyhow::Result<(DeployedProject, Vec<JobRegisterRequest>)> {
     let before = DeployedProject::find(client, &project.name).await?;
+    super::binds::check(client, &before, &project.displaced_volumes).await?;
     let mut requests = Vec::new();
     for jobspec in project.jobspecs() {
         if before.job(&jobspec.id).is_none() && deployed::job(client, &jobspec.id).await?.is_some() {

@@ -64,8 +64,8 @@ pub struct JobspecInput {
     /// Only what an HCL file says, including the settings that `model` drops. Empty for JSON.
     pub as_written: Box<ApiJob>,
     pub submission: Option<JobSubmission>,
-    /// The variables that the job of a Compose file needs. `None` for other files.
-    pub compose_variables: Option<Vec<pannier_compose::Variable>>,
+    /// The project of a Compose file, with the variables that its job needs. `None` for other files.
+    pub compose_project: Option<pannier_compose::Project>,
     /// Messages of the warnings that were printed already.
     printed: Vec<String>,
 }
@@ -94,10 +94,10 @@ impl JobspecInput {
 /// When a file cannot be read, a variable is malformed, or the job is invalid. The error lists all problems with their locations.
 pub fn read(args: &JobspecArgs, namespace: Option<&str>) -> anyhow::Result<JobspecInput> {
     let mut source = read_source(&args.path, "job file")?;
-    let mut compose_variables = None;
+    let mut compose_project = None;
     if !args.json && pannier_compose::is_compose_file(&source) {
-        let (text, variables) = crate::compose::as_job::convert(args, source)?;
-        (source, compose_variables) = (text, Some(variables));
+        let (text, project) = crate::compose::as_job::convert(args, source)?;
+        (source, compose_project) = (text, Some(project));
     }
     let (env, flags) = variables_of(&args.var, std::env::vars())?;
     let files = args.var_file.iter().map(read_variable_file).collect::<anyhow::Result<Vec<_>>>()?;
@@ -132,7 +132,7 @@ pub fn read(args: &JobspecArgs, namespace: Option<&str>) -> anyhow::Result<Jobsp
     let mut printed = Vec::new();
     for warning in parsed.warnings.iter().chain(&parsed.unknown_fields).chain(&warnings) {
         // The conversion has printed them, with the lines of the Compose file.
-        if compose_variables.is_none() {
+        if compose_project.is_none() {
             note(&warning.render(colour));
         }
         printed.push(warning.message.clone());
@@ -146,7 +146,7 @@ pub fn read(args: &JobspecArgs, namespace: Option<&str>) -> anyhow::Result<Jobsp
     let format = if is_json { "json" } else { "hcl2" }.to_owned();
     let KeptVariables { flags: variable_flags, text: variables } = parsed.variables;
     let submission = (source.len() <= MAX_SOURCE_BYTES).then_some(JobSubmission { source, format, variable_flags, variables });
-    Ok(JobspecInput { job, model: parsed.job, as_written, submission, compose_variables, printed })
+    Ok(JobspecInput { job, model: parsed.job, as_written, submission, compose_project, printed })
 }
 
 /// Detects the YAML of Kubernetes in a text that is no valid job. A job may have such YAML in a template.

@@ -65,7 +65,7 @@ impl PlanArgs {
         let mut input = jobspec_input::read(&self.jobspec, client.namespace())?;
         let client = input.client(&client);
         let id = input.id().to_owned();
-        if let Some(variables) = &input.compose_variables {
+        if let Some(pannier_compose::Project { variables, .. }) = &input.compose_project {
             let mut stored = StoredVariables::default();
             stored.preview(&client, variables).await?;
             stored.mark(&mut input.job);
