@@ -12,6 +12,7 @@ mod bad_input;
 mod certificates;
 mod clock;
 mod compose_files;
+mod compose_scenarios;
 mod compose_up;
 mod conditions;
 mod container_defaults;
