@@ -1,4 +1,12 @@
 //! Runs an agent on each machine of a lab. The names of servers begin with `s`.
+//!
+//! ```text
+//! let Some(mut cluster) = Cluster::of_servers("loss", &["s1", "s2", "s3", "c1"]) else { return };
+//! cluster.join_clients(&["c1"]);
+//! cluster.run_job("web", 2);
+//! cluster.wait("the job to run", |cluster| cluster.running("web").len() == 2);
+//! cluster.kill(&cluster.leader());
+//! ```
 
 mod agent;
 mod capture;
@@ -92,6 +100,7 @@ impl Cluster {
         self.preload = Some(preload);
     }
 
+    /// Waits until exactly this many servers vote.
     pub fn wait_voters(&mut self, count: usize) {
         self.wait(&format!("{count} servers to vote"), |cluster| {
             let configuration = cluster.get("/v1/operator/raft/configuration");
@@ -100,12 +109,14 @@ impl Cluster {
         });
     }
 
+    /// Joins the agents as nodes that are not servers, and waits until they are ready.
     pub fn join_clients(&mut self, names: &[&str]) {
         let token = self.join_token("client", &["-uses", &names.len().to_string()]);
         names.iter().for_each(|name| self.join(name, &token));
         self.wait("the nodes to be ready", |cluster| names.iter().all(|name| cluster.node_status(name) == "ready"));
     }
 
+    /// Starts the first server of a new cluster, and waits until it leads.
     pub fn bootstrap(&mut self, name: &str) {
         self.launch(name, &["-server", "-bootstrap"]);
         self.wait("the first server to lead", |cluster| {
@@ -129,6 +140,7 @@ impl Cluster {
         format!("X-Nomad-Token: {}", secret.trim())
     }
 
+    /// Joins the cluster through `s1`, and waits until the agent answers.
     pub fn join(&mut self, name: &str, token: &str) {
         self.rejoin_at("s1", name, token);
     }
@@ -152,6 +164,7 @@ impl Cluster {
         self.agents.get_mut(name).expect("an agent of the cluster").binary = binary;
     }
 
+    /// Starts the agent with these arguments, and does not wait for it.
     pub fn launch(&mut self, name: &str, arguments: &[&str]) {
         let agent = self.agents.get_mut(name).expect("an agent of the cluster");
         agent.start(&self.configuration, arguments);
@@ -207,6 +220,7 @@ impl Cluster {
         machine.log()
     }
 
+    /// Ends the agent with SIGKILL. Its machine stays on, and its tasks go on.
     pub fn kill(&mut self, name: &str) {
         self.machine(name).kill_service();
     }
@@ -232,6 +246,7 @@ impl Cluster {
         response.unwrap_or_else(|| panic!("no server answers {path}")).1
     }
 
+    /// Submits a job with `count` instances, and does not wait for them.
     pub fn run_job(&self, name: &str, count: u32) {
         let server = self.running_servers().next().expect("a server");
         let (status, text) = server.register(name, count);
@@ -289,6 +304,7 @@ impl Cluster {
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
+    /// Polls the condition. After the time limit, the test fails with `what` in its message.
     pub fn wait(&mut self, what: &str, mut condition: impl FnMut(&mut Self) -> bool) {
         assert!(comes_true(|| condition(self)), "waited in vain for: {what}");
     }
