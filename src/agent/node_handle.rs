@@ -24,12 +24,14 @@ use pannier_api::handles::{
 use pannier_model::cluster_network::{NodeNetwork, Probe, ProbeResult};
 use pannier_model::volume_move::PassRequest;
 use pannier_model::{AllocClientStatus, AllocId, JobKey, NodeId, Text};
+use pannier_node::Control;
 use pannier_node::files::{AllocFiles, FilesError};
 use pannier_node::log_reader::{self, LogOrigin, LogReader, LogStream};
 use pannier_node::{NodeError, NodeHandle};
 use pannier_runtime::driver::TaskStats;
 use pannier_runtime::exec::ExecError;
 use pannier_util::metrics::MetricKey;
+use pannier_wire::types::allocation::{AllocationControlRequest, ControlAction};
 use pannier_wire::types::check::CheckResult;
 use pannier_wire::types::node::NodeMetaResponse;
 use pannier_wire::types::stats::TaskResourceUsage;
@@ -90,6 +92,15 @@ impl NodeApi for LocalNode {
 
     fn signal_task(&self, alloc: AllocId, task: Option<String>, signal: String) -> PendingResult<'_, ()> {
         async move { self.0.signal_task(alloc, task, &signal).await.map_err(error_of) }.boxed()
+    }
+
+    fn control(&self, alloc: AllocId, request: AllocationControlRequest) -> PendingResult<'_, ()> {
+        let control = match request.action {
+            ControlAction::Stop => Control::Stop { grace: request.timeout.map(|seconds| std::time::Duration::from_secs(seconds.into())) },
+            ControlAction::Pause => Control::Pause,
+            ControlAction::Resume => Control::Resume,
+        };
+        async move { self.0.control(alloc, control).await.map_err(error_of) }.boxed()
     }
 
     fn exec(&self, request: ExecRequest, inputs: ExecInputs) -> PendingResult<'_, ExecOutputs> {

@@ -67,12 +67,13 @@ fn describe_copy(state: CopyState) -> ImageCopy {
 
 impl LocalImages {
     fn described(&self, images: &[Image]) -> Vec<NodeImage> {
-        let in_use = self.0.in_use();
+        let (in_use, users) = (self.0.in_use(), self.0.allocations());
         let described = images.iter().map(|image| NodeImage {
             id: image.digest.to_string(),
             names: image.names.clone(),
             layers: image.layers.len(),
             in_use: in_use.contains(&image.digest),
+            allocations: users.get(&image.digest).cloned().unwrap_or_default(),
         });
         described.collect()
     }

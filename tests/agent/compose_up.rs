@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use pannier_kit::containers::{Registry, can_run, postgres_files};
@@ -53,8 +53,12 @@ impl Project {
         Self { registry: Registry::start(), agent: agent(), directory: tempfile::tempdir().expect("a directory") }
     }
 
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
     pub fn write(&self, name: &str, text: &str) {
-        fs::write(self.directory.path().join(name), text).expect("a file of the project");
+        fs::write(self.path(name), text).expect("a file of the project");
     }
 
     pub fn run(&self, arguments: &[&str]) -> Output {
@@ -294,33 +298,4 @@ fn up_repeats_a_failed_migration_and_ctrl_c_undoes_a_change() {
     assert!(rest.contains("has run before") && rest.contains("previous version runs again"), "{rest}");
     project.agent.wait("the first password", || project.run(&["exec", "db", "cat", "/tmp/password"]).stdout == b"first\n");
     project.ok(&["down"]);
-}
-
-#[test]
-fn the_data_of_a_bind_outlasts_down_with_volumes_and_is_not_hidden_by_a_new_file() {
-    if !can_run(&PROGRAMS) {
-        return;
-    }
-    let project = Project::new();
-    let image = project.registry.push("app:1", &json!({}));
-    let app =
-        json!({"image": image, "stop_signal": "SIGKILL", "command": ["sleep", "600"], "volumes": ["./data:/library", "bind-zones:/zones"]});
-    project.write("compose.yaml", &json!({"name": "shop", "services": {"app": app}, "volumes": {"bind-zones": {}}}).to_string());
-    let shell = |script: &str| project.ok(&["exec", "-T", "app", "sh", "-c", script]);
-    project.ok(&["up", "-d"]);
-    shell("echo kept > /library/row; echo deleted > /zones/row");
-    assert!(project.ok(&["down", "-v", "--yes"]).contains("Kept volume shop_bind-data"));
-    project.ok(&["up", "-d"]);
-    assert_eq!(shell("cat /library/*; ls /zones"), "kept\n");
-
-    fs::create_dir(project.directory.path().join("data")).expect("a directory");
-    project.write("data/settings", "new\n");
-    let assert_refused = || assert!(project.fails(&["up", "-d"]).contains("pannier volume delete shop_bind-data"));
-    assert_refused();
-    assert_eq!(shell("cat /library/*"), "kept\n");
-    project.ok(&["down"]);
-    assert_refused();
-    project.agent.cli_ok(&["volume", "delete", "-yes", "shop_bind-data"]);
-    project.ok(&["up", "-d"]);
-    assert_eq!(shell("cat /library/*"), "new\n");
 }

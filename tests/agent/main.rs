@@ -11,6 +11,7 @@ mod backups;
 mod bad_input;
 mod certificates;
 mod clock;
+mod compose_data;
 mod compose_files;
 mod compose_scenarios;
 mod compose_up;

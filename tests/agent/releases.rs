@@ -211,7 +211,11 @@ fn a_project_of_level_8_keeps_its_volumes_and_its_backup() {
         }
     };
     wait_for_rows();
+    let containers = || agent.cli_ok(&["compose", "-p", "site", "ps", "-q"]);
+    agent.wait("the container to be listed", || containers().lines().count() == 1);
+    let before = containers();
     agent.cli_ok(&["compose", "--project-directory", &format!("{HOME}/site"), "up", "--wait"]);
+    assert_eq!(containers(), before, "the first `up` replaces nothing");
     wait_for_rows();
     assert_eq!(agent.get("/v1/volumes?type=host").as_array().map(Vec::len), Some(2));
     assert!(agent.cli_ok(&["ingress", "list"]).contains("site.internal"));

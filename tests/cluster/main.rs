@@ -8,6 +8,7 @@ mod audit;
 mod backups;
 mod certificates;
 mod clones;
+mod compose;
 mod dead_machines;
 mod faults;
 mod features;

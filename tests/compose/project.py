@@ -145,7 +145,7 @@ class Project:
 
     def files(self, name: str, *paths: str, steady: float = 0) -> None:
         """Observes all lines of all files below the paths, each after the name of its file."""
-        script = f"find {' '.join(paths)} -type f 2>/dev/null | sort | xargs -r grep -H ''; true"
+        script = f"find {' '.join(paths)} -type f ! -name .pannier-sent 2>/dev/null | sort | xargs -r grep -H ''; true"
         self.watch(f"files in {name}: {' '.join(paths)}", ["exec", "-T", name, "sh", "-c", script], str.splitlines, steady)
 
     def wait_until(self, name: str, script: str) -> None:

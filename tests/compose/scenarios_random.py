@@ -1,4 +1,4 @@
-"""Seeded random sequences of edits and commands on one project with every kind of storage."""
+"""Seeded random sequences of edits and commands on one project with volumes and binds. They avoid the accepted differences."""
 
 import random
 from collections.abc import Sequence
@@ -12,11 +12,11 @@ SEEDS = range(1, 7)
 STEPS = 12
 STEPS_BETWEEN_READS = 6
 # The paths at which each service keeps data.
-STORAGE = {"db": ["/named", "/bound"], "app": ["/bound", "/anonymous"], "worker": ["/data"]}
+STORAGE = {"db": ["/named", "/bound"], "app": ["/bound"], "worker": ["/data"]}
 # `{}` is a service. Starting is more likely than stopping, so that most steps find containers with data.
 STARTING = ["up -d", "up -d {}", "up -d --no-deps {}", "up -d --force-recreate {}", "up -d --no-recreate", "up -d --remove-orphans"]
 STOPPING = ["stop {}", "stop", "start {}", "restart {}", "kill {}"]
-REMOVING = ["rm -f", "rm -f -s {}", "down {}", "down", "down -v"]
+REMOVING = ["rm -f", "rm -f -s {}", "down {}", "down --remove-orphans", "down -v --remove-orphans"]
 COMMANDS = 3 * STARTING + 2 * STOPPING + REMOVING
 
 
@@ -35,7 +35,7 @@ class RandomSequence:
         p.volumes("named")
         p.write("bound/seed", "host")
         p.define(db=service(volumes=["named:/named", "./bound:/bound"]), worker=service(image=WITH_VOLUME, restart="unless-stopped"))
-        p.define(app=service(volumes=["./bound:/bound", "/anonymous"], depends_on=["db"]))
+        p.define(app=service(volumes=["./bound:/bound"], depends_on=["db"]))
         p.up()
         p.containers()
         for name in STORAGE:

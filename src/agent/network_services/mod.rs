@@ -40,7 +40,7 @@ const DNS_PORT: u16 = 53;
 const INNER_DNS_PORT: u16 = 1004;
 const INNER_CONSUL_PORT: u16 = 1005;
 
-/// The name server's address on a kernel that cannot redirect. Docker has the same.
+/// The address of Docker's name server, which images have in their configuration. It is the only one on a kernel that cannot redirect.
 const LOOPBACK_NAME_SERVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
 /// Limit of the node's addresses at which Consul's API is offered.
@@ -132,7 +132,12 @@ impl BridgeServices {
     fn redirects(&self) -> Vec<Redirect> {
         let mut redirects = Vec::new();
         if self.name_server.is_some() {
-            let dns = |protocol| Redirect { protocol, addresses: vec![self.gateway], port: DNS_PORT, to_port: INNER_DNS_PORT };
+            let dns = |protocol| Redirect {
+                protocol,
+                addresses: vec![self.gateway, LOOPBACK_NAME_SERVER],
+                port: DNS_PORT,
+                to_port: INNER_DNS_PORT,
+            };
             redirects.extend([Protocol::Udp, Protocol::Tcp].map(dns));
         }
         if let Some(consul) = &self.consul {

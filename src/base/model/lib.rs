@@ -71,6 +71,7 @@ pub use jobs::artifact_source;
 pub use jobs::config_value;
 pub use jobs::connect;
 pub use jobs::constraint;
+pub use jobs::container;
 pub use jobs::driver_keys;
 pub use jobs::group;
 pub use jobs::in_place;

@@ -17,6 +17,7 @@ pub mod cron;
 pub mod default_route;
 pub mod errors;
 pub mod executable;
+pub mod file_system;
 pub mod glob;
 pub mod go_duration;
 pub mod go_regex;

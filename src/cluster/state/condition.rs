@@ -88,7 +88,7 @@ impl State {
             condition.health = if job.stop { JobHealth::Stopped } else { JobHealth::Template };
             return condition;
         }
-        let mut starting = 0;
+        let (mut starting, mut stopped) = (0, 0);
         let mut is_over = true;
         let mut instances: BTreeMap<&Text, u32> = BTreeMap::new();
         let is_everywhere = matches!(job.job_type, JobType::System | JobType::SysBatch);
@@ -129,7 +129,10 @@ impl State {
                     condition.running += 1;
                     condition.canaries += u32::from(row.is_canary());
                 }
-                Instance::Ended => condition.complete += 1,
+                Instance::Ended => {
+                    condition.complete += 1;
+                    stopped += u32::from(row.is_stopped_in_place());
+                }
                 Instance::Starts => starting += 1,
                 Instance::Troubled { kind, task, restarts, cause, next_try } => {
                     let has_run = row.task_states.get(&task).is_none_or(|state| state.started_at.is_some());
@@ -163,7 +166,7 @@ impl State {
         }
         condition.wanted = wanted;
         condition.finished_at = condition.finished_at.filter(|_| is_over);
-        let is_unfinished = self.add_steps(job, &mut condition);
+        let is_unfinished = self.add_steps(job, &mut condition) && (stopped == 0 || condition.running + stopped < condition.wanted);
         starting += u32::from(is_unfinished && (condition.running == 0 || !job.job_type.is_batch()));
         let wanted = condition.wanted;
         let all_run = condition.problems.is_empty() && condition.running >= wanted;
@@ -180,8 +183,9 @@ impl State {
             None if has_steps && job.job_type.is_batch() && condition.running > 0 => JobHealth::Running,
             None if starting > 0 => JobHealth::Starting,
             None if job.is_asleep() => JobHealth::Asleep,
+            None if condition.running == 0 && stopped > 0 => JobHealth::Stopped,
             None if condition.running == 0 && condition.complete > 0 => JobHealth::Complete,
-            None if condition.running < wanted && condition.complete == 0 => JobHealth::Starting,
+            None if condition.running + stopped < wanted && condition.complete == 0 => JobHealth::Starting,
             None => JobHealth::Running,
         };
         causes_first(job, &mut condition.problems);
@@ -209,6 +213,16 @@ impl State {
             }
             AllocClientStatus::Unknown => troubled(ProblemKind::Disconnected, &nobody, 0, "its node does not answer".to_owned(), None),
             AllocClientStatus::Pending | AllocClientStatus::Running => {
+                if let Some((task, state)) = row.task_states.iter().find(|(_, state)| state.is_stopped()) {
+                    if state.is_stopped_on_request() || row.ports.is_empty() {
+                        return Instance::Ended;
+                    }
+                    let cause = "it has ports, but has ended with exit code 0; `restart: always` would start it again".to_owned();
+                    return troubled(ProblemKind::Failed, task, state.restarts, cause, None);
+                }
+                if let Some((task, _)) = row.task_states.iter().find(|(_, state)| state.is_paused()) {
+                    return troubled(ProblemKind::Unhealthy, task, 0, "it is paused".to_owned(), None);
+                }
                 if let Some((task, state)) = restarting_task(row, now) {
                     let cause = cause(state).unwrap_or_else(|| "it ended".to_owned());
                     let restarts = state.failures_in_a_row().unwrap_or(state.restarts);
@@ -320,11 +334,13 @@ fn restarting_task(row: &Allocation, now: Timestamp) -> Option<(&Text, &TaskStat
     row.task_states.iter().filter(|(_, state)| is_restarting(row, state, now)).max_by_key(|(_, state)| state.restarts)
 }
 
-/// The condition of an instance in one word: `stopping`, `restarting`, `unhealthy`, or else its client status.
+/// The condition of an instance in one word: `stopping`, `stopped`, `paused`, `restarting`, `unhealthy`, or else its client status.
 pub fn of_instance(row: &Allocation, now: Timestamp) -> &'static str {
     match row.client_status {
         status if status.is_terminal() => status.name(),
         _ if row.is_server_terminal() => "stopping",
+        _ if row.task_states.values().any(TaskState::is_stopped) => "stopped",
+        _ if row.task_states.values().any(TaskState::is_paused) => "paused",
         AllocClientStatus::Pending | AllocClientStatus::Running if restarting_task(row, now).is_some() => "restarting",
         AllocClientStatus::Running if row.endpoints.failing_checks().next().is_some() => "unhealthy",
         status => status.name(),
@@ -351,6 +367,7 @@ pub fn is_restarting(row: &Allocation, state: &TaskState, now: Timestamp) -> boo
         && !state.failed
         && state.failures_in_a_row() != Some(0)
         && halt(state).is_none()
+        && !state.is_stopped()
         && state.state != TaskRunState::Dead
         && (state.state == TaskRunState::Pending || is_recent())
         && !was_expected()

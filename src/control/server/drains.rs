@@ -96,10 +96,11 @@ impl MigrationLimit {
         let staying = rows().filter(|other| !other.is_terminal() && !other.desired_transition.migrate);
         let (healthy, later): (Vec<Timestamp>, Vec<Timestamp>) =
             staying.filter_map(|other| healthy_from(state, other, &migrate, now)).partition(|at| *at <= now);
-        let must_stay = group.count.saturating_sub(migrate.max_parallel.max(1)) as usize;
+        let stopped = rows().filter(|other| other.is_stopped_in_place()).count();
+        let must_stay = (group.count.saturating_sub(migrate.max_parallel.max(1)) as usize).saturating_sub(stopped);
         let mut capacity = healthy.len().saturating_sub(must_stay);
         let is_on_its_way = |other: &Allocation| other.occupies() && other.desired_transition.migrate;
-        let is_elsewhere = |other: &Allocation| !other.is_terminal() && !draining.contains(&other.node_id);
+        let is_elsewhere = |other: &Allocation| !other.is_terminal() && !other.is_stopped_in_place() && !draining.contains(&other.node_id);
         if healthy.is_empty() && !rows().any(|other| is_on_its_way(other) || is_elsewhere(other)) {
             // If no instance is healthy, they are migrated one at a time.
             capacity = 1;

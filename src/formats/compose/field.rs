@@ -189,6 +189,11 @@ impl<'a> Fields<'a> {
         }
     }
 
+    /// Drops it without a report.
+    pub fn ignore(mut self) {
+        self.entries.clear();
+    }
+
     pub fn unsupported(&self, keys: &[&'static str], help: &str) {
         for field in keys.iter().filter_map(|key| self.get(key)) {
             field.error(format!("`{}` is not supported", field.key), help);

@@ -6,10 +6,12 @@
 //! | variables | `dotenv`, `interpolation`, `text` |
 //! | overrides, `extends` and `include` | `document`, `merge` |
 //! | each service to a group | `convert` |
+//! | what the cluster and the command add | `target`, `one_off` |
 //! | groups to text | `hcl` |
 //!
 //! A project is one job. Each service is a group with one task, and both have the name of the service.
 
+mod configuration;
 mod convert;
 mod document;
 mod dotenv;
@@ -17,8 +19,10 @@ mod field;
 mod hcl;
 mod interpolation;
 mod merge;
+mod one_off;
 mod project;
 mod sources;
+mod target;
 mod text;
 mod yaml;
 
@@ -29,7 +33,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 pub use self::document::{DEFAULT_FILES, is_compose_file};
-pub use self::project::{Build, Jobspec, Port, Project, Service, Variable, Volume, WatchAction, WatchRule};
+pub use self::one_off::OneOff;
+pub use self::project::{Build, Content, Jobspec, Port, Project, Service, Storage, StorageKind, Variable, Volume, WatchAction, WatchRule};
+pub use self::target::{Nodes, Target};
 pub use self::text::{is_secret_name, spelled_password};
 pub use pannier_config::{Diagnostic, Severity};
 
@@ -57,6 +63,15 @@ pub struct Options {
     /// It replaces the name of the directory as the name of a project that has none.
     pub default_name: Option<String>,
     pub confinement: Option<Confinement>,
+    pub target: Target,
+    /// Binds are neither read nor checked, so the jobs are of no use. This is for commands that only need names.
+    pub skips_binds: bool,
+    /// `--scale`: the numbers of containers, by service.
+    pub scales: BTreeMap<String, u32>,
+    /// A service without `restart` is not restarted after a crash, because the command waits for its end.
+    pub awaits_ends: bool,
+    /// The project becomes a job with this command alone.
+    pub one_off: Option<OneOff>,
 }
 
 /// The one directory from which a project may read, whatever its files and variables say.
@@ -77,13 +92,29 @@ pub type Problems = Vec<Diagnostic>;
 /// # Errors
 /// All problems that can be found in one pass.
 pub fn load(options: &Options) -> Result<Project, Problems> {
+    load_and(options, |_, _| ()).map(|(project, ())| project)
+}
+
+/// Like [`load`]. Also returns the merged files with the values of their variables, secret ones included.
+///
+/// # Errors
+/// All problems that can be found in one pass.
+pub fn load_configuration(options: &Options) -> Result<(Project, serde_json::Value), Problems> {
+    load_and(options, configuration::of)
+}
+
+fn load_and<T>(options: &Options, describe: fn(&document::Document, &Project) -> T) -> Result<(Project, T), Problems> {
     let sources = sources::Sources::new(&options.working_directory, options.confinement.clone());
-    let project = document::read(options, &sources).map(|document| convert::project(&document, &options.services, &sources));
+    let project = document::read(options, &sources).map(|mut document| {
+        options.one_off.iter().for_each(|one_off| one_off.apply(&mut document.root));
+        let project = convert::project(&document, options, &sources);
+        (describe(&document, &project), project)
+    });
     let files = sources.read_paths();
     let problems = sources.into_problems();
     match project {
-        Some(project) if problems.iter().all(|problem| problem.severity == Severity::Warning) => {
-            Ok(Project { warnings: problems, files, ..project })
+        Some((description, project)) if problems.iter().all(|problem| problem.severity == Severity::Warning) => {
+            Ok((Project { warnings: problems, files, ..project }, description))
         }
         _ => Err(problems),
     }

@@ -18,6 +18,11 @@ pub fn normalize(service: &mut Node) {
                 node.value = Value::Map(vec![Entry { key: "context".to_owned(), place: *place, node: node.clone() }]);
             }
             ("build" | "deploy", _) => normalize(node),
+            ("post_start" | "pre_stop", _) => {
+                if let Value::List(hooks) = &mut node.value {
+                    hooks.iter_mut().for_each(normalize);
+                }
+            }
             (name, Value::Text(_)) if LISTS.contains(&name) => node.value = Value::List(vec![node.clone()]),
             (name, Value::List(items)) if PAIRS.contains(&name) => {
                 if let Some(entries) = pairs(items) {

@@ -18,9 +18,18 @@ pub struct Project {
     pub directory: PathBuf,
     /// The active services, in the order of the files.
     pub services: Vec<Service>,
+    /// The names of those whose profiles are not chosen.
+    pub inactive_services: Vec<String>,
+    pub profiles: Vec<String>,
     pub volumes: Vec<Volume>,
-    /// The volumes that writable binds would use if their directories were empty. An earlier `up` may have made them.
-    pub displaced_volumes: Vec<Volume>,
+    /// Where the files of each bind are.
+    pub storage: Vec<Storage>,
+    /// The node that has its binds, and the directory there if relative binds are among them.
+    pub home: Option<(String, Option<PathBuf>)>,
+    /// They must be pushed before the jobs are submitted.
+    pub contents: Vec<Content>,
+    /// The networks that it shares with other projects.
+    pub external_networks: Vec<String>,
     /// They must be stored before the jobs are submitted, in the same namespace.
     pub variables: Vec<Variable>,
     pub warnings: Vec<Diagnostic>,
@@ -45,7 +54,24 @@ impl Project {
 
     /// Whether a volume has a name that the binds of this project get.
     pub fn has_name_of_bind(project: &str, volume: &str) -> bool {
-        volume.strip_prefix(project).is_some_and(|rest| rest.starts_with("_bind-"))
+        volume.strip_prefix(project).is_some_and(|rest| matches!(rest, "_bind" | "_bind_project") || rest.starts_with("_bind-"))
+    }
+
+    /// The beginning of the names of all its [`Content`].
+    pub fn content_prefix(project: &str) -> String {
+        format!("{}-files-", project.split(['_', '-']).filter(|part| !part.is_empty()).collect::<Vec<_>>().join("-"))
+    }
+
+    /// `names`, and the services that they depend on.
+    pub fn with_dependencies(&self, names: &[String]) -> std::collections::BTreeSet<String> {
+        let (mut all, mut open) = (std::collections::BTreeSet::new(), names.to_vec());
+        while let Some(name) = open.pop() {
+            let dependencies = self.service(&name).map(|service| service.dependencies.clone()).unwrap_or_default();
+            if all.insert(name) {
+                open.extend(dependencies);
+            }
+        }
+        all
     }
 
     pub fn service(&self, name: &str) -> Option<&Service> {
@@ -75,6 +101,54 @@ pub struct Service {
     pub hosts: Vec<String>,
     /// It runs to its end once per version of the job.
     pub runs_once: bool,
+    /// The services that start before it.
+    pub dependencies: Vec<String>,
+    /// Those of them that must be healthy then.
+    pub awaits_health: Vec<String>,
+    /// It is restarted after these.
+    pub restarts_with: Vec<String>,
+    /// `pull_policy: always`.
+    pub pulls_always: bool,
+}
+
+/// A bind, and what it has become.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Storage {
+    /// As the file has it.
+    pub source: String,
+    pub service: String,
+    pub target: String,
+    /// The service keeps the form of a release before 0.12.
+    pub is_earlier: bool,
+    pub kind: StorageKind,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StorageKind {
+    /// A path of the node.
+    Path(PathBuf),
+    /// The volume of this name, which gets the changes of the source if it `is_filled`.
+    Volume { name: String, is_filled: bool },
+    /// A copy that is sent with the job.
+    Copy,
+}
+
+/// Files that are sent as a pushed image. Its layer has them in the directory `files`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Content {
+    /// The name of the image, without a tag.
+    pub name: String,
+    /// The directory at which the paths of the entries begin.
+    pub root: PathBuf,
+    /// Each directory comes before its files. The empty path is the root.
+    pub entries: Vec<PathBuf>,
+}
+
+impl Content {
+    /// What the jobs have in place of the image's pinned name.
+    pub fn placeholder(&self) -> String {
+        format!("{}/{}:unsent@sha256:{}", pannier_model::pushed_image::REGISTRY, self.name, "0".repeat(64))
+    }
 }
 
 /// A published port.
@@ -87,6 +161,8 @@ pub struct Port {
     pub published: Option<u16>,
     pub target: u16,
     pub is_udp: bool,
+    /// It is published for both protocols, and `is_udp` is false.
+    pub is_both: bool,
 }
 
 /// How an image is built.

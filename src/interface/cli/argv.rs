@@ -114,7 +114,8 @@ pub fn normalize(root: &Command, argv: impl IntoIterator<Item = OsString>) -> Ve
             flags = Flags::of(last);
             continue;
         }
-        if !text.starts_with('-') {
+        // In `compose run`, even a flag after the service is an argument of its entrypoint.
+        if !text.starts_with('-') || (command.get_name() == "run" && flags.before_command == Some(0)) {
             match flags.before_command {
                 Some(0) => {
                     normalized.push("--".into());
@@ -149,7 +150,9 @@ fn with_compose_verb_first(root: &Command, mut argv: Vec<OsString>) -> Vec<OsStr
     let (mut position, mut files) = (2, Vec::new());
     while let Some(flag) = argv.get(position).and_then(|word| word.to_str()).filter(|word| word.starts_with('-')) {
         let name = flag.split('=').next().unwrap_or_default();
-        files.extend((name == "-f").then(|| (position, flag.replacen("-f", "--file", 1))));
+        // Some verbs have other flags with these letters.
+        let long = [("-f", "--file"), ("-p", "--project-name")].into_iter().find(|(short, _)| name == *short);
+        files.extend(long.map(|(short, long)| (position, flag.replacen(short, long, 1))));
         position += if flags.rewrite(flag).is_some_and(|(_, value_follows)| value_follows) { 2 } else { 1 };
     }
     if position < argv.len() {

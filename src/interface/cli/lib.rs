@@ -249,6 +249,7 @@ pub fn main(
 ) -> ExitCode {
     let mut argv: Vec<_> = std::env::args_os().collect();
     nomad::detect(&mut argv);
+    compose::docker_name::detect(&mut argv);
     if let Some(outcome) = compatibility::handle_verb(&mut argv) {
         return exit_code(outcome);
     }

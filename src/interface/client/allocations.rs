@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::{ApiRequest, Client, ClientError, Indexed, Rows};
 use pannier_wire::types::allocation::{
-    Allocation, AllocationListStub, AllocationRestartRequest, AllocationSignalRequest, AllocationStopResponse,
+    Allocation, AllocationControlRequest, AllocationListStub, AllocationRestartRequest, AllocationSignalRequest, AllocationStopResponse,
 };
 use pannier_wire::types::check::CheckResult;
 use pannier_wire::types::stats::AllocResourceUsage;
@@ -40,6 +40,10 @@ impl Client {
     pub async fn signal_allocation(&self, id: &str, body: &AllocationSignalRequest) -> Result<(), ClientError> {
         let request = ApiRequest::new(Method::PUT, &["client", "allocation", id, "signal"]);
         self.submit(request, body).await
+    }
+
+    pub async fn control_allocation(&self, id: &str, body: &AllocationControlRequest) -> Result<(), ClientError> {
+        self.submit(ApiRequest::new(Method::PUT, &["client", "allocation", id, "control"]), body).await
     }
 
     /// The results of the allocation's health checks, by id.

@@ -34,6 +34,11 @@ impl Client {
         self.fetch_list(ApiRequest::get(&["jobs"]).rows(&rows.into())).await
     }
 
+    /// All jobs, each with its `meta`.
+    pub async fn jobs_with_meta(&self) -> Result<Vec<JobListStub>, ClientError> {
+        self.fetch_list(ApiRequest::get(&["jobs"]).flag("meta", true)).await
+    }
+
     /// The first page of [`Self::list_jobs`].
     pub async fn first_jobs(&self, prefix: &str, count: usize) -> Result<Indexed<Vec<JobListStub>>, ClientError> {
         self.fetch_indexed_list(ApiRequest::get(&["jobs"]).rows(&prefix.into()).query("per_page", count.to_string())).await

@@ -3,3 +3,4 @@
 pub mod confined;
 pub mod file_stream;
 pub mod removal;
+pub mod tar_tree;

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
 use nix::libc;
 use nix::mount::{MsFlags, mount};
+use nix::sys::stat::Mode;
 
 use crate::error::{Context as _, IsolationError};
 use crate::plan::{IsolationPlan, MountKind, MountPlan, Namespace, NetworkPlan, Propagation, RootPlan};
@@ -25,6 +26,18 @@ pub(crate) struct HostFiles {
 }
 
 impl HostFiles {
+    /// A new volume gets the files of the image, also if it is inside another mount, as `/app/node_modules` often is.
+    pub fn attach_mounts(&self) -> Result<(), IsolationError> {
+        let open = |mount: &HostMount| {
+            let is_empty = matches!(mount.source, Source::Tree { is_filled: false, .. });
+            is_empty.then(|| {
+                nix::fcntl::open(&mount.destination, OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty()).ok()
+            })?
+        };
+        let originals: Vec<Option<OwnedFd>> = self.mounts.iter().map(open).collect();
+        self.mounts.iter().zip(originals).try_for_each(|(mount, original)| mount.attach_with(original.as_ref()))
+    }
+
     pub fn take(plan: &IsolationPlan) -> Result<Self, IsolationError> {
         let no_devices = if plan.privileged { 0 } else { mount_api::NODEV };
         let network = match &plan.network {
@@ -150,13 +163,21 @@ impl HostMount {
     }
 
     pub fn attach(&self) -> Result<(), IsolationError> {
+        self.attach_with(None)
+    }
+
+    /// `original` is the directory of the image at the destination.
+    fn attach_with(&self, original: Option<&OwnedFd>) -> Result<(), IsolationError> {
         let destination = &self.destination;
         let place = |is_file| mount_point::make(destination, is_file).at("cannot make the mount point", destination);
         match &self.source {
             Source::Tree { tree, is_file, name, is_filled } => {
                 let place = place(*is_file)?;
+                // An empty mount point still gives the volume its permissions.
+                let is_filled =
+                    *is_filled || (original.is_none() && fs::read_dir(&place).is_ok_and(|mut entries| entries.next().is_some()));
                 if !is_filled {
-                    volume::fill(tree.as_fd(), &place).at("cannot fill the new volume at", destination)?;
+                    volume::fill(tree.as_fd(), &place, original).at("cannot fill the new volume at", destination)?;
                 }
                 let attached = mount_api::attach(tree.as_fd(), &place);
                 if !is_filled {

@@ -62,7 +62,8 @@ impl Sandbox {
         let place = open(&proc, flags, Mode::empty()).context(|| "cannot open /proc".to_owned())?;
         system_files::mount_dev(plan, host_files.dev.as_ref())?;
         system_files::mount_sys(plan)?;
-        host_files.devices.iter().chain(&host_files.mounts).try_for_each(HostMount::attach)?;
+        host_files.devices.iter().try_for_each(HostMount::attach)?;
+        host_files.attach_mounts()?;
         plan.links.iter().try_for_each(make_link)?;
         let user = match &program.user {
             Some(user) => user.clone(),

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{BorrowedFd, OwnedFd};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, lchown, symlink};
 use std::path::Path;
 
@@ -19,12 +19,17 @@ const TEMPORARY_MOUNT: &str = "/.pannier-volume";
 const INCOMPLETE: &str = ".pannier-filling";
 const COMPLETE: &str = ".pannier-filled";
 
-/// Fills the detached volume `tree` with the files below `place` if it is empty. The caller mounts it at its destination afterwards.
-pub(crate) fn fill(tree: BorrowedFd<'_>, place: &Path) -> io::Result<()> {
+/// Fills the detached volume `tree` with the files in `original`, or else in `place`, if it is empty. The caller mounts it at its destination
+/// afterwards.
+pub(crate) fn fill(tree: BorrowedFd<'_>, place: &Path, original: Option<&OwnedFd>) -> io::Result<()> {
     let aside = Path::new(TEMPORARY_MOUNT);
     fs::create_dir(aside)?;
     mount_api::attach(tree, aside)?;
-    fill_directory(place, aside)
+    let Some(original) = original else { return fill_directory(place, aside) };
+    // Another mount may cover it, and /proc is not mounted yet.
+    nix::unistd::fchdir(original)?;
+    let filled = fill_directory(Path::new("."), aside);
+    std::env::set_current_dir("/").and(filled)
 }
 
 /// The files get their names only when all are copied, and the next start continues after a kill. So no task sees a part of them.

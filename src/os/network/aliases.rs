@@ -13,6 +13,8 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Attempt as _, NetworkError};
+use crate::netlink::{OpenPort, PeerFilter};
+use crate::segments::{Endpoint, Segment, Separation};
 use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::errors::OrLog as _;
 
@@ -33,6 +35,7 @@ pub struct Member {
     pub aliases: BTreeMap<String, Vec<String>>,
     pub group: String,
     pub index: u32,
+    pub separation: Separation,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -53,9 +56,29 @@ struct JobRecord {
     /// The aliases with which each network has joined. The highest version may lack them, and may have been rolled back.
     #[serde(default)]
     own_aliases: BTreeMap<String, Vec<String>>,
+    /// The named networks of the highest version, by group.
+    #[serde(default)]
+    segments: BTreeMap<String, Vec<Segment>>,
+    /// The named networks and the open ports with which each network has joined, if it has named networks.
+    #[serde(default)]
+    separated: BTreeMap<String, (Vec<Segment>, Vec<OpenPort>)>,
 }
 
 impl JobRecord {
+    /// Its networks, and the addresses that are kept for the first instances of groups without one.
+    fn endpoints<'a>(&'a self, job: &'a str) -> impl Iterator<Item = Endpoint<'a>> {
+        let present = self.networks.iter().map(move |(network, (_, address))| Endpoint {
+            job,
+            address: *address,
+            segments: self.separated.get(network).map_or(&[], |(segments, _)| segments),
+        });
+        let awaited = self.segments.iter().filter_map(move |(group, segments)| {
+            let address = *self.reserved.get(&instance(group, 0))?;
+            self.networks.values().all(|(_, used)| *used != address).then_some(Endpoint { job, address, segments })
+        });
+        present.chain(awaited)
+    }
+
     fn has_ready(&self, group: &str) -> bool {
         self.networks.iter().any(|(network, (own, _))| own == group && self.ready.contains(network))
     }
@@ -106,6 +129,8 @@ pub fn file(state_dir: &Path, network: &str) -> PathBuf {
 pub struct Aliases {
     state_dir: PathBuf,
     jobs: BTreeMap<String, JobRecord>,
+    /// The content of each network's file, as this process has written it.
+    written: BTreeMap<String, String>,
 }
 
 impl Aliases {
@@ -113,7 +138,7 @@ impl Aliases {
     /// which also ends all networks.
     pub fn load(state_dir: &Path, exists: &dyn Fn(&str) -> bool) -> Result<Self, NetworkError> {
         let jobs = fs::read(file(state_dir, RECORDS)).ok().and_then(|text| serde_json::from_slice(&text).ok());
-        let mut aliases = Self { state_dir: state_dir.to_owned(), jobs: jobs.unwrap_or_default() };
+        let mut aliases = Self { state_dir: state_dir.to_owned(), jobs: jobs.unwrap_or_default(), written: BTreeMap::new() };
         let gone: Vec<String> = aliases.jobs.values().flat_map(|job| job.networks.keys()).filter(|name| !exists(name)).cloned().collect();
         gone.iter().try_for_each(|network| aliases.leave(network))?;
         Ok(aliases)
@@ -145,6 +170,10 @@ impl Aliases {
         let job = self.jobs.entry(member.job.clone()).or_default();
         if member.version >= job.version {
             (job.version, job.aliases) = (member.version, member.aliases.clone());
+            job.segments.clone_from(&member.separation.segments);
+        }
+        if let Some(segments) = member.separation.segments.get(&member.group) {
+            job.separated.insert(network.to_owned(), (segments.clone(), member.separation.open_ports.clone()));
         }
         job.own_aliases.insert(network.to_owned(), member.aliases.get(&member.group).cloned().unwrap_or_default());
         if job.networks.insert(network.to_owned(), (member.group.clone(), address)).is_none() {
@@ -179,7 +208,12 @@ impl Aliases {
     pub fn leave(&mut self, network: &str) -> Result<(), NetworkError> {
         let Some((name, job)) = self.jobs.iter_mut().find(|(_, job)| job.networks.contains_key(network)) else { return Ok(()) };
         let name = name.clone();
-        job.networks.remove(network);
+        // No later instance wants the address of a group without aliases, such as that of a one-off command.
+        if let Some((_, address)) = job.networks.remove(network).filter(|(group, _)| !job.aliases.contains_key(group)) {
+            job.reserved.retain(|_, reserved| *reserved != address);
+        }
+        job.separated.remove(network);
+        self.written.remove(network);
         job.own_aliases.remove(network);
         job.ready.remove(network);
         job.hidden.remove(network);
@@ -188,18 +222,43 @@ impl Aliases {
         self.publish(&name).map(drop)
     }
 
-    /// Writes the records, and the names for each network of a job. Returns these names.
-    pub fn publish(&self, job: &str) -> Result<Vec<(String, Ipv4Addr)>, NetworkError> {
+    /// The rules of each network that has named networks.
+    pub fn filters(&self) -> BTreeMap<String, PeerFilter> {
+        let separating = || self.jobs.iter().filter(|(_, record)| !record.separated.is_empty() || !record.segments.is_empty());
+        let all: Vec<Endpoint<'_>> = separating().flat_map(|(job, record)| record.endpoints(job)).collect();
+        let mut filters = BTreeMap::new();
+        for (job, record) in separating() {
+            for (network, (segments, open_ports)) in &record.separated {
+                let own = record.networks.get(network).map(|(_, address)| Endpoint { job, address: *address, segments });
+                filters.extend(own.map(|own| (network.clone(), own.filter(&all, open_ports))));
+            }
+        }
+        filters
+    }
+
+    /// Writes the records, and the names that have changed with this job. Returns the job's names.
+    pub fn publish(&mut self, job: &str) -> Result<Vec<(String, Ipv4Addr)>, NetworkError> {
         let job = self.jobs.get(job);
         let names = job.map(JobRecord::names).unwrap_or_default();
-        let text: String = names.iter().map(|(name, address)| format!("{address} {name}\n")).collect();
+        let line = |name: &str, address: Ipv4Addr| format!("{address} {name}\n");
+        let text: String = names.iter().map(|(name, address)| line(name, *address)).collect();
+        let mut texts: BTreeMap<String, String> =
+            job.into_iter().flat_map(|job| job.networks.keys()).map(|network| (network.clone(), text.clone())).collect();
+        let filters = self.filters();
+        let all: Vec<_> = self.jobs.values().filter(|_| !filters.is_empty()).flat_map(JobRecord::names).collect();
+        for (network, filter) in filters {
+            let peers: BTreeMap<_, _> = filter.peers.iter().map(|peer| (peer.address, peer.fixed.unwrap_or(peer.address))).collect();
+            texts.insert(network, all.iter().filter_map(|(name, address)| Some(line(name, *peers.get(address)?))).collect());
+        }
+        texts.retain(|network, text| self.written.get(network) != Some(text));
         let write = |name: &str, bytes: &[u8]| atomic_file::write(&file(&self.state_dir, name), bytes, Mode::Default, Durability::Unsynced);
         let write_all = || -> io::Result<()> {
             fs::create_dir_all(self.state_dir.join(DIRECTORY))?;
             write(RECORDS, &serde_json::to_vec(&self.jobs)?)?;
-            job.into_iter().flat_map(|job| job.networks.keys()).try_for_each(|network| write(network, text.as_bytes()))
+            texts.iter().try_for_each(|(network, text)| write(network, text.as_bytes()))
         };
         write_all().attempt(|| format!("write the files in {}", self.state_dir.join(DIRECTORY).display()))?;
+        self.written.extend(texts);
         Ok(names)
     }
 }
@@ -215,7 +274,14 @@ mod tests {
         let mut records = Aliases::load(directory.path(), &|_| true).unwrap();
         for (version, group, alias) in [(1, "db", "db"), (2, "pg", "pg"), (3, "sql", "db")] {
             let aliases = BTreeMap::from([(group.to_owned(), vec![alias.to_owned()])]);
-            let member = Member { job: "shop".to_owned(), version: version.into(), aliases, group: group.to_owned(), index: 0 };
+            let member = Member {
+                job: "shop".to_owned(),
+                version: version.into(),
+                aliases,
+                group: group.to_owned(),
+                index: 0,
+                separation: Default::default(),
+            };
             records.join(group, &member, Ipv4Addr::new(10, 0, 0, version));
         }
         let names = || fs::read_to_string(file(directory.path(), "db")).unwrap();
@@ -233,7 +299,14 @@ mod tests {
         let subnet = Pool::Bridge("10.0.0.0/24".parse().unwrap());
         let aliases = BTreeMap::from(["db", "web"].map(|group| (group.to_owned(), vec![group.to_owned()])));
         let start = |leases: &mut Leases, network: &str, group: &str, may_move: bool| {
-            let member = Member { job: "shop".to_owned(), version: 1, aliases: aliases.clone(), group: group.to_owned(), index: 0 };
+            let member = Member {
+                job: "shop".to_owned(),
+                version: 1,
+                aliases: aliases.clone(),
+                group: group.to_owned(),
+                index: 0,
+                separation: Default::default(),
+            };
             leases.join(network, &member, may_move, subnet).unwrap()?;
             Some(leases.assign(network, &[], "", subnet).unwrap().address.octets()[3])
         };

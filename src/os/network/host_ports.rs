@@ -9,7 +9,8 @@ use crate::request::PortMapping;
 
 /// Fails if a process listens on an address and port whose connections `mapping` would take over.
 pub fn check_free(mapping: &PortMapping) -> Result<(), NetworkError> {
-    let listeners = listeners(mapping.host_port).attempt(|| format!("find out whether port {} is in use", mapping.host_port))?;
+    let listeners =
+        listeners(mapping.host_port, mapping.protocol).attempt(|| format!("find out whether port {} is in use", mapping.host_port))?;
     match listeners.iter().find(|listener| takes_from(mapping.host_ip, listener.address)) {
         Some(listener) => Err(NetworkError::PortInUse { port: mapping.host_port, process: process(listener) }),
         None => Ok(()),
@@ -45,7 +46,12 @@ mod tests {
     fn a_port_in_use_names_its_process() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let host_port = listener.local_addr().unwrap().port();
-        let mapping = |host_ip: Option<&str>| PortMapping { host_ip: host_ip.map(|address| address.parse().unwrap()), host_port, port: 1 };
+        let mapping = |host_ip: Option<&str>| PortMapping {
+            host_ip: host_ip.map(|address| address.parse().unwrap()),
+            host_port,
+            port: 1,
+            protocol: None,
+        };
         let error = check_free(&mapping(None)).unwrap_err().to_string();
         assert!(error.contains(&host_port.to_string()) && error.contains(&format!("(process {})", std::process::id())), "{error}");
         assert!(check_free(&mapping(Some("127.0.0.1"))).is_err());

@@ -20,6 +20,7 @@
 //! | `manager`, `steps` | the steps of each call, and their order |
 //! | `lease` | which allocation has which address and ports |
 //! | `aliases` | short names and lasting addresses for the groups of one job |
+//! | `segments` | named networks, whose members only reach each other |
 //! | `namespace`, `bridge`, `attach` | namespaces, the bridge, and the veth pairs between them |
 //! | `subnet`, `uplink` | the bridge's subnet and MTU |
 //! | `firewall`, `udp_flows` | nftables rules and published ports; firewalls of other programs |
@@ -58,6 +59,7 @@ mod netlink;
 mod probe;
 mod proxy;
 mod request;
+mod segments;
 mod steps;
 mod subnet;
 mod sysctl;
@@ -80,7 +82,8 @@ pub use guest::{Guest, GuestRequest};
 pub use inspect::Inspection;
 pub use mac::Mac;
 pub use manager::NetworkManager;
-pub use netlink::{AddressMonitor, Protocol, Redirect, TcpSocket, TunnelLink, wireguard};
+pub use netlink::{AddressMonitor, OpenPort, Protocol, Redirect, TcpSocket, TunnelLink, wireguard};
 pub use proxy::{PROXY_MODE, ProxyError, proxy_main};
 pub use request::{AllocNetwork, ClusterRequest, Interface, Mode, NetworkRequest, PortMapping};
+pub use segments::{Segment, Separation};
 pub use steps::Repaired;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::NetworkError;
 use crate::mac::Mac;
+use crate::netlink::Protocol;
 
 /// Length limit of an allocation's id, which is used as a file name.
 const ALLOC_LIMIT: usize = 128;
@@ -49,6 +50,9 @@ pub struct PortMapping {
     pub host_port: u16,
     /// The port inside the allocation.
     pub port: u16,
+    /// `None`: both.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protocol: Option<Protocol>,
 }
 
 /// The network that an allocation has.
@@ -96,13 +100,21 @@ impl NetworkRequest {
 }
 
 impl PortMapping {
+    pub(crate) fn has(&self, protocol: Protocol) -> bool {
+        self.protocol.is_none_or(|own| own == protocol)
+    }
+
+    pub(crate) fn protocols(&self) -> impl Iterator<Item = Protocol> {
+        [Protocol::Tcp, Protocol::Udp].into_iter().filter(|protocol| self.has(*protocol))
+    }
+
     /// Whether both use the same port of the same address.
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         let same_address = match (self.host_ip, other.host_ip) {
             (Some(one), Some(another)) => one == another,
             _ => true,
         };
-        self.host_port == other.host_port && same_address
+        self.host_port == other.host_port && same_address && self.protocols().any(|protocol| other.has(protocol))
     }
 }
 
@@ -119,7 +131,7 @@ mod tests {
     use super::*;
 
     fn mapping(host_ip: Option<&str>, host_port: u16) -> PortMapping {
-        PortMapping { host_ip: host_ip.map(|address| address.parse().unwrap()), host_port, port: 80 }
+        PortMapping { host_ip: host_ip.map(|address| address.parse().unwrap()), host_port, port: 80, protocol: None }
     }
 
     fn check(ports: &[PortMapping]) -> Result<(), NetworkError> {

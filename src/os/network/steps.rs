@@ -21,8 +21,10 @@ use crate::namespace::{self, Namespace, namespace_path};
 use crate::netlink::{Link, Netlink};
 use crate::proxy::{Proxies, Scope};
 use crate::request::{AllocNetwork, Interface, Mode, NetworkRequest, PortMapping};
+use crate::segments::Filters;
 use crate::udp_flows;
 use crate::uplink::{USUAL_MTU, Uplink};
+use pannier_util::errors::OrLog as _;
 
 /// The repairs that [`NetworkManager::repair`](crate::NetworkManager::repair) made.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -44,6 +46,7 @@ pub struct Node {
     proxies: Proxies,
     forwarding: Forwarding,
     leases: Leases,
+    filters: Filters,
     /// `None`: the node has no part of the cluster network.
     cluster: Option<Cluster>,
     shared: Arc<SharedState>,
@@ -80,6 +83,7 @@ impl Node {
             mtu: USUAL_MTU,
             obstacles: Vec::new(),
             leases: Leases::load(&config.state_dir)?,
+            filters: Filters::default(),
             cluster: Cluster::load(&config.state_dir),
             shared,
             config,
@@ -105,7 +109,7 @@ impl Node {
         let ports: Vec<PortMapping> = request.ports.iter().copied().filter(|mapping| !is_private(mapping)).collect();
         self.check_ports(&request.alloc, &ports, former.as_ref())?;
         let lease = self.leases.assign(&request.alloc, &ports, &request.cluster.job_namespace, pool)?;
-        let connected = self.connect(&request.alloc, &lease, former.as_ref(), &bridge);
+        let connected = self.connect(&request.alloc, &lease, former.as_ref(), &bridge).and_then(|()| self.separate(Some(&request.alloc)));
         if connected.is_err() && former.is_none() {
             // Removes the incomplete network. If this also fails, `repair` removes it later.
             for error in self.remove(std::slice::from_ref(&request.alloc)).into_iter().filter_map(Result::err) {
@@ -120,6 +124,21 @@ impl Node {
     pub fn join(&mut self, alloc: &str, member: &Member, may_move: bool) -> Result<Option<Vec<(String, Ipv4Addr)>>, NetworkError> {
         let pool = pool(&self.config, self.cluster.as_ref(), self.leases.address_near(alloc, Some(&member.job)))?;
         self.leases.join(alloc, member, may_move, pool)
+    }
+
+    /// Brings the rules of the named networks up to date. Only a failure in the network `required` is an error.
+    fn separate(&mut self, required: Option<&str>) -> Result<(), NetworkError> {
+        required.into_iter().for_each(|alloc| self.filters.forget(alloc));
+        let node: Vec<Ipv4Addr> = self.cluster.iter().map(|cluster| cluster.settings.address).chain([self.config.gateway()]).collect();
+        let mut result = Ok(());
+        for (alloc, error) in self.filters.apply(self.leases.aliases.filters(), &self.config.state_dir, &node) {
+            if required == Some(alloc.as_str()) {
+                result = Err(error);
+            } else {
+                tracing::warn!(alloc, %error, "the peers of an allocation are out of date");
+            }
+        }
+        result
     }
 
     pub fn set_ready(&mut self, alloc: &str, is_ready: bool) -> Result<(), NetworkError> {
@@ -159,6 +178,7 @@ impl Node {
             Ok(()) => {
                 let results = allocs.iter().map(|alloc| self.forget(alloc)).collect();
                 self.follow_leases();
+                self.separate(None).or_log();
                 results
             }
         }

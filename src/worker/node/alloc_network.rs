@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use super::{cni_args, network_aliases};
 use crate::cluster_network::ClusterNetwork;
 use crate::config::{NetworkServices, NodeConfig};
+use crate::shared_networks::SharedNetworks;
 use pannier_model::cluster_network::DOMAIN;
 use pannier_model::network::{self, NetworkMode};
 use pannier_model::node::{CLUSTER_NETWORK, NETWORK_PROBLEM};
@@ -60,18 +61,21 @@ pub struct NetworkPlan {
 }
 
 impl NetworkPlan {
-    /// `None`: the task uses the host's network.
+    /// `None`: the task uses the network of the host, or of another group.
     pub fn of(
         allocation: &Allocation,
         group: &TaskGroup,
         task: &Task,
         driver: Option<&dyn TaskDriver>,
     ) -> Result<Option<Self>, AllocNetworkError> {
+        if task.network_group().is_some() {
+            return Ok(None);
+        }
         let shared = group.networks.iter().find(|network| network.mode != NetworkMode::Host);
         let request = match shared.map(|network| &network.mode) {
             Some(NetworkMode::None) => request(allocation.id.to_string(), Mode::None, Vec::new(), allocation, group),
             Some(mode) => {
-                let ports = allocation.ports.iter().flat_map(|port| mappings(port, mapped(port))).collect();
+                let ports = allocation.ports.iter().flat_map(|port| mappings(group, port, mapped(port))).collect();
                 let mode = match mode {
                     NetworkMode::Cni(name) => Mode::Cni { name: name.to_string(), arguments: cni_args::of(group) },
                     _ => Mode::Bridge,
@@ -127,7 +131,7 @@ fn own_network(
                 let is_listed = ports.iter().any(|label| **label == *port.label);
                 Some((port, inside.or_else(|| is_listed.then(|| mapped(port)))?))
             });
-            (Mode::Bridge, published.flat_map(|(port, inside)| mappings(port, inside)).collect())
+            (Mode::Bridge, published.flat_map(|(port, inside)| mappings(group, port, inside)).collect())
         }
     };
     Ok(Some(request(own_name(allocation.id, group, task), mode, ports, allocation, group)))
@@ -151,10 +155,11 @@ pub fn mapped(port: &AssignedPort) -> u16 {
 }
 
 /// A port is open at the address that the allocation was given, and for the node's own programs.
-fn mappings(port: &AssignedPort, inside: u16) -> Vec<PortMapping> {
+fn mappings(group: &TaskGroup, port: &AssignedPort, inside: u16) -> Vec<PortMapping> {
+    let protocol = network_aliases::protocol(group, port);
     let local = IpAddr::V4(Ipv4Addr::LOCALHOST);
     let addresses = BTreeSet::from([port.host_ip.parse().unwrap_or(local), local]);
-    addresses.into_iter().map(|address| PortMapping { host_ip: Some(address), host_port: port.value, port: inside }).collect()
+    addresses.into_iter().map(|address| PortMapping { host_ip: Some(address), host_port: port.value, port: inside, protocol }).collect()
 }
 
 pub fn resolver(dns: &network::Dns) -> Result<Dns, AllocNetworkError> {
@@ -200,6 +205,7 @@ impl AttachedNetwork {
 pub struct AllocNetworks {
     manager: NetworkManager,
     pub cluster: Arc<ClusterNetwork>,
+    pub shared: SharedNetworks,
     state_dir: PathBuf,
     /// Holds a directory for each network, with its `hosts` and `resolv.conf`.
     files: PathBuf,
@@ -218,7 +224,18 @@ impl AllocNetworks {
         let unavailable = missing.clone().or_else(|| lacks_nft.then(|| NetworkError::ClusterNeedsNft.to_string()));
         let cluster = ClusterNetwork::new(config, node, link, manager.cluster(), unavailable);
         let (state_dir, services) = (config.bridge.state_dir.clone(), config.network_services.clone());
-        (Self { services, files: state_dir.join("files"), state_dir, manager, cluster, problem: ArcSwapOption::empty() }, missing)
+        (
+            Self {
+                services,
+                files: state_dir.join("files"),
+                state_dir,
+                manager,
+                cluster,
+                shared: SharedNetworks::default(),
+                problem: ArcSwapOption::empty(),
+            },
+            missing,
+        )
     }
 
     /// Repairs what other programs change, and notifies `facts_changed` when the problem changes. Runs until it is aborted.
@@ -291,10 +308,17 @@ impl AllocNetworks {
             aliases.clear();
         }
         // Without pannier's name server, the tasks get the aliases as they are now.
-        let aliases: Vec<(String, IpAddr)> = aliases.into_iter().map(|(name, address)| (name, address.into())).collect();
-        write_hosts(&hosts, &made, Some(&plan.hostname), &aliases)?;
+        let fixed = assignment
+            .job
+            .group(&assignment.allocation.group)
+            .and_then(|group| group.container_networks().find_map(|network| network.address));
+        let own = fixed.map(|address| (plan.hostname.clone(), address));
+        let names: Vec<(String, IpAddr)> = own.into_iter().chain(aliases).map(|(name, address)| (name, address.into())).collect();
+        write_hosts(&hosts, &made, Some(&*plan.hostname).filter(|_| fixed.is_none()), &names)?;
         write_resolv_conf(&resolv_conf, &made, &dns)?;
-        Ok(AttachedNetwork { plan, made, hosts, resolv_conf })
+        let network = AttachedNetwork { plan, made, hosts, resolv_conf };
+        self.shared.offer(assignment, &network);
+        Ok(network)
     }
 
     /// Connects a virtual machine to its allocation's network. `None`: the allocation has no bridge network.
@@ -327,6 +351,7 @@ impl AllocNetworks {
     /// Removes an allocation's networks. Those that are not there are no error.
     pub async fn remove(&self, names: &BTreeSet<String>) {
         for name in names {
+            self.shared.withdraw(name);
             self.detach(name).await;
             if let Err(error) = self.manager.remove(name).await {
                 tracing::warn!(network = name, %error, "cannot remove a network; the agent's next start tries again");

@@ -109,7 +109,10 @@ impl NodeHandle {
         if let Some(mut runner) = self.runners.get(alloc) {
             tokio::time::timeout(DATA_POLL_TIMEOUT, runner.over()).await.map_err(|_| NodeError::StillRuns(alloc))?;
         }
-        remote_disk::send(&dirs, is_for_copier).map_err(|source| NodeError::Directory { path: dirs.root().to_owned(), source })
+        let sends_volumes =
+            is_for_copier && self.runners.view(alloc).is_some_and(|view| crate::anonymous_volumes::are_sent(&view.assignment));
+        let sent = if sends_volumes { crate::anonymous_volumes::send(&dirs) } else { remote_disk::send(&dirs, is_for_copier) };
+        sent.map_err(|source| NodeError::Directory { path: dirs.root().to_owned(), source })
     }
 
     /// One pass of the copier over a volume that moves away from this node.
@@ -164,6 +167,13 @@ impl NodeHandle {
     pub async fn restart_task(&self, alloc: AllocId, task: Option<String>, all: bool) -> Result<(), NodeError> {
         let (reply, response) = oneshot::channel();
         self.send(alloc, AllocMessage::Restart { task, all, reply })?;
+        response.await.unwrap_or(Err(NodeError::UnknownAllocation(alloc)))
+    }
+
+    /// Stops, pauses or resumes all tasks of an allocation. [`Self::restart_task`] starts a stopped one.
+    pub async fn control(&self, alloc: AllocId, control: crate::Control) -> Result<(), NodeError> {
+        let (reply, response) = oneshot::channel();
+        self.send(alloc, AllocMessage::Control { control, reply })?;
         response.await.unwrap_or(Err(NodeError::UnknownAllocation(alloc)))
     }
 

@@ -45,7 +45,7 @@ pub async fn fetch(shared: &Shared, predecessor: AllocId, assignment: &Assignmen
             return Ok(());
         }
         let stream = ask(shared, predecessor).await?;
-        if let Err(reason) = receive(shared, stream, &incoming).await {
+        if let Err(reason) = receive(shared, stream, &incoming, RULES).await {
             // The disk may be full. If this fails too, the next agent removes the directory.
             let _ = tokio::task::spawn_blocking(move || incoming.partial().remove()).await;
             return Err(reason);
@@ -56,7 +56,7 @@ pub async fn fetch(shared: &Shared, predecessor: AllocId, assignment: &Assignmen
     moved.await.map_err(io::Error::other).flatten().map_err(|error| error.to_string())
 }
 
-async fn ask(shared: &Shared, alloc: AllocId) -> Result<DataStream, String> {
+pub async fn ask(shared: &Shared, alloc: AllocId) -> Result<DataStream, String> {
     let others = shared.other_nodes.get().ok_or("this agent knows no other nodes")?;
     let mut unreachable_since = None;
     loop {
@@ -73,7 +73,7 @@ async fn ask(shared: &Shared, alloc: AllocId) -> Result<DataStream, String> {
     }
 }
 
-async fn receive(shared: &Shared, mut stream: DataStream, incoming: &AllocDir) -> Result<(), String> {
+pub async fn receive(shared: &Shared, mut stream: DataStream, incoming: &AllocDir, rules: Rules) -> Result<(), String> {
     let partial = incoming.partial();
     partial.remove().and_then(|()| fs::create_dir_all(partial.root())).map_err(|error| error.to_string())?;
     let mut start = Vec::new();
@@ -84,7 +84,7 @@ async fn receive(shared: &Shared, mut stream: DataStream, incoming: &AllocDir) -
     let is_pass = start.starts_with(copy::MAGIC);
     let stream = stream::iter([Ok(Bytes::from(start))]).chain(stream).boxed();
     if is_pass {
-        transfer::receive(stream, partial.root().to_owned(), RULES, Box::new(|_| {})).await.map_err(|error| error.to_string())?;
+        transfer::receive(stream, partial.root().to_owned(), rules, Box::new(|_| {})).await.map_err(|error| error.to_string())?;
     } else {
         unpack(shared, stream, partial.root()).await?;
     }

@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 
 use super::admission::Occupants;
 use super::alloc_runner::{AllocMessage, AllocRunner, AllocRunnerHandle, AllocView, EndedAllocation, RunnerExit};
+use super::anonymous_volumes;
 use super::ephemeral_disk;
 use super::kept_disks::{KeptDisks, instance};
 use super::reboot;
@@ -205,10 +206,16 @@ impl Runners {
             occupants.leaving().filter(|old| has_disk(old) || has_data(old)).filter_map(|old| self.get(old.id)).collect();
         let has_address = |old: &&Arc<Allocation>| crate::network_aliases::takes_address(&view.assignment.job, allocation, old);
         let predecessor = predecessor.or_else(|| self.get(occupants.leaving().find(has_address)?.id));
+        let views = || self.ids().into_iter().filter_map(|id| self.view(id));
+        let earlier = if view.has_started() { Vec::new() } else { anonymous_volumes::predecessors(&view.assignment, views) };
+        let is_leaving = |view: &&AllocView| occupants.leaving().any(|old| old.id == view.assignment.allocation.id);
+        let earlier: Vec<AllocId> =
+            earlier.iter().filter(|view| view.over || is_leaving(view)).map(|view| view.assignment.allocation.id).collect();
+        earlier.first().into_iter().for_each(|id| self.keep_for_successor(*id));
         if reboot::start::must_wait(&view) {
             return self.spawn_work(reboot::start::after_dependencies(Arc::clone(&self.shared), Arc::clone(self), handle));
         }
-        if view.has_started() || (in_the_way.is_empty() && predecessor.is_none() && kept.is_empty()) {
+        if view.has_started() || (in_the_way.is_empty() && predecessor.is_none() && kept.is_empty() && earlier.is_empty()) {
             handle.send(AllocMessage::MayStart);
             return;
         }
@@ -224,9 +231,15 @@ impl Runners {
                 })
             })
             .collect();
+        let ending: Vec<_> =
+            earlier.iter().filter(|id| self.view(**id).is_some_and(|view| !view.over)).filter_map(|id| self.get(*id)).collect();
+        let shared = Arc::clone(&self.shared);
         self.spawn_work(async move {
-            for mut predecessor in predecessor.into_iter().chain(kept) {
+            for mut predecessor in predecessor.into_iter().chain(kept).chain(ending) {
                 predecessor.over().await;
+            }
+            if let Some(donor) = anonymous_volumes::donor(&shared.config, &earlier) {
+                handle.send(AllocMessage::InheritVolumes(donor));
             }
             while !occupants.in_the_way_of(&node, &allocation).is_empty()
                 && let Some(id) = leaving.next().await

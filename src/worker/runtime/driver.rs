@@ -105,6 +105,8 @@ pub struct SandboxContext {
     pub gateway: Option<IpAddr>,
     /// Volumes, in the job's order.
     pub volumes: Vec<MountPlan>,
+    /// The directories of those that the group may write to, even if this task mounts them read-only.
+    pub writable_volumes: Vec<PathBuf>,
     /// Files of the host that the task sees as `/etc/hosts` and `/etc/resolv.conf`; `None`: those that its root has.
     pub hosts_file: Option<PathBuf>,
     pub resolv_conf: Option<PathBuf>,

@@ -22,16 +22,39 @@ pub fn directory(alloc_dir: &Path) -> PathBuf {
     alloc_dir.with_extension("roots")
 }
 
+/// The directory with the anonymous volumes of an allocation's tasks. No task can have the name `alloc`.
+pub fn volumes(alloc_dir: &Path) -> PathBuf {
+    directory(alloc_dir).join("alloc")
+}
+
+/// Moves the anonymous volumes of an ended allocation to the one that replaces it. Safe to repeat.
+pub fn pass_on_volumes(from: &Path, to: &Path) -> io::Result<()> {
+    if !volumes(from).try_exists()? || volumes(to).try_exists()? {
+        return Ok(());
+    }
+    DirBuilder::new().recursive(true).mode(0o700).create(directory(to))?;
+    fs::rename(volumes(from), volumes(to))
+}
+
 /// The directory for the anonymous volume at `target`. It stays in place between starts.
 pub(crate) fn volume(context: &TaskContext, target: &Path) -> io::Result<PathBuf> {
-    // No task can have the name `alloc`.
-    let volumes = directory(&context.alloc_dir).join("alloc").join(&context.task);
+    let volumes = volumes(&context.alloc_dir).join(&context.task);
     DirBuilder::new().recursive(true).mode(0o700).create(&volumes)?;
     Ok(volumes.join(target.to_string_lossy().replace('%', "%25").replace('/', "%2F")))
 }
 
 fn place(context: &TaskContext) -> PathBuf {
     directory(&context.alloc_dir).join(&context.task)
+}
+
+/// The file with the digest of the image on top of which the files were written.
+pub(crate) fn image_record(context: &TaskContext) -> PathBuf {
+    directory(&context.alloc_dir).join(format!("{}@image", context.task))
+}
+
+pub(crate) fn note_image(context: &TaskContext, digest: &str) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(directory(&context.alloc_dir))?;
+    fs::write(image_record(context), digest)
 }
 
 /// Whether a previous start has left files.

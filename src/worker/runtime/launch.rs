@@ -61,6 +61,11 @@ pub struct ProcessPlan {
     /// How to find out whether it is any good, by its image.
     #[serde(default)]
     pub health_check: Option<Box<HealthPlan>>,
+    /// Commands that run in the task after its start, and before its stop signal.
+    #[serde(default)]
+    pub post_start: Vec<Vec<String>>,
+    #[serde(default)]
+    pub pre_stop: Vec<Vec<String>>,
     /// Set when the process is a virtual machine's.
     #[serde(default)]
     pub machine: Option<MachinePlan>,

@@ -377,6 +377,24 @@ impl TaskState {
         &self.events[self.events.iter().rposition(|event| *event.kind == *crate::event_kind::STARTED).unwrap_or(0)..]
     }
 
+    /// Whether the task has ended and waits for a restart by a user, while its allocation goes on.
+    pub fn is_stopped(&self) -> bool {
+        self.state == TaskRunState::Pending && self.finished_at.is_some()
+    }
+
+    /// Whether a user has stopped it.
+    pub fn is_stopped_on_request(&self) -> bool {
+        let stop = self.events.iter().rfind(|event| *event.kind == *crate::event_kind::STOPPED);
+        self.is_stopped() && stop.is_some_and(|event| event.details.contains_key(crate::event_kind::REQUESTED_DETAIL))
+    }
+
+    /// Whether its processes are frozen on request.
+    pub fn is_paused(&self) -> bool {
+        use crate::event_kind::{PAUSED, RESUMED};
+        let last = self.events_of_run().iter().rfind(|event| matches!(&*event.kind, PAUSED | RESUMED));
+        self.state == TaskRunState::Running && last.is_some_and(|event| *event.kind == *PAUSED)
+    }
+
     /// How many failures in a row led to the last restart. `None` if no event says so, as on nodes before 0.10.
     pub fn failures_in_a_row(&self) -> Option<u32> {
         let restart = self.events.iter().rfind(|event| *event.kind == *crate::event_kind::RESTARTING)?;

@@ -11,20 +11,29 @@ pub const KILLING: &str = "Killing";
 pub const LEADER_TASK_DEAD: &str = "Leader Task Dead";
 pub const MAIN_TASKS_DEAD: &str = "Main Tasks Dead";
 pub const NOT_RESTARTING: &str = "Not Restarting";
+pub const PAUSED: &str = "Paused";
 pub const PROCESS_KILLED: &str = "Process Killed";
 pub const RECEIVED: &str = "Received";
 pub const RESTARTING: &str = "Restarting";
 pub const RESTART_SIGNALED: &str = "Restart Signaled";
+pub const RESUMED: &str = "Resumed";
 pub const SHUTDOWN_DELAY: &str = "Waiting for shutdown delay";
 pub const SIBLING_TASK_FAILED: &str = "Sibling Task Failed";
 pub const SIGNALING: &str = "Signaling";
 pub const STARTED: &str = "Started";
+pub const STOPPED: &str = "Stopped";
 pub const TASK_SETUP: &str = "Task Setup";
 pub const TEMPLATE: &str = "Template";
 pub const TERMINATED: &str = "Terminated";
 
 /// A detail of [`RESTARTING`]: how often the task has failed in a row. It is 0 after a reboot or a requested restart.
 pub const FAILURES_DETAIL: &str = "failures";
+
+/// The beginning of the [`DRIVER`] event that says what happens to data in a `VOLUME` of an image.
+pub const IMAGE_VOLUME_MESSAGE: &str = "No volume is mounted at the image's VOLUME";
+
+/// A detail of [`STOPPED`]: a user has stopped the task.
+pub const REQUESTED_DETAIL: &str = "requested";
 
 /// A detail of [`PROCESS_KILLED`]: how many processes were killed since the task's start.
 pub const KILLS_DETAIL: &str = "memory_kills";
@@ -41,11 +50,14 @@ pub fn is_routine(kind: &str) -> bool {
                 | LEADER_TASK_DEAD
                 | MAIN_TASKS_DEAD
                 | NOT_RESTARTING
+                | PAUSED
                 | RESTART_SIGNALED
+                | RESUMED
                 | SHUTDOWN_DELAY
                 | SIBLING_TASK_FAILED
                 | SIGNALING
                 | STARTED
+                | STOPPED
         )
 }
 

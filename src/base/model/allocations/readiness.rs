@@ -55,6 +55,11 @@ impl Allocation {
         self.client_status == AllocClientStatus::Running
             && !self.task_states.values().any(|task| task.state == TaskRunState::Pending && task.started_at.is_some())
     }
+
+    /// Whether it has finished or was stopped, and waits for a user. Nobody else should wait for its health.
+    pub fn is_stopped_in_place(&self) -> bool {
+        !self.is_terminal() && self.task_states.values().any(crate::TaskState::is_stopped)
+    }
 }
 
 impl Endpoints {

@@ -13,14 +13,18 @@ use crate::{AssignedPort, Job, JobKey, TaskGroup, Text, connect};
 pub struct Caller {
     pub key: GroupKey,
     /// The names by which `allow` finds the group, in lower case: that of its job, or of the job's parent, and those of its services.
+    /// Between them are those of its containers' networks, which have a space so that `allow` cannot name them.
     pub names: Vec<Text>,
 }
 
 impl Caller {
     pub fn of(job: &Job, group: &TaskGroup) -> Self {
-        let names = [job.parent_id.as_ref().unwrap_or(&job.key.id)].into_iter().chain(group.all_services().map(|service| &service.name));
-        let key = GroupKey { job: job.key.clone(), group: group.name.clone() };
-        Self { key, names: names.map(|name| name.to_ascii_lowercase().into()).collect() }
+        // A one-off command connects like its service.
+        let own = JobKey { id: job.one_off_of().map_or_else(|| job.key.id.clone(), Into::into), ..job.key.clone() };
+        let lower = |name: &Text| Text::from(name.to_ascii_lowercase());
+        let services = group.all_services().map(|service| lower(&service.name));
+        let names = [lower(job.parent_id.as_ref().unwrap_or(&own.id))].into_iter().chain(group.network_names()).chain(services).collect();
+        Self { key: GroupKey { job: own, group: group.name.clone() }, names }
     }
 }
 
@@ -147,7 +151,11 @@ impl Rule {
                 } else {
                     "the cluster denies by default"
                 };
-                format!("{why}: add \"{}/{}\" to `allow`", caller.key.job.namespace, caller.names.last().map_or("", |name| name))
+                format!(
+                    "{why}: add \"{}/{}\" to `allow`",
+                    caller.key.job.namespace,
+                    caller.names.iter().rfind(|name| !name.contains(' ')).or(caller.names.first()).map_or("", |name| name)
+                )
             }
         };
         Verdict { is_allowed: found.is_some(), reason }
@@ -202,6 +210,7 @@ pub fn guards(
     for port in ports {
         add(inside(port), None);
     }
-    guards.push(Guard { port: None, sources: vec![relatives(job, group, settings)] });
+    let members = group.network_names().map(|name| Source::Named { namespace: job.key.namespace.clone(), name });
+    guards.push(Guard { port: None, sources: [relatives(job, group, settings)].into_iter().chain(members).collect() });
     guards
 }

@@ -131,7 +131,7 @@ impl Task {
 
 impl Job {
     pub fn images(&self) -> impl Iterator<Item = &str> {
-        self.groups.iter().flat_map(|group| &group.tasks).filter_map(Task::image)
+        self.groups.iter().flat_map(|group| &group.tasks).flat_map(|task| task.image().into_iter().chain(task.file_images()))
     }
 }
 

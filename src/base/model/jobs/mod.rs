@@ -5,6 +5,7 @@ pub mod artifact_source;
 pub mod config_value;
 pub mod connect;
 pub mod constraint;
+pub mod container;
 pub mod driver_keys;
 pub mod group;
 pub mod in_place;

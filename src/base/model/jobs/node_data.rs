@@ -15,10 +15,7 @@ impl Task {
             let first = source.trim_start_matches("./").split(['/', ':']).next().unwrap_or_default();
             ["local", "secrets", "tmp", "..", "alloc"].contains(&first)
         };
-        let items = |key: &str| match self.config.get(key) {
-            Some(ConfigValue::List(items)) => items.as_slice(),
-            other => other.map(std::slice::from_ref).unwrap_or_default(),
-        };
+        let items = |key: &str| self.config.blocks(key);
         let is_data = |mount: &ConfigValue| match mount.text("type") {
             "tmpfs" => false,
             "bind" => !is_own(mount.text("source")),

@@ -151,7 +151,7 @@ impl NamedVolumes {
             return Err(Refusal::Mode(Arc::clone(volume)));
         }
         let conflicts = |writer: &&VolumeWriter| writer.node == volume.node && (writer.is_exclusive || is_exclusive(request, volume));
-        match self.writers.iter().find(conflicts).filter(|_| request.writes()) {
+        match self.writers.iter().find(conflicts).filter(|_| request.writes() && wanted.job.one_off_of().is_none()) {
             Some(writer) => Err(Refusal::InUse(writer.name.clone())),
             None => Ok(Grant::Existing(Arc::clone(volume))),
         }

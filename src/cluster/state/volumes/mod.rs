@@ -146,7 +146,8 @@ impl State {
             if volume.is_deleted() || node.is_some_and(|node| node != volume.node) {
                 continue;
             }
-            for row in self.allocations_on_node(volume.node).filter(|row| !row.is_terminal()) {
+            let is_one_off = |key| self.job(key).is_some_and(|job| job.one_off_of().is_some());
+            for row in self.allocations_on_node(volume.node).filter(|row| !row.is_terminal() && !is_one_off(&row.job.key)) {
                 named.writers.extend(self.requests_for(row, volume).filter(|request| request.writes()).map(|request| VolumeWriter {
                     allocation: row.id,
                     name: row.name().into(),

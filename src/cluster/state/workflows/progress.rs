@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::State;
 use pannier_model::workflow::{Absence, Dependency, Gate, Outcome, Progress};
-use pannier_model::{AllocClientStatus, Allocation, DeploymentStatus, Job, JobType, TaskGroup};
+use pannier_model::{AllocClientStatus, Allocation, DeploymentStatus, Job, JobType, TaskGroup, TaskState};
 
 impl State {
     /// The progress of the groups that `group` depends on, in the order of its blocks.
@@ -56,8 +56,10 @@ impl State {
     fn progress_of_service(&self, job: &Job, group: &TaskGroup, rows: &[&Arc<Allocation>]) -> Progress {
         let live = || rows.iter().filter(|row| !row.is_terminal() && !row.is_canary());
         let wanted = if job.job_type == JobType::System { live().count().max(1) } else { group.count as usize };
-        let running =
-            || live().filter(|row| row.job.modify_index == job.job_modify_index && row.client_status == AllocClientStatus::Running);
+        let runs = |row: &Allocation| {
+            row.client_status == AllocClientStatus::Running && !row.task_states.values().any(TaskState::is_stopped_on_request)
+        };
+        let running = || live().filter(|row| row.job.modify_index == job.job_modify_index && runs(row));
         let is_healthy = running().filter(|row| is_healthy(row)).count() >= wanted;
         let deployment = self.latest_deployment(&job.key).filter(|row| row.job.modify_index == job.job_modify_index);
         let has_failed = !is_healthy && deployment.is_some_and(|row| row.status == DeploymentStatus::Failed);
@@ -102,6 +104,7 @@ impl State {
 fn is_healthy(row: &Allocation) -> bool {
     row.client_status == AllocClientStatus::Running
         && !row.is_server_terminal()
+        && !row.task_states.values().any(TaskState::is_stopped)
         && (row.deployment.is_none() || row.health() == Some(true))
         && row.endpoints.passes_checks()
 }

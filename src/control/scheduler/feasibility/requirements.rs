@@ -226,6 +226,9 @@ fn bridge(group: &TaskGroup) -> Option<Check> {
 
 /// The first release whose nodes run the group correctly. `None` if all do.
 pub fn first_release(group: &TaskGroup) -> Option<&'static str> {
+    if group.tasks.iter().any(Task::needs_release_0_12) {
+        return Some("0.12.0");
+    }
     if group.main_tasks().any(Task::is_sidecar) {
         // An older node stops the sidecars at once, so the group would be replaced without end.
         return Some("0.8.0");

@@ -36,7 +36,10 @@ pub fn convert(context: &Context<'_>, service: &Fields<'_>, group: &mut Group<'_
     let written = if group.service.image.is_empty() { "missing" } else { group.service.image.as_str() };
     group.config.set_at("image", written, image.map_or(group.place, |image| image.place));
     match service.text("pull_policy") {
-        Some("always") if group.service.build.is_none() => group.config.set("force_pull", true),
+        Some("always") if group.service.build.is_none() => {
+            group.service.pulls_always = true;
+            group.config.set("force_pull", true);
+        }
         None | Some("missing" | "if_not_present" | "build") => {}
         Some(_) => service.without_effect(&["pull_policy"], "a node pulls an image that it lacks"),
     }
@@ -56,10 +59,22 @@ pub fn follow_image(extension: &Fields<'_>, group: &mut Group<'_>) {
     }
 }
 
-/// As in Docker, a container keeps its files when it restarts.
-pub fn keep_files(group: &mut Group<'_>) {
-    if !group.service.runs_once || group.service.watch.iter().any(|rule| rule.target.is_some()) {
+/// As in Docker, a container keeps its files when it restarts, and the volumes of its image when it is replaced. No directory of the task
+/// covers one of the image.
+pub fn keep_files(context: &Context<'_>, group: &mut Group<'_>) {
+    let one_off = context.options.one_off.as_ref();
+    if one_off.is_none() && (!group.service.runs_once || group.service.watch.iter().any(|rule| rule.target.is_some())) {
         group.config.set("keep_rootfs", true);
+        if !group.is_earlier && !group.starts_first {
+            group.config.set("keep_volumes", true);
+        }
+    }
+    if !group.is_earlier {
+        group.config.set("task_directories", false);
+    }
+    if one_off.is_some_and(|one_off| one_off.is_attached) {
+        group.config.set("wait_for_exec", true);
+        group.task.set("kill_signal", "SIGKILL");
     }
 }
 
@@ -68,7 +83,7 @@ pub fn warn_of_database(service: &Fields<'_>, group: &Group<'_>) {
     // Binds of the node's paths begin with a slash, and copies do not.
     let has_storage = !group.volumes.is_empty() || group.binds.iter().any(|bind| bind.starts_with("\"/"));
     if !has_storage && !group.service.runs_once && DATABASES.split(' ').any(|known| known == name) {
-        let message = format!("the database {:?} has no volume, so its data is lost when its container is replaced", group.service.name);
+        let message = format!("the database {:?} has no volume, so its data is lost at `down` and when it moves", group.service.name);
         service.parent.warn(message, "mount a named volume at its data directory");
     }
 }

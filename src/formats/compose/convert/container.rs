@@ -60,7 +60,8 @@ pub fn convert(service: &Fields<'_>, group: &mut Group<'_>) {
     service.without_effect(&["annotations", "attach", "domainname", "exclude_from_hc", "isolation", "userns_mode"], "remove it");
     service
         .without_effect(&["storage_opt", "blkio_config", "cgroup_parent", "device_cgroup_rules"], "containers have no such setting here");
-    service.unsupported(&["post_start", "pre_stop", "pre_start"], "let the service's command do it, or a service that depends on this one");
+    hooks(service, group);
+    service.unsupported(&["pre_start"], "let the service's command do it, or a service that this one depends on");
     service.unsupported(&["provider", "models", "credential_spec", "use_api_socket"], "it needs Docker itself");
     if service.get("runtime").and_then(|runtime| runtime.text()).is_some_and(|runtime| !matches!(runtime, "runc" | "crun" | "nvidia")) {
         service.unsupported(&["runtime"], "the node's `oci_runtime` chooses the runtime of all containers");
@@ -79,6 +80,33 @@ fn command_line(service: &Fields<'_>, group: &mut Group<'_>) {
             }
             (words, _) if words.is_empty() => {}
             (words, _) => group.config.set_at(name, arguments(&words, &mut group.references), field.place),
+        }
+    }
+}
+
+fn hooks(service: &Fields<'_>, group: &mut Group<'_>) {
+    for key in ["post_start", "pre_stop"] {
+        for item in service.items(key) {
+            let (fields, mut block) = (item.fields(), Block::new(key).at(item.place));
+            let command = fields.require("command").map(words).unwrap_or_default();
+            block.set("command", arguments(&command, &mut group.references));
+            for (key, name) in [("user", "user"), ("working_dir", "work_dir")] {
+                fields.text(key).into_iter().for_each(|text| block.set(name, text));
+            }
+            if fields.is_true("privileged") {
+                fields.without_effect(&["privileged"], "the command has the capabilities of its container");
+            }
+            let variable = |entry: &Field<'_>| {
+                let mut pair = Text::plain(&format!("{}=", entry.key));
+                let value = entry.marked()?;
+                pair.append(&if is_secret_name(entry.key) { Text::marked(&value.value, entry.key, true) } else { value.clone() });
+                Some(group.references.text(&pair))
+            };
+            let variables: Vec<String> = fields.entries("environment").iter().filter_map(variable).collect();
+            if !variables.is_empty() {
+                block.set("env", Expression::List(variables));
+            }
+            group.config.push(block);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Files that travel with the job, as templates: the content of binds, `configs` and `secrets`.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,26 +15,60 @@ use crate::field::{Field, Fields};
 use crate::hcl::{Block, Expression, quoted};
 use crate::text::{Text, is_secret_name, spelled_password};
 
-pub const SEND_LESS: &str = "put large files into the image or a named volume; `develop.watch` copies source code to a running container";
+pub const SEND_LESS: &str =
+    "`pannier compose up` sends up to 256 MiB, with a token that may push images; otherwise, use the image or a volume";
 /// What each file and directory counts beside its content: about the size of its block.
-const ENTRY_BYTES: usize = 200;
+pub const ENTRY_BYTES: usize = 200;
 /// A deeper directory is probably a cycle of links.
 const MAX_DEPTH: usize = 30;
 /// Pairs of delimiters, for a text that has `{{`.
 const DELIMITERS: [(&str, &str); 3] = [("[[", "]]"), ("<%%", "%%>"), ("<<<pannier", "pannier>>>")];
 
-/// Sends a file or a directory of the project.
-pub fn send(context: &Context<'_>, mount: &Mount<'_>, path: &Path, group: &mut Group<'_>) {
+/// How the files of one bind become templates.
+struct Sending<'a> {
+    mount: &'a Mount<'a>,
+    /// Directories that are sent without their files.
+    excluded: &'a [PathBuf],
+    /// The container mounts the templates. Otherwise the node copies them into a volume.
+    is_mounted: bool,
+    keeps_owners: bool,
+}
+
+/// Sends a file or a directory of the project for a read-only mount.
+pub fn send(context: &Context<'_>, mount: &Mount<'_>, path: &Path, excluded: &[PathBuf], group: &mut Group<'_>) {
     let destination = destination_of(mount);
-    if send_entry(context, mount, path, &destination, 0, group).is_none() {
-        return;
+    let sending = Sending { mount, excluded, is_mounted: true, keeps_owners: context.sources.sees_machine() && !group.is_earlier };
+    if send_entry(context, &sending, path, &destination, 0, group).is_some() {
+        let hidden = below_secrets(&destination);
+        mount.bind(if group.templates.contains_key(&hidden) { &hidden } else { &destination }, group);
     }
+}
+
+/// For a service of an earlier release, whose writable binds are copies, too.
+pub fn send_as_before(context: &Context<'_>, mount: &Mount<'_>, path: &Path, group: &mut Group<'_>) {
+    send(context, mount, path, &[], group);
     if !mount.is_read_only {
-        let message = format!("the container gets a copy of {}; what it writes there is lost", context.sources.name(path));
-        mount.field.warn(message, "add `:ro` if it only reads; use a named volume for data");
+        let message = format!("the container has a copy of {}; what it has written there is lost", context.sources.name(path));
+        mount.field.warn(message, format!("`pannier compose cp` saves these files; {}", super::WHEN_REPLACED));
     }
-    let hidden = below_secrets(&destination);
-    mount.bind(if group.templates.contains_key(&hidden) { &hidden } else { &destination }, group);
+}
+
+/// Sends the files with which the node fills a volume. Returns the directories of the task that have them.
+pub fn send_for_volume(
+    context: &Context<'_>,
+    mount: &Mount<'_>,
+    path: &Path,
+    volume: &str,
+    excluded: &[PathBuf],
+    group: &mut Group<'_>,
+) -> Vec<String> {
+    let directory = format!("local/volumes/{volume}");
+    let destination =
+        path.file_name().filter(|_| !path.is_dir()).map_or_else(|| directory.clone(), |name| format!("{directory}/{}", name.display()));
+    let sending = Sending { mount, excluded, is_mounted: false, keeps_owners: context.sources.sees_machine() };
+    send_entry(context, &sending, path, &destination, 0, group);
+    let has_files = |directory: &String| group.templates.keys().any(|file| Path::new(file).starts_with(directory));
+    [below_secrets(&directory), directory].into_iter().filter(has_files).collect()
 }
 
 pub fn inline(context: &Context<'_>, mount: &Mount<'_>, content: &Text, group: &mut Group<'_>) {
@@ -65,8 +99,15 @@ fn charge(context: &Context<'_>, field: Field<'_>, bytes: u64) -> Option<()> {
     left.map(|left| context.bytes_left.set(left))
 }
 
-fn send_entry(context: &Context<'_>, mount: &Mount<'_>, path: &Path, destination: &str, depth: usize, group: &mut Group<'_>) -> Option<()> {
-    let (sources, field) = (context.sources, mount.field);
+fn send_entry(
+    context: &Context<'_>,
+    sending: &Sending<'_>,
+    path: &Path,
+    destination: &str,
+    depth: usize,
+    group: &mut Group<'_>,
+) -> Option<()> {
+    let (sources, mount, field) = (context.sources, sending.mount, sending.mount.field);
     let failed = |error: std::io::Error| field.error(format!("cannot read {}: {error}", sources.name(path)), "use a named volume for data");
     sources.check_inside(path, field.place)?;
     let metadata = fs::metadata(path).map_err(failed).ok()?;
@@ -77,16 +118,16 @@ fn send_entry(context: &Context<'_>, mount: &Mount<'_>, path: &Path, destination
     }
     if !metadata.is_dir() {
         let bytes = sources.read_inside(path, field.place)?;
-        let is_executable = metadata.permissions().mode() & 0o100 != 0;
+        let is_executable = metadata.mode() & 0o100 != 0;
         let is_secret = is_secret_file(path, &bytes);
-        if metadata.permissions().mode() & 0o004 == 0 {
+        if metadata.mode() & 0o004 == 0 && !sending.keeps_owners {
             let message = format!("every user of the container can read the copy of {}, unlike the file", sources.name(path));
             field.warn(message, "an entry of `secrets` can have a `mode` and a `uid`");
         }
         let stored = if is_secret { below_secrets(destination) } else { destination.to_owned() };
         if !is_secret {
             warn_of_password(field, path, &bytes);
-        } else if depth > 0 {
+        } else if depth > 0 && sending.is_mounted {
             // The directory gets an empty file, and the secret is mounted on it.
             let empty = template(destination, b"", false, group).at(field.place);
             group.templates.insert(destination.to_owned(), empty);
@@ -95,10 +136,24 @@ fn send_entry(context: &Context<'_>, mount: &Mount<'_>, path: &Path, destination
             group.binds.push(quoted(&format!("{stored}:{}{below}{options}", mount.target.trim_end_matches('/'))));
         }
         let mut template = template(&stored, &bytes, is_secret, group).at(field.place);
-        if is_executable {
-            template.set("perms", "0755");
+        let mode = if sending.keeps_owners { metadata.mode() & 0o777 } else { 0o644 | (u32::from(is_executable) * 0o111) };
+        if mode != 0o644 {
+            template.set("perms", format!("{mode:04o}").as_str());
+        }
+        if sending.keeps_owners && sending.is_mounted {
+            let owners = [("uid", metadata.uid()), ("gid", metadata.gid())];
+            owners.into_iter().filter(|(_, id)| *id != 0).for_each(|(key, id)| template.set(key, i64::from(id)));
         }
         group.templates.insert(stored, template);
+        return Some(());
+    }
+    if sending.excluded.iter().any(|excluded| excluded == path) {
+        // A volume is mounted there, and needs the directory.
+        let placeholder = format!("{destination}/.keep");
+        if sending.is_mounted {
+            let empty = template(&placeholder, b"", false, group).at(field.place);
+            group.templates.insert(placeholder, empty);
+        }
         return Some(());
     }
     // The limit ends the listing of a huge directory.
@@ -106,7 +161,7 @@ fn send_entry(context: &Context<'_>, mount: &Mount<'_>, path: &Path, destination
     let mut names: Vec<_> = entries.map(|entry| entry.map(|entry| entry.file_name())).collect::<Result<_, _>>().map_err(failed).ok()?;
     names.sort();
     for name in names {
-        send_entry(context, mount, &path.join(&name), &format!("{destination}/{}", name.display()), depth + 1, group)?;
+        send_entry(context, sending, &path.join(&name), &format!("{destination}/{}", name.display()), depth + 1, group)?;
     }
     Some(())
 }

@@ -1,4 +1,4 @@
-//! What services say about each other: profiles, `depends_on` and `links`.
+//! What services say about each other: profiles, `depends_on`, `links`, `volumes_from` and `network_mode`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +17,12 @@ pub struct Role {
     pub is_global: bool,
     /// Its `depends_on` blocks.
     pub dependencies: Vec<Block>,
+    /// See the fields of [`crate::Service`].
+    pub needs: Vec<String>,
+    pub awaits_health: Vec<String>,
+    pub restarts_with: Vec<String>,
+    /// The service whose network it uses.
+    pub network_owner: Option<String>,
     /// Another service depends on it.
     pub is_needed: bool,
     /// Another service waits for its end.
@@ -44,10 +50,16 @@ pub fn active<'a>(services: &[Field<'a>], chosen: &BTreeSet<String>, named: &[St
     services.iter().filter(is_active).copied().collect()
 }
 
+pub fn profiles(services: &[Field<'_>]) -> Vec<String> {
+    let all = services.iter().filter_map(|service| peek(*service, "profiles")).flat_map(|field| field.texts());
+    all.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
+}
+
 struct Dependency<'a> {
     name: &'a str,
     condition: &'static str,
     is_required: bool,
+    restarts: bool,
     place: Place,
 }
 
@@ -63,17 +75,31 @@ pub fn roles(services: &[Field<'_>], all: &[Field<'_>], project: &str) -> Vec<Ro
     let mut edges = vec![Vec::new(); services.len()];
     for (index, service) in services.iter().enumerate() {
         let mut dependencies: Vec<_> = peek(*service, "depends_on").iter().flat_map(Field::entries).map(dependency).collect();
+        let mut implied = Vec::new();
         for link in peek(*service, "links").iter().flat_map(Field::items) {
             let Some(text) = link.text() else { continue };
             let (name, alias) = text.split_once(':').unwrap_or((text, text));
             if let Some(linked) = indexes.get(name) {
                 roles[*linked].aliases.push(alias.to_owned());
             }
+            implied.push((name, link.place));
+        }
+        let lenders = peek(*service, "volumes_from").iter().flat_map(Field::items).collect::<Vec<_>>();
+        implied.extend(
+            lenders.iter().filter_map(|item| Some((item.node.text()?.split(':').next().filter(|name| *name != "container")?, item.place))),
+        );
+        if let Some((owner, place)) =
+            peek(*service, "network_mode").and_then(|mode| Some((mode.node.text()?.strip_prefix("service:")?, mode.place)))
+        {
+            roles[index].network_owner = Some(owner.to_owned());
+            implied.push((owner, place));
+        }
+        for (name, place) in implied {
             if dependencies.iter().all(|known| known.name != name) {
-                dependencies.push(Dependency { name, condition: "started", is_required: true, place: link.place });
+                dependencies.push(Dependency { name, condition: "started", is_required: true, restarts: false, place });
             }
         }
-        for Dependency { name, condition, is_required, place } in dependencies {
+        for Dependency { name, condition, is_required, restarts, place } in dependencies {
             let Some(&other) = indexes.get(name) else {
                 let is_inactive = all.iter().any(|known| known.key == name);
                 let help = if is_inactive {
@@ -91,6 +117,9 @@ pub fn roles(services: &[Field<'_>], all: &[Field<'_>], project: &str) -> Vec<Ro
                 continue;
             };
             roles[other].is_needed = true;
+            roles[index].needs.push(name.to_owned());
+            roles[index].awaits_health.extend((condition == "healthy").then(|| name.to_owned()));
+            roles[index].restarts_with.extend(restarts.then(|| name.to_owned()));
             if roles[index].is_global {
                 service.sources.warn(place, "a global service does not wait for others", "let it try again until they answer");
                 continue;
@@ -118,11 +147,8 @@ fn dependency(field: Field<'_>) -> Dependency<'_> {
         Some("service_completed_successfully") => "succeeded",
         _ => "started",
     };
-    if fields.is_true("restart") {
-        fields.without_effect(&["restart"], "a service is not restarted with another one, whose name and address stay the same");
-    }
     let is_required = fields.get("required").and_then(|field| field.flag()).unwrap_or(true);
-    Dependency { name: field.key, condition, is_required, place: field.place }
+    Dependency { name: field.key, condition, is_required, restarts: fields.is_true("restart"), place: field.place }
 }
 
 fn report_cycle(services: &[Field<'_>], edges: &[Vec<(usize, Place)>]) {

@@ -1,5 +1,6 @@
 //! Makes jobs of the merged tree. Each module reads some keys of a service, and adds to its [`Group`].
 
+mod binds;
 mod build;
 mod container;
 mod environment;
@@ -7,39 +8,53 @@ mod files;
 mod graph;
 mod mounts;
 mod network;
+mod networks;
 mod policy;
 mod references;
 mod routes;
+mod sent;
 mod volumes;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use pannier_jobspec::{Diagnostic, MAX_SOURCE, Severity, VariableSources};
+use pannier_model::container::ONE_OFF_KEY;
 use pannier_model::variable;
 
 use self::graph::Role;
+use self::mounts::Mount;
 use self::references::References;
 use self::volumes::VolumeUse;
+use crate::Options;
 use crate::document::Document;
 use crate::field::{Field, Fields};
 use crate::hcl::{Block, Expression, escaped, quoted};
-use crate::project::{Project, Service, Variable, Volume};
+use crate::project::{Content, Project, Service, Storage, Variable};
 use crate::sources::{Place, Sources};
 
 /// A job is searched for this many passwords.
 const MAX_SEARCHES: usize = 1000;
 
+/// The help for a key that a service in the form of an earlier release cannot have.
+const WHEN_REPLACED: &str = "this changes when the container is next replaced, as by `pannier compose up --force-recreate`";
+
 /// What all services share.
 struct Context<'a> {
     document: &'a Document,
     sources: &'a Sources,
+    options: &'a Options,
     volumes: BTreeMap<&'a str, volumes::Declaration<'a>>,
     networks: Vec<Field<'a>>,
     secrets: Vec<Field<'a>>,
     configs: Vec<Field<'a>>,
     /// What the files that are sent with the job may still use.
     bytes_left: Cell<usize>,
+    separates_networks: bool,
+    /// The file has settings that the services of earlier releases lack, so none keeps its form.
+    renews_services: bool,
+    home: binds::Home,
 }
 
 /// A service while it is converted.
@@ -47,6 +62,8 @@ struct Group<'a> {
     place: Place,
     service: Service,
     role: Role,
+    /// See [`crate::Target::earlier_services`].
+    is_earlier: bool,
     count: u32,
     block: Block,
     network: Block,
@@ -59,62 +76,103 @@ struct Group<'a> {
     /// By destination.
     templates: BTreeMap<String, Block>,
     volumes: Vec<VolumeUse<'a>>,
-    displaced_volumes: Vec<Volume>,
+    storage: Vec<Storage>,
+    contents: Vec<Content>,
+    pin: binds::Pin,
     references: References,
     /// The ports of the container that the file names.
     exposed: Vec<u16>,
+    /// Of the ports of the service.
+    port_places: Vec<Place>,
     is_on_bridge: bool,
+    /// Its new container starts before the old one stops.
+    starts_first: bool,
 }
 
-pub fn project(document: &Document, named_services: &[String], sources: &Sources) -> Project {
+pub fn project(document: &Document, options: &Options, sources: &Sources) -> Project {
     let root = Field::new("compose.yaml", &document.root, sources).fields();
     // The name was read before the interpolation, and Compose ignores the version, too.
     let _ = (root.text("name"), root.get("version"));
     root.unsupported(&["models"], "run the model's server as a service");
+    let extension = root.fields("x-pannier");
+    let separates = extension.get("separate_networks").and_then(|field| field.flag());
     let context = Context {
         document,
         sources,
+        options,
         volumes: root.entries("volumes").into_iter().map(|field| (field.key, volumes::declare(field, &document.name))).collect(),
         networks: root.entries("networks"),
         secrets: root.entries("secrets"),
         configs: root.entries("configs"),
         bytes_left: Cell::new(MAX_SOURCE),
+        separates_networks: separates.unwrap_or(!options.target.is_open) && !options.target.is_earlier_cluster,
+        renews_services: separates == Some(true) || extension.get("binds").is_some(),
+        home: binds::Home::choose(&extension, document, options),
     };
     let all = root.entries("services");
-    let services = graph::active(&all, &document.profiles, named_services);
-    if services.is_empty() {
+    let services = graph::active(&all, &document.profiles, &options.services);
+    if services.is_empty() && (all.is_empty() || !options.skips_binds) {
         let help = if all.is_empty() { "write them below `services`" } else { "choose a profile with --profile" };
         root.parent.error("the project has no service to run", help);
     }
     let roles = graph::roles(&services, &all, &document.name);
-    network::check_networks(&context, &services);
-    let mut groups: Vec<Group<'_>> = services.iter().zip(roles).map(|(service, role)| convert(&context, *service, role)).collect();
-    network::check_ports(&context, &groups);
+    let external_networks = networks::check(&context, &services);
+    let fields: Vec<Fields<'_>> = services.iter().map(Field::fields).collect();
+    let mounts = mounts::read_all(&fields);
+    let writable = binds::writable_paths(&context, mounts.iter().flatten());
+    let is_wanted = |fields: &Fields<'_>| options.one_off.as_ref().is_none_or(|one_off| one_off.service == fields.parent.key);
+    let mut groups = Vec::new();
+    for ((fields, role), mounts) in fields.into_iter().zip(roles).zip(&mounts) {
+        if is_wanted(&fields) {
+            groups.push(convert(&context, &fields, role, mounts, &writable));
+        } else {
+            fields.ignore();
+        }
+    }
+    network::finish_ports(&context, &mut groups);
     let volumes = volumes::attach(&context, &mut groups);
 
-    let placement = policy::placement(&root.fields("x-pannier"));
+    let mut placement = policy::placement(&extension);
+    let home = context.home.of_project(&groups);
+    if let Some((node, _)) = home.as_ref().filter(|_| extension.text("node").is_none()) {
+        placement.push(policy::on_node(node));
+    }
+    let is_inactive = |field: &&Field<'_>| services.iter().all(|active| active.key != field.key);
     let mut project = Project {
         name: document.name.clone(),
         directory: document.scope.directory.clone(),
         services: Vec::new(),
+        inactive_services: all.iter().filter(is_inactive).map(|field| field.key.to_owned()).collect(),
+        profiles: graph::profiles(&all),
         volumes,
-        displaced_volumes: groups.iter().flat_map(|group| group.displaced_volumes.clone()).collect(),
+        storage: Vec::new(),
+        home,
+        contents: Vec::new(),
+        external_networks,
         variables: Vec::new(),
         warnings: Vec::new(),
         files: Vec::new(),
         jobs: Vec::new(),
     };
-    let [main, global] = Project::job_ids(&document.name).map(|id| placement.clone().relabelled(&id).at(root.parent.place));
-    let mut jobs = [(main.with("same_node", true), false), (global.with("type", "system"), false)];
+    let [main, global] = Project::job_ids(&document.name);
+    let job = |block: Block, id: &str| block.relabelled(id).at(root.parent.place);
+    let global = job(policy::placement(&extension), &global).with("type", "system");
+    let mut jobs = match &options.one_off {
+        Some(one_off) => [(job(placement, &one_off.job).with("type", "batch"), false), (global, false)],
+        None => [(job(placement, &main).with("same_node", true), false), (global, false)],
+    };
     for (job, _) in &mut jobs {
-        job.push_pairs("meta", vec![(Project::META_KEY, quoted(&document.name))]);
-        job.push(policy::job_update());
+        let key = if options.one_off.is_some() { ONE_OFF_KEY } else { Project::META_KEY };
+        job.push_pairs("meta", vec![(key, quoted(&document.name))]);
+        if options.one_off.is_none() {
+            job.push(policy::job_update());
+        }
     }
     let passwords: BTreeMap<String, String> = groups.iter().flat_map(|group| group.references.passwords.clone()).collect();
     for group in groups {
         let (job, is_used) = &mut jobs[usize::from(group.role.is_global)];
         *is_used = true;
-        job.push(finish(group, &mut project, sources));
+        job.push(finish(&context, group, &mut project));
     }
     project.jobs = jobs.into_iter().filter(|(_, is_used)| *is_used).map(|(job, _)| job).collect();
     let has_errors = sources.has_errors();
@@ -122,16 +180,22 @@ pub fn project(document: &Document, named_services: &[String], sources: &Sources
     project
 }
 
-fn convert<'a>(context: &Context<'a>, field: Field<'a>, role: Role) -> Group<'a> {
+fn convert<'a>(context: &Context<'a>, fields: &Fields<'a>, mut role: Role, mounts: &[Mount<'a>], writable: &[PathBuf]) -> Group<'a> {
+    let (field, Options { target, one_off, .. }) = (fields.parent, context.options);
     let name = field.key;
     if name.is_empty() || !name.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter)) {
         field.error(format!("{name:?} is not a valid name for a service"), "use letters, digits, `.`, `_` and `-`");
     }
+    if let Some(one_off) = one_off {
+        role = Role { job: one_off.job.clone(), network_owner: role.network_owner, ..Role::default() };
+    }
+    let (dependencies, awaits_health, restarts_with) = (role.needs.clone(), role.awaits_health.clone(), role.restarts_with.clone());
     let mut group = Group {
         place: field.place,
-        service: Service { name: name.to_owned(), job: role.job.clone(), ..Service::default() },
+        service: Service { name: name.to_owned(), job: role.job.clone(), dependencies, awaits_health, restarts_with, ..Service::default() },
         references: References::new(format!("nomad/jobs/{}/{name}", role.job)),
         role,
+        is_earlier: target.is_earlier_cluster || (target.earlier_services.contains(name) && !context.renews_services && one_off.is_none()),
         count: 1,
         block: Block::labelled("group", name).at(field.place),
         network: Block::new("network"),
@@ -141,37 +205,41 @@ fn convert<'a>(context: &Context<'a>, field: Field<'a>, role: Role) -> Group<'a>
         binds: Vec::new(),
         templates: BTreeMap::new(),
         volumes: Vec::new(),
-        displaced_volumes: Vec::new(),
+        storage: Vec::new(),
+        contents: Vec::new(),
+        pin: binds::Pin::None,
         exposed: Vec::new(),
+        port_places: Vec::new(),
         is_on_bridge: true,
+        starts_first: false,
     };
-    let fields: Fields<'a> = field.fields();
     // `graph` has read them.
     let _ = (fields.get("profiles"), fields.get("depends_on"), fields.get("links"));
     let extension = fields.fields("x-pannier");
-    build::convert(context, &fields, &mut group);
+    build::convert(context, fields, &mut group);
     build::follow_image(&extension, &mut group);
-    environment::convert(&fields, &mut group);
-    container::convert(&fields, &mut group);
-    network::convert(context, &fields, &mut group);
-    routes::convert(context, &fields, &extension, &mut group);
-    mounts::convert(context, &fields, &mut group);
-    files::grants(context, &fields, &mut group);
-    policy::convert(&fields, &extension, &mut group);
-    build::keep_files(&mut group);
-    build::warn_of_database(&fields, &group);
+    environment::convert(fields, &mut group);
+    container::convert(fields, &mut group);
+    network::convert(context, fields, &mut group);
+    routes::convert(context, fields, &extension, &mut group);
+    mounts::convert(context, fields, mounts, writable, &mut group);
+    files::grants(context, fields, &mut group);
+    policy::convert(context, fields, &extension, &mut group);
+    build::keep_files(context, &mut group);
+    build::warn_of_database(fields, &group);
     group
 }
 
 /// Puts the blocks together, in the order in which people write them.
-fn finish(group: Group<'_>, project: &mut Project, sources: &Sources) -> Block {
+fn finish(context: &Context<'_>, group: Group<'_>, project: &mut Project) -> Block {
+    let sources = context.sources;
     let Group { mut block, mut task, mut config, references, .. } = group;
     if !group.binds.is_empty() {
         config.set("volumes", Expression::List(group.binds));
     }
     task.push(config);
     task.push_pairs("env", group.env.iter().map(|(name, value)| (name.as_str(), value.clone())).collect());
-    references.declare(&mut task);
+    references.declare(&mut task, context.home.meta(group.pin));
     group.templates.into_values().for_each(|template| task.push(template));
     task.sort(&["config", "follow_image", "env", "secret", "meta", "volume_mount", "resources", "logs", "template"]);
     group.role.dependencies.into_iter().chain([group.network, task]).for_each(|inner| block.push(inner));
@@ -184,6 +252,12 @@ fn finish(group: Group<'_>, project: &mut Project, sources: &Sources) -> Block {
         project.variables.push(Variable { path: references.path, items: references.items });
     }
     project.services.push(group.service);
+    project.storage.extend(group.storage);
+    for content in group.contents {
+        if !project.contents.contains(&content) {
+            project.contents.push(content);
+        }
+    }
     block
 }
 

@@ -1,11 +1,10 @@
-//! Names, ports and networks. All services of a project share one network.
+//! The names and the ports of a service.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
-use super::graph::peek;
-use super::{Context, Group};
+use super::{Context, Group, networks};
 use crate::field::{Field, Fields};
 use crate::hcl::{Block, Expression};
 use crate::project::Port;
@@ -21,10 +20,13 @@ pub fn convert(context: &Context<'_>, service: &Fields<'_>, group: &mut Group<'_
             group.config.set("network_mode", mode);
             group.is_on_bridge = false;
         }
-        Some((field, _)) => {
-            let help = "let the services use each other's names, or make them tasks of one group in a jobspec";
-            field.error("a service cannot use the network of another container", help);
-        }
+        Some((field, mode)) => match mode.strip_prefix("service:") {
+            Some(owner) => {
+                group.config.set_at("network_mode", format!("group:{owner}").as_str(), field.place);
+                group.is_on_bridge = false;
+            }
+            None => _ = field.expected::<()>("bridge, host, none or `service:NAME`"),
+        },
     }
     names(context, service, group);
     let mut dns = Block::new("dns");
@@ -43,7 +45,7 @@ pub fn convert(context: &Context<'_>, service: &Fields<'_>, group: &mut Group<'_
         // Templates of some platforms write a published port here.
         match item.text().and_then(|text| range(text.split('/').next()?.rsplit(':').next()?)) {
             Some(ports) => group.exposed.push(*ports.start()),
-            None => item.warn("this is not a port", "`expose` can be left out: services reach all ports of each other"),
+            None => item.warn("this is not a port", "`expose` can be left out: services of one network reach all ports of each other"),
         }
     }
     if group.is_on_bridge {
@@ -55,25 +57,23 @@ pub fn convert(context: &Context<'_>, service: &Fields<'_>, group: &mut Group<'_
     service.unsupported(&["mac_address"], "the node assigns addresses");
 }
 
+/// The longest name that a resolver asks for.
+const MAX_LABEL: usize = 63;
+
 fn names(context: &Context<'_>, service: &Fields<'_>, group: &mut Group<'_>) {
+    let of_networks = networks::join(context, service, group);
     let mut aliases = vec![group.service.name.as_str()];
     let hostname = service.text("hostname");
     aliases.extend(service.text("container_name").into_iter().chain(hostname).chain(group.role.aliases.iter().map(String::as_str)));
-    for network in service.entries("networks") {
-        if network.key != "default" && context.networks.iter().all(|known| known.key != network.key) {
-            network.error(format!("the network {:?} is not declared", network.key), "add it to `networks` at the top of the file");
-        }
-        let fields = network.fields();
-        aliases.extend(fields.texts("aliases"));
-        fields.unsupported(
-            &["ipv4_address", "ipv6_address", "link_local_ips", "mac_address"],
-            "the node assigns addresses; use the service's name",
-        );
-        fields.without_effect(&["priority", "gw_priority", "interface_name", "driver_opts"], "a container has one interface");
+    aliases.extend(of_networks);
+    let numbered = format!("{}-{}-1", context.document.name, group.service.name);
+    if !group.is_earlier && service.get("container_name").is_none() && numbered.len() <= MAX_LABEL {
+        aliases.push(&numbered);
     }
     let mut seen = BTreeSet::new();
     aliases.retain(|alias| seen.insert(alias.to_ascii_lowercase()));
-    if group.is_on_bridge {
+    // A one-off command must not get the requests for its service.
+    if group.is_on_bridge && context.options.one_off.is_none() {
         group.network.set("aliases", Expression::texts(&aliases));
     }
     if let Some(hostname) = hostname {
@@ -130,18 +130,20 @@ fn publish(item: Field<'_>, group: &mut Group<'_>) -> Option<()> {
             published: published.as_mut().and_then(Iterator::next),
             target,
             is_udp,
+            is_both: false,
         };
         add_port(port, item, group);
     }
     Some(())
 }
 
-/// Returns its label. One block publishes a port for both TCP and UDP.
+/// Returns its label. One entry stands for both protocols if they differ in nothing else.
 pub fn add_port(mut port: Port, item: Field<'_>, group: &mut Group<'_>) -> String {
     let ports = &mut group.service.ports;
     if let Some(known) =
         ports.iter_mut().find(|known| (known.address, known.published, known.target) == (port.address, port.published, port.target))
     {
+        known.is_both |= known.is_udp != port.is_udp;
         known.is_udp &= port.is_udp;
         return known.label.clone();
     }
@@ -149,64 +151,54 @@ pub fn add_port(mut port: Port, item: Field<'_>, group: &mut Group<'_>) -> Strin
         0 => format!("p{}", port.target),
         earlier => format!("p{}_{}", port.target, earlier + 1),
     };
-    let mut block = Block::labelled("port", &label).at(item.place);
-    port.published.into_iter().for_each(|number| block.set("static", i64::from(number)));
-    block.set("to", i64::from(port.target));
-    port.address.into_iter().for_each(|address| block.set("host_network", address.to_string().as_str()));
-    group.network.push(block);
     group.exposed.push(port.target);
+    group.port_places.push(item.place);
     port.label.clone_from(&label);
     ports.push(port);
     label
 }
 
-/// Reports fixed ports that one node cannot give to all who want them.
-pub fn check_ports(context: &Context<'_>, groups: &[Group<'_>]) {
-    let mut taken: BTreeMap<u16, Vec<(&str, Option<IpAddr>)>> = BTreeMap::new();
+/// Adds the `port` blocks, and reports fixed ports that one node cannot give to all who want them.
+pub fn finish_ports(context: &Context<'_>, groups: &mut [Group<'_>]) {
+    // Each user of a number, with the port and whether that has both protocols.
+    let mut taken: BTreeMap<u16, Vec<(String, Port, bool)>> = BTreeMap::new();
+    let mut shared = BTreeSet::new();
     for group in groups.iter().filter(|group| group.count > 0) {
-        let name = group.service.name.as_str();
-        for (number, address) in group.service.ports.iter().filter_map(|port| Some((port.published?, port.address))) {
-            let users = taken.entry(number).or_default();
-            let overlaps = |other: Option<IpAddr>| other.is_none() || address.is_none() || other == address;
-            if let Some((other, _)) = users.iter().find(|(user, other)| *user != name && overlaps(*other)) {
+        let name = &group.service.name;
+        for (number, port) in group.service.ports.iter().filter_map(|port| Some((port.published?, port))) {
+            let (users, is_both) = (taken.entry(number).or_default(), port.is_both || group.is_earlier);
+            let has_address = |other: &Port| other.address.is_none() || port.address.is_none() || other.address == port.address;
+            let has_protocol = |other: &Port, has_both: bool| has_both || is_both || other.is_udp == port.is_udp;
+            if let Some((other, ..)) =
+                users.iter().find(|(user, other, both)| user != name && has_address(other) && has_protocol(other, *both))
+            {
                 context.sources.error(group.place, format!("{other:?} and {name:?} both publish the port {number}"), "change one of them");
             } else if group.count > 1 {
                 let help = "leave out the published port, and give the service `hosts` in `x-pannier`";
                 context.sources.error(group.place, format!("the replicas of {name:?} cannot all publish the port {number}"), help);
             }
-            users.push((name, address));
+            shared.extend(users.iter().any(|(_, other, both)| !has_protocol(other, *both)).then_some(number));
+            users.push((name.clone(), port.clone(), is_both));
         }
     }
-}
-
-/// Warns where the file expects more separation than one network gives.
-pub fn check_networks(context: &Context<'_>, services: &[Field<'_>]) {
-    for network in &context.networks {
-        let fields = network.fields();
-        // These only tell Docker how to make or find the network.
-        let _ = (fields.text("name"), fields.is_true("attachable"), fields.get("labels"));
-        if fields.is_true("internal") {
-            fields.without_effect(&["internal"], "the services can reach the outside; restrict that in the node's firewall");
+    for group in groups {
+        for (port, place) in group.service.ports.iter().zip(&group.port_places) {
+            let mut block = Block::labelled("port", &port.label).at(*place);
+            port.published.into_iter().for_each(|number| block.set("static", i64::from(number)));
+            block.set("to", i64::from(port.target));
+            port.address.into_iter().for_each(|address| block.set("host_network", address.to_string().as_str()));
+            // The scheduler knows no protocols.
+            if port.published.is_some_and(|number| shared.contains(&number)) && !port.is_both && !group.is_earlier {
+                block.set("ignore_collision", true);
+            }
+            group.network.push(block);
         }
-        if fields.get("external").is_some_and(|external| external.is_map() || external.flag() == Some(true)) {
-            fields.without_effect(&["external"], "short names only work within a project; other jobs are NAME.service.consul");
-        }
-        if fields.text("driver").is_some_and(|driver| !matches!(driver, "bridge" | "overlay")) {
-            fields.unsupported(&["driver"], "services are on the node's bridge; `network_mode: host` gives them the node's network");
-        }
-        fields.without_effect(&["driver_opts", "ipam", "enable_ipv4", "enable_ipv6"], "services are on the node's bridge");
-    }
-    let networks = |service: &Field<'_>| {
-        let names: BTreeSet<String> =
-            peek(*service, "networks").iter().flat_map(Field::entries).map(|entry| entry.key.to_owned()).collect();
-        if names.is_empty() { BTreeSet::from(["default".to_owned()]) } else { names }
-    };
-    let members: Vec<_> =
-        services.iter().filter(|service| service.node.get("network_mode").is_none()).map(|service| (service, networks(service))).collect();
-    for (index, (service, own)) in members.iter().enumerate() {
-        if let Some((other, _)) = members[..index].iter().find(|(_, networks)| networks.is_disjoint(own)) {
-            let message = format!("{:?} and {:?} can reach each other, although they have no network in common", other.key, service.key);
-            return service.warn(message, "a project has one network; protect the services with passwords");
+        for (key, is_udp) in [("tcp_ports", false), ("udp_ports", true)] {
+            let ports = group.service.ports.iter().filter(|port| port.is_udp == is_udp && !port.is_both);
+            let labels: Vec<&str> = ports.map(|port| port.label.as_str()).collect();
+            if !labels.is_empty() && !group.is_earlier && group.is_on_bridge {
+                group.config.set(key, Expression::texts(&labels));
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::graph::peek;
-use super::{Group, routes};
+use super::{Context, Group, routes};
 use crate::field::{Field, Fields, size};
 use crate::hcl::{Block, Expression};
 
@@ -13,6 +13,8 @@ const DEFAULT_MEMORY: i64 = 64;
 const MIN_MEMORY: i64 = 10;
 /// MHz for one of Compose's `cpus`. The speed of the node is not known here.
 const CORE: f64 = 1000.0;
+/// Microseconds.
+const DEFAULT_CPU_PERIOD: f64 = 100_000.0;
 const HEALTHY_DEADLINE: Duration = Duration::from_secs(15 * 60);
 /// The time for pulling an image, and the distance between the two deadlines.
 const MARGIN: Duration = Duration::from_secs(5 * 60);
@@ -31,9 +33,13 @@ pub fn placement(extension: &Fields<'_>) -> Block {
     let mut job = Block::new("job");
     extension.text("node_pool").into_iter().for_each(|pool| job.set("node_pool", pool));
     extension.get("datacenters").into_iter().for_each(|field| job.set("datacenters", Expression::texts(&field.texts())));
-    extension.text("node").into_iter().for_each(|node| job.push(constraint("node.unique.name", "=", node)));
+    extension.text("node").into_iter().for_each(|node| job.push(on_node(node)));
     extension.items("constraints").into_iter().for_each(|item| job.push(routes::block("constraint", item)));
     job
+}
+
+pub fn on_node(name: &str) -> Block {
+    constraint("node.unique.name", "=", name)
 }
 
 pub fn job_update() -> Block {
@@ -52,16 +58,16 @@ fn reference(fact: &str) -> Expression {
     if is_plain { Expression::Line(format!("\"${{{fact}}}\"")) } else { format!("${{{fact}}}").as_str().into() }
 }
 
-pub fn convert(service: &Fields<'_>, extension: &Fields<'_>, group: &mut Group<'_>) {
+pub fn convert(context: &Context<'_>, service: &Fields<'_>, extension: &Fields<'_>, group: &mut Group<'_>) {
     let deploy = service.fields("deploy");
     // `routes` has read them.
     let _ = deploy.get("labels");
     let mode = deploy.get("mode").and_then(|mode| mode.choice(&["replicated", "global", "replicated-job"]));
-    if let Some(field) = [deploy.get("replicas"), service.get("scale")].into_iter().flatten().next() {
-        group.count = field.count().unwrap_or(1);
-        if group.count != 1 {
-            group.block.set_at("count", i64::from(group.count), field.place);
-        }
+    let written = [deploy.get("replicas"), service.get("scale")].into_iter().flatten().next();
+    let scale = context.options.scales.get(&group.service.name).copied();
+    group.count = scale.or(written.and_then(|field| field.count())).unwrap_or(1);
+    if group.count != 1 {
+        group.block.set_at("count", i64::from(group.count), written.map_or(group.place, |field| field.place));
     }
     if let Some(field) = deploy.get("mode").filter(|_| group.role.is_global) {
         field.warn(
@@ -72,18 +78,18 @@ pub fn convert(service: &Fields<'_>, extension: &Fields<'_>, group: &mut Group<'
     deploy.without_effect(&["endpoint_mode"], "a name has the addresses of the containers");
     deploy.without_effect(&["rollback_config"], "`update_config` also applies when an update goes back");
     let is_step = extension.get("run_once").and_then(|field| field.flag()).or((mode == Some("replicated-job")).then_some(true));
-    restart(service, &deploy.fields("restart_policy"), is_step, group);
+    restart(context, service, &deploy.fields("restart_policy"), is_step, group);
     resources(service, &deploy.fields("resources"), group);
     if group.service.runs_once {
         deploy.without_effect(&["update_config"], "the service runs again when it changes");
-    } else {
+    } else if context.options.one_off.is_none() {
         update(service, &deploy.fields("update_config"), group);
     }
     constraints(&deploy.fields("placement"), group);
     logs_disk(service.parent, group);
 }
 
-fn restart(service: &Fields<'_>, policy: &Fields<'_>, is_step: Option<bool>, group: &mut Group<'_>) {
+fn restart(context: &Context<'_>, service: &Fields<'_>, policy: &Fields<'_>, is_step: Option<bool>, group: &mut Group<'_>) {
     let written = service.get("restart").and_then(|field| match field.text()? {
         text @ ("" | "no" | "false" | "always" | "unless-stopped" | "on-failure") => Some((text, None)),
         text => match text.strip_prefix("on-failure:").and_then(|count| count.parse::<u32>().ok()) {
@@ -99,16 +105,17 @@ fn restart(service: &Fields<'_>, policy: &Fields<'_>, is_step: Option<bool>, gro
     let delay = policy.get("delay").and_then(|field| field.duration()).unwrap_or(Duration::from_secs(1));
     policy.without_effect(&["window"], "`update_config.monitor` says how long a new container must stay healthy");
 
-    let is_never = matches!(condition, Some("no" | "none" | "false"));
+    let is_default = matches!(condition, None | Some(""));
+    let is_never = matches!(condition, Some("no" | "none" | "false"))
+        || (is_default && !group.is_earlier && context.options.awaits_ends)
+        || context.options.one_off.is_some();
     let is_server = !group.exposed.is_empty() || group.role.is_needed || service.get("healthcheck").is_some();
-    let runs_once = group.role.must_end || is_step.unwrap_or(is_never && !is_server && !group.role.is_global);
-    if runs_once && !group.role.must_end && is_step.is_none() {
-        let message = format!("{:?} is not restarted and has no ports, so it counts as a step that must end", group.service.name);
-        service.parent.warn(message, "set `run_once` in `x-pannier`: `true` if it ends, `false` if it keeps running");
-    }
+    let runs_once = group.role.must_end || is_step.unwrap_or(group.is_earlier && is_never && !is_server && !group.role.is_global);
     if runs_once {
         group.service.runs_once = true;
         group.block.set("run_once", true);
+    } else if !group.is_earlier && (is_never || is_default || condition == Some("on-failure")) {
+        group.config.set("stop_on_success", true);
     }
     let attempts = match limit {
         _ if is_never => Some(0),
@@ -147,17 +154,30 @@ fn resources(service: &Fields<'_>, resources: &Fields<'_>, group: &mut Group<'_>
         group.config.set("pids_limit", pids);
     }
     let shares = "a service can use idle processors; `deploy.resources.reservations.cpus` sets its share of busy ones";
-    limits.without_effect(&["cpus"], shares);
-    service.without_effect(
-        &["cpus", "cpu_count", "cpu_percent", "cpu_shares", "cpu_period", "cpu_quota", "cpu_rt_period", "cpu_rt_runtime"],
-        shares,
-    );
+    cpu_limit(service, &limits, group);
+    service.without_effect(&["cpu_count", "cpu_percent", "cpu_shares", "cpu_rt_period", "cpu_rt_runtime"], shares);
     service.without_effect(&["memswap_limit", "mem_swappiness", "oom_kill_disable"], "`mem_limit` limits the memory");
     reservations.unsupported(&["generic_resources"], "`devices` reserves a GPU");
     for request in reservations.items("devices").into_iter().chain(service.items("gpus")) {
         block.push(gpu(request));
     }
     group.task.push(block);
+}
+
+fn cpu_limit(service: &Fields<'_>, limits: &Fields<'_>, group: &mut Group<'_>) {
+    let number = |field: Field<'_>| field.node.text()?.parse::<f64>().ok().or_else(|| field.expected("a number such as 0.5"));
+    let period = service.get("cpu_period").and_then(number).filter(|period| *period > 0.0).unwrap_or(DEFAULT_CPU_PERIOD);
+    let fields = [(limits.get("cpus"), 1.0), (service.get("cpus"), 1.0), (service.get("cpu_quota"), period)];
+    let Some((field, cpus)) =
+        fields.into_iter().find_map(|(field, unit)| Some((field?, number(field?).filter(|value| *value > 0.0)? / unit)))
+    else {
+        return;
+    };
+    if group.is_earlier {
+        field.warn(format!("`{}` has no effect yet", field.key), super::WHEN_REPLACED);
+    } else {
+        group.config.set_at("cpus", cpus.max(0.01).to_string().as_str(), field.place);
+    }
 }
 
 fn gpu(request: Field<'_>) -> Block {
@@ -192,6 +212,7 @@ fn update(service: &Fields<'_>, config: &Fields<'_>, group: &mut Group<'_>) {
     config.without_effect(&["max_failure_ratio"], "an update ends at its first failure");
     if config.get("order").and_then(|field| field.choice(&["start-first", "stop-first"])) == Some("start-first") {
         if group.volumes.is_empty() && group.service.ports.iter().all(|port| port.published.is_none()) && !group.role.is_global {
+            group.starts_first = true;
             block.set("canary", 1_i64);
             block.set("auto_promote", true);
         } else {

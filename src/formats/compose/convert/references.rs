@@ -98,13 +98,12 @@ impl References {
         result.push_str(&escaped(rest));
     }
 
-    /// Adds the blocks that the references need.
-    pub fn declare(&self, task: &mut Block) {
+    /// Adds the blocks that the references need. `meta` are the task's other entries, as HCL text.
+    pub fn declare(&self, task: &mut Block, mut meta: Vec<(&str, String)>) {
         if self.has_secret {
             task.push(Block::labelled("secret", "env").with("provider", "nomad").with("path", self.path.as_str()));
         }
-        if self.has_dollar {
-            task.push_pairs("meta", vec![("dollar", quoted("$"))]);
-        }
+        meta.extend(self.has_dollar.then(|| ("dollar", quoted("$"))));
+        task.push_pairs("meta", meta);
     }
 }

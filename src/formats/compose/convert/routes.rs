@@ -90,12 +90,22 @@ fn register(name: &str, port: Option<u16>, field: Field<'_>, help: &str, group: 
         field.error(format!("it is not clear which port of {:?} gets the requests", group.service.name), help);
         return None;
     };
+    if let Some(owner) = &group.role.network_owner {
+        field.error(format!("{:?} has no network of its own", group.service.name), format!("give the route to {owner:?}"));
+        return None;
+    }
     // On the node's network, the container's port is the node's.
     let published = (!group.is_on_bridge).then_some(target);
-    let label = match group.service.ports.iter().find(|port| port.target == target && port.address.is_none()) {
-        Some(port) => port.label.clone(),
-        None => network::add_port(Port { label: String::new(), address: None, published, target, is_udp: false }, field, group),
-    };
+    let label =
+        match group.service.ports.iter().find(|port| port.target == target && port.address.is_none() && (group.is_earlier || !port.is_udp))
+        {
+            Some(port) => port.label.clone(),
+            None => network::add_port(
+                Port { label: String::new(), address: None, published, target, is_udp: false, is_both: false },
+                field,
+                group,
+            ),
+        };
     Some(Block::new("service").at(field.place).with("name", name).with("port", label.as_str()))
 }
 

@@ -30,9 +30,17 @@ pub struct VolumeUse<'a> {
     pub origin: String,
     pub target: String,
     pub is_read_only: bool,
+    /// The node writes the files of a bind to it, even if the container cannot.
+    pub is_filled: bool,
     /// Each replica has its own.
     pub is_anonymous: bool,
     pub place: Place,
+}
+
+impl VolumeUse<'_> {
+    fn writes(&self) -> bool {
+        !self.is_read_only || self.is_filled
+    }
 }
 
 pub fn declare<'a>(field: Field<'a>, project: &str) -> Declaration<'a> {
@@ -89,8 +97,8 @@ pub fn attach(context: &Context<'_>, groups: &mut [Group<'_>]) -> Vec<Volume> {
             } else if *is_global != group.role.is_global && !is_external {
                 error(format!("a global service cannot share the volume {name:?} with others"), "give it a volume of its own");
             }
-            let is_counted = group.volumes[..index].iter().any(|other| other.declaration.name == *name && !other.is_read_only);
-            if !used.is_read_only && !used.is_anonymous && !is_counted {
+            let is_counted = group.volumes[..index].iter().any(|other| other.declaration.name == *name && other.writes());
+            if used.writes() && (!used.is_anonymous || group.count <= 1) && !is_counted {
                 *writers = writers.saturating_add(group.count.max(1));
             }
         }
@@ -100,9 +108,15 @@ pub fn attach(context: &Context<'_>, groups: &mut [Group<'_>]) -> Vec<Volume> {
             let declaration = &used.declaration;
             let is_same = |other: &&VolumeUse<'_>| other.declaration.name == declaration.name;
             let first = group.volumes[..index].iter().find(is_same);
+            // A service may mount a bind by itself that is also below one of its copies.
+            let is_covered = |other: &VolumeUse<'_>| other.target == used.target && !other.is_read_only && used.is_read_only;
             let mut mount = Block::new("volume_mount").at(used.place).with("volume", first.unwrap_or(used).label.as_str());
             mount.set("destination", used.target.as_str());
-            group.task.push(if used.is_read_only { mount.with("read_only", true) } else { mount });
+            let is_repeated =
+                |other: &VolumeUse<'_>| is_same(&other) && (&other.target, other.is_read_only) == (&used.target, used.is_read_only);
+            if !group.volumes.iter().any(is_covered) && !group.volumes[..index].iter().any(is_repeated) {
+                group.task.push(if used.is_read_only { mount.with("read_only", true) } else { mount });
+            }
             if first.is_some() {
                 continue;
             }
@@ -112,10 +126,10 @@ pub fn attach(context: &Context<'_>, groups: &mut [Group<'_>]) -> Vec<Volume> {
                 block.set("create", true);
             }
             declaration.capacity.into_iter().for_each(|capacity| block.set("capacity", capacity));
-            if group.volumes.iter().filter(is_same).all(|other| other.is_read_only) {
+            if group.volumes.iter().filter(is_same).all(|other| !other.writes()) {
                 block.set("read_only", true);
             }
-            if used.is_anonymous && group.count > 1 {
+            if used.is_anonymous && is_per_replica(context, used, group.count) {
                 block.set("per_alloc", true);
             } else if !declaration.is_external && users.get(&declaration.name).is_some_and(|(_, _, writers)| *writers > 1) {
                 block.set("access_mode", "single-node-multi-writer");
@@ -125,4 +139,21 @@ pub fn attach(context: &Context<'_>, groups: &mut [Group<'_>]) -> Vec<Volume> {
         }
     }
     volumes
+}
+
+/// Whether each replica has a volume `NAME[INDEX]`. The first replica must keep its data when their number changes.
+fn is_per_replica(context: &Context<'_>, used: &VolumeUse<'_>, count: u32) -> bool {
+    let (name, existing) = (&used.declaration.name, &context.options.target.volumes);
+    let has_first = existing.contains(&format!("{name}[0]"));
+    if count > 1 && !has_first && existing.contains(name) {
+        let help = format!(
+            "to keep it, run `pannier volume export {name} FILE.tar` and `pannier volume import '{name}[0]' FILE.tar`; `down -v` drops it"
+        );
+        context.sources.error(
+            used.place,
+            format!("with several replicas, the first one would start without its data in {}", used.target),
+            &help,
+        );
+    }
+    count > 1 || (has_first && !existing.contains(name))
 }

@@ -46,6 +46,17 @@ pub struct Options {
     pub shell: Option<Shell>,
     /// Reading ends with an error after this time.
     pub time_limit: Option<Duration>,
+    /// What the cluster has of Compose projects, by their names.
+    pub projects: std::collections::BTreeMap<String, pannier_compose::Target>,
+}
+
+impl Options {
+    /// Lets a Compose project keep what this job has of it. Other jobs are ignored.
+    pub fn note_job(&mut self, job: &pannier_model::Job) {
+        if let Some(project) = job.meta.get(pannier_compose::Project::META_KEY) {
+            self.projects.entry(project.to_string()).or_default().note_job(job);
+        }
+    }
 }
 
 /// What the user of a command adds to the files.

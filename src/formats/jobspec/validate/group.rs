@@ -90,10 +90,12 @@ fn networks(rules: &mut Rules<'_>, group: &TaskGroup) {
             at.reject_if(port.label.is_empty(), "label", || "must not be empty".to_owned());
             at.reject_if(!labels.insert(&port.label), "label", || "there are two ports of this name".to_owned());
             at.reject_if(!(-1..=65_535).contains(&port.to), "to", || format!("{} is not a port", port.to));
-            at.reject_if(port.ignore_collision && network.mode != NetworkMode::Host, "ignore_collision", || {
+            // The node itself refuses two ports with one number and one protocol.
+            let has_one_protocol = group.port_protocol(&port.label).is_some();
+            at.reject_if(port.ignore_collision && network.mode != NetworkMode::Host && !has_one_protocol, "ignore_collision", || {
                 "is for the host network".to_owned()
             });
-            if let Some(number) = port.static_port {
+            if let Some(number) = port.static_port.filter(|_| !(port.ignore_collision && has_one_protocol)) {
                 let taken = fixed.insert((port.host_network.clone(), number), &port.label);
                 at.reject_if(taken.is_some(), "static", || {
                     format!("port {number} is taken by {:?} already", taken.map_or("", |label| &**label))

@@ -13,6 +13,7 @@ use pannier_model::volume_move::PassRequest;
 use pannier_model::{AllocId, Job, JobKey, NodeId, Text};
 use pannier_util::clock::Timestamp;
 use pannier_util::metrics::MetricKey;
+use pannier_wire::types::allocation::AllocationControlRequest;
 use pannier_wire::types::check::CheckResult;
 use pannier_wire::types::node::NodeMetaResponse;
 use pannier_wire::types::stats::{AllocResourceUsage, HostStats};
@@ -55,6 +56,11 @@ pub trait NodeApi: Send + Sync + 'static {
 
     /// Sends a signal by name (`SIGHUP`) to one task, or to all when `task` is `None`.
     fn signal_task(&self, alloc: AllocId, task: Option<String>, signal: String) -> BoxFuture<'_, Result<(), NodeError>>;
+
+    /// Stops, pauses or resumes all tasks.
+    fn control(&self, alloc: AllocId, _request: AllocationControlRequest) -> BoxFuture<'_, Result<(), NodeError>> {
+        Box::pin(std::future::ready(Err(NodeError::UnknownAllocation(alloc.to_string()))))
+    }
 
     /// Runs a command inside a running task.
     fn exec(&self, request: ExecRequest, inputs: ExecInputs) -> BoxFuture<'_, Result<ExecOutputs, NodeError>>;

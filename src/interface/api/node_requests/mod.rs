@@ -135,6 +135,13 @@ pub async fn signal(call: Call) -> HandlerResult {
     call.plain(&json!({}))
 }
 
+pub async fn control(call: Call) -> HandlerResult {
+    let request = call.json()?;
+    let (id, node) = node_of_allocation(&call).await?;
+    node.control(id, request).await?;
+    call.plain(&json!({}))
+}
+
 /// Treats an empty name as none.
 fn named(name: Option<&str>) -> Option<String> {
     name.filter(|name| !name.is_empty()).map(str::to_owned)

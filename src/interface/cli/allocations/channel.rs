@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use crate::output::note;
 use crate::style::printable;
 use pannier_client::Client;
-use pannier_util::builtin::{self, Builtin};
+use pannier_util::builtin::{self, Adjusted, Builtin};
 
 pub const PIECE: usize = 64 << 10;
 const HEARTBEAT: Duration = Duration::from_secs(10);
@@ -23,6 +23,8 @@ pub struct RemoteTask {
     pub client: Client,
     pub allocation: String,
     pub name: String,
+    /// The user of commands in a container. `None`: that of the task.
+    pub user: Option<String>,
 }
 
 /// Writes the [`pannier_files::file_stream`] that is sent to a task. It may block.
@@ -31,7 +33,8 @@ pub type Upload = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + Send>;
 impl RemoteTask {
     /// Fails unless the command succeeds. The input ends when its sender is dropped.
     pub async fn run(&self, command: &[String], mut input: mpsc::Receiver<Bytes>, output: mpsc::Sender<Bytes>) -> anyhow::Result<()> {
-        let (mut inputs, mut outputs) = self.client.exec(&self.allocation, &self.name, command, false).await?;
+        let command = Adjusted { user: self.user.clone(), command: command.to_vec(), ..Adjusted::default() }.to_command();
+        let (mut inputs, mut outputs) = self.client.exec(&self.allocation, &self.name, &command, false).await?;
         let sending = async {
             let (mut heartbeat, mut is_open) = (tokio::time::interval(HEARTBEAT), true);
             loop {
@@ -76,18 +79,20 @@ impl RemoteTask {
 
     /// Copies files into the task. Returns the number of files, links and directories that changed.
     pub async fn put(&self, destination: &str, name: &str, upload: Upload) -> anyhow::Result<u64> {
-        let ((sender, input), (output, mut printed)) = (mpsc::channel(4), mpsc::channel(4));
+        Ok(self.call(&Builtin::Put { destination: destination.to_owned(), name: name.to_owned() }, upload).await?.parse()?)
+    }
+
+    /// Runs a command with this input. Returns what it prints.
+    pub async fn call(&self, command: &Builtin, upload: Upload) -> anyhow::Result<String> {
+        let ((sender, input), (output, printed)) = (mpsc::channel(4), mpsc::channel(4));
         let writing = tokio::task::spawn_blocking(move || upload(&mut BufWriter::with_capacity(PIECE, ChannelWriter(sender))));
-        let ran = self.run(&Builtin::Put { destination: destination.to_owned(), name: name.to_owned() }.to_command(), input, output).await;
+        let reading = tokio::task::spawn_blocking(move || io::read_to_string(ChannelReader::new(printed)));
+        let ran = self.run(&command.to_command(), input, output).await;
         match writing.await? {
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => return Err(error.into()),
             _ => ran?,
         }
-        let mut count = Vec::new();
-        while let Some(piece) = printed.recv().await {
-            count.extend_from_slice(&piece);
-        }
-        Ok(String::from_utf8_lossy(&count).parse()?)
+        Ok(reading.await??)
     }
 }
 

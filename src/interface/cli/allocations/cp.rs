@@ -43,7 +43,7 @@ pub struct CpArgs {
 }
 
 /// The allocation and the path. `None` for a local path.
-fn remote(argument: &str) -> Option<(&str, &str)> {
+pub fn remote(argument: &str) -> Option<(&str, &str)> {
     let (allocation, path) = argument.split_once(':').filter(|(before, _)| !before.is_empty() && !before.starts_with(['.', '/']))?;
     Some((allocation, if path.is_empty() { "." } else { path }))
 }
@@ -57,7 +57,12 @@ impl CpArgs {
         };
         let session = self.connection.open()?.or_local_view(Scope::Local).await;
         let allocation = task::allocation_with(&session, allocation, self.job, None, self.task.as_deref()).await?;
-        let task = RemoteTask { name: task::task(&allocation, self.task.as_deref())?, client: session.client, allocation: allocation.id };
+        let task = RemoteTask {
+            name: task::task(&allocation, self.task.as_deref())?,
+            client: session.client,
+            allocation: allocation.id,
+            user: None,
+        };
         if self.job && self.task.is_none() {
             note(&format!("Using task {:?} of allocation {}; -task names another task.", task.name, &task.allocation[..8]));
         }
@@ -70,7 +75,7 @@ impl CpArgs {
     }
 }
 
-fn tree(root: PathBuf) -> Upload {
+pub fn tree(root: PathBuf) -> Upload {
     Box::new(move |output| {
         let mut sender = Sender::new(&root, output);
         sender.tree()?;
@@ -79,7 +84,7 @@ fn tree(root: PathBuf) -> Upload {
     })
 }
 
-async fn download(task: &RemoteTask, source: &str, root: PathBuf) -> anyhow::Result<()> {
+pub async fn download(task: &RemoteTask, source: &str, root: PathBuf) -> anyhow::Result<()> {
     let (output, received) = mpsc::channel(4);
     let writing = tokio::task::spawn_blocking(move || file_stream::receive(&mut ChannelReader::new(received), &root, Trust::None));
     let ran = task.run(&Builtin::Get { source: source.to_owned() }.to_command(), mpsc::channel(1).1, output).await;

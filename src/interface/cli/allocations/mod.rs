@@ -2,7 +2,7 @@
 
 pub mod channel;
 pub mod checks;
-mod cp;
+pub mod cp;
 mod escape;
 pub mod exec;
 pub mod fs;

@@ -103,7 +103,7 @@ impl PortForwardArgs {
     async fn find(&self, session: &Session) -> anyhow::Result<(Allocation, RemoteTask)> {
         let allocation = task::allocation_with(session, &self.allocation, self.job, None, self.task.as_deref()).await?;
         let name = task::task(&allocation, self.task.as_deref())?;
-        let task = RemoteTask { client: session.client.clone(), allocation: allocation.id.clone(), name };
+        let task = RemoteTask { client: session.client.clone(), allocation: allocation.id.clone(), name, user: None };
         Ok((allocation, task))
     }
 

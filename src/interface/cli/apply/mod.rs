@@ -91,7 +91,14 @@ impl ApplyArgs {
 
     async fn apply(&self) -> Outcome {
         let session = self.connection.open()?;
-        let directory = directory::read(&self.options(&session.client)?);
+        let (mut options, projects) = (self.options(&session.client)?, crate::compose::deployed::all_jobs(&session.client).await);
+        for job in projects.iter().flatten() {
+            options.note_job(&crate::compose::deployed::model(job.json())?);
+        }
+        let directory = directory::read(&options);
+        if let Some(error) = projects.err().filter(|error| !error.is_denied() && !directory.has_errors()) {
+            return Err(error.into());
+        }
         let api = ClientApi(&session.client);
         let mut plan = match apply::plan(&api, &directory, self.dry_run, self.source.clone()).await {
             Ok(plan) => plan,

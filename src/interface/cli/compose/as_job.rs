@@ -2,29 +2,39 @@
 
 use anyhow::bail;
 
-use super::ProjectFlags;
 use super::deployed::DeployedProject;
 use super::variables::StoredVariables;
+use super::{ProjectFlags, flags, target};
 use crate::jobs::jobspec_input::{JobspecArgs, JobspecInput};
 use crate::output::note;
 use pannier_client::{Client, ClientError};
-use pannier_compose::Project;
+use pannier_compose::{Options, Project, Target};
 use pannier_wire::types::job::{JobRegisterRequest, JobRegisterResponse};
 
 /// The text of the job, and its project. `source` is the content of the file.
 ///
 /// # Errors
 /// All problems of the project.
-pub fn convert(args: &JobspecArgs, source: String) -> anyhow::Result<(String, Project)> {
+pub fn convert(args: &JobspecArgs, source: String, target: Target) -> anyhow::Result<(String, Project)> {
     if args.hcl2_strict && !(args.var.is_empty() && args.var_file.is_empty()) {
         bail!("-var and -var-file are for job files; a Compose file takes its variables from the shell and from `.env`");
     }
-    let project = ProjectFlags::of_file(&args.path, source).load()?;
+    let project = flags::read(&Options { target, ..ProjectFlags::of_file(&args.path, source).options(&[])? })?;
+    flags::print_warnings(&project);
     let Some(jobspec) = project.jobspecs().pop().filter(|jobspec| jobspec.id == project.name) else {
         bail!("the global services of this project are a job of their own; use `pannier compose up`");
     };
     note_builds(&project);
     Ok((jobspec.text, project))
+}
+
+/// What the project of this file has decided in the cluster.
+///
+/// # Errors
+/// Also if another job has its name, which is that of a directory.
+pub async fn recorded(client: &Client, path: &str, source: &str) -> anyhow::Result<Target> {
+    let outline = ProjectFlags::of_file(path, source.to_owned()).outline(&[])?;
+    Ok(target::recorded(client, &DeployedProject::find(client, &outline.name).await?).await?.0)
 }
 
 pub fn note_builds(project: &Project) {
@@ -45,9 +55,6 @@ pub async fn register(
     let mut stored = StoredVariables::default();
     let mut result = Ok(());
     if let Some(project) = &input.compose_project {
-        // The job has the name of a directory, which another job may have by chance.
-        let deployed = DeployedProject::find(client, input.id()).await?;
-        super::binds::check(client, &deployed, &project.displaced_volumes).await?;
         result = stored.store(client, &project.variables).await;
         stored.mark(&mut request.job);
     }

@@ -2,6 +2,7 @@
 //!
 //! Jobs keep the image's name. The servers replace it with the digest of the last push.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -43,7 +44,7 @@ pub struct BuildArgs {
 
 impl BuildArgs {
     pub async fn run(self) -> Outcome {
-        let project = self.project.load_with(&self.services)?;
+        let project = self.project.outline(&self.services)?;
         if let Some(name) = self.services.iter().find(|name| project.service(name).is_none_or(|service| service.build.is_none())) {
             bail!("project {:?} has no service {name:?} with `build`", project.name);
         }
@@ -60,7 +61,7 @@ impl BuildArgs {
 }
 
 /// Which images `up` builds.
-#[derive(Args)]
+#[derive(Args, Default)]
 pub struct BuildFlags {
     /// Build all images [default: those that the cluster does not have]
     #[arg(long)]
@@ -71,8 +72,9 @@ pub struct BuildFlags {
 }
 
 impl BuildFlags {
-    pub async fn provide_images(&self, session: &Session, project: &Project) -> anyhow::Result<()> {
-        let mut services: Vec<&Service> = project.services.iter().filter(|service| service.build.is_some()).collect();
+    pub async fn provide_images(&self, session: &Session, project: &Project, names: &BTreeSet<String>) -> anyhow::Result<()> {
+        let mut services: Vec<&Service> =
+            project.services.iter().filter(|service| service.build.is_some() && names.contains(&service.name)).collect();
         if !self.build && !services.is_empty() {
             let pushed = session.client.pushed_images(0, Duration::ZERO).await?.value;
             let is_pushed = |name: String| pushed.iter().any(|image| image.names.contains(&name));

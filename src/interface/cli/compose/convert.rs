@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use clap::Args;
 
-use super::ProjectFlags;
+use super::config::ConfigFlags;
+use super::{ProjectFlags, flags};
 use crate::exit::{Exit, Outcome};
 use crate::output::{note, print};
 use pannier_compose::Variable;
@@ -22,7 +23,8 @@ The job file has no passwords and no values of .env: it reads them from variable
 Examples:
   pannier compose convert > shop.nomad.hcl
   pannier compose convert -f compose.yaml -f production.yaml --variables secrets > shop.nomad.hcl
-  pannier compose convert --quiet")]
+  pannier compose convert --quiet
+  pannier compose config --services")]
 pub struct ConvertArgs {
     /// Print this job, if global services give the project two
     #[arg(long, value_name = "ID")]
@@ -34,12 +36,22 @@ pub struct ConvertArgs {
     #[arg(short = 'q', long)]
     quiet: bool,
     #[command(flatten)]
+    config: ConfigFlags,
+    #[command(flatten)]
     project: ProjectFlags,
 }
 
 impl ConvertArgs {
     pub fn run(self) -> Outcome {
-        let project = self.project.load()?;
+        if self.config.are_used() {
+            return self.config.print(&self.project, self.quiet).map(|()| Exit::Ok);
+        }
+        // Only `up` knows what a bind becomes, so a check does not refuse one for its size.
+        let project = flags::read(&pannier_compose::Options {
+            target: pannier_compose::Target { can_push: self.quiet, ..Default::default() },
+            ..self.project.options(&[])?
+        })?;
+        flags::print_warnings(&project);
         let jobspecs = project.jobspecs();
         let Some(chosen) = jobspecs.iter().find(|jobspec| self.job.as_ref().is_none_or(|id| *id == jobspec.id)) else {
             let ids: Vec<&str> = jobspecs.iter().map(|jobspec| jobspec.id.as_str()).collect();

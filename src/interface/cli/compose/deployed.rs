@@ -1,10 +1,14 @@
 //! A project as the cluster has it: its jobs and their allocations.
 
+use std::collections::BTreeSet;
+
 use anyhow::bail;
 use serde_json::Value;
 
+use crate::jobs::jobspec_input::report;
 use pannier_client::{Client, ClientError};
 use pannier_compose::Project;
+use pannier_model::Job;
 use pannier_wire::types::allocation::AllocationListStub;
 use pannier_wire::types::job_fields::JobDocument;
 use pannier_wire::types::status::{ClientStatus, DesiredStatus};
@@ -52,6 +56,45 @@ impl DeployedProject {
         self.jobs.iter().find(|job| job.id == id)
     }
 
+    /// The groups of the jobs that are not stopped.
+    pub fn groups(&self) -> impl Iterator<Item = &Value> {
+        self.jobs.iter().filter(|job| !job.stop).flat_map(|job| items(job.json(), "TaskGroups"))
+    }
+
+    pub fn services(&self) -> Vec<String> {
+        self.groups().map(|group| name_of(group).to_owned()).collect()
+    }
+
+    /// The `depends_on` blocks of a service.
+    pub fn dependencies(&self, service: &str) -> &[Value] {
+        self.groups().find(|group| name_of(group) == service).map_or(&[], |group| items(group, "DependsOn"))
+    }
+
+    /// The services in rounds. Each comes after those that it depends on.
+    pub fn start_order(&self) -> Vec<Vec<String>> {
+        let (mut rounds, mut waiting) = (Vec::new(), self.services());
+        while !waiting.is_empty() {
+            let waits =
+                |service: &String| self.dependencies(service).iter().any(|block| waiting.iter().any(|other| other == name_of(block)));
+            let (later, now): (Vec<_>, Vec<_>) = waiting.iter().cloned().partition(waits);
+            // The servers refuse a cycle, so `now` has a service.
+            waiting = if now.is_empty() { Vec::new() } else { later };
+            rounds.push(now);
+        }
+        rounds
+    }
+
+    /// `services`, with those that they depend on.
+    pub fn with_dependencies(&self, services: &[String]) -> BTreeSet<String> {
+        let mut all: BTreeSet<String> = services.iter().cloned().collect();
+        for service in self.start_order().concat().iter().rev() {
+            if all.contains(service) {
+                all.extend(self.dependencies(service).iter().map(|block| name_of(block).to_owned()));
+            }
+        }
+        all
+    }
+
     /// The `volume` blocks of all services.
     pub fn volume_requests(&self) -> impl Iterator<Item = &Value> {
         let groups = self.jobs.iter().flat_map(|job| items(job.json(), "TaskGroups"));
@@ -70,6 +113,38 @@ impl DeployedProject {
         }
         Ok(all)
     }
+
+    /// Like [`Self::containers`], without those that were removed.
+    pub async fn existing(&self, client: &Client, services: &[String]) -> Result<Vec<AllocationListStub>, ClientError> {
+        let mut rows = self.containers(client, services).await?;
+        let is_wanted =
+            |row: &AllocationListStub| row.desired_status == DesiredStatus::Run && self.job(&row.job_id).is_some_and(|job| !job.stop);
+        rows.retain(|row| !row.client_status.is_terminal() || is_wanted(row));
+        Ok(rows)
+    }
+}
+
+/// The jobs of all projects that the token may see.
+pub async fn all_jobs(client: &Client) -> Result<Vec<JobDocument>, ClientError> {
+    let mut jobs = Vec::new();
+    for listed in client.jobs_with_meta().await?.iter().filter(|listed| listed.meta.contains_key(Project::META_KEY)) {
+        match job(client, &listed.id).await {
+            Err(error) if error.is_denied() => {}
+            other => jobs.extend(other?),
+        }
+    }
+    Ok(jobs)
+}
+
+/// A job in the form that the servers compare.
+pub fn model(job: &Value) -> anyhow::Result<Job> {
+    let parsed = pannier_jobspec::json::job_from_slice(serde_json::json!({ "Job": job }).to_string().as_bytes(), "job");
+    Ok(parsed.map_err(|problems| report("the project's job", &problems))?.job)
+}
+
+/// Of a group, or of the group in a `depends_on` block.
+pub fn name_of(object: &Value) -> &str {
+    object["Name"].as_str().unwrap_or_default()
 }
 
 pub fn foreign(id: &str) -> anyhow::Error {
@@ -95,7 +170,7 @@ fn containers(rows: &[AllocationListStub]) -> Vec<AllocationListStub> {
 }
 
 pub fn is_running(row: &AllocationListStub) -> bool {
-    row.client_status == ClientStatus::Running && row.desired_status == DesiredStatus::Run
+    row.client_status == ClientStatus::Running && row.desired_status == DesiredStatus::Run && !super::service_state::is_stopped(row)
 }
 
 /// Compose numbers the containers of a service from 1.

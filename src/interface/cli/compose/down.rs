@@ -2,15 +2,19 @@
 
 use anyhow::bail;
 use clap::Args;
+use serde_json::Value;
 
-use super::deployed::DeployedProject;
-use super::{ProjectFlags, submit, variables};
+use super::deployed::{DeployedProject, name_of};
+use super::target::unless_denied;
+use super::{ProjectFlags, containers, docker_name, remove, submit, temporary_job, variables};
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
-use crate::output::print;
+use crate::output::note;
 use crate::stdin;
 use pannier_client::{Client, ClientError, StopOptions, VolumeQuery};
 use pannier_compose::Project;
+use pannier_model::Job;
+use pannier_model::container::ONE_OFF_KEY;
 use pannier_wire::types::volume::HostVolume;
 
 /// Stop the services of a project; its volumes and variables are kept
@@ -18,8 +22,18 @@ use pannier_wire::types::volume::HostVolume;
 #[command(after_help = "\
 Examples:
   pannier compose down
+  pannier compose down worker
   pannier compose -p shop down -v --yes")]
 pub struct DownArgs {
+    /// Only these services; -v then deletes the volumes that no other service uses
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+    /// Kill a container that still runs after this time [default: its stop_grace_period]
+    #[arg(short = 't', long, value_name = "SECONDS")]
+    timeout: Option<u32>,
+    /// Accepted for compatibility: nodes remove unused images by themselves
+    #[arg(long, hide = true, value_parser = ["local", "all"])]
+    rmi: Option<String>,
     /// Also delete the project's volumes with their data, its variables and its job; external volumes and the data of binds stay
     #[arg(short = 'v', long)]
     volumes: bool,
@@ -38,11 +52,18 @@ pub struct DownArgs {
 impl DownArgs {
     pub async fn run(self) -> Outcome {
         let (name, from_file) = self.project.name()?;
-        let client = self.connection.open()?.client;
+        let session = self.connection.open()?;
+        let client = session.client.clone();
         let project = DeployedProject::find(&client, &name).await?;
-        let own = if self.volumes { own_volumes(&client, &project, from_file.as_ref()).await? } else { Vec::new() };
+        let (known, is_written) = (project.services(), |name: &str| from_file.as_ref().is_some_and(|file| file.service(name).is_some()));
+        if let Some(unknown) = self.services.iter().find(|name| !known.contains(name) && !is_written(name)) {
+            bail!("project {name:?} has no service {unknown:?}");
+        }
+        let mut own = if self.volumes { own_volumes(&client, &project, from_file.as_ref()).await? } else { Vec::new() };
+        own.retain(|volume| self.services.is_empty() || is_only_used_by(&project, &self.services, &volume.name));
         let (binds, doomed): (Vec<_>, Vec<_>) = own.into_iter().partition(|volume| is_bind(&name, from_file.as_ref(), &volume.name));
         if project.jobs.is_empty() && doomed.is_empty() {
+            remove_one_offs(&client, &name).await?;
             print(&format!("The cluster has no project {name:?}. `pannier volume status` lists the volumes that are left of any."))?;
             return Ok(Exit::Ok);
         }
@@ -51,7 +72,7 @@ impl DownArgs {
                 bail!("job {other:?} uses the volume {}, too; purge that job first, or leave out -v", volume.name);
             }
         }
-        if !doomed.is_empty() && !self.yes {
+        if !doomed.is_empty() && !self.yes && !docker_name::is_active() {
             let names = doomed.iter().map(|volume| format!("{} on {}", volume.name, volume.node_name)).collect::<Vec<_>>().join(", ");
             match stdin::ask(&format!("The data of these volumes cannot be recovered: {names}.\nDelete them?")).await? {
                 Some(true) => {}
@@ -59,21 +80,17 @@ impl DownArgs {
                 None => bail!("there is no terminal to confirm this: add --yes to delete {names}"),
             }
         }
-        for job in &project.jobs {
-            submit::stop(&client, &job.id).await?;
+        if !self.services.is_empty() {
+            Box::pin(remove::remove(&session, project, &self.services, self.timeout)).await?;
+            return delete_volumes(&client, &doomed, &binds).await.map(|()| Exit::Ok);
         }
+        remove_one_offs(&client, &name).await?;
+        Box::pin(stop(&client, &project, self.timeout)).await?;
         if !self.volumes {
             print(&format!("Project {name:?} is down. Its volumes are kept."))?;
             return Ok(Exit::Ok);
         }
-        // A volume that can be recovered would keep the next `up` from making a new one.
-        for volume in &doomed {
-            client.delete_volume(&volume.id, false, true).await?;
-            print(&format!("Deleted volume {}", volume.name))?;
-        }
-        for HostVolume { name, .. } in &binds {
-            print(&format!("Kept volume {name}, which has the data of a bound directory; `pannier volume delete {name}` deletes it"))?;
-        }
+        delete_volumes(&client, &doomed, &binds).await?;
         let mut paths: Vec<String> = from_file.iter().flat_map(|file| &file.variables).map(|variable| variable.path.clone()).collect();
         paths.extend(project.jobs.iter().flat_map(|job| variables::paths(job.json())));
         for path in &paths {
@@ -86,9 +103,68 @@ impl DownArgs {
         for job in &project.jobs {
             client.stop_job(&job.id, &StopOptions { purge: true, ..StopOptions::default() }).await?;
         }
+        let pushed = unless_denied(client.pushed_images(0, std::time::Duration::ZERO).await.map(|listed| listed.value))?;
+        let is_used = |id: &str| project.jobs.iter().any(|job| job.json().to_string().contains(id));
+        for image in pushed.iter().filter(|image| is_used(&image.id)) {
+            for sent in image.names.iter().filter(|sent| sent.starts_with(&Project::content_prefix(&name))) {
+                unless_denied(client.delete_pushed_image(sent).await)?;
+            }
+        }
         print(&format!("Project {name:?} is removed."))?;
         Ok(Exit::Ok)
     }
+}
+
+/// Compose prints nothing to standard output.
+fn print(text: &str) -> anyhow::Result<()> {
+    if docker_name::is_active() {
+        note(text);
+    } else {
+        crate::output::print(text)?;
+    }
+    Ok(())
+}
+
+async fn remove_one_offs(client: &Client, project: &str) -> anyhow::Result<()> {
+    for job in unless_denied(client.list_jobs(Job::one_off_prefix(project).as_str()).await)? {
+        if super::deployed::job(client, &job.id).await?.is_some_and(|job| job.json()["Meta"][ONE_OFF_KEY] == project) {
+            Box::pin(temporary_job::remove(client, &job.id)).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn delete_volumes(client: &Client, doomed: &[HostVolume], binds: &[HostVolume]) -> anyhow::Result<()> {
+    // A volume that can be recovered would keep the next `up` from making a new one.
+    for volume in doomed {
+        client.delete_volume(&volume.id, false, true).await?;
+        print(&format!("Deleted volume {}", volume.name))?;
+    }
+    for HostVolume { name, .. } in binds {
+        print(&format!("Kept volume {name}, which has the data of a bound directory; `pannier volume delete {name}` deletes it"))?;
+    }
+    Ok(())
+}
+
+fn is_only_used_by(project: &DeployedProject, services: &[String], volume: &str) -> bool {
+    let uses =
+        |group: &&Value| group["Volumes"].as_object().is_some_and(|requests| requests.values().any(|request| request["Source"] == volume));
+    let users: Vec<&str> = project.groups().filter(uses).map(name_of).collect();
+    !users.is_empty() && users.iter().all(|user| services.iter().any(|service| service == user))
+}
+
+/// Stops each service before those that it depends on, and then the jobs.
+pub async fn stop(client: &Client, project: &DeployedProject, timeout: Option<u32>) -> anyhow::Result<()> {
+    let (mut rows, order) = (project.existing(client, &[]).await?, project.start_order());
+    // Those that depend on nothing stop with their job.
+    rows.retain(|row| timeout.is_some() || order.first().is_some_and(|first| !first.contains(&row.task_group)));
+    if let Err(error) = containers::stop_in_order(client, project, &rows, timeout).await {
+        note(&format!("The services stop together, and not in their order: {error:#}"));
+    }
+    for job in &project.jobs {
+        submit::stop(client, &job.id).await?;
+    }
+    Ok(())
 }
 
 /// Whether the volume is mounted in the place of a directory. If the file does not list it, its name decides.
@@ -106,6 +182,6 @@ async fn own_volumes(client: &Client, project: &DeployedProject, from_file: Opti
         names.extend((!volume.is_external).then_some(volume.name.as_str()));
     }
     let mut volumes = client.list_volumes(&VolumeQuery::default()).await?;
-    volumes.retain(|volume| names.contains(&volume.name.as_str()));
+    volumes.retain(|volume| names.contains(&volume.name.split('[').next().unwrap_or_default()));
     Ok(volumes)
 }

@@ -7,9 +7,13 @@ use clap::Args;
 
 use super::ProjectFlags;
 use super::deployed::{DeployedProject, is_running, number};
+use super::service_state::is_paused;
 use crate::allocations::exec::attach;
 use crate::connection::Connection;
 use crate::exit::Outcome;
+use pannier_client::Client;
+use pannier_util::builtin::Adjusted;
+use pannier_wire::types::allocation::AllocationListStub;
 
 /// Run a command in the container of a service
 #[derive(Args)]
@@ -17,6 +21,7 @@ use crate::exit::Outcome;
 Examples:
   pannier compose exec db psql -U postgres
   pannier compose exec -T db pg_dump -U postgres > dump.sql
+  pannier compose exec -u www-data -w /var/www -e DEBUG=1 web php occ status
 
 The exit code is that of the command.")]
 pub struct ExecArgs {
@@ -26,6 +31,15 @@ pub struct ExecArgs {
     /// The program in the container, and its arguments
     #[arg(value_name = "COMMAND", required = true, num_args = 1.., trailing_var_arg = true)]
     command: Vec<String>,
+    /// Run as this user
+    #[arg(short = 'u', long, value_name = "USER[:GROUP]")]
+    user: Option<String>,
+    /// Run in this directory
+    #[arg(short = 'w', long, value_name = "DIRECTORY")]
+    workdir: Option<String>,
+    /// Set a variable; a name alone takes the value of the shell; may be given several times
+    #[arg(short = 'e', long, value_name = "NAME=VALUE", value_parser = parse_variable)]
+    env: Vec<(String, Option<String>)>,
     /// Allocate no terminal; the default outside of a terminal
     #[arg(short = 'T', long, alias = "no-TTY")]
     no_tty: bool,
@@ -44,18 +58,37 @@ pub struct ExecArgs {
     connection: Connection,
 }
 
+/// The value is `None` for a name that the shell does not have.
+pub fn parse_variable(text: &str) -> Result<(String, Option<String>), String> {
+    match text.split_once('=') {
+        Some(("", _)) => Err("expected NAME=VALUE or NAME".to_owned()),
+        Some((name, value)) => Ok((name.to_owned(), Some(value.to_owned()))),
+        None => Ok((text.to_owned(), std::env::var(text).ok())),
+    }
+}
+
+/// The running containers of a service, or the one with this number. There is at least one.
+pub async fn running(client: &Client, project: &str, service: &str, index: Option<u32>) -> anyhow::Result<Vec<AllocationListStub>> {
+    let services = [service.to_owned()];
+    let mut rows = DeployedProject::require(client, project, &services).await?.containers(client, &services).await?;
+    rows.retain(|row| is_running(row) && index.is_none_or(|index| index == number(row)));
+    let first = rows.first().with_context(|| {
+        let which = index.map(|index| format!(" number {index}")).unwrap_or_default();
+        format!("service {service:?} has no running container{which}; `pannier compose ps -a` lists them")
+    })?;
+    anyhow::ensure!(!is_paused(first), "service {service:?} is paused; `pannier compose unpause {service}` lets it go on");
+    Ok(rows)
+}
+
 impl ExecArgs {
     pub async fn run(self) -> Outcome {
         let (name, _) = self.project.name()?;
         let client = self.connection.open()?.client;
-        let services = std::slice::from_ref(&self.service);
-        let rows = DeployedProject::require(&client, &name, services).await?.containers(&client, services).await?;
-        let row = rows.iter().find(|row| is_running(row) && self.index.is_none_or(|index| index == number(row))).with_context(|| {
-            let which = self.index.map(|index| format!(" number {index}")).unwrap_or_default();
-            format!("service {:?} has no running container{which}; `pannier compose ps -a` lists them", self.service)
-        })?;
+        let rows = running(&client, &name, &self.service, self.index).await?;
         let has_terminal = !self.no_tty && io::stdin().is_terminal() && io::stdout().is_terminal();
-        let (inputs, outputs) = client.exec(&row.id, &self.service, &self.command, has_terminal).await?;
+        let env = self.env.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
+        let command = Adjusted { user: self.user, work_dir: self.workdir, env, command: self.command }.to_command();
+        let (inputs, outputs) = client.exec(&rows[0].id, &self.service, &command, has_terminal).await?;
         attach(inputs, outputs, true, has_terminal, None).await
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use anyhow::Context as _;
 use clap::Args;
@@ -27,31 +28,46 @@ pub struct ProjectFlags {
     /// Directory at which relative paths begin [default: that of the first file]
     #[arg(long, value_name = "DIRECTORY", help_heading = "Project")]
     project_directory: Option<PathBuf>,
-    /// Standard input, if it has been read already.
+    /// Accepted for compatibility: progress is printed as plain lines
+    #[arg(long, alias = "ansi", hide = true)]
+    progress: Option<String>,
+    /// Standard input, once it has been read.
     #[arg(skip)]
-    input: Option<String>,
+    input: OnceLock<String>,
+}
+
+/// Reads a project without printing its warnings.
+///
+/// # Errors
+/// All problems of its files.
+pub fn read(options: &Options) -> anyhow::Result<Project> {
+    pannier_compose::load(options).map_err(|problems| report("the Compose project", &problems))
+}
+
+pub fn print_warnings(project: &Project) {
+    let colour = std::io::stderr().is_terminal();
+    project.warnings.iter().for_each(|warning| note(&warning.render(colour)));
+}
+
+/// Fails unless the project has all these services.
+pub fn require_services<'a>(project: &Project, mut names: impl Iterator<Item = &'a String>) -> anyhow::Result<()> {
+    match names.find(|name| project.service(name).is_none()) {
+        Some(unknown) => anyhow::bail!("project {:?} has no service {unknown:?}", project.name),
+        None => Ok(()),
+    }
 }
 
 impl ProjectFlags {
     /// Selects one file, whose `text` has been read. A pipe cannot be read again.
     pub fn of_file(path: &str, text: String) -> Self {
         let file = if std::path::Path::new(path).is_file() { path } else { "-" };
-        Self { files: vec![file.into()], input: Some(text), ..Self::default() }
+        Self { files: vec![file.into()], input: text.into(), ..Self::default() }
     }
 
-    /// Reads the project, and prints its warnings.
-    ///
-    /// # Errors
-    /// All problems of its files.
-    pub fn load(&self) -> anyhow::Result<Project> {
-        self.load_with(&[])
-    }
-
-    /// Like [`Self::load`]. `services` are active whatever their profiles say.
-    pub fn load_with(&self, services: &[String]) -> anyhow::Result<Project> {
-        let project = self.read(services)?;
-        let colour = std::io::stderr().is_terminal();
-        project.warnings.iter().for_each(|warning| note(&warning.render(colour)));
+    /// The project without its binds, so not for a job. `services` must exist, and are active whatever their profiles say.
+    pub fn outline(&self, services: &[String]) -> anyhow::Result<Project> {
+        let project = read(&Options { skips_binds: true, ..self.options(services)? })?;
+        require_services(&project, services.iter())?;
         Ok(project)
     }
 
@@ -61,17 +77,20 @@ impl ProjectFlags {
         if let Some(name) = self.project_name.clone().or_else(from_environment).filter(|_| self.files.is_empty()) {
             return Ok((name, None));
         }
-        let project = self.read(&[]).context("the project's name is not known; `-p NAME` gives it without a file")?;
+        let project = self.outline(&[]).context("the project's name is not known; `-p NAME` gives it without a file")?;
         Ok((project.name.clone(), Some(project)))
     }
 
-    fn read(&self, services: &[String]) -> anyhow::Result<Project> {
-        let reads_input = self.files.iter().any(|file| file.as_os_str() == "-");
+    pub fn options(&self, services: &[String]) -> anyhow::Result<Options> {
+        if self.input.get().is_none() && self.files.iter().any(|file| file.as_os_str() == "-") {
+            let text = read_source("-", "Compose file")?;
+            self.input.get_or_init(|| text);
+        }
         let variables = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-        let options = Options {
+        Ok(Options {
             working_directory: std::env::current_dir().context("cannot find the working directory")?,
             files: self.files.clone(),
-            standard_input: reads_input.then(|| self.input.clone().map_or_else(|| read_source("-", "Compose file"), Ok)).transpose()?,
+            standard_input: self.input.get().cloned(),
             name: self.project_name.clone(),
             project_directory: self.project_directory.clone(),
             env_files: self.env_file.clone(),
@@ -79,7 +98,6 @@ impl ProjectFlags {
             services: services.to_vec(),
             environment: variables.collect(),
             ..Options::default()
-        };
-        pannier_compose::load(&options).map_err(|problems| report("the Compose project", &problems))
+        })
     }
 }

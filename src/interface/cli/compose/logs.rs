@@ -35,6 +35,12 @@ pub struct LogsArgs {
     /// Begin this number of lines before the end
     #[arg(short = 'n', long, value_name = "LINES", default_value = "all", value_parser = parse_tail)]
     tail: From,
+    /// Print the time of each line
+    #[arg(short = 't', long, conflicts_with = "follow")]
+    timestamps: bool,
+    /// Do not print the container's name before each line
+    #[arg(long, conflicts_with = "follow")]
+    no_log_prefix: bool,
     #[command(flatten)]
     project: ProjectFlags,
     #[command(flatten)]
@@ -56,7 +62,8 @@ impl LogsArgs {
         if self.follow {
             follow(&session, &project, &self.services, self.tail).await?;
         } else {
-            print_sorted(&session, &project.containers(&session.client, &self.services).await?, self.tail).await?;
+            let layout = Layout { has_names: !self.no_log_prefix, has_times: self.timestamps };
+            print_sorted(&session, &project.containers(&session.client, &self.services).await?, self.tail, layout).await?;
         }
         Ok(Exit::Ok)
     }
@@ -68,7 +75,7 @@ pub async fn follow(session: &Session, project: &DeployedProject, services: &[St
         project.containers(&session.client, services).await?.into_iter().partition(|row| row.client_status.is_terminal());
     if !live.is_empty() {
         // `merged` leaves out what has ended while anything runs.
-        print_sorted(session, &ended, from).await?;
+        print_sorted(session, &ended, from, Layout { has_names: true, has_times: false }).await?;
     }
     let mut sources = Vec::new();
     for job in &project.jobs {
@@ -82,16 +89,34 @@ pub async fn follow(session: &Session, project: &DeployedProject, services: &[St
     try_join_all(following).await.map(drop)
 }
 
-async fn print_sorted(session: &Session, rows: &[AllocationListStub], from: From) -> anyhow::Result<()> {
-    let mut lines = Vec::new();
+#[derive(Clone, Copy)]
+struct Layout {
+    has_names: bool,
+    has_times: bool,
+}
+
+/// Fails if the token may not read a container, or if no container can be read.
+async fn print_sorted(session: &Session, rows: &[AllocationListStub], from: From, layout: Layout) -> anyhow::Result<()> {
+    let (mut lines, mut failures) = (Vec::new(), 0);
     for row in rows {
         let name = container_name(row);
-        let prefix = session.style.paint(Paint::Name(merged::colour(row)), &format!("{name} |"));
+        let prefix = session
+            .style
+            .paint(Paint::Name(merged::colour(row)), &format!("{name}{} |", if super::docker_name::is_active() { " " } else { "" }));
+        let prefix = if layout.has_names { prefix + " " } else { String::new() };
+        let time = |line: &LogLine| if layout.has_times { line.at.rfc3339() + " " } else { String::new() };
         match read(&session.client, row, from).await {
-            Ok(own) => lines.extend(own.into_iter().map(|line| LogLine { text: format!("{prefix} {}\n", line.text), ..line })),
-            Err(error) => note(&format!("{name}: {error}")),
+            Ok(own) => {
+                lines.extend(own.into_iter().map(|line| LogLine { text: format!("{prefix}{}{}\n", time(&line), line.text), ..line }));
+            }
+            Err(error) if error.is_denied() => return Err(error.into()),
+            Err(error) => {
+                note(&format!("{name}: {error}"));
+                failures += usize::from(!row.client_status.is_terminal());
+            }
         }
     }
+    anyhow::ensure!(failures == 0 || failures < rows.len(), "the output of no container can be read");
     sort(&mut lines);
     Ok(print_bytes(lines.into_iter().map(|line| line.text).collect::<String>().as_bytes())?)
 }

@@ -1,20 +1,37 @@
 //! `compose`: runs the services of a Compose file as a job, with the verbs and flags of `docker compose`.
 
 pub mod as_job;
-mod binds;
+mod attach;
 mod build;
+mod config;
+mod containers;
+pub mod contents;
+mod control;
 mod convert;
-mod deployed;
+mod cp;
+pub mod deployed;
+pub mod docker_name;
 mod down;
+mod earlier_copies;
 mod exec;
 mod flags;
+mod inspect;
 mod interrupts;
 mod logs;
+mod ls;
+mod merge;
+mod prepare;
 mod progress;
 mod ps;
+mod pull;
+mod remove;
 mod restart;
-mod service_state;
+mod run;
+pub mod service_state;
 mod submit;
+mod summary;
+mod target;
+pub mod temporary_job;
 pub mod unsupported;
 mod up;
 pub mod variables;
@@ -30,18 +47,42 @@ pub enum ComposeCommand {
     Up(up::UpArgs),
     Down(down::DownArgs),
     Build(build::BuildArgs),
-    Ps(ps::PsArgs),
-    Logs(logs::LogsArgs),
-    Exec(exec::ExecArgs),
+    Pull(pull::PullArgs),
+    Create(up::CreateArgs),
+    Scale(up::ScaleArgs),
+    Start(control::StartArgs),
+    Stop(control::StopArgs),
     Restart(restart::RestartArgs),
+    Kill(control::KillArgs),
+    /// Freeze the processes of containers
+    #[command(after_help = "Examples:\n  pannier compose pause worker")]
+    Pause(control::Selection),
+    /// Let the processes of paused containers go on
+    #[command(after_help = "Examples:\n  pannier compose unpause worker")]
+    Unpause(control::Selection),
+    Rm(remove::RmArgs),
+    Run(run::RunArgs),
+    Exec(exec::ExecArgs),
+    Cp(cp::CpArgs),
+    Wait(attach::WaitArgs),
+    Ps(ps::PsArgs),
+    Ls(ls::LsArgs),
+    Logs(logs::LogsArgs),
+    /// List the processes of containers
+    #[command(after_help = "Examples:\n  pannier compose top\n  pannier compose top web")]
+    Top(control::Selection),
+    Stats(inspect::StatsArgs),
+    Port(inspect::PortArgs),
+    Images(inspect::ImagesArgs),
     Watch(watch::WatchArgs),
     #[command(alias = "config")]
     Convert(convert::ConvertArgs),
+    Version(docker_name::VersionArgs),
 }
 
 impl ComposeCommand {
     pub fn handles_interrupts(&self) -> bool {
-        matches!(self, Self::Up(_))
+        matches!(self, Self::Up(_) | Self::Run(_))
     }
 
     pub async fn run(self) -> Outcome {
@@ -49,12 +90,30 @@ impl ComposeCommand {
             Self::Up(args) => Box::pin(args.run()).await,
             Self::Down(args) => Box::pin(args.run()).await,
             Self::Build(args) => Box::pin(args.run()).await,
-            Self::Ps(args) => Box::pin(args.run()).await,
-            Self::Logs(args) => Box::pin(args.run()).await,
-            Self::Exec(args) => Box::pin(args.run()).await,
-            Self::Watch(args) => Box::pin(args.run()).await,
+            Self::Pull(args) => Box::pin(args.run()).await,
+            Self::Create(args) => Box::pin(args.run()).await,
+            Self::Scale(args) => Box::pin(args.run()).await,
+            Self::Start(args) => Box::pin(args.run()).await,
+            Self::Stop(args) => Box::pin(args.run()).await,
             Self::Restart(args) => Box::pin(args.run()).await,
+            Self::Kill(args) => Box::pin(args.run()).await,
+            Self::Pause(selection) => Box::pin(control::pause(selection, true)).await,
+            Self::Unpause(selection) => Box::pin(control::pause(selection, false)).await,
+            Self::Rm(args) => Box::pin(args.run()).await,
+            Self::Run(args) => Box::pin(args.run()).await,
+            Self::Exec(args) => Box::pin(args.run()).await,
+            Self::Cp(args) => Box::pin(args.run()).await,
+            Self::Wait(args) => Box::pin(args.run()).await,
+            Self::Ps(args) => Box::pin(args.run()).await,
+            Self::Ls(args) => Box::pin(args.run()).await,
+            Self::Logs(args) => Box::pin(args.run()).await,
+            Self::Top(selection) => Box::pin(inspect::top(selection)).await,
+            Self::Stats(args) => Box::pin(args.run()).await,
+            Self::Port(args) => Box::pin(args.run()).await,
+            Self::Images(args) => Box::pin(args.run()).await,
+            Self::Watch(args) => Box::pin(args.run()).await,
             Self::Convert(args) => args.run(),
+            Self::Version(args) => args.run(),
         }
     }
 }

@@ -43,9 +43,20 @@ impl Goal {
     pub const STARTED: Self = Self { needs_health: false, timeout: None };
 }
 
+/// What a command waits for in one service.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Need {
+    Started,
+    Healthy,
+    Succeeded,
+}
+
+#[derive(Clone)]
 pub struct SubmittedJob {
     pub job: JobDocument,
     pub evaluation: String,
+    /// `None`: all services must have started.
+    pub awaited: Option<BTreeMap<String, Need>>,
 }
 
 /// Why a service has no container of the submitted version.
@@ -66,6 +77,8 @@ enum Absence {
 struct Entry {
     name: String,
     service: String,
+    need: Need,
+    is_step: bool,
     container: Option<(AllocationListStub, State)>,
     absence: Option<Absence>,
     /// The services that it depends on.
@@ -80,11 +93,23 @@ impl Entry {
     }
 
     fn has_started(&self) -> bool {
-        self.has_run_before()
-            || self
-                .container
-                .as_ref()
-                .is_some_and(|(_, state)| matches!(state, State::Running(_) | State::Restarting(_) | State::Exited(_)))
+        let has_started = |state: &State| matches!(state, State::Running(_) | State::Paused | State::Restarting(_) | State::Exited(_));
+        self.has_run_before() || self.has_crashed() || self.container.as_ref().is_some_and(|(_, state)| has_started(state))
+    }
+
+    /// Whether it has run, and its restart policy leaves it ended. As in Docker, that only fails a command that waits for its health.
+    fn has_crashed(&self) -> bool {
+        let has_run =
+            |row: &AllocationListStub| row.client_status == ClientStatus::Failed && task(row).is_some_and(|task| task.started_at.is_some());
+        !self.is_step && self.container.as_ref().is_some_and(|(row, _)| has_run(row))
+    }
+
+    fn is_ready(&self) -> bool {
+        match self.need {
+            Need::Started => self.has_started(),
+            Need::Healthy => self.is_healthy(),
+            Need::Succeeded => self.has_run_before() || matches!(self.container, Some((_, State::Exited(_)))),
+        }
     }
 
     fn is_healthy(&self) -> bool {
@@ -116,7 +141,12 @@ impl Entry {
         let (row, state) = self.container.as_ref()?;
         let restarts = task(row).map_or(0, |task| task.restarts);
         match state {
-            State::Failed(reason) => Some(format!("has failed: {reason}")),
+            State::Failed(reason) if is_awaited || !self.has_crashed() => Some(format!("has failed: {reason}")),
+            State::Exited(code)
+                if is_awaited && !self.is_step && row.deployment_status.as_ref().is_some_and(|status| status.healthy == Some(false)) =>
+            {
+                Some(format!("has ended with exit code {code} before it was healthy"))
+            }
             // The first attempt can fail for a port that its predecessor is giving up.
             State::CannotStart(reason) if restarts > 1 => Some(format!("cannot start: {reason}")),
             State::Restarting(reason) if is_awaited && restarts >= MAX_RESTARTS => Some(format!("ends again and again: {reason}")),
@@ -145,8 +175,7 @@ pub async fn follow(session: &Session, jobs: &[SubmittedJob], goal: Goal) -> any
     let mut placed_at = began;
     let mut shown: BTreeMap<String, String> = BTreeMap::new();
     loop {
-        let Snapshot { entries, ended_deployment, unplaced } = retry(|| snapshot(&session.client, jobs)).await?;
-        let is_ready = |entry: &Entry| if goal.needs_health { entry.is_healthy() } else { entry.has_started() };
+        let Snapshot { entries, ended_deployment, unplaced } = retry(|| snapshot(&session.client, jobs, goal)).await?;
         let width = entries.iter().map(|entry| entry.name.len()).max().unwrap_or(0);
         for entry in entries.iter().filter(|entry| entry.absence != Some(Absence::Undecided)) {
             let text = printable(&entry.text());
@@ -162,7 +191,7 @@ pub async fn follow(session: &Session, jobs: &[SubmittedJob], goal: Goal) -> any
             let is_dependency = entries
                 .iter()
                 .any(|other| other.container.is_none() && !other.has_run_before() && other.dependencies.contains(&entry.service));
-            let needs_health = goal.needs_health || entries.iter().any(|other| other.follows(entry));
+            let needs_health = entry.need != Need::Started || entries.iter().any(|other| other.follows(entry));
             let is_awaited = is_dependency || (needs_health && have_all_started);
             if let Some(((row, _), failure)) = entry.container.as_ref().zip(entry.failure(is_awaited)) {
                 let lines = logs::last_lines(&session.client, row, LAST_LINES).await;
@@ -176,7 +205,7 @@ pub async fn follow(session: &Session, jobs: &[SubmittedJob], goal: Goal) -> any
             return Ok(Some(text));
         }
         let open: Vec<String> =
-            entries.iter().filter(|entry| !is_ready(entry)).map(|entry| format!("{} is {}", entry.name, entry.text())).collect();
+            entries.iter().filter(|entry| !entry.is_ready()).map(|entry| format!("{} is {}", entry.name, entry.text())).collect();
         if open.is_empty() {
             return Ok(None);
         }
@@ -194,9 +223,9 @@ pub async fn follow(session: &Session, jobs: &[SubmittedJob], goal: Goal) -> any
     }
 }
 
-async fn snapshot(client: &Client, jobs: &[SubmittedJob]) -> Result<Snapshot, ClientError> {
+async fn snapshot(client: &Client, jobs: &[SubmittedJob], goal: Goal) -> Result<Snapshot, ClientError> {
     let mut snapshot = Snapshot::default();
-    for SubmittedJob { job, evaluation } in jobs {
+    for SubmittedJob { job, evaluation, awaited } in jobs {
         let is_evaluated = match client.evaluation(evaluation).await {
             Err(error) if error.is_not_found() => true,
             other => evaluation_ended(&other?),
@@ -220,9 +249,16 @@ async fn snapshot(client: &Client, jobs: &[SubmittedJob]) -> Result<Snapshot, Cl
         for group in items(job.json(), "TaskGroups") {
             let service = group["Name"].as_str().unwrap_or_default();
             let is_step = group["RunOnce"] == true;
+            let need = match awaited.as_ref().map_or(Some(Need::Started), |awaited| awaited.get(service).copied()) {
+                None => continue,
+                Some(Need::Started) if goal.needs_health => Need::Healthy,
+                Some(need) => need,
+            };
             let entry = |name: String, container, absence, is_unconfirmed| Entry {
                 name,
                 service: service.to_owned(),
+                need,
+                is_step,
                 container,
                 absence,
                 dependencies: dependencies(group),

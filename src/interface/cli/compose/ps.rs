@@ -2,65 +2,96 @@
 
 use clap::Args;
 use serde::Serialize;
+use serde_json::Value;
 
-use super::ProjectFlags;
-use super::deployed::{DeployedProject, container_name, items};
-use super::service_state::State;
-use crate::connection::Connection;
+use super::control::{Selected, Selection};
+use super::deployed::{DeployedProject, container_name, items, name_of, number};
+use super::service_state::{State, exit_code, has_ended};
+use super::{docker_name, merge};
 use crate::exit::{Exit, Outcome};
-use crate::output::{print_bytes, show};
+use crate::output::print_bytes;
 use crate::progress::short;
 use crate::style::Style;
 use crate::table::{Cell, Table};
 use pannier_client::{Client, ClientError};
 use pannier_model::pushed_image;
 
+const STATES: [&str; 6] = ["created", "starting", "running", "paused", "restarting", "exited"];
+
 /// List the containers of a project
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
   pannier compose ps
+  pannier compose ps --services --status running
   pannier compose -p shop ps -a -json")]
 pub struct PsArgs {
-    /// Only these services
-    #[arg(value_name = "SERVICE")]
-    services: Vec<String>,
     /// Also list containers that have ended
     #[arg(short = 'a', long)]
     all: bool,
+    /// Only containers in this state; may be given several times
+    #[arg(long, alias = "filter", value_name = "STATE", value_parser = parse_state)]
+    status: Vec<&'static str>,
     /// Print only the ids of their allocations
     #[arg(short = 'q', long)]
     quiet: bool,
+    /// Print only the names of their services
+    #[arg(long = "services", id = "service_names", conflicts_with = "quiet")]
+    service_names: bool,
+    #[command(flatten)]
+    format: Format,
+    #[command(flatten)]
+    selection: Selection,
+}
+
+#[derive(Args)]
+pub struct Format {
     /// Print JSON
     #[arg(long)]
     json: bool,
     /// `json` is the same as -json
     #[arg(long, value_name = "FORMAT", value_parser = ["table", "json"])]
     format: Option<String>,
-    #[command(flatten)]
-    project: ProjectFlags,
-    #[command(flatten)]
-    connection: Connection,
+}
+
+impl Format {
+    pub fn is_json(&self) -> bool {
+        self.json || self.format.as_deref() == Some("json")
+    }
+}
+
+fn parse_state(text: &str) -> Result<&'static str, String> {
+    STATES
+        .into_iter()
+        .find(|state| *state == text.trim_start_matches("status="))
+        .ok_or_else(|| format!("expected one of {}", STATES.join(", ")))
 }
 
 /// The fields have the names that `docker compose ps` gives them.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Container {
-    /// The id of its allocation.
+    /// The id of its allocation. Empty before `compose start`.
     #[serde(rename = "ID")]
-    id: String,
-    name: String,
+    pub id: String,
+    pub name: String,
     project: String,
     pub service: String,
-    image: String,
+    pub image: String,
     node: String,
     state: &'static str,
     health: &'static str,
     status: String,
+    exit_code: i64,
     pub publishers: Vec<Publisher>,
     #[serde(skip)]
-    has_ended: bool,
+    pub number: u32,
+    #[serde(skip)]
+    is_live: bool,
+    #[serde(skip)]
+    command: String,
+    #[serde(skip)]
+    created: String,
 }
 
 #[derive(Serialize)]
@@ -70,6 +101,9 @@ pub struct Publisher {
     host: String,
     pub target_port: u16,
     published_port: u16,
+    /// `None`: both.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub protocol: Option<&'static str>,
 }
 
 impl Publisher {
@@ -77,61 +111,94 @@ impl Publisher {
         let Self { host, published_port, .. } = self;
         if host.contains(':') { format!("[{host}]:{published_port}") } else { format!("{host}:{published_port}") }
     }
+
+    /// Scripts expect the address that stands for all, unless the port is on loopback.
+    pub fn address_as_docker(&self) -> String {
+        match self.host.parse::<std::net::Ipv4Addr>() {
+            Ok(host) if !host.is_loopback() => format!("0.0.0.0:{}", self.published_port),
+            _ => self.address(),
+        }
+    }
 }
 
 impl PsArgs {
     pub async fn run(self) -> Outcome {
-        let (name, _) = self.project.name()?;
-        let session = self.connection.open()?;
-        let project = match self.services.as_slice() {
-            [] => DeployedProject::find(&session.client, &name).await?,
-            services => DeployedProject::require(&session.client, &name, services).await?,
+        let session = self.selection.connection.open()?;
+        let project = match self.selection.services.as_slice() {
+            [] => DeployedProject::find(&session.client, &self.selection.project.name()?.0).await?,
+            _ => self.selection.find().await.map(|Selected { project, .. }| project)?,
         };
-        let mut containers = containers(&session.client, &project, &self.services).await?;
-        containers.retain(|container| self.all || !container.has_ended);
-        if self.quiet {
-            print_bytes(containers.iter().map(|container| container.id.clone() + "\n").collect::<String>().as_bytes())?;
+        let mut containers = containers(&session.client, &project, &self.selection.services).await?;
+        containers.retain(
+            |container| if self.status.is_empty() { self.all || container.is_live } else { self.status.contains(&container.state) },
+        );
+        if self.quiet || self.service_names {
+            let mut lines: Vec<&str> =
+                containers.iter().map(|container| if self.quiet { &*container.id } else { &*container.service }).collect();
+            lines.dedup();
+            print_bytes(lines.iter().filter(|line| !line.is_empty()).flat_map(|line| [*line, "\n"]).collect::<String>().as_bytes())?;
         } else {
-            show(self.json || self.format.as_deref() == Some("json"), &containers, || render(&name, &containers, session.style))?;
+            let text =
+                || if docker_name::is_active() { render_as_docker(&containers) } else { render(&project.name, &containers, session.style) };
+            docker_name::show_rows(self.format.is_json(), &containers, text)?;
         }
         Ok(Exit::Ok)
     }
 }
 
 pub async fn containers(client: &Client, project: &DeployedProject, services: &[String]) -> Result<Vec<Container>, ClientError> {
+    let image = |config: &Value| config["image"].as_str().unwrap_or_default().to_owned();
     let mut containers = Vec::new();
-    for row in project.containers(client, services).await? {
-        let state = State::fetch(client, &row).await;
-        let has_ended = row.client_status.is_terminal();
+    for row in project.existing(client, services).await? {
+        let (state, is_live) = (State::fetch(client, &row).await, !has_ended(&row));
         let allocation = client.allocation(&row.id).await?;
-        let resources = allocation.allocated_resources.filter(|_| !has_ended);
+        // During an update, the allocation may have an older version than the project.
+        let group = allocation.job.as_ref().and_then(|job| merge::group(job, &row.task_group));
+        let config = group.map_or(&Value::Null, |group| &group["Tasks"][0]["Config"]);
+        let resources = allocation.allocated_resources.filter(|_| is_live);
         let publishers = resources.into_iter().flat_map(|resources| resources.shared.ports).map(|port| Publisher {
             target_port: u16::try_from(port.to).ok().filter(|to| *to > 0).unwrap_or(port.value),
             published_port: port.value,
+            protocol: ["tcp", "udp"]
+                .into_iter()
+                .find(|name| items(config, &format!("{name}_ports")).iter().any(|label| *label == port.label)),
             host: port.host_ip,
         });
-        // During an update, the allocation may have an older version than the project.
-        let groups = allocation.job.as_ref().map_or(&[][..], |job| items(job, "TaskGroups"));
-        let group = groups.iter().find(|group| group["Name"] == row.task_group.as_str());
         containers.push(Container {
             name: format!("{}-{}", project.name, container_name(&row)),
             project: project.name.clone(),
-            image: group.and_then(|group| group["Tasks"][0]["Config"]["image"].as_str()).unwrap_or_default().to_owned(),
+            image: image(config),
             state: state.name(),
             health: state.health(),
             status: state.to_string(),
+            exit_code: exit_code(&row).filter(|_| !is_live).unwrap_or(0),
             publishers: publishers.collect(),
-            has_ended,
+            number: number(&row),
+            is_live,
+            command: items(config, "args").iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" "),
+            created: pannier_util::clock::Timestamp(row.create_time).rfc3339(),
             id: row.id,
             service: row.task_group,
             node: row.node_name,
         });
     }
+    for group in project.groups().filter(|group| services.is_empty() || services.iter().any(|name| name == name_of(group))) {
+        containers.extend((1..=merge::created_count(group).unwrap_or(0)).map(|number| Container {
+            name: format!("{}-{}-{number}", project.name, name_of(group)),
+            project: project.name.clone(),
+            service: name_of(group).to_owned(),
+            image: image(&group["Tasks"][0]["Config"]),
+            state: "created",
+            status: "created".to_owned(),
+            number,
+            ..Container::default()
+        }));
+    }
     Ok(containers)
 }
 
 /// Without the digest, and without what the cluster adds to the name of a pushed image.
-fn short_image(image: &str) -> &str {
+pub fn short_image(image: &str) -> &str {
     let name = image.split('@').next().unwrap_or(image);
     match name.split_once('/') {
         Some((pushed_image::REGISTRY, name)) => name.strip_suffix(":latest").unwrap_or(name),
@@ -148,4 +215,35 @@ fn render(project: &str, containers: &[Container], style: Style) -> String {
         table.row([name, image, service, id, node, Cell::status(*state).with_text(status), ports]);
     }
     table.render_or(&format!("Project {project:?} has no running containers"), style)
+}
+
+/// Scripts search this table for `Up`, `(healthy)` and `Exited`.
+fn render_as_docker(containers: &[Container]) -> String {
+    let mut rows = vec![["NAME", "IMAGE", "COMMAND", "SERVICE", "CREATED", "STATUS", "PORTS"].map(str::to_owned)];
+    for Container { name, service, image, state, health, exit_code, publishers, command, created, .. } in containers {
+        let status = match (*state, *health) {
+            ("running", "") => "Up".to_owned(),
+            ("running", "starting") => "Up (health: starting)".to_owned(),
+            ("running", health) => format!("Up ({health})"),
+            ("paused", _) => "Up (Paused)".to_owned(),
+            ("exited", _) => format!("Exited ({exit_code})"),
+            ("restarting", _) => "Restarting".to_owned(),
+            _ => "Created".to_owned(),
+        };
+        let ports =
+            publishers.iter().map(|port| format!("{}->{}/{}", port.address_as_docker(), port.target_port, port.protocol.unwrap_or("tcp")));
+        rows.push([
+            name.clone(),
+            short_image(image).to_owned(),
+            format!("\"{command:.20}\""),
+            service.clone(),
+            created.clone(),
+            status,
+            ports.collect::<Vec<_>>().join(", "),
+        ]);
+    }
+    let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0) + 3;
+    let line =
+        |row: &[String; 7]| row.iter().enumerate().map(|(column, text)| format!("{text:0$}", width(column))).collect::<Vec<_>>().concat();
+    rows.iter().map(|row| crate::style::printable(line(row).trim_end())).collect::<Vec<_>>().join("\n")
 }

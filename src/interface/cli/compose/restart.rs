@@ -4,75 +4,98 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
+use serde_json::Value;
 
-use super::ProjectFlags;
-use super::deployed::{DeployedProject, container_name, is_running, items};
-use super::service_state::task;
-use crate::connection::Connection;
+use super::containers;
+use super::control::{Selected, Selection};
+use super::deployed::{DeployedProject, container_name, is_running, items, name_of};
+use super::service_state::is_stopped;
 use crate::exit::{Exit, Outcome};
 use crate::jobs::restart::{is_serving_replica, until_healthy};
-use crate::output::print;
-use pannier_wire::types::allocation::AllocationRestartRequest;
-use pannier_wire::types::status::TaskRunState;
+use crate::output::{note, print};
+use pannier_client::Client;
+use pannier_compose::Project;
+use pannier_wire::types::allocation::{AllocationListStub, ControlAction};
 
-const WAIT: Duration = Duration::from_secs(30);
-
-/// Restart running containers; `up` applies changes of the file
+/// Restart containers; `up` applies changes of the file
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
   pannier compose restart
   pannier compose restart web")]
 pub struct RestartArgs {
-    /// Only these services
-    #[arg(value_name = "SERVICE")]
-    services: Vec<String>,
+    /// Kill a container that still runs after this time [default: its stop_grace_period]
+    #[arg(short = 't', long, value_name = "SECONDS")]
+    timeout: Option<u32>,
+    /// Do not restart the services that depend on these with `restart: true`
+    #[arg(long)]
+    no_deps: bool,
     #[command(flatten)]
-    project: ProjectFlags,
-    #[command(flatten)]
-    connection: Connection,
+    selection: Selection,
 }
 
 impl RestartArgs {
     pub async fn run(self) -> Outcome {
-        let (name, _) = self.project.name()?;
-        let client = self.connection.open()?.client;
-        let project = DeployedProject::require(&client, &name, &self.services).await?;
-        let mut rows = project.containers(&client, &self.services).await?;
-        rows.retain(is_running);
-        let idle = self.services.iter().find(|service| rows.iter().all(|row| row.task_group != **service));
-        if let Some(idle) = idle.or(rows.is_empty().then_some(&name)) {
-            let mut groups = project.jobs.iter().flat_map(|job| items(job.json(), "TaskGroups"));
-            if groups.any(|group| group["Name"] == idle.as_str() && group["RunOnce"] == true) {
+        let Selected { session, project, mut services, .. } = self.selection.find().await?;
+        if let Some(file) = self.selection.project.name()?.1.filter(|_| !self.no_deps) {
+            services.extend(dependents(&file, &project, &services));
+        }
+        let mut rows = project.existing(&session.client, &services).await?;
+        rows.retain(|row| services.contains(&row.task_group) && (is_running(row) || is_stopped(row)));
+        let idle = self.selection.services.iter().find(|service| rows.iter().all(|row| row.task_group != **service));
+        if let Some(idle) = idle.or(rows.is_empty().then_some(&project.name)) {
+            if project.groups().any(|group| name_of(group) == idle && group["RunOnce"] == true) {
                 bail!(
                     "{idle:?} runs once for each version of the project. If it has failed, `pannier compose up` runs it again. \
-                     Otherwise, first change the service, for example a value in its `environment`"
+                     Otherwise, use `pannier compose up --force-recreate {idle}`"
                 );
             }
-            bail!("{idle:?} has no running container; `pannier compose up` starts it");
+            // As in Docker, a service without any container is no error.
+            let text = format!("{idle:?} has no running container; `pannier compose up` starts it");
+            anyhow::ensure!(!project.services().contains(idle), text);
+            note(&text);
         }
-        for row in &rows {
-            let before = task(row).map_or(0, |task| task.restarts);
-            let was_serving = is_serving_replica(&client, row, &rows).await;
-            client.restart_allocation(&row.id, &AllocationRestartRequest::default()).await?;
-            let mut index = 0;
-            loop {
-                let now = client.await_allocation(&row.id, index, WAIT).await?;
-                let task = now.value.task_states.get(&row.task_group);
-                let restarts = task.map_or(0, |task| task.restarts);
-                if restarts > before && task.is_some_and(|task| task.state == TaskRunState::Running) {
-                    break;
-                }
-                if restarts > before + 1 || now.value.client_status.is_terminal() {
-                    bail!("{} does not start again; `pannier compose logs {}` shows its output", container_name(row), row.task_group);
-                }
-                index = now.index;
-            }
-            if was_serving {
-                until_healthy(&client, &row.id, Duration::ZERO).await?;
-            }
-            print(&format!("Restarted {}", container_name(row)))?;
+        in_order(&session.client, &project, &rows, self.timeout).await?;
+        let is_restarted = |group: &&Value| rows.iter().any(|row| row.task_group == name_of(group));
+        for group in project.groups().filter(is_restarted).filter(|group| has_sent_files(&group["Tasks"][0])) {
+            note(&format!("{} still has the files that were sent last; `pannier compose up` sends their changes.", name_of(group)));
         }
         Ok(Exit::Ok)
     }
+}
+
+fn has_sent_files(task: &Value) -> bool {
+    let is_filled = |setting: &Value| !setting["sync_from"].is_null();
+    let config = &task["Config"];
+    !items(task, "Templates").is_empty() || !config["image_mount"].is_null() || items(config, "volume_setting").iter().any(is_filled)
+}
+
+/// The other services that restart with `services`, directly or through each other.
+pub fn dependents(file: &Project, project: &DeployedProject, services: &[String]) -> Vec<String> {
+    let mut found: Vec<String> = Vec::new();
+    for name in project.start_order().concat().into_iter().filter(|name| !services.contains(name)) {
+        let follows = |other: &String| services.contains(other) || found.contains(other);
+        if file.service(&name).is_some_and(|service| service.restarts_with.iter().any(follows)) {
+            found.push(name);
+        }
+    }
+    found
+}
+
+/// Restarts one container after the other, and each after those that it depends on.
+pub async fn in_order(client: &Client, project: &DeployedProject, rows: &[AllocationListStub], timeout: Option<u32>) -> anyhow::Result<()> {
+    for service in project.start_order().concat() {
+        for row in rows.iter().filter(|row| row.task_group == service) {
+            let was_serving = is_running(row) && is_serving_replica(client, row, rows).await;
+            if timeout.is_some() {
+                containers::control(client, row, ControlAction::Stop, timeout).await?;
+            }
+            containers::restart(client, row).await?;
+            if was_serving {
+                until_healthy(client, &row.id, Duration::ZERO).await?;
+            }
+            print(&format!("Restarted {}", container_name(row)))?;
+        }
+    }
+    Ok(())
 }

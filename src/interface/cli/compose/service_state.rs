@@ -14,6 +14,7 @@ pub enum State {
     /// With what the node is doing, such as pulling the image.
     Starting(String),
     Running(Health),
+    Paused,
     /// With the reason.
     Restarting(String),
     /// The node could not start it, and tries again.
@@ -49,12 +50,12 @@ impl State {
         let problem = task.events.iter().rfind(|event| !event_kind::is_routine(&event.r#type) && event.r#type != event_kind::CHECK);
         let reason = problem.map_or_else(|| row.client_description.clone(), |event| event.display_message.clone());
         match (&row.client_status, &task.state) {
-            (ClientStatus::Complete, _) => {
-                let end = task.events.iter().rfind(|event| event.r#type == event_kind::TERMINATED);
-                Self::Exited(end.map(|event| event.exit_code.to_string()).unwrap_or_default())
+            _ if row.client_status == ClientStatus::Complete || is_stopped(row) => {
+                Self::Exited(exit_code(row).map(|code| code.to_string()).unwrap_or_default())
             }
             (ClientStatus::Failed, _) => Self::Failed(reason),
             (ClientStatus::Lost | ClientStatus::Unknown, _) => Self::Failed(format!("its node {} does not answer", row.node_name)),
+            _ if is_paused(row) => Self::Paused,
             (_, TaskRunState::Running) => Self::Running(Health::Unchecked),
             _ if task.restarts == 0 => {
                 let doing = task.events.last().filter(|event| !event_kind::is_preparation(&event.r#type));
@@ -70,6 +71,7 @@ impl State {
         match self {
             Self::Starting(_) => "starting",
             Self::Running(_) => "running",
+            Self::Paused => "paused",
             Self::Restarting(_) | Self::CannotStart(_) => "restarting",
             Self::Exited(_) | Self::Failed(_) => "exited",
         }
@@ -92,7 +94,7 @@ impl fmt::Display for State {
                 text.as_str()
             }
             Self::Running(Health::Starting) => "health: starting",
-            Self::Running(_) => self.health(),
+            Self::Running(_) | Self::Paused => self.health(),
         };
         if detail.is_empty() { f.write_str(self.name()) } else { write!(f, "{} ({detail})", self.name()) }
     }
@@ -115,6 +117,30 @@ impl Health {
 /// A service's task has the name of its group.
 pub fn task(row: &AllocationListStub) -> Option<&TaskState> {
     row.task_states.get(&row.task_group)
+}
+
+/// Whether the container has ended and can be started again.
+pub fn is_stopped(row: &AllocationListStub) -> bool {
+    let is_live = matches!(row.client_status, ClientStatus::Pending | ClientStatus::Running);
+    // The year 1 stands for never.
+    let has_finished = |task: &TaskState| task.finished_at.as_ref().is_some_and(|time| !time.starts_with("0001-"));
+    is_live && task(row).is_some_and(|task| task.state == TaskRunState::Pending && has_finished(task))
+}
+
+pub fn has_ended(row: &AllocationListStub) -> bool {
+    row.client_status.is_terminal() || is_stopped(row)
+}
+
+pub fn is_paused(row: &AllocationListStub) -> bool {
+    let events = task(row).filter(|task| task.state == TaskRunState::Running).map_or(&[][..], |task| &task.events);
+    let last = events.iter().rfind(|event| matches!(event.r#type.as_str(), event_kind::PAUSED | event_kind::RESUMED | event_kind::STARTED));
+    last.is_some_and(|event| event.r#type == event_kind::PAUSED)
+}
+
+/// Of its last end, as a shell reports it.
+pub fn exit_code(row: &AllocationListStub) -> Option<i64> {
+    let end = task(row)?.events.iter().rfind(|event| event.r#type == event_kind::TERMINATED)?;
+    Some(if end.signal > 0 { 128 + end.signal } else { end.exit_code })
 }
 
 #[cfg(test)]

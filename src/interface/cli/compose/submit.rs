@@ -1,23 +1,26 @@
 //! Submits the jobs of a project and waits for its services. After a failure, the cluster goes back to what it ran before.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use anyhow::anyhow;
 use serde_json::Value;
 
-use super::deployed::{self, DeployedProject};
+use super::deployed::{self, DeployedProject, name_of};
 use super::interrupts::Interrupts;
-use super::progress::{self, Goal, SubmittedJob};
+use super::prepare::Prepared;
+use super::progress::{self, Goal, Need, SubmittedJob};
+use super::service_state::{is_paused, is_stopped};
 use super::variables::StoredVariables;
+use super::{containers, merge};
 use crate::connection::Session;
 use crate::exit::{Exit, Outcome};
-use crate::jobs::jobspec_input::report;
 use crate::output::note;
 use crate::resolve::JobTarget;
 use crate::wait::stop::StoppingJob;
 use pannier_client::{Client, StopOptions};
-use pannier_compose::{Jobspec, Project};
-use pannier_jobspec::VariableSources;
-use pannier_jobspec::json::shape::names_node_pool;
-use pannier_wire::types::job::{JobRegisterRequest, JobRevertRequest, JobSubmission};
+use pannier_compose::Variable;
+use pannier_wire::types::allocation::{AllocationListStub, ControlAction};
+use pannier_wire::types::job::{JobRegisterRequest, JobRevertRequest};
 
 const LEFT: &str = "The project is left as it is; `pannier compose down` stops it.";
 const UNFINISHED: &str = "The change is neither finished nor undone: services may differ in their versions and passwords. \
@@ -27,23 +30,24 @@ const UNFINISHED: &str = "The change is neither finished nor undone: services ma
 ///
 /// # Errors
 /// When the cluster refuses the project, or a service does not reach the goal.
-pub async fn deploy(session: &Session, project: &Project, goal: Goal, rolls_back: bool) -> anyhow::Result<()> {
-    Box::pin(deploy_until(session, project, goal, rolls_back, &mut Interrupts::default())).await.map(drop)
+pub async fn deploy(session: &Session, prepared: Prepared, goal: Goal, rolls_back: bool) -> anyhow::Result<()> {
+    Box::pin(deploy_until(session, prepared, goal, rolls_back, &mut Interrupts::default())).await.map(drop)
 }
 
 /// Like [`deploy`]. Ctrl-C is treated like a failure, but gives [`Exit::Interrupted`].
-pub async fn deploy_until(session: &Session, project: &Project, goal: Goal, rolls_back: bool, interrupts: &mut Interrupts) -> Outcome {
-    let Some(prepared) = interrupts.until_first(Box::pin(prepare(&session.client, project))).await else { return Ok(Exit::Interrupted) };
-    let (before, requests) = prepared?;
+pub async fn deploy_until(session: &Session, prepared: Prepared, goal: Goal, rolls_back: bool, interrupts: &mut Interrupts) -> Outcome {
+    let Prepared { before, containers, requests, variables, awaited } = prepared;
     let interrupted = |text: &str| -> Outcome {
         note(&format!("\n{text}"));
         Ok(Exit::Interrupted)
     };
-    let mut change = Change { session, before, variables: StoredVariables::default(), jobs: Vec::new(), retried: Vec::new() };
+    let mut change = Change { session, before, awaited, variables: StoredVariables::default(), jobs: Vec::new(), retried: Vec::new() };
     // A write whose response is not read could not be undone.
-    let Some(submitted) = interrupts.until_second(Box::pin(change.submit(project, requests))).await else { return interrupted(UNFINISHED) };
+    let Some(submitted) = interrupts.until_second(Box::pin(change.submit(&variables, requests))).await else {
+        return interrupted(UNFINISHED);
+    };
     let followed = match submitted {
-        Ok(()) => interrupts.until_first(Box::pin(progress::follow(session, &change.jobs, goal))).await.transpose()?,
+        Ok(()) => interrupts.until_first(Box::pin(change.follow(&containers, goal))).await.transpose()?,
         Err(_) => None,
     };
     let failure = match (submitted, followed) {
@@ -69,41 +73,11 @@ pub async fn deploy_until(session: &Session, project: &Project, goal: Goal, roll
     if interrupts.has_any() { interrupted(&format!("Error: {error:#}")) } else { Err(error) }
 }
 
-/// The project as the cluster has it, and the requests that change it.
-async fn prepare(client: &Client, project: &Project) -> anyhow::Result<(DeployedProject, Vec<JobRegisterRequest>)> {
-    let before = DeployedProject::find(client, &project.name).await?;
-    super::binds::check(client, &before, &project.displaced_volumes).await?;
-    let mut requests = Vec::new();
-    for jobspec in project.jobspecs() {
-        if before.job(&jobspec.id).is_none() && deployed::job(client, &jobspec.id).await?.is_some() {
-            return Err(deployed::foreign(&jobspec.id));
-        }
-        let job_modify_index = before.job(&jobspec.id).map_or(0, |job| job.job_modify_index);
-        requests.push(JobRegisterRequest { enforce_index: true, job_modify_index, ..request(jobspec, client)? });
-    }
-    Ok((before, requests))
-}
-
-fn request(Jobspec { id, text }: Jobspec, client: &Client) -> anyhow::Result<JobRegisterRequest> {
-    let parsed = pannier_jobspec::parse_hcl(&text, &format!("{id}.nomad.hcl"), &VariableSources::default());
-    let parsed = parsed.map_err(|problems| report("the converted project", &problems))?;
-    let mut job = pannier_jobspec::json::job_to_value(&parsed.job);
-    if let Some(namespace) = client.namespace() {
-        job["Namespace"] = namespace.into();
-    }
-    if !names_node_pool(&parsed.as_written) {
-        // The servers fill in the default pool of the namespace.
-        job["NodePool"] = "".into();
-    }
-    let submission = JobSubmission { source: text, format: "hcl2".to_owned(), ..JobSubmission::default() };
-    let submission = (submission.source.len() <= crate::jobs::jobspec_input::MAX_SOURCE_BYTES).then_some(submission);
-    Ok(JobRegisterRequest { job, submission, ..JobRegisterRequest::default() })
-}
-
 /// What one `up` has changed so far.
 struct Change<'a> {
     session: &'a Session,
     before: DeployedProject,
+    awaited: BTreeMap<String, Need>,
     variables: StoredVariables,
     jobs: Vec<SubmittedJob>,
     /// Unchanged jobs whose failed steps run again. They have no other version to go back to.
@@ -111,8 +85,8 @@ struct Change<'a> {
 }
 
 impl Change<'_> {
-    async fn submit(&mut self, project: &Project, requests: Vec<JobRegisterRequest>) -> anyhow::Result<()> {
-        self.variables.store(&self.session.client, &project.variables).await?;
+    async fn submit(&mut self, variables: &[Variable], requests: Vec<JobRegisterRequest>) -> anyhow::Result<()> {
+        self.variables.store(&self.session.client, variables).await?;
         // The job of the global services goes first: the other one is refused if it depends on a group that does not exist.
         for mut request in requests.into_iter().rev() {
             self.variables.mark(&mut request.job);
@@ -121,21 +95,58 @@ impl Change<'_> {
                 self.retried.push(again.job.id.clone());
                 submitted = again;
             }
-            self.jobs.insert(0, submitted);
+            self.jobs.insert(0, SubmittedJob { awaited: Some(self.awaited.clone()), ..submitted });
         }
         Ok(())
+    }
+
+    /// Starts the awaited `containers` that are stopped and stay, each after its dependencies. Then waits for all awaited services.
+    async fn follow(&self, containers: &[AllocationListStub], goal: Goal) -> anyhow::Result<Option<String>> {
+        let mut replaced = BTreeSet::new();
+        for SubmittedJob { job, .. } in &self.jobs {
+            if let Some(former) = self.before.job(&job.id) {
+                replaced.extend(merge::replaced(&deployed::model(former.json())?, &deployed::model(job.json())?));
+            }
+        }
+        let now =
+            DeployedProject { name: self.before.name.clone(), jobs: self.jobs.iter().map(|submitted| submitted.job.clone()).collect() };
+        for service in now.start_order().concat().into_iter().filter(|name| self.awaited.contains_key(name) && !replaced.contains(name)) {
+            let count = now.groups().find(|group| name_of(group) == service).and_then(|group| group["Count"].as_u64()).unwrap_or(1);
+            let own = || containers.iter().filter(|row| row.task_group == service && u64::from(deployed::number(row)) <= count);
+            for row in own().filter(|row| is_paused(row)) {
+                containers::control(&self.session.client, row, ControlAction::Resume, None).await?;
+            }
+            if !own().any(is_stopped) {
+                continue;
+            }
+            let need = |block: &Value| match block["Condition"].as_str() {
+                Some("healthy") => Need::Healthy,
+                Some("succeeded") => Need::Succeeded,
+                _ => Need::Started,
+            };
+            let awaited = Some(now.dependencies(&service).iter().map(|block| (name_of(block).to_owned(), need(block))).collect());
+            let jobs: Vec<_> = self.jobs.iter().map(|job| SubmittedJob { awaited: awaited.clone(), ..job.clone() }).collect();
+            if let Some(failure) = progress::follow(self.session, &jobs, Goal { needs_health: false, ..goal }).await? {
+                return Ok(Some(failure));
+            }
+            for row in own().filter(|row| is_stopped(row)) {
+                containers::restart(&self.session.client, row).await?;
+            }
+        }
+        progress::follow(self.session, &self.jobs, goal).await
     }
 
     /// A changed job repeats its failed steps by itself.
     async fn retry_failed_steps(&self, SubmittedJob { job, .. }: &SubmittedJob) -> anyhow::Result<Option<SubmittedJob>> {
         let client = &self.session.client;
         let is_unchanged = self.before.job(&job.id).is_some_and(|former| former.version == job.version);
-        if !is_unchanged || !client.job_summary(&job.id).await?.steps.iter().any(|step| step.is_failure || step.failed > 0) {
+        let steps = if is_unchanged { client.job_summary(&job.id).await?.steps } else { Vec::new() };
+        if !steps.iter().any(|step| self.awaited.contains_key(&step.group) && (step.is_failure || step.failed > 0)) {
             return Ok(None);
         }
         note("Starting again what has failed.");
         let evaluation = client.retry_job(&job.id).await?.eval_id;
-        Ok(Some(SubmittedJob { job: client.job(&job.id).await?, evaluation }))
+        Ok(Some(SubmittedJob { job: client.job(&job.id).await?, evaluation, awaited: None }))
     }
 
     async fn register(&self, request: JobRegisterRequest) -> anyhow::Result<SubmittedJob> {
@@ -145,10 +156,10 @@ impl Change<'_> {
             note(&format!("Warnings:\n{}", response.warnings));
         }
         let job = client.job(request.job["ID"].as_str().unwrap_or_default()).await?;
-        Ok(SubmittedJob { job, evaluation: response.eval_id })
+        Ok(SubmittedJob { job, evaluation: response.eval_id, awaited: None })
     }
 
-    /// A project needs its second job only while it has global services.
+    /// A job has no services left.
     async fn stop_unused_jobs(&self) -> anyhow::Result<()> {
         for job in self.before.jobs.iter().filter(|job| !job.stop && self.jobs.iter().all(|used| used.job.id != job.id)) {
             stop(&self.session.client, &job.id).await?;

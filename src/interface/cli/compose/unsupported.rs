@@ -6,18 +6,15 @@ use std::ffi::OsString;
 pub fn explain(argv: &[OsString]) -> Option<String> {
     let [_, noun, verb, rest @ ..] = argv else { return None };
     let verb = verb.to_str().filter(|_| noun == "compose")?;
-    let advice = match verb {
-        "stop" => "`pannier compose down` stops the project, and keeps its volumes",
-        "start" => "`pannier compose up -d` starts the project",
-        "pull" => "the node pulls images during `pannier compose up`. To get another version, change the tag in the file",
-        "run" => "`pannier compose exec SERVICE COMMAND` runs a command in a running container",
-        "cp" => "`pannier alloc cp` copies files, and `pannier compose ps` shows the allocations",
-        "kill" => "`pannier compose down` stops the project, and `pannier alloc signal` sends a signal to one allocation",
-        "top" => "`pannier compose exec SERVICE ps` lists processes, and `pannier top` shows the use of resources",
-        "up" if rest.iter().any(|word| word == "--force-recreate") => {
-            return Some("`up` has no --force-recreate; `pannier compose down` and then `up` make new containers".to_owned());
-        }
+    let has = |flags: [&str; 2]| rest.iter().any(|word| flags.iter().any(|flag| word == flag));
+    let (what, advice) = match verb {
+        "attach" => (verb, "`pannier compose logs -f` shows the output, and `pannier compose exec` runs a command"),
+        "events" => (verb, "`pannier alloc status` lists the events of a container, and `pannier compose ps` its allocation"),
+        "push" => (verb, "`pannier compose build` sends the images to the cluster, and `docker push` to a registry"),
+        "up" if has(["-V", "--renew-anon-volumes"]) => ("up -V", "after `pannier compose down -v SERVICE`, all its volumes start empty"),
+        "up" if has(["-t", "--timeout"]) => ("up -t", "`stop_grace_period` sets the time, and `pannier compose stop -t` another one"),
+        "exec" if has(["-d", "--detach"]) => ("exec -d", "`pannier compose run -d` runs a command in the background"),
         _ => return None,
     };
-    Some(format!("there is no `compose {verb}`; {advice}"))
+    Some(format!("there is no `compose {what}`; {advice}"))
 }

@@ -1,40 +1,36 @@
-//! `compose up`: start or update a project.
+//! `compose up`, `create` and `scale`: start or update a project.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
+use super::attach::{self, Ending};
 use super::build::BuildFlags;
-use super::deployed::DeployedProject;
+use super::deployed::{DeployedProject, is_running};
 use super::interrupts::Interrupts;
+use super::prepare::{self, Recreation, Request};
 use super::progress::Goal;
-use super::{ProjectFlags, logs, ps, submit};
-use crate::allocations::tail::From;
+use super::{ProjectFlags, containers, docker_name, flags, ps, restart, submit, summary, target};
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
-use crate::ingress;
-use crate::output::{note, print, print_json};
-use crate::table::Table;
-use pannier_compose::Project;
-
-/// The number of earlier log lines that `up` shows without `-d`.
-const BACKLOG_LINES: usize = 100;
+use crate::output::{note, print_json};
+use pannier_compose::{Options, Project};
 
 /// Start the services of a Compose file, or update those that have changed
 #[derive(Args)]
-#[command(after_help = "\
-The command waits until all services have started, and prints their addresses. Without -d, it then follows their logs.
+#[command(group = clap::ArgGroup::new("ending").multiple(true), after_help = "\
+The command waits until the services have started, and prints their addresses. Without -d, it then follows their logs.
 If a service fails to start, or at Ctrl-C before all have started, the cluster goes back to what it ran before.
 Volumes are kept. Later, Ctrl-C ends only the command: the services run until `pannier compose down`.
 
 Examples:
   pannier compose up
   pannier compose up -d --wait
+  pannier compose up -d --no-deps --force-recreate web
+  pannier compose up --exit-code-from tests
   pannier compose -f compose.yaml -f production.yaml -p shop up -d")]
 pub struct UpArgs {
-    /// Services to start although their profiles are not active; the rest of the project starts, too
-    #[arg(value_name = "SERVICE")]
-    services: Vec<String>,
     /// Return when the services have started, instead of following their logs
     #[arg(short = 'd', long)]
     detach: bool,
@@ -47,12 +43,55 @@ pub struct UpArgs {
     /// Leave the project as it is if a service fails, to examine it
     #[arg(long)]
     no_rollback: bool,
-    /// Accepted for compatibility: services that are no longer in the file are always removed
-    #[arg(long, hide = true)]
-    remove_orphans: bool,
+    /// Do not start the services that the named ones depend on
+    #[arg(long)]
+    no_deps: bool,
+    /// Also replace the containers of those dependencies
+    #[arg(long, conflicts_with = "no_recreate")]
+    always_recreate_deps: bool,
+    /// Start nothing, like `create`
+    #[arg(long, conflicts_with_all = ["wait", "ending"])]
+    no_start: bool,
+    /// Stop all containers when one has ended, and exit with its code
+    #[arg(long, group = "ending")]
+    abort_on_container_exit: bool,
+    /// The same, when one has failed
+    #[arg(long, group = "ending", conflicts_with = "abort_on_container_exit")]
+    abort_on_container_failure: bool,
+    /// Like --abort-on-container-exit, with the exit code of this service
+    #[arg(long, value_name = "SERVICE", group = "ending")]
+    exit_code_from: Option<String>,
     /// Print the containers as JSON, like `ps`; implies -d
     #[arg(long)]
     json: bool,
+    /// Accepted for compatibility: these change nothing in the output
+    #[arg(long, aliases = ["quiet-build", "yes"], short = 'y', hide = true, action = clap::ArgAction::Count)]
+    quiet_pull: u8,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+/// What `up` and `create` have in common.
+#[derive(Args)]
+pub struct ChangeArgs {
+    /// Only these services and those that they depend on, whatever their profiles; the others stay as they are
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+    /// Replace containers although nothing has changed
+    #[arg(long)]
+    force_recreate: bool,
+    /// Keep containers although their settings have changed
+    #[arg(long, conflicts_with = "force_recreate")]
+    no_recreate: bool,
+    /// Whether to ask the registry for images that the node has
+    #[arg(long, value_name = "POLICY", default_value = "policy")]
+    pull: Pull,
+    /// Run this number of containers of a service; may be given several times
+    #[arg(long, value_name = "SERVICE=NUMBER", value_parser = parse_scale)]
+    scale: Vec<(String, u32)>,
+    /// Remove the services that the file no longer has [env: COMPOSE_REMOVE_ORPHANS]
+    #[arg(long)]
+    remove_orphans: bool,
     #[command(flatten)]
     images: BuildFlags,
     #[command(flatten)]
@@ -61,66 +100,174 @@ pub struct UpArgs {
     connection: Connection,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Pull {
+    /// As `pull_policy` of each service says
+    #[value(alias = "missing")]
+    Policy,
+    Always,
+}
+
+fn parse_scale(text: &str) -> Result<(String, u32), String> {
+    let parsed = text.split_once('=').and_then(|(service, count)| Some((service.to_owned(), count.parse().ok()?)));
+    parsed.ok_or_else(|| "expected SERVICE=NUMBER, such as web=3".to_owned())
+}
+
+/// One change of a project from its files.
+pub struct Update<'a> {
+    pub session: &'a Session,
+    /// The project without its binds.
+    pub outline: Project,
+    pub options: Options,
+    pub request: Request,
+    pub goal: Goal,
+    pub rolls_back: bool,
+}
+
+impl Update<'_> {
+    /// `None` after Ctrl-C.
+    pub async fn apply(&mut self, interrupts: &mut Interrupts) -> anyhow::Result<Option<DeployedProject>> {
+        let client = &self.session.client;
+        let preparing = Box::pin(prepare::from_files(client, &self.outline, &mut self.options, &self.request));
+        let Some((project, prepared)) = interrupts.until_first(preparing).await.transpose()? else { return Ok(None) };
+        let before = prepared.containers.clone();
+        if !matches!(Box::pin(submit::deploy_until(self.session, prepared, self.goal, self.rolls_back, interrupts)).await?, Exit::Ok) {
+            return Ok(None);
+        }
+        let finish = async {
+            target::record(client, &project, self.options.target.directory.is_some()).await?;
+            let deployed = DeployedProject::find(client, &project.name).await?;
+            let now = deployed.existing(client, &[]).await?;
+            let is_new = |id: &String| before.iter().all(|old| old.id != *id);
+            let replaced = now.iter().filter(|row| is_new(&row.id) && before.iter().any(|old| old.task_group == row.task_group));
+            let followers = restart::dependents(&project, &deployed, &replaced.map(|row| row.task_group.clone()).collect::<Vec<_>>());
+            let due: Vec<_> =
+                now.iter().filter(|row| followers.contains(&row.task_group) && is_running(row) && !is_new(&row.id)).cloned().collect();
+            restart::in_order(client, &deployed, &due, None).await?;
+            summary::print_notes(client, &project, &before, &now).await?;
+            Ok(deployed)
+        };
+        interrupts.until_first(Box::pin(finish)).await.transpose()
+    }
+}
+
+impl ChangeArgs {
+    fn update<'a>(&self, session: &'a Session) -> anyhow::Result<Update<'a>> {
+        let outline = self.project.outline(&self.services)?;
+        flags::require_services(&outline, self.scale.iter().map(|(service, _)| service))?;
+        let from_environment = std::env::var("COMPOSE_REMOVE_ORPHANS").ok().and_then(|text| crate::argv::boolean(&text));
+        let request = Request {
+            services: self.services.clone(),
+            recreation: match (self.force_recreate, self.no_recreate) {
+                (true, _) => Recreation::Named,
+                (_, true) => Recreation::Never,
+                _ => Recreation::IfChanged,
+            },
+            pulls_always: self.pull == Pull::Always,
+            removes_orphans: self.remove_orphans || from_environment == Some(true),
+            ..Request::default()
+        };
+        let options = Options { scales: self.scale.iter().cloned().collect(), ..self.project.options(&self.services)? };
+        Ok(Update { session, outline, options, request, goal: Goal::STARTED, rolls_back: true })
+    }
+}
+
 impl UpArgs {
     pub async fn run(self) -> Outcome {
-        let project = self.project.load_with(&self.services)?;
-        if let Some(unknown) = self.services.iter().find(|name| project.service(name).is_none()) {
-            anyhow::bail!("project {:?} has no service {unknown:?}", project.name);
+        let ending = match (self.abort_on_container_failure, self.abort_on_container_exit || self.exit_code_from.is_some()) {
+            (true, _) => Ending::FirstFailure,
+            (_, true) => Ending::FirstExit,
+            _ => Ending::All,
+        };
+        let (aborts, is_detached) = (!matches!(ending, Ending::All), self.detach || self.wait || self.json || self.no_start);
+        anyhow::ensure!(!(aborts && is_detached), "a command that waits for the end of a container cannot have -d, --wait or --json");
+        let session = self.change.connection.open()?;
+        let mut update = self.change.update(&session)?;
+        flags::require_services(&update.outline, self.exit_code_from.iter())?;
+        (update.request.skips_dependencies, update.request.only_creates) = (self.no_deps, self.no_start);
+        if self.always_recreate_deps {
+            update.request.recreation = Recreation::All;
         }
-        if !self.services.is_empty() && self.services.len() < project.services.len() {
-            note("A project is one job, so all of its services start.");
-        }
-        let session = self.connection.open()?;
-        let mut interrupts = Interrupts::listen()?;
-        if interrupts.until_first(Box::pin(self.images.provide_images(&session, &project))).await.transpose()?.is_none() {
+        update.goal = Goal { needs_health: self.wait, timeout: self.wait_timeout.filter(|seconds| *seconds > 0).map(Duration::from_secs) };
+        (update.rolls_back, update.options.awaits_ends) = (!self.no_rollback && !aborts, aborts);
+        let (selected, mut interrupts) = (update.request.selected(&update.outline), Interrupts::listen()?);
+        let building = Box::pin(self.change.images.provide_images(&session, &update.outline, &selected));
+        if interrupts.until_first(building).await.transpose()?.is_none() {
             return Ok(Exit::Interrupted);
         }
-        let timeout = self.wait_timeout.filter(|seconds| *seconds > 0).map(Duration::from_secs);
-        let goal = Goal { needs_health: self.wait, timeout };
-        match Box::pin(submit::deploy_until(&session, &project, goal, !self.no_rollback, &mut interrupts)).await? {
-            Exit::Ok => interrupts.until_first(Box::pin(self.show(&session, &project))).await.unwrap_or(Ok(Exit::Interrupted)),
-            other => Ok(other),
+        let Some(deployed) = Box::pin(update.apply(&mut interrupts)).await? else { return Ok(Exit::Interrupted) };
+        let services: Vec<String> = selected.into_iter().collect();
+        let show = async {
+            let containers = ps::containers(&session.client, &deployed, &[]).await?;
+            if self.json {
+                print_json(&containers)?;
+            } else if !self.no_start && !docker_name::is_active() {
+                summary::print_addresses(&session, &update.outline, &deployed, &containers).await?;
+            }
+            if is_detached {
+                return Ok(Exit::Ok);
+            }
+            if !aborts && !docker_name::is_active() {
+                note("\nFollowing the logs. After Ctrl-C the services go on; `pannier compose down` stops them.");
+            }
+            attach::follow(&session, &deployed, &services, ending, self.exit_code_from.as_deref()).await
+        };
+        if let Some(outcome) = interrupts.until_first(Box::pin(show)).await {
+            return outcome;
         }
+        if !is_detached && (aborts || docker_name::is_active()) {
+            let rows = deployed.existing(&session.client, &services).await?;
+            interrupts.until_second(Box::pin(containers::stop_in_order(&session.client, &deployed, &rows, None))).await.transpose()?;
+        }
+        Ok(Exit::Interrupted)
     }
+}
 
-    async fn show(&self, session: &Session, project: &Project) -> Outcome {
-        let deployed = DeployedProject::find(&session.client, &project.name).await?;
-        let containers = ps::containers(&session.client, &deployed, &[]).await?;
-        if self.json {
-            print_json(&containers)?;
-            return Ok(Exit::Ok);
-        }
-        print_addresses(session, project, &deployed, &containers).await?;
-        if !self.detach && !self.wait {
-            note("\nFollowing the logs. After Ctrl-C the services go on; `pannier compose down` stops them.");
-            logs::follow(session, &deployed, &[], From::LastLines(BACKLOG_LINES)).await?;
-        }
+/// Add the services to the project without starting them; `start` does that
+#[derive(Args)]
+#[command(after_help = "Examples:\n  pannier compose create\n  pannier compose start db")]
+pub struct CreateArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+impl CreateArgs {
+    pub async fn run(self) -> Outcome {
+        let session = self.change.connection.open()?;
+        let mut update = self.change.update(&session)?;
+        update.request.only_creates = true;
+        Box::pin(self.change.images.provide_images(&session, &update.outline, &update.request.selected(&update.outline))).await?;
+        Box::pin(update.apply(&mut Interrupts::default())).await?;
         Ok(Exit::Ok)
     }
 }
 
-async fn print_addresses(
-    session: &Session,
-    project: &Project,
-    deployed: &DeployedProject,
-    containers: &[ps::Container],
-) -> anyhow::Result<()> {
-    let mut table = Table::new(["Service", "Address", "Container Port"]);
-    for container in containers {
-        for port in &container.publishers {
-            table.row([container.service.as_str().into(), port.address().as_str().into(), port.target_port.to_string().as_str().into()]);
-        }
+/// Set the number of containers of services, until the next `up`
+#[derive(Args)]
+#[command(after_help = "Examples:\n  pannier compose scale worker=4")]
+pub struct ScaleArgs {
+    /// The services with their numbers
+    #[arg(value_name = "SERVICE=NUMBER", required = true, value_parser = parse_scale)]
+    scales: Vec<(String, u32)>,
+    /// Do not start the services that they depend on
+    #[arg(long)]
+    no_deps: bool,
+    #[command(flatten)]
+    project: ProjectFlags,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl ScaleArgs {
+    pub async fn run(self) -> Outcome {
+        let session = self.connection.open()?;
+        let services: Vec<String> = self.scales.iter().map(|(service, _)| service.clone()).collect::<BTreeSet<_>>().into_iter().collect();
+        let (outline, options) = (self.project.outline(&services)?, self.project.options(&services)?);
+        let request = Request { services, skips_dependencies: self.no_deps, ..Request::default() };
+        Box::pin(BuildFlags::default().provide_images(&session, &outline, &request.selected(&outline))).await?;
+        let options = Options { scales: self.scales.into_iter().collect(), ..options };
+        let mut update = Update { session: &session, outline, options, request, goal: Goal::STARTED, rolls_back: true };
+        Box::pin(update.apply(&mut Interrupts::default())).await?;
+        Ok(Exit::Ok)
     }
-    print(&format!("Project {:?} is up.", project.name))?;
-    if !table.is_empty() {
-        print(&format!("\n{}", table.render(session.style)))?;
-    }
-    for job in deployed.jobs.iter().filter(|job| !job.stop && job.has_ingress()) {
-        match session.client.ingress_routes(&job.id).await {
-            Ok(routes) if routes.is_empty() => {}
-            Ok(routes) => print(&format!("\n{}", ingress::render(&routes, session.style)))?,
-            Err(error) => note(&format!("The routes of the project cannot be shown: {error}")),
-        }
-    }
-    Ok(())
 }

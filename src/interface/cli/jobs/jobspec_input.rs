@@ -93,10 +93,23 @@ impl JobspecInput {
 /// # Errors
 /// When a file cannot be read, a variable is malformed, or the job is invalid. The error lists all problems with their locations.
 pub fn read(args: &JobspecArgs, namespace: Option<&str>) -> anyhow::Result<JobspecInput> {
-    let mut source = read_source(&args.path, "job file")?;
+    parse(args, namespace, read_source(&args.path, "job file")?, pannier_compose::Target::default())
+}
+
+/// Like [`read`]. The binds of a Compose file stay what they are in the cluster.
+pub async fn read_for(args: &JobspecArgs, client: &Client) -> anyhow::Result<JobspecInput> {
+    let source = read_source(&args.path, "job file")?;
+    let target = match !args.json && pannier_compose::is_compose_file(&source) {
+        true => Box::pin(crate::compose::as_job::recorded(client, &args.path, &source)).await?,
+        false => pannier_compose::Target::default(),
+    };
+    parse(args, client.namespace(), source, target)
+}
+
+fn parse(args: &JobspecArgs, namespace: Option<&str>, mut source: String, target: pannier_compose::Target) -> anyhow::Result<JobspecInput> {
     let mut compose_project = None;
     if !args.json && pannier_compose::is_compose_file(&source) {
-        let (text, project) = crate::compose::as_job::convert(args, source)?;
+        let (text, project) = crate::compose::as_job::convert(args, source, target)?;
         (source, compose_project) = (text, Some(project));
     }
     let (env, flags) = variables_of(&args.var, std::env::vars())?;

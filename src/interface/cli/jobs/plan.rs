@@ -62,7 +62,7 @@ impl PlanArgs {
 
     async fn plan(self) -> Outcome {
         let Session { client, style } = self.connection.open()?;
-        let mut input = jobspec_input::read(&self.jobspec, client.namespace())?;
+        let mut input = jobspec_input::read_for(&self.jobspec, &client).await?;
         let client = input.client(&client);
         let id = input.id().to_owned();
         if let Some(pannier_compose::Project { variables, .. }) = &input.compose_project {

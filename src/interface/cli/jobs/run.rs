@@ -72,7 +72,10 @@ pub struct RunArgs {
 impl RunArgs {
     pub async fn run(self) -> Outcome {
         let mut session = self.connection.open()?;
-        let input = jobspec_input::read(&self.jobspec, session.client.namespace())?;
+        let input = match self.output {
+            true => jobspec_input::read(&self.jobspec, session.client.namespace())?,
+            false => jobspec_input::read_for(&self.jobspec, &session.client).await?,
+        };
         session.client = input.client(&session.client);
         if self.output {
             let mut job = input.job;

@@ -11,6 +11,7 @@ mod move_volume;
 mod restore;
 mod specification;
 pub mod status;
+mod transfer;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
@@ -37,6 +38,8 @@ pub enum VolumeCommand {
     Backup(backup::BackupArgs),
     Backups(backups::BackupsArgs),
     Restore(restore::RestoreArgs),
+    Import(transfer::ImportArgs),
+    Export(transfer::ExportArgs),
     Copies(copies::CopiesArgs),
     Adopt(copies::AdoptArgs),
     Discard(copies::DiscardArgs),
@@ -58,6 +61,8 @@ impl VolumeCommand {
             Self::Backup(args) => args.run().await,
             Self::Backups(args) => args.run().await,
             Self::Restore(args) => args.run().await,
+            Self::Import(args) => Box::pin(args.run()).await,
+            Self::Export(args) => Box::pin(args.run()).await,
             Self::Copies(args) => args.run().await,
             Self::Adopt(args) => args.run().await,
             Self::Discard(args) => args.run().await,

@@ -95,7 +95,7 @@ async fn fetch_and_read(
         return Ok(Err(Failure { stage: SyncStage::Commit, message }));
     }
     let repository = settings.url.trim_end_matches('/').rsplit(['/', ':']).next().unwrap_or_default();
-    let options = Options {
+    let mut options = Options {
         root: checkout.root().to_owned(),
         path: PathBuf::from(&*settings.path),
         root_name: Some(repository.trim_end_matches(".git").to_owned()),
@@ -103,7 +103,9 @@ async fn fetch_and_read(
         variable_files: settings.variable_files.iter().map(|file| PathBuf::from(&**file)).collect(),
         shell: None,
         time_limit: Some(READ_TIME),
+        ..Options::default()
     };
+    context.server.store().load().jobs().filter(|job| *job.key.namespace == *source.namespace).for_each(|job| options.note_job(job));
     // The closure owns the checkout, so that the removal of its files blocks no other task either.
     let read = pannier_util::blocking::run(move || {
         let content = Content { directory: directory::read(&options), commit: checkout.commit.clone() };

@@ -290,6 +290,27 @@ pub struct AllocationRestartRequest {
     pub all_tasks: bool,
 }
 
+/// Body of `PUT /v1/client/allocation/:id/control`.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct AllocationControlRequest {
+    pub action: ControlAction,
+    /// For `stop`: the seconds until the tasks are killed; by default their `kill_timeout`.
+    #[serde(default)]
+    pub timeout: Option<u32>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "lowercase")]
+pub enum ControlAction {
+    /// The tasks end and keep their files, until they are restarted.
+    Stop,
+    Pause,
+    Resume,
+}
+
 /// Body of `PUT /v1/client/allocation/:id/signal`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -14,6 +14,8 @@ pub struct NodeImage {
     pub layers: usize,
     /// Whether a task of the node runs it.
     pub in_use: bool,
+    /// IDs of the allocations whose containers run it.
+    pub allocations: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -54,7 +54,7 @@ fn make_root(plan: &IsolationPlan, program: &Program<'_>) -> Result<(OwnedFd, Us
     for dir in ["/dev", "/proc", "/sys"] {
         mount_point::make(Path::new(dir), false).context(|| format!("cannot make {dir}"))?;
     }
-    host_files.mounts.iter().try_for_each(HostMount::attach)?;
+    host_files.attach_mounts()?;
     plan.links.iter().try_for_each(make_link)?;
     let user = match &program.user {
         Some(user) => user.clone(),

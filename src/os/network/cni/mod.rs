@@ -179,5 +179,5 @@ fn port_mappings(ports: &[PortMapping]) -> Value {
             "hostPort": mapping.host_port, "containerPort": mapping.port, "protocol": protocol, "hostIP": host_ip(mapping.host_ip),
         })
     };
-    ports.iter().flat_map(|mapping| ["tcp", "udp"].map(|protocol| of_protocol(mapping, protocol))).collect()
+    ports.iter().flat_map(|mapping| mapping.protocols().map(|protocol| of_protocol(mapping, protocol.name()))).collect()
 }

@@ -103,8 +103,10 @@ mod tests {
     #[test]
     fn a_listing_is_compared() {
         let rules = [("forward", String::new())];
-        let port =
-            |host_port| Published { mapping: PortMapping { host_ip: None, host_port, port: 8080 }, address: "10.0.0.2".parse().unwrap() };
+        let port = |host_port| Published {
+            mapping: PortMapping { host_ip: None, host_port, port: 8080, protocol: None },
+            address: "10.0.0.2".parse().unwrap(),
+        };
         assert!(matches(LISTING, &rules, &["ports4"], &[port(80)]));
         assert!(!matches(LISTING, &rules, &["ports4"], &[]), "one port too many");
         assert!(!matches(LISTING, &rules, &["ports4"], &[port(80), port(81)]), "a port is missing");

@@ -124,9 +124,9 @@ pub(super) fn elements(verb: &str, table: &str, ports: &[Published]) -> String {
 }
 
 /// The map and the element for each protocol.
-pub(super) fn elements_of(port: &Published) -> [(&'static str, String); 2] {
+pub(super) fn elements_of(port: &Published) -> Vec<(&'static str, String)> {
     let (any, at) = if port.address.is_ipv4() { ("ports4", "ports4_at") } else { ("ports6", "ports6_at") };
     let (map, key) = port.mapping.host_ip.map_or((any, String::new()), |address| (at, format!("{address} . ")));
     let (host_port, inside, target) = (port.mapping.host_port, port.mapping.port, port.address);
-    ["tcp", "udp"].map(|protocol| (map, format!("{key}{protocol} . {host_port} : {target} . {inside}")))
+    port.mapping.protocols().map(|protocol| (map, format!("{key}{} . {host_port} : {target} . {inside}", protocol.name()))).collect()
 }

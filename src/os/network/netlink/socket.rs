@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use nix::sys::socket::SockProtocol;
 
 use super::DUMP;
+use super::Protocol;
 use super::connection::Connection;
 use super::message::{Message, u32_at};
 
@@ -27,11 +28,12 @@ pub struct Listener {
 }
 
 /// The sockets that listen on a TCP or UDP port in the calling thread's network namespace.
-pub fn listeners(port: u16) -> io::Result<Vec<Listener>> {
+pub fn listeners(port: u16, only: Option<Protocol>) -> io::Result<Vec<Listener>> {
     let mut connection = Connection::open(SockProtocol::NetlinkSockDiag)?;
     let mut found = Vec::new();
     for family in [libc::AF_INET, libc::AF_INET6] {
-        for (protocol, states) in [(libc::IPPROTO_TCP, TCP_LISTEN), (libc::IPPROTO_UDP, TCP_CLOSE)] {
+        let kinds = [(Protocol::Tcp, libc::IPPROTO_TCP, TCP_LISTEN), (Protocol::Udp, libc::IPPROTO_UDP, TCP_CLOSE)];
+        for (_, protocol, states) in kinds.into_iter().filter(|(kind, ..)| only.is_none_or(|only| only == *kind)) {
             let question = Message::new(SOCK_DIAG_BY_FAMILY, DUMP, &question(family, protocol, states, port));
             connection.exchange(question, |payload| found.extend(parse(payload)))?;
         }

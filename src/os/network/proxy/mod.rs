@@ -70,14 +70,14 @@ fn connect(state_dir: &Path, socket: &str) -> Option<(UnixStream, Option<Describ
     Some((proxy, description))
 }
 
-/// The pairs of listening address and target address for the mappings of a lease.
-fn routes(lease: &Lease) -> Vec<(SocketAddr, SocketAddr)> {
+/// The listening address and the target address for each mapping of a lease.
+fn routes(lease: &Lease) -> Vec<(&PortMapping, SocketAddr, SocketAddr)> {
     let mut routes = Vec::new();
     for mapping in &lease.ports {
         let target = SocketAddr::new(lease.address.into(), mapping.port);
         let everywhere: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
         let addresses = mapping.host_ip.map_or_else(|| everywhere.to_vec(), |address| vec![address]);
-        routes.extend(addresses.into_iter().map(|address| (SocketAddr::new(address, mapping.host_port), target)));
+        routes.extend(addresses.into_iter().map(|address| (mapping, SocketAddr::new(address, mapping.host_port), target)));
     }
     routes
 }

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::{DIRECTORY, HAND_OVER, ONLY_IPV6, PROXY, Scope, connect, routes, tcp, udp};
 use crate::lease::{Lease, Leases};
+use crate::netlink::Protocol;
 use pannier_helper::{Described, message};
 use pannier_util::errors::OrLog as _;
 use pannier_util::sync::lock;
@@ -59,8 +60,10 @@ fn run(state_dir: &Path, alloc: &str, scope: Scope) -> io::Result<()> {
 
 fn bind(lease: &Lease) -> io::Result<Ports> {
     let (mut targets, mut sockets) = Ports::default();
-    for (listen, target) in routes(lease) {
-        match tcp::bind(listen).and_then(|tcp| Ok([tcp, udp::bind(listen)?])) {
+    for (mapping, listen, target) in routes(lease) {
+        // A handover passes on pairs of sockets, so a protocol that is not published gets a free port on loopback.
+        let address = |protocol| if mapping.has(protocol) { listen } else { (std::net::Ipv4Addr::LOCALHOST, 0).into() };
+        match tcp::bind(address(Protocol::Tcp)).and_then(|tcp| Ok([tcp, udp::bind(address(Protocol::Udp))?])) {
             Ok(pair) => {
                 targets.push((target, Vec::new()));
                 sockets.extend(pair.map(OwnedFd::from));

@@ -183,7 +183,7 @@ impl AllocRunner {
     fn wanted_checks(&self) -> BTreeMap<CheckKey, DesiredCheck> {
         let mut wanted = BTreeMap::new();
         let Some(group) = self.group().filter(|_| self.stop.is_none()) else { return wanted };
-        for (name, slot) in self.tasks.slots.iter().filter(|(_, slot)| slot.machine.is_running()) {
+        for (name, slot) in self.tasks.slots.iter().filter(|(_, slot)| slot.machine.is_running() && !slot.machine.state().is_paused()) {
             if let Some(plan) = slot.handle.as_ref().and_then(|handle| handle.health_check()) {
                 let (spec, is_adopted) = (of_image(name, plan), slot.start == 0);
                 let key = CheckKey { task: name.clone(), places: None };

@@ -11,7 +11,7 @@ use super::handle::{AllocMessage, TaskReport};
 use super::runner::AllocRunner;
 use crate::task_runner::launch::{LaunchOutcome, LaunchRequest, launch};
 use crate::task_runner::secrets::TaskSecrets;
-use crate::task_runner::{TaskEffect, TaskInput};
+use crate::task_runner::{Control, TaskEffect, TaskInput};
 use pannier_model::Text;
 use pannier_runtime::driver::{EventSink, LaunchEvent, TaskHandle, TaskStats};
 
@@ -51,6 +51,15 @@ impl AllocRunner {
                     };
                     self.with_handle(name, signalling);
                 }
+                TaskEffect::Freeze(freezes) => {
+                    let Some(cgroup) = slot.handle.as_ref().and_then(|handle| handle.cgroup()) else { continue };
+                    if !freezes {
+                        cgroup.thaw();
+                    } else if let Err(error) = cgroup.freeze() {
+                        tracing::warn!(task = %name, %error, "cannot pause a task");
+                        self.feed(name, TaskInput::Control(Control::Resume));
+                    }
+                }
                 TaskEffect::Release => self.releases.extend(slot.end_start().map(|handle| (name.clone(), handle))),
             }
         }
@@ -75,10 +84,23 @@ impl AllocRunner {
     /// Waits for the end of a task whose handle is in its slot.
     pub(super) fn watch(&mut self, name: &Text) {
         self.with_handle(name, |handle| async move { Err(TaskReport::Exited(handle.wait().await)) });
+        self.watch_shared_network(name);
         let failure = self.tasks.slots.get(name).and_then(|slot| slot.handle.as_ref()?.failure());
         if let Some(failure) = failure {
             self.with_handle(name, |_| async move { failure.await.map_or(Ok(()), |reason| Err(TaskReport::Failing(reason))) });
         }
+    }
+
+    /// A task that uses the network of another group restarts when that network is replaced.
+    fn watch_shared_network(&mut self, name: &Text) {
+        let Some(owner) = self.group().and_then(|group| group.task(name)?.network_group()).map(str::to_owned) else { return };
+        let (shared, job) = (Arc::clone(&self.shared), Arc::clone(&self.assignment.job));
+        self.with_handle(name, |handle| async move {
+            tokio::select! {
+                _ = handle.wait() => Ok(()),
+                () = shared.networks.shared.until_replaced(&job, &owner) => Err(TaskReport::NetworkReplaced),
+            }
+        });
     }
 
     /// Clears away what is left of starts that are over and journalled.
@@ -119,6 +141,7 @@ impl AllocRunner {
                 dirs: self.dirs.clone(),
                 inherited: Arc::clone(&self.inherited),
                 proxies: Arc::clone(&self.proxies),
+                volume_donor: self.volume_donor,
                 ran_before: slot.machine.state().started_at.is_some(),
                 was_lost: crate::task_runner::event::was_lost(slot.machine.state()),
                 secrets: secrets.clone(),

@@ -67,6 +67,7 @@ impl AllocRunner {
                 was_lost: false,
                 inherited: Arc::clone(&self.inherited),
                 proxies: Arc::clone(&self.proxies),
+                volume_donor: None,
                 secrets: Default::default(),
                 events: EventSink::default(),
                 on_address: Box::new(|| ()),
@@ -94,7 +95,9 @@ impl AllocRunner {
         let has_services = !group.services.is_empty() || group.tasks.iter().any(|task| !task.services.is_empty());
         let networks = self.networks_of_tasks();
         let cluster_addresses = self.shared.networks.cluster.addresses_of(self.id());
-        let unready_tasks = self.checks.unready_tasks();
+        let paused = self.tasks.slots.iter().filter(|(_, slot)| slot.machine.state().is_paused());
+        let mut unready_tasks = self.checks.unready_tasks();
+        unready_tasks.extend(paused.map(|(name, _)| (name.clone(), ServiceStatus::Critical)));
         let slots = self.tasks.slots.iter();
         let digests = slots.filter_map(|(name, slot)| Some((name.clone(), slot.digest.clone()?))).collect();
         if !has_services && networks.is_empty() {

@@ -11,10 +11,11 @@ use super::turn_requests::TurnResponse;
 use super::usage_sources::UsageSources;
 use crate::checks::Finding;
 use crate::error::NodeError;
+use crate::task_runner::Control;
 use crate::task_runner::launch::{LaunchOutcome, TaskFacts};
 use crate::templates::{ChangeAction, ChangeScript};
 use pannier_model::memory_limit::MemoryLimit;
-use pannier_model::{AllocClientStatus, MebiBytes, TaskState, Text};
+use pannier_model::{AllocClientStatus, AllocId, MebiBytes, TaskState, Text};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::{ExitRecord, LaunchEvent, TaskHandle, TaskStats};
 use pannier_util::clock::Timestamp;
@@ -42,6 +43,13 @@ pub enum AllocMessage {
         all: bool,
         reply: oneshot::Sender<Result<(), NodeError>>,
     },
+    /// Stop, pause or resume all tasks.
+    Control {
+        control: Control,
+        reply: oneshot::Sender<Result<(), NodeError>>,
+    },
+    /// Take over the anonymous volumes of this allocation, which has ended when the tasks may start.
+    InheritVolumes(AllocId),
     Signal {
         task: Option<String>,
         signal: String,
@@ -116,6 +124,8 @@ pub enum TaskReport {
     /// The task has failed although its process is running.
     Failing(String),
     StopFailed(String),
+    /// The network that the task shares with another group was replaced.
+    NetworkReplaced,
 }
 
 /// The state of a runner for other parts of the node.

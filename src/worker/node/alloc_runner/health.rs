@@ -16,6 +16,8 @@ pub struct HealthWatcher {
     deadline: Timestamp,
     /// Whether the checks of the services count, too.
     uses_checks: bool,
+    /// A server that ends by itself after this time is unhealthy. `None` for other groups.
+    must_run_from: Option<Timestamp>,
     verdict: Option<bool>,
 }
 
@@ -33,6 +35,7 @@ impl HealthWatcher {
             min_healthy_time,
             deadline: now + healthy_deadline,
             uses_checks: health_check == HealthCheck::Checks,
+            must_run_from: group.is_server().then_some(now),
             verdict: None,
         })
     }
@@ -65,11 +68,17 @@ impl HealthWatcher {
             if !task.is_main() && !task.is_sidecar() {
                 continue;
             }
-            if state.state == TaskRunState::Dead {
+            let has_quit = state.is_stopped() && !state.is_stopped_on_request();
+            if state.state == TaskRunState::Dead || (has_quit && self.must_run_from.is_some_and(|from| state.finished_at >= Some(from))) {
                 self.verdict = Some(false);
                 return None;
             }
-            let since = state.started_at.filter(|_| state.state == TaskRunState::Running);
+            // A task that has finished or was stopped does what was asked of it.
+            let since = if state.is_stopped() {
+                state.started_at.or(state.finished_at)
+            } else {
+                state.started_at.filter(|_| state.state == TaskRunState::Running)
+            };
             running_since = running_since.zip(since).map(|(latest, since)| latest.max(since));
         }
         let healthy_at = running_since.map(|since| since + self.min_healthy_time);
@@ -119,6 +128,18 @@ mod tests {
         assert_eq!(watcher.step([(&task, &restarted)].into_iter(), NO_CHECKS, at(30)), Some(at(35)), "a restart starts the wait anew");
         watcher.step([(&task, &restarted)].into_iter(), NO_CHECKS, at(35));
         assert_eq!(watcher.verdict, Some(true));
+    }
+
+    #[test]
+    fn a_server_that_ends_by_itself_is_unhealthy_only_in_the_deployment_that_has_started_it() {
+        let verdict = |must_run_from: Option<u64>| {
+            let (watcher, task) = watcher();
+            let mut watcher = HealthWatcher { must_run_from: must_run_from.map(at), ..watcher };
+            let ended = TaskState { finished_at: Some(at(5)), ..state(TaskRunState::Pending, Some(4)) };
+            watcher.step([(&task, &ended)].into_iter(), NO_CHECKS, at(30));
+            watcher.verdict
+        };
+        assert_eq!([Some(0), Some(20), None].map(verdict), [Some(false), Some(true), Some(true)]);
     }
 
     #[test]

@@ -89,6 +89,7 @@ pub struct AllocRunner {
     /// See [`LaunchRequest`](crate::task_runner::launch::LaunchRequest).
     pub(super) inherited: Arc<OnceCell<()>>,
     pub(super) proxies: Arc<OnceCell<Proxies>>,
+    pub(super) volume_donor: Option<AllocId>,
     /// Each search for the facts of an adopted task holds a reference.
     pub(super) describing: Arc<()>,
     pub(super) stop: Option<KillReason>,

@@ -1,6 +1,7 @@
 //! Kernel, operating system and host name.
 
 use super::{Facts, read};
+use pannier_util::file_system;
 
 /// Signals that can be sent to tasks, by name.
 const SIGNALS: &str = "SIGABRT,SIGALRM,SIGBUS,SIGCHLD,SIGCONT,SIGFPE,SIGHUP,SIGILL,SIGINT,SIGIO,SIGKILL,SIGPIPE,SIGPROF,SIGQUIT,SIGSEGV,\
@@ -19,6 +20,9 @@ pub fn add(facts: &mut Facts) {
     }
     if let Some(name) = read("/proc/sys/kernel/hostname") {
         facts.set("unique.hostname", name.trim());
+    }
+    if let Some(id) = file_system::id() {
+        facts.set(file_system::ATTRIBUTE, id.as_str());
     }
 }
 

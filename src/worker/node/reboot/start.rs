@@ -63,7 +63,7 @@ async fn holds(shared: &Shared, needed: &Needed<'_>, condition: Condition, local
         return holds_elsewhere(shared, needed, condition).await.unwrap_or(true);
     }
     live.iter().any(|view| {
-        let runs = |name: &str| view.task_states.get(name).is_some_and(|task| task.state == TaskRunState::Running);
+        let runs = |name: &str| view.task_states.get(name).is_some_and(|task| task.state == TaskRunState::Running || task.is_stopped());
         let group = view.assignment.job.group(&needed.block.group);
         group.is_none_or(|group| group.main_tasks().all(|task| runs(&task.name))) && (condition == Condition::Started || view.passes_checks)
     })

@@ -95,6 +95,13 @@ pub fn start_delay(event: &TaskEvent) -> Option<Duration> {
     nanoseconds.parse().ok().map(Duration::from_nanos)
 }
 
+pub fn stopped(at: Timestamp, is_requested: bool) -> TaskEvent {
+    match is_requested {
+        true => event(event_kind::STOPPED, at, "Stopped by a user".to_owned(), &[(event_kind::REQUESTED_DETAIL, "true".to_owned())]),
+        false => event(event_kind::STOPPED, at, "The task has finished, and is not restarted".to_owned(), &[]),
+    }
+}
+
 pub fn not_restarting(at: Timestamp, reason: &str) -> TaskEvent {
     event(event_kind::NOT_RESTARTING, at, reason.to_owned(), &[("restart_reason", reason.to_owned()), ("fails_task", "true".to_owned())])
 }

@@ -30,10 +30,12 @@ use crate::task_user;
 use crate::templates::{Access, Places, Scope, TaskTemplates, TemplateError};
 use crate::volumes::{self, ClaimedVolumes};
 use crate::workload_tokens::TaskTokens;
-use pannier_model::{ConfigValue, Task, TaskGroup, Text};
+use pannier_model::{AllocId, ConfigValue, Task, TaskGroup, Text};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::{EventSink, FileView, Recovered, SandboxContext, StartError, TaskContext, TaskHandle};
-use pannier_runtime::launch::LaunchPlan;
+use pannier_runtime::kept_root;
+use pannier_runtime::launch::{LaunchKind, LaunchPlan};
+use pannier_runtime::launcher::hooks;
 use pannier_runtime::shim::plan::Credentials;
 use pannier_runtime::user::{self, UserError};
 
@@ -53,6 +55,8 @@ pub struct LaunchRequest {
     pub inherited: Arc<OnceCell<()>>,
     /// The proxies of the group's `connect` blocks.
     pub proxies: Arc<OnceCell<Proxies>>,
+    /// The ended allocation whose anonymous volumes this one takes over.
+    pub volume_donor: Option<AllocId>,
     /// Empty until the launch has read them.
     pub secrets: TaskSecrets,
     /// Receives the events of the driver's preparations.
@@ -168,13 +172,33 @@ pub async fn launch(request: LaunchRequest, mut cancel: oneshot::Receiver<()>) -
     let outcome = match prepared {
         None => LaunchOutcome::Cancelled,
         Some(Err(failure)) => LaunchOutcome::Failed(failure),
-        Some(Ok((plan, facts))) => match request.shared.runtime.launch(&plan).await {
+        Some(Ok((plan, facts))) => match start(&request, plan).await {
             Ok(handle) => return LaunchOutcome::Started(handle, Box::new(facts)),
             Err(error) => LaunchOutcome::Failed(error.into()),
         },
     };
     clean_up(&request).await;
     outcome
+}
+
+async fn start(request: &LaunchRequest, mut plan: LaunchPlan) -> Result<Arc<dyn TaskHandle>, StartError> {
+    let LaunchRequest { shared, assignment, task, dirs, events, .. } = request;
+    if !request.ran_before
+        && let Err(reason) = Box::pin(crate::anonymous_volumes::fetch(shared, assignment, task, dirs, events)).await
+    {
+        let _ = pannier_files::removal::remove_tree(&plan.run_dir);
+        return Err(StartError::Transient(reason));
+    }
+    // A command of `post_start` may only succeed once, as `mkdir` does. So its failure does not keep a container from starting again.
+    let repeated = match &mut plan.kind {
+        LaunchKind::Process(process) if request.ran_before => std::mem::take(&mut process.post_start),
+        _ => Vec::new(),
+    };
+    let handle = request.shared.runtime.launch(&plan).await?;
+    if let Err(error) = Box::pin(hooks::run(&*handle, &repeated)).await {
+        request.events.send(format!("Warning: a command of `post_start` {error}"));
+    }
+    Ok(handle)
 }
 
 /// The facts of a task that an earlier agent started.
@@ -203,6 +227,10 @@ async fn connect(request: &LaunchRequest) -> Result<Option<AttachedNetwork>, Lau
     let driver = shared.runtime.driver(&task.driver);
     let resolved = network_fields::resolve(shared, assignment, group);
     let task = resolved.task(&task.name).unwrap_or(task);
+    if let Some(owner) = task.network_group() {
+        let missing = || LaunchFailure::transient(FailureKind::Setup, format!("the group {owner:?} has no network on this node"));
+        return shared.networks.shared.get(&assignment.job, owner).await.map(Some).ok_or_else(missing);
+    }
     let network = match NetworkPlan::of(&assignment.allocation, &resolved, task, driver.as_deref())? {
         Some(plan) => Some(shared.networks.make(plan, assignment).await?),
         None => None,
@@ -397,6 +425,7 @@ impl LaunchRequest {
             hosts_file: network.map(|network| network.hosts.clone()),
             resolv_conf: network.map(|network| network.resolv_conf.clone()),
             volumes: set_up.volumes.as_ref().map(mounts).transpose().map_err(invalid)?.unwrap_or_default(),
+            writable_volumes: set_up.volumes.as_ref().map(|claimed| volumes::writable(claimed, group)).unwrap_or_default(),
             devices: devices.files.clone(),
             device_mounts: devices.mounts.clone(),
             device_links: devices.links.clone(),
@@ -446,6 +475,10 @@ fn make_directories(request: &LaunchRequest, set_up: &SetUp) -> Result<(), Launc
     let wanted = TaskDirs { owner: set_up.owner.as_ref(), view: request.file_view(), secrets_size: secrets_dir::size(task) };
     let made = request.dirs.create_task(&task.name, wanted);
     made.map_err(|error| failed(format!("cannot make the task's directories: {error}")))?;
+    if let Some(donor) = request.volume_donor {
+        let passed = kept_root::pass_on_volumes(AllocDir::new(&request.shared.config.alloc_root(), donor).root(), request.dirs.root());
+        passed.map_err(|error| failed(format!("cannot take over the volumes of allocation {}: {error}", donor.short())))?;
+    }
     if let Some(file) = &task.dispatch_payload_file {
         let path = PathBuf::from("local").join(&**file);
         beneath::write_beneath(&request.dirs.task(&task.name), &path, &request.assignment.job.payload, 0o644, None)

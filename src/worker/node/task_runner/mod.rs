@@ -17,6 +17,6 @@ mod secret_artifacts;
 pub mod secrets;
 
 pub use cause::EventCause;
-pub use machine::{KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine, TaskRecord};
+pub use machine::{Control, KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine, TaskRecord};
 pub use policy::TaskPolicy;
 pub use restart::RestartTracker;

@@ -16,6 +16,8 @@ pub struct TaskPolicy {
     pub restart: RestartPolicy,
     /// Whether the task is also restarted after a successful exit (services and sidecars).
     pub restart_on_success: bool,
+    /// Whether it then stays stopped instead, until a user restarts it.
+    pub stops_on_success: bool,
     pub kill_signal: String,
     /// Already capped by the node's maximum.
     pub kill_timeout: Duration,
@@ -50,6 +52,7 @@ impl TaskPolicy {
         Self {
             restart,
             restart_on_success,
+            stops_on_success: restart_on_success && task.stops_on_success(),
             drain_timeout: routed.map(|routed| routed.ingress.drain_timeout).max().unwrap_or(if has_clients {
                 DRAIN_TIMEOUT
             } else {

@@ -65,6 +65,7 @@ pub async fn prefetch(shared: &Arc<Shared>, Assignment { allocation, job }: &Ass
             was_lost: false,
             inherited: Arc::default(),
             proxies: Arc::default(),
+            volume_donor: None,
             secrets: Default::default(),
             events: Default::default(),
             on_address: Box::new(|| ()),

@@ -39,6 +39,8 @@ pub(super) struct User {
     allocation: AllocId,
     writes: bool,
     is_single_writer: bool,
+    /// See [`pannier_model::Job::one_off_of`].
+    is_one_off: bool,
 }
 
 /// Why a task cannot start yet.
@@ -51,12 +53,18 @@ struct Obstacle {
 impl User {
     fn new(volume: &Volume, assignment: &Assignment, request: &VolumeRequest) -> Self {
         let is_single_writer = is_exclusive(request, volume);
-        Self { volume: volume.id, allocation: assignment.allocation.id, writes: request.writes(), is_single_writer }
+        Self {
+            volume: volume.id,
+            allocation: assignment.allocation.id,
+            writes: request.writes(),
+            is_single_writer,
+            is_one_off: assignment.job.one_off_of().is_some(),
+        }
     }
 
     fn excludes(&self, other: &Self) -> bool {
         let both_write = self.volume == other.volume && self.allocation != other.allocation && self.writes && other.writes;
-        both_write && (self.is_single_writer || other.is_single_writer)
+        both_write && (self.is_single_writer || other.is_single_writer) && !self.is_one_off && !other.is_one_off
     }
 }
 

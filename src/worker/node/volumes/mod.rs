@@ -33,7 +33,7 @@ use tokio::sync::{Notify, watch};
 
 pub use claim::{ClaimedVolumes, claim};
 pub use context::{Context, WorkReceiver};
-pub use mounts::{give_to_user, mounts};
+pub use mounts::{give_to_user, mounts, writable};
 pub use moves::send_pass;
 pub use rescue::while_all_stop;
 

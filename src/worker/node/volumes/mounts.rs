@@ -51,6 +51,15 @@ pub fn mounts(
     task.volume_mounts.iter().map(mount).collect()
 }
 
+/// The directories of the volumes that the group may write to.
+pub fn writable(claimed: &ClaimedVolumes, group: &TaskGroup) -> Vec<PathBuf> {
+    claimed
+        .iter()
+        .filter(|(label, _)| group.volumes.get(*label).is_some_and(VolumeRequest::writes))
+        .map(|(_, volume)| volume.path.clone())
+        .collect()
+}
+
 /// Makes the new volumes that a task writes to writable for its user on the node.
 pub fn give_to_user(claimed: &ClaimedVolumes, group: &TaskGroup, task: &Task, user: &Credentials) -> Result<(), String> {
     for (label, volume) in claimed.iter().filter(|(_, volume)| volume.takes_defaults) {

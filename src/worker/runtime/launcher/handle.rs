@@ -196,6 +196,14 @@ impl TaskHandle for ShimHandle {
             if self.ended().is_some() {
                 return Ok(());
             }
+            if let LaunchKind::Process(process) = &self.plan.launch.kind
+                && !grace.is_zero()
+                && let Err(error) = Box::pin(super::hooks::run(self, &process.pre_stop)).await
+            {
+                // Its output may have secrets, which only the node could hide.
+                let is_late = matches!(error, super::hooks::HookError::TimedOut);
+                tracing::warn!(run_dir = ?self.run_dir(), is_late, "a command of `pre_stop` has failed; the task is stopped all the same");
+            }
             // For as long as the task may take: a shim whose disk stalls delivers the signal late.
             match self.ask_within(grace.max(RESPONSE_TIMEOUT), Command::Signal(number)).await {
                 Ok(()) if self.ends_within(grace).await => return Ok(()),

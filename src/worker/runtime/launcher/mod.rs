@@ -3,6 +3,7 @@
 mod client;
 mod exec;
 mod handle;
+pub mod hooks;
 mod recover;
 mod starter;
 mod sweep;
@@ -106,7 +107,12 @@ impl Launcher {
                     // One request to the hypervisor, which the start need not wait for.
                     detach(limit_memory(plan.run_dir.clone(), memory));
                 }
-                Ok(Arc::new(ShimHandle::new(shim_plan, pid, None, Arc::clone(&self.starter))))
+                let handle = ShimHandle::new(shim_plan, pid, None, Arc::clone(&self.starter));
+                if let Err(error) = Box::pin(hooks::run(&handle, &process.post_start)).await {
+                    handle.release().await;
+                    return Err(StartError::Transient(format!("a command of `post_start` {error}")));
+                }
+                Ok(Arc::new(handle))
             }
             Err(error) => {
                 remove_traces(&plan.run_dir, shim_plan.cgroup).await;

@@ -49,11 +49,13 @@ pub(super) fn run(process: &ProcessPlan, runtime: &Path) -> io::Result<ProcessPl
 }
 
 /// The plan for a runtime process that runs another command in the container.
-pub(super) fn exec(runtime: &Path, request: &ExecRequest) -> io::Result<ProcessPlan> {
+pub(super) fn exec(runtime: &Path, request: &ExecRequest, adjusted: &pannier_util::builtin::Adjusted) -> io::Result<ProcessPlan> {
     let run_dir = std::env::current_dir()?;
     let mut argv = runtime_command(runtime, &run_dir);
     argv.push("exec".to_owned());
     argv.extend(request.terminal.map(|_| "--tty".to_owned()));
+    argv.extend(adjusted.user.iter().map(|user| format!("--user={user}")));
+    argv.extend(adjusted.work_dir.iter().map(|directory| format!("--cwd={directory}")));
     for (name, value) in &request.env {
         argv.extend(["--env".to_owned(), format!("{name}={value}")]);
     }

@@ -102,6 +102,7 @@ const DOCKER: &[Key] = &[
     key("container_exists_attempts", Integer, "Accepted for compatibility; has no effect."),
     key("cpu_cfs_period", Integer, "Period of `cpu_hard_limit` in microseconds."),
     key("cpu_hard_limit", Bool, "Limit the task to its share of CPU time even if the node is idle."),
+    key("cpus", Text, "Limit of CPU time, as a number of CPUs such as `1.5`."),
     key("cpuset_cpus", Text, "CPUs to run on, such as `0-3`. `resources { cores }` reserves CPUs."),
     key("devices", Blocks(DEVICE), "Device of the node for the container."),
     key("dns_options", Texts, "Options of the resolver, such as `ndots:2`."),
@@ -114,6 +115,7 @@ const DOCKER: &[Key] = &[
     key("healthcheck", Blocks(HEALTHCHECK), "Health check that runs in the container and decides the health of the instance."),
     key("healthchecks", Blocks(&[key("disable", Bool, "Do not run the image's own health check.")]), "The image's own health check."),
     key("hostname", Text, "Host name of the container."),
+    key("image_mount", Blocks(IMAGE_MOUNT), "Files of a pushed image to mount read-only, as `compose up` sends them."),
     key("image_pull_timeout", Duration, "Time limit for pulling the image."),
     key("init", Bool, "Run an init process that forwards signals and reaps zombie processes."),
     key("interactive", Bool, "Keep standard input open."),
@@ -136,8 +138,9 @@ const DOCKER: &[Key] = &[
     key("memory_hard_limit", Integer, "Memory limit in MiB, above the reserved `memory`; -1 for none. See also `memory_max`."),
     key("mount", Blocks(MOUNT), "Directory, volume or tmpfs to mount into the container."),
     key("mounts", Blocks(MOUNT), "Another form of `mount`: a list of maps."),
+    key("network", Blocks(NETWORK), "Named network of a group on the bridge. Only its members on the node reach unpublished ports."),
     key("network_aliases", Texts, "Not supported. Use `aliases` of the group's `network`, or a `service`."),
-    key("network_mode", Text, "`bridge`, `host`, `none` or `container:TASK`. A group network with a mode takes precedence."),
+    key("network_mode", Text, "`bridge`, `host`, `none`, `container:TASK` or `group:GROUP`. A group network with a mode takes precedence."),
     key(
         "oom_score_adj",
         Integer,
@@ -147,20 +150,29 @@ const DOCKER: &[Key] = &[
     key("pids_limit", Integer, "Maximum number of processes and threads in the container."),
     key("port_map", Map, "Deprecated: ports of the container by label. Use `to` in the group's `port` instead."),
     key("ports", Texts, "Labels of the group's ports to publish for the container."),
+    key("post_start", Blocks(HOOK), "Command to run in the container after its start. If it fails, the start fails."),
+    key("pre_stop", Blocks(HOOK), "Command to run in the container before its stop signal."),
     key("privileged", Bool, "Give the container full access to the node. The node must allow it."),
     key("keep_rootfs", Bool, "Keep the files that the container has written when its task restarts."),
+    key("keep_volumes", Bool, "With `keep_rootfs`, pass the image's volumes to the replacement on the same node."),
     key("readonly_rootfs", Bool, "Make the container's root file system read-only."),
     key("runtime", Text, "Only `runc` and `nvidia`, without effect: the node selects the OCI runtime."),
     key("security_opt", Texts, "Security options, such as `no-new-privileges` and `seccomp=unconfined`."),
     key("shm_size", Integer, "Size of `/dev/shm` in bytes."),
+    key("stop_on_success", Bool, "Keep the task of a service stopped after exit code 0, until it is restarted."),
     key("storage_opt", TextMap, "Not supported. `ephemeral_disk` limits how much a task can write."),
     key("sysctl", TextMap, "Kernel parameters of the container's namespaces."),
+    key("task_directories", Bool, "Mount `/alloc`, `/local` and `/secrets`; the default."),
+    key("tcp_ports", Texts, "Labels of the group's ports that are published for TCP only."),
     key("tty", Bool, "Give the container a terminal."),
+    key("udp_ports", Texts, "Labels of the group's ports that are published for UDP only."),
     key("ulimit", TextMap, "Limits by name, as a number or `soft:hard`, such as `nofile = \"2048:4096\"`."),
     key("userns_mode", Text, "Only `host`: containers have no user namespaces."),
     key("uts_mode", Text, "`host` uses the node's host name."),
     key("volume_driver", Text, "Driver of the named volumes in `volumes`. Only `local` is supported."),
+    key("volume_setting", Blocks(VOLUME_SETTING), "Further settings of a `volume_mount`."),
     key("volumes", Texts, "Mounts, as `source:target` or `source:target:options`. Relative sources are below the task's directory."),
+    key("wait_for_exec", Bool, "Let `compose run` start the command. The container ends after a minute without processes."),
     key("work_dir", Text, "Working directory of the program; by default the image's."),
 ];
 
@@ -224,6 +236,35 @@ const HEALTHCHECK: &[Key] = &[
     key("retries", Integer, "Failures in a row that make the container unhealthy; by default the image's, or 3."),
     key("start_period", Duration, "Time after the start in which failures do not count."),
     key("start_interval", Duration, "Time between two probes during `start_period`; by default 5s."),
+];
+
+const IMAGE_MOUNT: &[Key] = &[
+    key("image", Text, "Pushed image with its digest. Its first layer has the files in the directory `files`."),
+    key("subpath", Text, "File or directory to mount; by default all files."),
+    key("target", Text, "Path in the container."),
+];
+
+const NETWORK: &[Key] = &[
+    key("name", Text, "Name of the network in the job's namespace."),
+    key("address", Text, "IPv4 address under which the other members reach the container."),
+    key("internal", Bool, "The network gives no access to the outside."),
+];
+
+const HOOK: &[Key] = &[
+    key("command", Texts, "Program and its arguments."),
+    key("user", Text, "User of the command; by default the container's."),
+    key("work_dir", Text, "Working directory of the command; by default the container's."),
+    key("env", Texts, "Additional variables, as `NAME=value`."),
+];
+
+const VOLUME_SETTING: &[Key] = &[
+    key("target", Text, "The `destination` of the `volume_mount`."),
+    key("subpath", Text, "File or directory of the volume to mount."),
+    key("no_copy", Bool, "Do not fill an empty volume with the image's files."),
+    key("owner", Text, "Owner of an empty volume and of files from the task's directory, as `UID:GID`."),
+    key("mode", Integer, "Permissions of an empty volume, as a decimal number: 493 is `0755`."),
+    key("sender", Text, "Who has sent the files of `sync_from`. A file that they lack is removed only if that sender has sent it before."),
+    key("sync_from", Texts, "Directories of the task or a pushed image, whose changes are applied to the volume."),
 ];
 
 const DEVICE: &[Key] = &[

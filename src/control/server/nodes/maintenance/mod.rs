@@ -109,6 +109,7 @@ fn pending(state: &State, node: &Node, now: Timestamp) -> Vec<Finding> {
         // The rehearsal has warned of a group that is short of room.
         let lacks_room = state.evaluations_of_job(key).any(|row| row.status == EvalStatus::Blocked);
         let wanted = (group.count as usize).min(if lacks_room { live.len().max(1) } else { usize::MAX });
+        let wanted = wanted.saturating_sub(live.iter().filter(|row| row.is_stopped_in_place()).count());
         if healthy < wanted {
             pending.push(about(key, name, &format!("has {healthy} of {wanted} healthy instances")));
         }

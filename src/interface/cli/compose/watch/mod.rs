@@ -14,18 +14,20 @@ use tokio::sync::mpsc;
 use self::notifier::Notifier;
 use self::tree::{Changes, Tree};
 use super::deployed::{DeployedProject, container_name, is_running};
+use super::interrupts::Interrupts;
+use super::prepare::Request;
 use super::progress::Goal;
-use super::{ProjectFlags, build, logs, service_state, submit};
+use super::up::Update;
+use super::{ProjectFlags, build, logs, service_state};
 use crate::allocations::channel::RemoteTask;
 use crate::allocations::tail::From;
 use crate::connection::{Connection, Session};
 use crate::exit::Outcome;
 use crate::output::{note, print_bytes};
-use pannier_compose::{Project, WatchAction, WatchRule};
+use pannier_compose::{Options, Project, WatchAction, WatchRule};
 use pannier_wire::types::allocation::{AllocationListStub, AllocationRestartRequest};
 use pannier_wire::types::status::TaskRunState;
 
-const GOAL: Goal = Goal { needs_health: false, timeout: None };
 /// How often the command looks for containers that have started.
 const CONTAINERS_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -69,10 +71,7 @@ struct Watched {
 
 impl WatchArgs {
     pub async fn run(self) -> Outcome {
-        let project = self.project.load_with(&self.services)?;
-        if let Some(unknown) = self.services.iter().find(|name| project.service(name).is_none()) {
-            bail!("project {:?} has no service {unknown:?}", project.name);
-        }
+        let (project, options) = (self.project.outline(&self.services)?, self.project.options(&self.services)?);
         let (notifier, mut watched) = (Notifier::start(), Vec::new());
         for service in project.services.iter().filter(|service| self.services.is_empty() || self.services.contains(&service.name)) {
             for rule in &service.watch {
@@ -94,7 +93,7 @@ impl WatchArgs {
         let session = self.connection.open()?;
         if !self.no_up {
             let services: Vec<String> = project.services.iter().map(|service| service.name.clone()).collect();
-            deploy(&session, &project, &services).await?;
+            deploy(&session, &project, &options, &services, Vec::new()).await?;
         }
         let deployed = DeployedProject::require(&session.client, &project.name, &[]).await?;
         note("Watching the files. After Ctrl-C the services go on; `pannier compose down` stops them.");
@@ -108,21 +107,23 @@ impl WatchArgs {
             std::future::pending().await
         };
         tokio::select! {
-            ended = Box::pin(watch(&session, project, watched, notifier)) => ended,
+            ended = Box::pin(watch(&session, project, &options, watched, notifier)) => ended,
             never = Box::pin(logs) => never,
         }
     }
 }
 
-/// Builds the images of `services`, and updates the project.
-async fn deploy(session: &Session, project: &Project, services: &[String]) -> anyhow::Result<()> {
+/// Builds the images of `services`, and updates the services `named`, or all.
+async fn deploy(session: &Session, project: &Project, options: &Options, services: &[String], named: Vec<String>) -> anyhow::Result<()> {
     let built: Vec<_> = project.services.iter().filter(|service| service.build.is_some() && services.contains(&service.name)).collect();
     Box::pin(build::build(session, &built, &[])).await?;
-    Box::pin(submit::deploy(session, project, GOAL, true)).await
+    let request = Request { services: named, skips_dependencies: true, ..Request::default() };
+    let mut update = Update { session, outline: project.clone(), options: options.clone(), request, goal: Goal::STARTED, rolls_back: true };
+    Box::pin(update.apply(&mut Interrupts::default())).await.map(drop)
 }
 
 /// Failures are reported, and do not end it.
-async fn watch(session: &Session, project: Project, mut watched: Vec<Watched>, notifier: Notifier) -> Outcome {
+async fn watch(session: &Session, project: Project, options: &Options, mut watched: Vec<Watched>, notifier: Notifier) -> Outcome {
     let (mut containers, mut listed_at, mut is_cut_off) = (Vec::new(), None::<Instant>, false);
     loop {
         if listed_at.is_none_or(|at| at.elapsed() >= CONTAINERS_INTERVAL) {
@@ -163,7 +164,9 @@ async fn watch(session: &Session, project: Project, mut watched: Vec<Watched>, n
         }
         if !rebuilt.is_empty() {
             note(&format!("Rebuilding {}", rebuilt.join(", ")));
-            deploy(session, &project, &rebuilt).await.unwrap_or_else(|error| note(&format!("The update failed: {error:#}")));
+            deploy(session, &project, options, &rebuilt, rebuilt.clone())
+                .await
+                .unwrap_or_else(|error| note(&format!("The update failed: {error:#}")));
             listed_at = None;
         }
         notifier.wait().await;
@@ -193,7 +196,7 @@ impl Watched {
             if is_new_start {
                 sent.written = self.tree.everything();
             }
-            let task = RemoteTask { client: session.client.clone(), allocation: row.id.clone(), name: self.service.clone() };
+            let task = RemoteTask { client: session.client.clone(), allocation: row.id.clone(), name: self.service.clone(), user: None };
             // The files that a restart finds different must not cause the next restart.
             let may_act = is_new || !changes.is_empty();
             let done = async {

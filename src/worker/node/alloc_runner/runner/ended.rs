@@ -45,7 +45,9 @@ impl EndedAllocation {
 
     /// Whether a replacement may still take over its files.
     pub fn has_sticky_disk(&self) -> bool {
-        crate::ephemeral_disk::is_sticky(&self.assignment)
+        // A container that has failed for good waits for a user, and its successor then needs the volumes.
+        let has_volumes = !self.assignment.allocation.is_server_terminal() && crate::anonymous_volumes::are_kept(&self.assignment);
+        has_volumes || crate::ephemeral_disk::is_sticky(&self.assignment)
     }
 
     /// Creates a runner again. It has nothing to write or report.

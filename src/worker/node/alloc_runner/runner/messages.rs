@@ -9,7 +9,7 @@ use crate::alloc_runner::health::HealthWatcher;
 use crate::error::NodeError;
 use crate::task_runner::event::process_killed;
 use crate::task_runner::launch::LaunchOutcome;
-use crate::task_runner::{KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine, TaskPolicy};
+use crate::task_runner::{Control, KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine, TaskPolicy};
 use crate::templates::ChangeAction;
 use pannier_model::{Allocation, AllocationUpdate, Job, LifecycleHook, MebiBytes, StopReason, Task, TaskGroup, Text, event_kind};
 use pannier_rpc::Assignment;
@@ -38,6 +38,8 @@ impl AllocRunner {
                     self.feed_running(task.as_deref(), &TaskInput::Restart(RestartReason::User))
                 });
             }
+            AllocMessage::Control { control, reply } => drop(reply.send(self.control(control))),
+            AllocMessage::InheritVolumes(donor) => self.volume_donor = Some(donor),
             AllocMessage::Signal { task, signal, reply } => {
                 let _ = reply.send(self.feed_running(task.as_deref(), &TaskInput::Signal(signal)));
             }
@@ -55,7 +57,12 @@ impl AllocRunner {
                 }
             }
             AllocMessage::Checks { reply } => drop(reply.send(self.checks.views())),
-            AllocMessage::PostponeChecks(until) => self.checks.postpone(self.clock.now() + until.since(self.shared.now())),
+            AllocMessage::PostponeChecks(until) => {
+                self.checks.postpone(self.clock.now() + until.since(self.shared.now()));
+                // A backup thaws the tasks that it has frozen.
+                let paused = self.tasks.slots.iter().filter(|(_, slot)| slot.machine.state().is_paused()).map(|(name, _)| name.clone());
+                paused.collect::<Vec<_>>().iter().for_each(|name| self.feed(name, TaskInput::Control(Control::Pause)));
+            }
             AllocMessage::Checked { key, probe, finding } => self.record_finding(&key, probe, finding),
             AllocMessage::Task { task, start, report } => self.on_task(&task, start, report),
             AllocMessage::Turn { id, response } => self.on_turn_response(id, response),
@@ -184,6 +191,7 @@ impl AllocRunner {
             TaskReport::TemplateChanged(ChangeAction::Script(script)) => return self.run_change_script(name, script),
             TaskReport::ScriptEnded { script, problem } => change_script::outcome(&script, problem),
             TaskReport::Exited(exit) => TaskInput::Exited(exit),
+            TaskReport::NetworkReplaced => TaskInput::Restart(RestartReason::Network),
             TaskReport::Drained => TaskInput::Drained,
             TaskReport::Failing(reason) => TaskInput::Unhealthy(reason),
             TaskReport::Progress(progress) => TaskInput::Progress(progress),
@@ -206,6 +214,17 @@ impl AllocRunner {
         Ok(())
     }
 
+    fn control(&mut self, control: Control) -> Result<(), NodeError> {
+        let control = match control {
+            _ if self.stop.is_some() || self.is_over() => return Err(NodeError::Ending(self.id())),
+            Control::Stop { grace } => Control::Stop { grace: grace.map(|grace| grace.min(self.shared.config.max_kill_timeout)) },
+            other => return self.feed_running(None, &TaskInput::Control(other)),
+        };
+        let names: Vec<Text> = self.tasks.slots.keys().cloned().collect();
+        names.iter().for_each(|name| self.feed(name, TaskInput::Control(control)));
+        Ok(())
+    }
+
     fn running_task(&self, task: Option<String>) -> Result<Arc<dyn TaskHandle>, NodeError> {
         let slots = &self.tasks.slots;
         let name = match (task, slots.first_key_value()) {
@@ -219,8 +238,11 @@ impl AllocRunner {
 
     /// Passes a user's request to one running task, or to all of them.
     fn feed_running(&mut self, task: Option<&str>, input: &TaskInput) -> Result<(), NodeError> {
-        let is_signal = matches!(input, TaskInput::Signal(_));
-        let runs = |machine: &TaskMachine| if is_signal { machine.takes_signals() } else { machine.is_running() };
+        let runs = |machine: &TaskMachine| match input {
+            TaskInput::Signal(_) => machine.takes_signals(),
+            TaskInput::Restart(_) => machine.is_running() || machine.state().is_stopped(),
+            _ => machine.is_running(),
+        };
         let names: Vec<Text> = match task {
             Some(name) => {
                 let unknown = || NodeError::UnknownTask { alloc: self.id(), task: name.to_owned() };

@@ -114,6 +114,7 @@ impl AllocRunner {
             disk_used: None,
             inherited: Arc::default(),
             proxies: Arc::default(),
+            volume_donor: None,
             describing: Arc::default(),
             stop: None,
             is_halted: false,

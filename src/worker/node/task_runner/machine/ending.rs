@@ -22,12 +22,18 @@ impl TaskMachine {
         let mut effects = vec![TaskEffect::Release];
         if self.kill.is_some() {
             effects.extend(self.end_killed(now));
+        } else if self.requested_grace.is_some() {
+            self.stay_stopped(true, now);
         } else if self.starts_over {
             self.await_turn(now);
         } else if let Some(reason) = self.restart_requested.take() {
             effects.extend(self.restart_after(Duration::ZERO, reason.text(), now));
         } else {
             let is_success = exit.is_success() && !std::mem::take(&mut self.is_unhealthy);
+            if is_success && self.policy.stops_on_success {
+                self.stay_stopped(false, now);
+                return effects;
+            }
             let ending = if is_success { Ending::Success } else { Ending::Failure };
             effects.extend(self.after_end(ending, now, random));
         }
@@ -56,7 +62,7 @@ impl TaskMachine {
         let killing = with_cause(event::killing(now, &self.policy.kill_signal, self.policy.kill_timeout, reason.text()), reason.cause());
         self.kill = Some(reason);
         match self.phase {
-            Phase::Waiting | Phase::Delayed { .. } => self.end_killed(now),
+            Phase::Waiting | Phase::Delayed { .. } | Phase::Stopped => self.end_killed(now),
             Phase::Launching => vec![TaskEffect::CancelLaunch],
             Phase::Running => {
                 self.state.push(killing);
@@ -83,6 +89,10 @@ impl TaskMachine {
             Phase::Delayed { .. } => {
                 self.state.push(with_cause(event::restart_signaled(now, reason.text()), reason.cause()));
                 self.launch(now)
+            }
+            Phase::Stopped if reason == RestartReason::User => {
+                self.state.finished_at = None;
+                self.restart_after(Duration::ZERO, reason.text(), now)
             }
             _ => Vec::new(),
         }
@@ -134,7 +144,10 @@ impl TaskMachine {
 
     pub(super) fn stop(&mut self) -> Vec<TaskEffect> {
         self.phase = Phase::Stopping { retry_at: None };
-        vec![TaskEffect::Stop { signal: self.policy.kill_signal.clone(), grace: self.policy.kill_timeout }]
+        let signal = if self.requested_grace == Some(Duration::ZERO) { "SIGKILL" } else { self.policy.kill_signal.as_str() };
+        let stop = TaskEffect::Stop { signal: signal.to_owned(), grace: self.requested_grace.unwrap_or(self.policy.kill_timeout) };
+        // A frozen process notices no signal.
+        self.state.is_paused().then_some(TaskEffect::Freeze(false)).into_iter().chain([stop]).collect()
     }
 
     /// Applies the restart policy after an end that was not requested.

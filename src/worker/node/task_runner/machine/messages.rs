@@ -39,6 +39,8 @@ pub enum TaskInput {
     },
     /// Restart the task. This does not count as an attempt.
     Restart(RestartReason),
+    /// A request of a user that keeps the task and its files.
+    Control(Control),
     /// Restart the whole allocation. The task waits for its place in the lifecycle again, even if it has ended.
     StartOver,
     /// The ingress has no more requests in flight to the task.
@@ -55,12 +57,24 @@ pub enum TaskInput {
     Tick,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Control {
+    /// End the task until it is restarted. `grace` replaces its `kill_timeout`; with zero, it is killed at once.
+    Stop {
+        grace: Option<Duration>,
+    },
+    Pause,
+    Resume,
+}
+
 /// Why a running task is restarted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestartReason {
     User,
     /// The output of a template has changed.
     Template,
+    /// The network that it shares with another group was replaced.
+    Network,
 }
 
 impl RestartReason {
@@ -68,6 +82,7 @@ impl RestartReason {
         match self {
             Self::User => "User requested task to restart",
             Self::Template => "Template with change_mode restart re-rendered",
+            Self::Network => "The network of the other group was replaced",
         }
     }
 
@@ -130,6 +145,8 @@ pub enum TaskEffect {
         grace: Duration,
     },
     Signal(String),
+    /// Freeze or thaw all processes.
+    Freeze(bool),
     /// Journal the end, then remove the task's runtime files.
     Release,
 }

@@ -1,5 +1,6 @@
 //! The state machine of one task.
 
+mod control;
 mod ending;
 mod messages;
 mod starting;
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::messages::{KillReason, RestartReason, TaskEffect, TaskInput};
+pub use self::messages::{Control, KillReason, RestartReason, TaskEffect, TaskInput};
 use super::event;
 use super::policy::TaskPolicy;
 use super::restart::RestartTracker;
@@ -51,6 +52,8 @@ enum Phase {
     Stopping {
         retry_at: Option<Timestamp>,
     },
+    /// The task has ended, and waits for a restart by a user.
+    Stopped,
     Dead,
 }
 
@@ -66,6 +69,8 @@ pub struct TaskMachine {
     kill: Option<KillReason>,
     restart_requested: Option<RestartReason>,
     starts_over: bool,
+    /// Set while the task is being ended for [`Control::Stop`].
+    requested_grace: Option<Duration>,
     /// Whether the task was stopped by [`TaskInput::Unhealthy`]. Its end counts as a failure.
     is_unhealthy: bool,
 }
@@ -81,9 +86,24 @@ impl TaskMachine {
     /// Restores a task from the journal. Unless it is dead, the next input must be [`TaskInput::Adopted`], [`TaskInput::Lost`] or
     /// [`TaskInput::Start`].
     pub fn restored(policy: TaskPolicy, state: TaskState, restarts: RestartTracker) -> Self {
-        let phase = if state.state == TaskRunState::Dead { Phase::Dead } else { Phase::Waiting };
+        let phase = match state.state {
+            TaskRunState::Dead => Phase::Dead,
+            _ if state.is_stopped() => Phase::Stopped,
+            _ => Phase::Waiting,
+        };
         let failures = state.failures_in_a_row().unwrap_or(0);
-        Self { policy, phase, failures, state, restarts, kill: None, restart_requested: None, starts_over: false, is_unhealthy: false }
+        Self {
+            policy,
+            phase,
+            failures,
+            state,
+            restarts,
+            kill: None,
+            restart_requested: None,
+            starts_over: false,
+            requested_grace: None,
+            is_unhealthy: false,
+        }
     }
 
     pub fn state(&self) -> &TaskState {
@@ -152,6 +172,7 @@ impl TaskMachine {
             TaskInput::StopFailed(problem) => self.on_stop_failed(&problem, now),
             TaskInput::Kill { reason, skip_shutdown_delay } => self.on_kill(reason, skip_shutdown_delay, now),
             TaskInput::Restart(reason) => self.on_restart(reason, now),
+            TaskInput::Control(control) => self.on_control(control, now),
             TaskInput::StartOver => self.on_start_over(now),
             TaskInput::Drained if self.is_draining() => self.stop_after_delay(now),
             TaskInput::Drained => Vec::new(),

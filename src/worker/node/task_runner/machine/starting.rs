@@ -49,7 +49,7 @@ impl TaskMachine {
         }
         self.mark_running(now);
         self.state.push(event::started(now));
-        if self.kill.is_some() || self.starts_over { self.stop() } else { Vec::new() }
+        if self.kill.is_some() || self.starts_over || self.requested_grace.is_some() { self.stop() } else { Vec::new() }
     }
 
     pub(super) fn on_adopted(&mut self, now: Timestamp) -> Vec<TaskEffect> {
@@ -62,6 +62,10 @@ impl TaskMachine {
                 // The former agent was restarting the task.
                 self.restart_requested = Some(RestartReason::User);
                 return self.stop();
+            }
+            if self.state.is_paused() {
+                // The recovery has thawed it.
+                return vec![TaskEffect::Freeze(true)];
             }
         } else {
             // The former agent ended after the launch, but before it journalled the result.
@@ -93,6 +97,10 @@ impl TaskMachine {
         if self.kill.is_some() {
             return self.end_killed(now);
         }
+        if self.requested_grace.is_some() {
+            self.stay_stopped(true, now);
+            return Vec::new();
+        }
         if self.starts_over {
             self.await_turn(now);
             return Vec::new();
@@ -112,7 +120,7 @@ impl TaskMachine {
         }
         self.state.push(event::restart_signaled(now, "User requested all tasks to restart"));
         match self.phase {
-            Phase::Delayed { .. } | Phase::Dead => self.await_turn(now),
+            Phase::Delayed { .. } | Phase::Stopped | Phase::Dead => self.await_turn(now),
             // Continues when the current launch or stop is complete.
             _ => self.starts_over = true,
         }

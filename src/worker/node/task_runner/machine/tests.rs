@@ -20,6 +20,7 @@ fn policy() -> TaskPolicy {
             render_templates: false,
         },
         restart_on_success: true,
+        stops_on_success: false,
         kill_signal: "SIGTERM".to_owned(),
         kill_timeout: Duration::from_secs(5),
         drain_timeout: Duration::ZERO,

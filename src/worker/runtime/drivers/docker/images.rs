@@ -1,9 +1,9 @@
 //! Opens the node's image store when the first container needs it, and removes unused images.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
-use std::io;
+use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -12,6 +12,8 @@ use nix::sys::statvfs::statvfs;
 use tokio::sync::OnceCell;
 
 use super::options::{DockerOptions, StorePlace};
+use crate::shim::plan::{PLAN_FILE, ShimPlan};
+use crate::shim::record;
 use pannier_images::{Blobs, Digest, Image, ImageError, ImageStore, Reference, Removed};
 use pannier_util::errors::OrLog as _;
 use pannier_util::task::TaskSet;
@@ -102,6 +104,23 @@ impl Images {
         self.noted_in(IMAGE_FILE)
     }
 
+    /// The IDs of the allocations whose containers run each image.
+    pub fn allocations(&self) -> BTreeMap<Digest, Vec<String>> {
+        let user = |run_dir: &Path| {
+            let image = *read_digests(&run_dir.join(IMAGE_FILE)).first()?;
+            // The logs are in `<allocation>/alloc/logs`.
+            let logs = record::read::<ShimPlan>(run_dir, PLAN_FILE).ok()??.launch.logs.dir;
+            Some((image, logs.ancestors().nth(2)?.file_name()?.to_str()?.to_owned()))
+        };
+        let mut users = BTreeMap::<_, Vec<_>>::new();
+        for (image, allocation) in
+            fs::read_dir(&self.place.run_root).into_iter().flatten().flatten().filter_map(|run_dir| user(&run_dir.path()))
+        {
+            users.entry(image).or_default().push(allocation);
+        }
+        users
+    }
+
     fn noted_in(&self, file: &str) -> BTreeSet<Digest> {
         let run_dirs = fs::read_dir(&self.place.run_root).into_iter().flatten().flatten();
         run_dirs.flat_map(|run_dir| read_digests(&run_dir.path().join(file))).collect()
@@ -147,6 +166,11 @@ async fn collect(images: Weak<Images>) {
             Err(error) => tracing::warn!(%error, "cannot remove unused container images"),
         }
     }
+}
+
+/// Marks more images as used, after [`Images::note_use`].
+pub(super) fn note_files<'a>(run_dir: &Path, mut images: impl Iterator<Item = &'a Image>) -> io::Result<()> {
+    images.try_for_each(|image| write!(fs::OpenOptions::new().append(true).open(run_dir.join(IMAGE_FILE))?, "\n{}", image.digest))
 }
 
 pub(super) fn manifest_digest(run_dir: &Path) -> Option<Digest> {

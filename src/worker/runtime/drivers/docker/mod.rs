@@ -16,10 +16,13 @@ mod podman;
 mod pull;
 mod reader;
 mod settings;
+mod sync;
 #[cfg(test)]
 mod tests;
 mod unsupported;
+mod volume_settings;
 
+use std::borrow::Cow;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -29,6 +32,7 @@ use futures_util::future::BoxFuture;
 pub use self::images::Images;
 pub use self::options::{DockerOptions, StorePlace};
 use self::settings::Settings;
+use self::volume_settings::FileImages;
 use super::isolated;
 use crate::driver::{ConfigProblem, FileView, OWN_STOP_SIGNAL, StartError, TaskContext, TaskDriver, TaskNetwork};
 use crate::launch::LaunchPlan;
@@ -84,13 +88,19 @@ impl DockerDriver {
         let store = images.store().await.map_err(|error| StartError::Transient(error.to_string()))?;
         let image =
             pull::ensure(store, images.blobs(), name, &settings, self.options.image_pull_timeout, context, pull::Occasion::Start).await?;
+        let file_images = Box::pin(pull::file_images(store, images.blobs(), &settings, self.options.image_pull_timeout, context)).await?;
+        let context = &*with_volume_settings(context, &settings, &file_images).await?;
         // No `await` from here on: a cancelled start leaves no run directory.
         let node = plan::Node { options: &self.options, store: images.place(), core_mhz: self.core_mhz };
-        let built = plan::build(&settings, &image, context, &node).and_then(|plan| {
-            let noted = images.note_use(&context.run_dir, name, &image);
+        let built = plan::build(&settings, &image, &file_images, context, &node).and_then(|plan| {
+            let noted =
+                images.note_use(&context.run_dir, name, &image).and_then(|()| images::note_files(&context.run_dir, file_images.values()));
             noted.map_err(|error| StartError::Transient(format!("cannot note the image's use: {error}")))?;
             Ok(plan)
         });
+        if let Some(digest) = image.manifest_digest(name).filter(|_| settings.keeps_root) {
+            crate::kept_root::note_image(context, &digest.to_string()).or_log();
+        }
         if built.is_err() {
             crate::kept_root::save(&context.run_dir);
             // The directory may not exist.
@@ -98,6 +108,25 @@ impl DockerDriver {
         }
         built
     }
+}
+
+async fn with_volume_settings<'a>(
+    context: &'a TaskContext,
+    settings: &Settings,
+    images: &FileImages,
+) -> Result<Cow<'a, TaskContext>, StartError> {
+    if settings.volume_settings.is_empty() {
+        return Ok(Cow::Borrowed(context));
+    }
+    let (mut context, settings, images) = (context.clone(), settings.volume_settings.clone(), images.clone());
+    let applied = tokio::task::spawn_blocking(move || {
+        for setting in settings {
+            let (position, mount) = setting.apply(&context, &images).map_err(StartError::Transient)?;
+            context.sandbox.volumes[position] = mount;
+        }
+        Ok(context)
+    });
+    applied.await.map_err(|error| StartError::Transient(error.to_string()))?.map(Cow::Owned)
 }
 
 impl TaskDriver for DockerDriver {

@@ -171,7 +171,7 @@ fn bound_directory(options: &BTreeMap<String, String>) -> Result<(PathBuf, bool)
     }
 }
 
-fn target(text: &str) -> Result<PathBuf, String> {
+pub fn target(text: &str) -> Result<PathBuf, String> {
     let path = Path::new(text);
     let is_plain = path.components().all(|part| !matches!(part, Component::ParentDir));
     match path.is_absolute() && is_plain && path != Path::new("/") {

@@ -15,18 +15,27 @@ pub fn read(reader: &mut Reader<'_>) -> TaskNetwork {
         });
         port_map.extend(parsed.map(|port| (label, port)));
     }
+    for (path, block) in reader.blocks("network") {
+        reader.parse_block(&path, block, |block| match (block.text("name"), block.text("address")) {
+            ("", _) => Err("needs a `name`".to_owned()),
+            (_, address) if address.is_empty() || address.parse::<std::net::Ipv4Addr>().is_ok() => Ok(()),
+            (_, address) => Err(format!("{address:?} is not an IPv4 address")),
+        });
+    }
     let bridge = TaskNetwork::Bridge { ports, port_map };
     let mode = reader.text("network_mode").unwrap_or_default();
     match mode.as_str() {
         "" | "bridge" | "default" => bridge,
         "host" => TaskNetwork::Host,
         "none" => TaskNetwork::None,
+        // The node gives the task the network of that group.
+        other if other.starts_with("group:") => TaskNetwork::None,
         other => match other.strip_prefix("container:") {
             Some(container) => TaskNetwork::Task(task_of(container).to_owned()),
             None => {
                 reader.parse("network_mode", other, |other| {
                     Err::<(), _>(format!(
-                        "there is no network {other:?}: must be bridge, host, none or container:<task>, or left out for the group's `network`"
+                        "there is no network {other:?}: must be bridge, host, none, container:<task> or group:<group>, or left out for the group's `network`"
                     ))
                 });
                 bridge

@@ -9,6 +9,7 @@ use nix::unistd::gethostname;
 
 use super::options::{DockerOptions, StorePlace};
 use super::settings::{Limits, Settings};
+use super::volume_settings::FileImages;
 use super::{command, files, health, mounts, places};
 use crate::cgroup::limits::CPU_PERIOD_US;
 use crate::driver::{SandboxContext, StartError, TaskContext, TaskNetwork};
@@ -18,10 +19,14 @@ use crate::launch::{CgroupPlan, LaunchKind, LaunchPlan, ProcessPlan};
 use pannier_images::{Image, ImageConfig};
 use pannier_isolation::Capabilities;
 use pannier_isolation::plan::{IsolationPlan, LinkPlan, MountPlan, Namespace, NetworkPlan, RootPlan};
+use pannier_util::builtin::Builtin;
 use pannier_util::signal;
 
 /// Length of a container's host name. Docker uses the first 12 digits of the container's id.
 const HOST_NAME_LENGTH: usize = 12;
+
+/// The directories of its allocation that a container has, and whether they belong to its user.
+const TASK_DIRECTORIES: [(&str, bool); 3] = [("/alloc", false), ("/local", true), ("/secrets", true)];
 
 const MIB: u64 = 1 << 20;
 
@@ -57,27 +62,47 @@ pub fn rejection(settings: &Settings, options: &DockerOptions) -> Option<String>
 }
 
 /// Builds the plan, and creates the container's files in the run directory.
-pub fn build(settings: &Settings, image: &Image, context: &TaskContext, node: &Node<'_>) -> Result<LaunchPlan, StartError> {
+pub fn build(
+    settings: &Settings,
+    image: &Image,
+    files: &FileImages,
+    context: &TaskContext,
+    node: &Node<'_>,
+) -> Result<LaunchPlan, StartError> {
     let permanent = StartError::Permanent;
     let argv = settings.command.with_image(&image.config);
-    if argv.is_empty() {
+    if argv.is_empty() && !settings.waits_for_exec {
         return Err(permanent("the image names no command, so the task needs one: config.command".to_owned()));
     }
+    let argv = if settings.waits_for_exec { Builtin::Wait { command: argv }.to_command() } else { argv };
     let hostname = hostname(settings, context);
     let failed = |error: io::Error| StartError::Transient(format!("cannot prepare the container's directory: {error}"));
     DirBuilder::new().recursive(true).mode(0o700).create(&context.run_dir).map_err(failed)?;
     let seen_hostname = hostname.clone().or_else(|| gethostname().ok()?.into_string().ok());
     let mut mounts = network_files(settings, context, seen_hostname.as_deref()).map_err(failed)?;
+    for mount in &settings.image_mounts {
+        mounts.push(mount.plan(files).map_err(permanent)?);
+    }
     let taken: Vec<&Path> =
         mounts.iter().map(|mount| &*mount.destination).chain(settings.mounts.iter().map(|mount| &*mount.target)).collect();
     let of_image = mounts::of_image(&image.config.volumes, &taken);
     if !of_image.is_empty() {
         let targets: Vec<_> = of_image.iter().map(|mount| mount.target.to_string_lossy()).collect();
         let end = if settings.keeps_root { "the allocation is replaced" } else { "the task restarts" };
-        context.events.send(format!("No volume is mounted at the image's VOLUME {}: data there is lost when {end}", targets.join(", ")));
+        let fate = match settings.keeps_root && settings.keeps_volumes {
+            true => "data there is kept until the container is removed, but is not backed up".to_owned(),
+            false => format!("data there is lost when {end}"),
+        };
+        context.events.send(format!("{} {}: {fate}", pannier_model::event_kind::IMAGE_VOLUME_MESSAGE, targets.join(", ")));
     }
     let wanted = [&settings.mounts[..], &of_image].concat();
     mounts.extend(places::mounts(&wanted, settings.keeps_root, context, node.options, node.store).map_err(permanent)?);
+    // What the job mounts in the place of a task directory keeps its owner.
+    let is_own = |directory: &str| {
+        settings.has_task_directories && mounts.iter().filter(|mount| mount.destination == Path::new(directory)).count() == 1
+    };
+    let owned = TASK_DIRECTORIES.into_iter().filter(|(directory, is_owned)| *is_owned && is_own(directory));
+    let owned = owned.map(|(directory, _)| directory.into()).collect();
     MountPlan::sort(&mut mounts);
     let mount_table = LinkPlan { path: "/etc/mtab".into(), target: "/proc/mounts".into() };
     let mut devices = context.sandbox.devices.clone();
@@ -93,7 +118,7 @@ pub fn build(settings: &Settings, image: &Image, context: &TaskContext, node: &N
         ipc: namespace(settings.host_ipc),
         uts: namespace(settings.host_uts),
         hostname: hostname.clone(),
-        owned: vec!["/local".into(), "/secrets".into()],
+        owned,
         groups: settings.groups.clone(),
         capabilities: capabilities(settings, node.options.allow_caps),
         ambient: Capabilities::NONE,
@@ -129,6 +154,8 @@ pub fn build(settings: &Settings, image: &Image, context: &TaskContext, node: &N
             &image.config.shell,
         )
         .map(Box::new),
+        post_start: settings.post_start.clone(),
+        pre_stop: settings.pre_stop.clone(),
         isolation: Some(Box::new(isolation)),
         oci_runtime: node.options.oci_runtime.clone(),
         ..ProcessPlan::default()
@@ -170,6 +197,9 @@ fn network_files(settings: &Settings, context: &TaskContext, hostname: Option<&s
     let written = files::write(&context.run_dir, &context.sandbox, hostname, &settings.extra_hosts, &settings.resolver)?;
     let sandbox = SandboxContext { hosts_file: None, resolv_conf: None, ..context.sandbox.clone() };
     let mut mounts = TaskContext { sandbox, ..context.clone() }.mounts();
+    if !settings.has_task_directories {
+        mounts.drain(..TASK_DIRECTORIES.len());
+    }
     mounts.extend(written.into_iter().map(|(source, destination)| MountPlan::bind(source, destination, false)));
     Ok(mounts)
 }
@@ -213,6 +243,9 @@ fn limit(plan: &mut CgroupPlan, limits: &Limits, default_pids: Option<u64>) {
     }
     if plan.cores.is_empty() {
         plan.cores.clone_from(&limits.cores);
+    }
+    if let Some(thousandths) = limits.cpu_time {
+        plan.cpu_quota_us = Some(thousandths * CPU_PERIOD_US / 1000);
     }
     if let (Some(quota), Some(period)) = (plan.cpu_quota_us, limits.cpu_period) {
         // The kernel rejects quotas below one millisecond.

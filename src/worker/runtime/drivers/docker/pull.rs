@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::places::within;
 use super::settings::Settings;
+use super::volume_settings::{self, FileImages};
 use crate::driver::{StartError, TaskContext};
 use crate::kept_root;
 use pannier_images::{
@@ -67,7 +68,10 @@ pub async fn ensure(
     request.on_fallback = Some(Arc::new(move |error: &ImageError| {
         events.send(format!("Using the image that is already on this node: {error}"));
     }));
-    let inherited = context.inherited_digest.as_ref().filter(|_| name.digest().is_none()).and_then(|digest| digest.parse().ok());
+    // A restart keeps its image, although a pull may have moved the tag.
+    let own = std::fs::read_to_string(kept_root::image_record(context)).ok().filter(|_| !settings.force_pull && kept_root::exists(context));
+    let inherited =
+        own.as_deref().or(context.inherited_digest.as_deref()).filter(|_| name.digest().is_none()).and_then(|digest| digest.parse().ok());
     let has_started_before = context.is_offline_restart || kept_root::exists(context);
     let inherited =
         inherited.map(|digest| name.with_digest(digest)).filter(|image| !has_started_before || store.find(image, None).is_some());
@@ -93,6 +97,27 @@ pub async fn ensure(
         result => result,
     }
     .map_err(start_error)
+}
+
+/// The pushed images from which the container gets files.
+pub async fn file_images(
+    store: &ImageStore,
+    blobs: &Blobs,
+    settings: &Settings,
+    timeout: Duration,
+    context: &TaskContext,
+) -> Result<FileImages, StartError> {
+    let mut images = FileImages::new();
+    for text in volume_settings::image_names(settings) {
+        let invalid = || StartError::Permanent(format!("{text:?} is not the name of a pushed image"));
+        let name: Reference = text.parse().map_err(|_| invalid())?;
+        let digest = name.digest().ok_or_else(invalid)?;
+        let repository = pushed_repository(&context.namespace, &digest.to_string());
+        let (id, request) =
+            (PushedId { namespace: context.namespace.clone(), digest, repository }, PullRequest { timeout, ..PullRequest::new(name) });
+        images.insert(text.clone(), store.ensure_pushed(blobs, &id, &request).await.map_err(start_error)?);
+    }
+    Ok(images)
 }
 
 async fn load(store: &ImageStore, name: &Reference, archive: &Path, context: &TaskContext) -> Result<Image, StartError> {

@@ -9,6 +9,7 @@ use super::command::TaskCommand;
 use super::health::{self, TaskCheck};
 use super::mounts::{self, Mount};
 use super::reader::{Reader, inner, pairs, scalar};
+use super::volume_settings::{self, ImageMount, VolumeSetting};
 use super::{network, unsupported};
 use crate::driver::{ConfigProblem, TaskNetwork};
 use crate::drivers::config;
@@ -17,6 +18,7 @@ use pannier_isolation::Capabilities;
 use pannier_isolation::plan::{DevicePlan, SeccompPlan};
 use pannier_isolation::rlimit::{Resource, RlimitPlan};
 use pannier_model::ConfigValue;
+use pannier_util::builtin::Adjusted;
 use pannier_util::byte_size::{self, Notation};
 
 /// The settings of a container.
@@ -40,6 +42,13 @@ pub struct Settings {
     pub devices: Vec<DevicePlan>,
     pub read_only_root: bool,
     pub keeps_root: bool,
+    pub keeps_volumes: bool,
+    pub has_task_directories: bool,
+    pub image_mounts: Vec<ImageMount>,
+    pub volume_settings: Vec<VolumeSetting>,
+    pub post_start: Vec<Vec<String>>,
+    pub pre_stop: Vec<Vec<String>>,
+    pub waits_for_exec: bool,
     /// Bytes.
     pub shm_size: Option<u64>,
     pub groups: Vec<String>,
@@ -94,6 +103,8 @@ pub struct Security {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
     pub cpu_hard: bool,
+    /// Thousandths of a CPU.
+    pub cpu_time: Option<u64>,
     /// Microseconds.
     pub cpu_period: Option<u64>,
     pub cores: Vec<u16>,
@@ -141,6 +152,13 @@ impl Settings {
             devices: devices(r),
             read_only_root: r.boolean("readonly_rootfs"),
             keeps_root: r.boolean("keep_rootfs"),
+            keeps_volumes: r.boolean("keep_volumes"),
+            has_task_directories: r.text("task_directories").is_none() || r.boolean("task_directories"),
+            image_mounts: volume_settings::image_mounts(r),
+            volume_settings: volume_settings::read(r),
+            post_start: hooks(r, "post_start"),
+            pre_stop: hooks(r, "pre_stop"),
+            waits_for_exec: r.boolean("wait_for_exec"),
             shm_size: r.number("shm_size").filter(|size| *size > 0),
             groups: r.texts("group_add"),
             cap_add: capabilities(r, "cap_add"),
@@ -228,6 +246,20 @@ fn devices(reader: &mut Reader<'_>) -> Vec<DevicePlan> {
     blocks.into_iter().filter_map(|(path, block)| reader.parse_block(&path, block, device)).collect()
 }
 
+fn hooks(reader: &mut Reader<'_>, key: &str) -> Vec<Vec<String>> {
+    let hook = |block: &ConfigValue| {
+        let text = |key: &str| block.get(key).and_then(scalar).filter(|text| !text.is_empty());
+        let pair = |text: &str| text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let env = block.texts("env").map(pair).collect::<Option<_>>().ok_or("each item of `env` must be \"NAME=value\"")?;
+        let command: Vec<String> = block.blocks("command").iter().filter_map(scalar).collect();
+        if command.is_empty() {
+            return Err("needs a `command`".to_owned());
+        }
+        Ok(Adjusted { user: text("user"), work_dir: text("work_dir"), env, command }.to_command())
+    };
+    reader.blocks(key).into_iter().filter_map(|(path, block)| reader.parse_block(&path, block, hook)).collect()
+}
+
 fn capabilities(reader: &mut Reader<'_>, key: &str) -> Capabilities {
     let each = reader.parse_all(key, |name| Capabilities::from_names([name]).map_err(|error| error.to_string()));
     each.into_iter().fold(Capabilities::NONE, Capabilities::with)
@@ -288,11 +320,17 @@ fn limits(reader: &mut Reader<'_>) -> Limits {
     Limits {
         is_memory_unlimited,
         cpu_hard: reader.boolean("cpu_hard_limit"),
+        cpu_time: reader.text("cpus").and_then(|text| reader.parse("cpus", &text, parse_cpus)),
         cpu_period,
         cores: cores.unwrap_or_default(),
         memory_hard: if is_memory_unlimited { None } else { reader.number("memory_hard_limit").filter(|limit| *limit > 0) },
         pids: reader.number("pids_limit").filter(|limit| *limit > 0),
     }
+}
+
+fn parse_cpus(text: &str) -> Result<u64, String> {
+    let cpus = text.parse::<f64>().ok().filter(|cpus| (0.01..=100_000.0).contains(cpus));
+    cpus.map(|cpus| (cpus * 1000.0).round() as u64).ok_or_else(|| format!("must be a number from 0.01 on, not {text:?}"))
 }
 
 /// Parses a range list such as `0-2,5`.

@@ -30,6 +30,8 @@ use crate::cgroup::CgroupPaths;
 use crate::driver::ExitRecord;
 use crate::exec::ExecRequest;
 use crate::launch::{LaunchKind, ProcessPlan};
+use pannier_isolation::plan::RootPlan;
+use pannier_util::builtin::{Adjusted, Builtin};
 use pannier_util::open_files;
 
 /// Set for a command with a terminal, unless the task defines the variable.
@@ -64,7 +66,7 @@ pub(super) fn run(run_dir: &Path) -> Result<(), ShimError> {
 }
 
 /// Forks the command and starts it. Returns the agent's ends of its streams: one for a terminal, else three for input, output and errors.
-fn start(request: ExecRequest, umask: u32) -> Result<(Session, Vec<File>), ShimError> {
+fn start(mut request: ExecRequest, umask: u32) -> Result<(Session, Vec<File>), ShimError> {
     let here = Path::new(".");
     let plan: Option<ShimPlan> = record::read(here, PLAN_FILE).map_err(ShimError::io("cannot read the plan"))?;
     let state: Option<ShimState> = record::read(here, STATE_FILE).map_err(ShimError::io("cannot read the state"))?;
@@ -78,9 +80,10 @@ fn start(request: ExecRequest, umask: u32) -> Result<(Session, Vec<File>), ShimE
     }
     let LaunchKind::Process(process) = &plan.launch.kind else { return Err(ShimError::Unusable("only a process has a shim")) };
     let is_runtimes = process.oci_runtime.is_some();
+    let adjusted = adjust(process, &mut request)?;
     let process = match &process.oci_runtime {
-        Some(runtime) => oci::exec(runtime, &request).map_err(ShimError::io("cannot find the run directory"))?,
-        None => command(process, &request),
+        Some(runtime) => oci::exec(runtime, &request, &adjusted).map_err(ShimError::io("cannot find the run directory"))?,
+        None => command(process, &request, adjusted),
     };
     let part = part_of(plan.cgroup.as_ref()).map_err(ShimError::io("cannot make a cgroup for the command"))?;
     let mut streams = Vec::new();
@@ -107,14 +110,31 @@ fn start(request: ExecRequest, umask: u32) -> Result<(Session, Vec<File>), ShimE
 
 const ENDED: &str = "the task does not run";
 
+/// Moves the command and the variables of an [`Adjusted`] into the request, and returns the rest of it.
+fn adjust(process: &ProcessPlan, request: &mut ExecRequest) -> Result<Adjusted, ShimError> {
+    let Some(mut adjusted) = Adjusted::parse(&request.argv) else { return Ok(Adjusted::default()) };
+    // The users of other tasks are those of the node.
+    if !process.isolation.as_ref().is_some_and(|isolation| matches!(isolation.root, RootPlan::Layers { .. })) {
+        return Err(ShimError::Unusable("only a command in a container can have another user, directory or environment"));
+    }
+    request.env.append(&mut adjusted.env);
+    request.argv = match Builtin::parse(&process.argv) {
+        Some(Builtin::Wait { command }) if adjusted.command.is_empty() => command,
+        _ => std::mem::take(&mut adjusted.command),
+    };
+    Ok(adjusted)
+}
+
 /// The plan of the task's process with another program.
-fn command(process: &ProcessPlan, request: &ExecRequest) -> ProcessPlan {
+fn command(process: &ProcessPlan, request: &ExecRequest, adjusted: Adjusted) -> ProcessPlan {
     let mut env = process.env.clone();
     if request.terminal.is_some() {
         env.entry(TERM.0.to_owned()).or_insert_with(|| TERM.1.to_owned());
     }
     env.extend(request.env.clone());
-    ProcessPlan { argv: request.argv.clone(), env, ..process.clone() }
+    let user = adjusted.user.unwrap_or_else(|| process.user.clone());
+    let work_dir = adjusted.work_dir.map_or_else(|| process.work_dir.clone(), PathBuf::from);
+    ProcessPlan { argv: request.argv.clone(), env, user, work_dir, ..process.clone() }
 }
 
 fn part_of(cgroup: Option<&CgroupPaths>) -> io::Result<Option<CgroupPaths>> {

@@ -1,5 +1,8 @@
 //! Runs a [`Builtin`] in a child that is already confined like the task, in place of a program.
 
+mod archive;
+mod processes;
+
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, TcpStream};
@@ -49,6 +52,13 @@ fn run(builtin: &Builtin) -> io::Result<()> {
             let changes = file_stream::receive(&mut BufReader::with_capacity(BUFFER, input), &root, Trust::Full)?;
             write!(output, "{changes}")
         }
+        Builtin::Processes => processes::print(&mut output),
+        Builtin::Wait { .. } => processes::wait_while_others_run(),
+        Builtin::Pack { directory } => pannier_files::tar_tree::write(Path::new(directory), &mut BufWriter::with_capacity(BUFFER, output)),
+        Builtin::Unpack { directory, replaces } => {
+            archive::unpack(Path::new(directory), *replaces, BufReader::with_capacity(BUFFER, input))
+        }
+        Builtin::Commit { directory } => archive::commit(Path::new(directory)),
     }
 }
 

@@ -1,0 +1,126 @@
+//! The keys of a container's `config` that concern more than its driver: the scheduler, the node's networks and the task's lifecycle.
+
+use std::net::Ipv4Addr;
+
+use crate::pushed_image::pinned_id;
+use crate::{ConfigValue, Job, Task, TaskGroup};
+
+/// The key in a job's `meta` that names the job beside which it runs one command, as `compose run` does.
+pub const ONE_OFF_KEY: &str = "compose_one_off";
+
+/// The keys that nodes know since 0.12.
+const KEYS_OF_0_12: [&str; 12] = [
+    "cpus",
+    "image_mount",
+    "keep_volumes",
+    "network",
+    "post_start",
+    "pre_stop",
+    "stop_on_success",
+    "task_directories",
+    "tcp_ports",
+    "udp_ports",
+    "volume_setting",
+    "wait_for_exec",
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PortProtocol {
+    Tcp,
+    Udp,
+}
+
+/// A `network` block. Containers on one node reach each other if they have such a network in common.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ContainerNetwork<'a> {
+    pub name: &'a str,
+    pub address: Option<Ipv4Addr>,
+    /// It gives no access to the outside.
+    pub is_internal: bool,
+}
+
+impl ConfigValue {
+    /// The blocks below a key: the items of a list, or a single value.
+    pub fn blocks(&self, key: &str) -> &[Self] {
+        match self.get(key) {
+            None | Some(Self::Null) => &[],
+            Some(Self::List(items)) => items,
+            Some(single) => std::slice::from_ref(single),
+        }
+    }
+}
+
+impl Task {
+    /// Whether its anonymous volumes pass to the allocation that replaces it.
+    pub fn keeps_volumes(&self) -> bool {
+        self.config.is_true("keep_volumes")
+    }
+
+    /// Whether it stays stopped after exit code 0, while its allocation goes on.
+    pub fn stops_on_success(&self) -> bool {
+        self.config.is_true("stop_on_success")
+    }
+
+    /// The group of the same job whose network the container uses.
+    pub fn network_group(&self) -> Option<&str> {
+        self.config.text("network_mode").strip_prefix("group:")
+    }
+
+    /// The pushed images from which the container gets files.
+    pub fn file_images(&self) -> impl Iterator<Item = &str> {
+        let mounted = self.config.blocks("image_mount").iter().map(|block| block.text("image"));
+        let synced = self.config.blocks("volume_setting").iter().flat_map(|block| block.texts("sync_from"));
+        mounted.chain(synced).filter(|source| pinned_id(source).is_some())
+    }
+
+    pub fn needs_release_0_12(&self) -> bool {
+        matches!(&*self.driver, "docker" | "podman")
+            && (self.network_group().is_some() || KEYS_OF_0_12.iter().any(|key| self.config.get(key).is_some()))
+    }
+}
+
+impl TaskGroup {
+    /// Whether others rely on reaching it, so that its end is a failure even with exit code 0.
+    pub fn is_server(&self) -> bool {
+        self.ports().next().is_some() || self.tasks.iter().any(|task| !task.config.blocks("healthcheck").is_empty())
+    }
+
+    /// Those of all its tasks, which share one network namespace.
+    pub fn container_networks(&self) -> impl Iterator<Item = ContainerNetwork<'_>> {
+        self.tasks.iter().flat_map(|task| task.config.blocks("network")).map(|block| ContainerNetwork {
+            name: block.text("name"),
+            address: block.text("address").parse().ok(),
+            is_internal: block.is_true("internal"),
+        })
+    }
+
+    /// The names that [`crate::cluster_network`] has for its networks.
+    pub(crate) fn network_names(&self) -> impl Iterator<Item = crate::Text> {
+        self.container_networks().map(|network| format!("network {}", network.name.to_ascii_lowercase()).into())
+    }
+
+    /// `None`: the port is published for both protocols.
+    pub fn port_protocol(&self, label: &str) -> Option<PortProtocol> {
+        let lists = |key| self.tasks.iter().any(|task| task.config.texts(key).any(|listed| listed == label));
+        match (lists("tcp_ports"), lists("udp_ports")) {
+            (true, false) => Some(PortProtocol::Tcp),
+            (false, true) => Some(PortProtocol::Udp),
+            _ => None,
+        }
+    }
+}
+
+impl Job {
+    /// The job beside which this one runs a command. It resolves that job's aliases, and may write to a volume beside its single writer.
+    pub fn one_off_of(&self) -> Option<&str> {
+        self.meta
+            .get(ONE_OFF_KEY)
+            .map(|id| &**id)
+            .filter(|id| self.job_type.is_batch() && self.key.id.starts_with(&Self::one_off_prefix(id)))
+    }
+
+    /// The beginning of the ids of a job's one-off jobs. A policy for job names thereby decides who may start them.
+    pub fn one_off_prefix(id: &str) -> String {
+        format!("{id}-run-")
+    }
+}

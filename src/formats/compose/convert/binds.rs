@@ -1,0 +1,217 @@
+//! Decides what a bind becomes: a path of the node, a volume, or a copy that is sent with the job. What the cluster has for a bind stays.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::mounts::{Kind, Mount, slug};
+use super::{Context, Group, files, sent};
+use crate::Options;
+use crate::document::Document;
+use crate::field::{Field, Fields};
+use crate::hcl::quoted;
+use crate::project::{Storage, StorageKind};
+use crate::target::{DIRECTORY_KEY, NODE_KEY};
+
+/// Files that only keep an empty directory in a repository.
+const PLACEHOLDERS: [&str; 3] = [".gitkeep", ".keep", ".gitignore"];
+
+/// The node whose paths the project mounts.
+pub struct Home {
+    node: Option<String>,
+    /// The project's directory there. `None`: relative binds are sent.
+    directory: Option<PathBuf>,
+    /// It is known to allow paths.
+    allows_paths: bool,
+    is_this_machine: bool,
+}
+
+/// What ties a service to the [`Home`].
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Pin {
+    None,
+    Path,
+    Directory,
+}
+
+impl Home {
+    /// `extension` is the top-level `x-pannier`.
+    pub fn choose(extension: &Fields<'_>, document: &Document, Options { target, skips_binds, .. }: &Options) -> Self {
+        let (nodes, choice) = (target.nodes.clone().unwrap_or_default(), extension.get("binds"));
+        let chosen = choice.and_then(|field| field.choice(&["local", "volumes"]));
+        let node = extension.text("node").map(str::to_owned).or_else(|| target.node.clone()).or_else(|| nodes.only.clone());
+        let node = node.or_else(|| nodes.own.clone().filter(|_| chosen == Some("local")));
+        let is_this_machine = node.is_some() && node == nodes.own;
+        let here = || document.scope.directory.clone();
+        let refuse = |message: &str, help: &str| choice.filter(|_| !skips_binds).into_iter().for_each(|field| field.error(message, help));
+        let directory = match (chosen, &target.directory) {
+            (Some("volumes"), Some(_)) if !is_this_machine => {
+                refuse("the project's data is in directories of its node", "run the command on that node, so that they fill the volumes");
+                None
+            }
+            (Some("volumes"), _) => None,
+            (_, Some(recorded)) if !is_this_machine => Some(recorded.clone()),
+            (Some(_), None) if !extension.parent.sources.sees_machine() => {
+                refuse("the nodes do not have the files of a repository", "remove the key, or write absolute paths");
+                None
+            }
+            (Some(_), None) if node.is_none() && target.nodes.is_some() => {
+                refuse(
+                    "it is not clear which node has the files",
+                    "run the command on a node that allows its paths, or name one with `node`",
+                );
+                None
+            }
+            (Some(_), _) | (None, Some(_)) => Some(here()),
+            (None, None) => (is_this_machine && node == nodes.only).then(here),
+        };
+        let allows_paths = node.is_some() && (nodes.are_all || is_this_machine || target.node.is_some());
+        Self { node, directory, allows_paths, is_this_machine }
+    }
+
+    /// The record in a task's `meta`, as HCL text.
+    pub fn meta(&self, pin: Pin) -> Vec<(&'static str, String)> {
+        let Some(node) = self.node.as_ref().filter(|_| pin > Pin::None) else { return Vec::new() };
+        let directory =
+            self.directory.iter().filter(|_| pin == Pin::Directory).map(|path| (DIRECTORY_KEY, quoted(&path.to_string_lossy())));
+        [(NODE_KEY, quoted(node))].into_iter().chain(directory).collect()
+    }
+
+    pub fn of_project(&self, groups: &[Group<'_>]) -> Option<(String, Option<PathBuf>)> {
+        let pin = groups.iter().map(|group| group.pin).max().filter(|pin| *pin > Pin::None)?;
+        Some((self.node.clone()?, self.directory.clone().filter(|_| pin == Pin::Directory)))
+    }
+}
+
+/// The sources that any service may write to. Each of them that is sent becomes a volume, which also has the binds below it.
+pub fn writable_paths<'a>(context: &Context<'_>, mounts: impl Iterator<Item = &'a Mount<'a>>) -> Vec<PathBuf> {
+    let binds = mounts.filter(|mount| matches!(mount.kind, Kind::Bind { .. }) && !mount.is_read_only);
+    binds.map(|mount| context.sources.resolve(mount.field.place, &mount.source.value)).collect()
+}
+
+pub fn convert<'a>(context: &Context<'a>, mount: &Mount<'a>, writable: &[PathBuf], group: &mut Group<'a>) {
+    let (field, source) = (mount.field, mount.source.value.as_str());
+    let path = context.sources.resolve(field.place, source);
+    // The part after a variable or `~` at the beginning.
+    let below =
+        mount.source.marks.first().filter(|mark| mark.range.start == 0).map(|mark| &source[mark.range.end..]).or(source.strip_prefix('~'));
+    if path.file_name().is_some_and(|name| name == "docker.sock" || name == "podman.sock") {
+        let help = "there is no Docker daemon. In `x-pannier`, `hosts` replaces a proxy that reads labels, and `follow_image` an updater \
+            such as Watchtower; `pannier ui` shows containers and logs";
+        field.error("a container cannot use the socket of Docker", help);
+    } else if matches!(source, "/etc/localtime" | "/etc/timezone") {
+        time_zone(context, field, group);
+    } else if context.options.skips_binds {
+        // The command needs no job.
+    } else if !source.starts_with(['/', '~']) || is_in_project(context, &path) {
+        relative(context, mount, &path, writable, group);
+    } else if let Some(below) = below.filter(|below| !slug(below).is_empty()) {
+        let variable = mount.source.marks.first().map_or("home", |mark| &mark.name);
+        let origin = format!("{variable}/{}", below.trim_matches('/'));
+        let Home { allows_paths, is_this_machine, .. } = context.home;
+        let is_written = if group.is_earlier { !mount.is_read_only } else { writable.contains(&path) };
+        let is_allowed = allows_paths && !group.is_earlier && (is_this_machine || !source.starts_with('~'));
+        let is_path = || is_allowed || (context.sources.sees_machine() && has_content(&path));
+        if !is_written || context.options.target.paths.contains(&path) || (!sent::has_volume(context, &origin) && is_path()) {
+            of_node(context, mount, &path, group);
+        } else {
+            sent::empty_volume(context, mount, origin, group);
+        }
+    } else {
+        of_node(context, mount, &path, group);
+    }
+}
+
+fn is_in_project(context: &Context<'_>, path: &Path) -> bool {
+    let project = &context.document.scope.directory;
+    path.starts_with(project) && project.parent().is_some()
+}
+
+/// A path as it is written relative to the project.
+pub fn origin(context: &Context<'_>, path: &Path) -> String {
+    let project = &context.document.scope.directory;
+    let ups = project.ancestors().position(|ancestor| path.starts_with(ancestor)).unwrap_or(0);
+    let rest = project.ancestors().nth(ups).and_then(|ancestor| path.strip_prefix(ancestor).ok()).unwrap_or(path);
+    format!("{}{}", "../".repeat(ups), rest.display())
+}
+
+fn relative<'a>(context: &Context<'a>, mount: &Mount<'a>, path: &Path, writable: &[PathBuf], group: &mut Group<'a>) {
+    let own_origin = origin(context, path);
+    let candidates = || {
+        path.ancestors()
+            .filter(|ancestor| *ancestor == path || is_in_project(context, ancestor) || writable.iter().any(|other| other == ancestor))
+    };
+    let stored = candidates().find(|ancestor| sent::has_volume(context, &origin(context, ancestor)));
+    let is_local = !group.is_earlier && !group.role.is_global;
+    let real =
+        context.home.directory.as_ref().filter(|_| is_local).map(|directory| crate::sources::join(directory, Path::new(&own_origin)));
+    let is_missing = matches!(mount.kind, Kind::Bind { creates: false }) && !group.is_earlier && !path.exists();
+    if is_missing && (real.is_none() || context.home.is_this_machine) {
+        mount.field.error(format!("{} does not exist", mount.source.value), "create it, or remove `create_host_path: false`");
+    } else if let Some(real) = real.filter(|real| stored.is_none() || context.options.target.paths.contains(real)) {
+        mount.bind(&real.display().to_string(), group);
+        group.pin = Pin::Directory;
+        note(mount, StorageKind::Path(real), group);
+    } else if context.sources.check_inside(path, mount.field.place).is_none() {
+        // It is reported.
+    } else if group.is_earlier && !has_content(path) {
+        sent::empty_volume(context, mount, own_origin, group);
+    } else if group.is_earlier && stored != Some(path) {
+        files::send_as_before(context, mount, path, group);
+        note(mount, StorageKind::Copy, group);
+    } else {
+        let outermost = candidates().filter(|ancestor| writable.iter().any(|other| other == ancestor)).last();
+        match stored.or(outermost).or((!path.exists()).then_some(path)) {
+            Some(root) => sent::volume(context, mount, root, path, writable, group),
+            None => sent::copy(context, mount, path, writable, group),
+        }
+    }
+}
+
+pub fn note(mount: &Mount<'_>, kind: StorageKind, group: &mut Group<'_>) {
+    group.storage.push(Storage {
+        source: mount.source.value.clone(),
+        service: group.service.name.clone(),
+        target: mount.target.clone(),
+        is_earlier: group.is_earlier,
+        kind,
+    });
+}
+
+/// A path that cannot be read counts as one with content, so that it is not replaced by an empty volume.
+pub fn has_content(path: &Path) -> bool {
+    match fs::read_dir(path) {
+        Ok(mut entries) => entries.any(|entry| !entry.is_ok_and(|entry| PLACEHOLDERS.iter().any(|name| entry.file_name() == *name))),
+        Err(error) => error.kind() != std::io::ErrorKind::NotFound || path.is_symlink(),
+    }
+}
+
+pub fn of_node(context: &Context<'_>, mount: &Mount<'_>, path: &Path, group: &mut Group<'_>) {
+    let text = path.display().to_string();
+    if !context.home.allows_paths {
+        let help = "the node needs `volumes { enabled = true }`: see `pannier docs containers`; a named volume works on every node";
+        mount.field.warn(format!("{text} is a path of the node"), help);
+    } else if !mount.is_read_only && !group.is_earlier && !group.role.is_global {
+        // On another node, the service would start without its data.
+        group.pin = group.pin.max(Pin::Path);
+    }
+    mount.bind(&text, group);
+    note(mount, StorageKind::Path(path.to_owned()), group);
+}
+
+/// A node may refuse its files, so the service gets the name of this machine's zone.
+fn time_zone(context: &Context<'_>, field: Field<'_>, group: &mut Group<'_>) {
+    if group.env.iter().any(|(name, _)| name == "TZ") {
+        return;
+    }
+    let of_machine = || Some(fs::read_link("/etc/localtime").ok()?.to_str()?.split_once("zoneinfo/")?.1.to_owned());
+    let zone = context
+        .document
+        .scope
+        .variables
+        .get("TZ")
+        .map(|zone| zone.value.clone())
+        .or_else(|| context.sources.sees_machine().then(of_machine)?);
+    let zone = zone.unwrap_or_else(|| "UTC".to_owned());
+    field.warn(format!("the time zone is set with TZ={zone} in place of this mount"), "set TZ in `environment` to choose it");
+    group.env.push(("TZ".to_owned(), quoted(&zone)));
+}

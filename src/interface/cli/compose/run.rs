@@ -1,0 +1,173 @@
+//! `compose run`: run one command in a new container with the settings of a service.
+
+use std::io::{self, IsTerminal as _};
+
+use anyhow::Context as _;
+use clap::Args;
+
+use super::build::BuildFlags;
+use super::deployed::{DeployedProject, is_running};
+use super::exec::parse_variable;
+use super::interrupts::Interrupts;
+use super::prepare::{self, Request};
+use super::progress::{Goal, Need};
+use super::{ProjectFlags, merge, submit, target, temporary_job};
+use crate::allocations::channel::RemoteTask;
+use crate::allocations::exec::attach;
+use crate::connection::{Connection, Session};
+use crate::exit::{Exit, Outcome};
+use crate::output::{note, print};
+use pannier_compose::{OneOff, Options, Project, Variable};
+use pannier_model::Job;
+use pannier_util::builtin::Adjusted;
+
+/// Run a command in a new container with the settings and volumes of a service
+#[derive(Args)]
+#[command(mut_arg("project_name", |name| name.short(None)), after_help = "\
+The services that it depends on are started first. The container is removed afterwards, and the exit code is that of the command.
+
+Examples:
+  pannier compose run --rm web ./manage.py createsuperuser
+  pannier compose run --rm --no-deps -T -e DEBUG=1 web sh -c 'ls /data'")]
+pub struct RunArgs {
+    /// The service
+    #[arg(value_name = "SERVICE")]
+    service: String,
+    /// The program and its arguments [default: those of the service]
+    #[arg(value_name = "COMMAND", num_args = 1.., trailing_var_arg = true, allow_hyphen_values = true)]
+    command: Vec<String>,
+    /// Print the id of its job, and let it run until it ends or until `down`
+    #[arg(short = 'd', long)]
+    detach: bool,
+    /// Replace the entrypoint
+    #[arg(long, value_name = "COMMAND")]
+    entrypoint: Option<String>,
+    /// Set a variable; a name alone takes the value of the shell; may be given several times
+    #[arg(short = 'e', long, value_name = "NAME=VALUE", value_parser = parse_variable)]
+    env: Vec<(String, Option<String>)>,
+    /// Run as this user
+    #[arg(short = 'u', long, value_name = "USER[:GROUP]")]
+    user: Option<String>,
+    /// Run in this directory
+    #[arg(short = 'w', long, value_name = "DIRECTORY")]
+    workdir: Option<String>,
+    /// Add a mount, as in `volumes`; may be given several times
+    #[arg(short = 'v', long, value_name = "SOURCE:TARGET")]
+    volume: Vec<String>,
+    /// Publish a port, as in `ports`; may be given several times
+    #[arg(short = 'p', long, value_name = "PORT")]
+    publish: Vec<String>,
+    /// Publish the ports of the service
+    #[arg(short = 'P', long)]
+    service_ports: bool,
+    /// Do not start the services that it depends on
+    #[arg(long)]
+    no_deps: bool,
+    /// Allocate no terminal; the default outside of a terminal
+    #[arg(short = 'T', long, alias = "no-TTY")]
+    no_tty: bool,
+    /// Accepted for compatibility: the container is always removed, and gets standard input
+    #[arg(long, short = 'i', short_alias = 't', aliases = ["interactive", "tty", "quiet-pull"], hide = true, action = clap::ArgAction::Count)]
+    rm: u8,
+    /// Remove the services that the file no longer has, if dependencies are started
+    #[arg(long)]
+    remove_orphans: bool,
+    #[command(flatten)]
+    images: BuildFlags,
+    #[command(flatten)]
+    project: ProjectFlags,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl RunArgs {
+    pub async fn run(self) -> Outcome {
+        let (outline, session) = (self.project.outline(std::slice::from_ref(&self.service))?, self.connection.open()?);
+        let (id, mut interrupts) = (temporary_job::new_id(&Job::one_off_prefix(&outline.name)), Interrupts::listen()?);
+        if !Box::pin(self.start_dependencies(&session, &outline, &mut interrupts)).await? {
+            return Ok(Exit::Interrupted);
+        }
+        let work = async {
+            let task = self.start(&session, &outline, &id).await?;
+            if self.detach {
+                print(&id)?;
+                return Ok(Exit::Ok);
+            }
+            let has_terminal = !self.no_tty && io::stdin().is_terminal() && io::stdout().is_terminal();
+            let (inputs, outputs) =
+                session.client.exec(&task.allocation, &task.name, &Adjusted::default().to_command(), has_terminal).await?;
+            attach(inputs, outputs, true, has_terminal, None).await
+        };
+        let outcome = interrupts.until_first(Box::pin(work)).await.unwrap_or(Ok(Exit::Interrupted));
+        if !(self.detach && matches!(outcome, Ok(Exit::Ok)))
+            && let Some(Err(error)) = interrupts.until_second(Box::pin(temporary_job::remove(&session.client, &id))).await
+        {
+            note(&format!("The job {id} could not be removed; `pannier compose down` does that: {error:#}"));
+        }
+        outcome
+    }
+
+    /// Returns `false` after Ctrl-C.
+    async fn start_dependencies(&self, session: &Session, outline: &Project, interrupts: &mut Interrupts) -> anyhow::Result<bool> {
+        let named = std::slice::from_ref(&self.service);
+        let service = outline.service(&self.service).context("the service is not active")?;
+        let built = if self.no_deps { named.iter().cloned().collect() } else { outline.with_dependencies(named) };
+        if interrupts.until_first(Box::pin(self.images.provide_images(session, outline, &built))).await.transpose()?.is_none() {
+            return Ok(false);
+        }
+        if self.no_deps || service.dependencies.is_empty() {
+            return Ok(true);
+        }
+        let mut options = self.project.options(named)?;
+        let request = Request { services: service.dependencies.clone(), removes_orphans: self.remove_orphans, ..Request::default() };
+        let preparing = Box::pin(prepare::from_files(&session.client, outline, &mut options, &request));
+        let Some((_, mut prepared)) = interrupts.until_first(preparing).await.transpose()? else { return Ok(false) };
+        for name in &service.dependencies {
+            let need = match (outline.service(name).is_some_and(|other| other.runs_once), service.awaits_health.contains(name)) {
+                (true, _) => Need::Succeeded,
+                (_, true) => Need::Healthy,
+                _ => Need::Started,
+            };
+            prepared.awaited.insert(name.clone(), need);
+        }
+        Ok(matches!(Box::pin(submit::deploy_until(session, prepared, Goal::STARTED, true, interrupts)).await?, Exit::Ok))
+    }
+
+    async fn start(&self, session: &Session, outline: &Project, id: &str) -> anyhow::Result<RemoteTask> {
+        let client = &session.client;
+        let deployed = DeployedProject::find(client, &outline.name).await?;
+        let one_off = OneOff {
+            job: id.to_owned(),
+            service: self.service.clone(),
+            command: self.command.clone(),
+            entrypoint: self.entrypoint.clone(),
+            user: self.user.clone(),
+            work_dir: self.workdir.clone(),
+            environment: self.env.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect(),
+            volumes: self.volume.clone(),
+            ports: self.publish.clone(),
+            keeps_ports: self.service_ports,
+            is_attached: !self.detach,
+        };
+        let (target, options) = (target::discover(client, &deployed).await?, self.project.options(std::slice::from_ref(&self.service))?);
+        anyhow::ensure!(
+            !target.is_earlier_cluster,
+            "`run` needs release 0.12 on all nodes; `pannier compose exec` uses a running container"
+        );
+        let (mut project, mut requests) =
+            Box::pin(prepare::convert(client, &deployed, &mut Options { target, one_off: Some(one_off), ..options })).await?;
+        let mut request = requests.pop().context("the service is not active")?;
+        merge::groups_mut(&mut request.job).iter_mut().for_each(|group| merge::name_sender(group, None, &project.directory));
+        if let Some(row) = deployed.existing(client, &[]).await?.iter().find(|row| is_running(row) && row.job_id == outline.name) {
+            merge::place_on(&mut request.job, &row.node_id, None);
+        }
+        // A job reads only its own variables, so it gets a copy of the one with the project's external secrets.
+        let path = format!("nomad/jobs/{id}");
+        if project.jobspecs().iter().any(|jobspec| jobspec.text.contains(&format!("{path}\\\""))) {
+            let source = format!("nomad/jobs/{}", outline.name);
+            let items = client.variable(&source).await.with_context(|| format!("cannot read the variable {source}"))?.items;
+            project.variables.push(Variable { path, items: items.unwrap_or_default() });
+        }
+        Box::pin(temporary_job::start(session, request, &project.variables)).await
+    }
+}

@@ -1,0 +1,116 @@
+//! What `up` tells about a project: its addresses, where its data is, and what its nodes have warned of.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::deployed::{self, DeployedProject, is_running, items};
+use super::ps;
+use super::service_state::task;
+use super::target::unless_denied;
+use crate::connection::Session;
+use crate::ingress;
+use crate::output::{note, print};
+use crate::style::printable;
+use crate::table::Table;
+use pannier_client::{Client, ClientError};
+use pannier_compose::{Project, Storage, StorageKind, Target};
+use pannier_model::event_kind;
+use pannier_wire::types::allocation::AllocationListStub;
+
+const DOCKER_VOLUMES: &str = "/var/lib/docker/volumes";
+
+pub fn hint_at_docker_volumes(project: &Project, target: &Target) {
+    for volume in project.volumes.iter().filter(|volume| !target.volumes.contains(&volume.name)) {
+        let (name, directory) = (&volume.name, Path::new(DOCKER_VOLUMES).join(&volume.name).join("_data"));
+        if directory.is_dir() {
+            note(&format!(
+                "warning: Docker has a volume {name} on this machine, and the project starts without its data. To take it, stop both, \
+                 and run: pannier volume import -replace {name} {}",
+                directory.display()
+            ));
+        }
+    }
+}
+
+/// The running containers of other projects in the project's external networks.
+pub async fn neighbours(client: &Client, project: &Project) -> Result<Vec<AllocationListStub>, ClientError> {
+    let mut rows = Vec::new();
+    if project.external_networks.is_empty() {
+        return Ok(rows);
+    }
+    for job in unless_denied(deployed::all_jobs(client).await)?
+        .iter()
+        .filter(|job| !job.stop && job.json()["Meta"][Project::META_KEY] != project.name.as_str())
+    {
+        let is_external = |network: &serde_json::Value| project.external_networks.iter().any(|name| network["name"] == name.as_str());
+        if items(job.json(), "TaskGroups").iter().any(|group| items(&group["Tasks"][0]["Config"], "network").iter().any(is_external)) {
+            rows.extend(client.job_allocations(&job.id, false).await?.into_iter().filter(is_running));
+        }
+    }
+    Ok(rows)
+}
+
+/// Prints to standard error. `before` are the containers from before the command.
+pub async fn print_notes(
+    client: &Client,
+    project: &Project,
+    before: &[AllocationListStub],
+    now: &[AllocationListStub],
+) -> anyhow::Result<()> {
+    let Some(node) = now.iter().find(|row| row.job_id == project.name).map(|row| &row.node_name) else { return Ok(()) };
+    let mut lines: Vec<String> = Vec::new();
+    for Storage { source, kind, .. } in project.storage.iter().filter(|storage| now.iter().any(|row| row.task_group == storage.service)) {
+        lines.push(match kind {
+            StorageKind::Path(path) => format!("{source} is {} on {node}.", path.display()),
+            StorageKind::Volume { name, is_filled: true } => {
+                format!("{source} is the volume {name} on {node}; `up` sends local changes to it.")
+            }
+            StorageKind::Volume { name, .. } => format!("{source} is the volume {name} on {node}."),
+            StorageKind::Copy => format!("{source} is a copy; `up` sends local changes."),
+        });
+    }
+    lines.extend(
+        project.volumes.iter().filter(|volume| volume.bind.is_none()).map(|volume| format!("The volume {} is on {node}.", volume.name)),
+    );
+    lines.extend(project.home.iter().map(|(node, _)| format!("The project stays on {node}, which has its directories.")));
+    for row in now.iter().filter(|row| before.iter().all(|old| old.id != row.id)) {
+        let is_notable = |text: &&String| text.starts_with("Warning:") || text.starts_with(event_kind::IMAGE_VOLUME_MESSAGE);
+        let messages = task(row).into_iter().flat_map(|task| &task.events).map(|event| &event.display_message).filter(is_notable);
+        lines.extend(messages.map(|text| format!("{}: {text}.", row.task_group)));
+    }
+    for row in neighbours(client, project).await?.iter().filter(|row| row.node_name != *node) {
+        lines.push(format!(
+            "warning: the project {} runs on {}, and an external network only joins projects on one node; `node` in `x-pannier` chooses it",
+            row.job_id, row.node_name
+        ));
+    }
+    let mut seen = BTreeSet::new();
+    lines.iter().filter(|line| seen.insert(*line)).for_each(|line| note(&printable(line)));
+    Ok(())
+}
+
+pub async fn print_addresses(
+    session: &Session,
+    project: &Project,
+    deployed: &DeployedProject,
+    containers: &[ps::Container],
+) -> anyhow::Result<()> {
+    let mut table = Table::new(["Service", "Address", "Container Port"]);
+    for container in containers {
+        for port in &container.publishers {
+            table.row([container.service.as_str().into(), port.address().as_str().into(), port.target_port.to_string().as_str().into()]);
+        }
+    }
+    print(&format!("Project {:?} is up.", project.name))?;
+    if !table.is_empty() {
+        print(&format!("\n{}", table.render(session.style)))?;
+    }
+    for job in deployed.jobs.iter().filter(|job| !job.stop && job.has_ingress()) {
+        match session.client.ingress_routes(&job.id).await {
+            Ok(routes) if routes.is_empty() => {}
+            Ok(routes) => print(&format!("\n{}", ingress::render(&routes, session.style)))?,
+            Err(error) => note(&format!("The routes of the project cannot be shown: {error}")),
+        }
+    }
+    Ok(())
+}

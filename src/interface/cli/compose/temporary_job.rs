@@ -1,0 +1,57 @@
+//! A batch job with one container, which exists for one command of the user.
+
+use anyhow::bail;
+
+use super::prepare::registration;
+use super::progress::{self, Goal, SubmittedJob};
+use super::variables::StoredVariables;
+use crate::allocations::channel::RemoteTask;
+use crate::connection::Session;
+use crate::resolve::JobTarget;
+use crate::wait::stop::StoppingJob;
+use pannier_client::{Client, StopOptions};
+use pannier_compose::{Jobspec, Variable};
+use pannier_wire::types::job::JobRegisterRequest;
+
+/// An id that no other job has.
+pub fn new_id(prefix: &str) -> String {
+    format!("{prefix}{:08x}", pannier_util::random::random_u128() as u32)
+}
+
+/// Like [`start`], for a job without variables.
+pub async fn start_text(session: &Session, jobspec: Jobspec) -> anyhow::Result<RemoteTask> {
+    start(session, registration(jobspec, &session.client)?, &[]).await
+}
+
+/// Returns the container when it has started. [`remove`] has to follow, also after an error.
+pub async fn start(session: &Session, mut request: JobRegisterRequest, variables: &[Variable]) -> anyhow::Result<RemoteTask> {
+    let (client, mut stored) = (&session.client, StoredVariables::default());
+    stored.store(client, variables).await?;
+    stored.mark(&mut request.job);
+    let id = request.job["ID"].as_str().unwrap_or_default().to_owned();
+    let evaluation = client.register_job(&request).await?.eval_id;
+    let submitted = [SubmittedJob { job: client.job(&id).await?, evaluation, awaited: None }];
+    if let Some(failure) = progress::follow(session, &submitted, Goal::STARTED).await? {
+        bail!(failure);
+    }
+    let Some(row) = client.job_allocations(&id, false).await?.pop() else { bail!("the job {id} was stopped") };
+    Ok(RemoteTask { client: client.clone(), allocation: row.id, name: row.task_group, user: None })
+}
+
+/// Purges the job, and deletes its variables.
+pub async fn remove(client: &Client, id: &str) -> anyhow::Result<()> {
+    if let Some(job) = super::deployed::job(client, id).await? {
+        let target = JobTarget { client: client.clone(), id: id.to_owned() };
+        let stopping = StoppingJob::observe(&target).await?;
+        client.stop_job(id, &StopOptions::default()).await?;
+        stopping.until_ended().await?;
+        client.stop_job(&job.id, &StopOptions { purge: true, ..StopOptions::default() }).await?;
+    }
+    let own = format!("nomad/jobs/{id}");
+    for variable in super::target::unless_denied(client.list_variables(own.as_str().into()).await.map(|list| list.value))? {
+        if variable.path.strip_prefix(&own).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
+            client.delete_variable(&variable.path, None).await?;
+        }
+    }
+    Ok(())
+}

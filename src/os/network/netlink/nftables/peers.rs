@@ -1,0 +1,114 @@
+//! The rules that let only the peers of an allocation connect to it. They work alike on the bridge and in the cluster network.
+
+use std::io;
+use std::net::Ipv4Addr;
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    CONNECTION_KEY, DESTINATION_ADDRESS, IPV4, IPV6, Message, Protocol, REGISTER, SOURCE_ADDRESS, Table, equals, expression, has_address,
+    meta, numbers, on_interface, to_port, translate, verdict,
+};
+
+const TABLE: Table = Table { family: IPV4, name: "pannier-peers" };
+const TABLE_V6: Table = Table { family: IPV6, ..TABLE };
+
+/// The bits of the states `established` and `related`.
+const KNOWN_STATES: [u32; 2] = [2, 4];
+const ICMP_V6: u8 = 58;
+
+/// A port inside an allocation that everybody may reach.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenPort {
+    pub protocol: Protocol,
+    pub port: u16,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Peer {
+    pub address: Ipv4Addr,
+    /// The address under which the allocation knows the peer, and the one under which the peer knows the allocation.
+    pub fixed: Option<Ipv4Addr>,
+    pub own_fixed: Option<Ipv4Addr>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PeerFilter {
+    pub address: Ipv4Addr,
+    pub peers: Vec<Peer>,
+    pub open_ports: Vec<OpenPort>,
+    /// The allocation may connect to its peers only.
+    pub is_internal: bool,
+}
+
+/// Replaces the rules in the calling thread's namespace. `node` are the addresses from which the node itself connects.
+pub fn replace_peer_filter(interface: &str, filter: &PeerFilter, node: &[Ipv4Addr]) -> io::Result<()> {
+    let peers = || filter.peers.iter().map(|peer| peer.address);
+    let mut content = chains(TABLE, filter);
+    content.extend(
+        peers().chain(node.iter().copied()).map(|address| accept(TABLE, "input", |list| has_address(list, SOURCE_ADDRESS, address))),
+    );
+    if filter.is_internal {
+        // Queries for the name server have been redirected to the own address.
+        let reachable = peers().chain([filter.address]);
+        content.extend(reachable.map(|address| accept(TABLE, "output", |list| has_address(list, DESTINATION_ADDRESS, address))));
+    }
+    content.extend(discards(TABLE, interface, filter).into_iter().chain(translations(filter)));
+    TABLE.replace(content)?;
+
+    let mut content = chains(TABLE_V6, filter);
+    content.extend(["input", "output"].map(|chain| accept(TABLE_V6, chain, |list| equals(meta(list, libc::NFT_META_L4PROTO), &[ICMP_V6]))));
+    content.extend(discards(TABLE_V6, interface, filter));
+    match TABLE_V6.replace(content) {
+        // The kernel has no IPv6.
+        Err(error) if matches!(error.raw_os_error(), Some(libc::EAFNOSUPPORT | libc::EOPNOTSUPP | libc::ENOENT)) => Ok(()),
+        result => result,
+    }
+}
+
+/// The filter chains with the rules for known connections and open ports.
+fn chains(table: Table, filter: &PeerFilter) -> Vec<Message> {
+    let mut content = Vec::new();
+    for (chain, hook) in [("input", libc::NF_INET_LOCAL_IN), ("output", libc::NF_INET_LOCAL_OUT)] {
+        content.push(table.chain(chain, "filter", hook, libc::NF_IP_PRI_FILTER));
+        content.extend(KNOWN_STATES.map(|state| accept(table, chain, |list| equals(connection_state(list), &state.to_ne_bytes()))));
+    }
+    content.extend(filter.open_ports.iter().map(|open| accept(table, "input", |list| to_port(list, open.protocol, open.port))));
+    content
+}
+
+fn discards(table: Table, interface: &str, filter: &PeerFilter) -> Vec<Message> {
+    let sides = [("input", libc::NFT_META_IIFNAME)].into_iter().chain(filter.is_internal.then_some(("output", libc::NFT_META_OIFNAME)));
+    sides.map(|(chain, key)| table.rule(chain, |list| verdict(on_interface(list, key, interface), libc::NF_DROP))).collect()
+}
+
+/// Fixed addresses exist only within namespaces, so two projects may use the same ones.
+fn translations(filter: &PeerFilter) -> Vec<Message> {
+    if filter.peers.iter().all(|peer| peer.fixed.is_none() && peer.own_fixed.is_none()) {
+        return Vec::new();
+    }
+    let mut content = vec![
+        TABLE.chain("to-peer", "nat", libc::NF_INET_LOCAL_OUT, libc::NF_IP_PRI_NAT_DST),
+        TABLE.chain("to-own", "nat", libc::NF_INET_PRE_ROUTING, libc::NF_IP_PRI_NAT_DST),
+        TABLE.chain("from-peer", "nat", libc::NF_INET_LOCAL_IN, libc::NF_IP_PRI_NAT_SRC),
+    ];
+    let rule =
+        |chain, field, matched, kind, address| TABLE.rule(chain, |list| translate(has_address(list, field, matched), kind, address, None));
+    for peer in filter.peers.iter().filter(|peer| peer.address != filter.address) {
+        if let Some(fixed) = peer.fixed {
+            content.push(rule("to-peer", DESTINATION_ADDRESS, fixed, libc::NFT_NAT_DNAT, peer.address));
+            content.push(rule("from-peer", SOURCE_ADDRESS, peer.address, libc::NFT_NAT_SNAT, fixed));
+        }
+        content.extend(peer.own_fixed.map(|fixed| rule("to-own", SOURCE_ADDRESS, peer.address, libc::NFT_NAT_DNAT, fixed)));
+    }
+    content
+}
+
+fn accept(table: Table, chain: &str, condition: impl FnOnce(Message) -> Message) -> Message {
+    table.rule(chain, |list| verdict(condition(list), libc::NF_ACCEPT))
+}
+
+/// Loads the state of the packet's connection into the first register.
+fn connection_state(list: Message) -> Message {
+    expression(list, "ct", |data| numbers(data, &[(REGISTER, libc::NFT_REG_1), (CONNECTION_KEY, libc::NFT_CT_STATE)]))
+}

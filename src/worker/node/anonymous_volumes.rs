@@ -1,0 +1,105 @@
+//! `keep_volumes`: passes the anonymous volumes of an allocation to its successor.
+
+use std::cmp::Reverse;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+
+use crate::alloc_dir::AllocDir;
+use crate::alloc_runner::AllocView;
+use crate::config::NodeConfig;
+use crate::shared::Shared;
+use crate::{remote_disk, transfer};
+use pannier_model::{AllocId, StopReason, Task};
+use pannier_rpc::Assignment;
+use pannier_runtime::driver::EventSink;
+use pannier_runtime::kept_root;
+use pannier_volumes::copy::{self, Pass, Rules};
+
+const RULES: Rules = Rules { needs_extended_attributes: false, ..Rules::EVERYTHING };
+
+fn has_task(Assignment { allocation, job }: &Assignment, condition: impl Fn(&Task) -> bool) -> bool {
+    job.group(&allocation.group).is_some_and(|group| group.tasks.iter().any(condition))
+}
+
+pub fn are_kept(assignment: &Assignment) -> bool {
+    has_task(assignment, Task::keeps_volumes)
+}
+
+/// Whether its successor on another node gets its anonymous volumes in the place of its sticky disk.
+pub fn are_sent(assignment: &Assignment) -> bool {
+    let group = assignment.job.group(&assignment.allocation.group);
+    are_kept(assignment)
+        && group.is_some_and(|group| group.tasks.len() == 1 && !group.ephemeral_disk.sticky && !group.ephemeral_disk.migrate)
+}
+
+/// Copies the volumes of a predecessor on another node, before the first start. The driver has made empty directories for them.
+pub async fn fetch(shared: &Shared, assignment: &Assignment, task: &str, dirs: &AllocDir, events: &EventSink) -> Result<(), String> {
+    let own = &assignment.allocation;
+    let is_remote = |id: &AllocId| !AllocDir::new(&shared.config.alloc_root(), *id).root().exists();
+    let Some(previous) = own.history.previous.filter(|id| are_sent(assignment) && !own.is_canary() && is_remote(id)) else { return Ok(()) };
+    let volumes = kept_root::volumes(dirs.root());
+    let has_files = |entry: fs::DirEntry| fs::read_dir(entry.path()).is_ok_and(|mut files| files.next().is_some());
+    if !fs::read_dir(volumes.join(task)).is_ok_and(|entries| !entries.flatten().any(has_files)) {
+        return Ok(());
+    }
+    let stream = match remote_disk::ask(shared, previous).await {
+        Ok(stream) => stream,
+        Err(reason) => {
+            events.send(format!("Warning: the image's VOLUME starts without the data of allocation {}: {reason}", previous.short()));
+            return Ok(());
+        }
+    };
+    let incoming = dirs.incoming();
+    let failed = |reason: String| format!("cannot copy the image's VOLUME from allocation {}: {reason}", previous.short());
+    incoming.remove().map_err(|error| failed(error.to_string()))?;
+    remote_disk::receive(shared, stream, &incoming, RULES).await.map_err(failed)?;
+    // A predecessor without `keep_volumes` sends other directories.
+    let received = fs::read_dir(incoming.root().join(task)).into_iter().flatten().flatten();
+    let mut moved = received
+        .filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"%2F") && entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    moved
+        .try_for_each(|entry| fs::rename(entry.path(), volumes.join(task).join(entry.file_name())))
+        .and_then(|()| incoming.remove())
+        .map_err(|error| failed(error.to_string()))
+}
+
+/// The stream for [`fetch`].
+pub fn send(dirs: &AllocDir) -> io::Result<File> {
+    let volumes = kept_root::volumes(dirs.root());
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(&volumes)?;
+    transfer::piped(move |output| {
+        if let Err(error) = copy::send(&volumes, RULES, Pass::Last, None, output) {
+            tracing::warn!(path = %volumes.display(), %error, "cannot copy the volumes of an image to another node");
+        }
+    })
+}
+
+/// The earlier allocations of the instance since it was last removed from its job, the newest first. After `compose down`, a container
+/// starts with new volumes, as in Docker.
+pub fn predecessors<I: Iterator<Item = AllocView>>(assignment: &Assignment, views: impl FnOnce() -> I) -> Vec<AllocView> {
+    let own = &assignment.allocation;
+    if own.is_canary() || !has_task(assignment, |task| task.config.is_true("keep_rootfs")) {
+        return Vec::new();
+    }
+    let is_earlier = |view: &AllocView| {
+        let Assignment { allocation, job } = &view.assignment;
+        let is_same_job = job.key == assignment.job.key && job.create_index == assignment.job.create_index;
+        is_same_job && (&allocation.group, allocation.index) == (&own.group, own.index) && allocation.create_index < own.create_index
+    };
+    let mut earlier: Vec<AllocView> = views().filter(is_earlier).collect();
+    earlier.sort_by_key(|view| Reverse(view.assignment.allocation.create_index));
+    let is_removed = |view: &AllocView| StopReason::of(&view.assignment.allocation) == Some(StopReason::NotNeeded);
+    earlier.truncate(earlier.iter().position(is_removed).unwrap_or(earlier.len()));
+    // The instance has run on another node meanwhile, so these have older data.
+    if own.history.previous.is_some_and(|previous| earlier.iter().all(|view| view.assignment.allocation.id != previous)) {
+        return Vec::new();
+    }
+    // A rollback to a version without the setting gets back what the failed version has taken.
+    if are_kept(assignment) || earlier.iter().any(|view| are_kept(&view.assignment)) { earlier } else { Vec::new() }
+}
+
+/// The newest of the ended `predecessors` that has volumes. One that never started has left them with an older one.
+pub fn donor(config: &NodeConfig, predecessors: &[AllocId]) -> Option<AllocId> {
+    predecessors.iter().copied().find(|id| kept_root::volumes(AllocDir::new(&config.alloc_root(), *id).root()).exists())
+}

@@ -1,0 +1,54 @@
+//! Transitions that stop, pause or resume a task while its allocation goes on.
+
+use std::time::Duration;
+
+use super::{Control, Phase, TaskEffect, TaskMachine};
+use crate::task_runner::event;
+use pannier_model::{TaskRunState, event_kind};
+use pannier_runtime::driver::LaunchEvent;
+use pannier_util::clock::Timestamp;
+
+impl TaskMachine {
+    pub(super) fn on_control(&mut self, control: Control, now: Timestamp) -> Vec<TaskEffect> {
+        let (kind, message) = match control {
+            _ if self.kill.is_some() => return Vec::new(),
+            Control::Stop { grace } => return self.on_stop_request(grace.unwrap_or(self.policy.kill_timeout), now),
+            Control::Pause => (event_kind::PAUSED, "Paused by a user"),
+            Control::Resume => (event_kind::RESUMED, "Resumed by a user"),
+        };
+        let pauses = control == Control::Pause;
+        if !self.is_running() {
+            return Vec::new();
+        }
+        if pauses != self.state.is_paused() {
+            self.state.push(event::progress(now, LaunchEvent { kind, message: message.to_owned() }));
+        }
+        vec![TaskEffect::Freeze(pauses)]
+    }
+
+    fn on_stop_request(&mut self, grace: Duration, now: Timestamp) -> Vec<TaskEffect> {
+        match self.phase {
+            Phase::Dead | Phase::Stopped => return Vec::new(),
+            Phase::Waiting | Phase::Delayed { .. } => {
+                self.stay_stopped(true, now);
+                return Vec::new();
+            }
+            _ => self.requested_grace = Some(grace),
+        }
+        match self.phase {
+            // The stop follows the launch.
+            Phase::Launching => Vec::new(),
+            _ if grace.is_zero() => self.stop(),
+            Phase::Running => self.drain(now),
+            _ => Vec::new(),
+        }
+    }
+
+    pub(super) fn stay_stopped(&mut self, is_requested: bool, now: Timestamp) {
+        self.phase = Phase::Stopped;
+        (self.requested_grace, self.restart_requested, self.starts_over) = (None, None, false);
+        self.state.state = TaskRunState::Pending;
+        self.state.finished_at = Some(now);
+        self.state.push(event::stopped(now, is_requested));
+    }
+}

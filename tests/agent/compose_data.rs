@@ -1,0 +1,105 @@
+//! Tests what Docker has no counterpart of: binds that are sent to a node, and the import and export of volumes.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
+
+use pannier_kit::containers::can_run;
+use serde_json::{Value, json};
+
+use crate::compose_up::{PROGRAMS, Project};
+
+/// A project with the service `app`, whose binds are not paths of the node.
+fn sent(mounts: &[&str], volumes: &Value) -> Project {
+    let project = Project::new();
+    let image = project.registry.push("app:1", &json!({}));
+    let app = json!({"image": image, "stop_signal": "SIGKILL", "command": ["sleep", "600"], "volumes": mounts});
+    let file = json!({"name": "shop", "services": {"app": app}, "volumes": volumes, "x-pannier": {"binds": "volumes"}});
+    project.write("compose.yaml", &file.to_string());
+    project
+}
+
+fn shell(project: &Project, script: &str) -> String {
+    project.ok(&["exec", "-T", "app", "sh", "-c", script])
+}
+
+#[test]
+fn the_data_of_a_bind_outlasts_down_with_volumes_and_is_not_hidden_by_a_new_file() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = sent(&["./data:/library", "bind-zones:/zones"], &json!({"bind-zones": {}}));
+    project.ok(&["up", "-d"]);
+    shell(&project, "echo kept > /library/row; echo deleted > /zones/row");
+    assert!(project.ok(&["down", "-v", "--yes"]).contains("Kept volume shop_bind-data"));
+    project.ok(&["up", "-d"]);
+    assert_eq!(shell(&project, "cat /library/*; ls /zones"), "kept\n");
+
+    fs::create_dir(project.path("data")).expect("a directory");
+    project.write("data/settings", "new\n");
+    project.ok(&["up", "-d"]);
+    assert_eq!(shell(&project, "cat /library/*"), "kept\nnew\n");
+
+    shell(&project, "echo container > /library/settings");
+    project.write("data/settings", "local\n");
+    let said = String::from_utf8_lossy(&project.run(&["up", "-d"]).stderr).into_owned();
+    assert!(said.contains("keeps its own version of settings"), "{said}");
+    assert_eq!(shell(&project, "cat /library/settings"), "container\n");
+}
+
+#[test]
+fn a_large_bind_is_not_part_of_the_job_and_goes_back_with_a_revert() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = sent(&["./site:/site:ro"], &json!({}));
+    fs::create_dir(project.path("site")).expect("a directory");
+    project.write("site/large", &"x".repeat(3 << 20));
+    project.write("site/page", "first\n");
+    project.ok(&["up", "-d"]);
+    assert_eq!(shell(&project, "wc -c < /site/large").trim(), (3 << 20).to_string());
+    assert!(project.agent.get("/v1/job/shop").to_string().len() < 20_000);
+    assert!(project.replaced_by_up().is_empty());
+
+    project.write("site/page", "second\n");
+    assert_eq!(project.replaced_by_up(), ["app"]);
+    assert_eq!(shell(&project, "cat /site/page"), "second\n");
+    project.agent.cli_ok(&["job", "revert", "shop", "0"]);
+    project.agent.wait("the first page", || project.run(&["exec", "-T", "app", "cat", "/site/page"]).stdout == b"first\n");
+}
+
+#[test]
+fn files_pass_through_a_volume_with_their_owners() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = sent(&["data:/data"], &json!({"data": {}}));
+    let path = |name: &str| project.path(name).display().to_string();
+    let refusal = |arguments: &[&str]| String::from_utf8_lossy(&project.agent.cli(arguments).stderr).into_owned();
+    fs::create_dir_all(path("old/empty")).expect("a directory");
+    project.write("old/row", "kept\n");
+    symlink("row", path("old/link")).expect("a link");
+    chown(path("old/row"), Some(70), Some(71)).expect("an owner");
+    fs::set_permissions(path("old/row"), Permissions::from_mode(0o640)).expect("a mode");
+
+    project.agent.cli_ok(&["volume", "import", "shop_data", &path("old")]);
+    project.ok(&["up", "-d"]);
+    assert_eq!(shell(&project, "cd /data; ls -A; cat link; busybox stat -c '%u:%g %a' row"), "empty\nlink\nrow\nkept\n70:71 640\n");
+    assert!(refusal(&["volume", "import", "-replace", "shop_data", &path("old")]).contains("uses the volume"));
+    project.agent.cli_ok(&["volume", "export", "shop_data", &path("saved.tar.gz")]);
+    shell(&project, "echo later > /data/later");
+    project.ok(&["stop"]);
+
+    let archive = fs::read(path("saved.tar.gz")).expect("an archive");
+    fs::write(path("cut.tar.gz"), &archive[..archive.len() - 20]).expect("written");
+    assert!(refusal(&["volume", "import", "shop_data", &path("saved.tar.gz")]).contains("-replace"));
+    assert!(!project.agent.cli(&["volume", "import", "-replace", "shop_data", &path("cut.tar.gz")]).status.success());
+    project.agent.cli_ok(&["volume", "export", "shop_data", &path("unchanged")]);
+    assert!(project.path("unchanged/later").exists());
+
+    project.agent.cli_ok(&["volume", "import", "-replace", "shop_data", &path("saved.tar.gz")]);
+    project.agent.cli_ok(&["volume", "export", "shop_data", &path("new")]);
+    let row = fs::metadata(path("new/row")).expect("the file");
+    assert_eq!((row.uid(), row.gid(), row.mode() & 0o7777), (70, 71, 0o640));
+    assert!(!project.path("new/later").exists());
+    assert_eq!(project.agent.get("/v1/jobs").as_array().map(Vec::len), Some(1), "the temporary jobs are gone");
+}
