@@ -92,7 +92,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "GET /v1/client/fs/stat/{alloc}", "GET /v1/client/fs/cat/{alloc}", "GET /v1/client/fs/readat/{alloc}",
         "GET /v1/client/fs/stream/{alloc}", "GET /v1/client/fs/logs/{alloc}", "GET /v1/client/fs/search/{alloc}",
         "GET PUT /v1/client/allocation/{id}/exec", "GET /v1/client/allocation/{id}/snapshot", "PUT /v1/client/allocation/{id}/restart",
-        "PUT /v1/client/allocation/{id}/signal",
+        "PUT /v1/client/allocation/{id}/signal", "PUT /v1/client/allocation/{id}/control",
     ]),
     (Operate, &[
         "PUT DELETE /v1/volume/host/{id}/backup", "PUT /v1/volumes/restore",

@@ -103,3 +103,40 @@ fn files_pass_through_a_volume_with_their_owners() {
     assert!(!project.path("new/later").exists());
     assert_eq!(project.agent.get("/v1/jobs").as_array().map(Vec::len), Some(1), "the temporary jobs are gone");
 }
+
+#[test]
+fn a_migration_waits_while_its_database_is_away() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let image = project.registry.push("app:1", &json!({"Volumes": {"/data": {}}}));
+    let write = |release: u32| {
+        let server = |more: Value| {
+            let mut service =
+                json!({"image": image, "stop_signal": "SIGKILL", "command": "httpd -f -p 8080 -h /data", "volumes": ["log:/log"]});
+            service.as_object_mut().expect("an object").extend(more.as_object().cloned().expect("an object"));
+            service
+        };
+        let services = json!({
+            "db": server(json!({})),
+            "migrate": server(json!({"command": ["sh", "-c", "echo run >> /log/runs"], "depends_on": ["db"]})),
+            "web": server(json!({"depends_on": {"migrate": {"condition": "service_completed_successfully"}}})),
+            "app": server(json!({"environment": {"RELEASE": release}})),
+        });
+        project.write("compose.yaml", &json!({"name": "shop", "services": services, "volumes": {"log": {}}}).to_string());
+    };
+    let runs_after = |commands: &[&[&str]]| {
+        commands.iter().for_each(|command| drop(project.ok(command)));
+        shell(&project, "cat /log/runs").lines().count()
+    };
+    write(1);
+    assert_eq!(runs_after(&[&["up", "--wait"], &["down", "db"]]), 1);
+    assert_eq!(runs_after(&[&["up", "--wait"]]), 2);
+    write(2);
+    assert_eq!(runs_after(&[&["stop", "db"], &["up", "--wait", "app"]]), 2);
+    project.agent.wait("the deployment", || project.agent.get("/v1/job/shop/deployment")["Status"] == "successful");
+    assert_eq!(runs_after(&[&["up", "--wait"]]), 3);
+    assert_eq!(runs_after(&[&["down"], &["up", "--wait"]]), 4, "the volume of the image is new");
+    assert_eq!(runs_after(&[&["up", "--wait"]]), 4);
+}

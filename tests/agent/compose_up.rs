@@ -150,6 +150,7 @@ fn the_example_migrates_once_and_keeps_its_rows() {
 
 const TWO_SERVICES: &str = r#"
 name: shop
+x-pannier: {binds: volumes}
 services:
   front:
     image: IMAGE
@@ -281,7 +282,7 @@ fn up_repeats_a_failed_migration_and_ctrl_c_undoes_a_change() {
     project.write(".env", "PASSWORD=first\n");
     assert!(project.fails(&["up", "-d", "--no-rollback"]).contains("\"migrate\" has failed"));
     assert!(project.fails(&["restart", "migrate"]).contains("runs once"));
-    assert!(project.fails(&["stop", "web"]).contains("pannier compose down"));
+    assert!(project.fails(&["attach", "web"]).contains("pannier compose logs"));
     project.ok(&["exec", "db", "sh", "-c", "echo > /tmp/repaired"]);
     project.ok(&["up", "--wait"]);
     assert!(project.ok(&["ps", "-a", "migrate"]).contains("exited (0)"));

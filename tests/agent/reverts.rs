@@ -235,10 +235,11 @@ fn a_tag_has_one_digest_within_a_release() {
     let service = |script: &str| json!({"image": image, "stop_signal": "SIGKILL", "volumes": ["db:/db"], "command": ["sh", "-c", script]});
     let mut services = json!({"migrate": service("echo $$BUILD >> /db/runs"), "web": service("echo $$BUILD >> /db/web; sleep 600")});
     services["web"]["depends_on"] = json!({"migrate": {"condition": "service_completed_successfully"}});
+    // `compose up` would pull the tag, as Docker does.
     let mut change = |name: &str, key: &str, value: serde_json::Value| {
         services[name][key] = value;
-        project.write("compose.yaml", &json!({"name": "shop", "services": services, "volumes": {"db": {}}}).to_string());
-        up(&project);
+        project.write("compose.yaml", &format!("name: shop\nservices: {services}\nvolumes: {{db: }}\n"));
+        project.agent.cli_ok(&["job", "run", &project.path("compose.yaml").display().to_string()]);
     };
     let assert_starts = |runs: &str, web: &str| {
         project.agent.wait("all starts", || echo(&project, "$(cat /db/web)").len() >= web.len());

@@ -35,8 +35,7 @@ impl Lab {
         };
         switch.ip("link add br0 up type bridge");
         enter_own_mounts();
-        let dir =
-            tempfile::Builder::new().prefix(&format!("pannier-lab-{}-", std::process::id())).tempdir().expect("a temporary directory");
+        let dir = tempfile::Builder::new().prefix(&format!("pnlab{}-", std::process::id())).tempdir().expect("a temporary directory");
         // The disks are in memory, so that a sync does not wait for the writes of other tests.
         let memory = Mount::tmpfs(dir.path(), "mode=0755");
         // Running machines see what the test mounts later.

@@ -118,6 +118,7 @@ pub struct Storage {
     pub source: String,
     pub service: String,
     pub target: String,
+    pub is_read_only: bool,
     /// The service keeps the form of a release before 0.12.
     pub is_earlier: bool,
     pub kind: StorageKind,

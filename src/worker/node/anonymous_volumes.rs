@@ -10,6 +10,7 @@ use crate::alloc_runner::AllocView;
 use crate::config::NodeConfig;
 use crate::shared::Shared;
 use crate::{remote_disk, transfer};
+use pannier_model::event_kind::IMAGE_VOLUME_LOST_MESSAGE;
 use pannier_model::{AllocId, StopReason, Task};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::EventSink;
@@ -46,7 +47,7 @@ pub async fn fetch(shared: &Shared, assignment: &Assignment, task: &str, dirs: &
     let stream = match remote_disk::ask(shared, previous).await {
         Ok(stream) => stream,
         Err(reason) => {
-            events.send(format!("Warning: the image's VOLUME starts without the data of allocation {}: {reason}", previous.short()));
+            events.send(format!("{IMAGE_VOLUME_LOST_MESSAGE} of allocation {}: {reason}", previous.short()));
             return Ok(());
         }
     };

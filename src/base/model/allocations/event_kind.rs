@@ -32,6 +32,9 @@ pub const FAILURES_DETAIL: &str = "failures";
 /// The beginning of the [`DRIVER`] event that says what happens to data in a `VOLUME` of an image.
 pub const IMAGE_VOLUME_MESSAGE: &str = "No volume is mounted at the image's VOLUME";
 
+/// The same for a container whose predecessor has not sent that directory.
+pub const IMAGE_VOLUME_LOST_MESSAGE: &str = "Warning: the image's VOLUME starts without the data";
+
 /// A detail of [`STOPPED`]: a user has stopped the task.
 pub const REQUESTED_DETAIL: &str = "requested";
 

@@ -8,7 +8,7 @@ use super::reschedule;
 use super::rollout::Rollout;
 use super::sorted::Sorted;
 use super::{Comparison, Context, Difference, allocation_state, len};
-use pannier_model::{Allocation, JobRef, StopReason, TaskGroup};
+use pannier_model::{Allocation, JobRef, StopReason, Task, TaskGroup};
 
 pub struct Replacements<'r, 'c> {
     pub context: &'r Context<'r>,
@@ -39,7 +39,19 @@ impl Replacements<'_, '_> {
         }
         changes.counts.place += free;
         let fresh = names.take_runs(free).into_iter();
+        if self.group.tasks.iter().any(Task::keeps_volumes) {
+            let instance = |index| Instance { spec: older.clone(), previous: self.stopped_for_move(index), ..Instance::new(index) };
+            return changes.places.extend(fresh.flat_map(|(first, count)| first..first + count).map(instance));
+        }
         changes.places.extend(fresh.map(|(first, count)| Instance { spec: older.clone(), count, ..Instance::new(first) }));
+    }
+
+    /// The last allocation of an instance, if it was stopped before its successor had a place. It has the volumes of the image.
+    fn stopped_for_move(&self, index: u32) -> Option<Arc<Allocation>> {
+        use StopReason::{AddressChanged, Migrating, NodeUnfit, Updated, VolumeTaken};
+        let own = self.allocations.iter().filter(|row| row.index == index && row.job.modify_index >= self.context.job.create_index);
+        let last = own.filter(|row| !row.is_canary()).max_by_key(|row| row.create_index).filter(|row| row.history.next.is_none())?;
+        matches!(StopReason::of(last)?, AddressChanged | Migrating | NodeUnfit | Updated | VolumeTaken).then(|| Arc::clone(last))
     }
 
     /// Asks for `wanted` canaries beside the other instances, with the names of the instances that they will replace.

@@ -172,6 +172,7 @@ pub fn note(mount: &Mount<'_>, kind: StorageKind, group: &mut Group<'_>) {
         source: mount.source.value.clone(),
         service: group.service.name.clone(),
         target: mount.target.clone(),
+        is_read_only: mount.is_read_only,
         is_earlier: group.is_earlier,
         kind,
     });

@@ -83,7 +83,7 @@ pub fn warn_of_database(service: &Fields<'_>, group: &Group<'_>) {
     // Binds of the node's paths begin with a slash, and copies do not.
     let has_storage = !group.volumes.is_empty() || group.binds.iter().any(|bind| bind.starts_with("\"/"));
     if !has_storage && !group.service.runs_once && DATABASES.split(' ').any(|known| known == name) {
-        let message = format!("the database {:?} has no volume, so its data is lost at `down` and when it moves", group.service.name);
+        let message = format!("the database {:?} has no volume, so its data is lost at `down` and with its node", group.service.name);
         service.parent.warn(message, "mount a named volume at its data directory");
     }
 }

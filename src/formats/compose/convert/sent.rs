@@ -11,6 +11,7 @@ use super::mounts::{self, Mount, slug};
 use super::{Context, Group, files};
 use crate::hcl::{Block, Expression};
 use crate::project::{Content, Project, StorageKind};
+use crate::text::Text;
 
 const MAX_BYTES: u64 = 256 << 20;
 const MAX_ENTRIES: usize = 100_000;
@@ -113,8 +114,9 @@ fn check_nothing_is_hidden(context: &Context<'_>, mount: &Mount<'_>, root: &Path
     let is_mounted = |volume: &String| writable.iter().any(|path| name(&binds::origin(context, path)) == *volume);
     let hidden = context.options.target.volumes.iter().find(|volume| volume.starts_with(&prefix) && !is_mounted(volume));
     if let Some(volume) = hidden.filter(|_| !has_volume(context, &origin)) {
-        let help =
-            format!("mount that directory, too; or run `pannier volume export {volume} DIRECTORY` and `pannier volume delete {volume}`");
+        let help = format!(
+            "mount that directory, too; or run `pannier compose down`, `pannier volume export {volume} DIRECTORY` and `pannier volume delete {volume}`"
+        );
         mount.field.error(format!("{} would start without the data below it, which is in the volume {volume}", mount.source.value), help);
     }
 }
@@ -163,7 +165,9 @@ fn mount_inner_volumes<'a>(
 ) {
     for inner in inner {
         let target = Path::new(&mount.target).join(inner.strip_prefix(path).unwrap_or(inner)).display().to_string();
-        volume(context, &mount.at(target), inner, inner, writable, group);
+        let mut mount = mount.at(target);
+        mount.source = Text::plain(&format!("./{}", binds::origin(context, inner)));
+        volume(context, &mount, inner, inner, writable, group);
     }
 }
 

@@ -21,7 +21,7 @@ services:
     stop_signal: SIGNOTHING
   db:
     image: db
-    volumes_from: [web]
+    volumes_from: [nobody]
     healthcheck: {interval: soon}
 ";
     let errors = Directory::new(compose).errors();
@@ -49,6 +49,8 @@ fn what_expands_without_end_is_refused() {
 fn a_large_bind_is_refused_unread() {
     let directory = Directory::new("services: {a: {image: a, volumes: ['./data:/data']}}").with("data/small", "x");
     File::create(directory.path("data/large")).unwrap().set_len(1 << 30).unwrap();
+    assert_error(&directory, "more than 256 MiB");
+    File::create(directory.path("data/large")).unwrap().set_len(2 << 20).unwrap();
     assert_error(&directory, "larger than 1 MiB");
 }
 

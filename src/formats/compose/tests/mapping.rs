@@ -30,7 +30,7 @@ services:
   retried: {image: a, restart: 'on-failure:3', x-pannier: {run_once: true}}
 ";
     let project = Directory::new(compose).project();
-    assert_eq!(project.services.iter().map(|service| service.runs_once).collect::<Vec<_>>(), [false, true, true, false, true]);
+    assert_eq!(project.services.iter().map(|service| service.runs_once).collect::<Vec<_>>(), [false, true, false, false, true]);
     let restart = |name: &str| ["Attempts", "Mode"].map(|key| group(&project, name)["RestartPolicy"][key].clone());
     assert_eq!(json!([restart("web"), restart("db"), restart("retried")]), json!([[10, "delay"], [0, "fail"], [3, "fail"]]));
     let text = project.jobspecs().remove(0).text;
@@ -45,10 +45,12 @@ services:
   seed: {image: 'postgres:17', restart: 'no', depends_on: [db]}
 ";
     let project = Directory::new(compose).project();
-    assert_eq!(project.services.iter().map(|service| service.runs_once).collect::<Vec<_>>(), [false, true]);
-    assert_eq!(json!(["db", "seed"].map(|name| task(&project, name)["Config"]["keep_rootfs"].clone())), json!([true, null]));
+    assert_eq!(project.services.iter().map(|service| service.runs_once).collect::<Vec<_>>(), [false, false]);
+    for key in ["keep_rootfs", "keep_volumes", "stop_on_success"] {
+        assert_eq!(json!(["db", "seed"].map(|name| task(&project, name)["Config"][key].clone())), json!([true, true]), "{key}");
+    }
     let shown = warnings(&project);
-    assert!(shown.contains("\"db\" has no volume") && shown.contains("\"seed\" is not restarted"), "{shown}");
+    assert!(shown.contains("\"db\" has no volume") && shown.contains("\"seed\" has no volume"), "{shown}");
     assert_eq!(project.warnings.len(), 2);
 }
 
@@ -146,7 +148,8 @@ networks: {back: }
     assert_eq!([&services[0]["PortLabel"], &services[1]["PortLabel"]], ["p80", "p81"]);
     assert_eq!(services[0]["Tags"][1], "traefik.http.routers.web.rule=Host(`a.test`)");
     assert_eq!(services[1]["Tags"][1], "traefik.http.routers.admin.rule=Host(`b.test`)");
-    assert!(warnings(&project).contains("no network in common"));
+    let network = |name| task(&project, name)["Config"]["network"][0]["name"].clone();
+    assert_eq!(["dns", "web"].map(network), ["shop_back", "shop_default"]);
 }
 
 #[test]

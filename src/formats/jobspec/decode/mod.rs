@@ -436,7 +436,8 @@ fn suggestion(name: &str, stanza: &'static Stanza) -> Option<String> {
     if let Some(usual) = usual_name(name, stanza.names()) {
         return Some(format!("it is called `{usual}`"));
     }
-    if drivers::has_key(name) && ptr::eq(stanza, &stanzas::TASK) {
+    // A `network` is far more often meant for the group.
+    if drivers::has_key(name) && name != "network" && ptr::eq(stanza, &stanzas::TASK) {
         let drivers = drivers::with_key(name);
         let whose = if drivers.len() > 2 { String::new() } else { format!(" of a task with the driver {}", drivers.join(" or ")) };
         return Some(format!("`{name}` belongs into `config`{whose}"));

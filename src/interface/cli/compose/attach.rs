@@ -85,9 +85,7 @@ pub async fn follow(session: &Session, project: &DeployedProject, services: &[St
         loop {
             let rows = retry(|| project.containers(client, services)).await?;
             // The end of a migration is no reason to stop.
-            let is_step = |row: &AllocationListStub| {
-                project.groups().any(|group| group["Name"] == row.task_group.as_str() && group["RunOnce"] == true)
-            };
+            let is_step = |row: &AllocationListStub| project.is_step(&row.task_group);
             let has_failed = |row: &&AllocationListStub| has_ended(row) && exit_code(row) != Some(0);
             let first = match ending {
                 Ending::All => None,

@@ -24,6 +24,8 @@ pub async fn refreshed(client: &Client, row: &AllocationListStub) -> anyhow::Res
         client_status: now.client_status,
         desired_status: now.desired_status,
         task_states: now.task_states,
+        task_group: now.task_group,
+        job_id: now.job_id,
         ..row.clone()
     })
 }

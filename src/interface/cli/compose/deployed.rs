@@ -95,6 +95,11 @@ impl DeployedProject {
         all
     }
 
+    /// Whether the service runs once for each version.
+    pub fn is_step(&self, service: &str) -> bool {
+        self.groups().any(|group| name_of(group) == service && group["RunOnce"] == true)
+    }
+
     /// The `volume` blocks of all services.
     pub fn volume_requests(&self) -> impl Iterator<Item = &Value> {
         let groups = self.jobs.iter().flat_map(|job| items(job.json(), "TaskGroups"));

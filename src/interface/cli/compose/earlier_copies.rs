@@ -1,12 +1,13 @@
 //! Releases before 0.12 gave a container a copy of a writable bind. What it has written there must be saved before it is replaced.
 
+use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use anyhow::bail;
 use serde_json::Value;
 
-use super::deployed::{is_running, items};
+use super::deployed::{is_running, items, number};
 use super::merge;
 use super::service_state::task;
 use super::target::unless_denied;
@@ -18,14 +19,14 @@ use pannier_wire::types::allocation::AllocationListStub;
 /// Fails if the container has written a file that the project's directory lacks.
 pub async fn require_saved(client: &Client, project: &Project, row: &AllocationListStub) -> anyhow::Result<()> {
     let started = task(row).and_then(|task| Timestamp::from_rfc3339(task.started_at.as_ref()?));
-    let Some(started) = started.filter(|_| is_running(row)) else { return Ok(()) };
+    let Some(started) = started.filter(|_| !row.client_status.is_terminal()) else { return Ok(()) };
     let (job, service) = (client.allocation(&row.id).await?.job.unwrap_or_default(), &row.task_group);
     let Some(stored) = merge::group(&job, service).map(|group| &group["Tasks"][0]) else { return Ok(()) };
     for bind in items(&stored["Config"], "volumes").iter().filter_map(Value::as_str).filter(|bind| bind.starts_with("local/binds/")) {
         let [copy, target] = bind.split(':').collect::<Vec<_>>()[..] else { continue };
-        let Some(storage) = project.storage.iter().find(|storage| storage.service == *service && storage.target == target) else {
-            continue;
-        };
+        // The service may have another name now.
+        let mounts = project.storage.iter().filter(|storage| storage.target == target);
+        let Some(storage) = mounts.max_by_key(|storage| storage.service == *service) else { continue };
         let root = format!("{service}/{copy}");
         let Some(entry) = unless_denied(client.stat_file(&row.id, &root).await.map(Some))? else { continue };
         let (source, slash) = (&storage.source, if entry.is_dir { "/." } else { "" });
@@ -37,15 +38,21 @@ pub async fn require_saved(client: &Client, project: &Project, row: &AllocationL
                 continue;
             }
             let was_sent = items(stored, "Templates").iter().any(|template| template["DestPath"] == path.as_str());
-            let is_written = !was_sent || Timestamp::from_rfc3339(&entry.mod_time).is_some_and(|time| time > started);
-            // A log file has grown since it was saved.
-            let is_saved = local.metadata().is_ok_and(|file| file.len() as i64 == entry.size || file.ctime() > started.0 / 1_000_000_000);
-            if entry.file_mode.starts_with('-') && is_written && !is_saved {
+            let written = Timestamp::from_rfc3339(&entry.mod_time).unwrap_or_default();
+            // A log may have grown since it was saved.
+            let is_current = |file: Metadata| file.len() as i64 == entry.size && file.ctime() >= written.0 / 1_000_000_000;
+            let is_saved = local.metadata().is_ok_and(|file| is_current(file) || local.extension().is_some_and(|end| end == "log"));
+            if entry.file_mode.starts_with('-') && (!was_sent || written > started) && !is_saved {
+                let start = if is_running(row) { String::new() } else { format!("pannier compose start {service} && ") };
                 bail!(
-                    "{service} has written {} to its copy of {source}, and its new container would not have it. Nothing was changed.\n\
-                     To keep the files: pannier compose cp {service}:{target}{slash} {source}\n\
-                     To drop them:      pannier compose down {service}",
-                    crate::style::printable(&format!("{target}{}", &path[copy.len()..]))
+                    "{service} has written {} to its copy of {source}, and a new container would not have it. Nothing was changed.
+\
+                     To keep its files, in the place of your own: {start}pannier compose cp --index {} {service}:{target}{slash} {}
+\
+                     To drop them: pannier compose down {service}",
+                    crate::style::printable(&format!("{target}{}", &path[copy.len()..])),
+                    number(row),
+                    project.directory.join(source.trim_start_matches("./")).display()
                 );
             }
         }

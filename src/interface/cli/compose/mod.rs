@@ -4,7 +4,7 @@ pub mod as_job;
 mod attach;
 mod build;
 mod config;
-mod containers;
+pub mod containers;
 pub mod contents;
 mod control;
 mod convert;

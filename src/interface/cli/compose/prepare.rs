@@ -17,6 +17,7 @@ use pannier_compose::{Jobspec, Nodes, Options, Project, Variable};
 use pannier_jobspec::VariableSources;
 use pannier_jobspec::json::shape::names_node_pool;
 use pannier_model::TaskGroup;
+use pannier_model::event_kind::{IMAGE_VOLUME_LOST_MESSAGE, IMAGE_VOLUME_MESSAGE};
 use pannier_model::pushed_image::{pinned_id, short_name};
 use pannier_wire::types::allocation::AllocationListStub;
 use pannier_wire::types::job::{JobPlanRequest, JobRegisterRequest, JobSubmission};
@@ -160,7 +161,7 @@ pub async fn from_files(
     });
     forced.retain(|name| applied.contains(name));
     forced.extend(crashed(&before, &containers).into_iter().filter(|name| selected.contains(name) && !request.only_creates));
-    if Box::pin(has_lost_volumes(client, &before)).await? {
+    if outline.services.iter().any(|service| service.runs_once) && Box::pin(has_lost_volumes(client, &before)).await? {
         forced.extend(
             outline
                 .services
@@ -187,7 +188,9 @@ pub async fn from_files(
             break (project, requests, variables, notes);
         }
     };
-    let renewed = containers.iter().filter(|row| had_copies.contains(&row.task_group) && applied.contains(&row.task_group));
+    let is_removed = |row: &AllocationListStub| requests.iter().all(|request| merge::group(&request.job, &row.task_group).is_none());
+    let renewed =
+        containers.iter().filter(|row| had_copies.contains(&row.task_group) && (applied.contains(&row.task_group) || is_removed(row)));
     for row in renewed.filter(|row| !project.storage.iter().any(|storage| storage.service == row.task_group && storage.is_earlier)) {
         Box::pin(super::earlier_copies::require_saved(client, &project, row)).await?;
     }
@@ -209,20 +212,21 @@ pub async fn from_files(
     Ok((project, Prepared { before, containers, requests, variables, awaited }))
 }
 
-/// Whether `down` has dropped the `VOLUME` of an image. It may have held a database, which then needs its migrations again.
+/// Whether the `VOLUME` of an image was dropped by `down`, or lost with its node since the last migration. It may have held a database.
 async fn has_lost_volumes(client: &Client, project: &DeployedProject) -> Result<bool, ClientError> {
-    if project.job(&project.name).is_none_or(|job| !job.stop) {
-        return Ok(false);
-    }
+    let Some(job) = project.job(&project.name) else { return Ok(false) };
     let rows = client.job_allocations(&project.name, false).await?;
+    let migrated = rows.iter().filter(|row| project.is_step(&row.task_group)).map(|row| row.create_time).max();
     let mut events = rows.iter().filter_map(task).flat_map(|task| &task.events);
-    Ok(events.any(|event| event.display_message.starts_with(pannier_model::event_kind::IMAGE_VOLUME_MESSAGE)))
+    Ok(events.any(|event| match job.stop {
+        true => event.display_message.starts_with(IMAGE_VOLUME_MESSAGE),
+        false => event.display_message.starts_with(IMAGE_VOLUME_LOST_MESSAGE) && Some(event.time) > migrated,
+    }))
 }
 
 /// The services whose container has failed for good. The servers repeat a failed step by themselves.
 pub fn crashed(project: &DeployedProject, containers: &[AllocationListStub]) -> BTreeSet<String> {
-    let is_step = |name: &str| project.groups().any(|group| name_of(group) == name && group["RunOnce"] == true);
-    let failed = containers.iter().filter(|row| row.client_status == ClientStatus::Failed && !is_step(&row.task_group));
+    let failed = containers.iter().filter(|row| row.client_status == ClientStatus::Failed && !project.is_step(&row.task_group));
     failed.map(|row| row.task_group.clone()).collect()
 }
 
@@ -240,10 +244,15 @@ struct Draft<'a> {
 impl Draft<'_> {
     /// The registrations, and what the user should know of orphans.
     fn merged(&self, project: &Project, written: &[JobRegisterRequest]) -> anyhow::Result<(Vec<JobRegisterRequest>, Vec<String>)> {
-        let (kept, notes) = self.kept(project, written)?;
+        let (mut kept, notes) = self.kept(project, written)?;
         let is_down = |name: &str| {
             self.containers.iter().any(|row| row.task_group == name && (is_stopped(row) || row.client_status == ClientStatus::Failed))
         };
+        // Each version repeats the migrations, and they fail without a service that stays stopped. The next full `up` adds them again.
+        let mut needed = kept.iter().filter(|name| self.before.is_step(name)).flat_map(|name| self.before.dependencies(name));
+        if needed.any(|block| !self.selected.contains(name_of(block)) && is_down(name_of(block))) {
+            kept.retain(|name| !self.before.is_step(name));
+        }
         let exists = |name: &str| self.applied.contains(name) || kept.contains(name);
         let mut requests = Vec::new();
         for id in Project::job_ids(&project.name) {

@@ -57,7 +57,9 @@ pub async fn remove(session: &Session, project: DeployedProject, services: &[Str
     let client = &session.client;
     let rows = project.existing(client, services).await?;
     containers::stop_in_order(client, &project, &rows, timeout).await?;
-    let is_removed = |name: &str| services.iter().any(|service| service == name);
+    // The next version would repeat the migrations, perhaps without their database. The next `up` adds them again.
+    let steps: Vec<String> = project.services().into_iter().filter(|name| project.is_step(name)).collect();
+    let is_removed = |name: &str| services.iter().chain(&steps).any(|service| service == name);
     let edit = |job: &mut serde_json::Value| {
         if let Some(groups) = job["TaskGroups"].as_array_mut() {
             groups.retain(|group| !is_removed(name_of(group)));

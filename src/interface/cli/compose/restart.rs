@@ -44,7 +44,7 @@ impl RestartArgs {
         rows.retain(|row| services.contains(&row.task_group) && (is_running(row) || is_stopped(row)));
         let idle = self.selection.services.iter().find(|service| rows.iter().all(|row| row.task_group != **service));
         if let Some(idle) = idle.or(rows.is_empty().then_some(&project.name)) {
-            if project.groups().any(|group| name_of(group) == idle && group["RunOnce"] == true) {
+            if project.is_step(idle) {
                 bail!(
                     "{idle:?} runs once for each version of the project. If it has failed, `pannier compose up` runs it again. \
                      Otherwise, use `pannier compose up --force-recreate {idle}`"

@@ -37,8 +37,12 @@ pub async fn recorded(client: &Client, deployed: &DeployedProject) -> anyhow::Re
     }
     // A service of an earlier release may run without the volume that its bind once had.
     if target.earlier_services.is_empty() {
-        let volumes = unless_denied(client.list_volumes(&VolumeQuery::default()).await)?;
-        target.volumes.extend(volumes.into_iter().map(|volume| volume.name));
+        let volumes = unless_denied(client.list_volumes(&VolumeQuery::default()).await.map(Some))?;
+        if volumes.is_some() && deployed.jobs.iter().all(|job| job.stop) {
+            // A stopped job also names the volumes that were deleted since.
+            target.volumes.clear();
+        }
+        target.volumes.extend(volumes.into_iter().flatten().map(|volume| volume.name));
     }
     if target.directory.is_none() {
         let mut items = read_record(client, &deployed.name).await?;
@@ -88,6 +92,8 @@ pub async fn record(client: &Client, project: &Project, had_directory: bool) -> 
     match &project.home {
         // A directory stays recorded while the project has no relative bind.
         None | Some((_, None)) if had_directory && !sends_files => {}
+        // Nothing is lost if these are decided again.
+        Some(_) if project.storage.iter().all(|storage| storage.is_read_only) => {}
         Some((node, directory)) => {
             let directory = directory.iter().map(|path| ("directory".to_owned(), path.display().to_string()));
             let items: BTreeMap<_, _> = directory.chain([("node".to_owned(), node.clone())]).collect();

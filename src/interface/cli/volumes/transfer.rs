@@ -10,6 +10,7 @@ use clap::Args;
 use tokio::sync::mpsc;
 
 use crate::allocations::channel::{ChannelReader, RemoteTask, Upload};
+use crate::compose::containers::refreshed;
 use crate::compose::service_state::is_stopped;
 use crate::compose::{contents, temporary_job};
 use crate::connection::{Connection, Session};
@@ -31,8 +32,8 @@ const GZIP: [u8; 2] = [0x1f, 0x8b];
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  sudo pannier volume import shop_data /var/lib/docker/volumes/shop_data/_data
   pannier volume import -replace shop_data backup.tar.gz
+  sudo pannier volume import shop_data /var/lib/docker/volumes/shop_data/_data
 
 No task may run with the volume. Its content changes only when all files have arrived.")]
 pub struct ImportArgs {
@@ -94,7 +95,8 @@ async fn users(session: &Session, volume: Option<&HostVolume>) -> anyhow::Result
     let Some(volume) = volume else { return Ok(Vec::new()) };
     let mut rows = session.client.volume(&volume.id, 0).await?.value.allocations;
     rows.retain(|row| !row.client_status.is_terminal());
-    Ok(rows)
+    // The rows of a volume lack the states of tasks.
+    futures_util::future::try_join_all(rows.iter().map(|row| refreshed(&session.client, row))).await
 }
 
 /// Runs `work` with a task that has the volume at [`MOUNT_POINT`]. `access` are the settings of its `volume` block. `beside` is a job whose

@@ -34,8 +34,7 @@ use pannier_model::{AllocId, ConfigValue, Task, TaskGroup, Text};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::{EventSink, FileView, Recovered, SandboxContext, StartError, TaskContext, TaskHandle};
 use pannier_runtime::kept_root;
-use pannier_runtime::launch::{LaunchKind, LaunchPlan};
-use pannier_runtime::launcher::hooks;
+use pannier_runtime::launch::LaunchPlan;
 use pannier_runtime::shim::plan::Credentials;
 use pannier_runtime::user::{self, UserError};
 
@@ -172,33 +171,13 @@ pub async fn launch(request: LaunchRequest, mut cancel: oneshot::Receiver<()>) -
     let outcome = match prepared {
         None => LaunchOutcome::Cancelled,
         Some(Err(failure)) => LaunchOutcome::Failed(failure),
-        Some(Ok((plan, facts))) => match start(&request, plan).await {
+        Some(Ok((plan, facts))) => match super::start::start(&request, plan).await {
             Ok(handle) => return LaunchOutcome::Started(handle, Box::new(facts)),
             Err(error) => LaunchOutcome::Failed(error.into()),
         },
     };
     clean_up(&request).await;
     outcome
-}
-
-async fn start(request: &LaunchRequest, mut plan: LaunchPlan) -> Result<Arc<dyn TaskHandle>, StartError> {
-    let LaunchRequest { shared, assignment, task, dirs, events, .. } = request;
-    if !request.ran_before
-        && let Err(reason) = Box::pin(crate::anonymous_volumes::fetch(shared, assignment, task, dirs, events)).await
-    {
-        let _ = pannier_files::removal::remove_tree(&plan.run_dir);
-        return Err(StartError::Transient(reason));
-    }
-    // A command of `post_start` may only succeed once, as `mkdir` does. So its failure does not keep a container from starting again.
-    let repeated = match &mut plan.kind {
-        LaunchKind::Process(process) if request.ran_before => std::mem::take(&mut process.post_start),
-        _ => Vec::new(),
-    };
-    let handle = request.shared.runtime.launch(&plan).await?;
-    if let Err(error) = Box::pin(hooks::run(&*handle, &repeated)).await {
-        request.events.send(format!("Warning: a command of `post_start` {error}"));
-    }
-    Ok(handle)
 }
 
 /// The facts of a task that an earlier agent started.

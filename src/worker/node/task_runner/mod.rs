@@ -15,6 +15,7 @@ pub mod prefetch;
 pub mod restart;
 mod secret_artifacts;
 pub mod secrets;
+mod start;
 
 pub use cause::EventCause;
 pub use machine::{Control, KillReason, RestartReason, TaskEffect, TaskInput, TaskMachine, TaskRecord};
