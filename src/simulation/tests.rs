@@ -22,6 +22,8 @@ const SEEDS: &str = "PANNIER_SIMULATION_SEEDS";
 const FLAW: &str = "PANNIER_SIMULATION_FLAW";
 const TRACE: &str = "PANNIER_SIMULATION_TRACE";
 const BRIEF: &str = "PANNIER_SIMULATION_BRIEF";
+/// Set by `scripts/test --full`.
+const FULL: &str = "PANNIER_FULL";
 /// Filter of the log, like `RUST_LOG`.
 const LOG: &str = "PANNIER_SIMULATION_LOG";
 
@@ -30,7 +32,8 @@ const MAX_SECONDS: i64 = 120;
 
 #[test]
 fn clusters_keep_their_promises() {
-    let failed = run_all(0..200, &[(BRIEF, "yes")], |seed, seen| {
+    let seeds = if std::env::var_os(FULL).is_some() { 200 } else { 50 };
+    let failed = run_all(0..seeds, &[(BRIEF, "yes")], |seed, seen| {
         let again = format!("{}\nagain: {BRIEF}=yes scripts/simulate --seed {seed}", seen.output);
         if seen.held { ControlFlow::Continue(()) } else { ControlFlow::Break(again) }
     });
