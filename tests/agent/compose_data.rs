@@ -140,3 +140,92 @@ fn a_migration_waits_while_its_database_is_away() {
     assert_eq!(runs_after(&[&["down"], &["up", "--wait"]]), 4, "the volume of the image is new");
     assert_eq!(runs_after(&[&["up", "--wait"]]), 4);
 }
+
+#[test]
+fn start_first_is_refused_if_it_would_lose_the_volume_of_the_image() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let image = project.registry.push("app:1", &json!({"Volumes": {"/data": {}}}));
+    let write = |release: u32, order: &str| {
+        let app = json!({
+            "image": image, "stop_signal": "SIGKILL", "command": ["sleep", "600"], "environment": {"RELEASE": release},
+            "deploy": {"update_config": {"order": order}},
+        });
+        project.write("compose.yaml", &json!({"name": "shop", "services": {"app": app}}).to_string());
+    };
+    for release in [1, 2] {
+        write(release, "start-first");
+        project.ok(&["up", "--wait"]);
+    }
+    project.agent.wait("one container", || project.ok(&["ps", "-q"]).lines().count() == 1);
+    shell(&project, "echo kept > /data/row");
+    write(3, "start-first");
+    let error = project.fails(&["up", "--wait"]);
+    assert!(error.contains("has written to the image's VOLUME /data"), "{error}");
+    write(3, "stop-first");
+    project.ok(&["up", "--wait"]);
+    assert_eq!(shell(&project, "echo $RELEASE; cat /data/row"), "3\nkept\n");
+}
+
+#[test]
+fn edits_to_the_copy_of_a_bind_from_an_earlier_release_are_not_lost() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = sent(&["./conf:/conf:ro"], &json!({}));
+    fs::create_dir(project.path("conf")).expect("a directory");
+    project.write("conf/settings", "sent\n");
+    project.ok(&["up", "--wait"]);
+    // Releases before 0.12 had none of these keys, and made a writable bind a copy, too.
+    let mut job = project.agent.get("/v1/job/shop");
+    let config = job["TaskGroups"][0]["Tasks"][0]["Config"].as_object_mut().expect("a config");
+    config.retain(|key, _| !matches!(key.as_str(), "keep_volumes" | "network" | "stop_on_success" | "task_directories"));
+    config["volumes"] = json!(["local/binds/conf:/conf"]);
+    project.write("earlier.json", &json!({"Job": job}).to_string());
+    project.agent.cli_ok(&["job", "run", "-json", &project.path("earlier.json").display().to_string()]);
+    shell(&project, "echo edited > /conf/settings");
+    project.ok(&["restart"]);
+    assert_eq!(shell(&project, "cat /conf/settings"), "edited\n");
+
+    let file = fs::read_to_string(project.path("compose.yaml")).expect("the file");
+    project.write("compose.yaml", &file.replace(":ro", "").replace("600", "700"));
+    let error = project.fails(&["up", "--wait"]);
+    assert!(error.contains("app has written /conf/settings") && error.contains("compose cp"), "{error}");
+    project.ok(&["cp", "app:/conf/.", &project.path("conf").display().to_string()]);
+    project.ok(&["up", "--wait"]);
+    assert_eq!(shell(&project, "cat /conf/settings"), "edited\n");
+}
+
+#[test]
+fn the_status_is_true_after_a_stop_and_after_a_rollback_that_does_not_help() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let image = project.registry.push("app:1", &json!({}));
+    let write = |migration: &str, script: &str| {
+        let service = |script: &str, depends_on: Value| {
+            let command = ["sh", "-c", script];
+            json!({"image": image, "stop_signal": "SIGKILL", "command": command, "volumes": ["data:/data"], "depends_on": depends_on})
+        };
+        let app = service(script, json!({"migrate": {"condition": "service_completed_successfully"}}));
+        let file = json!({"name": "shop", "services": {"migrate": service(migration, json!({})), "app": app}, "volumes": {"data": {}}});
+        project.write("compose.yaml", &file.to_string());
+    };
+    let server = "test ! -e /data/newer && exec sleep 600";
+    write("true", server);
+    project.ok(&["up", "--wait"]);
+    project.ok(&["stop"]);
+    let status = project.agent.cli_ok(&["job", "status", "shop"]);
+    assert!(status.contains("0 of 1 running") && !status.contains("1 of 1 running"), "{status}");
+    project.ok(&["start"]);
+
+    write("false", server);
+    assert!(project.fails(&["up", "--wait"]).contains("previous version runs again"));
+    assert!(project.ok(&["ps", "-a"]).contains("in a release that was undone"));
+    write("true", "echo > /data/newer; exit 1");
+    let error = project.fails(&["up", "--wait"]);
+    assert!(error.contains("registered again, but does not run"), "{error}");
+}

@@ -1,9 +1,11 @@
 //! `keep_volumes`: passes the anonymous volumes of an allocation to its successor.
 
 use std::cmp::Reverse;
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
 
 use crate::alloc_dir::AllocDir;
 use crate::alloc_runner::AllocView;
@@ -18,6 +20,15 @@ use pannier_runtime::kept_root;
 use pannier_volumes::copy::{self, Pass, Rules};
 
 const RULES: Rules = Rules { needs_extended_attributes: false, ..Rules::EVERYTHING };
+
+/// The allocations on this node whose anonymous volumes concern a new one.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Predecessors {
+    /// It has ended, and passes them on.
+    pub donor: Option<AllocId>,
+    /// It runs until the new one, a canary, is promoted.
+    pub beside: Option<AllocId>,
+}
 
 fn has_task(Assignment { allocation, job }: &Assignment, condition: impl Fn(&Task) -> bool) -> bool {
     job.group(&allocation.group).is_some_and(|group| group.tasks.iter().any(condition))
@@ -38,7 +49,9 @@ pub fn are_sent(assignment: &Assignment) -> bool {
 pub async fn fetch(shared: &Shared, assignment: &Assignment, task: &str, dirs: &AllocDir, events: &EventSink) -> Result<(), String> {
     let own = &assignment.allocation;
     let is_remote = |id: &AllocId| !AllocDir::new(&shared.config.alloc_root(), *id).root().exists();
-    let Some(previous) = own.history.previous.filter(|id| are_sent(assignment) && !own.is_canary() && is_remote(id)) else { return Ok(()) };
+    let Some(previous) = own.history.previous.filter(|id| are_sent(assignment) && !own.is_canary() && is_remote(id)) else {
+        return Ok(());
+    };
     let volumes = kept_root::volumes(dirs.root());
     let has_files = |entry: fs::DirEntry| fs::read_dir(entry.path()).is_ok_and(|mut files| files.next().is_some());
     if !fs::read_dir(volumes.join(task)).is_ok_and(|entries| !entries.flatten().any(has_files)) {
@@ -55,12 +68,14 @@ pub async fn fetch(shared: &Shared, assignment: &Assignment, task: &str, dirs: &
     let failed = |reason: String| format!("cannot copy the image's VOLUME from allocation {}: {reason}", previous.short());
     incoming.remove().map_err(|error| failed(error.to_string()))?;
     remote_disk::receive(shared, stream, &incoming, RULES).await.map_err(failed)?;
+    let made = fs::metadata(incoming.root().join(task)).and_then(|directory| directory.modified());
     // A predecessor without `keep_volumes` sends other directories.
     let received = fs::read_dir(incoming.root().join(task)).into_iter().flatten().flatten();
     let mut moved = received
         .filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"%2F") && entry.file_type().is_ok_and(|kind| kind.is_dir()));
     moved
         .try_for_each(|entry| fs::rename(entry.path(), volumes.join(task).join(entry.file_name())))
+        .and_then(|()| made.map_or(Ok(()), |time| File::open(volumes.join(task))?.set_modified(time)))
         .and_then(|()| incoming.remove())
         .map_err(|error| failed(error.to_string()))
 }
@@ -86,7 +101,8 @@ pub fn predecessors<I: Iterator<Item = AllocView>>(assignment: &Assignment, view
     let is_earlier = |view: &AllocView| {
         let Assignment { allocation, job } = &view.assignment;
         let is_same_job = job.key == assignment.job.key && job.create_index == assignment.job.create_index;
-        is_same_job && (&allocation.group, allocation.index) == (&own.group, own.index) && allocation.create_index < own.create_index
+        let is_same_instance = (&allocation.group, allocation.index) == (&own.group, own.index) && !allocation.is_canary();
+        is_same_job && is_same_instance && allocation.create_index < own.create_index
     };
     let mut earlier: Vec<AllocView> = views().filter(is_earlier).collect();
     earlier.sort_by_key(|view| Reverse(view.assignment.allocation.create_index));
@@ -103,4 +119,56 @@ pub fn predecessors<I: Iterator<Item = AllocView>>(assignment: &Assignment, view
 /// The newest of the ended `predecessors` that has volumes. One that never started has left them with an older one.
 pub fn donor(config: &NodeConfig, predecessors: &[AllocId]) -> Option<AllocId> {
     predecessors.iter().copied().find(|id| kept_root::volumes(AllocDir::new(&config.alloc_root(), *id).root()).exists())
+}
+
+/// Moves the volumes of the `donor` to a new allocation. In a group with canaries, all instances show the files of their own image, unless
+/// there is data.
+pub fn take_over(config: &NodeConfig, donor: AllocId, Assignment { allocation, job }: &Assignment, dirs: &AllocDir) -> io::Result<()> {
+    let donor = AllocDir::new(&config.alloc_root(), donor);
+    let has_canaries = job.group(&allocation.group).and_then(|group| group.update.as_ref()).is_some_and(|update| update.canary > 0);
+    let is_written = |task: fs::DirEntry| has_written_file(&task.path(), "".as_ref());
+    if has_canaries && !fs::read_dir(kept_root::volumes(donor.root())).into_iter().flatten().flatten().any(is_written) {
+        return Ok(());
+    }
+    kept_root::pass_on_volumes(donor.root(), dirs.root())
+}
+
+/// The instance that a canary with `keep_volumes` will replace.
+pub fn replaced_by_canary<I: Iterator<Item = AllocView>>(assignment: &Assignment, views: impl FnOnce() -> I) -> Option<AllocId> {
+    let own = Some(&assignment.allocation).filter(|own| own.is_canary() && are_kept(assignment))?;
+    let others = views().map(|view| view.assignment.allocation).filter(|other| !other.is_server_terminal());
+    let older = others.filter(|other| other.job.key == own.job.key && other.group == own.group && other.job.version < own.job.version);
+    older.min_by_key(|other| (other.index != own.index, other.create_index)).map(|other| other.id)
+}
+
+/// Two containers must not write to one directory, so a canary cannot have the volumes of the `older` instance. Fails if that loses data.
+pub async fn require_unwritten(config: &NodeConfig, older: AllocId, task: &str, dirs: &AllocDir) -> Result<(), String> {
+    let [theirs, ours] = [&AllocDir::new(&config.alloc_root(), older), dirs].map(|dirs| kept_root::volumes(dirs.root()).join(task));
+    let written = tokio::task::spawn_blocking(move || {
+        let mut names = fs::read_dir(ours).ok()?.flatten().map(|entry| entry.file_name());
+        names.find(|name| has_written_file(&theirs, name))
+    });
+    let Some(name) = written.await.map_err(|error| error.to_string())? else { return Ok(()) };
+    let target = name.to_string_lossy().replace("%2F", "/").replace("%25", "%");
+    Err(format!(
+        "the old container has written to the image's VOLUME {target}, and one that starts beside it would not have that data. \
+         To keep it, remove `order: start-first` (in a job file: `canary`). To drop it, mount a `tmpfs` there"
+    ))
+}
+
+/// Whether a container has written to the volume `name` among the `volumes` of its task.
+fn has_written_file(volumes: &Path, name: &OsStr) -> bool {
+    // The files from the image keep their times, which are before the creation of the volumes.
+    let Ok(time) = fs::metadata(volumes).and_then(|directory| directory.modified()) else { return false };
+    let mut open = vec![volumes.join(name)];
+    while let Some(directory) = open.pop() {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            match entry.metadata() {
+                Ok(found) if found.is_dir() => open.push(entry.path()),
+                Ok(found) if found.is_file() && found.modified().is_ok_and(|modified| modified >= time) => return true,
+                _ => {}
+            }
+        }
+    }
+    false
 }

@@ -382,6 +382,20 @@ impl TaskState {
         self.state == TaskRunState::Pending && self.finished_at.is_some()
     }
 
+    /// The state for the task that replaces this one in a move, if this one was stopped, or had finished, before its allocation ended.
+    pub fn stopped_successor(&self) -> Option<Self> {
+        use crate::event_kind::{RESTARTING, STARTED, STOPPED, TERMINATED};
+        let last = self.events.iter().rfind(|event| matches!(&*event.kind, RESTARTING | STARTED | STOPPED));
+        let stop = last.filter(|event| *event.kind == *STOPPED)?;
+        let exit = self.events.iter().rfind(|event| *event.kind == *TERMINATED);
+        Some(Self {
+            started_at: self.started_at.or(Some(stop.time)),
+            finished_at: Some(stop.time),
+            events: exit.into_iter().chain([stop]).cloned().collect(),
+            ..Self::default()
+        })
+    }
+
     /// Whether a user has stopped it.
     pub fn is_stopped_on_request(&self) -> bool {
         let stop = self.events.iter().rfind(|event| *event.kind == *crate::event_kind::STOPPED);

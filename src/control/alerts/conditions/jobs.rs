@@ -18,6 +18,9 @@ use pannier_util::clock::Timestamp;
 /// How long a rollback or a late run is listed. Neither leaves anything to repair.
 const EVENT_SHOWN: Duration = Duration::from_secs(3600);
 
+/// How long the loss of an image's `VOLUME` is listed.
+const LOSS_SHOWN: Duration = Duration::from_secs(24 * 3600);
+
 /// A scheduled run that has not started after this time is missed.
 const LAUNCH_DELAY: Duration = Duration::from_secs(60);
 
@@ -50,7 +53,7 @@ pub(super) fn add(found: &mut Conditions, state: &State, displaced: &BTreeSet<Jo
             }
             None => add_problems(found, state, job, displaced.contains(&job.key), now),
         }
-        if let Some(condition) = rollback(state, job, now) {
+        for condition in [rollback(state, job, now), lost_image_volume(state, job, now)].into_iter().flatten() {
             found.add(condition);
         }
     }
@@ -140,6 +143,22 @@ fn rollback(state: &State, job: &Job, now: Timestamp) -> Option<Condition> {
     Some(Condition { since: Some(job.submit_time), ..about_job(ConditionKind::RolledBack, &job.key, "was rolled back", &cause, &commands) })
 }
 
+fn lost_image_volume(state: &State, job: &Job, now: Timestamp) -> Option<Condition> {
+    job.groups.iter().flat_map(|group| &group.tasks).find(|task| task.keeps_volumes())?;
+    let (row, event) = state.allocations_of_job(&job.key).find_map(|row| {
+        let mut events = row.task_states.values().flat_map(|task| &task.events);
+        let is_recent = row.create_index >= job.create_index && now.waited_since(row.create_time) < LOSS_SHOWN;
+        Some((row, events.find(|event| is_recent && event.message.starts_with(event_kind::IMAGE_VOLUME_LOST_MESSAGE))?))
+    })?;
+    let cause = format!(
+        "{} began empty on {}, because its former node could not send the image's VOLUME. A named volume would wait for its node, and can \
+         be backed up",
+        row.group, row.node_name
+    );
+    let lost = about_job(ConditionKind::VolumeUnavailable, &job.key, "has lost data", &cause, &[job_command("status", &job.key)]);
+    Some(Condition { since: Some(event.time), ..lost })
+}
+
 pub(super) fn add_images(found: &mut Conditions, state: &State, now: Timestamp) {
     for job in state.jobs().filter(|job| !job.stop && !job.image_tags.is_empty()) {
         let commands = [job_command("status", &job.key)];
@@ -195,6 +214,9 @@ pub(super) fn end_note(state: &State, key: &JobKey, condition: &Condition, now: 
     let Some(job) = state.job(key) else { return Some("the job was removed") };
     if job.stop {
         return Some("the job was stopped");
+    }
+    if condition.kind == ConditionKind::VolumeUnavailable {
+        return Some("it is no longer listed, but the data has not come back");
     }
     let is_undecided = match condition.key().1 {
         // A failed run is collected after some hours. The job has recovered when another run has succeeded.

@@ -335,7 +335,11 @@ fn assignments_since(server: &Server, state: &State, node: NodeId, after: u64) -
         if row.metrics.left_volumes.is_empty() {
             allocation.metrics = Arc::clone(&no_reasons);
         }
-        Some(Assignment { allocation: Arc::new(allocation), job: crate::jobs::steps::job_for_node(state.specification(&row.job)?, row) })
+        let job = state.specification(&row.job)?;
+        if let Some(stopped) = super::stopped_tasks::inherited(state, job, row).filter(|states| states.values().next().is_some()) {
+            allocation.task_states = stopped;
+        }
+        Some(Assignment { allocation: Arc::new(allocation), job: crate::jobs::steps::job_for_node(job, row) })
     };
     let changed = state.allocations_changed_on_node(node, if complete { 0 } else { after });
     let assignments = changed.filter_map(assignment).collect();

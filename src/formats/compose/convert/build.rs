@@ -65,7 +65,7 @@ pub fn keep_files(context: &Context<'_>, group: &mut Group<'_>) {
     let one_off = context.options.one_off.as_ref();
     if one_off.is_none() && (!group.service.runs_once || group.service.watch.iter().any(|rule| rule.target.is_some())) {
         group.config.set("keep_rootfs", true);
-        if !group.is_earlier && !group.starts_first {
+        if !group.is_earlier {
             group.config.set("keep_volumes", true);
         }
     }

@@ -85,8 +85,6 @@ struct Group<'a> {
     /// Of the ports of the service.
     port_places: Vec<Place>,
     is_on_bridge: bool,
-    /// Its new container starts before the old one stops.
-    starts_first: bool,
 }
 
 pub fn project(document: &Document, options: &Options, sources: &Sources) -> Project {
@@ -211,7 +209,6 @@ fn convert<'a>(context: &Context<'a>, fields: &Fields<'a>, mut role: Role, mount
         exposed: Vec::new(),
         port_places: Vec::new(),
         is_on_bridge: true,
-        starts_first: false,
     };
     // `graph` has read them.
     let _ = (fields.get("profiles"), fields.get("depends_on"), fields.get("links"));

@@ -5,21 +5,24 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use anyhow::bail;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
 use super::deployed::{is_running, items, number};
 use super::merge;
-use super::service_state::task;
 use super::target::unless_denied;
 use pannier_client::Client;
 use pannier_compose::Project;
 use pannier_util::clock::Timestamp;
 use pannier_wire::types::allocation::AllocationListStub;
+use pannier_wire::types::status::ClientStatus;
 
 /// Fails if the container has written a file that the project's directory lacks.
 pub async fn require_saved(client: &Client, project: &Project, row: &AllocationListStub) -> anyhow::Result<()> {
-    let started = task(row).and_then(|task| Timestamp::from_rfc3339(task.started_at.as_ref()?));
-    let Some(started) = started.filter(|_| !row.client_status.is_terminal()) else { return Ok(()) };
+    if row.client_status != ClientStatus::Running {
+        return Ok(());
+    }
     let (job, service) = (client.allocation(&row.id).await?.job.unwrap_or_default(), &row.task_group);
     let Some(stored) = merge::group(&job, service).map(|group| &group["Tasks"][0]) else { return Ok(()) };
     for bind in items(&stored["Config"], "volumes").iter().filter_map(Value::as_str).filter(|bind| bind.starts_with("local/binds/")) {
@@ -37,18 +40,16 @@ pub async fn require_saved(client: &Client, project: &Project, row: &AllocationL
                 open.extend(listed.into_iter().map(|entry| (format!("{path}/{}", entry.name), local.join(&entry.name), entry)));
                 continue;
             }
-            let was_sent = items(stored, "Templates").iter().any(|template| template["DestPath"] == path.as_str());
+            let sent = items(stored, "Templates").iter().find(|template| template["DestPath"] == path.as_str());
             let written = Timestamp::from_rfc3339(&entry.mod_time).unwrap_or_default();
             // A log may have grown since it was saved.
             let is_current = |file: Metadata| file.len() as i64 == entry.size && file.ctime() >= written.0 / 1_000_000_000;
             let is_saved = local.metadata().is_ok_and(|file| is_current(file) || local.extension().is_some_and(|end| end == "log"));
-            if entry.file_mode.starts_with('-') && (!was_sent || written > started) && !is_saved {
+            if entry.file_mode.starts_with('-') && !is_saved && !is_as_sent(client, row, &path, entry.size, sent).await? {
                 let start = if is_running(row) { String::new() } else { format!("pannier compose start {service} && ") };
                 bail!(
-                    "{service} has written {} to its copy of {source}, and a new container would not have it. Nothing was changed.
-\
-                     To keep its files, in the place of your own: {start}pannier compose cp --index {} {service}:{target}{slash} {}
-\
+                    "{service} has written {} to its copy of {source}, and a new container would not have it. Nothing was changed.\n\
+                     To keep its files, in the place of your own: {start}pannier compose cp --index {} {service}:{target}{slash} {}\n\
                      To drop them: pannier compose down {service}",
                     crate::style::printable(&format!("{target}{}", &path[copy.len()..])),
                     number(row),
@@ -58,4 +59,15 @@ pub async fn require_saved(client: &Client, project: &Project, row: &AllocationL
         }
     }
     Ok(())
+}
+
+/// Whether the file at `path` has the content that the `template` wrote.
+async fn is_as_sent(client: &Client, row: &AllocationListStub, path: &str, size: i64, template: Option<&Value>) -> anyhow::Result<bool> {
+    let data = template.and_then(|template| template["EmbeddedTmpl"].as_str());
+    let Some(data) = data.filter(|data| size <= data.len() as i64) else { return Ok(false) };
+    let (mut stream, mut content) = (client.cat_file(&row.id, &format!("{}/{path}", row.task_group)).await?, Vec::new());
+    while let Some(bytes) = stream.next().await? {
+        content.extend_from_slice(&bytes);
+    }
+    Ok(content == data.as_bytes() || data == format!("{{{{ base64Decode \"{}\" }}}}", STANDARD.encode(content)))
 }

@@ -29,6 +29,10 @@ const PLACEMENT_PATIENCE: Duration = Duration::from_secs(3);
 /// A service that is awaited has failed when it has restarted this often.
 const MAX_RESTARTS: u64 = 3;
 
+/// How long a previous version may take to be healthy again, and how long it must then stay up.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(120);
+const RESTORE_WATCH: Duration = Duration::from_millis(1500);
+
 /// The number of log lines in an error.
 const LAST_LINES: usize = 15;
 
@@ -221,6 +225,23 @@ pub async fn follow(session: &Session, jobs: &[SubmittedJob], goal: Goal) -> any
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Waits until restored `jobs` are healthy. A container without a check counts as healthy when it starts, so they are watched a bit longer.
+pub async fn confirm(session: &Session, jobs: &[SubmittedJob]) -> anyhow::Result<Option<String>> {
+    let goal = Goal { needs_health: true, timeout: Some(RESTORE_TIMEOUT) };
+    if let Some(failure) = follow(session, jobs, goal).await? {
+        return Ok(Some(failure));
+    }
+    let healthy_at = Instant::now();
+    while healthy_at.elapsed() < RESTORE_WATCH {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let entries = retry(|| snapshot(&session.client, jobs, goal)).await?.entries;
+        if let Some(entry) = entries.iter().find(|entry| matches!(entry.container, Some((_, State::Restarting(_) | State::Failed(_))))) {
+            return Ok(Some(format!("{} is {}", entry.name, printable(&entry.text()))));
+        }
+    }
+    Ok(None)
 }
 
 async fn snapshot(client: &Client, jobs: &[SubmittedJob], goal: Goal) -> Result<Snapshot, ClientError> {

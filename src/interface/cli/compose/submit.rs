@@ -220,7 +220,7 @@ impl Change<'_> {
         if restored.is_empty() {
             return Ok(has_stopped.then(|| format!("The project was stopped, and its volumes are kept. {DEBUG}.")));
         }
-        match progress::follow(self.session, &restored, Goal::STARTED).await? {
+        match progress::confirm(self.session, &restored).await? {
             None => Ok(Some(format!("The previous version runs again. {DEBUG}."))),
             Some(failure) => Ok(Some(format!("The previous version is registered again, but does not run: {failure}"))),
         }

@@ -50,6 +50,8 @@ pub enum AllocMessage {
     },
     /// Take over the anonymous volumes of this allocation, which has ended when the tasks may start.
     InheritVolumes(AllocId),
+    /// The allocation is a canary that will replace this one.
+    RunsBeside(AllocId),
     Signal {
         task: Option<String>,
         signal: String,

@@ -31,6 +31,7 @@ use super::tasks::Tasks;
 use super::usage_sources::UsageSources;
 use crate::alloc_dir::AllocDir;
 use crate::alloc_network::NetworkPlan;
+use crate::anonymous_volumes::Predecessors;
 use crate::connect::Proxies;
 use crate::ephemeral_disk;
 use crate::journal::JournalError;
@@ -89,7 +90,7 @@ pub struct AllocRunner {
     /// See [`LaunchRequest`](crate::task_runner::launch::LaunchRequest).
     pub(super) inherited: Arc<OnceCell<()>>,
     pub(super) proxies: Arc<OnceCell<Proxies>>,
-    pub(super) volume_donor: Option<AllocId>,
+    pub(super) predecessors: Predecessors,
     /// Each search for the facts of an adopted task holds a reference.
     pub(super) describing: Arc<()>,
     pub(super) stop: Option<KillReason>,

@@ -30,10 +30,9 @@ use crate::task_user;
 use crate::templates::{Access, Places, Scope, TaskTemplates, TemplateError};
 use crate::volumes::{self, ClaimedVolumes};
 use crate::workload_tokens::TaskTokens;
-use pannier_model::{AllocId, ConfigValue, Task, TaskGroup, Text};
+use pannier_model::{ConfigValue, Task, TaskGroup, Text};
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::{EventSink, FileView, Recovered, SandboxContext, StartError, TaskContext, TaskHandle};
-use pannier_runtime::kept_root;
 use pannier_runtime::launch::LaunchPlan;
 use pannier_runtime::shim::plan::Credentials;
 use pannier_runtime::user::{self, UserError};
@@ -54,8 +53,9 @@ pub struct LaunchRequest {
     pub inherited: Arc<OnceCell<()>>,
     /// The proxies of the group's `connect` blocks.
     pub proxies: Arc<OnceCell<Proxies>>,
-    /// The ended allocation whose anonymous volumes this one takes over.
-    pub volume_donor: Option<AllocId>,
+    pub predecessors: crate::anonymous_volumes::Predecessors,
+    /// The launch ends as cancelled when everything is ready for the start.
+    pub only_prepares: bool,
     /// Empty until the launch has read them.
     pub secrets: TaskSecrets,
     /// Receives the events of the driver's preparations.
@@ -172,7 +172,8 @@ pub async fn launch(request: LaunchRequest, mut cancel: oneshot::Receiver<()>) -
         None => LaunchOutcome::Cancelled,
         Some(Err(failure)) => LaunchOutcome::Failed(failure),
         Some(Ok((plan, facts))) => match super::start::start(&request, plan).await {
-            Ok(handle) => return LaunchOutcome::Started(handle, Box::new(facts)),
+            Ok(Some(handle)) => return LaunchOutcome::Started(handle, Box::new(facts)),
+            Ok(None) => LaunchOutcome::Cancelled,
             Err(error) => LaunchOutcome::Failed(error.into()),
         },
     };
@@ -454,8 +455,8 @@ fn make_directories(request: &LaunchRequest, set_up: &SetUp) -> Result<(), Launc
     let wanted = TaskDirs { owner: set_up.owner.as_ref(), view: request.file_view(), secrets_size: secrets_dir::size(task) };
     let made = request.dirs.create_task(&task.name, wanted);
     made.map_err(|error| failed(format!("cannot make the task's directories: {error}")))?;
-    if let Some(donor) = request.volume_donor {
-        let passed = kept_root::pass_on_volumes(AllocDir::new(&request.shared.config.alloc_root(), donor).root(), request.dirs.root());
+    if let Some(donor) = request.predecessors.donor {
+        let passed = crate::anonymous_volumes::take_over(&request.shared.config, donor, &request.assignment, &request.dirs);
         passed.map_err(|error| failed(format!("cannot take over the volumes of allocation {}: {error}", donor.short())))?;
     }
     if let Some(file) = &task.dispatch_payload_file {

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use super::launch::LaunchRequest;
+use crate::anonymous_volumes;
 use pannier_runtime::driver::{StartError, TaskHandle};
 use pannier_runtime::launch::{LaunchKind, LaunchPlan};
 use pannier_runtime::launcher::hooks;
 
-pub(super) async fn start(request: &LaunchRequest, mut plan: LaunchPlan) -> Result<Arc<dyn TaskHandle>, StartError> {
-    let LaunchRequest { shared, assignment, task, dirs, events, .. } = request;
-    if !request.ran_before
-        && let Err(reason) = Box::pin(crate::anonymous_volumes::fetch(shared, assignment, task, dirs, events)).await
-    {
+/// `None`: the request only prepares the task.
+pub(super) async fn start(request: &LaunchRequest, mut plan: LaunchPlan) -> Result<Option<Arc<dyn TaskHandle>>, StartError> {
+    let taken = if request.ran_before { Ok(()) } else { Box::pin(take_over_volumes(request)).await };
+    if taken.is_err() || request.only_prepares {
         let _ = pannier_files::removal::remove_tree(&plan.run_dir);
-        return Err(StartError::Transient(reason));
+        return taken.map(|()| None);
     }
     // A command of `post_start` may only succeed once, as `mkdir` does. So its failure does not keep a container from starting again.
     let repeated = match &mut plan.kind {
@@ -24,5 +24,13 @@ pub(super) async fn start(request: &LaunchRequest, mut plan: LaunchPlan) -> Resu
     if let Err(error) = Box::pin(hooks::run(&*handle, &repeated)).await {
         request.events.send(format!("Warning: a command of `post_start` {error}"));
     }
-    Ok(handle)
+    Ok(Some(handle))
+}
+
+async fn take_over_volumes(request: &LaunchRequest) -> Result<(), StartError> {
+    let LaunchRequest { shared, assignment, task, dirs, events, .. } = request;
+    if let Some(older) = request.predecessors.beside {
+        anonymous_volumes::require_unwritten(&shared.config, older, task, dirs).await.map_err(StartError::Permanent)?;
+    }
+    anonymous_volumes::fetch(shared, assignment, task, dirs, events).await.map_err(StartError::Transient)
 }

@@ -191,7 +191,9 @@ impl TaskTemplates {
                 defined.extend(template.variables(&text)?);
                 template.warn_of_changed_values(&text, &inputs, events);
             }
-            template.write(text, &self.scope.places)?;
+            if !(template.is_copy_of_bind() && self.scope.ran_before && template.read_written(&self.scope.places).is_some()) {
+                template.write(text, &self.scope.places)?;
+            }
         }
         Ok(defined)
     }
@@ -238,6 +240,11 @@ impl Prepared {
         let owner = owner(id("Uid")?, id("Gid")?, scope.places.owner_of(&destination));
         let is_mounted = mounted.contains(&destination);
         Ok(Self { spec: spec.clone(), destination, mode, owner, is_mounted, parsed, blocks, written: None, unwritten: None })
+    }
+
+    /// Compose projects from before 0.12 have writable copies of their binds. The container's changes to such a file must stay.
+    fn is_copy_of_bind(&self) -> bool {
+        self.spec.destination.starts_with("local/binds/") && &*self.spec.change_mode == "noop" && !self.spec.env
     }
 
     fn variables(&self, text: &[u8]) -> Result<BTreeMap<String, String>, TemplateError> {

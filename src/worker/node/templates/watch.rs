@@ -28,7 +28,7 @@ struct Rendered {
 impl Prepared {
     /// When `text` is to be written; `None`: the file is up to date.
     fn due(&mut self, text: &[u8], now: Instant) -> Option<Instant> {
-        if self.spec.once || self.written.as_deref() == Some(text) {
+        if self.spec.once || self.is_copy_of_bind() || self.written.as_deref() == Some(text) {
             self.unwritten = None;
             return None;
         }

@@ -39,7 +39,8 @@ impl AllocRunner {
                 });
             }
             AllocMessage::Control { control, reply } => drop(reply.send(self.control(control))),
-            AllocMessage::InheritVolumes(donor) => self.volume_donor = Some(donor),
+            AllocMessage::InheritVolumes(donor) => self.predecessors.donor = Some(donor),
+            AllocMessage::RunsBeside(older) => self.predecessors.beside = Some(older),
             AllocMessage::Signal { task, signal, reply } => {
                 let _ = reply.send(self.feed_running(task.as_deref(), &TaskInput::Signal(signal)));
             }

@@ -114,7 +114,7 @@ impl AllocRunner {
             disk_used: None,
             inherited: Arc::default(),
             proxies: Arc::default(),
-            volume_donor: None,
+            predecessors: Default::default(),
             describing: Arc::default(),
             stop: None,
             is_halted: false,
@@ -139,13 +139,16 @@ impl AllocRunner {
             runner.health = HealthWatcher::new(&runner.assignment.allocation, &group, now);
             for task in &group.tasks {
                 let policy = runner.policy(&runner.assignment.job, &group, task);
-                let slot = match tasks.remove(&task.name) {
+                let mut slot = match tasks.remove(&task.name) {
                     Some(record) => {
                         let TaskRecord { state, restarts, .. } = record.clone();
                         TaskSlot::restored(TaskMachine::restored(policy, state, restarts), record)
                     }
                     None => TaskSlot::new(TaskMachine::new(policy, now)),
                 };
+                if let Some(assigned) = runner.assignment.allocation.task_states.get(&task.name) {
+                    slot.machine.inherit(assigned);
+                }
                 runner.tasks.slots.insert(task.name.clone(), slot);
             }
         }

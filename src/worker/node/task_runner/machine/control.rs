@@ -4,11 +4,30 @@ use std::time::Duration;
 
 use super::{Control, Phase, TaskEffect, TaskMachine};
 use crate::task_runner::event;
-use pannier_model::{TaskRunState, event_kind};
+use pannier_model::{TaskRunState, TaskState, event_kind};
 use pannier_runtime::driver::LaunchEvent;
 use pannier_util::clock::Timestamp;
 
 impl TaskMachine {
+    /// Lets a task that has never started end its first launch in the `stopped` state of its predecessor. That launch fetches its image and
+    /// its data, and starts no process.
+    pub fn inherit(&mut self, stopped: &TaskState) {
+        if stopped.is_stopped() && self.is_waiting() && self.state.started_at.is_none() {
+            self.inherited = Some(Box::new(stopped.clone()));
+        }
+    }
+
+    pub fn only_prepares(&self) -> bool {
+        self.inherited.is_some()
+    }
+
+    pub(super) fn take_inherited_state(&mut self) {
+        let Some(stopped) = self.inherited.take() else { return };
+        (self.phase, self.requested_grace, self.starts_over) = (Phase::Stopped, None, false);
+        (self.state.started_at, self.state.finished_at) = (stopped.started_at, stopped.finished_at);
+        stopped.events.into_iter().for_each(|event| self.state.push(event));
+    }
+
     pub(super) fn on_control(&mut self, control: Control, now: Timestamp) -> Vec<TaskEffect> {
         let (kind, message) = match control {
             _ if self.kill.is_some() => return Vec::new(),
@@ -45,7 +64,7 @@ impl TaskMachine {
     }
 
     pub(super) fn stay_stopped(&mut self, is_requested: bool, now: Timestamp) {
-        self.phase = Phase::Stopped;
+        (self.phase, self.inherited) = (Phase::Stopped, None);
         (self.requested_grace, self.restart_requested, self.starts_over) = (None, None, false);
         self.state.state = TaskRunState::Pending;
         self.state.finished_at = Some(now);

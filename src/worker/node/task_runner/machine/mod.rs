@@ -73,6 +73,8 @@ pub struct TaskMachine {
     requested_grace: Option<Duration>,
     /// Whether the task was stopped by [`TaskInput::Unhealthy`]. Its end counts as a failure.
     is_unhealthy: bool,
+    /// See [`Self::inherit`].
+    inherited: Option<Box<TaskState>>,
 }
 
 impl TaskMachine {
@@ -103,6 +105,7 @@ impl TaskMachine {
             starts_over: false,
             requested_grace: None,
             is_unhealthy: false,
+            inherited: None,
         }
     }
 

@@ -110,7 +110,12 @@ impl TaskMachine {
     }
 
     pub(super) fn on_launch_cancelled(&mut self, now: Timestamp) -> Vec<TaskEffect> {
-        if self.phase == Phase::Launching && self.kill.is_some() { self.end_killed(now) } else { Vec::new() }
+        match self.phase {
+            Phase::Launching if self.kill.is_some() => return self.end_killed(now),
+            Phase::Launching => self.take_inherited_state(),
+            _ => {}
+        }
+        Vec::new()
     }
 
     pub(super) fn on_start_over(&mut self, now: Timestamp) -> Vec<TaskEffect> {
