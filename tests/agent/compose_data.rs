@@ -160,7 +160,7 @@ fn start_first_is_refused_if_it_would_lose_the_volume_of_the_image() {
         project.ok(&["up", "--wait"]);
     }
     project.agent.wait("one container", || project.ok(&["ps", "-q"]).lines().count() == 1);
-    shell(&project, "echo kept > /data/row");
+    shell(&project, "echo kept > /data/row; busybox touch -t 200101010000 /data/row");
     write(3, "start-first");
     let error = project.fails(&["up", "--wait"]);
     assert!(error.contains("has written to the image's VOLUME /data"), "{error}");
@@ -224,7 +224,7 @@ fn the_status_is_true_after_a_stop_and_after_a_rollback_that_does_not_help() {
 
     write("false", server);
     assert!(project.fails(&["up", "--wait"]).contains("previous version runs again"));
-    assert!(project.ok(&["ps", "-a"]).contains("in a release that was undone"));
+    assert!(project.ok(&["ps", "-a"]).contains("in an earlier release"));
     write("true", "echo > /data/newer; exit 1");
     let error = project.fails(&["up", "--wait"]);
     assert!(error.contains("registered again, but does not run"), "{error}");

@@ -4,8 +4,9 @@ use std::cmp::Reverse;
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::Path;
+use std::time::SystemTime;
 
 use crate::alloc_dir::AllocDir;
 use crate::alloc_runner::AllocView;
@@ -15,19 +16,31 @@ use crate::{remote_disk, transfer};
 use pannier_model::event_kind::IMAGE_VOLUME_LOST_MESSAGE;
 use pannier_model::{AllocId, StopReason, Task};
 use pannier_rpc::Assignment;
-use pannier_runtime::driver::EventSink;
 use pannier_runtime::kept_root;
 use pannier_volumes::copy::{self, Pass, Rules};
 
 const RULES: Rules = Rules { needs_extended_attributes: false, ..Rules::EVERYTHING };
 
-/// The allocations on this node whose anonymous volumes concern a new one.
+/// Among the volumes of a task, a file that was created after the first start with new volumes. Its modification time is before that start.
+const STAMP: &str = "@filled";
+
+/// The allocations whose anonymous volumes concern a new one.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Predecessors {
     /// It has ended, and passes them on.
     pub donor: Option<AllocId>,
     /// It runs until the new one, a canary, is promoted.
     pub beside: Option<AllocId>,
+    /// See [`origin`]. `None`: the direct predecessor.
+    pub origin: Option<AllocId>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum FetchError {
+    #[error("{IMAGE_VOLUME_LOST_MESSAGE} of allocation {}: {reason}", previous.short())]
+    Lost { previous: AllocId, reason: String },
+    #[error("cannot copy the image's VOLUME from allocation {}: {reason}", previous.short())]
+    Failed { previous: AllocId, reason: String },
 }
 
 fn has_task(Assignment { allocation, job }: &Assignment, condition: impl Fn(&Task) -> bool) -> bool {
@@ -46,38 +59,68 @@ pub fn are_sent(assignment: &Assignment) -> bool {
 }
 
 /// Copies the volumes of a predecessor on another node, before the first start. The driver has made empty directories for them.
-pub async fn fetch(shared: &Shared, assignment: &Assignment, task: &str, dirs: &AllocDir, events: &EventSink) -> Result<(), String> {
+pub async fn fetch(
+    shared: &Shared,
+    assignment: &Assignment,
+    origin: Option<AllocId>,
+    task: &str,
+    dirs: &AllocDir,
+) -> Result<(), FetchError> {
     let own = &assignment.allocation;
     let is_remote = |id: &AllocId| !AllocDir::new(&shared.config.alloc_root(), *id).root().exists();
-    let Some(previous) = own.history.previous.filter(|id| are_sent(assignment) && !own.is_canary() && is_remote(id)) else {
+    let Some(previous) = origin.or(own.history.previous).filter(|id| are_sent(assignment) && !own.is_canary() && is_remote(id)) else {
         return Ok(());
     };
     let volumes = kept_root::volumes(dirs.root());
-    let has_files = |entry: fs::DirEntry| fs::read_dir(entry.path()).is_ok_and(|mut files| files.next().is_some());
-    if !fs::read_dir(volumes.join(task)).is_ok_and(|entries| !entries.flatten().any(has_files)) {
+    if empty_since(dirs, task).is_none() {
         return Ok(());
     }
-    let stream = match remote_disk::ask(shared, previous).await {
-        Ok(stream) => stream,
-        Err(reason) => {
-            events.send(format!("{IMAGE_VOLUME_LOST_MESSAGE} of allocation {}: {reason}", previous.short()));
-            return Ok(());
-        }
-    };
+    let stream = remote_disk::ask(shared, previous).await.map_err(|reason| FetchError::Lost { previous, reason })?;
     let incoming = dirs.incoming();
-    let failed = |reason: String| format!("cannot copy the image's VOLUME from allocation {}: {reason}", previous.short());
+    let failed = |reason: String| FetchError::Failed { previous, reason };
     incoming.remove().map_err(|error| failed(error.to_string()))?;
     remote_disk::receive(shared, stream, &incoming, RULES).await.map_err(failed)?;
-    let made = fs::metadata(incoming.root().join(task)).and_then(|directory| directory.modified());
     // A predecessor without `keep_volumes` sends other directories.
     let received = fs::read_dir(incoming.root().join(task)).into_iter().flatten().flatten();
     let mut moved = received
         .filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"%2F") && entry.file_type().is_ok_and(|kind| kind.is_dir()));
     moved
         .try_for_each(|entry| fs::rename(entry.path(), volumes.join(task).join(entry.file_name())))
-        .and_then(|()| made.map_or(Ok(()), |time| File::open(volumes.join(task))?.set_modified(time)))
         .and_then(|()| incoming.remove())
         .map_err(|error| failed(error.to_string()))
+}
+
+/// When the volumes of a task were created, if it has some and all are empty.
+pub fn empty_since(dirs: &AllocDir, task: &str) -> Option<SystemTime> {
+    let volumes = kept_root::volumes(dirs.root()).join(task);
+    let has_files = |entry: fs::DirEntry| fs::read_dir(entry.path()).is_ok_and(|mut files| files.next().is_some());
+    let is_empty = !fs::read_dir(&volumes).ok()?.flatten().any(has_files);
+    fs::metadata(volumes).and_then(|directory| directory.modified()).ok().filter(|_| is_empty)
+}
+
+/// Records that a start has filled the volumes, which were created at `made`, with the files of the image.
+pub fn note_filled(dirs: &AllocDir, task: &str, made: SystemTime) -> io::Result<()> {
+    File::create(kept_root::volumes(dirs.root()).join(task).join(STAMP))?.set_modified(made)
+}
+
+/// The allocation that has the volumes for a new one. Those of the `earlier` ones that never started have not fetched them.
+pub fn origin(assignment: &Assignment, earlier: &[AllocView]) -> Option<AllocId> {
+    earlier.iter().fold(assignment.allocation.history.previous, |origin, view| match &view.assignment.allocation {
+        row if Some(row.id) == origin && !view.has_started() => row.history.previous,
+        _ => origin,
+    })
+}
+
+/// The directories with the volumes of an ended allocation. If it never started, they are still with a predecessor.
+pub async fn gather(shared: &Shared, view: &AllocView, earlier: &[AllocView]) -> io::Result<AllocDir> {
+    let Assignment { allocation, job } = &view.assignment;
+    let ids: Vec<AllocId> = [view].into_iter().chain(earlier).map(|view| view.assignment.allocation.id).collect();
+    let dirs = AllocDir::new(&shared.config.alloc_root(), donor(&shared.config, &ids).unwrap_or(allocation.id));
+    if let Some(task) = job.group(&allocation.group).and_then(|group| group.tasks.first()).filter(|_| !view.has_started()) {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(kept_root::volumes(dirs.root()).join(&*task.name))?;
+        fetch(shared, &view.assignment, origin(&view.assignment, earlier), &task.name, &dirs).await.map_err(io::Error::other)?;
+    }
+    Ok(dirs)
 }
 
 /// The stream for [`fetch`].
@@ -158,14 +201,18 @@ pub async fn require_unwritten(config: &NodeConfig, older: AllocId, task: &str, 
 
 /// Whether a container has written to the volume `name` among the `volumes` of its task.
 fn has_written_file(volumes: &Path, name: &OsStr) -> bool {
-    // The files from the image keep their times, which are before the creation of the volumes.
-    let Ok(time) = fs::metadata(volumes).and_then(|directory| directory.modified()) else { return false };
+    let stamp = fs::metadata(volumes.join(STAMP)).ok();
+    // The files from the image keep their modification times. So do those that `tar` unpacks later, but their change times are newer.
+    let is_of_image = |file: &fs::Metadata| {
+        let is_older = |stamp: &fs::Metadata| (file.ctime(), file.ctime_nsec()) <= (stamp.ctime(), stamp.ctime_nsec());
+        stamp.as_ref().is_some_and(|stamp| file.modified().ok() < stamp.modified().ok() && is_older(stamp))
+    };
     let mut open = vec![volumes.join(name)];
     while let Some(directory) = open.pop() {
         for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             match entry.metadata() {
                 Ok(found) if found.is_dir() => open.push(entry.path()),
-                Ok(found) if found.is_file() && found.modified().is_ok_and(|modified| modified >= time) => return true,
+                Ok(found) if found.is_file() && entry.file_name() != STAMP && !is_of_image(&found) => return true,
                 _ => {}
             }
         }

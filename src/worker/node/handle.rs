@@ -11,6 +11,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::alloc_dir::AllocDir;
 use super::alloc_runner::{AllocMessage, AllocRunnerHandle, AllocView, CheckView};
+use super::anonymous_volumes;
 use super::error::NodeError;
 use super::files::AllocFiles;
 use super::log_reader::{LogReader, LogRequest};
@@ -109,9 +110,13 @@ impl NodeHandle {
         if let Some(mut runner) = self.runners.get(alloc) {
             tokio::time::timeout(DATA_POLL_TIMEOUT, runner.over()).await.map_err(|_| NodeError::StillRuns(alloc))?;
         }
-        let sends_volumes =
-            is_for_copier && self.runners.view(alloc).is_some_and(|view| crate::anonymous_volumes::are_sent(&view.assignment));
-        let sent = if sends_volumes { crate::anonymous_volumes::send(&dirs) } else { remote_disk::send(&dirs, is_for_copier) };
+        let sent = match self.runners.view(alloc).filter(|view| is_for_copier && anonymous_volumes::are_sent(&view.assignment)) {
+            Some(view) => {
+                let earlier = anonymous_volumes::predecessors(&view.assignment, || self.allocations().into_iter());
+                Box::pin(anonymous_volumes::gather(&self.shared, &view, &earlier)).await.and_then(|dirs| anonymous_volumes::send(&dirs))
+            }
+            None => remote_disk::send(&dirs, is_for_copier),
+        };
         sent.map_err(|source| NodeError::Directory { path: dirs.root().to_owned(), source })
     }
 

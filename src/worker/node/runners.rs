@@ -211,6 +211,9 @@ impl Runners {
             handle.send(AllocMessage::RunsBeside(older));
         }
         let earlier = if view.has_started() { Vec::new() } else { anonymous_volumes::predecessors(&view.assignment, views) };
+        if let Some(origin) = anonymous_volumes::origin(&view.assignment, &earlier).filter(|id| Some(*id) != allocation.history.previous) {
+            handle.send(AllocMessage::FetchVolumesFrom(origin));
+        }
         let is_leaving = |view: &&AllocView| occupants.leaving().any(|old| old.id == view.assignment.allocation.id);
         let earlier: Vec<AllocId> =
             earlier.iter().filter(|view| view.over || is_leaving(view)).map(|view| view.assignment.allocation.id).collect();

@@ -76,7 +76,7 @@ pub(crate) fn take(context: &TaskContext) -> io::Result<bool> {
 }
 
 /// Saves the files of an ended task, if it keeps them.
-pub(crate) fn save(run_dir: &Path) {
+pub fn save(run_dir: &Path) {
     let Ok(destination) = fs::read(run_dir.join(DESTINATION)) else { return };
     let destination = PathBuf::from(OsString::from_vec(destination));
     let made = destination.parent().map_or(Ok(()), |parent| DirBuilder::new().recursive(true).mode(0o700).create(parent));

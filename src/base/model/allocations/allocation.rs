@@ -415,12 +415,12 @@ impl TaskState {
         restart.details.get(crate::event_kind::FAILURES_DETAIL)?.parse().ok()
     }
 
-    /// Appends an event, keeping the newest ten.
+    /// Appends an event, keeping the newest ten. The report of lost data stays among them, because an alert depends on it.
     pub fn push(&mut self, event: TaskEvent) {
         const MAX_EVENTS: usize = 10;
         self.events.push(event);
         if self.events.len() > MAX_EVENTS {
-            self.events.remove(0);
+            self.events.remove(usize::from(self.events[0].message.starts_with(crate::event_kind::IMAGE_VOLUME_LOST_MESSAGE)));
         }
     }
 }

@@ -275,7 +275,7 @@ impl Draft<'_> {
                     merge::name_sender(group, old.and_then(|old| merge::group(old, &name)), &project.directory);
                 }
                 if self.forced.contains(&name) && self.before.job(&id).is_some_and(|old| merge::group(old.json(), &name).is_some()) {
-                    merge::force_replacement(group);
+                    if is_down(&name) { merge::replace_crashed(group) } else { merge::force_replacement(group) }
                 }
                 if self.request.only_creates && self.applied.contains(&name) {
                     merge::only_create(group);

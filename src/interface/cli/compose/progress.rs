@@ -29,8 +29,7 @@ const PLACEMENT_PATIENCE: Duration = Duration::from_secs(3);
 /// A service that is awaited has failed when it has restarted this often.
 const MAX_RESTARTS: u64 = 3;
 
-/// How long a previous version may take to be healthy again, and how long it must then stay up.
-const RESTORE_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a previous version must stay up after its start.
 const RESTORE_WATCH: Duration = Duration::from_millis(1500);
 
 /// The number of log lines in an error.
@@ -227,14 +226,14 @@ pub async fn follow(session: &Session, jobs: &[SubmittedJob], goal: Goal) -> any
     }
 }
 
-/// Waits until restored `jobs` are healthy. A container without a check counts as healthy when it starts, so they are watched a bit longer.
+/// Waits until restored `jobs` have started, and watches whether they crash at once.
 pub async fn confirm(session: &Session, jobs: &[SubmittedJob]) -> anyhow::Result<Option<String>> {
-    let goal = Goal { needs_health: true, timeout: Some(RESTORE_TIMEOUT) };
+    let goal = Goal::STARTED;
     if let Some(failure) = follow(session, jobs, goal).await? {
         return Ok(Some(failure));
     }
-    let healthy_at = Instant::now();
-    while healthy_at.elapsed() < RESTORE_WATCH {
+    let started_at = Instant::now();
+    while started_at.elapsed() < RESTORE_WATCH {
         tokio::time::sleep(POLL_INTERVAL).await;
         let entries = retry(|| snapshot(&session.client, jobs, goal)).await?.entries;
         if let Some(entry) = entries.iter().find(|entry| matches!(entry.container, Some((_, State::Restarting(_) | State::Failed(_))))) {

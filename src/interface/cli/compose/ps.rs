@@ -164,7 +164,7 @@ pub async fn containers(client: &Client, project: &DeployedProject, services: &[
                 .find(|name| items(config, &format!("{name}_ports")).iter().any(|label| *label == port.label)),
             host: port.host_ip,
         });
-        let is_undone = matches!(state, State::Failed(_))
+        let is_outdated = matches!(state, State::Failed(_))
             && project.is_step(&row.task_group)
             && project.job(&row.job_id).is_some_and(|job| job.version > row.job_version);
         containers.push(Container {
@@ -173,7 +173,7 @@ pub async fn containers(client: &Client, project: &DeployedProject, services: &[
             image: image(config),
             state: state.name(),
             health: state.health(),
-            status: if is_undone { format!("{state} in a release that was undone") } else { state.to_string() },
+            status: if is_outdated { format!("{state} in an earlier release") } else { state.to_string() },
             exit_code: exit_code(&row).filter(|_| !is_live).unwrap_or(0),
             publishers: publishers.collect(),
             number: number(&row),

@@ -9,7 +9,7 @@ use super::deployed::{self, DeployedProject, name_of};
 use super::interrupts::Interrupts;
 use super::prepare::Prepared;
 use super::progress::{self, Goal, Need, SubmittedJob};
-use super::service_state::{is_paused, is_stopped};
+use super::service_state::{is_paused, is_stopped, task};
 use super::variables::StoredVariables;
 use super::{containers, merge};
 use crate::connection::Session;
@@ -19,8 +19,10 @@ use crate::resolve::JobTarget;
 use crate::wait::stop::StoppingJob;
 use pannier_client::{Client, StopOptions};
 use pannier_compose::Variable;
+use pannier_model::event_kind;
 use pannier_wire::types::allocation::{AllocationListStub, ControlAction};
 use pannier_wire::types::job::{JobRegisterRequest, JobRevertRequest};
+use pannier_wire::types::status::{ClientStatus, DesiredStatus};
 
 const LEFT: &str = "The project is left as it is; `pannier compose down` stops it.";
 const UNFINISHED: &str = "The change is neither finished nor undone: services may differ in their versions and passwords. \
@@ -112,7 +114,8 @@ impl Change<'_> {
             DeployedProject { name: self.before.name.clone(), jobs: self.jobs.iter().map(|submitted| submitted.job.clone()).collect() };
         for service in now.start_order().concat().into_iter().filter(|name| self.awaited.contains_key(name) && !replaced.contains(name)) {
             let count = now.groups().find(|group| name_of(group) == service).and_then(|group| group["Count"].as_u64()).unwrap_or(1);
-            let own = || containers.iter().filter(|row| row.task_group == service && u64::from(deployed::number(row)) <= count);
+            let rows = self.settled(&service, containers, goal).await?;
+            let own = || rows.iter().filter(|row| u64::from(deployed::number(row)) <= count);
             for row in own().filter(|row| is_paused(row)) {
                 containers::control(&self.session.client, row, ControlAction::Resume, None).await?;
             }
@@ -134,6 +137,24 @@ impl Change<'_> {
             }
         }
         progress::follow(self.session, &self.jobs, goal).await
+    }
+
+    /// The `containers` of a service. One that is moving may turn out to be stopped, so this waits until it has arrived.
+    async fn settled(&self, service: &str, containers: &[AllocationListStub], goal: Goal) -> anyhow::Result<Vec<AllocationListStub>> {
+        let mut own: Vec<_> = containers.iter().filter(|row| row.task_group == service).cloned().collect();
+        let had_containers = self.before.groups().any(|group| name_of(group) == service && group["Count"].as_u64() > Some(0));
+        let is_moving = |row: &AllocationListStub| {
+            row.desired_status != DesiredStatus::Run || (row.client_status == ClientStatus::Pending && !is_stopped(row))
+        };
+        if had_containers && !self.before.is_step(service) && (own.is_empty() || own.iter().any(is_moving)) {
+            let awaited = Some(BTreeMap::from([(service.to_owned(), Need::Started)]));
+            let jobs: Vec<_> = self.jobs.iter().map(|job| SubmittedJob { awaited: awaited.clone(), ..job.clone() }).collect();
+            // The last wait reports a failure.
+            progress::follow(self.session, &jobs, Goal { needs_health: false, ..goal }).await?;
+            own = self.before.existing(&self.session.client, &[service.to_owned()]).await?;
+            own.retain(|row| task(row).is_some_and(|task| task.events.iter().all(|event| event.r#type != event_kind::STARTED)));
+        }
+        Ok(own)
     }
 
     /// A changed job repeats its failed steps by itself.

@@ -52,6 +52,8 @@ pub enum AllocMessage {
     InheritVolumes(AllocId),
     /// The allocation is a canary that will replace this one.
     RunsBeside(AllocId),
+    /// The anonymous volumes are with this allocation, and not with the direct predecessor.
+    FetchVolumesFrom(AllocId),
     Signal {
         task: Option<String>,
         signal: String,

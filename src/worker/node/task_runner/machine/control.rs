@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Control, Phase, TaskEffect, TaskMachine};
 use crate::task_runner::event;
-use pannier_model::{TaskRunState, TaskState, event_kind};
+use pannier_model::{TaskEvent, TaskRunState, TaskState, event_kind};
 use pannier_runtime::driver::LaunchEvent;
 use pannier_util::clock::Timestamp;
 
@@ -12,7 +12,9 @@ impl TaskMachine {
     /// Lets a task that has never started end its first launch in the `stopped` state of its predecessor. That launch fetches its image and
     /// its data, and starts no process.
     pub fn inherit(&mut self, stopped: &TaskState) {
-        if stopped.is_stopped() && self.is_waiting() && self.state.started_at.is_none() {
+        let has_own_past =
+            |event: &TaskEvent| matches!(&*event.kind, event_kind::STARTED | event_kind::STOPPED | event_kind::RESTART_SIGNALED);
+        if stopped.is_stopped() && self.is_waiting() && self.state.started_at.is_none() && !self.state.events.iter().any(has_own_past) {
             self.inherited = Some(Box::new(stopped.clone()));
         }
     }
