@@ -161,12 +161,36 @@ fn start_first_is_refused_if_it_would_lose_the_volume_of_the_image() {
     }
     project.agent.wait("one container", || project.ok(&["ps", "-q"]).lines().count() == 1);
     shell(&project, "echo kept > /data/row; busybox touch -t 200101010000 /data/row");
+    write(5, "stop-first");
+    project.ok(&["up", "--wait"]);
+    write(5, "start-first");
+    project.ok(&["up", "--wait"]);
     write(3, "start-first");
     let error = project.fails(&["up", "--wait"]);
     assert!(error.contains("has written to the image's VOLUME /data"), "{error}");
     write(3, "stop-first");
     project.ok(&["up", "--wait"]);
     assert_eq!(shell(&project, "echo $RELEASE; cat /data/row"), "3\nkept\n");
+    write(4, "start-first");
+    project.ok(&["stop"]);
+    project.ok(&["up", "--wait"]);
+    assert_eq!(shell(&project, "echo $RELEASE; cat /data/row"), "4\nkept\n");
+
+    let mut file: Value = serde_json::from_str(&fs::read_to_string(project.path("compose.yaml")).expect("the file")).expect("JSON");
+    project.ok(&["up", "--wait"]);
+    let app = &mut file["services"]["app"];
+    (app["deploy"], app["healthcheck"]) = (json!({}), json!({"test": "exit 1", "interval": "1s", "retries": 1}));
+    app["command"] = json!(["sleep", "700"]);
+    project.write("compose.yaml", &file.to_string());
+    assert!(project.fails(&["up", "--wait"]).contains("previous version runs again"));
+    assert_eq!(shell(&project, "cat /data/row"), "kept\n");
+
+    file["services"]["app"]["healthcheck"]["test"] = json!("exit 0");
+    (file["services"]["app"]["volumes"], file["volumes"]) = (json!(["data:/data"]), json!({"data": {}}));
+    project.write("compose.yaml", &file.to_string());
+    let output = project.run(&["up", "--wait"]);
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(said.contains("VOLUME /data is no longer mounted"), "{said}");
 }
 
 #[test]
@@ -220,11 +244,11 @@ fn the_status_is_true_after_a_stop_and_after_a_rollback_that_does_not_help() {
     project.ok(&["stop"]);
     let status = project.agent.cli_ok(&["job", "status", "shop"]);
     assert!(status.contains("0 of 1 running") && !status.contains("1 of 1 running"), "{status}");
-    project.ok(&["start"]);
 
     write("false", server);
     assert!(project.fails(&["up", "--wait"]).contains("previous version runs again"));
     assert!(project.ok(&["ps", "-a"]).contains("in an earlier release"));
+    assert!(project.running().contains_key("app"));
     write("true", "echo > /data/newer; exit 1");
     let error = project.fails(&["up", "--wait"]);
     assert!(error.contains("registered again, but does not run"), "{error}");

@@ -34,7 +34,11 @@ fn a_command_reaches_its_services_and_the_volume_of_an_image_follows_a_move() {
     for text in ["first", "second"] {
         compose(&cluster, &["exec", "-T", "db", "sh", "-c", &format!("echo {text} > /data/row")]);
         let before = cluster.running("shop")[0]["NodeID"].clone();
+        if text == "second" {
+            compose(&cluster, &["stop", "db"]);
+        }
         cluster.cli("s1", &["volume", "move", "shop_state"]);
+        compose(&cluster, &["start", "db"]);
         cluster.wait("the other node", |cluster| cluster.running("shop").first().is_some_and(|row| row["NodeID"] != before));
         let fetch = "for try in 1 2 3 4 5 6 7 8 9 10; do wget -qO- db:8080/row && exit; sleep 1; done; exit 1";
         assert_eq!(compose(&cluster, &["run", "--rm", "-T", "tool", "sh", "-c", fetch]), format!("{text}\n"));
@@ -82,6 +86,21 @@ fn a_container_that_has_ended_stays_so_in_a_drain_and_lost_data_is_reported() {
 
     cluster.start(first);
     cluster.cli("s1", &["node", "drain", "-disable", "-yes", &cluster.node_id(first)]);
+    compose(&cluster, &["stop", "db"]);
     cluster.cut_power(second);
+    cluster.wait("both on the first node", |cluster| have_ended_on(cluster, first));
+    cluster.start(second);
+    cluster.wait("the return of the node", |cluster| cluster.node_status(second) == "ready");
+    compose(&cluster, &["start", "db"]);
+    cluster.wait("the data from the node that was away", |cluster| runs(cluster) == "run\nrun\nrun\n");
+
+    cluster.cut_power(first);
     cluster.wait("the report of the loss", |cluster| cluster.get("/v1/alerts").to_string().contains("Job shop has lost data"));
+    cluster.start(first);
+    let lost = cluster.agent(first).data_dir().join("alloc/lost-volumes");
+    cluster.wait("the kept copy", |cluster| {
+        cluster.cli("s1", &["system", "gc"]);
+        let mut kept = fs::read_dir(&lost).into_iter().flatten().flatten();
+        kept.any(|entry| fs::read_to_string(entry.path().join("db/%2Fdata/runs")).is_ok_and(|runs| runs.lines().count() == 3))
+    });
 }

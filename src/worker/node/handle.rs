@@ -11,7 +11,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::alloc_dir::AllocDir;
 use super::alloc_runner::{AllocMessage, AllocRunnerHandle, AllocView, CheckView};
-use super::anonymous_volumes;
+use super::anonymous_volumes::{self, remote};
 use super::error::NodeError;
 use super::files::AllocFiles;
 use super::log_reader::{LogReader, LogRequest};
@@ -110,10 +110,10 @@ impl NodeHandle {
         if let Some(mut runner) = self.runners.get(alloc) {
             tokio::time::timeout(DATA_POLL_TIMEOUT, runner.over()).await.map_err(|_| NodeError::StillRuns(alloc))?;
         }
-        let sent = match self.runners.view(alloc).filter(|view| is_for_copier && anonymous_volumes::are_sent(&view.assignment)) {
+        let sent = match self.runners.view(alloc).filter(|view| is_for_copier && remote::are_sent(&view.assignment)) {
             Some(view) => {
                 let earlier = anonymous_volumes::predecessors(&view.assignment, || self.allocations().into_iter());
-                Box::pin(anonymous_volumes::gather(&self.shared, &view, &earlier)).await.and_then(|dirs| anonymous_volumes::send(&dirs))
+                Box::pin(remote::gather(&self.shared, &view, &earlier)).await.and_then(|dirs| remote::send(&dirs))
             }
             None => remote_disk::send(&dirs, is_for_copier),
         };

@@ -207,11 +207,13 @@ impl Runners {
         let has_address = |old: &&Arc<Allocation>| crate::network_aliases::takes_address(&view.assignment.job, allocation, old);
         let predecessor = predecessor.or_else(|| self.get(occupants.leaving().find(has_address)?.id));
         let views = || self.ids().into_iter().filter_map(|id| self.view(id));
-        if let Some(older) = anonymous_volumes::replaced_by_canary(&view.assignment, views) {
+        for older in anonymous_volumes::replaced_by_canary(&view.assignment, views) {
             handle.send(AllocMessage::RunsBeside(older));
         }
         let earlier = if view.has_started() { Vec::new() } else { anonymous_volumes::predecessors(&view.assignment, views) };
-        if let Some(origin) = anonymous_volumes::origin(&view.assignment, &earlier).filter(|id| Some(*id) != allocation.history.previous) {
+        if let Some(origin) =
+            anonymous_volumes::remote::origin(&view.assignment, &earlier).filter(|id| Some(*id) != allocation.history.previous)
+        {
             handle.send(AllocMessage::FetchVolumesFrom(origin));
         }
         let is_leaving = |view: &&AllocView| occupants.leaving().any(|old| old.id == view.assignment.allocation.id);

@@ -108,6 +108,7 @@ impl Node {
         let known_allocs: BTreeSet<AllocId> = restored.iter().map(|(runner, _)| runner.id()).collect();
         shared.runtime.sweep(&shared.config.run_root(), &known_runs).await;
         sweep_directories(&shared.config.alloc_root(), &known_allocs, &KeptDisks::of(&shared.config));
+        super::anonymous_volumes::lost::remove_expired(&shared.config.alloc_root());
         // An earlier agent may have been killed between the end of an allocation and the removal of its secrets.
         for (runner, _) in restored.iter().filter(|(_, handle)| handle.view().over) {
             secrets_dir::unmount(AllocDir::new(&shared.config.alloc_root(), runner.id()).root());

@@ -35,6 +35,9 @@ pub const IMAGE_VOLUME_MESSAGE: &str = "No volume is mounted at the image's VOLU
 /// The same for a container whose predecessor has not sent that directory.
 pub const IMAGE_VOLUME_LOST_MESSAGE: &str = "Warning: the image's VOLUME starts without the data";
 
+/// The beginning of the failure of a canary that would hide the data in that directory.
+pub const IMAGE_VOLUME_IN_USE_MESSAGE: &str = "the old container has written to the image's VOLUME";
+
 /// A detail of [`STOPPED`]: a user has stopped the task.
 pub const REQUESTED_DETAIL: &str = "requested";
 

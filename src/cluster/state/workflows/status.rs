@@ -11,7 +11,9 @@ impl State {
     pub fn steps(&self, job: &Job) -> Vec<StepStatus> {
         let Some(workflow) = self.workflows.by_job.get(&job.key) else { return Vec::new() };
         let statuses = job.groups.iter().zip(workflow.steps.values()).map(|(group, step)| {
-            let running = workflow.live_of(self, &group.name).filter(|row| !row.is_server_terminal() && !row.is_stopped_in_place()).count();
+            let live = workflow.live_of(self, &group.name).filter(|row| !row.is_server_terminal() && !row.is_stopped_in_place());
+            let running =
+                live.filter(|row| job.runs_to_end(group) || row.client_status == pannier_model::AllocClientStatus::Running).count();
             let (own, awaited) = (self.progress(job, group), self.awaited_progress(job, group));
             StepStatus::of(group, step, &own, &awaited, u32::try_from(running).unwrap_or(u32::MAX))
         });

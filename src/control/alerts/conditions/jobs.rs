@@ -151,8 +151,8 @@ fn lost_image_volume(state: &State, job: &Job, now: Timestamp) -> Option<Conditi
         Some((row, events.find(|event| is_recent && event.message.starts_with(event_kind::IMAGE_VOLUME_LOST_MESSAGE))?))
     })?;
     let cause = format!(
-        "{} began empty on {}, because its former node could not send the image's VOLUME. A named volume would wait for its node, and can \
-         be backed up",
+        "{} began empty on {}, because its former node could not send the image's VOLUME. If that node returns, it keeps the files for 30 \
+         days: in alloc/*.roots of its data directory, and later in alloc/lost-volumes. A named volume would wait for its node",
         row.group, row.node_name
     );
     let lost = about_job(ConditionKind::VolumeUnavailable, &job.key, "has lost data", &cause, &[job_command("status", &job.key)]);

@@ -77,7 +77,8 @@ impl StartArgs {
             for group in merge::groups_mut(job).iter_mut().filter(|group| services.contains(name_of(group))) {
                 merge::start_created(group);
                 if crashed.contains(name_of(group)) {
-                    merge::replace_crashed(group);
+                    merge::force_replacement(group);
+                    merge::stop_first(group);
                 }
             }
         };

@@ -47,12 +47,11 @@ pub async fn require_saved(client: &Client, project: &Project, row: &AllocationL
             let is_saved = local.metadata().is_ok_and(|file| is_current(file) || local.extension().is_some_and(|end| end == "log"));
             if entry.file_mode.starts_with('-') && !is_saved && !is_as_sent(client, row, &path, entry.size, sent).await? {
                 let start = if is_running(row) { String::new() } else { format!("pannier compose start {service} && ") };
+                let (file, number) = (crate::style::printable(&format!("{target}{}", &path[copy.len()..])), number(row));
                 bail!(
-                    "{service} has written {} to its copy of {source}, and a new container would not have it. Nothing was changed.\n\
-                     To keep its files, in the place of your own: {start}pannier compose cp --index {} {service}:{target}{slash} {}\n\
-                     To drop them: pannier compose down {service}",
-                    crate::style::printable(&format!("{target}{}", &path[copy.len()..])),
-                    number(row),
+                    "{service} has written {file} to its copy of {source}, and a new container would not have it. Nothing was changed.\n\
+                     To keep its files, in the place of your own: {start}pannier compose cp --index {number} {service}:{target}{slash} {}\n\
+                     To drop this file: {start}pannier compose exec --index {number} {service} rm {file}",
                     project.directory.join(source.trim_start_matches("./")).display()
                 );
             }

@@ -159,9 +159,8 @@ pub fn succeeds(group: &TaskGroup, old: &Job, orphan: &TaskGroup) -> bool {
     group.takes_data_of(old, &orphan.name) || (shares(group) && !old.group(&group.name).is_some_and(shares))
 }
 
-/// Replaces a container that has failed for good. A canary could not take over the volumes of its image.
-pub fn replace_crashed(group: &mut Value) {
-    force_replacement(group);
+/// Switches `start-first` off for one version. Only then does a new container get the volumes of the image from the old one.
+pub fn stop_first(group: &mut Value) {
     if group["Update"]["Canary"].as_u64() > Some(0) {
         (group["Update"]["Canary"], group["Update"]["AutoPromote"]) = (0.into(), false.into());
     }

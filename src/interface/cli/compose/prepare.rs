@@ -275,11 +275,16 @@ impl Draft<'_> {
                     merge::name_sender(group, old.and_then(|old| merge::group(old, &name)), &project.directory);
                 }
                 if self.forced.contains(&name) && self.before.job(&id).is_some_and(|old| merge::group(old.json(), &name).is_some()) {
-                    if is_down(&name) { merge::replace_crashed(group) } else { merge::force_replacement(group) }
+                    merge::force_replacement(group);
                 }
                 if self.request.only_creates && self.applied.contains(&name) {
                     merge::only_create(group);
                 }
+            }
+            if let Some(old) = old.filter(|_| self.applied.iter().any(|name| is_down(name))) {
+                let replaced = merge::replaced(&deployed::model(old)?, &deployed::model(&job)?);
+                let groups = merge::groups_mut(&mut job).iter_mut();
+                groups.filter(|group| replaced.contains(name_of(group)) && is_down(name_of(group))).for_each(merge::stop_first);
             }
             // The text of the file would not be that of a job with other services.
             let is_whole = |new: &&JobRegisterRequest| {

@@ -66,7 +66,7 @@ pub async fn deploy_until(session: &Session, prepared: Prepared, goal: Goal, rol
         }
         (_, None) => return interrupted(&format!("The cluster goes on with the change. {LEFT}")),
     };
-    let error = match interrupts.until_second(Box::pin(change.undo())).await {
+    let error = match interrupts.until_second(Box::pin(change.undo(&containers))).await {
         Some(Ok(None)) => failure,
         Some(Ok(Some(result))) => anyhow!("{failure:#}\n\n{result}"),
         Some(Err(error)) => anyhow!("{failure:#}\n\nThe change could not be undone: {error:#}"),
@@ -102,8 +102,16 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Starts the awaited `containers` that are stopped and stay, each after its dependencies. Then waits for all awaited services.
+    /// Waits for all awaited services.
     async fn follow(&self, containers: &[AllocationListStub], goal: Goal) -> anyhow::Result<Option<String>> {
+        match self.start_stopped(containers, goal).await? {
+            None => progress::follow(self.session, &self.jobs, goal).await,
+            failure => Ok(failure),
+        }
+    }
+
+    /// Starts the awaited `containers` that are stopped and stay, each after its dependencies. Returns why that has failed.
+    async fn start_stopped(&self, containers: &[AllocationListStub], goal: Goal) -> anyhow::Result<Option<String>> {
         let mut replaced = BTreeSet::new();
         for SubmittedJob { job, .. } in &self.jobs {
             if let Some(former) = self.before.job(&job.id) {
@@ -136,7 +144,7 @@ impl Change<'_> {
                 containers::restart(&self.session.client, row).await?;
             }
         }
-        progress::follow(self.session, &self.jobs, goal).await
+        Ok(None)
     }
 
     /// The `containers` of a service. One that is moving may turn out to be stopped, so this waits until it has arrived.
@@ -210,8 +218,32 @@ impl Change<'_> {
         Ok(())
     }
 
+    /// Lets the restored jobs run, also the `containers` that were stopped before the change. Returns why they do not.
+    async fn confirm_rollback(&mut self, containers: &[AllocationListStub]) -> anyhow::Result<Option<String>> {
+        let end = |row: &AllocationListStub| task(row).map(|task| (row.id.clone(), task.finished_at.clone()));
+        let mut rows = self.before.existing(&self.session.client, &[]).await?;
+        // One that has finished again meanwhile must not run a second time.
+        rows.retain(|row| !is_stopped(row) || containers.iter().any(|earlier| end(earlier) == end(row)));
+        if rows.iter().any(is_stopped)
+            && let Some(failure) = self.start_stopped(&rows, Goal::STARTED).await?
+        {
+            return Ok(Some(failure));
+        }
+        let failure = progress::confirm(self.session, &self.jobs).await?;
+        if !failure.as_ref().is_some_and(|failure| failure.contains(event_kind::IMAGE_VOLUME_IN_USE_MESSAGE)) {
+            return Ok(failure);
+        }
+        for SubmittedJob { job, .. } in std::mem::take(&mut self.jobs) {
+            let mut job = job.json().clone();
+            merge::groups_mut(&mut job).iter_mut().for_each(merge::stop_first);
+            let submitted = self.register(JobRegisterRequest { job, ..JobRegisterRequest::default() }).await?;
+            self.jobs.push(submitted);
+        }
+        progress::confirm(self.session, &self.jobs).await
+    }
+
     /// Returns what was done, for the user.
-    async fn undo(&mut self) -> anyhow::Result<Option<String>> {
+    async fn undo(&mut self, containers: &[AllocationListStub]) -> anyhow::Result<Option<String>> {
         let client = &self.session.client;
         self.revert_releases().await?;
         let has_written = self.variables.undo(client).await?;
@@ -241,7 +273,8 @@ impl Change<'_> {
         if restored.is_empty() {
             return Ok(has_stopped.then(|| format!("The project was stopped, and its volumes are kept. {DEBUG}.")));
         }
-        match progress::confirm(self.session, &restored).await? {
+        self.jobs = restored;
+        match self.confirm_rollback(containers).await? {
             None => Ok(Some(format!("The previous version runs again. {DEBUG}."))),
             Some(failure) => Ok(Some(format!("The previous version is registered again, but does not run: {failure}"))),
         }

@@ -141,7 +141,7 @@ impl AllocRunner {
                 dirs: self.dirs.clone(),
                 inherited: Arc::clone(&self.inherited),
                 proxies: Arc::clone(&self.proxies),
-                predecessors: self.predecessors,
+                predecessors: self.predecessors.clone(),
                 only_prepares: slot.machine.only_prepares(),
                 ran_before: slot.machine.state().started_at.is_some(),
                 was_lost: crate::task_runner::event::was_lost(slot.machine.state()),

@@ -31,7 +31,7 @@ use super::tasks::Tasks;
 use super::usage_sources::UsageSources;
 use crate::alloc_dir::AllocDir;
 use crate::alloc_network::NetworkPlan;
-use crate::anonymous_volumes::Predecessors;
+use crate::anonymous_volumes::{Predecessors, lost};
 use crate::connect::Proxies;
 use crate::ephemeral_disk;
 use crate::journal::JournalError;
@@ -420,7 +420,9 @@ impl AllocRunner {
         while self.work.join_next().await.is_some() {}
         let (dirs, kept, id) = (self.dirs.clone(), KeptDisks::of(&self.shared.config), self.id());
         let permit = self.shared.removal_permits.acquire().await;
-        let removed = tokio::task::spawn_blocking(move || if kept.has(id) { Ok(()) } else { ephemeral_disk::remove(&dirs) }).await;
+        let (root, assignment) = (self.shared.config.alloc_root(), self.assignment.clone());
+        let remove = move || lost::keep(&root, &assignment).and_then(|()| ephemeral_disk::remove(&dirs));
+        let removed = tokio::task::spawn_blocking(move || if kept.has(id) { Ok(()) } else { remove() }).await;
         drop(permit);
         if let Ok(Err(error)) = removed {
             tracing::warn!(alloc = %self.id(), %error, "cannot remove the allocation's directories; they are left behind");

@@ -1,18 +1,22 @@
 //! Starts a prepared task, with the steps that depend on whether it has run before.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use super::launch::LaunchRequest;
-use crate::anonymous_volumes::{self, FetchError};
+use crate::anonymous_volumes::remote::{self, FetchError};
+use crate::anonymous_volumes::written;
+use pannier_isolation::plan::MountKind;
 use pannier_runtime::driver::{StartError, TaskHandle};
 use pannier_runtime::kept_root;
 use pannier_runtime::launch::{LaunchKind, LaunchPlan};
 use pannier_runtime::launcher::hooks;
+use pannier_util::blocking;
 use pannier_util::errors::OrLog as _;
 
 /// `None`: the request only prepares the task.
 pub(super) async fn start(request: &LaunchRequest, mut plan: LaunchPlan) -> Result<Option<Arc<dyn TaskHandle>>, StartError> {
-    let taken = if request.ran_before { Ok(()) } else { Box::pin(take_over_volumes(request)).await };
+    let taken = Box::pin(take_over_volumes(request, &plan)).await;
     if taken.is_err() || request.only_prepares {
         kept_root::save(&plan.run_dir);
         let _ = pannier_files::removal::remove_tree(&plan.run_dir);
@@ -23,23 +27,47 @@ pub(super) async fn start(request: &LaunchRequest, mut plan: LaunchPlan) -> Resu
         LaunchKind::Process(process) if request.ran_before => std::mem::take(&mut process.post_start),
         _ => Vec::new(),
     };
-    let made = anonymous_volumes::empty_since(&request.dirs, &request.task);
+    let made = written::empty_since(&request.dirs, &request.task);
     let handle = request.shared.runtime.launch(&plan).await?;
-    made.into_iter().for_each(|made| anonymous_volumes::note_filled(&request.dirs, &request.task, made).or_log());
+    made.into_iter().for_each(|made| written::note_filled(&request.dirs, &request.task, made).or_log());
     if let Err(error) = Box::pin(hooks::run(&*handle, &repeated)).await {
         request.events.send(format!("Warning: a command of `post_start` {error}"));
     }
     Ok(Some(handle))
 }
 
-async fn take_over_volumes(request: &LaunchRequest) -> Result<(), StartError> {
-    let LaunchRequest { shared, assignment, task, dirs, events, .. } = request;
-    if let Some(older) = request.predecessors.beside {
-        anonymous_volumes::require_unwritten(&shared.config, older, task, dirs).await.map_err(StartError::Permanent)?;
+async fn take_over_volumes(request: &LaunchRequest, plan: &LaunchPlan) -> Result<(), StartError> {
+    let LaunchRequest { shared, assignment, task, dirs, events, predecessors, .. } = request;
+    for &older in predecessors.beside.iter().filter(|_| !request.ran_before) {
+        written::require_unwritten(&shared.config, older, task, dirs).await.map_err(StartError::Permanent)?;
     }
-    match anonymous_volumes::fetch(shared, assignment, request.predecessors.origin, task, dirs).await {
-        Err(lost @ FetchError::Lost { .. }) => events.send(lost.to_string()),
+    if predecessors.donor.is_some() && !request.ran_before {
+        warn_of_hidden_data(request, plan);
+    }
+    let origin = predecessors.origin.or(assignment.allocation.history.previous).filter(|_| !request.ran_before);
+    let Some(source) = remote::source(shared, assignment, origin, task, dirs) else { return Ok(()) };
+    events.send(format!("Copying the image's VOLUME from the node of allocation {}", source.short()));
+    match remote::fetch(shared, source, task, dirs).await {
+        // Its node may be back when a user starts the task.
+        Err(FetchError::Lost { .. }) if request.only_prepares => remote::postpone(dirs, task, Some(source)).or_log(),
+        Err(lost @ FetchError::Lost { .. }) => {
+            events.send(lost.to_string());
+            remote::postpone(dirs, task, None).or_log();
+        }
         other => other.map_err(|error| StartError::Transient(error.to_string()))?,
     }
     Ok(())
+}
+
+fn warn_of_hidden_data(request: &LaunchRequest, plan: &LaunchPlan) {
+    let LaunchKind::Process(process) = &plan.kind else { return };
+    let mounts = process.isolation.iter().flat_map(|isolation| &isolation.mounts);
+    let sources: Vec<&Path> =
+        mounts.filter_map(|mount| if let MountKind::Plain { source, .. } = &mount.kind { Some(&**source) } else { None }).collect();
+    for target in blocking::in_place(|| written::hidden(&request.dirs, &request.task, &sources)) {
+        request.events.send(format!(
+            "Warning: the data that earlier containers wrote to the image's VOLUME {target} is no longer mounted. It returns if you undo \
+             this change; `compose cp` and `volume import` then copy it to a volume"
+        ));
+    }
 }

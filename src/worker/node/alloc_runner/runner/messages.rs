@@ -41,7 +41,7 @@ impl AllocRunner {
             AllocMessage::Control { control, reply } => drop(reply.send(self.control(control))),
             AllocMessage::InheritVolumes(donor) => self.predecessors.donor = Some(donor),
             AllocMessage::FetchVolumesFrom(origin) => self.predecessors.origin = Some(origin),
-            AllocMessage::RunsBeside(older) => self.predecessors.beside = Some(older),
+            AllocMessage::RunsBeside(older) => self.predecessors.beside.push(older),
             AllocMessage::Signal { task, signal, reply } => {
                 let _ = reply.send(self.feed_running(task.as_deref(), &TaskInput::Signal(signal)));
             }
