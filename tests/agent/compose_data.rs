@@ -253,3 +253,24 @@ fn the_status_is_true_after_a_stop_and_after_a_rollback_that_does_not_help() {
     let error = project.fails(&["up", "--wait"]);
     assert!(error.contains("registered again, but does not run"), "{error}");
 }
+
+#[test]
+fn an_unhealthy_release_of_stopped_replicas_is_rolled_back() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let image = project.registry.push("app:1", &json!({}));
+    let write = |check: &str| {
+        let check = json!({"test": check, "interval": "1s", "retries": 1});
+        let app = json!({"image": image, "stop_signal": "SIGKILL", "command": ["sleep", "600"], "scale": 2, "healthcheck": check});
+        project.write("compose.yaml", &json!({"name": "shop", "services": {"app": app}}).to_string());
+    };
+    write("exit 0");
+    project.ok(&["up", "--wait"]);
+    project.ok(&["stop"]);
+    write("exit 1");
+    let error = project.fails(&["up", "--wait", "--wait-timeout", "60"]);
+    assert!(error.contains("is unhealthy") && error.contains("previous version runs again"), "{error}");
+    assert_eq!(project.ok(&["ps", "-q"]).lines().count(), 2);
+}

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::deployed::{container_name, is_running, items};
 use super::logs;
-use super::service_state::{Health, State, task};
+use super::service_state::{Health, State, is_stopped, task};
 use crate::connection::Session;
 use crate::jobs::failures;
 use crate::output::note;
@@ -70,7 +70,9 @@ enum Absence {
     Waiting,
     /// A container of an earlier version runs.
     Outdated,
-    /// The same, and a node downloads the new image.
+    /// The same, but it is stopped.
+    OutdatedAndStopped,
+    /// It runs, and a node downloads the new image.
     Downloading,
     /// A step that has succeeded earlier.
     HasRun,
@@ -122,12 +124,15 @@ impl Entry {
 
     /// Whether it stands for old replicas that are replaced only when the new replica `other` is healthy.
     fn follows(&self, other: &Self) -> bool {
-        self.absence == Some(Absence::Outdated) && self.service == other.service && other.container.is_some()
+        matches!(self.absence, Some(Absence::Outdated | Absence::OutdatedAndStopped))
+            && self.service == other.service
+            && other.container.is_some()
     }
 
     fn text(&self) -> String {
         let waiting = match self.absence {
             Some(Absence::Outdated) => "running, not updated yet",
+            Some(Absence::OutdatedAndStopped) => "stopped, not updated yet",
             Some(Absence::Downloading) => "running, downloading the new image",
             _ => "waiting",
         };
@@ -260,6 +265,8 @@ async fn snapshot(client: &Client, jobs: &[SubmittedJob], goal: Goal) -> Result<
         let is_superseded = snapshot.ended_deployment.is_some() || rows.iter().any(|row| row.job_version > job.version);
         let outdated: Vec<String> =
             rows.iter().filter(|row| row.job_version < job.version && is_running(row)).map(|row| row.task_group.clone()).collect();
+        let stopped: Vec<String> =
+            rows.iter().filter(|row| row.job_version < job.version && is_stopped(row)).map(|row| row.task_group.clone()).collect();
         rows.retain(|row| row.job_version == job.version && row.next_allocation.is_empty());
         rows.retain(|row| {
             row.desired_status == DesiredStatus::Run || (row.client_status == ClientStatus::Failed && snapshot.ended_deployment.is_some())
@@ -299,6 +306,8 @@ async fn snapshot(client: &Client, jobs: &[SubmittedJob], goal: Goal) -> Result<
             } else if outdated.iter().any(|group| group == service) {
                 let downloading = deployment.as_ref().and_then(|row| row.task_groups.get(service)?.downloading_nodes);
                 if downloading.is_some() { Absence::Downloading } else { Absence::Outdated }
+            } else if stopped.iter().any(|group| group == service) {
+                Absence::OutdatedAndStopped
             } else {
                 Absence::Waiting
             };

@@ -160,7 +160,10 @@ impl Change<'_> {
             // The last wait reports a failure.
             progress::follow(self.session, &jobs, Goal { needs_health: false, ..goal }).await?;
             own = self.before.existing(&self.session.client, &[service.to_owned()]).await?;
-            own.retain(|row| task(row).is_some_and(|task| task.events.iter().all(|event| event.r#type != event_kind::STARTED)));
+            let has_moved = |row: &AllocationListStub| {
+                task(row).is_some_and(|task| task.events.iter().all(|event| event.r#type != event_kind::STARTED))
+            };
+            own.retain(|row| has_moved(row) || containers.iter().any(|earlier| earlier.id == row.id && is_stopped(earlier)));
         }
         Ok(own)
     }
