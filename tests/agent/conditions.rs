@@ -142,11 +142,9 @@ job "{id}" {{
 fn a_failed_update_ends_with_what_is_left_and_what_helps() {
     let agent = TestAgent::start();
     agent.cli_ok(&["job", "run", &write_job(&agent, "shop", &service("shop", 3, "sleep 1000"))]);
-    let broken = write_job(
-        &agent,
-        "broken",
-        &service("shop", 3, "echo no such table >&2; exit 6").replace("max_parallel      = 3", "max_parallel = 1"),
-    );
+    // On a busy machine, the shell can live for 100 ms, and would then count as healthy.
+    let broken = service("shop", 3, "echo no such table >&2; exit 6").replace("100ms", "10s");
+    let broken = write_job(&agent, "broken", &broken.replace("max_parallel      = 3", "max_parallel = 1"));
     let started = std::time::Instant::now();
     let failed = agent.cli(&["job", "run", &broken]);
     let said = String::from_utf8_lossy(&failed.stdout).into_owned() + &String::from_utf8_lossy(&failed.stderr);

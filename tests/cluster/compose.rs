@@ -94,6 +94,8 @@ fn a_container_that_has_ended_stays_so_in_a_drain_and_lost_data_is_reported() {
     compose(&cluster, &["start", "db"]);
     cluster.wait("the data from the node that was away", |cluster| runs(cluster) == "run\nrun\nrun\n");
 
+    // A database syncs what it writes.
+    compose(&cluster, &["exec", "-T", "db", "busybox", "sync", "/data/runs"]);
     cluster.cut_power(first);
     cluster.wait("the report of the loss", |cluster| cluster.get("/v1/alerts").to_string().contains("Job shop has lost data"));
     cluster.start(first);
