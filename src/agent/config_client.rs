@@ -67,6 +67,8 @@ settings! {
         pub gc_interval: Duration = GarbageOptions::default().interval;
         /// Number of allocations that are deleted at a time.
         pub gc_parallel_destroys: u16 = GarbageOptions::default().parallel_removals;
+        /// Size of the log archive in MiB; by default 5 % of the disk.
+        pub log_archive_mb: Option<u64> = None;
         /// Maximum `kill_timeout` of a task.
         pub max_kill_timeout: Duration = NodeConfig::DEFAULT_MAX_KILL_TIMEOUT;
         /// Whether an OOM kill ends the whole task (cgroup v2).

@@ -38,6 +38,7 @@ mod node_checks;
 mod node_exec;
 mod node_handle;
 mod node_images;
+mod node_logs;
 mod node_metrics;
 mod node_stats;
 mod nomad_keys;

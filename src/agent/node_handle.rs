@@ -86,6 +86,10 @@ impl NodeApi for LocalNode {
         self.1.clone().map(|images| images as Arc<dyn NodeImages>)
     }
 
+    fn all_logs(&self) -> Option<Arc<dyn handles::NodeLogs>> {
+        Some(Arc::new(super::node_logs::LocalLogs(self.0.all_logs())))
+    }
+
     fn restart_task(&self, alloc: AllocId, task: Option<String>, all_tasks: bool) -> PendingResult<'_, ()> {
         async move { self.0.restart_task(alloc, task, all_tasks).await.map_err(error_of) }.boxed()
     }

@@ -89,6 +89,8 @@ pub fn node_config(config: &AgentConfig, data_dir: &Path, address: SocketAddr) -
         artifacts: section.artifact.clone(),
         offline_cache: section.offline_cache.clone(),
         garbage: section.garbage(),
+        log_archive_size: section.log_archive_mb.map(|size| size.saturating_mul(1 << 20)),
+        access_log: config.ingress.access_log.clone().filter(|_| config.ingress.enabled),
         enforce_ephemeral_disk: section.enforce_ephemeral_disk,
         download_before_stop: section.download_before_stop,
         backup_dirs: section.backup_dirs.clone().unwrap_or_default(),

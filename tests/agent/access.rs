@@ -52,7 +52,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
     ]),
     (Reading, &[
         "GET /v1/images", "GET /v1/history",
-        "GET /v1/alerts", "GET /v1/alerts/channels", "GET /v1/alerts/silences",
+        "GET /v1/alerts", "GET /v1/alerts/channels", "GET /v1/logs/settings", "GET /v1/alerts/silences",
         "GET /v1/sources", "GET /v1/source/{name}",
         "GET /v1/volumes/backups", "GET /v1/volume/host/{id}/backups", "GET /v1/operator/backup",
         "PUT /v1/jobs/parse", "PUT /v1/validate/job", "GET /v1/jobs/results", "GET /v1/job/{*id}", "GET /v1/job/{*id}/allocations", "GET /v1/job/{*id}/evaluations",
@@ -90,7 +90,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/deployment/weight/{id}", "PUT /v1/volume/host/create",
         "PUT /v1/deployment/allocation-health/{id}", "PUT /v1/deployment/unblock/{id}", "GET /v1/client/fs/ls/{alloc}",
         "GET /v1/client/fs/stat/{alloc}", "GET /v1/client/fs/cat/{alloc}", "GET /v1/client/fs/readat/{alloc}",
-        "GET /v1/client/fs/stream/{alloc}", "GET /v1/client/fs/logs/{alloc}", "GET /v1/client/fs/search/{alloc}",
+        "GET /v1/client/fs/stream/{alloc}", "GET /v1/client/fs/logs/{alloc}", "GET /v1/client/fs/search/{alloc}", "GET /v1/logs",
         "GET PUT /v1/client/allocation/{id}/exec", "GET /v1/client/allocation/{id}/snapshot", "PUT /v1/client/allocation/{id}/restart",
         "PUT /v1/client/allocation/{id}/signal", "PUT /v1/client/allocation/{id}/control",
     ]),
@@ -101,6 +101,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT DELETE /v1/network",
         "PUT DELETE /v1/alerts/channel/{name}", "PUT /v1/alerts/channel/{name}/test",
         "PUT DELETE /v1/source/{name}",
+        "DELETE /v1/logs", "PUT /v1/logs/copies", "PUT DELETE /v1/logs/sink/{name}",
         "PUT /v1/volume/host/register", "DELETE /v1/volume/host/{id}", "PUT /v1/volume/host/{id}/recover", "DELETE /v1/volumes/claim/{id}",
         "PUT /v1/volumes/copy/{id}/adopt", "DELETE /v1/volumes/copy/{id}",
         "PUT /v1/node/{id}/evaluate", "PUT /v1/node/{id}/eligibility", "PUT /v1/node/{id}/drain", "PUT /v1/node/{id}/purge",
@@ -128,7 +129,7 @@ const ROUTES: &[(Needs, &[&str])] = &[
         "PUT /v1/client/images/hold", "GET /v1/images/sources/{repository}", "GET /v1/client/images/blob/{repository}",
         "PUT /v1/client/images/digest",
         "PUT DELETE /v1/operator/backup",
-        "GET PUT DELETE /v1/var/{*path}", "PUT /v1/agent/program", "GET /v1/client/volume/{id}/pass", "GET /v1/client/history",
+        "GET PUT DELETE /v1/var/{*path}", "PUT /v1/agent/program", "GET /v1/client/volume/{id}/pass", "GET /v1/client/history", "GET DELETE /v1/client/logs", "PUT /v1/client/logs/settings", "PUT /v1/client/logs/copies",
     ]),
 ];
 

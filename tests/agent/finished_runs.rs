@@ -116,6 +116,7 @@ fn only_the_newest_runs_keep_their_files_also_after_a_restart() {
     }
     let removed = ids.iter().find(|id| !kept.iter().any(|kept| kept == *id)).unwrap();
     assert!(agent.cli_ok(&["alloc", "status", removed]).contains("Exit Code: 0"));
-    let error = String::from_utf8(agent.cli(&["alloc", "logs", removed]).stderr).unwrap();
+    assert_eq!(agent.cli_ok(&["alloc", "logs", removed]), "hello\n", "the archive has the output");
+    let error = String::from_utf8(agent.cli(&["alloc", "fs", removed]).stderr).unwrap();
     assert!(error.contains("gc_max_allocs"), "{error}");
 }

@@ -17,6 +17,7 @@ mod ingress;
 mod lab;
 mod linearizability;
 mod local_view;
+mod logs;
 mod membership;
 mod migration;
 mod network;

@@ -40,6 +40,7 @@ fn main() -> io::Result<()> {
     seeds.compose()?;
     seeds.dns()?;
     seeds.history()?;
+    seeds.log_archive()?;
     seeds.ingress()?;
     seeds.volume_copy()?;
     seeds.tunnel()?;
@@ -184,6 +185,13 @@ impl Seeds {
         self.write("scaling_policy", "prometheus", r#"{"data": {"resultType": "vector", "result": [{"value": [1, "2"]}]}}"#)?;
         self.write("ingress", "host", "Shop.example.org.:443")?;
         self.write("ingress", "path", "/a/%2e%2E//b;c/..%2f%5C./%c3%a4")
+    }
+
+    fn log_archive(&self) -> io::Result<()> {
+        let chunk = pannier_logs::Chunk { data: b"one\ntwo\nthree".to_vec(), ..Default::default() };
+        let content = pannier_logs::Content::Output(chunk.extent("app", pannier_logs::Stream::Stdout, 0));
+        let record = pannier_logs::encode(&pannier_logs::Header { instance: Default::default(), content }, &chunk)?;
+        self.write("log_archive", "two-records", record.repeat(2))
     }
 
     fn history(&self) -> io::Result<()> {

@@ -70,6 +70,10 @@ fn a_search_covers_all_stored_output() {
     browser.wait("the last line", "document.querySelector('.lines')?.innerText.includes('line 100000')");
     browser.open(&format!("{logs}?q=rare+error"));
     assert_eq!(browser.evaluate("document.querySelectorAll('.lines div').length"), 1, "{}", browser.text());
+    assert!(browser.text().contains("1 matching line"), "{}", browser.text());
+    check(&mut browser, &agent.address());
+    picture(&mut browser, pictures().as_deref(), "log-search");
+    browser.follow("location.assign(document.querySelector('.matches a').getAttribute('href'))");
     browser.follow("document.querySelector('.lines a').click()");
     assert_eq!(browser.evaluate("document.getElementById('here').innerText.endsWith('Rare Error')"), true, "{}", browser.text());
     browser.open(&format!("{logs}?q=absent"));

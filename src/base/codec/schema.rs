@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 pub const FIRST_LEVEL: u32 = 1;
 
 /// The schema level of this build: the highest one that it writes and reads. The first addition after a release increases it by one.
-pub const LEVEL: u32 = 12;
+pub const LEVEL: u32 = 13;
 
 /// `(type, field or variant, level that it came with)`. A field of an enum's variant has the type `Enum::Variant`.
 const ADDED: &[(&str, &str, u32)] = &[
@@ -55,6 +55,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("ConditionKind", "ProcessKilled", 10),
     ("ConditionKind", "NodeMaintenance", 10),
     ("ConditionKind", "DrainBlocked", 10),
+    ("ConditionKind", "LogDeliveryFailing", 13),
     ("DeploymentGroup", "canary_weight", 6),
     ("DeploymentGroup", "downloading", 10),
     ("DeploymentUpdate", "is_unproven", 11),

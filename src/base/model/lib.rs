@@ -93,6 +93,7 @@ pub use node::{DriverInfo, Eligibility, HostVolume, Node, NodeStatus};
 pub use nodes::attributes;
 pub use nodes::boot;
 pub use nodes::device;
+pub use nodes::log_settings;
 pub use nodes::node;
 pub use nodes::pool as node_pool;
 pub use nodes::usage as node_usage;

@@ -91,6 +91,7 @@ fn has_grant(principal: &Principal, capability: Capability, resource: Resource<'
         (Principal::Node(scope) | Principal::RootOfNode(scope), Capability::ImageCopy, Resource::Image(repository)) => {
             scope.images.contains(repository)
         }
+        (Principal::Node(_) | Principal::RootOfNode(_), Capability::LogCopy, _) => true,
         (Principal::RootOfNode(scope), _, _) => capability.level() <= Level::Read && is_on_node(scope, resource),
         _ => false,
     }

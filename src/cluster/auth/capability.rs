@@ -94,6 +94,11 @@ capabilities! {
     /// Read everything that a node has measured.
     HistoryCopy "history-copy" Everything Management,
 
+    /// Read, configure and delete all logs of a node.
+    LogManage "log-manage" Everything Management,
+    /// Send a node copies of another node's logs.
+    LogCopy "log-copy" Everything Management,
+
     /// List jobs and their allocations, without specifications.
     ListJobs "list-jobs" List Job,
     ParseJob "parse-job" Read Job,

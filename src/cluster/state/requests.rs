@@ -83,6 +83,7 @@ operations! {
     ChangeVariable -> u64,
     PutAlertChannel -> u64,
     TestAlertChannel -> Option<String>,
+    ChangeLogSettings -> u64,
     RotateRootKey -> KeyId,
     RemoveRootKey -> u64,
     AddRsaKey -> (),
@@ -113,6 +114,22 @@ pub enum ServerError {
     Timeout,
     #[error("{0}")]
     Internal(String),
+}
+
+/// It has no `Debug`, because a sink has secrets.
+#[derive(Clone)]
+pub enum ChangeLogSettings {
+    Copies(bool),
+    /// `target` is encrypted before it is stored. `replace`: a sink with this name may exist, and its position is kept.
+    PutSink {
+        name: Text,
+        address: Text,
+        target: String,
+        ca: Text,
+        namespace: Text,
+        replace: bool,
+    },
+    RemoveSink(Text),
 }
 
 /// A job to register. It is parsed and valid.

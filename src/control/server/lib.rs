@@ -28,6 +28,7 @@ pub mod ingress;
 mod jobs;
 mod keyring;
 mod leader;
+pub mod log_settings;
 mod nodes;
 mod operations;
 mod rebalance;

@@ -32,6 +32,7 @@ mod images;
 mod ingress;
 mod jobs;
 mod login;
+mod logs;
 pub mod matching;
 pub mod metrics;
 mod network;

@@ -64,6 +64,7 @@ static NOUNS: &[&[Route]] = &[
     crate::events::routes::ROUTES,
     crate::node_requests::routes::ROUTES,
     crate::history::routes::ROUTES,
+    crate::logs::routes::ROUTES,
     crate::acl::routes::ROUTES,
     crate::login::routes::ROUTES,
     crate::operator::routes::ROUTES,

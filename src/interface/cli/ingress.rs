@@ -13,6 +13,7 @@ use pannier_wire::types::ingress::IngressRoute;
 #[derive(Subcommand)]
 pub enum IngressCommand {
     List(ListArgs),
+    Logs(Box<super::logs::requests::RequestsArgs>),
     #[command(flatten)]
     Certificates(super::certificates::Command),
 }
@@ -21,6 +22,7 @@ impl IngressCommand {
     pub async fn run(self) -> Outcome {
         match self {
             Self::List(args) => args.run().await,
+            Self::Logs(args) => Box::pin(args.run()).await,
             Self::Certificates(command) => command.run().await,
         }
     }

@@ -34,6 +34,7 @@ mod jobs;
 mod local_files;
 mod local_view;
 mod login;
+mod logs;
 mod monitor;
 mod namespace;
 mod network;
@@ -175,6 +176,12 @@ enum ClientCommand {
     /// Show what is wrong in the cluster, and send alerts to chat, mail or a job
     #[command(subcommand, after_help = "Examples:\n  pannier alert channel add ops -webhook URL\n  pannier alert list")]
     Alert(alerts::AlertCommand),
+    /// Copy the logs of tasks to a second node, forward them, or delete them
+    #[command(
+        subcommand,
+        after_help = "Examples:\n  pannier log copies enable\n  pannier log sink add central syslog+tls://logs.example.org"
+    )]
+    Log(logs::LogCommand),
     /// Deploy from Git repositories: the cluster applies a directory after each push
     #[command(subcommand, after_help = "Examples:\n  pannier source create shop -url URL -path deploy\n  pannier source status shop")]
     Source(sources::SourceCommand),
@@ -352,6 +359,7 @@ impl ClientCommand {
             Self::Ingress(command) => command.run().await,
             Self::Network(command) => Box::pin(command.run()).await,
             Self::Alert(command) => Box::pin(command.run()).await,
+            Self::Log(command) => Box::pin(command.run()).await,
             Self::Source(command) => Box::pin(command.run()).await,
             Self::Cluster(command) => Box::pin(command.run()).await,
             Self::Server(command) => command.run().await,

@@ -17,7 +17,7 @@ const ID: &str = "output_template";
 pub const LETTER: char = 't';
 
 /// Verbs whose `-json` is about a file, or prints a stream of lines.
-const WITHOUT_DOCUMENT: &str = "job plan,job run,job template,job validate,monitor,namespace apply,node pool apply,node pool init,\
+const WITHOUT_DOCUMENT: &str = "job logs,job plan,job run,job template,job validate,monitor,namespace apply,node pool apply,node pool init,\
     operator upgrade,plan,quota apply,quota init,run,validate,volume init";
 
 static TEMPLATE: OnceLock<Template> = OnceLock::new();

@@ -11,6 +11,15 @@ const MIN_PREFIX_LENGTH: usize = 2;
 const MAX_LISTED_MATCHES: usize = 20;
 const FIRST_JOBS: usize = 5;
 
+/// The cluster does not know the object.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Missing(pub String);
+
+pub fn is_missing(error: &anyhow::Error) -> bool {
+    error.is::<Missing>()
+}
+
 /// Returns the only candidate, or the one whose id is exactly `prefix`.
 ///
 /// # Errors
@@ -21,7 +30,7 @@ pub fn pick(noun: &str, prefix: &str, candidates: &[String]) -> anyhow::Result<S
         return Ok((*exact).clone());
     }
     match matches.as_slice() {
-        [] => Err(anyhow!("no {noun} with prefix or id {prefix:?} found")),
+        [] => Err(Missing(format!("no {noun} with prefix or id {prefix:?} found")).into()),
         [only] => Ok((*only).clone()),
         several => {
             let mut listed: Vec<String> = several.iter().take(MAX_LISTED_MATCHES).map(|id| format!("  {id}")).collect();
@@ -182,7 +191,7 @@ pub fn or_missing<T>(noun: &str, id: &str, result: Result<T, ClientError>) -> an
 
 /// The error of [`or_missing`].
 pub fn missing(noun: &str, id: &str, error: ClientError) -> anyhow::Error {
-    if error.is_not_found() { anyhow!("no {noun} with prefix or id {id:?} found") } else { error.into() }
+    if error.is_not_found() { Missing(format!("no {noun} with prefix or id {id:?} found")).into() } else { error.into() }
 }
 
 /// Returns `prefix` if it is a whole id, for which no search is needed.

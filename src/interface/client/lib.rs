@@ -20,6 +20,7 @@ mod images;
 mod ingress;
 mod jobs;
 mod login;
+mod logs;
 mod network;
 mod node_pools;
 mod nodes;

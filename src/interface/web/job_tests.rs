@@ -194,7 +194,7 @@ async fn a_node_that_does_not_answer_holds_up_no_page() {
     let pages = [
         ("/ui/jobs".to_owned(), "Waiting for the measurements"),
         ("/ui/jobs/web@default".to_owned(), "Waiting for the measurements"),
-        ("/ui/jobs/web@default/logs".to_owned(), "4 streams cannot be read"),
+        ("/ui/jobs/web@default/logs".to_owned(), "The logs cannot be read"),
         (format!("/ui/allocations/{id}"), "Waiting for the measurements"),
         (format!("/ui/allocations/{id}/fs"), "the node does not answer"),
         ("/ui/routes".to_owned(), "There are no routes"),

@@ -54,7 +54,7 @@ impl LogLines {
 }
 
 /// Removes colours and other control sequences for terminals, and control characters except for tabs.
-fn plain(text: &str) -> String {
+pub fn plain(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     let mut characters = text.chars().peekable();
     while let Some(character) = characters.next() {

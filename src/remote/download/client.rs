@@ -37,6 +37,14 @@ pub fn client_trusting(options: &ClientOptions, certificates: &[String]) -> Resu
     build(options, |algorithms| Trust::only(certificates, algorithms))
 }
 
+/// For other protocols than HTTP. Without `certificates`, it trusts those of the system.
+pub fn tls_config(options: &ClientOptions, certificates: &[String]) -> Result<rustls::ClientConfig, DownloadError> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let algorithms = provider.signature_verification_algorithms;
+    let trust = if certificates.is_empty() { Trust::new(options, algorithms) } else { Trust::only(certificates, algorithms) };
+    client_config(provider, trust?).map_err(|error| DownloadError::Other(error.to_string()))
+}
+
 fn build(
     options: &ClientOptions,
     trust: impl FnOnce(WebPkiSupportedAlgorithms) -> Result<Trust, DownloadError>,

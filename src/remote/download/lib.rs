@@ -20,7 +20,7 @@ use std::time::Duration;
 use reqwest::header::{CONTENT_RANGE, ETAG, HeaderMap, HeaderValue, IF_RANGE, RANGE};
 use reqwest::{Client, Response, StatusCode};
 
-pub use client::{ClientOptions, client, client_trusting, is_loopback};
+pub use client::{ClientOptions, client, client_trusting, is_loopback, tls_config};
 use digest::Digest;
 pub use error::{DownloadError, shown_reason};
 use pannier_util::backoff::Backoff;

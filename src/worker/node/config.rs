@@ -63,6 +63,10 @@ pub struct NodeConfig {
     pub artifacts: ArtifactOptions,
     pub offline_cache: OfflineCacheOptions,
     pub garbage: GarbageOptions,
+    /// In bytes. `None`: a part of the disk.
+    pub log_archive_size: Option<u64>,
+    /// That of the ingress, if it has one.
+    pub access_log: Option<PathBuf>,
     /// Whether to end allocations that use more disk space than their group's `ephemeral_disk`.
     pub enforce_ephemeral_disk: bool,
     /// Whether the disk has room for two versions of a job: the running one, and the next or the previous one.
@@ -140,6 +144,8 @@ impl NodeConfig {
             artifacts: ArtifactOptions::default(),
             offline_cache: OfflineCacheOptions::default(),
             garbage: GarbageOptions::default(),
+            log_archive_size: None,
+            access_log: None,
             enforce_ephemeral_disk: false,
             download_before_stop: true,
             backup_dirs: Vec::new(),

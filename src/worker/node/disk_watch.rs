@@ -59,6 +59,7 @@ pub async fn watch(shared: Arc<Shared>, runners: Arc<Runners>) {
         if std::mem::replace(&mut was_low, is_low(&root)) != was_low {
             shared.facts_changed.notify_one();
         }
+        crate::logs::prune(&shared);
         let started = Instant::now();
         for (id, handle) in runners.all() {
             let view = handle.view();

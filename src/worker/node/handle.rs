@@ -15,6 +15,7 @@ use super::anonymous_volumes::{self, remote};
 use super::error::NodeError;
 use super::files::AllocFiles;
 use super::log_reader::{LogReader, LogRequest};
+use super::logs::Logs;
 use super::node_meta::{self, Changes};
 use super::reboot;
 use super::remote_disk;
@@ -225,6 +226,11 @@ impl NodeHandle {
         let is_alive = move |view: AllocView| view.task_states.get(&task).is_some_and(|state| state.state != TaskRunState::Dead);
         let still_writes = move || runner.as_ref().is_some_and(|runner| is_alive(runner.view()));
         Ok(LogReader::new(self.files(alloc)?, request, Box::new(still_writes)))
+    }
+
+    /// The logs of all tasks, also of those that are gone.
+    pub fn all_logs(&self) -> Logs {
+        Logs { shared: Arc::clone(&self.shared), runners: Arc::clone(&self.runners) }
     }
 
     /// Usage of each running task.

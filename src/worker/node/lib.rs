@@ -42,6 +42,7 @@ pub mod journal;
 mod kept_disks;
 mod last_contact;
 pub mod log_reader;
+pub mod logs;
 mod network_aliases;
 mod network_fields;
 pub mod node_meta;

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::files::{AllocFiles, FilesError};
+use super::logs::live::{LOGS, deletion_mark};
 use pannier_runtime::log_times::{self, Note};
 use pannier_util::clock::Timestamp;
 
@@ -16,7 +17,6 @@ use pannier_util::clock::Timestamp;
 const POLL: Duration = Duration::from_millis(100);
 /// Bytes per chunk, at most.
 const CHUNK: usize = 64 << 10;
-const LOGS: &str = "alloc/logs";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogStream {
@@ -238,7 +238,10 @@ impl LogReader {
 
     /// Opens a file. None is open afterwards if the rotation has removed it.
     fn open(&mut self, index: u64, offset: u64) -> Result<(), FilesError> {
-        self.current = match self.files.open_at(&path(&self.request, index), offset) {
+        let path = path(&self.request, index);
+        let mark = self.files.open_at(&deletion_mark(&path), 0).ok().and_then(|file| std::io::read_to_string(file.take(20)).ok());
+        let offset = offset.max(mark.and_then(|deleted| deleted.parse().ok()).unwrap_or(0));
+        self.current = match self.files.open_at(&path, offset) {
             Ok(file) => Some(Current { index, offset, file, notes: Notes::default() }),
             Err(FilesError::NotFound(_)) => None,
             Err(error) => return Err(error),

@@ -13,6 +13,7 @@ use super::config::NodeConfig;
 use super::followed_data::FollowedData;
 use super::journal::Journal;
 use super::last_contact::LastContact;
+use super::logs::LogState;
 use super::reporter::Reports;
 use super::task_api::TaskApis;
 use super::task_runner::prefetch::PrefetchedArtifacts;
@@ -43,6 +44,7 @@ pub struct Shared {
     pub task_api: TaskApis,
     pub journal: Journal,
     pub volumes: NodeVolumes,
+    pub logs: LogState,
     pub reports: Reports,
     /// Limits how many allocations' directories are removed at once.
     pub removal_permits: Semaphore,

@@ -22,6 +22,7 @@ use super::identity;
 use super::journal::Journal;
 use super::kept_disks::KeptDisks;
 use super::last_contact::{self, LastContact};
+use super::logs::{LogState, Logs};
 use super::registration::Registration;
 use super::reporter::Reports;
 use super::runners::Runners;
@@ -87,6 +88,7 @@ impl Node {
             task_api: Default::default(),
             journal,
             volumes: NodeVolumes::load(&config),
+            logs: LogState::open(&config),
             reports: Reports::default(),
             removal_permits: Semaphore::new(config.garbage.parallel_removals.into()),
             agent_env: std::env::vars_os()
@@ -149,6 +151,7 @@ impl Node {
             OwnedTask::spawn(async move { watching.networks.watch(&watching.facts_changed).await }),
             OwnedTask::spawn(Arc::clone(&shared.networks.cluster).run()),
             OwnedTask::spawn(garbage::run(Arc::clone(&shared), Arc::clone(&runners))),
+            OwnedTask::spawn(Logs { shared: Arc::clone(&shared), runners: Arc::clone(&runners) }.run()),
             OwnedTask::spawn(disk_watch::watch(Arc::clone(&shared), Arc::clone(&runners))),
         ];
         Ok(NodeHandle::new(shared, runners, following, loops, registered_receiver))

@@ -40,6 +40,9 @@ pub trait OtherNodes: Send + Sync + 'static {
 
     /// A pass over a volume that moves from `source` to this node.
     fn pass_of(&self, source: NodeId, request: PassRequest) -> BoxFuture<'_, Result<DataStream, NoData>>;
+
+    /// Gives records of logs to the archive of another node.
+    fn send_logs(&self, node: NodeId, records: Vec<u8>) -> BoxFuture<'_, Result<(), String>>;
 }
 
 /// Returns a pipe with what `write` writes on another thread. That gets an error when the pipe is closed.

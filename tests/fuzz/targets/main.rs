@@ -14,6 +14,7 @@ mod http_path;
 mod ingress;
 mod jobspec_hcl;
 mod json_job;
+mod log_archive;
 mod login;
 mod policy;
 mod route_tags;
@@ -42,6 +43,7 @@ static TARGET: LazyLock<Target> = LazyLock::new(|| match std::env::var("PANNIER_
     "filter" => Target::Text(filter::run),
     "git" => Target::Text(git::run),
     "history" => Target::Bytes(history::run),
+    "log_archive" => Target::Bytes(log_archive::run),
     "http_path" => Target::Text(http_path::run),
     "ingress" => Target::Bytes(ingress::run),
     "jobspec_hcl" => Target::Text(jobspec_hcl::run),

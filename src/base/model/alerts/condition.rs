@@ -60,6 +60,7 @@ kinds! {
     ProcessKilled "process-killed" 4,
     NodeMaintenance "node-maintenance" 1,
     DrainBlocked "drain-blocked" 2,
+    LogDeliveryFailing "log-delivery-failing" 6,
 }
 
 impl ConditionKind {
@@ -68,6 +69,7 @@ impl ConditionKind {
         match self {
             kind if kind < Self::VolumeConflict => 1,
             Self::VolumeConflict | Self::NodeCloned => 9,
+            Self::LogDeliveryFailing => 13,
             _ => 10,
         }
     }
@@ -76,7 +78,7 @@ impl ConditionKind {
     pub fn is_critical(self) -> bool {
         let is_about_image = matches!(self, Self::ImageAvailable | Self::ImageCheckFailing);
         !is_about_image
-            && !matches!(self, Self::NodeMaintenance | Self::DrainBlocked)
+            && !matches!(self, Self::NodeMaintenance | Self::DrainBlocked | Self::LogDeliveryFailing)
             && !matches!(
                 self,
                 Self::QuorumAtRisk | Self::DiskFilling | Self::MemoryLow | Self::RolledBack | Self::RunMissed | Self::CertificateExpiring

@@ -3,6 +3,7 @@
 pub mod attributes;
 pub mod boot;
 pub mod device;
+pub mod log_settings;
 pub mod node;
 pub mod pool;
 pub mod usage;

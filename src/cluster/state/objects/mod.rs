@@ -14,6 +14,7 @@ mod cluster_network;
 mod define;
 mod download;
 mod legacy;
+mod log_settings;
 mod namespace;
 mod node_copies;
 mod node_pool;
@@ -72,5 +73,6 @@ define::tables! {
     Sources(sources: pannier_model::source::Source),
     NodeCopies(node_copies: pannier_model::volume_copy::NodeCopies),
     Downloads(downloads: pannier_model::download::Download),
+    LogSettings(log_settings: pannier_model::log_settings::LogSettings),
     // The order is stored: add new tables at the end.
 }

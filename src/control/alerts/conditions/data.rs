@@ -83,3 +83,19 @@ pub(super) fn add_sources(found: &mut Conditions, state: &State) {
         found.add(Condition { since, ..condition(ConditionKind::SyncFailed, subject, name, &title, &failure.message, &commands) });
     }
 }
+
+pub(super) fn add_logs(found: &mut Conditions, state: &State, now: Timestamp) {
+    const DROP_SHOWN: std::time::Duration = std::time::Duration::from_secs(3600);
+    let Some(settings) = state.object::<pannier_model::log_settings::LogSettings>(&()) else { return };
+    let mut causes: Vec<String> = settings.copy_failure.iter().map(|failure| format!("copies: {failure}")).collect();
+    for sink in &settings.sinks {
+        causes.extend(sink.failure.iter().map(|failure| format!("sink {}: {failure}", sink.name)));
+        if sink.dropped_at.is_some_and(|at| now.waited_since(at) < DROP_SHOWN) {
+            causes.push(format!("sink {}: {} lines were dropped", sink.name, sink.dropped.values().sum::<u64>()));
+        }
+    }
+    if !causes.is_empty() {
+        let (title, commands) = ("Logs are not delivered", ["pannier log status".to_owned()]);
+        found.add(condition(ConditionKind::LogDeliveryFailing, Subject::Cluster, "", title, &causes.join("; "), &commands));
+    }
+}

@@ -70,6 +70,7 @@ impl Conditions {
         data::add_certificates(&mut found, state, now);
         data::add_channels(&mut found, state);
         data::add_sources(&mut found, state);
+        data::add_logs(&mut found, state, now);
         found
     }
 

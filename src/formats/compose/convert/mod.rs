@@ -215,6 +215,9 @@ fn convert<'a>(context: &Context<'a>, fields: &Fields<'a>, mut role: Role, mount
     let extension = fields.fields("x-pannier");
     build::convert(context, fields, &mut group);
     build::follow_image(&extension, &mut group);
+    if extension.get("log_archive").and_then(|field| field.flag()) == Some(false) {
+        group.block.push_pairs("meta", vec![(pannier_model::log_settings::ARCHIVE_KEY, quoted("false"))]);
+    }
     environment::convert(fields, &mut group);
     container::convert(fields, &mut group);
     network::convert(context, fields, &mut group);
@@ -240,7 +243,7 @@ fn finish(context: &Context<'_>, group: Group<'_>, project: &mut Project) -> Blo
     group.templates.into_values().for_each(|template| task.push(template));
     task.sort(&["config", "follow_image", "env", "secret", "meta", "volume_mount", "resources", "logs", "template"]);
     group.role.dependencies.into_iter().chain([group.network, task]).for_each(|inner| block.push(inner));
-    block.sort(&["depends_on", "constraint", "spread", "network", "volume", "service", "restart", "reschedule", "update", "task"]);
+    block.sort(&["meta", "depends_on", "constraint", "spread", "network", "volume", "service", "restart", "reschedule", "update", "task"]);
     if !references.items.is_empty() {
         if let Err(problem) = variable::check_path(&references.path).and_then(|()| variable::check_items(&references.items)) {
             let message = format!("the secrets of {:?} cannot be stored: {problem}", group.service.name);

@@ -122,6 +122,9 @@ fn lifecycle(rules: &mut Rules<'_>, task: &Task) {
 
 fn logs(rules: &mut Rules<'_>, task: &Task, group: &TaskGroup) {
     let logs = &task.logs;
+    let key = pannier_model::log_settings::ARCHIVE_KEY;
+    let value = task.meta.get(key).or(group.meta.get(key));
+    rules.warn_if(value.is_some_and(|value| !matches!(&**value, "true" | "false")), "meta", || format!("{key} must be true or false"));
     if logs.disabled {
         return;
     }

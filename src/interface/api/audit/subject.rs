@@ -61,7 +61,8 @@ impl Sensitivity {
             // Nomad's clients use GET for these.
             (Verb::Get, AllocExec | NodeWrite) => Some(Self::Change),
             (Verb::Get, VariablesRead | SnapshotSave | ReadFs | AllocMigrate | VolumeMigrate) => Some(Self::Read),
-            (Verb::Get, _) | (_, PlanJob | ImageCopy) => None,
+            (Verb::Get, _) | (_, PlanJob | ImageCopy | LogCopy) => None,
+            (Verb::Delete, OperatorWrite) => Some(Self::Change),
             // A push has hundreds of requests. Only the last one changes something.
             (Verb::Put, ImagePush) if route.template != "/v1/images" => None,
             // Searches and checks have a body, but only the leader changes the cluster.

@@ -6,6 +6,7 @@ mod cluster;
 mod error;
 mod exec;
 mod images;
+mod logs;
 mod node;
 mod program;
 mod server;
@@ -15,6 +16,7 @@ pub use cluster::{ClusterHandle, ClusterHealth, NewApiToken, NewJoinToken, Saved
 pub use error::NodeError;
 pub use exec::{ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest};
 pub use images::{ImageChunk, NodeImages};
+pub use logs::NodeLogs;
 pub use node::{
     ByteStream, FileEvent, FileFrame, FileInfo, FrameStream, Instance, LogKind, LogRequest, NodeApi, NodeDirectory, Origin, RemoteNodes,
 };

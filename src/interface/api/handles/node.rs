@@ -36,7 +36,7 @@ pub trait NodeDirectory: Send + Sync + 'static {
 /// Sends the requests of a server itself to any node.
 pub trait RemoteNodes: Send + Sync + 'static {
     /// `target`: the path of a route below `/v1/client/`, with its query.
-    fn get(&self, target: &str) -> BoxFuture<'_, axum::response::Response>;
+    fn send(&self, method: axum::http::Method, target: &str) -> BoxFuture<'_, axum::response::Response>;
 }
 
 /// One node. Paths are relative to the allocation's directory, and paths that leave it are refused.
@@ -76,6 +76,10 @@ pub trait NodeApi: Send + Sync + 'static {
 
     /// `None` if the node cannot run containers.
     fn images(&self) -> Option<Arc<dyn NodeImages>> {
+        None
+    }
+
+    fn all_logs(&self) -> Option<Arc<dyn super::NodeLogs>> {
         None
     }
 

@@ -98,7 +98,7 @@ pub(super) async fn ask_status(api: &ApiContext, node: NodeId) -> Result<Network
 pub(super) async fn ask(api: &ApiContext, target: String) -> Result<Bytes, &'static str> {
     let nodes = api.remote_nodes.get().and_then(std::sync::Weak::upgrade).ok_or(NO_ANSWER)?;
     let asking = async {
-        let response = nodes.get(&target).await;
+        let response = nodes.send(axum::http::Method::GET, &target).await;
         (response.status(), axum::body::to_bytes(response.into_body(), MAX_BODY).await)
     };
     match tokio::time::timeout(TIMEOUT, asking).await {

@@ -8,6 +8,7 @@ use super::{merged, task};
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::local_view::Scope;
+use crate::logs::archived::{self, Wanted};
 use crate::nomad;
 use crate::resolve;
 use pannier_client::LogRequest;
@@ -67,21 +68,28 @@ impl LogsArgs {
             return Ok(Exit::Ok);
         }
         let named = self.task.as_deref().or(self.task_argument.as_deref());
-        let allocation = task::allocation_with(&session, &self.allocation, self.job, self.group.as_deref(), named).await?;
+        let (from, stream) = (self.window.from(), if self.stderr { "stderr" } else { "stdout" });
+        let wanted = Wanted { id: &self.allocation, is_job: self.job, group: self.group.as_deref(), task: named, stream, from };
+        let or_archived = async |wanted: &Wanted<'_>, error: anyhow::Error| {
+            if Box::pin(archived::print(&session.client, wanted)).await? { Ok(Exit::Ok) } else { Err(error) }
+        };
+        let allocation = match task::allocation_with(&session, &self.allocation, self.job, self.group.as_deref(), named).await {
+            Ok(allocation) => allocation,
+            Err(error) if resolve::is_missing(&error) => return or_archived(&wanted, error).await,
+            Err(error) => return Err(error),
+        };
         let task = task::task(&allocation, named)?;
-        let from = self.window.from();
         if nomad::is_active() && self.window.follow && from == tail::From::Start && !self.stdout && !self.stderr {
             Box::pin(nomad::allocation::follow_both_streams(&session.client, &allocation.id, &task)).await?;
             return Ok(Exit::Ok);
         }
-        let request = LogRequest {
-            task,
-            stream: if self.stderr { "stderr" } else { "stdout" },
-            follow: self.window.follow,
-            bytes_from_end: from.bytes_from_end(),
-            times: false,
+        let request = LogRequest { task, stream, follow: self.window.follow, bytes_from_end: from.bytes_from_end(), times: false };
+        let mut frames = match session.client.logs(&allocation.id, &request).await {
+            Err(error) if error.is_not_found() => {
+                return or_archived(&Wanted { id: &allocation.id, is_job: false, ..wanted }, error.into()).await;
+            }
+            other => other?,
         };
-        let mut frames = session.client.logs(&allocation.id, &request).await?;
         tail::print_frames(&mut frames, from).await?;
         Ok(Exit::Ok)
     }

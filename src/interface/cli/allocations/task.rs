@@ -1,6 +1,6 @@
 //! Finds the allocation and the task for a command.
 
-use anyhow::{anyhow, bail};
+use anyhow::bail;
 
 use crate::connection::Session;
 use crate::resolve;
@@ -31,7 +31,7 @@ pub async fn allocation_with(
         let mut rows = target.client.job_allocations(&target.id, false).await?;
         rows.retain(|row| group.is_none_or(|group| row.task_group == group));
         let of_group = group.map(|group| format!(" of a group {group:?}")).unwrap_or_default();
-        newest(&rows, task).ok_or_else(|| anyhow!("job {:?} has no allocations{of_group}", target.id))?.id.clone()
+        newest(&rows, task).ok_or_else(|| resolve::Missing(format!("job {:?} has no allocations{of_group}", target.id)))?.id.clone()
     } else {
         resolve::allocation(session, prefix).await?
     };

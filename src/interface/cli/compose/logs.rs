@@ -1,5 +1,7 @@
 //! `compose logs`: the output of a project's containers.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use futures_util::future::try_join_all;
 
@@ -10,12 +12,15 @@ use crate::allocations::merged::{self, Selection};
 use crate::allocations::tail::From;
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
+use crate::logs::pages::{self, Pages};
 use crate::output::{note, print_bytes};
 use crate::resolve::JobTarget;
 use crate::style::{Paint, printable};
 use pannier_client::{Client, ClientError, LogRequest};
+use pannier_util::clock::Timestamp;
 use pannier_wire::log_lines::{LogLine, LogLines};
 use pannier_wire::types::allocation::AllocationListStub;
+use pannier_wire::types::logs::JobLogLine;
 
 const STREAMS: [&str; 2] = ["stdout", "stderr"];
 
@@ -24,6 +29,7 @@ const STREAMS: [&str; 2] = ["stdout", "stderr"];
 #[command(mut_arg("file", |file| file.short(None)), after_help = "\
 Examples:
   pannier compose logs
+  pannier compose logs --since 2d -t db
   pannier compose -p shop logs -f --tail 20 web")]
 pub struct LogsArgs {
     /// Only these services
@@ -35,11 +41,17 @@ pub struct LogsArgs {
     /// Begin this number of lines before the end
     #[arg(short = 'n', long, value_name = "LINES", default_value = "all", value_parser = parse_tail)]
     tail: From,
+    /// Only lines from this time on, or of this last duration such as 2d; also those of replaced containers
+    #[arg(long, value_name = "TIME", value_parser = pages::time)]
+    since: Option<String>,
+    /// Only lines before this time, or older than this duration; also those of replaced containers
+    #[arg(long, value_name = "TIME", value_parser = pages::time)]
+    until: Option<String>,
     /// Print the time of each line
-    #[arg(short = 't', long, conflicts_with = "follow")]
+    #[arg(short = 't', long)]
     timestamps: bool,
     /// Do not print the container's name before each line
-    #[arg(long, conflicts_with = "follow")]
+    #[arg(long)]
     no_log_prefix: bool,
     #[command(flatten)]
     project: ProjectFlags,
@@ -58,6 +70,10 @@ impl LogsArgs {
     pub async fn run(self) -> Outcome {
         let (name, _) = self.project.name()?;
         let session = self.connection.open()?;
+        if self.since.is_some() || self.until.is_some() || (self.follow && (self.timestamps || self.no_log_prefix)) {
+            Box::pin(self.search(&session, &name)).await?;
+            return Ok(Exit::Ok);
+        }
         let project = DeployedProject::require(&session.client, &name, &self.services).await?;
         if self.follow {
             follow(&session, &project, &self.services, self.tail).await?;
@@ -66,6 +82,50 @@ impl LogsArgs {
             print_sorted(&session, &project.containers(&session.client, &self.services).await?, self.tail, layout).await?;
         }
         Ok(Exit::Ok)
+    }
+
+    /// Prints from the logs of the project's jobs, which outlive their containers.
+    async fn search(&self, session: &Session, name: &str) -> anyhow::Result<()> {
+        let project = DeployedProject::find(&session.client, name).await?;
+        let mut jobs: Vec<String> = project.jobs.iter().map(|job| job.id.clone()).collect();
+        let runs = session.client.log_page(&[("job", name.to_owned()), ("runs", "true".to_owned())]).await?.runs;
+        if jobs.is_empty() {
+            anyhow::ensure!(!runs.is_empty(), "there is no project {name:?}, and no node has logs of one");
+            jobs.push(name.to_owned());
+        }
+        let known: BTreeSet<String> = project.services().into_iter().chain(runs.into_iter().map(|run| run.origin.group)).collect();
+        if let Some(unknown) = self.services.iter().find(|service| !known.contains(*service)) {
+            anyhow::bail!("the project {name:?} has no service {unknown:?}");
+        }
+        let since = match (&self.since, &self.until) {
+            (None, None) => {
+                let created = project.containers(&session.client, &self.services).await?.iter().map(|row| row.create_time).min();
+                created.map(|at| Timestamp(at).rfc3339())
+            }
+            _ => self.since.clone(),
+        };
+        let last = if let From::LastLines(count) = self.tail { Some(count) } else { None };
+        // Each service has its own last lines.
+        let selections: Vec<Vec<String>> = match (last, self.services.as_slice()) {
+            (None, services) => vec![services.to_vec()],
+            (Some(_), []) => known.into_iter().map(|service| vec![service]).collect(),
+            (Some(_), services) => services.iter().map(|service| vec![service.clone()]).collect(),
+        };
+        let render = |line: &JobLogLine| {
+            let name =
+                format!("{}-{}{} |", line.origin.group, line.origin.index + 1, if super::docker_name::is_active() { " " } else { "" });
+            let prefix =
+                if self.no_log_prefix { String::new() } else { session.style.paint(Paint::Name(line.origin.index as usize), &name) + " " };
+            format!("{prefix}{}{}\n", if self.timestamps { format!("{} ", line.line.time) } else { String::new() }, line.line.text)
+        };
+        let print = |lines: &[JobLogLine]| Ok(print_bytes(lines.iter().map(render).collect::<String>().as_bytes())?);
+        let read = async |(job, services): (&String, &Vec<String>)| {
+            let range =
+                [("job", job.clone()), ("since", since.clone().unwrap_or_default()), ("until", self.until.clone().unwrap_or_default())];
+            let parameters = range.into_iter().chain(services.iter().map(|service| ("group", service.clone()))).collect();
+            Pages::new(&session.client, parameters).read(last, self.follow, print).await
+        };
+        try_join_all(jobs.iter().flat_map(|job| selections.iter().map(move |services| (job, services))).map(read)).await.map(drop)
     }
 }
 

@@ -20,6 +20,7 @@ pub mod inspect;
 pub(crate) mod instances;
 pub(crate) mod jobspec_input;
 pub mod list;
+pub mod logs;
 pub mod periodic;
 pub mod plan;
 pub mod promote;
@@ -49,6 +50,7 @@ pub enum JobCommand {
     Run(run::RunArgs),
     Plan(plan::PlanArgs),
     Status(status::StatusArgs),
+    Logs(Box<logs::LogsArgs>),
     Stop(stop::StopArgs),
     Start(start::StartArgs),
     Restart(restart::RestartArgs),
@@ -84,6 +86,7 @@ impl JobCommand {
             Self::Run(args) => args.run().await,
             Self::Plan(args) => args.run().await,
             Self::Status(args) => args.run().await,
+            Self::Logs(args) => Box::pin(args.run()).await,
             Self::Stop(args) => args.run().await,
             Self::Start(args) => args.run().await,
             Self::Restart(args) => args.run().await,

@@ -24,11 +24,20 @@ impl OtherNodes for Forwarder {
         let base = base.map_or_else(String::new, |base| format!("&base={base}"));
         self.read_from_node(format!("/v1/client/volume/{volume}/pass?node_id={source}&move_number={number}&last={is_last}{base}")).boxed()
     }
+
+    fn send_logs(&self, node: NodeId, records: Vec<u8>) -> BoxFuture<'_, Result<(), String>> {
+        let sending = self.request(Method::PUT, &format!("/v1/client/logs/copies?node_id={node}"), records);
+        let outcome = move |response: Response<Body>| match response.status() {
+            StatusCode::OK => Ok(()),
+            other => Err(format!("node {} does not take them ({other})", node.short())),
+        };
+        sending.map(outcome).boxed()
+    }
 }
 
 impl RemoteNodes for Forwarder {
-    fn get(&self, target: &str) -> BoxFuture<'_, Response<Body>> {
-        self.request(Method::GET, target, Vec::new())
+    fn send(&self, method: Method, target: &str) -> BoxFuture<'_, Response<Body>> {
+        self.request(method, target, Vec::new())
     }
 }
 

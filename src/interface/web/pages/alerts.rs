@@ -9,6 +9,7 @@ use crate::action::{Action, field};
 use crate::components::{self, Severity};
 use crate::layout;
 use crate::page_context::PageContext;
+use crate::pages::allocations::logs::time_parameter;
 use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
 use pannier_util::clock::Timestamp;
@@ -74,6 +75,9 @@ fn condition_table(context: &PageContext, conditions: &[Condition]) -> Markup {
                 td class="extra" { (condition.kind) }
                 td class="text" {
                     (condition.cause)
+                    @if !condition.job_id.is_empty() {
+                        " · " a href={ (link(condition)) "/logs" @if condition.since > 0 { "?at=" (time_parameter(Timestamp(condition.since))) "#here" } } { "output" }
+                    }
                     @if !condition.jobs.is_empty() {
                         ". Affected jobs:"
                         @for job in condition.jobs.iter().take(MAX_SHOWN) { " " (components::job(&JobKey::new(&*job.namespace, &*job.id))) }

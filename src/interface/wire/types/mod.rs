@@ -29,6 +29,7 @@ pub mod job_fields;
 pub mod job_result;
 pub mod job_state;
 pub mod login;
+pub mod logs;
 pub mod maintenance;
 pub mod namespace;
 pub mod network;

@@ -405,6 +405,7 @@ impl AllocRunner {
         }
         self.are_networks_removed = true;
         self.proxies = Arc::default();
+        self.shared.logs.note_end(self.id());
         self.shared.followed.cache().remove_allocation(self.id());
         let dirs = self.dirs.clone();
         self.work.spawn_blocking(move || secrets_dir::unmount(dirs.root()));
@@ -420,9 +421,15 @@ impl AllocRunner {
         while self.work.join_next().await.is_some() {}
         let (dirs, kept, id) = (self.dirs.clone(), KeptDisks::of(&self.shared.config), self.id());
         let permit = self.shared.removal_permits.acquire().await;
-        let (root, assignment) = (self.shared.config.alloc_root(), self.assignment.clone());
-        let remove = move || lost::keep(&root, &assignment).and_then(|()| ephemeral_disk::remove(&dirs));
-        let removed = tokio::task::spawn_blocking(move || if kept.has(id) { Ok(()) } else { remove() }).await;
+        let (shared, view) = (Arc::clone(&self.shared), self.publish());
+        let remove = move || {
+            crate::logs::finish(&shared, &view);
+            if kept.has(id) {
+                return Ok(());
+            }
+            lost::keep(&shared.config.alloc_root(), &view.assignment).and_then(|()| ephemeral_disk::remove(&dirs))
+        };
+        let removed = tokio::task::spawn_blocking(remove).await;
         drop(permit);
         if let Ok(Err(error)) = removed {
             tracing::warn!(alloc = %self.id(), %error, "cannot remove the allocation's directories; they are left behind");

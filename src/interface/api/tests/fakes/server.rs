@@ -131,7 +131,9 @@ impl FakeServer {
                 self.apply(Command::ChangeRootKeys { change: Box::new(RootKeyChange::Add(key)) })?;
                 responder.send(id);
             }
-            Operation::PutAlertChannel(..) | Operation::TestAlertChannel(..) => return Err(ServerError::NoLeader),
+            Operation::ChangeLogSettings(..) | Operation::PutAlertChannel(..) | Operation::TestAlertChannel(..) => {
+                return Err(ServerError::NoLeader);
+            }
             Operation::RemoveRootKey(request, responder) => {
                 responder.send(self.apply(Command::ChangeRootKeys { change: Box::new(RootKeyChange::Remove(request.id)) })?);
             }

@@ -1,4 +1,4 @@
-//! The output of all instances of a job, ordered by time.
+//! The logs of all instances, versions and runs of a job, ordered by time.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,16 +8,18 @@ use serde::Deserialize;
 
 use crate::components::{self, Severity, encoded_segment, job_arguments};
 use crate::layout;
-use crate::log_window::{self, Line, Position, Query, Source};
+use crate::log_window::{self, Query};
 use crate::page_context::PageContext;
 use crate::pages::jobs::facts::Tab;
 use crate::pages::jobs::job;
 use pannier_auth::{Capability, Resource};
-use pannier_model::{Allocation, TaskRunState};
 use pannier_util::clock::Timestamp;
+use pannier_wire::types::logs::JobLogLine;
 
-const MAX_STREAMS: usize = 100;
 const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// The first one is the default.
+const RANGES: [(&str, &str); 4] = [("8d", "8 days"), ("24h", "24 hours"), ("6h", "6 hours"), ("1h", "1 hour")];
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -27,9 +29,11 @@ pub struct Filter {
     task: String,
     /// Only this instance.
     allocation: String,
+    /// How far back the page looks, such as `6h`.
+    range: String,
     /// Lines around this time; empty: the newest. See [`time_of`].
     at: String,
-    /// The key of a line that was written at `at`.
+    /// The id of a line that was written at `at`.
     line: String,
 }
 
@@ -45,31 +49,20 @@ pub async fn render(context: &PageContext, name: &str, filter: &Filter) -> Optio
         };
         return Some(layout::still(context, &format!("Output of {}", job.key.id), "/ui/jobs", &content));
     }
-    let at = time_of(&filter.at, Timestamp::now());
-    let mut rows: Vec<_> = state.allocations_of_job(&job.key).filter(|row| row.job.modify_index >= job.create_index).collect();
-    rows.retain(|row| filter.allocation.is_empty() || row.id.to_string() == filter.allocation);
-    // First the instances that existed at that time, or that run now; then the others, newest first.
-    rows.sort_by_key(|row| {
-        let is_other = at.map_or(row.is_terminal(), |at| row.create_time > at);
-        (is_other, std::cmp::Reverse(row.create_index), row.index)
-    });
-    let tasks: BTreeSet<&str> = rows.iter().flat_map(|row| row.task_states.iter().map(|(task, _)| &**task)).collect();
-    let mut all_sources = rows.iter().flat_map(|row| sources_of(row, &filter.task));
-    let sources: Vec<Source> = all_sources.by_ref().take(MAX_STREAMS).collect();
-    let has_more_sources = all_sources.count() > 0;
-    let query = Query { at, line: filter.line.clone(), text: filter.q.clone() };
-    let window = log_window::read(context, &sources, &query).await;
+    let now = Timestamp::now();
+    let (at, range) = (time_of(&filter.at, now), pannier_wire::days::parse(&filter.range).unwrap_or(DAY * 8).min(DAY * 366));
+    let narrowed = [("task", filter.task.as_str()), ("allocation", filter.allocation.as_str())];
+    let named = [("namespace", &*job.key.namespace), ("job", &*job.key.id), ("text", filter.q.as_str())];
+    let selection = (components::query(&named) + &components::query(&narrowed)).trim_end_matches('&').to_owned();
+    let query = Query { selection, is_search: !filter.q.is_empty(), since: now - range, at, line: &filter.line };
+    let window = Box::pin(log_window::read(context, &query)).await;
+    let specified = job.groups.iter().flat_map(|group| &group.tasks).map(|task| &*task.name);
+    let tasks: BTreeSet<&str> = specified.chain(window.lines.iter().map(|line| &*line.task)).collect();
 
     let address = format!("{}/logs", components::job_address(&job.key));
-    let to = |position: &Position| {
-        let line = if position.line.is_empty() { String::new() } else { format!("&line={}", encoded_segment(&position.line)) };
-        format!(
-            "?{}at={}{line}#here",
-            components::query(&[("q", filter.q.as_str()), ("task", filter.task.as_str()), ("allocation", filter.allocation.as_str())]),
-            time_parameter(position.at)
-        )
-    };
+    let kept = components::query(&[("q", filter.q.as_str()), ("range", filter.range.as_str())]) + &components::query(&narrowed);
     let is_narrowed = at.is_some() || !filter.q.is_empty() || !filter.allocation.is_empty();
+    let day_of = |position: usize| window.lines.get(position).and_then(|line| line.line.time.get(..10));
     let content = html! {
         (header)
         form class="filter stacked" action={ (address) "#here" } {
@@ -77,6 +70,7 @@ pub async fn render(context: &PageContext, name: &str, filter: &Filter) -> Optio
             @if tasks.len() > 1 {
                 label { "Task " select name="task" { option value="" { "all" } @for task in &tasks { option value=(task) selected[filter.task == **task] { (task) } } } }
             }
+            label { "Last " select name="range" { @for (value, text) in RANGES { option value=(value) selected[filter.range == value] { (text) } } } }
             label { "At (UTC) " input name="at" value=(filter.at) placeholder="03:12" size="20" autocomplete="off"; }
             @if !filter.allocation.is_empty() { input type="hidden" name="allocation" value=(filter.allocation); }
             button { "Show" }
@@ -84,56 +78,74 @@ pub async fn render(context: &PageContext, name: &str, filter: &Filter) -> Optio
         }
         @if at.is_none() && !filter.at.is_empty() { p role="alert" { "This is not a time. Examples: 03:12 (the most recent one), 2026-01-31 03:12." } }
         div class="card log" data-live[at.is_none()] {
-            @if window.unreadable > 0 {
-                p class="foot" { (Severity::Attention.label("Incomplete.")) " " (components::count(window.unreadable, "stream")) " cannot be read, because their node does not answer or their files were deleted." }
+            @if !window.gaps.is_empty() {
+                p class="foot" { (Severity::Attention.label("Incomplete.")) @for gap in &window.gaps { " " (gap) } }
             }
-            @if has_more_sources { p class="foot" { "This is the output of the newest " (MAX_STREAMS / 2) " tasks. The page of an instance leads to its own." } }
+            (histogram(&window.counts, query.since, range, &kept))
             @if window.lines.is_empty() { p class="empty" { @if filter.q.is_empty() { "There is no output." } @else { "No line contains this text." } } }
             @else {
                 div class="output lines" {
                     @for (position, line) in window.lines.iter().enumerate() {
-                        (render_line(line, &sources[line.source], tasks.len() > 1, window.selected == Some(position)))
+                        @if day_of(position) != position.checked_sub(1).and_then(day_of) { p class="day" { (day_of(position).unwrap_or_default()) } }
+                        @let exists = line.origin.alloc_id.parse().is_ok_and(|id| state.allocation(id).is_some());
+                        (render_line(line, exists, tasks.len() > 1, window.selected == Some(position)))
                     }
                 }
             }
             div class="foot row" {
-                @if let Some(earlier) = &window.earlier { a class="button" href=(to(earlier)) { "Earlier" } }
-                @if let Some(later) = &window.later { a class="button" href=(to(later)) { "Later" } }
+                @if let Some(first) = window.lines.first().filter(|_| window.has_earlier) { a class="button" href=(link(&kept, first)) { "Earlier" } }
+                @if let Some(last) = window.lines.last().filter(|_| window.has_later) { a class="button" href=(link(&kept, last)) { "Later" } }
                 span { "Times are UTC, to the second. Each is a link to its line." }
             }
         }
-        (components::command(&format!("pannier alloc logs -f -tail -job {}", job_arguments(&job.key))))
+        (components::command(&format!("pannier job logs -f -tail 10 {}", job_arguments(&job.key))))
     };
     // A search reads whole logs, which is too much work to repeat every few seconds.
     let layout = if filter.q.is_empty() { layout::page } else { layout::still };
     Some(layout(context, &format!("Output of {}", job.key.id), "/ui/jobs", &content))
 }
 
-/// The streams of the tasks that have started.
-fn sources_of<'a>(row: &'a Allocation, task: &'a str) -> impl Iterator<Item = Source> + 'a {
-    // A task that waits for its restart is also pending, but it has output.
-    let begun = row.task_states.iter().filter(|(_, state)| state.state != TaskRunState::Pending || state.restarts > 0);
-    let wanted = begun.filter(move |(name, _)| task.is_empty() || task == &***name);
-    wanted.flat_map(move |(name, _)| {
-        ["stdout", "stderr"].map(|kind| Source {
-            allocation: row.id,
-            node: row.node_id,
-            name: format!("{}[{}] {}", row.group, row.index, row.id.short()),
-            task: name.to_string(),
-            kind,
-        })
-    })
+/// Each bar leads to the first match of its span. `kept` are the parameters that stay.
+fn histogram(counts: &[u64], since: Timestamp, range: Duration, kept: &str) -> Markup {
+    const HEIGHT: u64 = 40;
+    let Some(largest) = counts.iter().copied().max().filter(|largest| *largest > 0) else { return html! {} };
+    html! {
+        figure class="matches" {
+            svg viewBox={ "0 0 " (counts.len()) " " (HEIGHT) } preserveAspectRatio="none" role="group" aria-label="Matches by time" {
+                @for (position, count) in counts.iter().enumerate().filter(|(_, count)| **count > 0) {
+                    @let (at, height) = (time_parameter(since + range / counts.len() as u32 * position as u32), (count * HEIGHT / largest).max(3));
+                    a href={ "?" (kept) "at=" (at) "#here" } {
+                        title { (count) " from " (at) " on" }
+                        rect x=(position) y=(HEIGHT - height) width="0.85" height=(height) {}
+                    }
+                }
+            }
+            figcaption { span { (time_parameter(since)) } span { (components::count(counts.iter().sum::<u64>() as usize, "matching line")) } span { "now" } }
+        }
+    }
 }
 
-/// The link of a line drops the filter: it shows what the other instances wrote at that time.
-fn render_line(line: &Line, source: &Source, has_tasks: bool, is_selected: bool) -> Markup {
-    let is_timed = line.at.0 > 0;
+fn written_at(line: &JobLogLine) -> Timestamp {
+    Timestamp::from_rfc3339(&line.line.time).unwrap_or_default()
+}
+
+fn link(kept: &str, line: &JobLogLine) -> String {
+    format!("?{kept}at={}&line={}#here", time_parameter(written_at(line)), encoded_segment(&line.line.id))
+}
+
+/// The link of a line drops the filter: it shows what the other instances wrote at that time. An instance that no longer `exists` has no
+/// page, and leads to its own lines.
+fn render_line(line: &JobLogLine, exists: bool, has_tasks: bool, is_selected: bool) -> Markup {
+    let origin = &line.origin;
+    let target = format!("{}{}", if exists { "/ui/allocations/" } else { "?allocation=" }, encoded_segment(&origin.alloc_id));
     html! {
         div id=[is_selected.then_some("here")] {
-            @if is_timed { a href={ "?at=" (time_parameter(line.at)) "&line=" (encoded_segment(&line.key)) "#here" } { (clock(line.at)) } " " }
-            a class="source" href={ "/ui/allocations/" (source.allocation) } { (source.name) @if has_tasks { " " (source.task) } }
-            @if source.kind == "stderr" { " " span class="err" { "err" } }
-            " " (line.text)
+            a href=(link("", line)) { (clock(written_at(line))) } " "
+            a class="source" href=(target) {
+                (origin.group) "[" (origin.index) "] " (origin.alloc_id.get(..8).unwrap_or_default()) @if has_tasks { " " (line.task) }
+            }
+            @if line.stream == "stderr" { " " span class="err" { "err" } }
+            " " (line.line.text)
         }
     }
 }

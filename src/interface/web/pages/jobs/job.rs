@@ -64,7 +64,10 @@ fn charts(job: &Job, usage: &usage::Usage, range: Range, markers: &[Marker]) -> 
         charts.extend([usage.requests(markers), usage.latency(markers)]);
     }
     let note = if job.is_template() { "all runs, in UTC" } else { "all instances, in UTC" };
-    components::section("Metrics", note, &range.links(&components::job_address(&job.key)), &usage.card(&charts))
+    let address = components::job_address(&job.key);
+    let start = crate::pages::allocations::logs::time_parameter(pannier_util::clock::Timestamp::now() - range.duration());
+    let links = html! { a href={ (address) "/logs?at=" (start) "#here" } { "Output of this time" } " " (range.links(&address)) };
+    components::section("Metrics", note, &links, &usage.card(&charts))
 }
 
 fn trouble(condition: &JobCondition) -> Markup {

@@ -1,0 +1,238 @@
+//! The archive of a node: a directory for each job with its runs, and a second one for its copies from other nodes.
+//!
+//! A directory has numbered files, the segments. The modification time of a segment is set to its newest line, so a search for recent lines
+//! opens few of them. Segments are deleted as a whole.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, UNIX_EPOCH};
+
+use sha2::{Digest as _, Sha256};
+
+use crate::query::is_of_job;
+use crate::{Chunk, Header, Instance, Part, Query, Search, segment};
+use pannier_util::atomic_file::{self, Durability, Mode};
+use pannier_util::clock::Timestamp;
+use pannier_util::sync::lock;
+
+pub const RETENTION: Duration = Duration::from_secs(8 * 24 * 3600);
+
+/// A segment takes records until it has this size, or its lines span this time.
+const SEGMENT_SIZE: u64 = 1 << 20;
+const SEGMENT_SPAN: Duration = Duration::from_secs(12 * 3600);
+
+/// A file takes at least this much of a disk.
+const BLOCK: u64 = 4096;
+const COPIES: &str = "-copies";
+const DROPPED: &str = "dropped";
+
+pub struct Archive {
+    root: PathBuf,
+    directories: Mutex<BTreeMap<String, Vec<Segment>>>,
+    /// By directory, the newest line that was deleted before it had expired.
+    dropped: Mutex<BTreeMap<String, Timestamp>>,
+}
+
+/// What may stay in the archive.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    pub size: u64,
+    /// A segment whose lines are all older is deleted.
+    pub oldest: Timestamp,
+}
+
+#[derive(Clone, Copy)]
+struct Segment {
+    number: u64,
+    size: u64,
+    last: Timestamp,
+    /// The time of its first record, while it takes more. A segment of an earlier process may end with half a record, and takes none.
+    open_since: Option<Timestamp>,
+}
+
+/// The ids of a job's runs begin with its own id and a slash.
+fn directory_of(namespace: &str, job: &str) -> String {
+    let digest = Sha256::digest(format!("{namespace}/{}", job.split('/').next().unwrap_or(job)));
+    format!("{digest:x}")[..24].to_owned()
+}
+
+fn size_of(segments: &[Segment]) -> u64 {
+    segments.iter().map(|segment| segment.size.next_multiple_of(BLOCK)).sum::<u64>() + BLOCK
+}
+
+fn set_last(file: &File, last: Timestamp) -> io::Result<()> {
+    file.set_modified(UNIX_EPOCH + last.since(Timestamp(0)))
+}
+
+impl Archive {
+    /// Writes nothing.
+    pub fn open(root: PathBuf) -> Self {
+        let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten();
+        let segment = |entry: fs::DirEntry| {
+            let (number, found) = (entry.file_name().to_str()?.parse().ok()?, entry.metadata().ok()?);
+            let last = Timestamp(found.mtime().saturating_add(1).saturating_mul(1_000_000_000));
+            Some(Segment { number, size: found.len(), last, open_since: None })
+        };
+        let directory = |entry: fs::DirEntry| {
+            let mut segments: Vec<Segment> = entries(&entry.path()).filter_map(segment).collect();
+            segments.sort_by_key(|segment| segment.number);
+            Some((entry.file_name().into_string().ok()?, segments))
+        };
+        let directories = entries(&root).filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).filter_map(directory).collect();
+        let dropped = fs::read(root.join(DROPPED)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+        Self { directories: Mutex::new(directories), dropped: Mutex::new(dropped), root }
+    }
+
+    /// Lets searches say that the job has lost lines up to this time.
+    pub fn note_dropped(&self, instance: &Instance, until: Timestamp) {
+        self.record_dropped(&directory_of(&instance.namespace, &instance.job), until);
+    }
+
+    fn record_dropped(&self, directory: &str, until: Timestamp) {
+        let mut dropped = lock(&self.dropped);
+        dropped.retain(|_, earlier| until.since(*earlier) < RETENTION);
+        dropped.entry(directory.to_owned()).and_modify(|known| *known = until.max(*known)).or_insert(until);
+        let bytes = serde_json::to_vec(&*dropped).unwrap_or_default();
+        // The disk may be full. This process still knows it.
+        let _ = atomic_file::write(&self.root.join(DROPPED), &bytes, Mode::Private, Durability::Unsynced);
+    }
+
+    /// In bytes.
+    pub fn size(&self) -> u64 {
+        lock(&self.directories).values().map(|segments| size_of(segments)).sum()
+    }
+
+    fn path(&self, directory: &str, number: u64) -> PathBuf {
+        self.root.join(directory).join(number.to_string())
+    }
+
+    /// A chunk with data is on the disk when this returns, so its source may be deleted.
+    pub fn append(&self, header: &Header, chunk: &Chunk) -> io::Result<()> {
+        let directory = directory_of(&header.instance.namespace, &header.instance.job);
+        let (file, is_new) = self.write(&directory, header.last(), &segment::encode(header, chunk)?)?;
+        if is_new {
+            [self.root.join(directory), self.root.clone()].iter().try_for_each(|path| File::open(path)?.sync_all())?;
+        }
+        if chunk.data.is_empty() { Ok(()) } else { file.sync_all() }
+    }
+
+    /// Stores records of another node.
+    pub fn append_copies(&self, records: &[u8]) -> io::Result<()> {
+        let records = segment::split(records).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the records are damaged"))?;
+        records.into_iter().try_for_each(|(header, bytes)| {
+            self.write(&(directory_of(&header.instance.namespace, &header.instance.job) + COPIES), header.last(), bytes).map(drop)
+        })
+    }
+
+    /// Returns the segment, and whether it is new.
+    fn write(&self, directory: &str, last: Timestamp, record: &[u8]) -> io::Result<(File, bool)> {
+        let mut directories = lock(&self.directories);
+        let segments = directories.entry(directory.to_owned()).or_default();
+        let has_room = |segment: &Segment| {
+            segment.size < SEGMENT_SIZE && segment.open_since.is_some_and(|since| last.since(since).max(since.since(last)) < SEGMENT_SPAN)
+        };
+        let is_new = !segments.last().is_some_and(has_room);
+        let mut segment = match segments.last() {
+            Some(segment) if !is_new => *segment,
+            previous => Segment { number: previous.map_or(0, |segment| segment.number + 1), size: 0, last, open_since: Some(last) },
+        };
+        DirBuilder::new().recursive(true).mode(0o700).create(self.root.join(directory))?;
+        let mut file = OpenOptions::new().create(true).append(true).open(self.path(directory, segment.number))?;
+        // An operator may have deleted the file.
+        segment.size = file.metadata()?.len();
+        if let Err(error) = file.write_all(record) {
+            return file.set_len(segment.size).and(Err(error));
+        }
+        (segment.size, segment.last) = (segment.size + record.len() as u64, segment.last.max(last));
+        segments.truncate(segments.len() - usize::from(!is_new));
+        segments.push(segment);
+        set_last(&file, segment.last).map(|()| (file, is_new))
+    }
+
+    /// Deletes expired segments, and then the oldest ones of the largest job, until the rest fits. `on_loss` gets the records of this
+    /// node that are deleted and have lines after `watched`.
+    pub fn prune(&self, limits: Limits, watched: Option<Timestamp>, mut on_loss: impl FnMut(&Header)) {
+        let mut directories = lock(&self.directories);
+        let mut delete = |directory: &str, segment: Segment| {
+            let path = self.path(directory, segment.number);
+            if let Some(watched) = watched.filter(|watched| segment.last > *watched && !directory.ends_with(COPIES)) {
+                let visit = |header: Header, _| Some(&header).filter(|header| header.last() > watched).into_iter().for_each(&mut on_loss);
+                // The lines of an unreadable segment cannot be counted.
+                let _ = File::open(&path).and_then(|file| segment::visit(&file, segment.size, visit));
+            }
+            // The next start finds a file that stays, and tries again.
+            let _ = fs::remove_file(path);
+        };
+        for (directory, segments) in directories.iter_mut() {
+            segments.extract_if(.., |segment| segment.last < limits.oldest).for_each(|segment| delete(directory, segment));
+        }
+        let mut sizes: Vec<_> = directories.iter_mut().map(|(directory, segments)| (size_of(segments), directory, segments)).collect();
+        let mut total: u64 = sizes.iter().map(|(size, ..)| size).sum();
+        while total > limits.size {
+            let largest = sizes.iter_mut().filter(|(.., segments)| !segments.is_empty()).max_by_key(|(size, ..)| *size);
+            let Some((size, directory, segments)) = largest else { break };
+            let oldest = (0..segments.len()).min_by_key(|position| segments[*position].last).unwrap_or(0);
+            let segment = segments.remove(oldest);
+            let freed = segment.size.next_multiple_of(BLOCK);
+            (*size, total) = (*size - freed, total - freed);
+            delete(directory, segment);
+            self.record_dropped(directory, segment.last);
+        }
+        directories.retain(|directory, segments| !segments.is_empty() || fs::remove_dir(self.root.join(directory)).is_err());
+    }
+
+    /// Deletes the records of a job and of its runs, also their copies.
+    pub fn delete(&self, namespace: &str, job: &str) -> io::Result<()> {
+        let mut directories = lock(&self.directories);
+        let own = directory_of(namespace, job);
+        for (directory, segments) in directories.iter_mut().filter(|(directory, _)| directory.starts_with(&own)) {
+            for segment in segments.iter_mut() {
+                let path = self.path(directory, segment.number);
+                let bytes =
+                    fs::read(&path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(Vec::new()) } else { Err(error) })?;
+                // A segment that is damaged or cut may have lines of the job anywhere, and goes as a whole.
+                let others = segment::split(&bytes).unwrap_or_default().into_iter().filter(|(header, _)| !is_of_job(&header.instance, job));
+                let kept = others.map(|(_, record)| record).collect::<Vec<_>>().concat();
+                if kept.len() < bytes.len() {
+                    atomic_file::write(&path, &kept, Mode::Private, Durability::Synced)?;
+                    set_last(&File::open(&path)?, segment.last)?;
+                    segment.size = kept.len() as u64;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the search the records that may concern it.
+    pub fn offer(&self, search: &mut Search<'_>) {
+        let Query { namespace, job, live_nodes, .. } = search.query();
+        let own = if job.is_empty() { String::new() } else { directory_of(namespace, job) };
+        let is_wanted = |directory: &str| directory.starts_with(&own) && (live_nodes.is_some() || !directory.ends_with(COPIES));
+        let oldest = search.oldest();
+        let is_recent = |until: &Timestamp| Timestamp::now().since(*until) < RETENTION;
+        search.note_dropped(lock(&self.dropped).get(&own).copied().filter(is_recent));
+        let mut wanted = Vec::new();
+        for (directory, segments) in lock(&self.directories).iter().filter(|(directory, _)| is_wanted(directory)) {
+            let recent = segments.iter().filter(|segment| segment.last >= oldest);
+            wanted
+                .extend(recent.map(|segment| (Arc::new(self.path(directory, segment.number)), segment.size, directory.ends_with(COPIES))));
+        }
+        for (path, size, is_copy) in wanted {
+            let visit = |header: Header, body| {
+                let (path, start) = (Arc::clone(&path), header.extent().map_or(0, |extent| extent.start));
+                if !is_copy || search.query().wants_copy(&header) {
+                    search.add(Part { header, load: Box::new(move || segment::load(&File::open(&*path)?, body, start)) });
+                }
+            };
+            let damaged = match File::open(&*path).and_then(|file| segment::visit(&file, size.min(file.metadata()?.len()), visit)) {
+                Err(error) => usize::from(error.kind() != io::ErrorKind::NotFound),
+                Ok(damaged) => damaged,
+            };
+            search.note_damage(damaged);
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Sends the logs of all jobs to one sink. It follows them as a search does, so the files and the archive are its queue.
+//!
+//! The position is saved after the receiver has acknowledged a batch. After a crash, that batch may arrive twice.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::transport::Transport;
+use super::{LogState, Logs, SETTLED_AFTER};
+use pannier_logs::{Header, Key, Page, Query, Sink, SinkError, SinkStatus, SinkTarget};
+use pannier_util::atomic_file::Durability;
+use pannier_util::backoff::Backoff;
+use pannier_util::clock::Timestamp;
+use pannier_util::errors::OrLog as _;
+use pannier_util::sync::lock;
+
+const MAX_BATCH: usize = 5000;
+const FIRST_RETRY: Duration = Duration::from_millis(500);
+const LONGEST_RETRY: Duration = Duration::from_secs(30);
+const LONGEST_REQUESTED_RETRY: Duration = Duration::from_secs(600);
+
+/// A file that stays unreadable for this many rounds is given up.
+const MAX_FAILED_READS: u32 = 6;
+
+/// After the clock was set back, a sink goes back this much further, because the first lines with the new time may be that old.
+const REWIND: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Progress {
+    /// Tells the sink from an earlier one with its name.
+    added_at: Timestamp,
+    namespace: String,
+    /// The lines up to this key are done.
+    position: Key,
+    pub status: SinkStatus,
+    /// The receiver that has accepted a batch.
+    proven: Option<SinkTarget>,
+}
+
+fn file_of(name: &str) -> String {
+    format!("sinks/{name}")
+}
+
+/// Loads the progress of new sinks, and forgets that of removed ones.
+pub(super) fn restore(state: &LogState, sinks: &[Sink]) {
+    let mut known = lock(&state.sinks);
+    let mut earlier = std::mem::take(&mut *known);
+    for sink in sinks {
+        let saved = earlier.remove(&sink.name).or_else(|| state.load::<Progress>(&file_of(&sink.name)));
+        let (position, dropped, proven) = saved
+            .filter(|saved| saved.added_at == sink.added_at)
+            .map_or((Key::of_time(sink.added_at), 0, None), |saved| (saved.position, saved.status.dropped, saved.proven));
+        let status = SinkStatus { failure: None, dropped };
+        known.insert(sink.name.clone(), Progress { added_at: sink.added_at, namespace: sink.namespace.clone(), position, status, proven });
+    }
+    earlier.keys().for_each(|name| std::fs::remove_file(state.directory.join(file_of(name))).or_log());
+}
+
+/// The time of the oldest line that a sink may still need.
+pub(super) fn oldest_position(state: &LogState) -> Option<Timestamp> {
+    lock(&state.sinks).values().map(|progress| progress.position.at).min()
+}
+
+/// Counts `lines` as dropped for each sink that has not got past this record.
+pub(super) fn count_loss(state: &LogState, header: &Header, lines: u64) {
+    let needs = |progress: &&mut Progress| {
+        progress.position.at < header.last() && (progress.namespace.is_empty() || progress.namespace == header.instance.namespace)
+    };
+    lock(&state.sinks).values_mut().filter(needs).for_each(|progress| progress.status.dropped += lines);
+}
+
+struct Forwarder {
+    logs: Logs,
+    sink: Sink,
+    transport: Transport,
+    limit: usize,
+    /// How many rounds in a row could not read everything.
+    failed_reads: u32,
+    /// The last batch was dropped. That stays the status until one is accepted.
+    is_rejecting: bool,
+}
+
+/// Never returns.
+pub(super) async fn run(logs: Logs, sink: Sink) {
+    let mut written = logs.state().written.subscribe();
+    let mut forwarder = Forwarder { logs, transport: Transport::default(), sink, limit: MAX_BATCH, failed_reads: 0, is_rejecting: false };
+    let mut backoff = Backoff::new(FIRST_RETRY, LONGEST_RETRY);
+    // A round that begins after this time finds all lines that are known to exist.
+    let mut settled = tokio::time::Instant::now() + SETTLED_AFTER;
+    loop {
+        let began = tokio::time::Instant::now();
+        match forwarder.round().await {
+            Err(error) => {
+                let requested =
+                    if let SinkError::Unavailable { retry_after, .. } = &error { retry_after.unwrap_or_default() } else { Duration::ZERO };
+                forwarder.update(false, |progress| progress.status.failure = Some(error.to_string()));
+                tokio::time::sleep(backoff.next_delay().max(requested.min(LONGEST_REQUESTED_RETRY))).await;
+                continue;
+            }
+            Ok(has_more) => {
+                backoff.reset();
+                if has_more {
+                    continue;
+                }
+            }
+        }
+        tokio::select! {
+            _ = written.changed() => settled = tokio::time::Instant::now() + SETTLED_AFTER,
+            () = tokio::time::sleep_until(settled), if began < settled => {}
+        }
+    }
+}
+
+impl Forwarder {
+    fn update(&self, saves: bool, change: impl FnOnce(&mut Progress)) -> Option<Progress> {
+        let progress = lock(&self.logs.state().sinks).get_mut(&self.sink.name).map(|progress| {
+            change(progress);
+            progress.clone()
+        })?;
+        if saves {
+            self.logs.state().save(&file_of(&self.sink.name), &progress, Durability::Unsynced).or_log();
+        }
+        Some(progress)
+    }
+
+    /// Sends one batch. Returns whether more lines wait.
+    async fn round(&mut self) -> Result<bool, SinkError> {
+        let now = Timestamp::now();
+        let rewind = |progress: &mut Progress| {
+            if progress.position.at > now {
+                progress.position = Key::of_time(now - REWIND);
+            }
+        };
+        let Some(Progress { position, proven, .. }) = self.update(false, rewind) else { return Ok(false) };
+        let query =
+            Query { namespace: self.sink.namespace.clone(), after: Some(position), limit: self.limit, follows: true, ..Query::default() };
+        let page = self.logs.search(query).await.map_err(SinkError::unavailable)?;
+        self.failed_reads = if page.damaged > 0 { self.failed_reads.saturating_add(1) } else { 0 };
+        if (1..MAX_FAILED_READS).contains(&self.failed_reads) {
+            return Err(SinkError::unavailable("a file with logs cannot be read"));
+        }
+        let (rejected, failure) = match self.send(&page).await {
+            Ok(rejected) => (rejected, None),
+            Err(SinkError::TooLarge) if page.lines.len() > 1 => {
+                self.limit = page.lines.len() / 2;
+                return Ok(true);
+            }
+            Err(error @ SinkError::Unavailable { .. }) => return Err(error),
+            // Some receivers answer a wrong path with 400.
+            Err(error @ SinkError::Rejected(_)) if proven.as_ref() != Some(&self.sink.target) => return Err(error),
+            Err(error) => (page.lines.len() as u64, Some(error.to_string())),
+        };
+        self.limit = MAX_BATCH.min(self.limit + self.limit.div_ceil(8));
+        let Some(next) = page.next else { return Ok(false) };
+        let (has_more, has_sent) = (next.at + SETTLED_AFTER < now, !page.lines.is_empty());
+        self.update(has_sent, |progress| {
+            progress.position = next;
+            // The number of unreadable lines is not known.
+            progress.status.dropped += rejected + u64::from(self.failed_reads == MAX_FAILED_READS);
+            if has_sent && failure.is_none() {
+                progress.proven = Some(self.sink.target.clone());
+            }
+            if has_sent || !self.is_rejecting {
+                progress.status.failure.clone_from(&failure);
+            }
+        });
+        self.is_rejecting = if has_sent { failure.is_some() } else { self.is_rejecting };
+        Ok(has_more)
+    }
+
+    /// Returns how many lines the receiver has rejected.
+    async fn send(&mut self, page: &Page) -> Result<u64, SinkError> {
+        if page.lines.is_empty() { Ok(0) } else { Box::pin(self.transport.send(&self.sink, page)).await }
+    }
+}

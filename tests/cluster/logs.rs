@@ -1,0 +1,68 @@
+//! Tests that logs outlive their machine, and who may read them.
+
+use std::fs;
+
+use pannier_kit::cluster::Cluster;
+use serde_json::Value;
+
+const JOB: &str = r#"job "shop" {
+  type = "system"
+  group "web" {
+    task "app" {
+      driver = "raw_exec"
+      config {
+        command = "/bin/sh"
+        args    = ["-c", "echo last words of ${node.unique.name}; exec sleep 600"]
+      }
+    }
+  }
+}"#;
+
+#[test]
+fn the_last_lines_of_a_dead_machine_are_found_by_those_who_may_read_them() {
+    let Some(mut cluster) = Cluster::new("logs", &["s1", "c1", "c2"]) else { return };
+    let directory = tempfile::tempdir().expect("a directory");
+    let [job, policy] = ["job.hcl", "policy.hcl"].map(|name| directory.path().join(name).display().to_string());
+    fs::write(&job, JOB).expect("written");
+    cluster.bootstrap("s1");
+    cluster.join_clients(&["c1", "c2"]);
+    cluster.cli("s1", &["log", "copies", "enable"]);
+    cluster.cli("s1", &["job", "run", "-detach", &job]);
+    let has_copies = |cluster: &Cluster, node: &str| {
+        let entries = fs::read_dir(cluster.agent(node).data_dir().join("client/logs/archive")).into_iter().flatten().flatten();
+        entries.map(|entry| entry.file_name()).any(|name| name.to_string_lossy().ends_with("-copies"))
+    };
+    cluster.wait("the copies", |cluster| has_copies(cluster, "c1") && has_copies(cluster, "c2"));
+    let texts = |page: &Value| {
+        let mut texts: Vec<String> = page["Lines"].as_array().expect("lines").iter().map(|line| line["Text"].to_string()).collect();
+        texts.sort();
+        texts.join(" ")
+    };
+    let both = r#""last words of c1" "last words of c2""#;
+    assert_eq!(texts(&cluster.get("/v1/logs?job=shop")), both);
+
+    cluster.cut_power("c2");
+    let page = cluster.get("/v1/logs?job=shop");
+    assert_eq!((texts(&page).as_str(), &page["MissingNodes"][0]["Name"]), (both, &"c2".into()));
+    let dead = page["Lines"].as_array().expect("lines").iter().find(|line| line["NodeName"] == "c2").expect("its line");
+    let dead = dead["AllocID"].as_str().expect("an id");
+    assert_eq!(cluster.cli("s1", &["alloc", "logs", dead]), "last words of c2\n");
+
+    cluster.start("c2");
+    cluster.wait("the node", |cluster| cluster.get("/v1/logs?job=shop")["MissingNodes"] == Value::Array(Vec::new()));
+    assert_eq!(texts(&cluster.get(&format!("/v1/logs?job=shop&allocation={dead}&per_page=1"))), r#""last words of c2""#);
+    cluster.cut_power("c2");
+
+    cluster.cli("s1", &["job", "stop", "-purge", "-yes", "-detach", "shop"]);
+    for (name, may_read) in [("shop", true), ("other", false)] {
+        fs::write(&policy, format!("namespace \"default\" {{\n job \"{name}\" {{ capabilities = [\"read-logs\"] }}\n}}")).expect("written");
+        cluster.cli("s1", &["acl", "policy", "apply", name, &policy]);
+        let token: Value = serde_json::from_str(&cluster.cli("s1", &["acl", "token", "create", "-policy", name, "-json"])).expect("JSON");
+        let header = format!("X-Nomad-Token: {}", token["SecretID"].as_str().expect("a secret"));
+        for query in ["job=shop".to_owned(), format!("allocation={dead}&runs=true")] {
+            let response = cluster.curl("s1", &["-H", &header, &format!("http://127.0.0.1:4646/v1/logs?{query}")]);
+            assert_eq!(response.contains(dead), may_read, "{name} {query}: {response}");
+        }
+    }
+    assert!(cluster.cli_refused("s1", &["log", "delete", "-yes", "shop"]).contains("c2"));
+}
