@@ -170,6 +170,10 @@ impl Raft {
                 Err(MembershipError::Busy) if since.elapsed() < OTHER_CHANGE => tokio::time::sleep(TICK).await,
                 outcome => return outcome,
             }
+            // A removal has two steps, and `keep` may have taken the second one.
+            if self.members().iter().all(|member| member.id != id) {
+                return Ok(());
+            }
         }
     }
 
@@ -279,6 +283,7 @@ fn membership_error(error: CoreError<TypeConfig, ClientWriteError<TypeConfig>>) 
         CoreError::APIError(ClientWriteError::ChangeMembershipError(openraft::errors::ChangeMembershipError::InProgress(_))) => {
             MembershipError::Busy
         }
+        CoreError::APIError(ClientWriteError::PreconditionFailed(_)) => MembershipError::Busy,
         other => MembershipError::Refused(other.to_string()),
     }
 }
