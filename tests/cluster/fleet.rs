@@ -70,6 +70,14 @@ fn a_release_waits_for_approval_and_holds_and_a_bad_one_stays_in_its_first_stage
     let page = cluster.agent("s1").request("GET", "/ui/jobs/till/sites", None).1;
     assert!(page.contains("stocktaking") && page.contains("waits for promotion"), "{page}");
 
+    let status = cluster.cli("s1", &["status"]);
+    assert!(status.contains("Job till waits for an approval") && status.contains("pannier deployment promote"), "{status}");
+
+    cluster.cli("s1", &["deployment", "pause", &id]);
+    assert_eq!(states(&cluster), "c1=updated c2=paused c3=held");
+    assert!(cluster.cli("s1", &["job", "fleet", "till"]).contains("pannier deployment resume"));
+    cluster.cli("s1", &["deployment", "resume", &id]);
+
     cluster.cli("s1", &["deployment", "promote", &id]);
     assert_eq!(states(&cluster), "c1=updated c2=updated c3=held");
     cluster.cli("s1", &["node", "hold", "-end", &held]);

@@ -206,7 +206,7 @@ fn an_interrupted_upgrade_is_rolled_back_and_can_be_repeated() {
 }
 
 #[test]
-fn a_node_that_was_away_is_upgraded_when_it_returns() {
+fn a_node_is_upgraded_when_it_returns_and_in_the_stages_of_a_job() {
     let Some(mut cluster) = Cluster::new("returning", &["s1", "c1"]) else { return };
     let programs = tempfile::tempdir().expect("a directory");
     let [old, new, installed] = ["old", "new", "c1/pannier"].map(|name| programs.path().join(name));
@@ -232,8 +232,38 @@ fn a_node_that_was_away_is_upgraded_when_it_returns() {
     cluster.start("c1");
     cluster.wait("the node to return", |cluster| cluster.node_status("c1") == "ready");
     cluster.wait("the node to be upgraded", |cluster| cluster.cli("s1", &["operator", "upgrade", "-status"]).contains("= complete"));
-    assert!(fs::read(installed).expect("a program").ends_with(b"another build"));
+    assert!(fs::read(&installed).expect("a program").ends_with(b"another build"));
+
+    let job = programs.path().join("till.hcl");
+    fs::write(&job, STAGED_JOB).expect("a file");
+    cluster.cli("s1", &["job", "run", "-detach", job.to_str().expect("UTF-8")]);
+    let output = cluster.cli("s1", &["operator", "upgrade", "-stages", "till", old.to_str().expect("UTF-8")]);
+    assert!(output.contains("the servers will upgrade the remaining node"), "{output}");
+    cluster.wait("the stages to pass", |cluster| cluster.cli("s1", &["operator", "upgrade", "-status"]).contains("= complete"));
+    let status = cluster.cli("s1", &["operator", "upgrade", "-status"]);
+    assert!(status.lines().any(|line| ["c1", "pilot", "upgraded"].iter().all(|word| line.contains(word))), "{status}");
+    assert!(!fs::read(&installed).expect("a program").ends_with(b"another build"));
 }
+
+const STAGED_JOB: &str = r#"job "till" {
+  type = "system"
+  update {
+    max_parallel = 1
+    stage "pilot" {
+      sites   = ["c1"]
+      observe = "1s"
+    }
+  }
+  group "till" {
+    task "till" {
+      driver = "raw_exec"
+      config {
+        command = "/bin/sleep"
+        args    = ["600"]
+      }
+    }
+  }
+}"#;
 
 /// Copies this build without its symbols. Returns false if that is impossible, which is reported.
 fn strip_into(file: &Path) -> bool {

@@ -165,6 +165,10 @@ impl State {
                 None => {}
             }
         }
+        if is_everywhere {
+            // The nodes of later stages keep a group that was renamed or removed.
+            wanted += instances.iter().filter(|(name, _)| job.group(name).is_none()).map(|(_, count)| *count).sum::<u32>();
+        }
         condition.wanted = wanted;
         condition.finished_at = condition.finished_at.filter(|_| is_over);
         let is_unfinished = self.add_steps(job, &mut condition) && (stopped == 0 || condition.running + stopped < condition.wanted);

@@ -14,7 +14,7 @@ use lettre::transport::smtp::extension::{ClientId, Extension, MailBodyParameter,
 
 use super::{Failure, Message, Refusal};
 use pannier_model::Text;
-use pannier_model::alert::{MailSecurity, MailTarget};
+use pannier_model::alert::{DeferredMail, MailSecurity, MailTarget};
 
 /// For the greeting and for each command (section 4.5.3.2).
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
@@ -27,12 +27,20 @@ const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Some servers send this code for too many recipients. It counts as temporary (section 4.5.3.1.10).
 const MAILBOX_FULL: &str = "552";
 
-const MAX_TEXT: usize = 100_000;
+pub(crate) const MAX_TEXT: usize = 100_000;
 
-/// Sends the message to `recipients`, which are all or some of the target's. Blocks its thread. The server's certificate must be trusted
-/// by the system.
-pub fn send(target: &MailTarget, recipients: &[Text], password: &str, message: &Message) -> Result<(), Failure> {
-    let mail = compose(target, message)?.formatted();
+/// Sends the message to all recipients. Blocks its thread. The server's certificate must be trusted by the system.
+pub fn send(target: &MailTarget, password: &str, message: &Message) -> Result<(), Failure> {
+    deliver(target, &target.to, password, &compose(target, message)?)
+}
+
+/// As [`send`], for the recipients that are still to get a mail of `channel`.
+pub fn send_again(target: &MailTarget, password: &str, channel: &str, mail: &DeferredMail) -> Result<(), Failure> {
+    deliver(target, &mail.recipients, password, &compose_text(target, channel, &mail.id, &mail.title, mail.text.clone())?)
+}
+
+fn deliver(target: &MailTarget, recipients: &[Text], password: &str, mail: &lettre::Message) -> Result<(), Failure> {
+    let mail = mail.formatted();
     let sent = reachable_address(target).and_then(|address| connect(target, address).map_err(|error| not_accepted(&error))).and_then(
         |mut connection| {
             let sent = transfer(&mut connection, target, recipients, password, &mail);
@@ -137,16 +145,20 @@ fn address(text: &str) -> Result<Address, Failure> {
 }
 
 pub(crate) fn compose(target: &MailTarget, message: &Message) -> Result<lettre::Message, Failure> {
+    compose_text(target, &message.channel, &message.id, &message.title(), message.text(MAX_TEXT, str::to_owned))
+}
+
+fn compose_text(target: &MailTarget, channel: &str, id: &str, title: &str, text: String) -> Result<lettre::Message, Failure> {
     let from = address(&target.from)?;
     let mut mail = lettre::Message::builder()
-        .message_id(Some(format!("<{}.{}@{}>", message.id, message.channel, from.domain())))
+        .message_id(Some(format!("<{id}.{channel}@{}>", from.domain())))
         .from(Mailbox::new(None, from))
-        .subject(format!("[{}] {}", message.channel, message.title()))
+        .subject(format!("[{channel}] {title}"))
         // It keeps out-of-office replies away (RFC 3834).
         .raw_header(HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned()))
         .header(ContentType::TEXT_PLAIN);
     for to in &target.to {
         mail = mail.to(Mailbox::new(None, address(to)?));
     }
-    mail.body(message.text(MAX_TEXT, str::to_owned)).map_err(|error| Failure::new(format!("the mail cannot be composed: {error}")))
+    mail.body(text).map_err(|error| Failure::new(format!("the mail cannot be composed: {error}")))
 }

@@ -1,16 +1,23 @@
 //! Decides what a channel is sent next, and records the outcome.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::conditions::{Conditions, one_line};
 use super::watcher::{is_alarming, is_routed, narrowed};
-use super::{Failure, Message};
-use pannier_model::alert::{Alert, AlertChannel, AlertRecord, AlertTarget};
+use super::{Failure, Message, mail};
+use pannier_model::alert::{Alert, AlertChannel, AlertRecord, AlertTarget, DeferredMail};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
 
 /// The size limit of a dispatch's payload, in bytes.
 const MAX_PAYLOAD: usize = 16 * 1024;
+
+/// Beyond this number, the oldest deferred mail of a channel is given up.
+pub const MAX_DEFERRED: usize = 20;
+
+/// RFC 5321 advises to give up after 4 to 5 days.
+const MAIL_LIFETIME: Duration = Duration::from_secs(4 * 24 * 3600);
 
 /// The message that is due: new alerts, then reminders, then ends. `None` while the channel is at its limit; nothing is lost by that.
 pub fn next_message(channel: &AlertChannel, conditions: &Conditions, state: &State, now: Timestamp) -> Option<Message> {
@@ -82,20 +89,66 @@ pub fn record_attempt(channel: &AlertChannel, message: &Message, failure: Option
         record.sent.retain(|at| now.waited_since(*at) < channel.limit_period);
         record.sent.push(now);
         record.changed_at = now;
+        record.deferred.retain(|earlier| earlier.id != message.id);
+        record.deferred.extend(failure.and_then(|failure| deferred_mail(message, failure, now)));
+        if record.deferred.len() > MAX_DEFERRED {
+            record.deferred.remove(0);
+        }
     }
     (record != channel.record).then_some(record)
 }
 
-/// The record after the recipients that `failure` has deferred have got their message. `None` if the record stays as it is.
-pub fn record_late_delivery(channel: &AlertChannel, failure: &Failure) -> Option<AlertRecord> {
-    let is_shown = channel.record.failure.as_deref() == Some(one_line(&failure.reason).as_str());
-    let is_over = failure.refused.iter().all(|refusal| refusal.is_temporary);
-    (is_shown && is_over).then(|| AlertRecord { failure: None, ..channel.record.clone() })
+/// The mail for the recipients that `failure` has deferred, if there are any.
+pub fn deferred_mail(message: &Message, failure: &Failure, now: Timestamp) -> Option<DeferredMail> {
+    let recipients = failure.deferred();
+    let is_temporary = recipients.len() == failure.refused.len();
+    (!recipients.is_empty()).then(|| DeferredMail {
+        id: message.id.clone(),
+        title: message.title(),
+        text: message.text(mail::MAX_TEXT, str::to_owned),
+        recipients,
+        deferred_at: now,
+        failure: is_temporary.then(|| one_line(&failure.reason).into()),
+    })
 }
 
-/// What a channel with new settings keeps of its record: the alerts that it is still meant to get.
+/// The mail after another attempt. It has no recipients if it was delivered or is given up.
+pub fn after_retry(mut mail: DeferredMail, failure: Option<&Failure>, now: Timestamp) -> DeferredMail {
+    match failure {
+        None => mail.recipients.clear(),
+        Some(_) if now.waited_since(mail.deferred_at) >= MAIL_LIFETIME => (mail.recipients, mail.failure) = (Vec::new(), None),
+        Some(failure) if failure.is_partial() => {
+            mail.recipients = failure.deferred();
+            if mail.recipients.len() < failure.refused.len() {
+                mail.failure = None;
+            }
+        }
+        Some(_) => {}
+    }
+    mail
+}
+
+/// The record with the result of [`after_retry`]. `None` if the record stays as it is.
+pub fn record_retry(channel: &AlertChannel, mail: &DeferredMail) -> Option<AlertRecord> {
+    let mut record = channel.record.clone();
+    if let Some(stored) = record.deferred.iter_mut().find(|stored| stored.id == mail.id) {
+        stored.clone_from(mail);
+    }
+    record.deferred.retain(|stored| !stored.recipients.is_empty());
+    if mail.recipients.is_empty() && record.failure == mail.failure {
+        record.failure = None;
+    }
+    (record != channel.record).then_some(record)
+}
+
+/// What a channel with new settings keeps of its record: the alerts and mails that it is still meant to get.
 pub fn inherited(channel: &AlertChannel, earlier: &AlertRecord) -> AlertRecord {
     let alerts = earlier.alerts.iter().filter(|alert| is_routed(channel, &alert.condition));
     let alerts = alerts.map(|alert| Alert { condition: narrowed(channel, &alert.condition), ..alert.clone() }).collect();
-    AlertRecord { alerts, changed_at: earlier.changed_at, sent: earlier.sent.clone(), failure: None }
+    let mut deferred = earlier.deferred.clone();
+    deferred.retain_mut(|mail| {
+        mail.recipients.retain(|recipient| matches!(&channel.target, AlertTarget::Mail(target) if target.to.contains(recipient)));
+        !mail.recipients.is_empty()
+    });
+    AlertRecord { alerts, changed_at: earlier.changed_at, sent: earlier.sent.clone(), failure: None, deferred }
 }

@@ -114,7 +114,7 @@ impl Watcher {
         }
         // Without alerts there is no next attempt that could clear a failure.
         let failure = channel.record.failure.clone().filter(|_| !alerts.is_empty());
-        Some(AlertRecord { alerts, changed_at: now, sent: channel.record.sent.clone(), failure })
+        Some(AlertRecord { alerts, changed_at: now, sent: channel.record.sent.clone(), failure, deferred: channel.record.deferred.clone() })
     }
 }
 

@@ -99,6 +99,27 @@ pub struct AlertRecord {
     pub sent: Vec<Timestamp>,
     /// Why the last attempt has failed.
     pub failure: Option<Text>,
+    /// Oldest first. Empty below the format level [`DeferredMail::SINCE`].
+    #[serde(default)]
+    pub deferred: Vec<DeferredMail>,
+}
+
+/// A mail that some recipients have got, and that the mail server has refused temporarily for others.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeferredMail {
+    /// The id of its message.
+    pub id: String,
+    pub title: String,
+    pub text: String,
+    /// Those that are still to get it.
+    pub recipients: Vec<Text>,
+    pub deferred_at: Timestamp,
+    /// The failure of the channel that ends with the delivery. `None` if a recipient will never get the mail.
+    pub failure: Option<Text>,
+}
+
+impl DeferredMail {
+    pub const SINCE: u32 = 15;
 }
 
 /// A condition that has lasted for its waiting time. It stays in the record until its end was sent.

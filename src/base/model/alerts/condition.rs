@@ -65,6 +65,7 @@ kinds! {
     VolumeFailedOver "volume-failed-over" 2,
     AddressFailing "address-failing" 5,
     HostMaintenance "host-maintenance" 5,
+    ApprovalNeeded "approval-needed" 6,
 }
 
 impl ConditionKind {
@@ -75,6 +76,7 @@ impl ConditionKind {
             Self::VolumeConflict | Self::NodeCloned => 9,
             Self::LogDeliveryFailing => 13,
             Self::StandbyFailing | Self::VolumeFailedOver | Self::AddressFailing | Self::HostMaintenance => 14,
+            Self::ApprovalNeeded => 15,
             _ => 10,
         }
     }
@@ -83,6 +85,7 @@ impl ConditionKind {
     pub fn is_critical(self) -> bool {
         let is_about_image = matches!(self, Self::ImageAvailable | Self::ImageCheckFailing);
         !is_about_image
+            && self != Self::ApprovalNeeded
             && !matches!(
                 self,
                 Self::NodeMaintenance | Self::HostMaintenance | Self::DrainBlocked | Self::LogDeliveryFailing | Self::StandbyFailing

@@ -56,7 +56,13 @@ impl Object for AlertChannel {
             limit_period: Duration::from_secs(9),
             creator: None,
             configured_at: Timestamp(1),
-            record: AlertRecord { alerts, changed_at: Timestamp(5), sent: vec![Timestamp(4)], failure: Some("no".into()) },
+            record: AlertRecord {
+                alerts,
+                changed_at: Timestamp(5),
+                sent: vec![Timestamp(4)],
+                failure: Some("no".into()),
+                deferred: Vec::new(),
+            },
             create_index: 0,
             modify_index: 0,
         }

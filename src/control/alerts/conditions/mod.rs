@@ -8,6 +8,7 @@ mod jobs;
 mod machines;
 mod maintenance;
 mod memory;
+mod releases;
 mod routes;
 mod standbys;
 mod volume_copies;
@@ -67,6 +68,8 @@ impl Conditions {
         memory::add(&mut found, state, observations, now);
         found.order = state.order_of_causes(&found.all.values().filter_map(failing_job).cloned().collect());
         routes::add(&mut found, state, observations, now);
+        releases::add_approvals(&mut found, state);
+        releases::add_upgrades(&mut found, state);
         jobs::add_missed_runs(&mut found, state, now);
         jobs::add_images(&mut found, state, now);
         data::add_backups(&mut found, state);

@@ -215,6 +215,19 @@ fn backups_certificates_and_channels_report_their_failures() {
 }
 
 #[test]
+fn a_failed_upgrade_of_the_nodes_is_a_condition_that_earlier_servers_can_store() {
+    use pannier_model::agent_upgrade::{AgentUpgrade, UpgradeStatus, UpgradeStep, UpgradeTarget};
+    let mut state = cluster(&[]);
+    let target = UpgradeTarget::new(&fixtures::node(1), 0, UpgradeStep::Failed);
+    let upgrade = AgentUpgrade { processor: "x86_64".into(), targets: [(NodeId(1), target)].into(), ..AgentUpgrade::default() };
+    state.must(Write::put(upgrade.clone()).into());
+    assert!(found(&state, 1).is_empty(), "its stage tolerates the failure");
+    state.must(Write::put(AgentUpgrade { status: UpgradeStatus::Failed, ..upgrade }).into());
+    assert_eq!(found(&state, 1), ["deployment-failed"]);
+    assert_eq!(Conditions::list(&state, &Observations::default(), at(1)).level(), Some(1));
+}
+
+#[test]
 fn a_node_is_short_of_memory_by_its_share_unless_much_is_left() {
     let with = |available: u64, total: u64| {
         let usage = NodeUsage { memory: Utilization { used: (total - available) << 20, total: total << 20 }, ..NodeUsage::default() };

@@ -4,9 +4,9 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 
 use super::*;
-use crate::{Failure, Message, mail, outbox, targets};
+use crate::{Failure, Message, Watcher, mail, outbox, targets};
 use pannier_model::Text;
-use pannier_model::alert::Alert;
+use pannier_model::alert::{Alert, DeferredMail, MailTarget};
 
 /// Serves one connection, and returns the number of messages.
 fn serve(listener: &TcpListener) -> usize {
@@ -33,13 +33,18 @@ fn serve(listener: &TcpListener) -> usize {
     messages
 }
 
-fn send(names: &[&str], message: &Message) -> (Failure, usize) {
+/// Returns the result of `send` and the number of messages that the server has got.
+fn with_server<T>(names: &[&str], send: impl FnOnce(&MailTarget) -> T) -> (T, usize) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let server = format!("smtp+plain://{}", listener.local_addr().unwrap());
     let to: Vec<String> = names.iter().map(|name| format!("{name}@example.org")).collect();
     let Ok(AlertTarget::Mail(target)) = targets::mail(&server, "", "", &to) else { panic!("a target") };
     let served = std::thread::spawn(move || serve(&listener));
-    (mail::send(&target, &target.to, "", message).unwrap_err(), served.join().unwrap())
+    (send(&target), served.join().unwrap())
+}
+
+fn send(names: &[&str], message: &Message) -> (Failure, usize) {
+    with_server(names, |target| mail::send(target, "", message).unwrap_err())
 }
 
 #[test]
@@ -59,9 +64,44 @@ fn a_refused_recipient_is_shown_and_the_others_get_the_mail_once() {
     channel.record = outbox::record_attempt(&channel, &message, Some(&failure), at(2)).unwrap();
     assert!(channel.record.failure.as_deref().unwrap().contains("closed@example.org"));
     assert_eq!(outbox::next_message(&channel, &conditions, &state, at(3)), None);
-    assert_eq!(outbox::record_late_delivery(&channel, &failure), None);
+    let delivered = outbox::after_retry(channel.record.deferred[0].clone(), None, at(3));
+    channel.record = outbox::record_retry(&channel, &delivered).unwrap();
+    assert!(channel.record.deferred.is_empty() && channel.record.failure.is_some());
+}
 
+#[test]
+fn a_new_leader_finds_a_deferred_mail_in_the_record_and_sends_only_what_is_missing() {
+    let mut state = cluster(&["web"]);
+    fail(&mut state, "web");
+    let conditions = Conditions::list(&state, &Observations::default(), at(1));
+    let alerts = vec![Alert { condition: conditions.iter().next().unwrap().clone(), began_at: at(1), sent_at: None, end: None }];
+    let message = Message { id: "1".to_owned(), channel: "ops".into(), alerts };
+    let mut channel = channel();
     let (failure, _) = send(&["ann", "busy"], &message);
-    channel.record = outbox::record_attempt(&channel, &message, Some(&failure), at(4)).unwrap();
-    assert_eq!(outbox::record_late_delivery(&channel, &failure).unwrap().failure, None);
+    channel.record = outbox::record_attempt(&channel, &message, Some(&failure), at(2)).unwrap();
+
+    // The record also keeps the mail when another alert begins.
+    let mut watcher = Watcher::default();
+    for seconds in [3, 40] {
+        watcher.observe(&channel, &conditions, at(seconds));
+    }
+    channel.record = watcher.update(&channel, &conditions, &state, &Observations::default()).unwrap();
+    let stored = channel.record.deferred[0].clone();
+    assert_eq!(stored.recipients, [Text::from("busy@example.org")]);
+    assert!(stored.text.contains("exit code 3"), "{}", stored.text);
+
+    let again = |deferred: &DeferredMail| with_server(&["ann", "busy"], |target| mail::send_again(target, "", "ops", deferred).err());
+    let (failure, messages) = again(&stored);
+    assert_eq!((messages, &outbox::after_retry(stored.clone(), failure.as_ref(), at(100))), (0, &stored));
+    let given_up = outbox::record_retry(&channel, &outbox::after_retry(stored.clone(), failure.as_ref(), at(400_000))).unwrap();
+    assert!(given_up.deferred.is_empty() && given_up.failure.is_some());
+
+    assert_eq!(again(&DeferredMail { recipients: vec!["free@example.org".into()], ..stored.clone() }), (None, 1));
+    let delivered = outbox::record_retry(&channel, &outbox::after_retry(stored, None, at(100))).unwrap();
+    assert!(delivered.deferred.is_empty() && delivered.failure.is_none());
+
+    for (recipient, kept) in [("busy@example.org", 1), ("ann@example.org", 0)] {
+        let target = targets::mail("smtp+plain://mail.example.org", "", "", &[recipient.to_owned()]).unwrap();
+        assert_eq!(outbox::inherited(&AlertChannel { target, ..channel.clone() }, &channel.record).deferred.len(), kept);
+    }
 }

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::delivery::{Outcome, send_and_record};
+use super::delivery::{Outcome, resume_deferred, send_and_record};
 use crate::Server;
 use crate::controller::{Controller, OnError, RoundError, changed};
 use pannier_alerts::conditions::{Conditions, Observations, ServerObservation};
@@ -38,9 +38,6 @@ const SLOW_LISTING: Duration = Duration::from_millis(2);
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const LONGEST_RETRY: Duration = Duration::from_secs(300);
 const LONGEST_REQUESTED_RETRY: Duration = Duration::from_secs(3600);
-
-/// Beyond this number, the oldest deferred mail of a channel is given up.
-const MAX_DEFERRED: usize = 20;
 
 pub(crate) struct Alerts {
     table: watch::Receiver<u64>,
@@ -106,7 +103,8 @@ impl Controller for Alerts {
         let Listing { conditions, observations, .. } = &*self.listing.insert(listing);
         let mut outcome = Ok(());
         for mut row in state.objects::<AlertChannel>().cloned().collect::<Vec<_>>() {
-            let channel = self.channels.entry(row.name.clone()).or_insert_with(|| Channel::new(row.configured_at));
+            let channel =
+                self.channels.entry(row.name.clone()).or_insert_with(|| Channel::new(row.configured_at, resume_deferred(server, &row)));
             channel.watcher.observe(&row, conditions, now);
             // A leader without a quorum sends no heartbeat, and another leader may send the alerts.
             if channel.sending.is_some() || !server.raft().staleness().is_zero() {
@@ -172,13 +170,13 @@ impl Listing {
 }
 
 impl Channel {
-    fn new(configured_at: Timestamp) -> Self {
+    fn new(configured_at: Timestamp, deferred: Vec<OwnedTask>) -> Self {
         let backoff = Backoff::new(FIRST_RETRY, LONGEST_RETRY);
         Self {
             configured_at,
             watcher: Watcher::default(),
             sending: None,
-            deferred: Vec::new(),
+            deferred,
             backoff,
             next_attempt: Instant::now(),
             delayed_until: Timestamp(0),
@@ -206,7 +204,7 @@ impl Channel {
             Ok(Outcome::Deferred(task)) => {
                 self.backoff.reset();
                 self.deferred.retain(|earlier| !earlier.is_finished());
-                if self.deferred.len() >= MAX_DEFERRED {
+                if self.deferred.len() >= outbox::MAX_DEFERRED {
                     drop(self.deferred.remove(0));
                     warn!("a mail is given up, because the mail server has deferred too many later ones");
                 }

@@ -6,15 +6,14 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
-use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::{DispatchInput, Server, rights};
 use pannier_alerts::webhook::Request;
 use pannier_alerts::{Failure, Message, mail, outbox};
 use pannier_auth::{Capability, Resource, authorize};
-use pannier_model::alert::{AlertChannel, AlertRecord, AlertTarget, MailTarget};
-use pannier_model::{JobKey, Text};
+use pannier_model::JobKey;
+use pannier_model::alert::{AlertChannel, AlertRecord, AlertTarget, DeferredMail};
 use pannier_state::{Command, State};
 use pannier_util::backoff::Backoff;
 use pannier_util::clock::Timestamp;
@@ -25,8 +24,6 @@ const WRITE_RETRY: Duration = Duration::from_millis(500);
 /// The pauses between the attempts for deferred recipients. Greylisting takes a few minutes.
 const FIRST_MAIL_RETRY: Duration = Duration::from_secs(60);
 const LONGEST_MAIL_RETRY: Duration = Duration::from_secs(30 * 60);
-/// RFC 5321 advises to give up after 4 to 5 days.
-const MAIL_LIFETIME: Duration = Duration::from_secs(4 * 24 * 3600);
 
 /// What is left to do after an attempt.
 pub(super) enum Outcome {
@@ -48,11 +45,20 @@ pub(super) async fn send_and_record(server: Arc<Server>, channel: Arc<AlertChann
     record(&server, &channel, |current| outbox::record_attempt(current, &message, failure.as_ref(), now)).await;
     match failure {
         Some(failure) if !failure.is_partial() => Outcome::Failed(failure),
-        Some(failure) if !failure.deferred().is_empty() => {
-            Outcome::Deferred(OwnedTask::spawn(send_deferred(server, channel, message, failure).boxed()))
-        }
-        _ => Outcome::Sent,
+        Some(failure) => match outbox::deferred_mail(&message, &failure, now) {
+            Some(mail) => Outcome::Deferred(OwnedTask::spawn(send_deferred(server, channel, mail, FIRST_MAIL_RETRY).boxed())),
+            None => Outcome::Sent,
+        },
+        None => Outcome::Sent,
     }
+}
+
+/// Continues with the deferred mails of an earlier leader, or of the channel's earlier settings. They start one after the other.
+pub(super) fn resume_deferred(server: &Arc<Server>, channel: &Arc<AlertChannel>) -> Vec<OwnedTask> {
+    let resume = |(seconds, mail): (u64, &DeferredMail)| {
+        OwnedTask::spawn(send_deferred(Arc::clone(server), Arc::clone(channel), mail.clone(), Duration::from_secs(seconds)).boxed())
+    };
+    (0_u64..).zip(&channel.record.deferred).map(resume).collect()
 }
 
 /// Writes the record that `change` makes of the current one, unless the channel was removed or replaced.
@@ -60,7 +66,11 @@ async fn record(server: &Server, channel: &AlertChannel, change: impl Fn(&AlertC
     loop {
         let current = server.store().load().named::<AlertChannel>(&channel.name).cloned();
         let Some(current) = current.filter(|current| current.configured_at == channel.configured_at) else { return };
-        let Some(record) = change(&current) else { return };
+        let Some(mut record) = change(&current) else { return };
+        // While a server is too old to store them, only this leader knows the deferred mails.
+        if !record.deferred.is_empty() && !Box::pin(server.raft().can_use_level(DeferredMail::SINCE)).await {
+            record.deferred.clear();
+        }
         if server.write_alert_channel(AlertChannel { record, ..AlertChannel::clone(&current) }, current.modify_index).await.is_ok() {
             return;
         }
@@ -68,36 +78,29 @@ async fn record(server: &Server, channel: &AlertChannel, change: impl Fn(&AlertC
     }
 }
 
-/// Repeats a mail for the recipients that `first` has deferred. The channel's next messages do not wait for that.
-async fn send_deferred(server: Arc<Server>, channel: Arc<AlertChannel>, message: Message, first: Failure) {
+/// Repeats a mail for its deferred recipients, first after `pause`. The channel's next messages do not wait for that.
+async fn send_deferred(server: Arc<Server>, channel: Arc<AlertChannel>, mut deferred: DeferredMail, mut pause: Duration) {
     let AlertTarget::Mail(target) = &channel.target else { return };
     let Some(password) = server.alert_secret(&server.store().load(), &channel) else { return };
-    let (mut recipients, mut is_complete) = (first.deferred(), true);
-    let (mut backoff, began) = (Backoff::new(FIRST_MAIL_RETRY, LONGEST_MAIL_RETRY), Instant::now());
-    while !recipients.is_empty() && began.elapsed() < MAIL_LIFETIME {
-        tokio::time::sleep(backoff.next_delay()).await;
-        match send_mail(target, &recipients, &password, &message).await {
-            Ok(()) => recipients.clear(),
-            Err(failure) if failure.refused.is_empty() => {}
-            Err(failure) => {
-                is_complete &= failure.refused.iter().all(|refusal| refusal.is_temporary);
-                recipients = failure.deferred();
-            }
-        }
+    let mut backoff = Backoff::new(FIRST_MAIL_RETRY, LONGEST_MAIL_RETRY);
+    while !deferred.recipients.is_empty() {
+        tokio::time::sleep(pause).await;
+        pause = backoff.next_delay();
+        let (target, password, name, copy) = (target.clone(), password.clone(), channel.name.clone(), deferred.clone());
+        let failure = on_own_thread(move || mail::send_again(&target, &password, &name, &copy)).await.err();
+        deferred = outbox::after_retry(deferred, failure.as_ref(), Timestamp::now());
+        record(&server, &channel, |current| outbox::record_retry(current, &deferred)).await;
     }
-    if is_complete && recipients.is_empty() {
-        record(&server, &channel, |current| outbox::record_late_delivery(current, &first)).await;
-    } else {
-        warn!(channel = %channel.name, title = %message.title(), failure = %first, "an alert has not reached all of its recipients");
+    if deferred.failure.is_none() {
+        warn!(channel = %channel.name, title = %deferred.title, "an alert has not reached all of its recipients");
     }
 }
 
-/// It has a thread of its own. An agent that stops waits for the threads of its runtime, and a mail server may take minutes.
-async fn send_mail(target: &MailTarget, recipients: &[Text], password: &str, message: &Message) -> Result<(), Failure> {
-    let (target, recipients, password, message) = (target.clone(), recipients.to_vec(), password.to_owned(), message.clone());
+/// An agent that stops waits for the threads of its runtime, and a mail server may take minutes.
+async fn on_own_thread(send_mail: impl FnOnce() -> Result<(), Failure> + Send + 'static) -> Result<(), Failure> {
     let (sender, outcome) = oneshot::channel();
     let thread = std::thread::Builder::new().name("mail".to_owned());
-    let spawned = thread.spawn(move || drop(sender.send(mail::send(&target, &recipients, &password, &message))));
+    let spawned = thread.spawn(move || drop(sender.send(send_mail())));
     spawned.map_err(|error| Failure::new(format!("no thread can be started for the mail: {error}")))?;
     outcome.await.map_err(|_| Failure::new("the thread for the mail has ended without a result"))?
 }
@@ -115,7 +118,10 @@ pub(super) fn send<'a>(server: &'a Server, channel: &'a AlertChannel, message: &
                 written.map_err(|error| Failure::new(format!("it was not sent, because the servers cannot write: {error}")))?;
                 Request::heartbeat(&secret)?
             }
-            AlertTarget::Mail(target) => return send_mail(target, &target.to, &secret, message).await,
+            AlertTarget::Mail(target) => {
+                let (target, message) = (target.clone(), message.clone());
+                return on_own_thread(move || mail::send(&target, &secret, &message)).await;
+            }
             AlertTarget::Job(key) => {
                 check_creator(&server.store().load(), channel, key, Timestamp::now())?;
                 let input = DispatchInput {

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use crate::ApiError;
 use crate::call::{Call, HandlerResult};
-use pannier_model::NodeId;
+use pannier_model::{Deployment, DeploymentStatus, NodeId};
 use pannier_scheduler::{FleetInstance, InstanceState};
 use pannier_state::Table;
+use pannier_state::explanation::{job_command, namespace_flag};
 use pannier_wire::types::fleet::{FleetNode, JobFleet};
 
 pub async fn read(call: Call) -> HandlerResult {
@@ -28,7 +29,15 @@ pub async fn read(call: Call) -> HandlerResult {
     let mut shown: Vec<_> = shown.collect();
     shown.sort_by_key(|(row, _)| (row.stage, row.node.site_or_name(), &row.node.name));
     let stages: Vec<String> = survey.stages.iter().map(|stage| stage.name.to_string()).collect();
-    let nodes = shown.into_iter().map(|(row, version)| node(row, &stages[row.stage], version)).collect();
+    let latest = view.state.unfiltered().latest_deployment(&key).filter(|row| row.job == job.reference());
+    let nodes = shown.into_iter().map(|(row, version)| {
+        let usual = node(row, &stages[row.stage], version);
+        match latest.and_then(|deployment| halted(&row.state, deployment)) {
+            Some((state, detail)) => FleetNode { state: state.to_owned(), detail, until: None, ..usual },
+            None => usual,
+        }
+    });
+    let nodes = nodes.collect();
     call.found(&view, &JobFleet { job_id: key.id.to_string(), job_version: job.version, stages, nodes })
 }
 
@@ -39,6 +48,22 @@ fn urgency(state: &InstanceState) -> u8 {
         InstanceState::Starting => 2,
         InstanceState::Failed(_) => 3,
         _ => 1,
+    }
+}
+
+/// The state and its detail for an instance whose turn does not come, because the release is paused or has failed.
+fn halted(state: &InstanceState, deployment: &Deployment) -> Option<(&'static str, String)> {
+    use InstanceState::{Downloading, Next, WaitingForSite, WaitingForStage, WaitingForWindow};
+    if !matches!(state, Next | Downloading | WaitingForSite | WaitingForStage | WaitingForWindow(_)) {
+        return None;
+    }
+    let key = &deployment.job.key;
+    match deployment.status {
+        DeploymentStatus::Paused => {
+            Some(("paused", format!("to go on: pannier deployment resume{} {}", namespace_flag(&key.namespace), deployment.id.short())))
+        }
+        DeploymentStatus::Failed => Some(("skipped", format!("the release has failed: {}", job_command("status", key)))),
+        _ => None,
     }
 }
 

@@ -126,11 +126,15 @@ pub fn other_problems(conditions: &[Condition], style: Style) -> String {
         LogDeliveryFailing,
         AddressFailing,
         SyncFailed,
+        ApprovalNeeded,
     ]
     .map(ConditionKind::name);
     let even_if_minor = [RouteFailing, NodeMaintenance, HostMaintenance].map(ConditionKind::name);
     let mut found = conditions.iter().filter(|condition| {
-        even_if_minor.contains(&condition.kind.as_str()) || (kinds.contains(&condition.kind.as_str()) && !condition.minor)
+        let is_failed_upgrade = condition.kind == DeploymentFailed.name() && condition.job_id.is_empty();
+        is_failed_upgrade
+            || even_if_minor.contains(&condition.kind.as_str())
+            || (kinds.contains(&condition.kind.as_str()) && !condition.minor)
     });
     let mut lines = Vec::new();
     for condition in found.by_ref().take(MAX_LISTED) {

@@ -162,19 +162,24 @@ pub fn jobspec_name(name: &str) -> String {
 }
 
 /// Durations, which the API has as nanoseconds.
-const DURATIONS: [&str; 21] = [
+const DURATIONS: [&str; 27] = [
     "Delay",
     "DrainTimeout",
+    "FailoverAfter",
     "Grace",
     "HealthyDeadline",
+    "Idle",
     "IdleTimeout",
     "Interval",
     "KillTimeout",
     "LostAfter",
     "MaxClientDisconnect",
     "MaxDelay",
+    "MaxLag",
+    "MaxPause",
     "MaxRunDuration",
     "MinHealthyTime",
+    "Observe",
     "Period",
     "ProgressDeadline",
     "ResponseTimeout",
@@ -184,6 +189,7 @@ const DURATIONS: [&str; 21] = [
     "StopAfterClientDisconnect",
     "StopOnClientAfter",
     "Timeout",
+    "VerifyInterval",
 ];
 
 /// Formats a field's value for display.

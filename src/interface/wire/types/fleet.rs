@@ -30,7 +30,7 @@ pub struct FleetNode {
     /// The oldest version of the job on the node.
     pub job_version: u64,
     /// `updated`, `starting`, `queued`, `downloading`, `waiting-for-stage`, `waiting-for-window`, `waiting-for-site`, `held`, `away`,
-    /// `skipped` or `failed`.
+    /// `paused`, `skipped` or `failed`.
     pub state: String,
     /// The reason of a hold or the cause of a problem.
     pub detail: String,

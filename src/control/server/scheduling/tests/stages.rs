@@ -284,6 +284,8 @@ fn new_nodes_renamed_groups_and_constraints_respect_the_stages() {
     fleet.job.groups[0].name = "renamed".into();
     fleet.release("new");
     assert_eq!((fleet.running("new"), fleet.running("old")), (vec![0], vec![1, 2]));
+    let condition = fleet.state.condition(fleet.state.job(&fleet.job.key).unwrap(), fleet.now);
+    assert_eq!((condition.running, condition.wanted, fleet.deployment().groups[&fleet.job.groups[0].name].desired_total), (3, 3, 3));
     fleet.sleep();
     assert_eq!((fleet.running("new"), fleet.running("old")), (vec![0, 1, 2], vec![]));
 

@@ -40,7 +40,7 @@ fn row(node: &FleetNode) -> Markup {
         "updated" => Severity::Good,
         "failed" => Severity::Bad,
         "starting" | "queued" | "downloading" => Severity::Busy,
-        "held" | "away" | "skipped" => Severity::Attention,
+        "paused" | "held" | "away" | "skipped" => Severity::Attention,
         _ => Severity::Over,
     };
     let address = format!("/ui/clients/{}", node.node_id);

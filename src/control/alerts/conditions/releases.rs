@@ -1,0 +1,49 @@
+//! The conditions of releases in stages, and of the upgrades of nodes that the leader carries out.
+
+use super::jobs::about_job;
+use super::{Conditions, condition};
+use pannier_model::DeploymentStatus;
+use pannier_model::agent_upgrade::{AgentUpgrade, UpgradeStatus, UpgradeStep};
+use pannier_model::condition::{ConditionKind, Subject};
+use pannier_model::fleet::StageState;
+use pannier_state::State;
+use pannier_state::explanation::{job_command, namespace_flag};
+
+pub(super) fn add_approvals(found: &mut Conditions, state: &State) {
+    for job in state.jobs().filter(|job| !job.stop) {
+        let Some(staging) = &job.staging else { continue };
+        let latest = state.latest_deployment(&job.key);
+        let Some(deployment) = latest.filter(|row| row.status == DeploymentStatus::Running && row.job == job.reference()) else { continue };
+        let Some(progress) = deployment.progress.filter(|progress| progress.state == StageState::WaitingForApproval) else { continue };
+        let Some(next) = staging.stages.get(progress.stage as usize + 1) else { continue };
+        let cause = format!("the stage {:?} gets version {} only after a promotion", &*next.name, job.version);
+        let promote = format!("pannier deployment promote{} {}", namespace_flag(&job.key.namespace), deployment.id.short());
+        let commands = [job_command("fleet", &job.key), promote];
+        found.add(about_job(ConditionKind::ApprovalNeeded, &job.key, "waits for an approval", &cause, &commands));
+    }
+}
+
+/// It has a kind that earlier releases know. An alert of a newer kind would keep the servers from returning to their earlier program.
+pub(super) fn add_upgrades(found: &mut Conditions, state: &State) {
+    for upgrade in state.objects::<AgentUpgrade>().filter(|upgrade| upgrade.status == UpgradeStatus::Failed) {
+        let mut failed = upgrade.targets.values().filter(|target| target.step == UpgradeStep::Failed);
+        let Some(first) = failed.next() else { continue };
+        let others = match failed.count() {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        let cause = format!(
+            "it has stopped at node {}{others}: {}. Run the upgrade again, with this or the earlier program, or cancel it",
+            first.name, first.detail
+        );
+        let commands = ["pannier operator upgrade -status".to_owned(), "pannier operator upgrade -cancel".to_owned()];
+        found.add(condition(
+            ConditionKind::DeploymentFailed,
+            Subject::Cluster,
+            "",
+            "The upgrade of the nodes has failed",
+            &cause,
+            &commands,
+        ));
+    }
+}
