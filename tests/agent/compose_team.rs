@@ -90,11 +90,23 @@ fn a_scheduled_service_has_the_network_volumes_and_secrets_of_its_project() {
     write(&project, json!({"db": db}));
     assert!(String::from_utf8_lossy(&project.run(&["up", "-d"]).stderr).contains("also has nightly") && !is_stopped());
     project.ok(&["up", "-d", "--remove-orphans"]);
-    assert!(is_stopped());
+    let has_secrets = || project.agent.get("/v1/vars").to_string().contains("shop-run-nightly");
+    assert!(is_stopped() && !has_secrets());
     write(&project, json!({"db": db, "nightly": nightly}));
     project.ok(&["up", "-d"]);
-    assert!(!is_stopped());
-    project.ok(&["down", "-v", "--yes"]);
+    assert!(!is_stopped() && has_secrets());
+    write(&project, json!({"db": db, "renamed": nightly}));
+    project.ok(&["up", "-d"]);
+    assert!(is_stopped() && !has_secrets());
+
+    let image = project.registry.push("app:1", &json!({}));
+    let guest = json!({"image": image, "networks": ["shop_default"], "x-pannier": {"schedule": "30 2 29 2 *"}});
+    let blog = json!({"name": "blog", "services": {"guest": guest}, "networks": {"shop_default": {"external": true}}});
+    project.write("blog.yaml", &blog.to_string());
+    project.agent.cli_ok(&["compose", "-f", &project.path("blog.yaml").display().to_string(), "up", "-d"]);
+    let down = project.run(&["down", "-v", "--yes"]);
+    assert!(down.status.success() && String::from_utf8_lossy(&down.stderr).contains("blog-run-guest is in the network shop_default"));
+    project.agent.cli_ok(&["compose", "-p", "blog", "down"]);
     assert_eq!(project.agent.get("/v1/jobs"), json!([]));
 }
 

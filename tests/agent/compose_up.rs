@@ -82,7 +82,7 @@ impl Project {
     pub fn running(&self) -> BTreeMap<String, String> {
         let rows: Vec<Value> = serde_json::from_str(&self.agent.cli_ok(&["compose", "-p", "shop", "ps", "-json"])).expect("JSON");
         let text = |value: &Value| value.as_str().expect("a text").to_owned();
-        rows.iter().map(|row| (text(&row["Service"]), text(&row["ID"]))).collect()
+        rows.iter().filter(|row| row["State"] != "waiting").map(|row| (text(&row["Service"]), text(&row["ID"]))).collect()
     }
 
     /// Runs `up`, and returns the services that have a new allocation.

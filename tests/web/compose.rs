@@ -28,6 +28,7 @@ fn a_pasted_project_is_deployed_restarted_by_service_and_restored() {
     let (image, target) = (registry.push("app:1", &json!({})), backups.path().join("repository"));
     let file = format!(
         "services:\n  web:\n    image: {image}\n    command: sleep 600\n    stop_signal: SIGKILL\n    environment:\n      PASSWORD: ${{KEY:?}}\n    \
+         healthcheck: {{test: [CMD, sh, -c, 'test \"$$PASSWORD\" != bad'], interval: 200ms, retries: 2}}\n    \
          x-pannier: {{hosts: [shop.test], port: 80}}\n  \
          db:\n    image: {image}\n    command: sleep 600\n    stop_signal: SIGKILL\n    volumes: ['data:/data']\n\
          volumes:\n  data:\n    x-pannier: {{backup: {target:?}}}\n"
@@ -54,6 +55,11 @@ fn a_pasted_project_is_deployed_restarted_by_service_and_restored() {
     browser.open(&format!("{}/ui/jobs/shop@default/project", agent.address()));
     send(&mut browser, "form[action$=set-project-variables]", &json!({"variables": "KEY=second key"}));
     agent.wait("the new value", || inside("web", "echo $PASSWORD") == "second key\n");
+    send(&mut browser, "form[action$=set-project-variables]", &json!({"variables": "KEY=bad"}));
+    shows(&mut browser, "keeps its old values");
+    assert!(agent.cli_ok(&["compose", "-p", "shop", "env", "list", "--values"]).contains("second key"));
+    agent.wait("the old value", || inside("web", "echo $PASSWORD") == "second key\n");
+    browser.open(&format!("{}/ui/jobs/shop@default/project", agent.address()));
     send(&mut browser, "form[action$=close-host]", &json!({"message": "Back soon."}));
     assert_eq!(agent.get("/v1/ingress/routes")[0]["Maintenance"], true);
     assert!(browser.text().contains("KEY") && !browser.text().contains("second key"));

@@ -5,8 +5,22 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use pannier_compose::Project;
+use pannier_model::Job;
+
 /// The key in the `meta` of a Compose project's job that names the project.
-pub const PROJECT_KEY: &str = pannier_compose::Project::META_KEY;
+pub const PROJECT_KEY: &str = Project::META_KEY;
+
+/// Whether `job`, which `file` no longer gives, had services of a Compose project that the file still describes. A source stops such a
+/// job also without pruning, as it removes any other service.
+pub fn is_dropped_from_project<'a>(job: &Job, file: &str, steps: impl IntoIterator<Item = &'a Step>) -> bool {
+    let project = job.meta.get(PROJECT_KEY).map(|name| &**name).or_else(|| job.periodic.as_ref().and(job.one_off_of()));
+    let Some(project) = project else { return false };
+    let (ids, prefix) = (Project::job_ids(project), Job::one_off_prefix(project));
+    steps
+        .into_iter()
+        .any(|step| step.kind == Kind::Job && step.file == file && (ids.contains(&step.name) || step.name.starts_with(&prefix)))
+}
 
 /// The kinds of objects, in the order in which they are written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use pannier_model::Job;
 use pannier_model::workflow::VARIABLE_INDEX_KEY;
 
 /// The path of a group's variable.
@@ -29,4 +30,10 @@ pub fn mark(job: &mut Value, indexes: &BTreeMap<String, u64>) {
 /// The elements of a list in an object.
 pub(crate) fn items<'a>(object: &'a mut Value, field: &str) -> &'a mut [Value] {
     object.get_mut(field).and_then(Value::as_array_mut).map(Vec::as_mut_slice).unwrap_or_default()
+}
+
+/// The variables that go with the job of a removed service with a schedule. Those of other services stay for a revert.
+pub fn of_scheduled(job: &Job) -> Vec<String> {
+    let is_scheduled = job.periodic.is_some() && job.one_off_of().is_some();
+    job.groups.iter().filter(|group| is_scheduled && group.variable_mark().is_some()).map(|group| job.variable_path(&group.name)).collect()
 }

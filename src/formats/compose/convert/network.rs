@@ -109,6 +109,9 @@ fn publish(item: Field<'_>, group: &mut Group<'_>) -> Option<()> {
         "" => None,
         address => Some(address.parse().ok().or_else(|| item.expected(FORMS))?),
     };
+    if address.is_some_and(|address| address.is_ipv6() && address.is_unspecified()) {
+        item.warn("a port at `[::]` is published only on IPv4", "for IPv6, write an address of the node, as in \"[2001:db8::1]:80:80\"");
+    }
     let targets = range(target).filter(|ports| *ports.start() > 0).or_else(|| item.expected(FORMS))?;
     let mut published = if matches!(published, "" | "0") { None } else { Some(range(published).or_else(|| item.expected(FORMS))?) };
     if published.as_ref().is_some_and(|ports| ports.len() != targets.len()) {

@@ -7,7 +7,7 @@ use super::Trial;
 use crate::ApiError;
 use crate::volumes::renames::{Change, Replacement, may_see, run_the_same};
 use pannier_auth::{Capability, Resource, authorize};
-use pannier_gitops::plan::{Action, Kind, RemovedJob, Step};
+use pannier_gitops::plan::{Action, Kind, RemovedJob, Step, is_dropped_from_project};
 use pannier_model::actor::ActorKind;
 use pannier_model::source::{Source, SourceJobState};
 use pannier_model::{Job, JobKey};
@@ -59,7 +59,10 @@ impl Trial<'_> {
             for job in self.jobs_of_source(source).filter(|job| !keys.contains(&job.key)) {
                 // A job whose route was taken over is stopped in the trial.
                 let job = before.job(&job.key).map_or(job, |running| &**running);
-                let (record, pruned) = (&source.status.jobs[&job.key.id], source.settings.prunes);
+                let record = &source.status.jobs[&job.key.id];
+                let may_stop =
+                    self.syncing_source().is_none() || authorize(&self.call.principal, Capability::DeregisterJob, Resource::Job(&job.key));
+                let pruned = source.settings.prunes || (may_stop && is_dropped_from_project(job, &record.file, steps.iter()));
                 if record.is_running_as(job) && (pruned || record.state != SourceJobState::Orphaned) {
                     let (name, file) = (job.key.id.to_string(), record.file.to_string());
                     removed.push(RemovedJob { source: source.name.to_string(), name, file, pruned, volumes: change.remove(job) });

@@ -102,6 +102,7 @@ impl ApplyArgs {
             }
         }
         let directory = directory::read(&options);
+        let deployed: Vec<String> = projects.iter().flatten().map(|job| job.id.clone()).collect();
         if let Some(error) = projects.err().filter(|error| !error.is_denied() && !directory.has_errors()) {
             return Err(error.into());
         }
@@ -132,6 +133,10 @@ impl ApplyArgs {
         result?;
         if self.dry_run {
             return Ok(if plan.changes().next().is_some() || report.prunes() > 0 { Exit::Changes } else { Exit::Ok });
+        }
+        let names: Vec<&str> = plan.steps.iter().map(|step| step.name.as_str()).collect();
+        for project in deployed.iter().filter(|id| names.contains(&id.as_str())) {
+            Box::pin(crate::compose::as_job::note_left_schedules(&session.client, project, &names)).await;
         }
         if self.detach || self.json { Ok(Exit::Ok) } else { self.follow(&session, &plan, &written).await }
     }

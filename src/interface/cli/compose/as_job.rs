@@ -62,12 +62,23 @@ pub async fn register(
         Ok(()) => client.register_job(&request).await.map_err(explain),
         Err(error) => Err(error),
     };
+    if let Some(project) = input.compose_project.as_ref().filter(|_| response.is_ok()) {
+        Box::pin(note_left_schedules(client, &project.name, &[])).await;
+    }
     if response.is_err()
         && let Err(error) = stored.undo(client).await
     {
         note(&format!("The variables could not be restored: {error:#}"));
     }
     response
+}
+
+/// For commands that stop no job: names the scheduled services of a project whose jobs are not among the `written` ones.
+pub async fn note_left_schedules(client: &Client, name: &str, written: &[&str]) {
+    let Ok(project) = DeployedProject::find(client, name).await else { return };
+    for job in project.jobs.iter().filter(|job| job.periodic.is_some() && !job.stop && !written.contains(&job.id.as_str())) {
+        note(&format!("warning: the file does not name the scheduled job {0}, which goes on; `pannier job stop {0}` ends it", job.id));
+    }
 }
 
 /// After the revert of a job: names the parts of its Compose project that are not in the job.

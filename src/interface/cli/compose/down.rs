@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::deployed::{DeployedProject, name_of};
 use super::target::unless_denied;
-use super::{ProjectFlags, containers, docker_name, remove, submit, temporary_job, variables};
+use super::{ProjectFlags, containers, docker_name, network_users, remove, submit, temporary_job, variables};
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
 use crate::output::note;
@@ -37,7 +37,7 @@ pub struct DownArgs {
     /// Also delete the project's volumes with their data, its variables and its job; external volumes and the data of binds stay
     #[arg(short = 'v', long)]
     volumes: bool,
-    /// Do not ask before deleting volumes
+    /// Do not ask before deleting volumes, or before stopping services that other jobs use
     #[arg(short = 'y', long)]
     yes: bool,
     /// Accepted for compatibility: all services of the project stop
@@ -72,6 +72,14 @@ impl DownArgs {
                 bail!("job {other:?} uses the volume {}, too; purge that job first, or leave out -v", volume.name);
             }
         }
+        let users = Box::pin(network_users::find(&client, &project, from_file.as_ref(), &self.services)).await?;
+        for (job, network) in &users {
+            note(&format!("warning: the job {job} is in the network {network}, and will no longer reach the services that stop"));
+        }
+        // Without a terminal the command goes on, as in Docker.
+        if !users.is_empty() && !self.yes && !docker_name::is_active() && stdin::ask("Stop them anyway?").await? == Some(false) {
+            bail!("nothing was stopped or deleted");
+        }
         if !doomed.is_empty() && !self.yes && !docker_name::is_active() {
             let names = doomed.iter().map(|volume| format!("{} on {}", volume.name, volume.node_name)).collect::<Vec<_>>().join(", ");
             match stdin::ask(&format!("The data of these volumes cannot be recovered: {names}.\nDelete them?")).await? {
@@ -93,7 +101,12 @@ impl DownArgs {
         }
         delete_volumes(&client, &doomed, &binds).await?;
         let mut paths: Vec<String> = from_file.iter().flat_map(|file| &file.variables).map(|variable| variable.path.clone()).collect();
-        paths.extend(project.jobs.iter().flat_map(|job| variables::paths(job.json())));
+        for job in &project.jobs {
+            paths.extend(variables::paths(job.json()));
+            paths.extend(variables::paths_of_versions(&client, &job.id).await?);
+        }
+        paths.sort();
+        paths.dedup();
         for path in &paths {
             match client.delete_variable(path, None).await {
                 Err(error) if !error.is_not_found() => return Err(error.into()),

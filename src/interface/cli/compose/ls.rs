@@ -6,7 +6,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::deployed::{self, DeployedProject};
-use super::service_state::{has_ended, is_paused};
+use super::service_state::{has_ended, is_paused, is_unreachable};
 use super::{ProjectFlags, ps};
 use crate::connection::Connection;
 use crate::exit::{Exit, Outcome};
@@ -58,7 +58,8 @@ impl LsArgs {
             let project = DeployedProject { name, jobs };
             for row in project.existing(&session.client, &[]).await?.iter().filter(|row| self.all || !has_ended(row)) {
                 let live = if is_paused(row) { "paused" } else { "running" };
-                *counts.entry(if has_ended(row) { "exited" } else { live }).or_default() += 1;
+                let known = if has_ended(row) { "exited" } else { live };
+                *counts.entry(if is_unreachable(row) { "unknown" } else { known }).or_default() += 1;
             }
             if self.all || !counts.is_empty() {
                 let status = counts.iter().map(|(state, count)| format!("{state}({count})")).collect::<Vec<_>>().join(", ");

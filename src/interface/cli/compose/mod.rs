@@ -21,6 +21,7 @@ mod interrupts;
 mod logs;
 mod ls;
 mod merge;
+mod network_users;
 mod prepare;
 mod progress;
 mod ps;

@@ -313,6 +313,8 @@ impl Draft<'_> {
             return Ok((kept, notes));
         }
         let new = written.iter().map(|request| deployed::model(&request.job)).collect::<anyhow::Result<Vec<_>>>()?;
+        let is_added =
+            |group: &&TaskGroup| self.applied.contains(&*group.name) && self.before.groups().all(|old| name_of(old) != &*group.name);
         for job in self.before.jobs.iter().filter(|job| !job.stop) {
             let old = deployed::model(job.json())?;
             for group in old.groups.iter().filter(|group| !self.applied.contains(&*group.name)) {
@@ -324,6 +326,10 @@ impl Draft<'_> {
                     kept.insert(name);
                 } else if let Some(successor) = applied.find(|other| merge::succeeds(other, &old, group)) {
                     notes.push(format!("The service {name:?} is removed, because {:?} takes its data, port or name.", &*successor.name));
+                } else if let Some(successor) =
+                    new.iter().filter(|job| merge::repeats_schedule(job, &old)).flat_map(|job| &job.groups).find(is_added)
+                {
+                    notes.push(format!("The service {name:?} is removed, because {:?} has its schedule and command.", &*successor.name));
                 } else if !self.request.removes_orphans {
                     orphans.push(if old.periodic.is_some() { format!("{name} (its schedule goes on)") } else { name.clone() });
                     kept.insert(name);

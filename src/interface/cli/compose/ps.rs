@@ -6,18 +6,22 @@ use serde_json::Value;
 
 use super::control::{Selected, Selection};
 use super::deployed::{DeployedProject, container_name, items, name_of, number};
-use super::service_state::{State, States, exit_code, has_ended};
+use super::service_state::{State, States, exit_code, has_ended, is_unreachable};
 use super::{docker_name, merge};
 use crate::exit::{Exit, Outcome};
 use crate::output::print_bytes;
-use crate::progress::short;
+use crate::progress::{is_unplaced, short};
 use crate::style::Style;
 use crate::table::{Cell, Table};
 use pannier_client::{Client, ClientError};
 use pannier_model::pushed_image;
 use pannier_wire::types::allocation::AllocationListStub;
 
-const STATES: [&str; 6] = ["created", "starting", "running", "paused", "restarting", "exited"];
+/// The state of a container that no node can run now.
+const WAITING: &str = "waiting";
+/// The state of a container whose node is down or cut off.
+const UNKNOWN: &str = "unknown";
+const STATES: [&str; 8] = ["created", WAITING, "starting", "running", "paused", "restarting", "exited", UNKNOWN];
 
 /// List the containers of a project
 #[derive(Args)]
@@ -72,7 +76,7 @@ fn parse_state(text: &str) -> Result<&'static str, String> {
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Container {
-    /// The id of its allocation. Empty before `compose start`.
+    /// The id of its allocation. Empty before `compose start`, and while it waits for a node.
     #[serde(rename = "ID")]
     pub id: String,
     pub name: String,
@@ -113,6 +117,12 @@ impl Publisher {
         if host.contains(':') { format!("[{host}]:{published_port}") } else { format!("{host}:{published_port}") }
     }
 
+    /// Such as `10.0.0.1:8080->80/tcp`, once for each protocol.
+    fn mappings(&self) -> Vec<String> {
+        let protocols = ["tcp", "udp"].into_iter().filter(|name| self.protocol.is_none_or(|own| own == *name));
+        protocols.map(|protocol| format!("{}->{}/{protocol}", self.address(), self.target_port)).collect()
+    }
+
     /// Scripts expect the address that stands for all, unless the port is on loopback.
     pub fn address_as_docker(&self) -> String {
         match self.host.parse::<std::net::Ipv4Addr>() {
@@ -130,6 +140,7 @@ impl PsArgs {
             _ => self.selection.find().await.map(|Selected { project, .. }| project)?,
         };
         let mut containers = containers(&session.client, &project, &self.selection.services).await?;
+        Box::pin(add_waiting(&session.client, &project, &self.selection.services, &mut containers)).await?;
         containers.retain(
             |container| if self.status.is_empty() { self.all || container.is_live } else { self.status.contains(&container.state) },
         );
@@ -150,6 +161,53 @@ impl PsArgs {
 pub async fn containers(client: &Client, project: &DeployedProject, services: &[String]) -> Result<Vec<Container>, ClientError> {
     let rows = States::default().fetch(client, project.existing(client, services).await?).await;
     describe(client, project, services, rows).await
+}
+
+/// Adds the containers for which the scheduler has found no node.
+async fn add_waiting(
+    client: &Client,
+    project: &DeployedProject,
+    services: &[String],
+    containers: &mut Vec<Container>,
+) -> Result<(), ClientError> {
+    for job in project.jobs.iter().filter(|job| !job.stop && job.periodic.is_none()) {
+        for problem in client.job_summary(&job.id).await?.condition.unwrap_or_default().problems {
+            if !is_unplaced(&problem) || !(services.is_empty() || services.contains(&problem.group)) {
+                continue;
+            }
+            let image = merge::group(job.json(), &problem.group).and_then(|group| group["Tasks"][0]["Config"]["image"].as_str());
+            for number in free_numbers(containers, &problem.group, problem.count) {
+                containers.push(Container {
+                    name: format!("{}-{}-{number}", project.name, problem.group),
+                    project: project.name.clone(),
+                    service: problem.group.clone(),
+                    image: image.unwrap_or_default().to_owned(),
+                    state: WAITING,
+                    status: format!("waiting for a node: {}", problem.message),
+                    number,
+                    is_live: true,
+                    ..Container::default()
+                });
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The lowest numbers that no container of the service has. The successor of an unreachable container gets its number.
+fn free_numbers(containers: &[Container], service: &str, count: u32) -> Vec<u32> {
+    let is_free =
+        |number: &u32| !containers.iter().any(|other| other.service == service && other.number == *number && other.state != UNKNOWN);
+    (1..u32::MAX).filter(is_free).take(count as usize).collect()
+}
+
+/// The word for the state, and the text with its reason.
+fn state_and_status(row: &AllocationListStub, state: &State) -> (&'static str, String) {
+    if is_unreachable(row) {
+        (UNKNOWN, format!("{UNKNOWN} (its node {} is down or unreachable)", row.node_name))
+    } else {
+        (state.name(), state.to_string())
+    }
 }
 
 /// Like [`containers`] for all services, but the nodes are not asked for their health.
@@ -199,13 +257,14 @@ async fn describe(
         let is_outdated = matches!(state, State::Failed(_))
             && project.is_step(&row.task_group)
             && project.job(&row.job_id).is_some_and(|job| job.version > row.job_version);
+        let (word, status) = state_and_status(&row, &state);
         containers.push(Container {
             name: format!("{}-{}", project.name, container_name(&row)),
             project: project.name.clone(),
             image: image(config),
-            state: state.name(),
+            state: word,
             health: state.health(),
-            status: if is_outdated { format!("{state} in an earlier release") } else { state.to_string() },
+            status: if is_outdated { format!("{status} in an earlier release") } else { status },
             exit_code: exit_code(&row).filter(|_| !is_live).unwrap_or(0),
             publishers: publishers.collect(),
             number: number(&row),
@@ -243,11 +302,12 @@ pub fn short_image(image: &str) -> &str {
 
 fn render(project: &str, containers: &[Container], style: Style) -> String {
     let mut table = Table::new(["Name", "Image", "Service", "Allocation", "Node", "Status", "Ports"]);
-    for Container { id, name, service, image, node, state, status, publishers, .. } in containers {
-        let ports: Vec<String> = publishers.iter().map(|port| format!("{}->{}", port.address(), port.target_port)).collect();
+    for Container { id, name, service, image, node, state, health, status, publishers, .. } in containers {
+        let ports: Vec<String> = publishers.iter().flat_map(Publisher::mappings).collect();
+        let colour = if *health == UNKNOWN { UNKNOWN } else { *state };
         let [name, image, service, id, node, ports] =
             [name.as_str(), short_image(image), service, short(id), node, &ports.join(", ")].map(Cell::from);
-        table.row([name, image, service, id, node, Cell::status(*state).with_text(status), ports]);
+        table.row([name, image, service, id, node, Cell::status(colour).with_text(status), ports]);
     }
     table.render_or(&format!("Project {project:?} has no running containers"), style)
 }
@@ -255,7 +315,7 @@ fn render(project: &str, containers: &[Container], style: Style) -> String {
 /// Scripts search this table for `Up`, `(healthy)` and `Exited`.
 fn render_as_docker(containers: &[Container]) -> String {
     let mut rows = vec![["NAME", "IMAGE", "COMMAND", "SERVICE", "CREATED", "STATUS", "PORTS"].map(str::to_owned)];
-    for Container { name, service, image, state, health, exit_code, publishers, command, created, .. } in containers {
+    for Container { name, service, image, state, health, status, exit_code, publishers, command, created, .. } in containers {
         let status = match (*state, *health) {
             ("running", "") => "Up".to_owned(),
             ("running", "starting") => "Up (health: starting)".to_owned(),
@@ -263,6 +323,7 @@ fn render_as_docker(containers: &[Container]) -> String {
             ("paused", _) => "Up (Paused)".to_owned(),
             ("exited", _) => format!("Exited ({exit_code})"),
             ("restarting", _) => "Restarting".to_owned(),
+            (WAITING | UNKNOWN, _) => status.clone(),
             _ => "Created".to_owned(),
         };
         let ports =
@@ -281,4 +342,29 @@ fn render_as_docker(containers: &[Container]) -> String {
     let line =
         |row: &[String; 7]| row.iter().enumerate().map(|(column, text)| format!("{text:0$}", width(column))).collect::<Vec<_>>().concat();
     rows.iter().map(|row| crate::style::printable(line(row).trim_end())).collect::<Vec<_>>().join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_container_on_a_dead_node_is_unknown_and_its_successor_has_its_number() {
+        for status in ["unknown", "lost"] {
+            let row: AllocationListStub = serde_json::from_value(json!({"NodeName": "c2", "ClientStatus": status})).unwrap();
+            assert_eq!(state_and_status(&row, &State::of(&row)), (UNKNOWN, "unknown (its node c2 is down or unreachable)".to_owned()));
+        }
+        let container = |number: u32, state: &'static str| Container { service: "web".to_owned(), number, state, ..Container::default() };
+        assert_eq!(free_numbers(&[container(1, "running"), container(2, UNKNOWN), container(3, "exited")], "web", 2), [2, 4]);
+    }
+
+    #[test]
+    fn a_port_is_listed_for_each_protocol() {
+        let port =
+            |protocol: Option<&'static str>| Publisher { host: "10.0.0.1".to_owned(), target_port: 53, published_port: 5353, protocol };
+        assert_eq!(port(Some("udp")).mappings(), ["10.0.0.1:5353->53/udp"]);
+        assert_eq!(port(None).mappings(), ["10.0.0.1:5353->53/tcp", "10.0.0.1:5353->53/udp"]);
+    }
 }

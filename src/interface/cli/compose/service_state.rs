@@ -39,6 +39,8 @@ pub enum State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Health {
     Unchecked,
+    /// Its node has not answered, and the servers have not noticed that yet.
+    Unknown,
     Starting,
     Healthy,
     /// With the output of the check.
@@ -64,12 +66,16 @@ impl States {
 }
 
 impl State {
-    /// Asks the node for the checks of a running container. Without an answer, its health is not known yet.
+    /// Asks the node for the checks of a running container.
     async fn fetch(client: &Client, row: &AllocationListStub) -> Self {
         match Self::of(row) {
             Self::Running(_) => {
                 let checks = tokio::time::timeout(Duration::from_secs(2), client.allocation_checks(&row.id)).await;
-                Self::Running(checks.ok().and_then(Result::ok).map_or(Health::Starting, |checks| Health::of(checks.into_values())))
+                Self::Running(match checks {
+                    Ok(Ok(checks)) => Health::of(checks.into_values()),
+                    Ok(Err(error)) if error.is_denied() => Health::Starting,
+                    _ => Health::Unknown,
+                })
             }
             other => other,
         }
@@ -111,6 +117,7 @@ impl State {
     pub fn health(&self) -> &'static str {
         match self {
             Self::Running(Health::Starting) => "starting",
+            Self::Running(Health::Unknown) => "unknown",
             Self::Running(Health::Healthy) => "healthy",
             Self::Running(Health::Unhealthy(_)) => "unhealthy",
             _ => "",
@@ -125,6 +132,7 @@ impl fmt::Display for State {
                 text.as_str()
             }
             Self::Running(Health::Starting) => "health: starting",
+            Self::Running(Health::Unknown) => "its node does not answer",
             Self::Running(_) | Self::Paused => self.health(),
         };
         if detail.is_empty() { f.write_str(self.name()) } else { write!(f, "{} ({detail})", self.name()) }
@@ -161,6 +169,11 @@ pub fn is_stopped(row: &AllocationListStub) -> bool {
     // The year 1 stands for never.
     let has_finished = |task: &TaskState| task.finished_at.as_ref().is_some_and(|time| !time.starts_with("0001-"));
     is_live && task(row).is_some_and(|task| task.state == TaskRunState::Pending && has_finished(task))
+}
+
+/// Whether the servers have lost contact with the container's node.
+pub fn is_unreachable(row: &AllocationListStub) -> bool {
+    matches!(row.client_status, ClientStatus::Lost | ClientStatus::Unknown)
 }
 
 pub fn has_ended(row: &AllocationListStub) -> bool {

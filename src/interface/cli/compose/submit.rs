@@ -10,7 +10,7 @@ use super::interrupts::Interrupts;
 use super::prepare::Prepared;
 use super::progress::{self, Goal, Need, SubmittedJob};
 use super::service_state::{is_paused, is_stopped, task};
-use super::variables::StoredVariables;
+use super::variables::{self, StoredVariables};
 use super::{containers, merge};
 use crate::connection::Session;
 use crate::exit::{Exit, Outcome};
@@ -52,6 +52,7 @@ pub async fn deploy_until(session: &Session, prepared: Prepared, goal: Goal, rol
         Ok(()) => interrupts.until_first(Box::pin(change.follow(&containers, goal))).await.transpose()?,
         Err(_) => None,
     };
+    let followed = followed.map(|failure| failure.map(|failure| format!("{failure}{}", change.port_advice().unwrap_or_default())));
     let failure = match (submitted, followed) {
         (Err(error), _) => error,
         (_, Some(None)) => {
@@ -201,8 +202,25 @@ impl Change<'_> {
     async fn stop_unused_jobs(&self) -> anyhow::Result<()> {
         for job in self.before.jobs.iter().filter(|job| !job.stop && self.jobs.iter().all(|used| used.job.id != job.id)) {
             stop(&self.session.client, &job.id).await?;
+            // No revert of the project brings a scheduled service back.
+            if job.periodic.is_some() {
+                variables::delete(&self.session.client, &variables::paths(job.json())).await;
+            }
         }
         Ok(())
+    }
+
+    /// The way out if the change lets two services swap their ports.
+    fn port_advice(&self) -> Option<String> {
+        self.jobs.iter().find_map(|SubmittedJob { job, .. }| {
+            let former = self.before.job(&job.id).filter(|former| !former.stop)?;
+            let (old, new) = (deployed::model(former.json()).ok()?, deployed::model(job.json()).ok()?);
+            let (one, other) = merge::swapped_ports(&old, &new)?;
+            Some(format!(
+                "\n\n{one} and {other} cannot swap their ports while they run. Run `pannier compose down {one} {other}`, which keeps \
+                 named volumes, and then `up` again."
+            ))
+        })
     }
 
     /// Lets the servers restore job, digests and variables in one step. [`Self::undo`] then finds nothing left to write for these jobs.

@@ -11,7 +11,7 @@ use super::deployed::{DeployedProject, is_running};
 use super::interrupts::Interrupts;
 use super::prepare::{self, Recreation, Request};
 use super::progress::Goal;
-use super::{ProjectFlags, containers, docker_name, flags, ps, restart, submit, summary, target};
+use super::{ProjectFlags, containers, docker_name, flags, ps, restart, submit, summary, target, variables};
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
 use crate::output::{note, print_json};
@@ -131,13 +131,16 @@ impl Update<'_> {
         let client = &self.session.client;
         let preparing = Box::pin(prepare::from_files(client, &self.outline, &mut self.options, &self.request));
         let Some((project, prepared)) = interrupts.until_first(preparing).await.transpose()? else { return Ok(None) };
-        let before = prepared.containers.clone();
+        let (before, secrets) = (prepared.containers.clone(), variables::paths_of_versions(client, &project.name).await?);
         if !matches!(Box::pin(submit::deploy_until(self.session, prepared, self.goal, self.rolls_back, interrupts)).await?, Exit::Ok) {
             return Ok(None);
         }
         let finish = async {
             target::record(client, &project, self.options.target.directory.is_some()).await?;
             let deployed = DeployedProject::find(client, &project.name).await?;
+            if let Some(job) = deployed.job(&project.name) {
+                variables::delete_unused(client, job.json(), secrets).await?;
+            }
             let now = deployed.existing(client, &[]).await?;
             let is_new = |id: &String| before.iter().all(|old| old.id != *id);
             let replaced = now.iter().filter(|row| is_new(&row.id) && before.iter().any(|old| old.task_group == row.task_group));

@@ -1,13 +1,13 @@
 //! Stores the variables with a project's passwords. `project_variables` explains how a changed one replaces its service.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, bail};
 use serde_json::Value;
 
 use super::deployed::items;
 use crate::output::note;
-use pannier_client::{Client, VariableChanged};
+use pannier_client::{Client, ClientError, VariableChanged};
 use pannier_gitops::project_variables;
 use pannier_model::workflow::VARIABLE_INDEX_KEY;
 use pannier_wire::types::variable::Variable;
@@ -111,4 +111,34 @@ impl StoredVariables {
 pub fn paths(job: &Value) -> Vec<String> {
     let has_variable = |group: &&Value| items(group, "Tasks").iter().any(|task| task["Meta"][VARIABLE_INDEX_KEY].is_string());
     items(job, "TaskGroups").iter().filter(has_variable).map(|group| project_variables::path(&job["ID"], group)).collect()
+}
+
+/// The paths of the variables that any stored version of a job needs. Those of removed services are kept for a revert.
+pub async fn paths_of_versions(client: &Client, id: &str) -> Result<BTreeSet<String>, ClientError> {
+    match client.job_versions(id, false).await {
+        Err(error) if error.is_not_found() || error.is_denied() => Ok(BTreeSet::new()),
+        other => Ok(other?.versions.iter().flat_map(|job| paths(job.json())).collect()),
+    }
+}
+
+/// Deletes those of the `earlier` [`paths_of_versions`] that no version of the `job` needs any more.
+pub async fn delete_unused(client: &Client, job: &Value, mut earlier: BTreeSet<String>) -> Result<(), ClientError> {
+    // A variable at the path of a present service may be an operator's.
+    earlier.retain(|path| items(job, "TaskGroups").iter().all(|group| project_variables::path(&job["ID"], group) != *path));
+    if !earlier.is_empty() {
+        let versions = client.job_versions(job["ID"].as_str().unwrap_or_default(), false).await?.versions;
+        let needed: Vec<String> = versions.iter().flat_map(|version| paths(version.json())).collect();
+        let unused: Vec<String> = earlier.into_iter().filter(|path| !needed.contains(path)).collect();
+        delete(client, &unused).await;
+    }
+    Ok(())
+}
+
+/// Deletes the variables of removed services. The change itself has succeeded, so a failure is only a warning.
+pub async fn delete(client: &Client, paths: &[String]) {
+    for path in paths {
+        if let Some(error) = client.delete_variable(path, None).await.err().filter(|error| !error.is_not_found()) {
+            note(&format!("warning: the secrets of a removed service stay ({error}); `pannier var purge {path}` deletes them"));
+        }
+    }
 }

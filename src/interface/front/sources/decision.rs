@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::{Failure, shortened};
 use pannier_auth::{Capability, Principal, Resource, authorize};
 use pannier_gitops::directory::Skipped;
-use pannier_gitops::plan::{Action, Kind, Step};
+use pannier_gitops::plan::{Action, Kind, Step, is_dropped_from_project};
 use pannier_model::actor::{Actor, ActorKind};
 use pannier_model::security::Digest;
 use pannier_model::source::{Source, SourceJob, SourceJobState, SourceStatus, SyncFailure, SyncOptions, SyncStage};
@@ -57,7 +57,7 @@ impl Facts<'_> {
             };
             decision.writes.extend(is_written.then_some(*planned));
         }
-        self.add_orphans(&mut decision, &mut errors);
+        self.add_orphans(steps, &mut decision, &mut errors);
         errors.extend(self.empty_volumes(&decision));
         if errors.is_empty() { Ok(decision) } else { Err(Failure { stage: SyncStage::Plan, message: errors.join("\n") }) }
     }
@@ -162,7 +162,7 @@ impl Facts<'_> {
     }
 
     /// Adds the jobs whose files are gone. Those that have ended, or are no longer the source's, are forgotten.
-    fn add_orphans(&self, decision: &mut Decision<'_>, errors: &mut Vec<String>) {
+    fn add_orphans(&self, steps: &[Planned<'_>], decision: &mut Decision<'_>, errors: &mut Vec<String>) {
         let (before, jobs) = (&self.source.status.jobs, &mut decision.status.jobs);
         let (has_files, keeps_one) = (!jobs.is_empty(), before.keys().any(|id| jobs.contains_key(id)));
         for (id, record) in before {
@@ -172,13 +172,15 @@ impl Facts<'_> {
             if !record.is_running_as(job) || self.other_source_of(&key).is_some() {
                 continue;
             }
-            if self.source.settings.prunes {
+            let may_stop = authorize(self.principal, Capability::DeregisterJob, Resource::Job(&key));
+            if self.source.settings.prunes || (may_stop && is_dropped_from_project(job, &record.file, steps.iter().map(|(step, _)| *step)))
+            {
                 decision.prunes.push(id.clone());
                 // A typing error such as `sevrices:` makes a file look like one of another kind.
                 for Skipped { file, reason } in self.skipped.iter().filter(|skipped| Path::new(&*record.file).starts_with(&skipped.file)) {
                     errors.push(format!("{file} no longer gives the job {id:?} ({reason}): correct it, or delete it to prune the job"));
                 }
-                if !authorize(self.principal, Capability::DeregisterJob, Resource::Job(&key)) {
+                if !may_stop {
                     errors.push(format!("the job {id:?} cannot be pruned: the source's owner needs deregister-job for it"));
                 }
             }

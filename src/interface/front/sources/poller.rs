@@ -18,6 +18,7 @@ use pannier_auth::Principal;
 use pannier_gitops::apply::{self, Api as _, Method};
 use pannier_gitops::git::{GitError, Limits, Remote};
 use pannier_gitops::plan::{Kind, RemovedJob};
+use pannier_gitops::project_variables;
 use pannier_model::source::{AppliedCommit, Source, SourceOwner, SourceStatus, SyncOptions, SyncStage};
 use pannier_model::{JobKey, Text};
 use pannier_state::objects::Write;
@@ -198,8 +199,12 @@ impl Poller {
         }
         for job in &prunes {
             if status.jobs.contains_key(job) {
+                let key = JobKey::new(source.namespace.clone(), job.clone());
+                let secrets =
+                    self.context.server.store().load().job(&key).map(|job| project_variables::of_scheduled(job)).unwrap_or_default();
                 prune(&api, source, job).boxed().await?;
                 status.jobs.remove(job);
+                delete_variables(&api, source, &secrets).boxed().await;
             }
         }
         let is_new = status.applied.as_ref().is_none_or(|applied| applied.id != id);
@@ -240,6 +245,15 @@ async fn prune(api: &OwnerApi<'_>, source: &Source, job: &str) -> Result<(), Fai
     let target = format!("/v1/job/{}?namespace={}", percent::encode(job), percent::encode(&source.namespace));
     let stopped = api.send(apply::Request { method: Method::Delete, target, body: Vec::new() }).await;
     stopped.map(drop).map_err(|error| Failure::new(SyncStage::Apply, &format_args!("the job {job:?} was not pruned: {error}")))
+}
+
+async fn delete_variables(api: &OwnerApi<'_>, source: &Source, paths: &[String]) {
+    for path in paths {
+        let target = format!("/v1/var/{}?namespace={}", percent::encode_path(path), percent::encode(&source.namespace));
+        if let Err(error) = api.send(apply::Request { method: Method::Delete, target, body: Vec::new() }).await {
+            warn!(source = %source.name, %path, %error, "the variable of a removed service stays; `pannier var purge` deletes it");
+        }
+    }
 }
 
 /// The pause after this many polls in a row that the host has refused as too many. It is never shorter than the interval.

@@ -251,3 +251,15 @@ fn a_host_that_refuses_too_many_requests_is_never_asked_more_often() {
     let pause = |interval, polls| super::poller::throttled_pause(Duration::from_secs(interval), polls).as_secs();
     assert_eq!([pause(3, 1), pause(60, 2), pause(60, 3), pause(60, 100), pause(7200, 1)], [60, 120, 240, 1800, 7200]);
 }
+
+#[test]
+fn a_job_that_leaves_its_compose_file_is_stopped_without_pruning() {
+    let mut world = World::new();
+    world.sync(&[("shop", 1), ("shop-global", 1), ("other", 1)]);
+    let mut global = fixtures::job("shop-global", JobType::Service, 1);
+    global.meta.insert(pannier_gitops::plan::PROJECT_KEY.into(), "shop".into());
+    world.state.register(global, Timestamp(1));
+    assert_eq!(world.sync(&[("shop", 1)]), "", "it has a file of its own");
+    world.source.status.jobs.get_mut("shop-global").unwrap().file = "shop/job.yml".into();
+    assert_eq!((world.sync(&[("shop", 1)]).as_str(), world.states()), ("-shop-global", vec![Orphaned, Synced]));
+}

@@ -8,6 +8,7 @@ mod hosts;
 mod jobs;
 mod nodes;
 mod projects;
+mod release_watch;
 mod sources;
 mod variables;
 mod volumes;
@@ -54,7 +55,7 @@ const DONE: &[(&str, &str)] = &[
     ("maintain-node", "The maintenance has begun."),
     ("close-host", "Visitors get the maintenance page."),
     ("open-host", "Visitors reach the site again."),
-    ("set-project-variables", "The variables were stored."),
+    ("set-project-variables", "The variables were stored. If a release from this form fails, the old values return."),
     ("create-source", "The source was created."),
     ("undrain-node", "The node takes work again."),
     ("bring-back-node", "The node takes work again, and the load is evened out."),

@@ -1,21 +1,28 @@
 //! Changes the variables of a Compose project, and makes a release of the services that use them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use axum::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::Outcome;
+use super::release_watch::Watched;
 use crate::components::{self, encoded_segment};
 use crate::form::Form;
 use crate::page_context::{PageContext, RequestError};
 use crate::pages::project_variables::{self, Items};
 use crate::pages::sources;
+use pannier_auth::{Capability, Resource};
 use pannier_compose::{Project, ProjectVariables, is_distinctive};
 use pannier_model::container::ONE_OFF_KEY;
-use pannier_model::{Job, JobKey};
-use pannier_wire::types::job::JobRegisterRequest;
+use pannier_model::{AllocClientStatus, Job, JobKey};
+use pannier_util::task::detach;
+use pannier_wire::types::job::{JobRegisterRequest, JobRegisterResponse};
 use pannier_wire::types::variable::Variable;
+
+/// How long the response waits for the result of a release. Proxies end a request that takes much longer.
+const RESPONSE_WAIT: Duration = Duration::from_secs(20);
 
 /// Returns the new modify index.
 async fn store(context: &PageContext, namespace: &str, path: &str, items: &Items, index: u64) -> Result<u64, RequestError> {
@@ -27,7 +34,7 @@ async fn store(context: &PageContext, namespace: &str, path: &str, items: &Items
     }
 }
 
-/// The variable of a service before and after the change.
+/// A variable before and after the change.
 struct Change {
     path: String,
     former: Variable,
@@ -64,8 +71,8 @@ async fn changes(context: &PageContext, job: &Job, values: &Items, stored: &Item
     Ok(changes)
 }
 
-/// A refused job gets its variables back.
-async fn release(context: &PageContext, job: &Job, changes: &[Change]) -> Result<(), RequestError> {
+/// Returns the job's new modify index. A refused job gets its variables back.
+async fn release(context: &PageContext, job: &Job, changes: &[Change]) -> Result<u64, RequestError> {
     let (namespace, mut indexes) = (&*job.key.namespace, BTreeMap::new());
     let registered = async {
         let mut document: Value =
@@ -76,7 +83,7 @@ async fn release(context: &PageContext, job: &Job, changes: &[Change]) -> Result
         pannier_gitops::project_variables::mark(&mut document, &indexes);
         let request =
             JobRegisterRequest { job: document, enforce_index: true, job_modify_index: job.job_modify_index, ..Default::default() };
-        context.open(Method::PUT, "/v1/jobs", &request).await.map(drop)
+        context.call::<JobRegisterResponse>(Method::PUT, "/v1/jobs", &request).await.map(|response| response.job_modify_index)
     };
     let result = registered.await;
     for Change { path, former, .. } in changes.iter().filter(|_| result.as_ref().is_err_and(|error| error.status.as_u16() <= 500)) {
@@ -85,6 +92,85 @@ async fn release(context: &PageContext, job: &Job, changes: &[Change]) -> Result
         }
     }
     result
+}
+
+/// What one form has changed so far.
+struct Update {
+    context: PageContext,
+    namespace: String,
+    /// The variable of the project.
+    own: Change,
+    releases: Vec<(Watched, Vec<Change>)>,
+}
+
+impl Update {
+    async fn write(&mut self, releases: Vec<(Job, Vec<Change>)>) -> Result<(), RequestError> {
+        for (job, changes) in releases {
+            let job_modify_index = Box::pin(release(&self.context, &job, &changes)).await?;
+            let services = self
+                .context
+                .state
+                .allocations_of_job(&job.key)
+                .filter(|row| row.client_status == AllocClientStatus::Running && !row.is_terminal())
+                .filter(|row| changes.iter().any(|change| change.path == job.variable_path(&row.group)))
+                .map(|row| row.group.clone())
+                .collect();
+            self.releases.push((Watched { key: job.key.clone(), job_modify_index, services }, changes));
+        }
+        store(&self.context, &self.namespace, &self.own.path, &self.own.items, self.own.former.modify_index).await.map(drop)
+    }
+
+    /// Waits until the services are healthy, and undoes the change if one fails.
+    async fn confirm(self) -> Result<(), RequestError> {
+        for (watched, _) in &self.releases {
+            if let Some(reason) = watched.failure(&self.context.site.store).await {
+                return Err(Box::pin(self.undone(RequestError::bad(reason))).await);
+            }
+        }
+        Ok(())
+    }
+
+    /// Undoes the change, and adds the result to the `error` that is the reason.
+    async fn undone(&self, error: RequestError) -> RequestError {
+        let message = match self.undo().await {
+            Ok(()) => format!("{error}. The project keeps its old values"),
+            Err(other) => format!("{error}. The old values could not be restored, so set them again: {other}"),
+        };
+        RequestError { message, ..error }
+    }
+
+    async fn undo(&self) -> Result<(), RequestError> {
+        let (context, namespace) = (&self.context, self.namespace.as_str());
+        for (watched, changes) in &self.releases {
+            let mut reversed = Vec::new();
+            for change in changes {
+                reversed.extend(self.reversal(change).await?);
+            }
+            // This server may not have applied the release yet.
+            let local = &context.site.store;
+            let mut applied = local.watch_applied();
+            let _ = tokio::time::timeout(RESPONSE_WAIT, applied.wait_for(|_| local.load().index() >= watched.job_modify_index)).await;
+            let job = local.load().job(&watched.key).cloned();
+            if let Some(job) = job.filter(|job| !job.stop && !reversed.is_empty()) {
+                Box::pin(release(context, &job, &reversed)).await?;
+            }
+        }
+        let Some(Change { path, former, items }) = self.reversal(&self.own).await? else { return Ok(()) };
+        if items.is_empty() {
+            let address = format!("{}&cas={}", project_variables::address(namespace, &path), former.modify_index);
+            // The body of a conflict is the variable, with its secrets.
+            let deleted = context.open(Method::DELETE, &address, &()).await.map(drop);
+            return deleted.map_err(|error| RequestError::bad(format!("{path} cannot be deleted ({})", error.status)));
+        }
+        store(context, namespace, &path, &items, former.modify_index).await.map(drop)
+    }
+
+    /// `None` if the variable is no longer as the change has left it, as after an automatic revert.
+    async fn reversal(&self, change: &Change) -> Result<Option<Change>, RequestError> {
+        let present = project_variables::read(&self.context, &self.namespace, &change.path).await?;
+        let is_own = present.items.as_ref() == Some(&change.items);
+        Ok(is_own.then(|| Change { path: change.path.clone(), former: present, items: change.former.items.clone().unwrap_or_default() }))
+    }
 }
 
 pub async fn set_variables(context: &PageContext, form: &Form) -> Result<Outcome, RequestError> {
@@ -96,16 +182,28 @@ pub async fn set_variables(context: &PageContext, form: &Form) -> Result<Outcome
     };
     let jobs: Vec<_> = context.state.jobs().filter(|job| *job.key.namespace == *namespace && !job.stop && is_own(job)).collect();
     let mut releases = Vec::new();
-    let former = stored.items.unwrap_or_default();
-    // The sync of a source makes the release.
-    for job in jobs.into_iter().filter(|job| context.state.source_of_job(&job.key).is_none()) {
-        releases.push((job, changes(context, job, &values, &former).await?));
+    let former = stored.items.clone().unwrap_or_default();
+    for job in jobs {
+        // The sync of a source has the files and its own rights, so it makes the releases that this form cannot make.
+        let has_source = context.state.source_of_job(&job.key).is_some();
+        if has_source && !context.state.allows(Capability::RegisterJob, Resource::Job(&job.key)) {
+            continue;
+        }
+        match changes(context, job, &values, &former).await {
+            Ok(changes) if !changes.is_empty() => releases.push((Job::clone(job), changes)),
+            Err(error) if !has_source => return Err(error),
+            _ => {}
+        }
     }
-    for (job, changes) in releases.iter().filter(|(_, changes)| !changes.is_empty()) {
-        release(context, job, changes).await?;
+    let own = Change { path, former: stored, items: former.into_iter().chain(values).collect() };
+    let mut update = Update { context: context.clone(), namespace: namespace.to_owned(), own, releases: Vec::new() };
+    if let Err(error) = Box::pin(update.write(releases)).await {
+        return Err(if update.releases.is_empty() { error } else { Box::pin(update.undone(error)).await });
     }
-    let items: Items = former.into_iter().chain(values).collect();
-    store(context, namespace, &path, &items, stored.modify_index).await?;
+    // A release that fails is undone also after the user has left the page.
+    if let Ok(Ok(result)) = tokio::time::timeout(RESPONSE_WAIT, detach(update.confirm())).await {
+        result?;
+    }
     let (key, shown) = (JobKey::new(namespace, project), Some(form.get("source")).filter(|source| !source.is_empty()));
     if let Some(source) = shown.or_else(|| Some(context.state.source_of_job(&key)?.0)) {
         // A paused source takes the values when it is resumed.

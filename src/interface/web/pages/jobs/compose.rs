@@ -10,6 +10,7 @@ use crate::components::{self, Severity, encoded_segment};
 use crate::form::Form;
 use crate::page_context::{PageContext, RequestError};
 use crate::pages::project_variables::{self, Items};
+use pannier_auth::{Capability, Resource};
 use pannier_compose::{Project, ProjectVariables};
 use pannier_gitops::apply::{self, Api, Failure, Plan};
 use pannier_gitops::directory::{self, Directory};
@@ -180,6 +181,12 @@ pub async fn run(context: &PageContext, form: &Form) -> Result<String, RequestEr
         context
             .open(Method::DELETE, &format!("/v1/job/{}?namespace={}", encoded_segment(id), encoded_segment(&planned.key.namespace)), &())
             .await?;
+        let job = context.state.job(&JobKey::new(planned.key.namespace.clone(), id.as_str()));
+        for path in job.map(|job| pannier_gitops::project_variables::of_scheduled(job)).unwrap_or_default() {
+            if context.state.allows(Capability::VariablesDestroy, Resource::Variable { namespace: &planned.key.namespace, path: &path }) {
+                context.open(Method::DELETE, &project_variables::address(&planned.key.namespace, &path), &()).await?;
+            }
+        }
     }
     // A refused job leaves them as they were.
     if let Some((address, items)) = &planned.variables {

@@ -14,9 +14,11 @@ use crate::pages::{ingress, project_variables};
 use crate::{Search, layout, terminal};
 use pannier_auth::{Capability, Resource};
 use pannier_compose::Project;
-use pannier_model::{AllocClientStatus, Allocation, Job, TaskGroup};
+use pannier_model::{AllocClientStatus, Allocation, Job, NodeStatus, TaskGroup};
 use pannier_util::shell::quoted;
 use pannier_wire::types::history::{HistoryRequest, Metric};
+use pannier_wire::types::job::JobCondition;
+use pannier_wire::types::status::ProblemKind;
 
 /// Each chart is a request to all nodes of the project.
 const MAX_CHARTED: usize = 12;
@@ -59,7 +61,7 @@ pub async fn render(context: &PageContext, name: &str, search: &Search) -> Optio
         (job::trouble(&condition))
         @if let Some(restart) = context.restart_of(&job.key) { (job::progress_of(&restart)) }
         div class="row ranges" { div class="end" { (range.links(&format!("{address}/project"))) } }
-        @for (index, group) in services.iter().enumerate() { (service(context, job, group, histories.get(index), &markers)) }
+        @for (index, group) in services.iter().enumerate() { (service(context, job, group, &condition, histories.get(index), &markers)) }
         @if !other_rows.0.is_empty() {
             (components::section("Tasks", "", &html! {}, &components::table(&html! { th { "Service" } th { "State" } }, &other_rows)))
         }
@@ -69,7 +71,14 @@ pub async fn render(context: &PageContext, name: &str, search: &Search) -> Optio
     Some(layout::page(context, &job.key.id, "/ui/jobs", &content))
 }
 
-fn service(context: &PageContext, job: &Job, group: &TaskGroup, usage: Option<&Usage>, markers: &[Marker]) -> Markup {
+fn service(
+    context: &PageContext,
+    job: &Job,
+    group: &TaskGroup,
+    condition: &JobCondition,
+    usage: Option<&Usage>,
+    markers: &[Marker],
+) -> Markup {
     let live = context.state.allocations_of_job(&job.key).filter(|row| row.group == group.name && !row.is_terminal());
     let mut rows: Vec<&Allocation> = live.map(|row| &**row).collect();
     rows.sort_by_key(|row| row.index);
@@ -95,13 +104,23 @@ fn service(context: &PageContext, job: &Job, group: &TaskGroup, usage: Option<&U
             (action("scale-job", "Scale…", "Changes the number of containers until the next `up`.", command, &group.name, Some(count), Capability::ScaleJob))
         }
     };
+    let is_unreachable = |row: &Allocation| {
+        let is_away = |status: NodeStatus| matches!(status, NodeStatus::Down | NodeStatus::Disconnected);
+        row.client_status == AllocClientStatus::Unknown || context.state.node(row.node_id).is_some_and(|node| is_away(node.status))
+    };
+    let unplaced = condition.problems.iter().find(|problem| problem.kind == ProblemKind::Unplaced && *problem.group == *group.name);
     let containers = html! {
         p class="pad" {
             @if rows.is_empty() { (if group.count == 0 || job.stop { Severity::Over } else { Severity::Bad }.label("no container")) }
             @for row in &rows {
-                span class="container" { (components::allocation(row.id)) " " (components::instance(row)) span class="quiet" { " on " (row.node_name) } } " "
+                span class="container" {
+                    (components::allocation(row.id)) " "
+                    @if is_unreachable(row) { (Severity::Bad.label("node down or unreachable")) } @else { (components::instance(row)) }
+                    span class="quiet" { " on " (row.node_name) }
+                } " "
             }
         }
+        @if let Some(problem) = unplaced { p class="foot" { (Severity::Bad.label("Waiting for a node.")) " " (problem.message) } }
     };
     let charts = usage.map(|usage| {
         let requests = usage.has(Metric::Requests).then(|| usage.requests(markers));

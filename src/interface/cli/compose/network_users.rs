@@ -1,0 +1,60 @@
+//! Finds the jobs that have joined a network of a project from outside.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::join_all;
+use serde_json::Value;
+
+use super::deployed::{self, DeployedProject, items, name_of};
+use super::target::unless_denied;
+use pannier_client::{Client, ClientError};
+use pannier_compose::Project;
+use pannier_model::Job;
+use pannier_wire::types::status::JobStatus;
+
+/// The number of jobs that are read at once.
+const PARALLEL_REQUESTS: usize = 16;
+
+/// Each other job that shares one of the project's own networks with `services`, or with any service if none is named, and that network.
+pub async fn find(
+    client: &Client,
+    project: &DeployedProject,
+    from_file: Option<&Project>,
+    services: &[String],
+) -> Result<BTreeSet<(String, String)>, ClientError> {
+    // Only the file says which networks are external. Without it, the name decides.
+    let prefix = format!("{}_", project.name);
+    let groups = project.groups().filter(|group| services.is_empty() || services.iter().any(|name| name == name_of(group)));
+    let mut own: BTreeSet<String> = groups.flat_map(networks_of).collect();
+    own.retain(|name| from_file.map_or_else(|| name.starts_with(&prefix), |file| !file.external_networks.contains(name)));
+    let mut users = BTreeSet::new();
+    if own.is_empty() {
+        return Ok(users);
+    }
+    let (mut others, one_off) = (unless_denied(client.list_jobs("").await)?, Job::one_off_prefix(&project.name));
+    others.retain(|job| !job.stop && job.status != JobStatus::Dead && job.parent_id.is_empty());
+    others.retain(|job| project.job(&job.id).is_none() && !job.id.starts_with(&one_off));
+    for batch in others.chunks(PARALLEL_REQUESTS) {
+        let mut requests = Vec::new();
+        for listed in batch {
+            requests.push(deployed::job(client, &listed.id));
+        }
+        for response in join_all(requests).await {
+            let Some(job) = unless_denied(response)? else { continue };
+            let joined = items(job.json(), "TaskGroups").iter().flat_map(networks_of).filter(|name| own.contains(name));
+            users.extend(joined.map(|name| (job.id.clone(), name)));
+        }
+    }
+    Ok(users)
+}
+
+fn networks_of(group: &Value) -> Vec<String> {
+    let mut names = Vec::new();
+    for task in items(group, "Tasks") {
+        // A job in JSON may have a single block without a list.
+        let written = &task["Config"]["network"];
+        let blocks = written.as_array().map_or(std::slice::from_ref(written), Vec::as_slice);
+        names.extend(blocks.iter().filter_map(|block| block["name"].as_str()).map(str::to_owned));
+    }
+    names
+}
