@@ -64,6 +64,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("ConditionKind", "AddressFailing", 14),
     ("ConditionKind", "HostMaintenance", 14),
     ("ConditionKind", "ApprovalNeeded", 15),
+    ("ConditionKind", "DataUnprotected", 15),
     ("DeploymentGroup", "canary_weight", 6),
     ("DeploymentGroup", "downloading", 10),
     ("DeploymentUpdate", "is_unproven", 11),

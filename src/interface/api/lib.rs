@@ -80,6 +80,7 @@ pub use pannier_wire::{
 pub use router::{router, token_of};
 pub use target::Target;
 pub use visible_state::VisibleState;
+pub use volumes::renames::run_the_same;
 
 pub mod archive {
     pub use pannier_state::snapshot::{contents, index_of};

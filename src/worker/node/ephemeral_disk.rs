@@ -10,6 +10,7 @@ use super::remote_disk;
 use super::shared::Shared;
 use pannier_isolation::disk_quota::Project;
 use pannier_model::AllocId;
+use pannier_model::event_kind::DISK_LOST_MESSAGE;
 use pannier_rpc::Assignment;
 use pannier_runtime::driver::EventSink;
 
@@ -33,7 +34,7 @@ pub async fn begin(shared: &Shared, assignment: &Assignment, dirs: &AllocDir, ev
     if is_sticky(assignment) {
         let (kept, to, own) = (KeptDisks::of(&shared.config), dirs.clone(), assignment.clone());
         if let Err(error) = pannier_util::blocking::run(move || kept.hand_over(&to, &own)).await.flatten() {
-            events.send_as(MIGRATION_FAILED, format!("Starting without the data that the node has kept: {error}"));
+            events.send_as(MIGRATION_FAILED, format!("{DISK_LOST_MESSAGE} that the node has kept: {error}"));
         }
     }
     if shared.config.enforce_ephemeral_disk
@@ -84,7 +85,7 @@ async fn inherit(shared: &Shared, assignment: &Assignment, dirs: &AllocDir, even
     };
     if let Err(reason) = inherited {
         tracing::warn!(%predecessor, reason, "cannot get the data of the earlier allocation: its replacement starts without it");
-        events.send_as(MIGRATION_FAILED, format!("Starting without the data of allocation {}: {reason}", predecessor.short()));
+        events.send_as(MIGRATION_FAILED, format!("{DISK_LOST_MESSAGE} of allocation {}: {reason}", predecessor.short()));
     }
 }
 

@@ -66,6 +66,7 @@ kinds! {
     AddressFailing "address-failing" 5,
     HostMaintenance "host-maintenance" 5,
     ApprovalNeeded "approval-needed" 6,
+    DataUnprotected "data-unprotected" 6,
 }
 
 impl ConditionKind {
@@ -76,7 +77,7 @@ impl ConditionKind {
             Self::VolumeConflict | Self::NodeCloned => 9,
             Self::LogDeliveryFailing => 13,
             Self::StandbyFailing | Self::VolumeFailedOver | Self::AddressFailing | Self::HostMaintenance => 14,
-            Self::ApprovalNeeded => 15,
+            Self::ApprovalNeeded | Self::DataUnprotected => 15,
             _ => 10,
         }
     }
@@ -85,7 +86,7 @@ impl ConditionKind {
     pub fn is_critical(self) -> bool {
         let is_about_image = matches!(self, Self::ImageAvailable | Self::ImageCheckFailing);
         !is_about_image
-            && self != Self::ApprovalNeeded
+            && !matches!(self, Self::ApprovalNeeded | Self::DataUnprotected)
             && !matches!(
                 self,
                 Self::NodeMaintenance | Self::HostMaintenance | Self::DrainBlocked | Self::LogDeliveryFailing | Self::StandbyFailing

@@ -41,6 +41,9 @@ pub const IMAGE_VOLUME_DIVERGED_MESSAGE: &str = "Warning: during an update, a co
 /// The beginning of the failure of a canary that would hide the data in that directory.
 pub const IMAGE_VOLUME_IN_USE_MESSAGE: &str = "the old container has written to the image's VOLUME";
 
+/// The beginning of the event about a sticky disk that has not arrived.
+pub const DISK_LOST_MESSAGE: &str = "Starting without the data";
+
 /// A detail of [`STOPPED`]: a user has stopped the task.
 pub const REQUESTED_DETAIL: &str = "requested";
 
@@ -76,5 +79,5 @@ pub fn is_preparation(kind: &str) -> bool {
 }
 
 pub fn reports_lost_data(message: &str) -> bool {
-    [IMAGE_VOLUME_LOST_MESSAGE, IMAGE_VOLUME_DIVERGED_MESSAGE].iter().any(|start| message.starts_with(start))
+    [IMAGE_VOLUME_LOST_MESSAGE, IMAGE_VOLUME_DIVERGED_MESSAGE, DISK_LOST_MESSAGE].iter().any(|start| message.starts_with(start))
 }

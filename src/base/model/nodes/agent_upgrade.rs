@@ -103,11 +103,16 @@ impl AgentUpgrade {
         self.status == UpgradeStatus::Running && self.targets.values().any(|target| target.step.is_open())
     }
 
-    /// Starts the next stage if it waits for an approval, or for absent nodes of the stage before it. Returns whether it did.
-    pub fn approve(&mut self) -> bool {
-        let waits = self.status == UpgradeStatus::Running
+    /// Whether the next stage waits for an approval, or for absent nodes of the stage before it.
+    pub fn can_be_approved(&self) -> bool {
+        self.status == UpgradeStatus::Running
             && matches!(self.state, StageState::WaitingForApproval | StageState::WaitingForNodes)
-            && (self.started_stages as usize) < self.stages.len();
+            && (self.started_stages as usize) < self.stages.len()
+    }
+
+    /// Starts the next stage if it [can be approved](Self::can_be_approved). Returns whether it did.
+    pub fn approve(&mut self) -> bool {
+        let waits = self.can_be_approved();
         if waits {
             self.started_stages += 1;
             self.state = StageState::Updating;

@@ -8,7 +8,7 @@ use pannier_model::actor::ActorKind;
 use pannier_model::condition::Importance::{Effect, Harmless, Serious};
 use pannier_model::condition::{Condition, ConditionKind, Subject};
 use pannier_model::follow_image::TagStatus;
-use pannier_model::{DeploymentStatus, Job, JobKey, JobStatus, event_kind};
+use pannier_model::{DeploymentStatus, Job, JobKey, JobStatus, Task, event_kind};
 use pannier_state::State;
 use pannier_state::condition::{Example, JobHealth, JobProblem, ProblemKind};
 use pannier_state::explanation::job_command;
@@ -18,7 +18,7 @@ use pannier_util::clock::Timestamp;
 /// How long a rollback or a late run is listed. Neither leaves anything to repair.
 const EVENT_SHOWN: Duration = Duration::from_secs(3600);
 
-/// How long the loss of an image's `VOLUME` is listed.
+/// How long the loss of an image's `VOLUME` or of a sticky disk is listed.
 const LOSS_SHOWN: Duration = Duration::from_secs(24 * 3600);
 
 /// A scheduled run that has not started after this time is missed.
@@ -53,7 +53,7 @@ pub(super) fn add(found: &mut Conditions, state: &State, displaced: &BTreeSet<Jo
             }
             None => add_problems(found, state, job, displaced.contains(&job.key), now),
         }
-        for condition in [rollback(state, job, now), lost_image_volume(state, job, now)].into_iter().flatten() {
+        for condition in [rollback(state, job, now), lost_data(state, job, now), unprotected_data(state, job)].into_iter().flatten() {
             found.add(condition);
         }
     }
@@ -143,8 +143,31 @@ fn rollback(state: &State, job: &Job, now: Timestamp) -> Option<Condition> {
     Some(Condition { since: Some(job.submit_time), ..about_job(ConditionKind::RolledBack, &job.key, "was rolled back", &cause, &commands) })
 }
 
-fn lost_image_volume(state: &State, job: &Job, now: Timestamp) -> Option<Condition> {
-    job.groups.iter().flat_map(|group| &group.tasks).find(|task| task.keeps_volumes())?;
+/// The `VOLUME` of an image, in a job whose other data has a backup or a standby. It starts no alert, because it may be only a cache.
+fn unprotected_data(state: &State, job: &Job) -> Option<Condition> {
+    job.groups.iter().flat_map(|group| group.volumes.values()).find(|volume| volume.backup.is_some() || volume.standby.is_some())?;
+    let mut places: BTreeSet<String> = BTreeSet::new();
+    for row in state.allocations_of_job(&job.key).filter(|row| !row.is_server_terminal() && !row.is_client_terminal()) {
+        for event in row.task_states.values().flat_map(|task| &task.events) {
+            let rest = event.message.strip_prefix(event_kind::IMAGE_VOLUME_MESSAGE);
+            places.extend(rest.and_then(|rest| rest.rsplit_once(": ")).map(|(paths, _)| format!("{} of {}", paths.trim(), row.group)));
+        }
+    }
+    if places.is_empty() {
+        return None;
+    }
+    let cause = format!(
+        "the image's VOLUME {} would start empty after the loss of its node. Copy its files into a named volume and mount that there, \
+         or mount a tmpfs if they are not needed",
+        Vec::from_iter(places).join(", ")
+    );
+    let commands = ["pannier docs backup".to_owned()];
+    let unprotected = about_job(ConditionKind::DataUnprotected, &job.key, "has data without a backup or standby", &cause, &commands);
+    Some(Condition { importance: Harmless, ..unprotected })
+}
+
+fn lost_data(state: &State, job: &Job, now: Timestamp) -> Option<Condition> {
+    job.groups.iter().find(|group| group.ephemeral_disk.sticky || group.tasks.iter().any(Task::keeps_volumes))?;
     let (row, event) = state.allocations_of_job(&job.key).find_map(|row| {
         let mut events = row.task_states.values().flat_map(|task| &task.events);
         let is_recent = |time: Timestamp| row.create_index >= job.create_index && now.waited_since(time.max(row.create_time)) < LOSS_SHOWN;

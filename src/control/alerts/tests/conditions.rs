@@ -7,11 +7,12 @@ use super::*;
 use crate::conditions::{ServerObservation, end_note};
 use pannier_model::certificate::{Certificate, CertificateFailure, CertificateSource};
 use pannier_model::endpoint::{Endpoints, ServiceStatus};
+use pannier_model::group::VolumeRequest;
 use pannier_model::job::Periodic;
 use pannier_model::node_usage::{NodeUsage, Utilization};
 use pannier_model::volume_backup::{BackupFailure, BackupSubject, Backups};
 use pannier_model::workflow::Dependency;
-use pannier_model::{Deployment, DeploymentId, DeploymentStatus, EvalId, EvalStatus, EvalTrigger, Evaluation, Plan};
+use pannier_model::{Deployment, DeploymentId, DeploymentStatus, EvalId, EvalStatus, EvalTrigger, Evaluation, Plan, event_kind};
 use pannier_state::command::Child;
 use pannier_state::objects::Write;
 
@@ -251,4 +252,36 @@ fn a_crashing_database_comes_before_the_job_that_needs_it() {
     crash(&mut state, "db", 2);
     let conditions = Conditions::list(&state, &Observations::default(), at(1));
     assert_eq!(conditions.iter().map(|condition| &*condition.name).collect::<Vec<_>>(), ["db", "app"]);
+}
+
+/// The task of the job runs, and has had an event with this message.
+fn report_event(state: &mut State, job: &str, message: String) {
+    let body = EventBody { kind: "Driver".into(), message: message.into(), details: Default::default(), fails_task: false };
+    let events = vec![TaskEvent { time: at(0), body: body.into() }];
+    report(state, job, AllocClientStatus::Running, TaskState { state: TaskRunState::Running, events, ..TaskState::default() });
+}
+
+#[test]
+fn a_sticky_disk_that_has_not_arrived_is_an_alert_for_a_day() {
+    let (mut state, mut job) = (cluster(&[]), fixtures::job("db", JobType::Service, 1));
+    job.groups[0].ephemeral_disk.sticky = true;
+    let job = state.register(job, at(0));
+    place(&mut state, &job);
+    report_event(&mut state, "db", format!("{} of allocation 1: its node is down", event_kind::DISK_LOST_MESSAGE));
+    assert_eq!(found(&state, 1), ["volume-unavailable"]);
+    assert!(found(&state, 25 * 3600).is_empty());
+}
+
+#[test]
+fn the_volume_of_an_image_is_listed_if_other_data_of_its_job_has_a_standby() {
+    let mut state = cluster(&["db"]);
+    report_event(&mut state, "db", format!("{} /data: data there is kept", event_kind::IMAGE_VOLUME_MESSAGE));
+    assert!(found(&state, 1).is_empty());
+    let mut job = fixtures::job("db", JobType::Service, 1);
+    let volume = VolumeRequest { kind: "host".into(), source: "files".into(), standby: Some(Default::default()), ..Default::default() };
+    job.groups[0].volumes.insert("files".into(), volume);
+    state.register(job, at(0));
+    let conditions = Conditions::list(&state, &Observations::default(), at(1));
+    let listed = conditions.iter().find(|condition| condition.kind.name() == "data-unprotected").unwrap();
+    assert!(listed.is_minor() && listed.cause.starts_with("the image's VOLUME /data of web would"), "{listed:?}");
 }

@@ -48,7 +48,11 @@ impl Trial<'_> {
         }
         while let Some(key) = self.prunable_owner(&job) {
             step.replaces.push(key.id.to_string());
-            step.warnings.push(format!("the job {:?} is pruned first, because this one takes over its route", &*key.id));
+            step.warnings.push(format!(
+                "the job {:?} is pruned first, because this one takes over its route, and requests fail until this one is healthy; to \
+                 avoid that, give the route a `weight` in a commit before this one",
+                &*key.id
+            ));
             let at = Timestamp::now();
             self.write(Command::DeregisterJob { key, purge: false, evaluation: None, no_shutdown_delay: false, at, submitter: None })?;
         }

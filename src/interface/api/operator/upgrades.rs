@@ -93,7 +93,7 @@ pub async fn change(call: Call) -> HandlerResult {
         let running = state.named::<AgentUpgrade>(call.parameter()).filter(|upgrade| upgrade.status == UpgradeStatus::Running);
         let mut upgrade = AgentUpgrade::clone(running.ok_or_else(|| ApiError::not_found("no upgrade is running for this processor"))?);
         if promote && !upgrade.approve() {
-            return Err(ApiError::bad_request("no stage waits for an approval; see `pannier operator upgrade -status`"));
+            return Err(ApiError::bad_request("no stage waits for an approval or for nodes; see `pannier operator upgrade -status`"));
         }
         upgrade.skips_windows |= skip_windows;
         let (described, index) = (convert(&state, &upgrade, Timestamp::now()), upgrade.modify_index);
@@ -159,7 +159,7 @@ fn convert(state: &State, upgrade: &AgentUpgrade, now: Timestamp) -> api::AgentU
         UpgradeStatus::Complete => AgentUpgradeStatus::Complete,
         UpgradeStatus::Failed => AgentUpgradeStatus::Failed,
     };
-    let needs_promotion = upgrade.status == UpgradeStatus::Running && upgrade.state == StageState::WaitingForApproval;
+    let needs_promotion = upgrade.can_be_approved();
     let status_description = match (upgrade.status, &upgrade.lacking_leader) {
         (UpgradeStatus::Complete, _) => String::new(),
         (UpgradeStatus::Failed, _) => {
@@ -167,6 +167,10 @@ fn convert(state: &State, upgrade: &AgentUpgrade, now: Timestamp) -> api::AgentU
         }
         (UpgradeStatus::Running, Some(leader)) => {
             format!("server {leader} does not have the program; run `pannier operator upgrade` again")
+        }
+        _ if needs_promotion && upgrade.state == StageState::WaitingForNodes => {
+            let next = name_of(upgrade.started_stages);
+            format!("waiting for nodes; `pannier operator upgrade -promote` starts stage {next:?} without them")
         }
         _ if needs_promotion => format!("stage {:?} waits for `pannier operator upgrade -promote`", name_of(upgrade.started_stages)),
         _ => upgrade.state.name().replace('-', " "),

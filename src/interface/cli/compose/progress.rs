@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::deployed::{container_name, is_running, items};
+use super::deployed::{container_name, is_running, items, name_of, number};
 use super::logs;
 use super::service_state::{Health, State, States, is_stopped, task};
 use crate::connection::Session;
@@ -265,13 +265,42 @@ pub async fn confirm(session: &Session, jobs: &[SubmittedJob]) -> anyhow::Result
     Ok(None)
 }
 
+/// Waits for the end of the containers from `before` that `jobs` no longer have, because their service is smaller or gone.
+pub async fn until_surplus_has_ended(client: &Client, jobs: &[SubmittedJob], before: &[AllocationListStub]) -> Result<(), ClientError> {
+    for SubmittedJob { job, evaluation, .. } in jobs {
+        let is_surplus = |row: &AllocationListStub| {
+            let group = items(job.json(), "TaskGroups").iter().find(|group| name_of(group) == row.task_group);
+            let count = group.map_or(0, |group| group["Count"].as_u64().unwrap_or(1));
+            let is_live = matches!(row.client_status, ClientStatus::Pending | ClientStatus::Running);
+            row.job_id == job.id && is_live && u64::from(number(row)) > count
+        };
+        if !before.iter().any(is_surplus) {
+            continue;
+        }
+        let mut changes = Changes::new(POLL_INTERVAL);
+        loop {
+            let is_decided = retry(|| is_evaluated(client, evaluation)).await?;
+            let rows = retry(|| client.job_allocations(&job.id, false)).await?;
+            if is_decided && !rows.iter().any(|row| row.desired_status != DesiredStatus::Run && is_surplus(row)) {
+                break;
+            }
+            changes.pause(client, &job.id).await;
+        }
+    }
+    Ok(())
+}
+
+async fn is_evaluated(client: &Client, evaluation: &str) -> Result<bool, ClientError> {
+    match client.evaluation(evaluation).await {
+        Err(error) if error.is_not_found() => Ok(true),
+        other => Ok(evaluation_ended(&other?)),
+    }
+}
+
 async fn snapshot(client: &Client, jobs: &[SubmittedJob], goal: Goal, states: &States) -> Result<Snapshot, ClientError> {
     let mut snapshot = Snapshot::default();
     for SubmittedJob { job, evaluation, awaited } in jobs.iter().filter(|submitted| submitted.job.periodic.is_none()) {
-        let is_evaluated = match client.evaluation(evaluation).await {
-            Err(error) if error.is_not_found() => true,
-            other => evaluation_ended(&other?),
-        };
+        let is_evaluated = is_evaluated(client, evaluation).await?;
         let steps = client.job_summary(&job.id).await?.steps;
         let deployment = client.job_deployments(&job.id, false).await?.into_iter().find(|deployment| deployment.job_version == job.version);
         let is_deploying = !is_evaluated || deployment.as_ref().is_some_and(|deployment| deployment.status != DeploymentStatus::Successful);

@@ -56,7 +56,7 @@ pub async fn deploy_until(session: &Session, prepared: Prepared, goal: Goal, rol
     let failure = match (submitted, followed) {
         (Err(error), _) => error,
         (_, Some(None)) => {
-            let stopped = interrupts.until_second(Box::pin(change.stop_unused_jobs())).await;
+            let stopped = interrupts.until_second(Box::pin(change.stop_unused(&containers))).await;
             return stopped.map_or_else(|| interrupted(UNFINISHED), |result| result.map(|()| Exit::Ok));
         }
         (_, Some(Some(failure))) if rolls_back => anyhow!(failure),
@@ -198,8 +198,9 @@ impl Change<'_> {
         Ok(SubmittedJob { job, evaluation: response.eval_id, awaited: None })
     }
 
-    /// A job has no services left.
-    async fn stop_unused_jobs(&self) -> anyhow::Result<()> {
+    /// Waits for the end of the surplus `containers`, and stops the jobs that have no services left.
+    async fn stop_unused(&self, containers: &[AllocationListStub]) -> anyhow::Result<()> {
+        progress::until_surplus_has_ended(&self.session.client, &self.jobs, containers).await?;
         for job in self.before.jobs.iter().filter(|job| !job.stop && self.jobs.iter().all(|used| used.job.id != job.id)) {
             stop(&self.session.client, &job.id).await?;
             // No revert of the project brings a scheduled service back.

@@ -129,7 +129,7 @@ pub fn other_problems(conditions: &[Condition], style: Style) -> String {
         ApprovalNeeded,
     ]
     .map(ConditionKind::name);
-    let even_if_minor = [RouteFailing, NodeMaintenance, HostMaintenance].map(ConditionKind::name);
+    let even_if_minor = [RouteFailing, NodeMaintenance, HostMaintenance, DataUnprotected].map(ConditionKind::name);
     let mut found = conditions.iter().filter(|condition| {
         let is_failed_upgrade = condition.kind == DeploymentFailed.name() && condition.job_id.is_empty();
         is_failed_upgrade

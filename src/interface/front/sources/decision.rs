@@ -5,13 +5,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::{Failure, shortened};
+use pannier_api::run_the_same;
 use pannier_auth::{Capability, Principal, Resource, authorize};
 use pannier_gitops::directory::Skipped;
 use pannier_gitops::plan::{Action, Kind, Step, is_dropped_from_project};
 use pannier_model::actor::{Actor, ActorKind};
+use pannier_model::job_report::{JobHealth, ProblemKind};
 use pannier_model::security::Digest;
 use pannier_model::source::{Source, SourceJob, SourceJobState, SourceStatus, SyncFailure, SyncOptions, SyncStage};
-use pannier_model::{Job, JobKey, Text};
+use pannier_model::{Job, JobKey, TaskGroup, Text};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
 
@@ -193,6 +195,32 @@ impl Facts<'_> {
             errors.push(format!("all {count} jobs of the source would be pruned: confirm that with `pannier source sync -force {name}`"));
         }
     }
+}
+
+/// The job that replaces `old`, as after a rename, while `old` has to go on because that job is not healthy yet.
+pub(super) fn awaited_successor<'a>(state: &'a State, status: &SourceStatus, old: &JobKey, now: Timestamp) -> Option<&'a Job> {
+    let (record, old) = (status.jobs.get(&old.id)?, state.job(old)?);
+    // Two jobs must not write to the same data.
+    let has_data = |group: &TaskGroup| {
+        !group.volumes.is_empty() || group.tasks.iter().any(|task| task.node_mounts().iter().any(|(_, writes)| *writes))
+    };
+    if old.job_type.is_batch() || old.groups.iter().any(has_data) || state.condition(old, now).running == 0 {
+        return None;
+    }
+    // After a revert of a rename, the successor is a job that was stopped.
+    let is_newer = |job: &Job| {
+        job.create_index > record.job_index
+            || state.job_versions(&job.key).iter().any(|version| version.stop && version.job_modify_index > record.job_index)
+    };
+    let is_unready = |job: &Job| {
+        let condition = state.condition(job, now);
+        // It may need the ports or the room of the old job.
+        let lacks_place = condition.problems.iter().any(|problem| problem.kind == ProblemKind::Unplaced);
+        !lacks_place && matches!(condition.health, JobHealth::Starting | JobHealth::Unhealthy | JobHealth::Restarting | JobHealth::Failed)
+    };
+    let ids = status.jobs.iter().filter(|(_, other)| other.state != SourceJobState::Orphaned).map(|(id, _)| id);
+    let mut jobs = ids.filter_map(|id| state.job(&JobKey::new(old.key.namespace.clone(), id.clone()))).map(|job| &**job);
+    jobs.find(|job| job.job_type == old.job_type && run_the_same(job, old) && is_newer(job) && is_unready(job))
 }
 
 fn differs(step: &Step) -> bool {

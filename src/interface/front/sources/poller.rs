@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
 use super::content::{self, Content, Loaded};
-use super::decision::{Decision, Facts, Planned, next_failure};
+use super::decision::{Decision, Facts, Planned, awaited_successor, next_failure};
 use super::head::HeadFinder;
 use super::owner::{self, OwnerApi};
 use super::{Context, Failure, current, previews, shortened};
@@ -19,7 +19,7 @@ use pannier_gitops::apply::{self, Api as _, Method};
 use pannier_gitops::git::{GitError, Limits, Remote};
 use pannier_gitops::plan::{Kind, RemovedJob};
 use pannier_gitops::project_variables;
-use pannier_model::source::{AppliedCommit, Source, SourceOwner, SourceStatus, SyncOptions, SyncStage};
+use pannier_model::source::{AppliedCommit, Source, SourceJobState, SourceOwner, SourceStatus, SyncOptions, SyncStage};
 use pannier_model::{JobKey, Text};
 use pannier_state::objects::Write;
 use pannier_state::requests::{Request as _, Responder, ServerError};
@@ -35,6 +35,9 @@ const FETCH_RETRY: Duration = Duration::from_secs(60);
 
 /// The limit up to which the pause doubles while the host says that it gets too many requests.
 const THROTTLED_RETRY: Duration = Duration::from_secs(30 * 60);
+
+/// The shortest pause while a job is not pruned yet because of its successor. It grows with the age of the successor.
+const SUCCESSOR_RETRY: Duration = Duration::from_secs(5);
 
 /// The tables, other than that of jobs, whose changes can change a plan.
 const PLANNED_TABLES: [Table; 7] =
@@ -56,6 +59,8 @@ pub(super) struct Poller {
 struct Progress {
     status: SourceStatus,
     commit: Option<Text>,
+    /// When the plan has to be made again, because a job is not pruned yet.
+    again_after: Option<Duration>,
 }
 
 impl Poller {
@@ -89,11 +94,11 @@ impl Poller {
 
     /// Returns the time until the next poll.
     async fn poll(&mut self, is_requested: bool, options: SyncOptions) -> Duration {
-        let mut progress = Progress { status: self.source.status.clone(), commit: None };
+        let mut progress = Progress { status: self.source.status.clone(), commit: None, again_after: None };
         let outcome = self.sync(&mut progress, is_requested, options).boxed().await;
         let is_throttled = outcome.as_ref().is_err_and(|failure| failure.message.contains(&GitError::Throttled.to_string()));
         self.throttled = if is_throttled { self.throttled.saturating_add(1) } else { 0 };
-        let (source, Progress { mut status, commit }) = (&self.source, progress);
+        let (source, Progress { mut status, commit, again_after }) = (&self.source, progress);
         let earlier = source.status.failure.as_ref();
         status.failure = outcome.err().map(|failure| next_failure(earlier, &failure, commit, Timestamp::now()));
         let new_failure = status.failure.as_ref().filter(|failure| Some(*failure) != earlier);
@@ -101,7 +106,7 @@ impl Poller {
             warn!(source = %source.name, stage = failure.stage.name(), cause = %failure.message, "the sync of a source has failed");
         }
         let is_stored = self.store(&status).await.is_ok();
-        if !is_stored || status.failure.is_some() {
+        if !is_stored || status.failure.is_some() || again_after.is_some() {
             self.compared = None;
         }
         let is_interrupted = !is_stored || new_failure.is_some_and(|failure| failure.stage == SyncStage::Apply);
@@ -111,7 +116,7 @@ impl Poller {
             None if previews::is_over(&self.context.server.store().load(), source) => RETRY,
             Some(_) if previews::is_over(&self.context.server.store().load(), source) => source.settings.interval.min(FETCH_RETRY),
             Some(failure) if failure.stage == SyncStage::Fetch => source.settings.interval.min(FETCH_RETRY),
-            _ => source.settings.interval,
+            _ => source.settings.interval.min(again_after.unwrap_or(Duration::MAX)),
         }
     }
 
@@ -197,9 +202,15 @@ impl Poller {
                 record.set_applied(*digest, &id, written.job_modify_index, job.as_deref());
             }
         }
+        let mut kept: Vec<String> = Vec::new();
         for job in &prunes {
-            if status.jobs.contains_key(job) {
-                let key = JobKey::new(source.namespace.clone(), job.clone());
+            let (key, now) = (JobKey::new(source.namespace.clone(), job.clone()), Timestamp::now());
+            let successor =
+                awaited_successor(&self.context.server.store().load(), status, &key, now).map(|new| (new.key.id.clone(), new.submit_time));
+            if let Some((new, since)) = successor {
+                kept.push(format!("The job {job:?} runs until {new:?} is healthy; `pannier job stop {job}` stops it now."));
+                progress.again_after = Some(now.waited_since(since).max(SUCCESSOR_RETRY));
+            } else if status.jobs.contains_key(job) {
                 let secrets =
                     self.context.server.store().load().job(&key).map(|job| project_variables::of_scheduled(job)).unwrap_or_default();
                 prune(&api, source, job).boxed().await?;
@@ -208,11 +219,15 @@ impl Poller {
             }
         }
         let is_new = status.applied.as_ref().is_none_or(|applied| applied.id != id);
-        if is_new || !writes.is_empty() || !prunes.is_empty() {
-            info!(source = %source.name, commit = %id, written = writes.len(), pruned = prunes.len(), "a source was synced");
+        let pruned = prunes.len() - kept.len();
+        // The notes also change when a wait for a successor begins or ends, as when a user stops the old job.
+        let had_kept = source.settings.prunes && source.status.jobs.values().any(|record| record.state == SourceJobState::Orphaned);
+        if is_new || !writes.is_empty() || pruned > 0 || had_kept == kept.is_empty() {
+            info!(source = %source.name, commit = %id, written = writes.len(), pruned, "a source was synced");
             let skipped = skipped.iter().map(|skipped| format!("{}: skipped: {}", skipped.file, skipped.reason));
             let removed = plan.removed.iter().map(RemovedJob::sentence);
-            let notes: Vec<String> = removed.chain(plan.problems.iter().map(apply::line_of)).chain(skipped).collect();
+            let notes: Vec<String> =
+                kept.into_iter().chain(removed).chain(plan.problems.iter().map(apply::line_of)).chain(skipped).collect();
             status.notes = shortened(&mut notes.iter().map(String::as_str));
         }
         if is_new {

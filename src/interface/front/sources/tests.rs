@@ -6,14 +6,14 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::Failure;
-use super::decision::{Facts, Planned, next_failure};
+use super::decision::{Facts, Planned, awaited_successor, next_failure};
 use pannier_auth::Principal;
 use pannier_gitops::directory::Skipped;
 use pannier_gitops::plan::{Action, Kind, Step};
 use pannier_model::actor::{Actor, ActorKind};
 use pannier_model::source::SourceJobState::*;
 use pannier_model::source::{GitReference, Source, SourceJobState, SourceOwner, SourceSettings, SourceStatus, SyncOptions, SyncStage};
-use pannier_model::{Job, JobKey, JobType, Text, fixtures};
+use pannier_model::{AllocClientStatus, Job, JobKey, JobType, NodeId, Text, fixtures};
 use pannier_state::objects::Write;
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
@@ -262,4 +262,28 @@ fn a_job_that_leaves_its_compose_file_is_stopped_without_pruning() {
     assert_eq!(world.sync(&[("shop", 1)]), "", "it has a file of its own");
     world.source.status.jobs.get_mut("shop-global").unwrap().file = "shop/job.yml".into();
     assert_eq!((world.sync(&[("shop", 1)]).as_str(), world.states()), ("-shop-global", vec![Orphaned, Synced]));
+}
+
+#[test]
+fn a_renamed_job_runs_until_its_successor_is_healthy() {
+    let start = |world: &mut World, id: &str, seed: u128| {
+        let job = Arc::clone(world.state.job(&JobKey::new("default", id)).unwrap());
+        world.state.execute(fixtures::placing(&job, NodeId(1), 0, 1, seed << 32));
+        let row = world.state.allocations_of_job(&job.key).next().unwrap().id;
+        world.state.report(row, AllocClientStatus::Running, Timestamp(1));
+    };
+    let awaited = |world: &World| {
+        let found = awaited_successor(&world.state, &world.source.status, &JobKey::new("default", "blue"), Timestamp(1));
+        found.map(|job| job.key.id.to_string())
+    };
+    let mut world = World::new();
+    world.state.add_node(1, Timestamp(1));
+    world.sync(&[("another", 1), ("blue", 1)]);
+    start(&mut world, "blue", 1);
+    world.sync(&[("another", 1)]);
+    assert_eq!(awaited(&world), None, "an older job is no successor");
+    world.sync(&[("another", 1), ("red", 1)]);
+    assert_eq!(awaited(&world).as_deref(), Some("red"));
+    start(&mut world, "red", 2);
+    assert_eq!(awaited(&world), None);
 }

@@ -28,7 +28,7 @@ pub struct AgentUpgrade {
     pub status_description: String,
     /// The last stage that has started.
     pub stage: String,
-    /// Whether the next stage waits for an approval.
+    /// Whether a promotion would start the next stage: it waits for an approval, or for nodes of the stage before it.
     pub needs_promotion: bool,
     pub skip_windows: bool,
     pub nodes: Vec<NodeUpgrade>,

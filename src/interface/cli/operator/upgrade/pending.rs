@@ -90,7 +90,7 @@ pub async fn change(session: &Session, wanted: AgentUpgradeChange, json: bool) -
         bail!("no upgrade is pending; start one with `pannier operator upgrade -stages JOB FILE`");
     }
     if wanted.promote && !upgrades.iter().any(|upgrade| upgrade.needs_promotion) {
-        bail!("no stage waits for an approval; see `pannier operator upgrade -status`");
+        bail!("no stage waits for an approval or for nodes; see `pannier operator upgrade -status`");
     }
     for upgrade in &upgrades {
         let change = AgentUpgradeChange { promote: wanted.promote && upgrade.needs_promotion, skip_windows: wanted.skip_windows };
