@@ -106,7 +106,9 @@ impl Run {
             // It is deleted when the order is gone.
             let snapshot = context.store.image(volume.id).snapshots(BACKUP).join("0");
             let (path, taken) = (std::mem::replace(&mut source, snapshot.clone()), snapshot);
-            blocking::run(move || btrfs::delete(&taken).and_then(|()| btrfs::snapshot(&path, &taken))).await??;
+            // Writers wait while a snapshot flushes their data, but not during a sync.
+            let take = move || btrfs::delete(&taken).and_then(|()| btrfs::sync(&path)).and_then(|()| btrfs::snapshot(&path, &taken));
+            blocking::run(take).await??;
         }
         let (pauses, retention) = (policy.consistency != Consistency::Live && !reads_snapshot, policy.retention);
         let mut worker = self
