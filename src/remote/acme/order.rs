@@ -13,7 +13,7 @@ use pannier_model::certificate::{ChallengeResponse, ChallengeType};
 use pannier_util::backoff::Backoff;
 
 /// How long one attempt waits for the CA's validation, and for its signature.
-const POLL_TIMEOUT: Duration = Duration::from_secs(180);
+const POLL_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 30 } else { 180 });
 
 /// An order that the CA has accepted.
 pub struct PlacedOrder {
