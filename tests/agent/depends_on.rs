@@ -70,6 +70,31 @@ fn a_batch_job_passes_outputs_on_and_a_retry_after_a_crash_repeats_only_the_fail
 }
 
 #[test]
+fn a_retry_stops_a_rollback_only_by_force_and_a_restore_shows_that_as_a_failure() {
+    let (agent, dir) = (TestAgent::start(), tempfile::tempdir().unwrap());
+    let dir = dir.path();
+    let groups = [
+        group("work", "", "test -e $DIR/fixed", dir),
+        group("undo", "depends_on \"work\" { condition = \"failed\" }", "exec sleep 300", dir),
+    ];
+    agent.run_job(&format!("job \"flow\" {{\ntype = \"batch\"\n{}}}\n", groups.concat()));
+    agent.wait("the rollback", || trace(dir) == "work undo");
+    let snapshot = dir.join("state.snap");
+    let snapshot = snapshot.to_str().unwrap();
+    agent.cli_ok(&["operator", "snapshot", "save", snapshot]);
+
+    std::fs::write(dir.join("fixed"), "").unwrap();
+    let refusal = String::from_utf8_lossy(&agent.cli(&["job", "retry", "flow"]).stderr).into_owned();
+    assert!(refusal.contains("step \"undo\"") && refusal.contains("-force"), "{refusal}");
+    agent.cli_ok(&["job", "retry", "-force", "-wait", "flow"]);
+    agent.wait("the end of the job", || agent.get("/v1/job/flow")["Status"] == "dead");
+
+    agent.cli_ok(&["operator", "snapshot", "restore", "-yes", snapshot]);
+    agent.wait("the failure of the rollback", || agent.get("/v1/job/flow/summary")["Steps"][1]["State"] == "failed");
+    assert_eq!(trace(dir), "work undo work");
+}
+
+#[test]
 fn bad_blocks_and_bad_outputs_are_clear_failures() {
     let (agent, dir) = (TestAgent::start(), tempfile::tempdir().unwrap());
     let dir = dir.path();

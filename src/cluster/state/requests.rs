@@ -228,6 +228,8 @@ pub struct EvaluateJob {
 #[derive(Clone, Debug)]
 pub struct RetryJob {
     pub key: JobKey,
+    /// Stop the steps that still handle the failure, instead of refusing.
+    pub force: bool,
     pub submitter: Option<Arc<Actor>>,
 }
 

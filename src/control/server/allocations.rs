@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use super::{Registered, Server, ServerError, evaluation_of};
 use pannier_model::allocation::DesiredTransition;
-use pannier_model::{AllocClientStatus, AllocId, Allocation, AllocationUpdate, DeploymentId, EvalTrigger, Evaluation, Job, JobKey};
+use pannier_model::{
+    AllocClientStatus, AllocId, Allocation, AllocationUpdate, DeploymentId, EvalTrigger, Evaluation, Job, JobKey, Task, TaskState,
+    event_kind,
+};
 use pannier_raft::Consistency;
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
@@ -34,17 +37,47 @@ impl Server {
     }
 
     /// Writes the reports of nodes to the log. The evaluations that result from them are in the same entry.
-    pub(super) async fn update_allocations(&self, updates: Vec<AllocationUpdate>) -> Result<(), ServerError> {
+    pub(super) async fn update_allocations(&self, mut updates: Vec<AllocationUpdate>) -> Result<(), ServerError> {
         let now = Timestamp::now();
         let knows_all = |state: &State| state.allocations_with_ids(updates.iter().map(|update| update.id)).all(|row| row.is_some());
-        if !knows_all(&self.store().load()) {
-            // The node may know the allocation from a server that is ahead of this one.
+        let is_expected = |state: &State| knows_all(state) && !updates.iter().any(|update| is_interrupted(state, update));
+        if !is_expected(&self.store().load()) {
+            // The node may know the allocation, or its stop, from a server that is ahead of this one.
             self.raft().read_barrier(Consistency::Lease).await?;
+            fail_interrupted(&self.store().load(), &mut updates);
         }
         let evaluations = evaluations_after(&self.store().load(), &updates, now);
         self.propose(Command::UpdateAllocations { updates, evaluations, at: now }).await?;
         Ok(())
     }
+}
+
+/// A node reports an allocation that it has stopped as complete. That is a failure if the servers still wait for its work, as after the
+/// restore of a snapshot from before the stop.
+pub(super) fn fail_interrupted(state: &State, updates: &mut [AllocationUpdate]) {
+    for update in updates.iter_mut().filter(|update| is_interrupted(state, update)) {
+        update.client_status = AllocClientStatus::Failed;
+        update.client_description = "Stopped by its node before its work was done".into();
+    }
+}
+
+fn is_interrupted(state: &State, update: &AllocationUpdate) -> bool {
+    let has_kill = |task: &TaskState| task.events_of_run().iter().any(|event| *event.kind == *event_kind::KILLED);
+    if update.client_status != AllocClientStatus::Complete || !update.task_states.values().any(has_kill) {
+        return false;
+    }
+    // The node repeats its report when it sees the failure, which must not undo it.
+    let row = state.allocation(update.id).filter(|row| !row.is_terminal() || row.client_status == AllocClientStatus::Failed);
+    let group = row.and_then(|row| {
+        let job = state.specification(&row.job)?;
+        job.group(&row.group).filter(|group| job.runs_to_end(group))
+    });
+    let Some(group) = group else { return false };
+    let was_killed = |task: &Task| update.task_states.get(&task.name).is_some_and(has_kill);
+    let is_sidecar = |task: &Task| task.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.sidecar);
+    // A successful run also kills tasks: its sidecars, and all others when its leader has ended.
+    let has_leader_ended = group.tasks.iter().any(|task| task.leader && !was_killed(task));
+    !has_leader_ended && group.tasks.iter().any(|task| !is_sidecar(task) && was_killed(task))
 }
 
 /// The evaluations that result from the reports, at most one for each job. A job is evaluated if an instance that it needs has ended or a

@@ -17,7 +17,7 @@ impl Server {
             }
             // The scheduler does not look at the allocations of a step that has failed.
             Operation::EvaluateJob(request, responder) if request.force_reschedule && self.has_failed_step(&request.key) => {
-                responder.send(Box::pin(self.retry_job(RetryJob { key: request.key, submitter: None })).await?);
+                responder.send(Box::pin(self.retry_job(RetryJob { key: request.key, force: false, submitter: None })).await?);
             }
             Operation::RetryJob(request, responder) => responder.send(Box::pin(self.retry_job(*request)).await?),
             Operation::EvaluateJob(request, responder) => responder.send(self.evaluate_job(request.key, request.force_reschedule).await?),

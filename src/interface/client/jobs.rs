@@ -95,8 +95,8 @@ impl Client {
         self.put(ApiRequest::new(Method::PUT, &["job", id, "evaluate"]), &body).await
     }
 
-    pub async fn retry_job(&self, id: &str) -> Result<JobRegisterResponse, ClientError> {
-        self.put(ApiRequest::new(Method::PUT, &["job", id, "retry"]), &serde_json::json!({})).await
+    pub async fn retry_job(&self, id: &str, force: bool) -> Result<JobRegisterResponse, ClientError> {
+        self.put(ApiRequest::new(Method::PUT, &["job", id, "retry"]).flag("force", force), &serde_json::json!({})).await
     }
 
     pub async fn dispatch_jobs(&self, id: &str, request: &JobDispatchBatchRequest) -> Result<JobDispatchBatchResponse, ClientError> {

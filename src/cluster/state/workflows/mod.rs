@@ -138,6 +138,13 @@ impl State {
         self.workflows.by_job.contains_key(job)
     }
 
+    /// The first step that handles a failure and has not ended. A retry would stop it.
+    pub fn unfinished_handler<'a>(&self, job: &'a Job) -> Option<&'a Text> {
+        let workflow = self.workflows.by_job.get(&job.key)?;
+        let position = workflow.failure_handlers(job).into_iter().find(|position| workflow.active.contains(position))?;
+        job.groups.get(position).map(|group| &group.name)
+    }
+
     /// Whether a job that is not stopped depends on this one.
     pub fn is_awaited(&self, job: &JobKey) -> bool {
         !self.workflows.awaited.is_empty() && self.workflows.dependents(job).next().is_some()

@@ -17,7 +17,7 @@ impl Server {
     }
 
     /// A service job gets a new version with a new deployment. A batch job keeps its version.
-    pub(crate) async fn retry_job(&self, RetryJob { key, submitter }: RetryJob) -> Result<Registered, ServerError> {
+    pub(crate) async fn retry_job(&self, RetryJob { key, force, submitter }: RetryJob) -> Result<Registered, ServerError> {
         if let Some(before) = self.registered_before(&key) {
             return Ok(before);
         }
@@ -37,9 +37,15 @@ impl Server {
         } else if !job.job_type.is_batch() {
             return self.redeploy(&job, submitter).await;
         } else {
+            let repeats_handlers = Box::pin(self.raft().can_use_level(HANDLERS_SINCE)).await;
+            if let Some(step) = state.unfinished_handler(&job).filter(|_| repeats_handlers && !force) {
+                return Err(ServerError::Invalid(vec![format!(
+                    "job {:?} still handles the failure in step {step:?}; retry when that has ended, or stop it halfway with `pannier job retry -force`",
+                    key.id
+                )]));
+            }
             let evaluation = Box::new(evaluation_of(&job, EvalTrigger::AllocReschedule, Timestamp::now()));
             let eval_id = Some(evaluation.id);
-            let repeats_handlers = Box::pin(self.raft().can_use_level(HANDLERS_SINCE)).await;
             let reply = self.propose(Command::RetryJob { key, evaluation, repeats_handlers }).await?;
             return Ok(Registered { eval_id, index: reply.index, job_modify_index: job.job_modify_index });
         };

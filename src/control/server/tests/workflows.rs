@@ -2,6 +2,7 @@
 
 mod batch;
 mod downloads;
+mod interruptions;
 mod restores;
 mod service;
 

@@ -101,7 +101,8 @@ pub async fn evaluate(call: Call) -> HandlerResult {
 
 /// `PUT /v1/job/:id/retry`.
 pub async fn retry(call: Call) -> HandlerResult {
-    let registered = call.api.server.submit(RetryJob { key: call.job_key()?, submitter: call.submitter() }).await?;
+    let force = call.query.flag("force", false)?;
+    let registered = call.api.server.submit(RetryJob { key: call.job_key()?, force, submitter: call.submitter() }).await?;
     call.written(registered.index, &JobRegisterResponse::from(&registered))
 }
 

@@ -15,7 +15,7 @@ routes! {
     Put "/v1/job/{*id}" RegisterJob(Any) Leader [namespace] (JobRegisterRequest) -> JobRegisterResponse = jobs::register::update => "Update a job";
     Delete "/v1/job/{*id}" DeregisterJob(Job) Leader [namespace purge global no_shutdown_delay eval_priority] -> JobDeregisterResponse = jobs::register::deregister => "Stop a job, or delete it with purge=true";
     Put "/v1/job/{*id}/evaluate" EvaluateJob(Job) Leader [namespace] (JobEvaluateRequest) -> JobRegisterResponse = jobs::register::evaluate => "Evaluate a job again";
-    Put "/v1/job/{*id}/retry" EvaluateJob(Job) Leader [namespace] -> JobRegisterResponse = jobs::register::retry => "Repeat what has failed or was skipped in a job";
+    Put "/v1/job/{*id}/retry" EvaluateJob(Job) Leader [namespace force] -> JobRegisterResponse = jobs::register::retry => "Repeat what has failed or was skipped in a job";
     Get "/v1/job/{*id}/allocations" ReadJob(Job) Server [blocking namespace all resources] -> Vec<AllocationListStub> = jobs::read::allocations => "List a job's allocations";
     Get "/v1/job/{*id}/evaluations" ReadJob(Job) Server [blocking namespace] -> Vec<Evaluation> = jobs::read::evaluations => "List a job's evaluations";
     Get "/v1/job/{*id}/deployments" ReadJob(Job) Server [blocking namespace all] -> Vec<Deployment> = jobs::read::deployments => "List a job's deployments";

@@ -178,7 +178,7 @@ impl Change<'_> {
             return Ok(None);
         }
         note("Starting again what has failed.");
-        let evaluation = client.retry_job(&job.id).await?.eval_id;
+        let evaluation = client.retry_job(&job.id, false).await?.eval_id;
         Ok(Some(SubmittedJob { job: client.job(&job.id).await?, evaluation, awaited: None }))
     }
 

@@ -18,6 +18,9 @@ pub struct RetryArgs {
     /// Id of the job, or the beginning of it
     #[arg(value_name = "JOB")]
     job: String,
+    /// Stop the steps that still handle the failure, instead of refusing the retry
+    #[arg(long)]
+    force: bool,
     /// Return as soon as the request is accepted, printing the evaluation's id
     #[arg(long, conflicts_with = "wait")]
     detach: bool,
@@ -35,7 +38,7 @@ impl RetryArgs {
         let session = self.connection.open()?;
         let resolve::JobTarget { client, id } = resolve::job(&session, &self.job).await?;
         let session = Session { client, style: session.style };
-        let response = session.client.retry_job(&id).await?;
+        let response = session.client.retry_job(&id, self.force).await?;
         if self.detach {
             print(&format!("Evaluation ID: {}", response.eval_id))?;
             return Ok(Exit::Ok);

@@ -47,7 +47,9 @@ fn a_failure_skips_what_needs_success_and_a_retry_repeats_only_that() {
     world.succeed("convert[1]");
     world.succeed("convert[2]");
     assert_eq!((&*world.live(), &*world.steps(&job)), ("alert[0]", "Succeeded Failed Skipped Running"));
+    assert_eq!(world.state.unfinished_handler(world.job(&job)).map(|name| &**name), Some("alert"));
     world.succeed("alert[0]");
+    assert_eq!(world.state.unfinished_handler(world.job(&job)), None);
     assert_eq!(world.status(&job), (JobStatus::Dead, JobHealth::Failed));
     retry(&mut world, &job);
     assert_eq!(world.live(), "convert[0]");
