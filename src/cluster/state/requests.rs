@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::alert_requests::{PutAlertChannel, TestAlertChannel};
+use super::alert_requests::{PutAlertChannel, SavedAlertChannel, TestAlertChannel};
 use super::backup_requests::{BackupsChanged, ChangeBackups};
 use super::maintenance_requests::{CheckMaintenance, MaintenanceReport};
 use super::{Command, Rejection, Submission};
@@ -85,7 +85,7 @@ operations! {
     FailOverVolume -> u64,
     ChangeRebalance -> Rebalance,
     ChangeVariable -> u64,
-    PutAlertChannel -> u64,
+    PutAlertChannel -> SavedAlertChannel,
     TestAlertChannel -> Option<String>,
     ChangeLogSettings -> u64,
     ChangeAddresses -> u64,

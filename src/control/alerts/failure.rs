@@ -11,7 +11,8 @@ pub struct Failure {
     pub reason: String,
     /// How long the receiver asks to wait.
     pub retry_after: Option<Duration>,
-    /// The recipients that a mail server has refused, while it has accepted the message for the others.
+    /// The recipients that a mail server has refused, while it has accepted the message for the others. The others may
+    /// have got it in an earlier attempt.
     pub refused: Vec<Refusal>,
 }
 
@@ -29,6 +30,12 @@ impl Failure {
     /// Whether some recipients have got the message. They must not get it again.
     pub fn is_partial(&self) -> bool {
         !self.refused.is_empty()
+    }
+
+    /// The error of a test message that has ended with this failure.
+    pub fn describe_test(&self) -> String {
+        let outcome = if self.is_partial() { "has reached only some recipients" } else { "was not delivered" };
+        format!("the test message {outcome}: {}", self.reason)
     }
 
     /// The recipients for which the mail server asks for another attempt.

@@ -9,6 +9,7 @@ pub mod mail;
 mod message;
 pub mod outbox;
 mod pagerduty;
+pub mod replacement;
 pub mod targets;
 #[cfg(test)]
 mod tests;

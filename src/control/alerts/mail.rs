@@ -29,14 +29,38 @@ const MAILBOX_FULL: &str = "552";
 
 pub(crate) const MAX_TEXT: usize = 100_000;
 
-/// Sends the message to all recipients. Blocks its thread. The server's certificate must be trusted by the system.
-pub fn send(target: &MailTarget, password: &str, message: &Message) -> Result<(), Failure> {
-    deliver(target, &target.to, password, &compose(target, message)?)
+/// Sends the message to all recipients, except those that are `waiting` for an earlier mail. Blocks its thread. The server's certificate
+/// must be trusted by the system.
+pub fn send(target: &MailTarget, password: &str, message: &Message, waiting: &[Text]) -> Result<(), Failure> {
+    deliver_in_order(target, &target.to, waiting, password, &compose(target, message)?).map_err(|mut failure| {
+        // A message that nobody has got is repeated as a whole.
+        if failure.refused.len() == target.to.len() {
+            failure.refused.clear();
+        }
+        failure
+    })
 }
 
-/// As [`send`], for the recipients that are still to get a mail of `channel`.
-pub fn send_again(target: &MailTarget, password: &str, channel: &str, mail: &DeferredMail) -> Result<(), Failure> {
-    deliver(target, &mail.recipients, password, &compose_text(target, channel, &mail.id, &mail.title, mail.text.clone())?)
+/// As [`send`], for the recipients that are still to get a mail of `channel`. The failure may list all of them as refused.
+pub fn send_again(target: &MailTarget, password: &str, channel: &str, mail: &DeferredMail, waiting: &[Text]) -> Result<(), Failure> {
+    deliver_in_order(target, &mail.recipients, waiting, password, &compose_text(target, channel, &mail.id, &mail.title, mail.text.clone())?)
+}
+
+/// The recipients that are `waiting` count as refused temporarily.
+fn deliver_in_order(target: &MailTarget, to: &[Text], waiting: &[Text], password: &str, mail: &lettre::Message) -> Result<(), Failure> {
+    let (held, ready): (Vec<Text>, Vec<Text>) = to.iter().cloned().partition(|recipient| waiting.contains(recipient));
+    let outcome = if ready.is_empty() { Ok(()) } else { deliver(target, &ready, password, mail) };
+    if held.is_empty() {
+        return outcome;
+    }
+    let reason = format!("the mail server has deferred an earlier mail to {}, and later ones wait for it", held.join(", "));
+    let mut failure = match outcome {
+        Ok(()) => Failure::new(reason),
+        Err(failure) if failure.refused.is_empty() => return Err(failure),
+        Err(failure) => Failure { reason: format!("{}; {reason}", failure.reason), ..failure },
+    };
+    failure.refused.extend(held.into_iter().map(|recipient| Refusal { recipient, is_temporary: true }));
+    Err(failure)
 }
 
 fn deliver(target: &MailTarget, recipients: &[Text], password: &str, mail: &lettre::Message) -> Result<(), Failure> {
@@ -103,13 +127,18 @@ fn transfer(connection: &mut SmtpConnection, target: &MailTarget, recipients: &[
     }
     let replies = replies.join("; ");
     if refused.len() == recipients.len() {
-        return Err(Failure::new(format!("refuses {replies}")));
+        return Err(Failure { refused, ..Failure::new(format!("refuses {replies}")) });
     }
     if !connection.command(Data).map_err(failed)?.has_code(354) {
         return Err(Failure::new("has not asked for the text of the message"));
     }
     connection.set_timeout(Some(MESSAGE_TIMEOUT)).map_err(|error| not_accepted(&error))?;
-    connection.message(mail).map_err(failed)?;
+    if let Err(error) = connection.message(mail) {
+        // Otherwise a text that is never accepted would delay the later mails to its recipients for days.
+        let is_temporary = !error.is_permanent();
+        let refused = recipients.iter().map(|recipient| Refusal { recipient: recipient.clone(), is_temporary }).collect();
+        return Err(Failure { refused, ..failed(error) });
+    }
     if refused.is_empty() {
         return Ok(());
     }

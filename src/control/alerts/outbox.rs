@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::conditions::{Conditions, one_line};
 use super::watcher::{is_alarming, is_routed, narrowed};
 use super::{Failure, Message, mail};
+use pannier_model::Text;
 use pannier_model::alert::{Alert, AlertChannel, AlertRecord, AlertTarget, DeferredMail};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
@@ -110,6 +111,11 @@ pub fn deferred_mail(message: &Message, failure: &Failure, now: Timestamp) -> Op
         deferred_at: now,
         failure: is_temporary.then(|| one_line(&failure.reason).into()),
     })
+}
+
+/// The recipients that must get an earlier mail before the one with this id.
+pub fn waiting_recipients(record: &AlertRecord, id: &str) -> Vec<Text> {
+    record.deferred.iter().take_while(|mail| mail.id != id).flat_map(|mail| mail.recipients.iter().cloned()).collect()
 }
 
 /// The mail after another attempt. It has no recipients if it was delivered or is given up.

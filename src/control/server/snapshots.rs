@@ -41,12 +41,16 @@ impl Server {
     /// Replaces the state on every server with one that [`Self::save_state`] returned. Returns the index of the change. Changes nothing if
     /// the bytes are not a valid state.
     pub async fn restore_state(&self, bytes: Vec<u8>) -> Result<u64, ServerError> {
+        let invalid = |error| ServerError::Invalid(vec![format!("the snapshot cannot be restored: {error}")]);
+        let decoded = blocking::run(move || snapshot::decode(&bytes).map(|saved| (Box::new(saved), bytes)));
+        let (mut saved, bytes) = decoded.await.map_err(internal)?.map_err(invalid)?;
         let current = self.store().load();
+        let has_new_records = self.keep_alert_records(&mut saved, &current);
         let prepared = blocking::run(move || {
-            let invalid = |error| ServerError::Invalid(vec![format!("the snapshot cannot be restored: {error}")]);
-            let mut saved = snapshot::decode(&bytes).map_err(invalid)?;
+            let mut saved = *saved;
             let keeps = !recovery::is_of_other_cluster(&saved, &current) && ingress::keep_addresses(&mut saved, &current);
-            let bytes = if end_operations(&mut saved) || keeps { snapshot::encode(&saved).map_err(internal)? } else { bytes };
+            let is_changed = end_operations(&mut saved) || keeps || has_new_records;
+            let bytes = if is_changed { snapshot::encode(&saved).map_err(internal)? } else { bytes };
             let lost = Some(saved).filter(|saved| recovery::is_of_other_cluster(saved, &current)).map(ingress::with_paused_addresses);
             let bytes = lost.as_ref().map_or(Ok(bytes), recovery::encode_after_gap)?;
             let members = lost.as_ref().map(cluster_network::recovered_members).unwrap_or_default();

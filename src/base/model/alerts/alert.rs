@@ -163,6 +163,13 @@ impl Silence {
     }
 }
 
+impl AlertChannel {
+    /// The alerts for which the receiver has an open incident.
+    pub fn open_incidents(&self) -> impl Iterator<Item = &Alert> {
+        self.record.alerts.iter().filter(|alert| self.target.has_incidents() && alert.sent_at.is_some())
+    }
+}
+
 impl AlertTarget {
     /// Whether it keeps an incident open for each alert, until it is told the end.
     pub fn has_incidents(&self) -> bool {

@@ -5,6 +5,7 @@ mod decisions;
 mod formats;
 mod maintenance;
 mod recipients;
+mod replacements;
 
 use std::time::Duration;
 

@@ -25,6 +25,9 @@ const WRITE_RETRY: Duration = Duration::from_millis(500);
 const FIRST_MAIL_RETRY: Duration = Duration::from_secs(60);
 const LONGEST_MAIL_RETRY: Duration = Duration::from_secs(30 * 60);
 
+/// How often a mail checks whether its recipients have got the earlier ones.
+const ORDER_CHECK: Duration = Duration::from_secs(2);
+
 /// What is left to do after an attempt.
 pub(super) enum Outcome {
     Sent,
@@ -78,16 +81,22 @@ async fn record(server: &Server, channel: &AlertChannel, change: impl Fn(&AlertC
     }
 }
 
-/// Repeats a mail for its deferred recipients, first after `pause`. The channel's next messages do not wait for that.
+/// Repeats a mail for its deferred recipients, first after `pause`. Each of them gets its mails in their order.
 async fn send_deferred(server: Arc<Server>, channel: Arc<AlertChannel>, mut deferred: DeferredMail, mut pause: Duration) {
     let AlertTarget::Mail(target) = &channel.target else { return };
     let Some(password) = server.alert_secret(&server.store().load(), &channel) else { return };
     let mut backoff = Backoff::new(FIRST_MAIL_RETRY, LONGEST_MAIL_RETRY);
     while !deferred.recipients.is_empty() {
         tokio::time::sleep(pause).await;
+        let current = server.store().load().named::<AlertChannel>(&channel.name).cloned();
+        let waiting = current.map(|current| outbox::waiting_recipients(&current.record, &deferred.id)).unwrap_or_default();
+        if deferred.recipients.iter().all(|recipient| waiting.contains(recipient)) {
+            pause = ORDER_CHECK;
+            continue;
+        }
         pause = backoff.next_delay();
         let (target, password, name, copy) = (target.clone(), password.clone(), channel.name.clone(), deferred.clone());
-        let failure = on_own_thread(move || mail::send_again(&target, &password, &name, &copy)).await.err();
+        let failure = on_own_thread(move || mail::send_again(&target, &password, &name, &copy, &waiting)).await.err();
         deferred = outbox::after_retry(deferred, failure.as_ref(), Timestamp::now());
         record(&server, &channel, |current| outbox::record_retry(current, &deferred)).await;
     }
@@ -119,8 +128,10 @@ pub(super) fn send<'a>(server: &'a Server, channel: &'a AlertChannel, message: &
                 Request::heartbeat(&secret)?
             }
             AlertTarget::Mail(target) => {
+                let is_test = message.alerts.is_empty();
+                let waiting = if is_test { Vec::new() } else { outbox::waiting_recipients(&channel.record, &message.id) };
                 let (target, message) = (target.clone(), message.clone());
-                return on_own_thread(move || mail::send(&target, &secret, &message)).await;
+                return on_own_thread(move || mail::send(&target, &secret, &message, &waiting)).await;
             }
             AlertTarget::Job(key) => {
                 check_creator(&server.store().load(), channel, key, Timestamp::now())?;

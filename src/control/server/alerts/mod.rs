@@ -2,15 +2,17 @@
 
 mod controller;
 mod delivery;
+mod restore;
 
 use std::time::Duration;
 
 use super::{Server, ServerError};
-use pannier_alerts::{Message, outbox};
+use pannier_alerts::replacement::Replacement;
+use pannier_alerts::{Failure, Message, outbox};
 use pannier_model::alert::AlertChannel;
 use pannier_model::variable::{Items, VariableKey};
 use pannier_state::State;
-use pannier_state::alert_requests::PutAlertChannel;
+use pannier_state::alert_requests::{PutAlertChannel, SavedAlertChannel};
 use pannier_state::objects::Write;
 use pannier_util::clock::Timestamp;
 
@@ -25,38 +27,46 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(25);
 const ITEM: &str = "secret";
 
 impl Server {
-    pub(super) async fn put_alert_channel(&self, request: PutAlertChannel) -> Result<u64, ServerError> {
+    pub(super) async fn put_alert_channel(&self, request: PutAlertChannel) -> Result<SavedAlertChannel, ServerError> {
         let PutAlertChannel { mut channel, secret, replace } = request;
         if !secret.is_empty() {
             let mut items = Items::new();
-            items.insert(ITEM.to_owned(), secret);
+            items.insert(ITEM.to_owned(), secret.clone());
             channel.secret = Some(self.sealed(&key_of(&channel), &items).await?);
         }
         let state = self.store().load();
         let earlier = state.named::<AlertChannel>(&channel.name);
         let invalid = |problem| Err(ServerError::Invalid(vec![problem]));
+        let mut abandoned_incidents = 0;
         match earlier {
-            Some(earlier) if replace => channel.record = outbox::inherited(&channel, &earlier.record),
+            Some(earlier) if replace => {
+                let has_same_secret = self.alert_secret(&state, earlier).is_some_and(|known| known == secret);
+                let replacement = Replacement { earlier, channel: &channel, has_same_secret };
+                abandoned_incidents = replacement.abandoned_incidents();
+                channel.record = replacement.record();
+            }
             Some(_) => return invalid(format!("the channel {} exists: choose another name, or add -replace", channel.name)),
             None if state.objects::<AlertChannel>().count() >= MAX_CHANNELS => {
                 return invalid(format!("a cluster has at most {MAX_CHANNELS} channels: remove one first"));
             }
             None => {}
         }
-        self.write_alert_channel(channel, earlier.map_or(0, |earlier| earlier.modify_index)).await
+        let index = self.write_alert_channel(channel, earlier.map_or(0, |earlier| earlier.modify_index)).await?;
+        Ok(SavedAlertChannel { index, abandoned_incidents })
     }
 
-    /// Returns why the message was not delivered.
+    /// Returns the error if a receiver has not got the message.
     pub(super) async fn test_alert_channel(&self, name: &str) -> Result<Option<String>, ServerError> {
         let channel =
             self.store().load().named::<AlertChannel>(name).cloned().ok_or(ServerError::NotFound("alert channel not found".into()))?;
         let message = Message::test(channel.name.clone(), Timestamp::now());
         let Ok(outcome) = tokio::time::timeout(TEST_TIMEOUT, delivery::send(self, &channel, &message)).await else {
             let seconds = TEST_TIMEOUT.as_secs();
-            return Ok(Some(format!("the receiver has not answered within {seconds} s; a mail may still arrive, so check the mailbox")));
+            let reason = format!("the receiver has not answered within {seconds} s; a mail may still arrive, so check the mailbox");
+            return Ok(Some(Failure::new(reason).describe_test()));
         };
         if let Err(failure) = outcome {
-            return Ok(Some(failure.reason));
+            return Ok(Some(failure.describe_test()));
         }
         // This ends the back-off. If the record has changed meanwhile, the next attempt clears the failure.
         if let Some(record) = outbox::record_attempt(&channel, &message, None, Timestamp::now()) {

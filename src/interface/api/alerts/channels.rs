@@ -42,9 +42,10 @@ pub async fn put(call: Call) -> HandlerResult {
     if let AlertTarget::Job(key) = &request.channel.target {
         check_job(&call, key)?;
     }
-    let shown = describe(&request.channel);
-    let index = call.api.server.submit(request).await?;
-    call.written(index, &shown)
+    let mut shown = describe(&request.channel);
+    let saved = call.api.server.submit(request).await?;
+    shown.abandoned_incidents = saved.abandoned_incidents as u64;
+    call.written(saved.index, &shown)
 }
 
 pub async fn delete(call: Call) -> HandlerResult {
@@ -58,7 +59,7 @@ pub async fn test(call: Call) -> HandlerResult {
         call.require(Capability::DispatchJob, Resource::Job(key))?;
     }
     match call.api.server.submit(TestAlertChannel { name: call.parameter().into() }).await? {
-        Some(reason) => Err(ApiError::new(StatusCode::FAILED_DEPENDENCY, format!("the test message was not delivered: {reason}"))),
+        Some(error) => Err(ApiError::new(StatusCode::FAILED_DEPENDENCY, error)),
         None => Ok(done()),
     }
 }
@@ -168,6 +169,7 @@ fn target(asked: &AlertChannelRequest) -> Result<(AlertTarget, String), String> 
 pub(crate) fn describe(channel: &AlertChannel) -> api::AlertChannel {
     let (kind, target) = targets::describe(&channel.target);
     let record = &channel.record;
+    let unsent_alerts = record.alerts.iter().filter(|alert| alert.sent_at.is_none() || alert.end.is_some()).count();
     api::AlertChannel {
         name: channel.name.to_string(),
         kind: kind.to_owned(),
@@ -178,7 +180,9 @@ pub(crate) fn describe(channel: &AlertChannel) -> api::AlertChannel {
         limit: format!("{}/{}", channel.limit, short(channel.limit_period)),
         creator: channel.creator.as_deref().map(Actor::from),
         sent_time: record.sent.last().map_or(0, |at| at.0),
-        unsent: record.alerts.iter().filter(|alert| alert.sent_at.is_none() || alert.end.is_some()).count() as u64,
+        unsent: (unsent_alerts + record.deferred.len()) as u64,
         error: record.failure.as_deref().unwrap_or_default().to_owned(),
+        open_incidents: channel.open_incidents().count() as u64,
+        abandoned_incidents: 0,
     }
 }

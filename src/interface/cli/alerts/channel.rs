@@ -30,8 +30,12 @@ impl ChannelCommand {
                 show(args.json, &channels, || render(&channels, session.style, Timestamp::now()))
             }
             Self::Remove(args) => {
-                args.connection.open()?.client.delete_alert_channel(&args.name).await?;
-                Ok(print(&format!("Removed the channel {}.", args.name))?)
+                let client = args.connection.open()?.client;
+                // The removal does not need the permission to list.
+                let channels = client.alert_channels().await.unwrap_or_default();
+                let incidents = channels.iter().find(|channel| channel.name == args.name).map_or(0, |channel| channel.open_incidents);
+                client.delete_alert_channel(&args.name).await?;
+                Ok(print(&format!("Removed the channel {}.{}", args.name, incidents_note(incidents)))?)
             }
         }
     }
@@ -134,13 +138,15 @@ impl AddArgs {
             let text = String::from_utf8(stdin::read_to_end().await?).ok().context("standard input is not UTF-8")?;
             text.trim_end_matches(['\r', '\n']).clone_into(secret);
         }
-        let AlertChannel { name, kind, target, filter, wait, repeat, .. } = session.client.put_alert_channel(&self.name, &request).await?;
+        let AlertChannel { name, kind, target, filter, wait, repeat, abandoned_incidents, .. } =
+            session.client.put_alert_channel(&self.name, &request).await?;
         let mut effect = if request.heartbeat.is_empty() {
             format!("Alerts begin after {wait}, and cover: {}.", filter.describe())
         } else {
             format!("The URL is requested every {repeat}.")
         };
         effect += &super::unknown_names(&session.client, &filter).await;
+        effect += &incidents_note(abandoned_incidents);
         Ok(print(&format!("Saved the channel {name} ({kind}, {target}). {effect}\nTry it with: pannier alert test {name}"))?)
     }
 }
@@ -168,6 +174,15 @@ pub struct RemoveArgs {
     name: String,
     #[command(flatten)]
     connection: Connection,
+}
+
+/// A line about the incidents that no channel will resolve.
+fn incidents_note(count: u64) -> String {
+    match count {
+        0 => String::new(),
+        1 => "\n1 incident that it has opened stays open: resolve it in PagerDuty.".to_owned(),
+        _ => format!("\n{count} incidents that it has opened stay open: resolve them in PagerDuty."),
+    }
 }
 
 fn render(channels: &[AlertChannel], style: Style, now: Timestamp) -> String {

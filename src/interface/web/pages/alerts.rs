@@ -137,6 +137,10 @@ fn channel_table(context: &PageContext, channels: &[AlertChannel]) -> Markup {
         Action { name, target: channel, label, effect, command, hidden: &[("name", channel)], inputs: None, needs: FOR_OPERATORS }
             .render(context)
     };
+    let removal = |channel: &AlertChannel| match channel.open_incidents {
+        0 => "The channel gets no more alerts, and its secret is deleted.",
+        _ => "The channel gets no more alerts, and its secret is deleted. Its incidents stay open: resolve them in PagerDuty.",
+    };
     let rows = html! {
         @for channel in channels {
             tr {
@@ -148,7 +152,7 @@ fn channel_table(context: &PageContext, channels: &[AlertChannel]) -> Markup {
                 td {
                     div class="actions" {
                         (action("test-channel", "Test…", "A test message is sent now.", "test", &channel.name))
-                        (action("remove-channel", "Remove…", "The channel gets no more alerts, and its secret is deleted.", "channel remove", &channel.name))
+                        (action("remove-channel", "Remove…", removal(channel), "channel remove", &channel.name))
                     }
                 }
             }

@@ -123,10 +123,14 @@ pub struct AlertChannel {
     pub creator: Option<Actor>,
     /// The last message; 0: none.
     pub sent_time: i64,
-    /// The alerts whose beginning or end is still to be sent.
+    /// The alerts whose beginning or end is still to be sent, and the mails that some recipients are still to get.
     pub unsent: u64,
     /// Why the last attempt has failed.
     pub error: String,
+    /// The incidents that it has opened at PagerDuty, and not resolved yet.
+    pub open_incidents: u64,
+    /// Only in the response to a replacement: the open incidents of the earlier settings that the channel will not resolve.
+    pub abandoned_incidents: u64,
 }
 
 /// For a time, no channel is told about some conditions.
