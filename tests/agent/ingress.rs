@@ -105,6 +105,20 @@ fn updates_restarts_and_scaling_under_load_lose_no_request() {
 }
 
 #[test]
+fn old_instances_keep_their_protocol_while_a_canary_with_another_one_crashes() {
+    let agent = TestAgent::start();
+    let http = port(&agent, "http");
+    let said = submit(&agent, &["run"], &site("shop", "one", &plain(HOST), ""));
+    assert!(said.contains("successful"), "{said}");
+    let ingress = format!("hosts = [\"{HOST}\", \"new.test\"]\ntls = \"off\"\nprotocol = \"https\"\nproxy_protocol = true");
+    let crashing = site("shop", "two", &ingress, "").replace("import ", "raise SystemExit(1); import ");
+    submit(&agent, &["run", "-detach"], &crashing.replace("update {", "update {\ncanary = 1"));
+    agent.wait("the new route to reach the old instance", || serves(http, "new.test", "one"));
+    agent.wait("the canary", || agent.allocations("shop").len() > 1);
+    assert!((0..10).all(|_| serves(http, HOST, "one")));
+}
+
+#[test]
 fn a_request_in_flight_outlasts_a_restart_of_the_agent_and_delays_the_stop() {
     let http = free_port();
     let mut agent = TestAgent::start_persistent(&configuration(&format!("enabled = true\nhttp_port = {http}")));

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use crate::config_ingress::network;
 use pannier_ingress::RefusedPorts;
 use pannier_ingress::table::{self, Confidential, Table};
-use pannier_model::ingress::{Protocol, Sticky};
+use pannier_model::ingress::{Delivery, Protocol, Sticky};
 use pannier_model::{AllocId, NodeId, Text};
 use pannier_rpc::ingress::{Certificate, Challenge, Instance, Route, RouteTable};
 use pannier_server::ingress::API_ROUTE;
@@ -78,20 +78,27 @@ fn route(route: &Route, own: OwnNode<'_>) -> Option<table::Route> {
         Some(table::Instance { id: format!("{}/{}", instance.allocation, address.port()), address, is_canary: instance.is_canary })
     };
     let user = |(name, hash): (&Text, &Text)| table::User { name: name.to_string(), bcrypt_hash: Confidential(hash.to_string()) };
+    let delivery = |(delivery, allocations): &(Delivery, Vec<AllocId>)| {
+        let members = route.instances.iter().filter(|member| allocations.contains(&member.allocation));
+        table::Delivery {
+            instances: members.filter_map(instance).map(|member| member.id).collect(),
+            protocol: protocol(delivery.protocol, block.listen),
+            proxy_protocol: delivery.proxy_protocol,
+            server_names: strings(&delivery.server_names),
+            strip_path: delivery.strip_path,
+            strip: strings(&delivery.strip),
+            replace: delivery.replace.as_ref().map(|(expression, replacement)| (expression.to_string(), replacement.to_string())),
+            request_headers: pairs(&delivery.request_headers),
+        }
+    };
     Some(table::Route {
+        deliveries: route.deliveries.iter().map(delivery).collect(),
         id: route.id.clone(),
         listener: block.listener.to_string(),
         hosts: strings(&block.hosts),
         path: block.path.to_string(),
         strip_path: block.strip_path,
-        protocol: match block.protocol {
-            Protocol::Http => table::Protocol::Http,
-            Protocol::Https => table::Protocol::Https,
-            Protocol::H2c => table::Protocol::H2c,
-            Protocol::Tcp => table::Protocol::Tcp { listen: block.listen },
-            Protocol::Udp => table::Protocol::Udp { listen: block.listen },
-            Protocol::Passthrough => table::Protocol::Passthrough,
-        },
+        protocol: protocol(block.protocol, block.listen),
         tls: block.ends_tls(),
         weight: block.weight,
         canary: block.canary.as_ref().map(|canary| table::Canary {
@@ -141,6 +148,17 @@ fn route(route: &Route, own: OwnNode<'_>) -> Option<table::Route> {
     })
 }
 
+fn protocol(protocol: Protocol, listen: u16) -> table::Protocol {
+    match protocol {
+        Protocol::Http => table::Protocol::Http,
+        Protocol::Https => table::Protocol::Https,
+        Protocol::H2c => table::Protocol::H2c,
+        Protocol::Tcp => table::Protocol::Tcp { listen },
+        Protocol::Udp => table::Protocol::Udp { listen },
+        Protocol::Passthrough => table::Protocol::Passthrough,
+    }
+}
+
 fn certificate(certificate: &Certificate) -> table::Certificate {
     table::Certificate {
         hosts: certificate.hosts.clone(),
@@ -188,6 +206,7 @@ mod tests {
             scales: false,
             authorizers,
             is_awake: false,
+            deliveries: Vec::new(),
         };
         let refused = [RefusedPorts { ports: vec![20_000], reason: "" }];
         table(&RouteTable { routes: vec![route], ..RouteTable::default() }, OWN, &refused).routes.remove(0)

@@ -169,6 +169,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("WebhookFormat", "PagerDuty", 14),
     ("Route", "group", 8),
     ("Route", "is_awake", 14),
+    ("Route", "deliveries", 15),
 ];
 
 pub(crate) static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::new(ADDED));

@@ -83,6 +83,20 @@ pub enum Protocol {
     Passthrough,
 }
 
+/// The settings of a block that describe how to talk to an instance. Each instance needs those of its own version of the job.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Delivery {
+    pub protocol: Protocol,
+    pub proxy_protocol: bool,
+    /// The hosts of the block, for the handshake. Empty without TLS.
+    pub server_names: Vec<Text>,
+    pub strip_path: bool,
+    /// As in [`Tagged`].
+    pub strip: Vec<Text>,
+    pub replace: Option<(Text, Text)>,
+    pub request_headers: BTreeMap<Text, Text>,
+}
+
 /// Where the certificate of a host comes from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TlsMode {

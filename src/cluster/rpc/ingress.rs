@@ -12,7 +12,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use pannier_model::host_maintenance::HostMaintenance;
-use pannier_model::ingress::Ingress;
+use pannier_model::ingress::{Delivery, Ingress};
 use pannier_model::ingress_address::{AddressOrder, AddressStatus};
 use pannier_model::route_failure::RouteFailure;
 use pannier_model::{AllocId, JobKey, NodeId, Text};
@@ -63,6 +63,9 @@ pub struct Route {
     /// Whether the group scales and its count is above 0. The node then repeats its report, also while no instance is ready.
     #[serde(default)]
     pub is_awake: bool,
+    /// The instances whose version of the job has other settings than `block`.
+    #[serde(default)]
+    pub deliveries: Vec<(Delivery, Vec<AllocId>)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

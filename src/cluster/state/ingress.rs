@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 
+use super::ingress_delivery::can_serve;
 use super::{FoundInstance, State};
 use pannier_model::endpoint::ServiceInstance;
 use pannier_model::ingress::{Claim, Ingress, RoutedService};
@@ -146,7 +147,8 @@ impl State {
                 continue;
             }
             let Some(version) = self.specification(&allocation.job) else { continue };
-            let own = own_block(version, &allocation.group, route);
+            let own = own_block(version, &allocation.group, route)
+                .filter(|own| blocks_of_port(*own).any(|block| can_serve(block, route.ingress)));
             let Some(instance) = own.and_then(|own| instance_of(allocation, own)) else { continue };
             let listed = self.service_instances_of(allocation).find(|listed| std::ptr::eq(listed.instance, instance));
             found.extend(listed.and_then(|listed| self.routed(listed, uses_tunnels)));
@@ -217,6 +219,11 @@ pub(super) fn own_block<'a>(version: &'a Job, group: &str, route: RoutedService<
     let has_address = |own: &RoutedService<'_>| has_same_address(own.ingress, route.ingress);
     let renamed = || version.ingresses().filter(has_address).find(|own| has_name(own) || own.ingress.weight.is_none());
     version.ingresses().find(is_same).or_else(renamed).filter(|own| *own.group.name == *group)
+}
+
+/// The blocks that lead to the same port as `routed`, including its own.
+pub(super) fn blocks_of_port(routed: RoutedService<'_>) -> impl Iterator<Item = &Ingress> {
+    routed.group.ingresses().filter(move |other| other.service.port_label == routed.service.port_label).map(|other| other.ingress)
 }
 
 pub(super) fn has_same_address(one: &Ingress, other: &Ingress) -> bool {

@@ -55,7 +55,7 @@ fn covers(wide: &Ingress, narrow: &Ingress) -> bool {
 }
 
 /// The highest value belongs to the old block that got the requests of `new`. Among equals, one without checks shows that none are needed.
-fn likeness(old: &Ingress, new: &Ingress) -> (bool, Option<usize>, bool, bool) {
+pub(super) fn likeness(old: &Ingress, new: &Ingress) -> (bool, Option<usize>, bool, bool) {
     let claims = new.claims();
     let has_host = old.listener == new.listener && old.claims().iter().any(|claim| claims.contains(claim));
     (has_host, covers(old, new).then(|| old.path.len()), old.ends_tls() == new.ends_tls(), !restricts(old))

@@ -16,6 +16,7 @@ pub mod condition;
 pub mod explanation;
 mod indexes;
 mod ingress;
+mod ingress_delivery;
 mod ingress_protection;
 mod job_status;
 mod maintenance;

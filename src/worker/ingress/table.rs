@@ -74,6 +74,24 @@ pub struct Route {
     pub maintenance: Vec<Maintenance>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compress: Option<Compression>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub deliveries: Vec<Delivery>,
+}
+
+/// How the proxy talks to some instances of a route. The fields replace those of [`Route`] and [`Tagged`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Delivery {
+    /// Their IDs.
+    pub instances: Vec<String>,
+    pub protocol: Protocol,
+    pub proxy_protocol: bool,
+    /// The first valid one is tried if the instance refuses the host of the request.
+    pub server_names: Vec<String>,
+    pub strip_path: bool,
+    pub strip: Vec<String>,
+    pub replace: Option<(String, String)>,
+    pub request_headers: Vec<(String, String)>,
 }
 
 /// Which responses are compressed. A type may be a pattern such as `text/*`.
@@ -127,6 +145,7 @@ impl Default for Route {
             tagged: None,
             maintenance: Vec::new(),
             compress: None,
+            deliveries: Vec::new(),
         }
     }
 }

@@ -51,6 +51,7 @@ impl Server {
             scales: false,
             authorizers: Vec::new(),
             is_awake: false,
+            deliveries: Vec::new(),
             group: "".into(),
         });
     }

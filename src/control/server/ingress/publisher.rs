@@ -169,6 +169,7 @@ impl Server {
                 authorizers: Vec::new(),
                 group: routed.group.name.clone(),
                 is_awake: false,
+                deliveries: Vec::new(),
             });
         }
         self.add_api_route(&mut table.routes);
@@ -202,6 +203,7 @@ fn routes(state: &State, job: &Job, id: &str, routed: RoutedService<'_>) -> Vec<
             id: if index == 0 { id.to_owned() } else { format!("{id}#earlier-{index}") },
             job: job.key.clone(),
             service: routed.service.name.clone(),
+            deliveries: state.deliveries(routed, &block, &instances),
             block,
             instances: instances.iter().copied().map(instance).collect(),
             scales: routed.group.scales_on_requests(),

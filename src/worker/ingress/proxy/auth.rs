@@ -20,6 +20,7 @@ use tokio::time::timeout;
 
 use super::balance::{Balancer, Preference};
 use super::body::{Download, RequestBody};
+use super::delivery::Delivery;
 use super::exchange::Stage;
 use super::instance::{Target, Transport};
 use super::page::Page;
@@ -96,7 +97,7 @@ fn credentials(headers: &HeaderMap) -> Option<Vec<u8>> {
 
 pub struct ForwardAuth {
     pub balancer: Balancer,
-    transport: Transport,
+    delivery: Arc<Delivery>,
     host: HeaderValue,
     path: Uri,
     copied: Vec<HeaderName>,
@@ -121,9 +122,10 @@ impl ForwardAuth {
             _ => return None,
         };
         let by_name = options.addresses.is_none().then(|| Target::Name(name, url.port_u16().unwrap_or(default_port)));
+        let delivery = Arc::new(Delivery { transport: Transport { tls, ..Transport::default() }, ..Delivery::default() });
         Some(Self {
-            balancer: Balancer::of(by_name.into_iter()),
-            transport: Transport { tls, ..Transport::default() },
+            balancer: Balancer::of(by_name.into_iter(), &delivery),
+            delivery,
             host: authority.parse().ok()?,
             path: url.query().map_or_else(|| url.path().to_owned(), |query| format!("{}?{query}", url.path())).parse().ok()?,
             copied,
@@ -134,7 +136,8 @@ impl ForwardAuth {
     pub fn update(&self, addresses: &[SocketAddr]) {
         let instances: Vec<_> = addresses.iter().map(|&address| table::Instance { id: String::new(), address, is_canary: false }).collect();
         self.balancer.outage.expect_instance(true);
-        self.balancer.update(&instances, None);
+        let members: Vec<_> = instances.iter().map(|instance| (instance, Arc::clone(&self.delivery))).collect();
+        self.balancer.update(&members, None);
     }
 
     /// Returns the response for the client if the service refuses the request.
@@ -155,10 +158,10 @@ impl ForwardAuth {
         let plan = Plan {
             proxy,
             balancer: &self.balancer,
-            transport: &self.transport,
+            unedited: None,
             preference: Preference::default(),
-            preamble: &[],
-            is_upgrade: false,
+            addresses: None,
+            upgrade: None,
             response_timeout: SERVICE_TIMEOUT,
             idle_timeout: SERVICE_TIMEOUT,
             retries: &AtomicU64::new(0),

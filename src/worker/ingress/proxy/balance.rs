@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 use tokio::time::Instant;
 
 use super::Proxy;
+use super::delivery::Delivery;
 use super::demand::Demand;
 use super::instance::{Instance, Lease, Target};
 use super::outage::Outage;
@@ -32,6 +33,7 @@ struct Members {
     /// Empty unless canaries have a weight of their own.
     canaries: Vec<Arc<Instance>>,
     canary_percent: u8,
+    has_own_edits: bool,
     /// Withdrawn canaries, the newest first. One whose check fails for a while must return with its errors.
     absent: Vec<Arc<Instance>>,
 }
@@ -47,30 +49,38 @@ pub struct Preference {
 }
 
 impl Balancer {
-    pub fn of(targets: impl Iterator<Item = Target>) -> Self {
-        let stable = targets.map(|target| Instance::new(String::new(), target)).collect();
+    pub fn of(targets: impl Iterator<Item = Target>, delivery: &Arc<Delivery>) -> Self {
+        let stable: Vec<_> = targets.map(|target| Instance::new(String::new(), target)).collect();
+        for instance in &stable {
+            instance.delivery.store(Arc::clone(delivery));
+        }
         Self { members: ArcSwap::from_pointee(Members { stable, ..Members::default() }), ..Self::default() }
     }
 
-    /// Instances that stay keep their connections. The others are withdrawn.
-    pub fn update(&self, instances: &[table::Instance], canary_percent: Option<u8>) {
+    /// Instances that stay and keep their protocol keep their connections. The others are withdrawn.
+    pub fn update(&self, instances: &[(&table::Instance, Arc<Delivery>)], canary_percent: Option<u8>) {
         let before = self.instances();
         let mut former: HashMap<_, _> = before.iter().map(|instance| ((instance.id.as_str(), instance.target.clone()), instance)).collect();
         let old = self.members.load_full();
-        let absent = old.canaries.iter().chain(&old.absent).filter(|canary| instances.iter().all(|source| source.id != canary.id));
+        let absent = old.canaries.iter().chain(&old.absent).filter(|canary| instances.iter().all(|(source, _)| source.id != canary.id));
         let absent = absent.take(MAX_ABSENT).cloned().collect();
         let mut members = Members { canary_percent: canary_percent.unwrap_or(0), absent, ..Members::default() };
-        for source in instances {
+        for (source, delivery) in instances {
             let target = Target::Address(source.address);
-            let instance = former.remove(&(source.id.as_str(), target.clone())).cloned();
+            let key = (source.id.as_str(), target.clone());
+            let stays = former.get(&key).is_some_and(|instance| instance.delivery.load().has_protocol_of(delivery));
+            let instance = if stays { former.remove(&key).cloned() } else { None };
             if instance.is_none() {
                 self.outage.end();
             }
-            let list = if source.is_canary && canary_percent.is_some() { &mut members.canaries } else { &mut members.stable };
-            list.push(instance.unwrap_or_else(|| match old.absent.iter().find(|canary| canary.id == source.id) {
+            let instance = instance.unwrap_or_else(|| match old.absent.iter().find(|canary| canary.id == source.id) {
                 Some(canary) => canary.successor(target),
                 None => Instance::new(source.id.clone(), target),
-            }));
+            });
+            instance.delivery.store(Arc::clone(delivery));
+            members.has_own_edits |= delivery.edits.is_some();
+            let list = if source.is_canary && canary_percent.is_some() { &mut members.canaries } else { &mut members.stable };
+            list.push(instance);
         }
         self.members.store(Arc::new(members));
         self.demand.announce_instances();
@@ -86,6 +96,11 @@ impl Balancer {
     pub fn first_known(&self, hashes: &[u32]) -> Option<u32> {
         let members = self.members.load();
         hashes.iter().copied().find(|hash| members.stable.iter().chain(&members.canaries).any(|instance| short_hash(instance) == *hash))
+    }
+
+    /// Whether an instance needs other changes of a request than those of the route.
+    pub fn has_own_edits(&self) -> bool {
+        self.members.load().has_own_edits
     }
 
     pub fn has_working_instance(&self) -> bool {

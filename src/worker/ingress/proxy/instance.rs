@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed, Ord
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::ClientConfig;
@@ -20,6 +21,7 @@ use tokio_rustls::TlsConnector;
 
 use super::body::RequestBody;
 use super::connection::Stream;
+use super::delivery::Delivery;
 use super::instance_tls::{self, LenientClose};
 use super::serve::{BUFFER, MAX_FIELDS};
 use super::workers::PerWorker;
@@ -82,6 +84,8 @@ pub struct Instance {
     pub id: String,
     pub target: Target,
     pub hash: u64,
+    /// Its protocol stays the same once the instance is in use.
+    pub delivery: ArcSwap<Delivery>,
     in_flight: AtomicU32,
     tally: Arc<Tally>,
     is_withdrawn: AtomicBool,
@@ -157,6 +161,7 @@ impl Instance {
             hash: balance::hash(id.as_bytes()),
             id,
             target,
+            delivery: ArcSwap::default(),
             in_flight: AtomicU32::new(0),
             tally,
             is_withdrawn: AtomicBool::new(false),

@@ -13,6 +13,7 @@ mod body;
 mod certificates;
 mod compress;
 mod connection;
+mod delivery;
 mod demand;
 mod exchange;
 mod headers;

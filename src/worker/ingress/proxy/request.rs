@@ -15,8 +15,9 @@ use super::balance::{self, Preference};
 use super::body::{Content, RequestBody, ResponseBody};
 use super::compress::{self, Negotiation};
 use super::connection::Client;
+use super::delivery::Unedited;
 use super::exchange::Exchange;
-use super::headers::{self, FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PREFIX, FORWARDED_PROTO, REAL_IP};
+use super::headers::{self, FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PROTO, REAL_IP};
 use super::page::Page;
 use super::read_ahead::ReadAhead;
 use super::route::Route;
@@ -24,7 +25,7 @@ use super::sticky::{self, Cookie};
 use super::tunnel;
 use super::upstream::{self, Plan};
 use crate::failures::FailureCause;
-use crate::parse::{host, path, proxy_protocol};
+use crate::parse::{host, path};
 use crate::table::Redirect;
 
 const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
@@ -158,7 +159,7 @@ fn find_route(exchange: &mut Exchange, head: &mut Parts, is_empty: bool) -> Resu
     let instance = cookie.as_ref().and_then(|cookie| route.balancer.first_known(&cookie.instances));
     // A request for the canaries must not move the client's other requests.
     let cookie = cookie.filter(|_| !wants_canary || instance.is_none());
-    let may_upgrade = head.version == Version::HTTP_11 && is_empty && !route.transport.is_http2;
+    let may_upgrade = head.version == Version::HTTP_11 && is_empty;
     let upgrade = if may_upgrade { headers::upgrade(&head.headers) } else { None };
     headers::clean_request(&mut head.headers, is_trusted);
     describe_origin(head, exchange, authority.clone(), is_trusted, is_secure);
@@ -211,38 +212,22 @@ async fn forward(exchange: &Exchange, routed: Routed, mut head: Parts, body: Rea
             return Ok(from_instance(refusal.map(Content::Instance)));
         }
     }
-    if options.strip_path && !route.prefix.is_empty() {
-        let rest = path::strip(head.uri.path(), &route.prefix).filter(|rest| !rest.is_empty());
-        head.uri = with_path(&head.uri, rest.unwrap_or("/"))?;
-        head.headers.insert(FORWARDED_PREFIX, route.prefix.parse().map_err(|_| malformed_path())?);
-    }
-    if let Some(rewrite) = &route.rewrite {
-        let (path, prefix) = rewrite.apply(head.uri.path()).ok_or_else(malformed_path)?;
-        head.uri = with_path(&head.uri, &path)?;
-        if let Some(prefix) = prefix {
-            head.headers.insert(FORWARDED_PREFIX, prefix.parse().map_err(|_| malformed_path())?);
-        }
-    }
+    let unedited =
+        route.balancer.has_own_edits().then(|| Box::new(Unedited { route, uri: head.uri.clone(), headers: head.headers.clone() }));
+    route.request_edits.apply(&route.prefix, &mut head.uri, &mut head.headers)?;
     if let Some(redirect) = &options.redirect {
         return Err(redirect_page(redirect, &head.uri));
     }
-    headers::edit(&mut head.headers, &route.request_headers);
     let body = RequestBody::new(body, options.max_body);
     let is_upgrade = routed.upgrade.is_some();
     head.extensions.clear();
-    if let Some(protocols) = routed.upgrade {
-        head.headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
-        head.headers.insert(UPGRADE, protocols);
-    }
-    let source = SocketAddr::new(exchange.address, client.peer.port());
-    let preamble = if options.proxy_protocol { proxy_protocol::encode(source, client.local) } else { Vec::new() };
     let plan = Plan {
         proxy: client.proxy(),
         balancer: &route.balancer,
-        transport: &route.transport,
+        unedited: unedited.as_deref(),
         preference: routed.preference,
-        preamble: &preamble,
-        is_upgrade,
+        addresses: Some((SocketAddr::new(exchange.address, client.peer.port()), client.local)),
+        upgrade: routed.upgrade.as_ref(),
         response_timeout: options.response_timeout,
         idle_timeout: options.idle_timeout,
         retries: &route.counters.retries,
@@ -275,11 +260,11 @@ fn from_instance(mut response: Response<Content>) -> Response<Content> {
     response
 }
 
-fn malformed_path() -> Page {
+pub fn malformed_path() -> Page {
     Page::bad_request("the path is malformed")
 }
 
-fn with_path(uri: &Uri, path: &str) -> Result<Uri, Page> {
+pub fn with_path(uri: &Uri, path: &str) -> Result<Uri, Page> {
     let text = uri.query().map_or_else(|| path.to_owned(), |query| format!("{path}?{query}"));
     Uri::try_from(text).map_err(|_| malformed_path())
 }

@@ -1,22 +1,20 @@
 //! A route with its options parsed, and the choice among routes that share requests by weight.
 
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::StatusCode;
 use hyper::header::{CONTENT_LENGTH, HeaderName, HeaderValue, RETRY_AFTER};
-use rustls::pki_types::ServerName;
 
 use super::Limits;
 use super::auth::{BasicAuth, ForwardAuth};
 use super::balance::Balancer;
+use super::delivery::{Delivery, RequestEdits};
 use super::headers::{self, Edits};
-use super::instance::Transport;
-use super::instance_tls;
 use super::page::Page;
 use super::rate_limit::RateLimiter;
-use super::rewrite::Rewrite;
 use super::workers::random;
 use crate::parse::path;
 use crate::statistics::Counters;
@@ -30,24 +28,24 @@ const LONGEST_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 #[derive(Default)]
 pub struct Route {
-    /// Without the instances, and without those of `forward_auth`.
+    /// Without the instances and their deliveries, and without the instances of `forward_auth`.
     pub options: table::Route,
     /// Why the options are invalid. Such a route refuses its requests: if it were left out, a route without its checks could get them.
     pub problem: Option<String>,
     /// The path in its normal and its lenient form. Only the normal form of a route from tags may end with a slash.
     pub prefix: String,
     lenient_prefix: String,
-    pub rewrite: Option<Rewrite>,
     /// The next versions of the route share these two, so a request that is retried sees the newest instances.
     pub balancer: Arc<Balancer>,
     pub counters: Arc<Counters>,
-    pub transport: Transport,
+    /// For the instances that have none of their own.
+    delivery: Arc<Delivery>,
     rate_limiter: Option<RateLimiter>,
     pub basic_auth: Option<BasicAuth>,
     /// The next versions of the route share it while its options stay the same.
     pub forward_auth: Option<Arc<ForwardAuth>>,
     pub canary_header: Option<HeaderName>,
-    pub request_headers: Edits,
+    pub request_edits: RequestEdits,
     pub response_headers: Edits,
 }
 
@@ -56,6 +54,7 @@ impl Route {
     pub fn update(source: &table::Route, former: Option<&Arc<Self>>) -> Arc<Self> {
         let mut options = table::Route {
             instances: Vec::new(),
+            deliveries: Vec::new(),
             expects_instance: false,
             response_timeout: source.response_timeout.min(LONGEST_TIMEOUT),
             idle_timeout: source.idle_timeout.min(LONGEST_TIMEOUT),
@@ -63,9 +62,11 @@ impl Route {
         };
         let authorizers = options.forward_auth.as_mut().and_then(|auth| auth.addresses.as_mut()).map(std::mem::take);
         let route = former.filter(|former| former.options == options).cloned().unwrap_or_else(|| {
-            let same_protocol = former.filter(|former| former.options.protocol == options.protocol);
+            let is_http = |protocol: Protocol| matches!(protocol, Protocol::Http | Protocol::Https | Protocol::H2c);
+            let is_alike = |protocol: Protocol| protocol == options.protocol || (is_http(protocol) && is_http(options.protocol));
+            let same_traffic = former.filter(|former| is_alike(former.options.protocol));
             let mut route = Self {
-                balancer: same_protocol.map(|former| Arc::clone(&former.balancer)).unwrap_or_default(),
+                balancer: same_traffic.map(|former| Arc::clone(&former.balancer)).unwrap_or_default(),
                 counters: former.map(|former| Arc::clone(&former.counters)).unwrap_or_default(),
                 forward_auth: former
                     .filter(|former| former.options.forward_auth == options.forward_auth)
@@ -81,8 +82,18 @@ impl Route {
         }
         route.balancer.demand.turn(source.scales);
         route.balancer.outage.expect_instance(source.expects_instance);
-        route.balancer.update(&source.instances, source.canary.as_ref().map(|canary| canary.weight));
+        route.balancer.update(&route.with_deliveries(source), source.canary.as_ref().map(|canary| canary.weight));
         route
+    }
+
+    fn with_deliveries<'a>(&self, source: &'a table::Route) -> Vec<(&'a table::Instance, Arc<Delivery>)> {
+        let mut own: HashMap<&str, Arc<Delivery>> = HashMap::new();
+        for written in &source.deliveries {
+            if let Ok(delivery) = Delivery::of_instances(written).map(Arc::new) {
+                own.extend(written.instances.iter().map(|id| (id.as_str(), Arc::clone(&delivery))));
+            }
+        }
+        source.instances.iter().map(|instance| (instance, Arc::clone(own.get(instance.id.as_str()).unwrap_or(&self.delivery)))).collect()
     }
 
     fn parse_options(&mut self) -> Result<(), String> {
@@ -94,23 +105,15 @@ impl Route {
         if options.tagged.is_some() && !options.path.is_empty() {
             self.prefix = normal.as_deref().unwrap_or(&path).to_owned();
         }
-        self.rewrite = options.tagged.as_ref().map(Rewrite::new).transpose()?.flatten();
         normal.ok_or("`path` has a malformed escape; write a percent sign as %25")?;
-        self.transport.is_http2 = options.protocol == Protocol::H2c;
-        self.transport.is_to_agent = options.protocol == Protocol::Agent;
-        if options.protocol == Protocol::Https {
-            let name = options.hosts.iter().find_map(|host| ServerName::try_from(host.clone()).ok());
-            let name = name.unwrap_or_else(instance_tls::no_name);
-            self.transport.negotiates = true;
-            self.transport.tls = Some((instance_tls::UNVERIFIED.clone().ok_or("TLS is not available")?, name));
-        }
+        self.delivery = Arc::new(Delivery::new(options.protocol, options.proxy_protocol, &options.hosts)?);
         self.rate_limiter = options.rate_limit.map(RateLimiter::new).transpose()?;
         self.basic_auth = (!options.basic_auth.is_empty()).then(|| BasicAuth::new(&options.basic_auth)).transpose()?;
         if self.forward_auth.is_none() {
             self.forward_auth = options.forward_auth.as_ref().map(ForwardAuth::new).transpose()?.map(Arc::new);
         }
         self.canary_header = options.canary.as_ref().and_then(|canary| canary.header.as_deref()).map(headers::parse_name).transpose()?;
-        self.request_headers = parse_edits(&options.request_headers)?;
+        self.request_edits = RequestEdits::new(options.strip_path, options.tagged.as_ref(), &options.request_headers)?;
         self.response_headers = parse_edits(&options.response_headers)?;
         if let Some(Sticky::Cookie(name) | Sticky::Header(name)) = &options.sticky {
             headers::parse_name(name)?;
@@ -187,7 +190,7 @@ impl Route {
     }
 }
 
-fn parse_edits(edits: &[(String, String)]) -> Result<Edits, String> {
+pub fn parse_edits(edits: &[(String, String)]) -> Result<Edits, String> {
     let parse = |(name, value): &(String, String)| {
         let name = headers::parse_name(name)?;
         if headers::is_hop_by_hop(&name) || name == CONTENT_LENGTH {

@@ -50,8 +50,6 @@ pub fn choose_route(exchange: &mut Exchange, group: &Group) -> (Arc<Route>, Pref
 async fn connect(exchange: &Exchange, route: &Route, preference: Preference, received: Vec<u8>) -> Result<(Lease, Stream), Page> {
     let client = &exchange.client;
     route.admit(client.peer.ip(), &client.proxy().limits)?;
-    let mut preamble = if route.options.proxy_protocol { proxy_protocol::encode(client.peer, client.local) } else { Vec::new() };
-    preamble.extend(received);
     let (mut tried, mut failure) = (Vec::new(), upstream::no_instance());
     let (needs, mut waits_since) = (Needs::plain(Traffic::Bulk), None);
     loop {
@@ -67,7 +65,10 @@ async fn connect(exchange: &Exchange, route: &Route, preference: Preference, rec
         };
         route.counters.retries.fetch_add(u64::from(!tried.is_empty()), Relaxed);
         exchange.stage.set(FailureCause::Unreachable, Some(&lease));
-        match lease.connect(&route.transport, &needs, &preamble, &client.proxy().limits, is_last).await {
+        let delivery = lease.delivery.load_full();
+        let mut preamble = if delivery.proxy_protocol { proxy_protocol::encode(client.peer, client.local) } else { Vec::new() };
+        preamble.extend_from_slice(&received);
+        match lease.connect(&delivery.transport, &needs, &preamble, &client.proxy().limits, is_last).await {
             Ok((stream, _)) => {
                 route.balancer.outage.end();
                 return Ok((lease, stream));

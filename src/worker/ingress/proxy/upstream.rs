@@ -4,25 +4,27 @@
 
 use std::error::Error as _;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::TrySendError;
-use hyper::header::{CONNECTION, HOST, HeaderValue, TE, TRANSFER_ENCODING};
+use hyper::header::{CONNECTION, HOST, HeaderValue, TE, TRANSFER_ENCODING, UPGRADE};
 use hyper::{Request, Response, StatusCode, Uri, Version};
 use rustls::pki_types::ServerName;
 use tokio::time::{Instant, sleep_until};
 
 use super::balance::{Balancer, Preference};
 use super::body::{Download, RequestBody, Upload, UploadState};
+use super::delivery::{Delivery, Unedited};
 use super::exchange::Stage;
 use super::instance::{Connection, Instance, Needs, Traffic, Transport};
 use super::page::Page;
 use super::{Proxy, instance_tls, ports};
 use crate::failures::FailureCause;
-use crate::parse::host;
+use crate::parse::{host, proxy_protocol};
 
 /// The largest body that counts as [`Traffic::Small`].
 const SMALL_BODY: u64 = 16 * 1024;
@@ -32,15 +34,57 @@ const NO_RESPONSE: &str = "the request was sent to an instance, which did not re
 pub struct Plan<'a> {
     pub proxy: &'a Proxy,
     pub balancer: &'a Balancer,
-    pub transport: &'a Transport,
+    pub unedited: Option<&'a Unedited<'a>>,
     pub preference: Preference,
-    /// A header of the PROXY protocol. Such a connection belongs to one client, and is not used again.
-    pub preamble: &'a [u8],
-    pub is_upgrade: bool,
+    /// Source and destination for the PROXY protocol.
+    pub addresses: Option<(SocketAddr, SocketAddr)>,
+    /// The protocols that the client wants to switch to.
+    pub upgrade: Option<&'a HeaderValue>,
     pub response_timeout: Duration,
     pub idle_timeout: Duration,
     pub retries: &'a AtomicU64,
     pub stage: &'a Stage,
+}
+
+/// How a request is sent to the instance that was chosen for it.
+struct Attempt {
+    delivery: Arc<Delivery>,
+    needs: Needs,
+    /// A header of the PROXY protocol. Such a connection belongs to one client, and is not used again.
+    preamble: Vec<u8>,
+    /// Whether the connection may come from the pool, and return to it.
+    is_shared: bool,
+    /// Whether the next handshake may offer HTTP/2 if the instance refuses this one.
+    may_fall_back: bool,
+}
+
+impl Attempt {
+    /// Also edits the request for the instance.
+    fn prepare(plan: &Plan<'_>, instance: &Instance, request: &mut Request<RequestBody>, refuses_http1: bool) -> Result<Self, Page> {
+        let delivery = instance.delivery.load_full();
+        match plan.unedited {
+            Some(unedited) => unedited.edit_for(&delivery, request)?,
+            None => restore_host(request),
+        }
+        let (is_upgrade, negotiates) = (plan.upgrade.is_some(), delivery.transport.negotiates);
+        let is_small = !is_upgrade && request.body().size_hint().upper().is_some_and(|length| length <= SMALL_BODY);
+        // An HTTP/2 server always reads its socket.
+        let traffic = if is_small || delivery.transport.is_http2 { Traffic::Small } else { Traffic::Bulk };
+        let name = if negotiates { server_name(request) } else { None };
+        // A server that ends an HTTP/2 connection fails the requests that are on their way, so only gRPC asks for it.
+        let kind = request.headers().get(hyper::header::CONTENT_TYPE).map_or(&[][..], |value| value.as_bytes());
+        let is_grpc = kind.starts_with(b"application/grpc") && !kind.starts_with(b"application/grpc-web");
+        let has_choice = negotiates && !is_upgrade;
+        let may_choose_http2 = has_choice && (is_grpc || refuses_http1);
+        let preamble = match plan.addresses {
+            Some((source, destination)) if delivery.proxy_protocol => proxy_protocol::encode(source, destination),
+            _ => Vec::new(),
+        };
+        // An upgrade needs HTTP/1. Other requests must not get that connection, because the instance may need HTTP/2 for them.
+        let is_shared = preamble.is_empty() && (!negotiates || !is_upgrade);
+        let needs = Needs { traffic, name, may_choose_http2 };
+        Ok(Self { delivery, needs, preamble, is_shared, may_fall_back: has_choice && !may_choose_http2 })
+    }
 }
 
 /// Counts an error if it is dropped with its request: clients give up on an instance that hangs long before `response_timeout`.
@@ -86,18 +130,8 @@ pub fn unreachable(proxy: &Proxy, error: &io::Error) -> Page {
 pub async fn send(plan: &Plan<'_>, mut request: Request<RequestBody>) -> Result<Response<Download>, Page> {
     let upload = request.body().upload();
     let is_repeatable = upload.is_none() && request.method().is_idempotent();
-    let is_small = !plan.is_upgrade && request.body().size_hint().upper().is_some_and(|length| length <= SMALL_BODY);
-    // An HTTP/2 server always reads its socket.
-    let traffic = if is_small || plan.transport.is_http2 { Traffic::Small } else { Traffic::Bulk };
-    let negotiates = plan.transport.negotiates;
-    let name = if negotiates { server_name(&request) } else { None };
-    // A server that ends an HTTP/2 connection fails the requests that are on their way, so only gRPC asks for it.
-    let kind = request.headers().get(hyper::header::CONTENT_TYPE).map_or(&[][..], |value| value.as_bytes());
-    let is_grpc = kind.starts_with(b"application/grpc") && !kind.starts_with(b"application/grpc-web");
-    let mut needs = Needs { traffic, name, may_choose_http2: negotiates && !plan.is_upgrade && is_grpc };
-    // An upgrade needs HTTP/1. Other requests must not get that connection, because the instance may need HTTP/2 for them.
-    let is_shared = plan.preamble.is_empty() && (!negotiates || !plan.is_upgrade);
-    let (mut tried, mut was_sent, mut may_reuse, mut failure) = (Vec::new(), false, is_shared, None);
+    let (mut tried, mut was_sent, mut may_reuse, mut failure) = (Vec::new(), false, true, None);
+    let mut refuses_http1 = false;
     let mut waits_since = None;
     loop {
         let Some((lease, is_last)) = plan.balancer.pick(plan.preference, &tried) else {
@@ -116,17 +150,19 @@ pub async fn send(plan: &Plan<'_>, mut request: Request<RequestBody>) -> Result<
             plan.retries.fetch_add(1, Relaxed);
         }
         let mut now = Instant::now();
-        let pooled = if may_reuse { lease.take(plan.transport, &needs, is_repeatable, now) } else { None };
+        let attempt = Attempt::prepare(plan, &lease, &mut request, refuses_http1)?;
+        let transport = &attempt.delivery.transport;
+        let pooled = if may_reuse && attempt.is_shared { lease.take(transport, &attempt.needs, is_repeatable, now) } else { None };
         let is_reused = pooled.is_some();
         let mut connection = match pooled {
             Some(connection) => connection,
-            None => match Box::pin(open(plan, &lease, &needs, is_last)).await {
+            None => match Box::pin(open(plan, &lease, &attempt, is_last)).await {
                 Ok(connection) => {
                     now = Instant::now();
                     connection
                 }
-                Err(error) if negotiates && !plan.is_upgrade && !needs.may_choose_http2 && instance_tls::refuses_protocol(&error) => {
-                    needs.may_choose_http2 = true;
+                Err(error) if attempt.may_fall_back && instance_tls::refuses_protocol(&error) => {
+                    refuses_http1 = true;
                     continue;
                 }
                 Err(error) => {
@@ -144,9 +180,9 @@ pub async fn send(plan: &Plan<'_>, mut request: Request<RequestBody>) -> Result<
             },
         };
         match &connection {
-            Connection::Http1(_) => frame_for_http1(&mut request),
+            Connection::Http1(_) => frame_for_http1(&mut request, plan.upgrade),
             Connection::Http2(_) => {
-                frame_for_http2(&mut request, plan.transport).ok_or_else(|| Page::bad_request("the host is malformed"))?;
+                frame_for_http2(&mut request, transport).ok_or_else(|| Page::bad_request("the host is malformed"))?;
             }
         }
         plan.stage.set(FailureCause::NoResponse, Some(&lease));
@@ -165,7 +201,7 @@ pub async fn send(plan: &Plan<'_>, mut request: Request<RequestBody>) -> Result<
         let mut error = match result {
             Ok(response) => {
                 lease.count_response(response.status().is_server_error());
-                let is_reusable = is_shared && response.status() != StatusCode::SWITCHING_PROTOCOLS;
+                let is_reusable = attempt.is_shared && response.status() != StatusCode::SWITCHING_PROTOCOLS;
                 return Ok(response.map(|body| Download::new(body, lease, connection, is_reusable, upload, plan.idle_timeout)));
             }
             Err(error) => error,
@@ -228,10 +264,17 @@ fn server_name(request: &Request<RequestBody>) -> Option<ServerName<'static>> {
 }
 
 /// The request may have been framed for HTTP/2 in an earlier attempt.
-fn frame_for_http1(request: &mut Request<RequestBody>) {
+fn restore_host(request: &mut Request<RequestBody>) {
     if let Some(host) = request.uri().authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok()) {
         request.headers_mut().insert(HOST, host);
         *request.uri_mut() = request.uri().path_and_query().cloned().map(Uri::from).unwrap_or_default();
+    }
+}
+
+fn frame_for_http1(request: &mut Request<RequestBody>, upgrade: Option<&HeaderValue>) {
+    if let Some(protocols) = upgrade {
+        request.headers_mut().insert(CONNECTION, HeaderValue::from_static("upgrade"));
+        request.headers_mut().insert(UPGRADE, protocols.clone());
     }
     *request.version_mut() = Version::HTTP_11;
     // hyper would drop the body of a GET.
@@ -243,13 +286,11 @@ fn frame_for_http1(request: &mut Request<RequestBody>) {
     }
 }
 
-/// The request may have been framed for either version in an earlier attempt.
+/// The request may have been framed for HTTP/1 in an earlier attempt.
 fn frame_for_http2(request: &mut Request<RequestBody>, transport: &Transport) -> Option<()> {
-    if request.uri().authority().is_some() {
-        return Some(());
-    }
     let headers = request.headers_mut();
     headers.remove(CONNECTION);
+    headers.remove(UPGRADE);
     headers.remove(TRANSFER_ENCODING);
     let host = headers.remove(HOST);
     let uri = Uri::builder().scheme(if transport.tls.is_some() { "https" } else { "http" });
@@ -260,13 +301,14 @@ fn frame_for_http2(request: &mut Request<RequestBody>, transport: &Transport) ->
     Some(())
 }
 
-async fn open(plan: &Plan<'_>, instance: &Instance, needs: &Needs, is_last: bool) -> io::Result<Connection> {
+async fn open(plan: &Plan<'_>, instance: &Instance, attempt: &Attempt, is_last: bool) -> io::Result<Connection> {
+    let Attempt { delivery, needs, preamble, .. } = attempt;
     plan.stage.set(FailureCause::Unreachable, Some(instance));
-    let (stream, is_http2) = instance.connect(plan.transport, needs, plan.preamble, &plan.proxy.limits, is_last).await?;
+    let (stream, is_http2) = instance.connect(&delivery.transport, needs, preamble, &plan.proxy.limits, is_last).await?;
     plan.balancer.outage.end();
     let connection = Connection::start(stream, is_http2, needs).await.map_err(io::Error::other)?;
     if let Connection::Http2(shared) = &connection
-        && plan.preamble.is_empty()
+        && preamble.is_empty()
     {
         instance.keep(Connection::Http2(shared.clone()));
     }

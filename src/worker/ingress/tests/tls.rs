@@ -12,7 +12,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::*;
 use crate::FailureCause;
-use crate::table::{Certificate, Challenge, Confidential, ForwardAuth, Protocol};
+use crate::table::{Certificate, Challenge, Confidential, Delivery, ForwardAuth, Protocol};
 
 fn certificate_with(host: &str, extensions: Vec<rcgen::CustomExtension>) -> Certificate {
     let (key, mut parameters) = (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::new([host.to_owned()]).unwrap());
@@ -226,4 +226,35 @@ async fn https_instance_without_tls_is_the_cause_of_the_failure() {
     let ingress = Fixture::start([Route { protocol: Protocol::Https, ..route("a", &[echo("one").await]) }]).await;
     assert_has(&ingress.get("a", "/", "").await, &["502", "does not speak TLS"]);
     assert_eq!(ingress.statistics("a").failures[0].cause, FailureCause::NotTls);
+}
+
+#[tokio::test]
+async fn each_instance_gets_the_protocol_and_the_edits_of_its_own_delivery() {
+    let (old, new) = (secure_echo("old", &certificate("a")).await, echo("new").await);
+    let delivery = Delivery {
+        instances: vec![old.to_string()],
+        protocol: Protocol::Https,
+        proxy_protocol: false,
+        server_names: Vec::new(),
+        strip_path: true,
+        strip: Vec::new(),
+        replace: None,
+        request_headers: vec![("x-old".to_owned(), "1".to_owned())],
+    };
+    let request_headers = vec![("x-new".to_owned(), "1".to_owned())];
+    let both =
+        Route { path: "/api".to_owned(), protocol: Protocol::H2c, request_headers, deliveries: vec![delivery], ..route("a", &[old, new]) };
+    let ingress = Fixture::start([both]).await;
+    let mut responders = std::collections::BTreeSet::new();
+    while responders.len() < 2 {
+        let response = ingress.get("a", "/api/x", "").await;
+        if responder(&response) == "old" {
+            assert_has(&response, &["GET /x HTTP/1.1", "x-old"]);
+            assert_lacks(&response, &["x-new"]);
+        } else {
+            assert_has(&response, &["GET http://a/api/x HTTP/2.0", "x-new"]);
+            assert_lacks(&response, &["x-old"]);
+        }
+        responders.insert(responder(&response).to_owned());
+    }
 }
