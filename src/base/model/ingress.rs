@@ -14,6 +14,9 @@ use super::{Job, Node, Task, TaskGroup, Text};
 /// The listener of blocks that name none.
 pub const PUBLIC_LISTENER: &str = "public";
 
+/// The start of the names of listeners that no node has. A source parks a job's routes there while another job still has their hosts.
+pub const PARKING_PREFIX: &str = "handover-";
+
 /// The attribute with the names of a node's listeners, separated by commas. Only nodes with the ingress on have it.
 pub const LISTENERS_ATTRIBUTE: &str = "ingress.listeners";
 
@@ -226,6 +229,10 @@ impl Ingress {
     /// The hosts that need a certificate.
     pub fn certified_hosts(&self) -> impl Iterator<Item = &Text> {
         self.hosts.iter().filter(|host| self.ends_tls() && &***host != ANY_HOST)
+    }
+
+    pub fn is_parked(&self) -> bool {
+        self.listener.starts_with(PARKING_PREFIX)
     }
 
     pub fn claims(&self) -> Vec<Claim> {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::directory::{Directory, Object};
 use crate::plan::{Action, ApplyPlanRequest, ApplyPlanResponse, Kind, RemovedJob, Step, VariableStep};
-use crate::project_variables;
+use crate::{parking, project_variables};
 use pannier_config::{Diagnostic, Severity, reading};
 use pannier_util::percent;
 
@@ -118,6 +118,8 @@ pub struct Written {
     pub evaluation: String,
     /// Of a job.
     pub job_modify_index: u64,
+    /// The modify indexes of the job's variables, by their paths.
+    variable_indexes: BTreeMap<String, u64>,
 }
 
 /// Writes the object of one step.
@@ -128,8 +130,27 @@ pub async fn write(api: &dyn Api, directory: &Directory, step: &Step) -> Result<
     if step.kind != Kind::Job {
         return send(api, put(step.target.clone(), &step.body)).await.map(|_| Written::default());
     }
+    let object = object_of(directory, step)?;
+    write_or_undo(api, object, object.content.job.clone(), step).await
+}
+
+/// Writes a job without claiming its hosts and ports. Returns the step that then gives it these.
+///
+/// # Errors
+/// As for [`write()`].
+pub async fn write_parked(api: &dyn Api, directory: &Directory, step: &Step) -> Result<Step, Failure> {
+    let object = object_of(directory, step)?;
+    let mut job = object.content.job.clone();
+    parking::park_routes(&mut job);
+    let written = write_or_undo(api, object, job, step).await?;
+    let variables =
+        written.variable_indexes.into_iter().map(|(path, check_index)| VariableStep { path, action: Action::None, check_index });
+    Ok(Step { check_index: written.job_modify_index, variables: variables.collect(), ..step.clone() })
+}
+
+async fn write_or_undo(api: &dyn Api, object: &Object, job: Value, step: &Step) -> Result<Written, Failure> {
     let mut replaced = Vec::new();
-    let mut result = write_job(api, object_of(directory, step)?, step, &mut replaced).await;
+    let mut result = write_job(api, object, job, step, &mut replaced).await;
     // Without a clear refusal the job may be registered, and then it needs its variables.
     if let Err(failure) = &mut result
         && failure.status.is_some_and(|status| status <= 500)
@@ -144,7 +165,7 @@ pub async fn write(api: &dyn Api, directory: &Directory, step: &Step) -> Result<
 }
 
 /// `undo` gets the requests that restore the job's variables.
-async fn write_job(api: &dyn Api, object: &Object, step: &Step, undo: &mut Vec<Request>) -> Result<Written, Failure> {
+async fn write_job(api: &dyn Api, object: &Object, job: Value, step: &Step, undo: &mut Vec<Request>) -> Result<Written, Failure> {
     let namespace = percent::encode(&step.namespace);
     let mut indexes = BTreeMap::new();
     for VariableStep { path, action, check_index } in &step.variables {
@@ -173,13 +194,12 @@ async fn write_job(api: &dyn Api, object: &Object, step: &Step, undo: &mut Vec<R
         }
         indexes.insert(path.clone(), index);
     }
-    let response = send(api, put(format!("/v1/jobs?namespace={namespace}"), &registration(object, step, &indexes))).await?;
+    let response = send(api, put(format!("/v1/jobs?namespace={namespace}"), &registration(object, job, step, &indexes))).await?;
     let evaluation = response["EvalID"].as_str().unwrap_or_default().to_owned();
-    Ok(Written { evaluation, job_modify_index: response["JobModifyIndex"].as_u64().unwrap_or_default() })
+    Ok(Written { evaluation, job_modify_index: response["JobModifyIndex"].as_u64().unwrap_or_default(), variable_indexes: indexes })
 }
 
-fn registration(object: &Object, step: &Step, variable_indexes: &BTreeMap<String, u64>) -> Value {
-    let mut job = object.content.job.clone();
+fn registration(object: &Object, mut job: Value, step: &Step, variable_indexes: &BTreeMap<String, u64>) -> Value {
     project_variables::mark(&mut job, variable_indexes);
     for group in project_variables::items(&mut job, "TaskGroups") {
         if let Some(count) = group["Name"].as_str().and_then(|name| step.kept_counts.get(name)) {

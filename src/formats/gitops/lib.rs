@@ -14,6 +14,7 @@
 pub mod apply;
 pub mod directory;
 pub mod git;
+mod parking;
 pub mod plan;
 pub mod project_variables;
 pub mod secrets;

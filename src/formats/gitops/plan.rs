@@ -146,7 +146,7 @@ pub struct Step {
     pub check_index: u64,
     /// The difference in the form of a job's plan. Null without one.
     pub diff: Value,
-    /// The metrics of the groups that cannot be placed now, as `FailedTGAllocs` of a job's plan. Null if there are none.
+    /// The metrics of the groups that cannot be placed, also after pruning, as `FailedTGAllocs` of a job's plan. Null if there are none.
     pub unplaced: Value,
     /// The scaled counts that replace those of the file, by group.
     pub kept_counts: BTreeMap<String, u32>,
@@ -164,6 +164,9 @@ pub struct Step {
     /// The jobs that the source has to prune before it writes this one, which takes over their hosts or ports.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub replaces: Vec<String>,
+    /// The jobs with this mark take routes from each other. The source has to park their routes before it writes one of them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub swaps_routes: bool,
 }
 
 impl Step {

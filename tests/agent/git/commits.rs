@@ -136,6 +136,7 @@ async fn the_submodules_that_a_directory_needs_are_fetched_within_the_limits() {
     link("vendor/lib", &library, "../shop.git");
     link("foreign", &public, &other_http.private_url);
     link("local", &public, other.work().to_str().unwrap());
+    repository.git(&["config", "--file", ".gitmodules", "submodule.nested.update", "none"]);
     fs::create_dir(repository.work().join("deploy")).unwrap();
     symlink("../vendor/lib", repository.work().join("deploy/lib")).unwrap();
     repository.commit("collection", &[]);
@@ -144,6 +145,8 @@ async fn the_submodules_that_a_directory_needs_are_fetched_within_the_limits() {
     let checkout = fetch(&remote, "deploy", &scratch).await.unwrap();
     let read = |path: &str| fs::read_to_string(checkout.root().join(path)).unwrap_or_default();
     assert_eq!(["deploy/lib/app/a", "deploy/lib/nested/b", "nested/b"].map(read), ["1", "2", ""]);
+    assert!(checkout.unfetched.is_empty());
+    assert_eq!(fetch(&remote, "nested", &scratch).await.unwrap().unfetched, [std::path::PathBuf::from("nested")]);
     let foreign = GitError::SubmoduleFailed { path: "foreign".to_owned(), cause: Box::new(GitError::OtherHost) };
     assert_eq!(fetch(&remote, "foreign", &scratch).await.err(), Some(foreign));
     assert!(!other.requests().concat().contains("login"));

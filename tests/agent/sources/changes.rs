@@ -150,3 +150,43 @@ fn polls_notice_another_default_branch() {
     agent.wait("the new default branch", || release(&agent, "web") == "2");
     assert_eq!(agent.get("/v1/job/web")["Version"], 1);
 }
+
+#[test]
+fn a_renamed_site_serves_until_its_successor_is_healthy_and_jobs_swap_hosts() {
+    let (agent, repository) = (TestAgent::start_temporary(), Repository::create());
+    let host = repository.serve_http();
+    let site = |id: &str, host: &str, script: &str| {
+        let group = format!(
+            "update {{\nmin_healthy_time = \"1s\"\n}}\nnetwork {{\nport \"http\" {{}}\n}}\n\
+             service {{\nname = \"{id}\"\nprovider = \"nomad\"\nport = \"http\"\ningress {{\nhosts = [\"{host}\"]\n}}\n}}"
+        );
+        job_with(id, "1", &group, script)
+    };
+    let commit = |files: &[(&str, &str)]| {
+        repository.commit("Change", files);
+        sync(&agent, "shop")
+    };
+    let route = |id: &str| {
+        let block = agent.get(&format!("/v1/job/{id}"))["TaskGroups"][0]["Services"][0]["Ingresses"][0].clone();
+        format!("{} {}", block["Listener"].as_str().unwrap(), block["Hosts"][0].as_str().unwrap())
+    };
+    let sleep = "exec sleep 600";
+    repository.commit("Add", &[("a.nomad", &site("blue", "a.test", sleep)), ("b.nomad", &site("other", "b.test", sleep))]);
+    put_source(&agent, "shop", json!({"URL": host.url, "Prune": true}));
+    agent.wait("the old site", || agent.get("/v1/job/blue")["Stable"] == true);
+
+    let huge = |id: &str, host: &str| site(id, host, sleep).replace("memory = 32", "memory = 999999");
+    assert_failure(&commit(&[("a.nomad", &huge("red", "a.test"))]), "plan", "the job \"blue\" is not pruned");
+    assert_eq!(states(&commit(&[("a.nomad", &site("red", "a.test", "exit 3"))])), "blue orphaned, other synced, red pending");
+    assert_eq!(states(&sync(&agent, "shop")), "blue orphaned, other synced, red pending");
+    assert!(agent.get("/v1/job/blue")["Stop"] == false && route("red").starts_with("handover-"));
+    commit(&[("a.nomad", &site("red", "a.test", sleep))]);
+    agent.wait("the handover", || states(&sync(&agent, "shop")) == "other synced, red synced");
+    assert!(agent.get("/v1/job/blue")["Stop"] == true && agent.count("red", "running") == 1);
+    assert_eq!(route("red"), "public a.test");
+
+    let swapped = commit(&[("a.nomad", &site("red", "b.test", sleep)), ("b.nomad", &site("other", "a.test", sleep))]);
+    assert_eq!([states(&swapped), route("red"), route("other")], ["other synced, red synced", "public b.test", "public a.test"]);
+    commit(&[("c.nomad", &huge("large", "c.test"))]);
+    agent.wait("the status", || agent.get("/v1/source/shop")["Status"] == "unplaced");
+}

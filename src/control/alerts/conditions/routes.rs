@@ -36,7 +36,7 @@ pub(super) fn add(found: &mut Conditions, state: &State, observations: &Observat
     for job in state.routed_jobs() {
         for (id, routed) in job.routes() {
             let listener = &routed.ingress.listener;
-            if !ingresses.iter().any(|node| node.has_listener(listener)) {
+            if !routed.ingress.is_parked() && !ingresses.iter().any(|node| node.has_listener(listener)) {
                 let reason = format!("no node has an ingress with the listener {:?}; see `pannier docs ingress`", &**listener);
                 of_routes.push(unserved(job, routed.ingress, &reason));
             } else if let Some(reason) = problems.get(id.as_str()) {

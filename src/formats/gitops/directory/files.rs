@@ -18,6 +18,8 @@ pub const MAX_FILE_BYTES: u64 = 8 << 20;
 const MAX_READ_BYTES: u64 = 256 << 20;
 /// What each entry of a listing counts as, and each read besides its content.
 const ENTRY_BYTES: u64 = 1024;
+/// The links in a row that are followed, as in Linux.
+const MAX_LINKS: usize = 40;
 
 #[derive(Debug)]
 pub struct Files {
@@ -59,6 +61,14 @@ impl Files {
             return Ok(());
         }
         Err("the path is outside of the repository, in `.git`, or a link that leads there or nowhere".to_owned())
+    }
+
+    /// Whether a link leads to a missing path inside of the root. Nobody may learn whether a path outside of it exists.
+    pub fn is_dangling(&self, link: &Path) -> bool {
+        let next = |link: &PathBuf| Some(confined::join(&real(link.parent()?), &fs::read_link(link).ok()?));
+        let is_inside = |path: &PathBuf| path.parent().is_some_and(|parent| confined::is_inside(&self.root, parent));
+        let mut chain = std::iter::successors(Some(link.to_owned()), next).take(MAX_LINKS).take_while(is_inside);
+        chain.any(|path| path.symlink_metadata().is_err())
     }
 
     pub fn read(&self, path: &Path) -> Result<Vec<u8>, String> {
@@ -103,14 +113,17 @@ impl Files {
 
     /// The files that may be objects, each with its name, in the order of the names. A link to a directory inside of the root stands for
     /// the files there: they have their real paths, and names below the link. No file is reached twice in this way. A link that would
-    /// form a cycle, or repeats another one, is listed itself.
-    pub fn list_with_links(&self, directory: &Path) -> Result<Vec<(PathBuf, String)>, String> {
+    /// form a cycle, or repeats another one, is listed itself. So is each of the `unfetched` directories, by every name that it has.
+    pub fn list_with_links(&self, directory: &Path, unfetched: &[PathBuf]) -> Result<Vec<(PathBuf, String)>, String> {
         let start = real(directory);
         let (mut found, mut seen, mut entered) = (Vec::new(), BTreeSet::new(), BTreeSet::from([start.clone()]));
         // Each directory with the path by which it is named.
         let mut waiting = VecDeque::from([(directory.to_owned(), directory.to_owned())]);
         while let Some((next, shown)) = waiting.pop_front() {
             let (is_linked, real_next) = (shown != directory, real(&next));
+            for path in unfetched {
+                found.extend(path.strip_prefix(&real_next).map(|rest| (confined::join(&shown, rest), path.clone())));
+            }
             for path in self.list(&next, false)? {
                 let rest = path.strip_prefix(&next).unwrap_or(&path);
                 let (name, place) = (shown.join(rest), real_next.join(rest));

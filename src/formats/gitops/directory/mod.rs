@@ -39,6 +39,8 @@ pub struct Options {
     pub root: PathBuf,
     /// The directory with the objects, relative to `root`. Empty for `root` itself.
     pub path: PathBuf,
+    /// The submodules with `update = none`, relative to `root`. They are reported as skipped, so that they do not look emptied.
+    pub unfetched: Vec<PathBuf>,
     /// The name of a Compose project in `root` itself that has no `name`; for a source, the repository's name without `.git`.
     pub root_name: Option<String>,
     /// For jobs and volumes that name none. Empty means `default`.
@@ -196,10 +198,15 @@ impl Reader<'_> {
             self.variables.files.push(VariableFile { text: text.map_err(|message| error(&name, message))?, name });
             users.insert(real(&path), String::new());
         }
-        let paths =
-            self.files.list_with_links(&confined::join(&self.files.root, &self.options.path)).map_err(|message| error("", message))?;
+        let start = confined::join(&self.files.root, &self.options.path);
+        let unfetched: Vec<PathBuf> = self.options.unfetched.iter().map(|path| self.files.root.join(path)).collect();
+        let paths = self.files.list_with_links(&start, &unfetched).map_err(|message| error("", message))?;
         let (mut readings, mut bytes, mut problems) = (Vec::new(), 0, 0);
         for (path, name) in &paths {
+            if unfetched.contains(path) {
+                self.skip(name.clone(), "it is a submodule with `update = none` in .gitmodules".to_owned());
+                continue;
+            }
             let Some(candidate) = Candidate::of(path, name, &self.files) else { continue };
             self.files.check_time().map_err(|message| error(&candidate.name, message))?;
             let reading = self.read_file(&candidate);

@@ -70,7 +70,7 @@ impl<'a> Candidate<'a> {
             Some("yaml" | "yml") => Format::Yaml,
             _ if words[1..].iter().any(|word| word.starts_with("nomad") || word.starts_with("hcl")) => Format::Other,
             // It may stand for a directory.
-            None if path.is_symlink() && files.check_inside(path).is_err() => Format::LinkToDirectory,
+            _ if path.is_symlink() && files.check_inside(path).is_err() => Format::LinkToDirectory,
             _ => return None,
         };
         Some(Self { path, name: name.to_owned(), words, format })
@@ -111,6 +111,7 @@ impl<'a> Candidate<'a> {
     pub fn recognize(&self, files: &Files) -> Content {
         let is_large = || files.check_inside(self.path).is_ok() && self.path.metadata().is_ok_and(|file| file.len() > MAX_FILE_BYTES);
         match self.format {
+            Format::LinkToDirectory if files.is_dangling(self.path) => skipped("the target of the link is missing"),
             Format::LinkToDirectory => skipped("the link leaves the repository, forms a cycle, or repeats another link"),
             Format::Other => skipped("its name does not end with .nomad, .hcl or .json"),
             _ if self.is_foreign() => skipped("its name is that of another tool's file"),

@@ -281,3 +281,27 @@ fn linked_directories_are_read_once_and_without_cycles() {
     let skipped: Vec<&str> = directory.skipped.iter().map(|skipped| skipped.file.as_str()).collect();
     assert_eq!(skipped, ["prod/app/back", "prod/copy", "prod/out", "prod/up"]);
 }
+
+#[test]
+fn unfetched_submodules_and_dangling_links_are_skipped_with_their_reasons() {
+    let repository = Repository::new(&[("prod/a.nomad", &job("a", "1"))]);
+    let unfetched: Vec<PathBuf> = ["prod/stack", "vendor/lib"].map(PathBuf::from).into();
+    unfetched.iter().for_each(|path| fs::create_dir_all(repository.path("").join(path)).unwrap());
+    for (link, target) in
+        [("prod/db.v2", "../shared/db"), ("prod/far", "../../absent"), ("prod/lib", "../vendor/lib"), ("prod/pg", "db.v2")]
+    {
+        symlink(target, repository.path(link)).unwrap();
+    }
+    let directory = read(&Options { path: "prod".into(), unfetched, ..repository.options() });
+    let expected = [
+        ("lib", "update = none"),
+        ("stack", "update = none"),
+        ("db.v2", "is missing"),
+        ("far", "leaves the repository"),
+        ("pg", "is missing"),
+    ];
+    assert_eq!(directory.skipped.len(), expected.len(), "{:?}", directory.skipped);
+    for (skipped, (name, reason)) in directory.skipped.iter().zip(expected) {
+        assert!(skipped.file == format!("prod/{name}") && skipped.reason.contains(reason), "{skipped:?}");
+    }
+}

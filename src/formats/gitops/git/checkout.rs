@@ -35,6 +35,8 @@ pub struct Commit {
 pub struct Checkout {
     /// It is newer than the [`Head`] if somebody has pushed in between.
     pub commit: Commit,
+    /// The submodules that the directory reaches, but that have `update = none`. They are empty. Relative to the root.
+    pub unfetched: Vec<PathBuf>,
     pub(super) remote: Remote,
     pub(super) scratch: Scratch,
     root: PathBuf,
@@ -60,13 +62,14 @@ impl Remote {
 
         let mut tree = Tree::default();
         let (root, submodules) = Box::pin(self.write_files(scratch.path(), &commit.id, Path::new(""), &mut tree)).await?;
-        let checkout = Checkout { commit, remote: self.clone(), scratch, root, name: head.name.clone() };
+        let mut checkout = Checkout { commit, unfetched: Vec::new(), remote: self.clone(), scratch, root, name: head.name.clone() };
         if let Some(signers) = signers {
             Box::pin(checkout.verify_signature(signers)).await?;
         }
         let adding = Box::pin(checkout.add_submodules(submodules, path, &mut tree));
         let limit = self.limits.fetch_time;
-        tokio::time::timeout(limit, adding).await.map_err(|_| GitError::TimedOut { seconds: limit.as_secs() })??;
+        let unfetched = tokio::time::timeout(limit, adding).await.map_err(|_| GitError::TimedOut { seconds: limit.as_secs() })??;
+        checkout.unfetched = unfetched;
         blocking::in_place(|| tree.check_content(checkout.root(), path))?;
         Ok(checkout)
     }

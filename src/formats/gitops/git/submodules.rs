@@ -18,10 +18,12 @@ pub(super) struct Submodule {
     commit: String,
     /// `None` if `.gitmodules` has none.
     url: Option<Result<Url, GitError>>,
+    /// It has `update = none`.
+    is_left_out: bool,
 }
 
-/// The submodules of the repository `parent` at `place`, without those that have `update = none`. `entries` are their paths and commits,
-/// and `settings` is the output of `git config -z --list` for `.gitmodules`.
+/// The submodules of the repository `parent` at `place`. `entries` are their paths and commits, and `settings` is the output of
+/// `git config -z --list` for `.gitmodules`.
 pub(super) fn describe(entries: Vec<(PathBuf, String)>, settings: &str, parent: &Url, place: &Path) -> Vec<Submodule> {
     let values: BTreeMap<&str, &str> = settings.split('\0').filter_map(|setting| setting.split_once('\n')).collect();
     let sections: BTreeMap<&Path, &str> =
@@ -30,16 +32,22 @@ pub(super) fn describe(entries: Vec<(PathBuf, String)>, settings: &str, parent: 
     for (path, commit) in entries {
         let section = sections.get(path.as_path()).copied();
         let value = |name: &str| values.get(format!("{}.{name}", section?).as_str()).copied();
-        if value("update") != Some("none") {
-            submodules.push(Submodule { path: place.join(&path), commit, url: value("url").map(|url| parent.of_submodule(url)) });
-        }
+        let (url, is_left_out) = (value("url").map(|url| parent.of_submodule(url)), value("update") == Some("none"));
+        submodules.push(Submodule { path: place.join(&path), commit, url, is_left_out });
     }
     submodules
 }
 
 impl Checkout {
     /// Fetches those of `unfetched`, and of their own submodules, that are in the directory `path`, contain it, or that its links lead to.
-    pub(super) async fn add_submodules(&self, mut unfetched: Vec<Submodule>, path: &str, tree: &mut Tree) -> Result<(), GitError> {
+    /// Returns the paths of those among them that have `update = none`.
+    pub(super) async fn add_submodules(
+        &self,
+        mut unfetched: Vec<Submodule>,
+        path: &str,
+        tree: &mut Tree,
+    ) -> Result<Vec<PathBuf>, GitError> {
+        let mut left_out = Vec::new();
         while !unfetched.is_empty() {
             let reached = blocking::in_place(|| tree.reached_from(self.root(), path));
             let (needed, others): (Vec<Submodule>, Vec<Submodule>) = unfetched.into_iter().partition(|submodule| {
@@ -50,7 +58,11 @@ impl Checkout {
                 break;
             }
             unfetched = others;
-            for Submodule { path: place, commit, url } in needed {
+            for Submodule { path: place, commit, url, is_left_out } in needed {
+                if is_left_out {
+                    left_out.push(place);
+                    continue;
+                }
                 let name = place.display().to_string();
                 let Some(url) = url else { return Err(GitError::Submodule(name)) };
                 match Box::pin(self.add_submodule(url, &commit, &place, tree)).await {
@@ -60,7 +72,7 @@ impl Checkout {
                 }
             }
         }
-        Ok(())
+        Ok(left_out)
     }
 
     /// Returns its own submodules.

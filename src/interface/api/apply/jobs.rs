@@ -81,7 +81,10 @@ impl Trial<'_> {
         // Others than the caller read the plan, so it never shows passwords.
         let old = current.map(|current| crate::jobs::credentials::visible(&Principal::Anonymous, current));
         step.diff = crate::jobs::json::diff(old.as_deref(), &crate::jobs::credentials::visible(&Principal::Anonymous, job), &run.groups);
-        for (group, metrics) in &run.failed {
+        // The job may only need the room, ports or volumes of a job that is pruned.
+        let pruned = if run.failed.is_empty() { None } else { self.after_pruning() };
+        let failed = pruned.map_or(run.failed, |state| self.call.api.server.plan_job_in(&state, job).failed);
+        for (group, metrics) in &failed {
             step.unplaced[&**group] = json!(AllocationMetric::from(&**metrics));
         }
         if !run.evicted.is_empty() {

@@ -90,7 +90,8 @@ impl Trial<'_> {
                     if step.errors.is_empty() { &mut steps } else { &mut refused }.push(step);
                 }
                 if kind != Kind::Job || round == MAX_ROUNDS || self.state.index() == index {
-                    steps.append(&mut refused);
+                    let swapped = if kind == Kind::Job { self.swap_routes(objects, &refused) } else { None };
+                    steps.extend(swapped.unwrap_or(refused));
                     break;
                 }
                 waiting = refused.iter().map(|step| step.object).collect();

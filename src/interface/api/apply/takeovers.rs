@@ -1,11 +1,12 @@
-//! Lets a job take over the hosts and ports of the ingress from jobs that its source prunes, as after a rename.
+//! Lets a job take over the hosts and ports of the ingress from jobs that its source prunes, or that give them up in return.
 
 use std::collections::BTreeSet;
 
 use super::{Refusal, Trial};
 use pannier_gitops::plan::{ApplyObject, Kind, Step};
 use pannier_model::source::Source;
-use pannier_model::{Job, JobKey};
+use pannier_model::{AllocClientStatus, AllocationUpdate, Job, JobKey};
+use pannier_state::command::Request;
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
 
@@ -42,21 +43,97 @@ impl Trial<'_> {
 
     fn stop_replaced(&mut self, object: &ApplyObject, step: &mut Step) -> Result<(), Refusal> {
         // The plan of the job reports its errors.
-        let Ok(crate::jobs::json::Parsed { mut job, .. }) = crate::jobs::json::from_value(object.job.clone()) else { return Ok(()) };
-        if let Some(entry_points) = self.call.api.server.tag_entry_points() {
-            let _ = pannier_jobspec::route_tags::translate(&mut job, entry_points);
-        }
+        let Some(job) = self.with_routes(object) else { return Ok(()) };
         while let Some(key) = self.prunable_owner(&job) {
             step.replaces.push(key.id.to_string());
             step.warnings.push(format!(
-                "the job {:?} is pruned first, because this one takes over its route, and requests fail until this one is healthy; to \
-                 avoid that, give the route a `weight` in a commit before this one",
+                "this job takes over the route of the job {:?}; if both cannot run at once, the route is down until this one is ready",
                 &*key.id
             ));
-            let at = Timestamp::now();
-            self.write(Command::DeregisterJob { key, purge: false, evaluation: None, no_shutdown_delay: false, at, submitter: None })?;
+            self.write(stop(key))?;
         }
         Ok(())
+    }
+
+    fn with_routes(&self, object: &ApplyObject) -> Option<Job> {
+        let mut job = crate::jobs::json::from_value(object.job.clone()).ok()?.job;
+        if let Some(entry_points) = self.call.api.server.tag_entry_points() {
+            let _ = pannier_jobspec::route_tags::translate(&mut job, entry_points);
+        }
+        Some(job)
+    }
+
+    /// The state in which the jobs that the source prunes have ended. `None` if there are none.
+    pub(super) fn after_pruning(&self) -> Option<State> {
+        if self.prunable.is_empty() {
+            return None;
+        }
+        let (mut state, at) = (self.state.clone(), Timestamp::now());
+        let rows = self.prunable.iter().flat_map(|key| self.state.allocations_of_job(key)).filter(|row| !row.is_client_terminal());
+        let updates = rows.map(|row| AllocationUpdate {
+            id: row.id,
+            client_status: AllocClientStatus::Complete,
+            client_description: "".into(),
+            task_states: Default::default(),
+            health: None,
+            at,
+            endpoints: Default::default(),
+            outputs: Default::default(),
+        });
+        let ended = Command::UpdateAllocations { updates: updates.collect(), evaluations: Vec::new(), at };
+        for command in self.prunable.iter().cloned().map(stop).chain([ended]) {
+            let index = state.index() + 1;
+            let _ = state.apply(index, &Request { id: 0, command });
+        }
+        Some(state)
+    }
+
+    /// New steps for the refused jobs, if their only fault is that they want routes of each other.
+    pub(super) fn swap_routes(&mut self, objects: &[ApplyObject], refused: &[Step]) -> Option<Vec<Step>> {
+        let clashes = |job: Job| self.state.ingress_clash(&job).or_else(|| self.state.ingress_takeover(&job)).is_some();
+        let is_possible = refused.len() > 1 && (self.dry_run || self.syncing_source().is_some());
+        if !is_possible || !refused.iter().all(|step| self.with_routes(&objects[step.object]).is_some_and(clashes)) {
+            return None;
+        }
+        let before = self.state.clone();
+        let steps = self.swapping_steps(objects, refused, &before);
+        if steps.is_none() {
+            self.state = before;
+        }
+        steps
+    }
+
+    fn swapping_steps(&mut self, objects: &[ApplyObject], refused: &[Step], before: &State) -> Option<Vec<Step>> {
+        self.release_routes(refused, None)?;
+        if !refused.iter().all(|step| self.step(step.object, &objects[step.object]).errors.is_empty()) {
+            return None;
+        }
+        // The result is valid. Each job is planned again, so that it is compared with its running version.
+        let (end, mut steps) = (self.state.clone(), Vec::new());
+        for at in refused.iter().map(|step| step.object) {
+            self.state = before.clone();
+            self.release_routes(refused, Some(at))?;
+            let mut step = self.step(at, &objects[at]);
+            step.swaps_routes = true;
+            if self.syncing_source().is_none() {
+                step.warnings
+                    .push("this job swaps routes with another one; a source can do that, but `pannier apply` needs two runs".to_owned());
+            }
+            steps.push(step);
+        }
+        self.state = end;
+        Some(steps)
+    }
+
+    /// Stops the jobs of these steps in the trial, except that of one object.
+    fn release_routes(&mut self, steps: &[Step], except: Option<usize>) -> Option<()> {
+        for step in steps.iter().filter(|step| Some(step.object) != except) {
+            let key = JobKey::new(step.namespace.as_str(), step.name.as_str());
+            if self.state.job(&key).is_some_and(|job| job.is_routed()) {
+                self.write(stop(key)).ok()?;
+            }
+        }
+        Some(())
     }
 
     /// The job that has a route of `job`, if it will be pruned.
@@ -65,4 +142,8 @@ impl Trial<'_> {
         let runs = self.state.job(&clash.owner).is_some_and(|owner| !owner.stop);
         (runs && !clash.is_of_other_namespace && self.prunable.contains(&clash.owner)).then_some(clash.owner)
     }
+}
+
+fn stop(key: JobKey) -> Command {
+    Command::DeregisterJob { key, purge: false, evaluation: None, no_shutdown_delay: false, at: Timestamp::now(), submitter: None }
 }

@@ -109,6 +109,9 @@ impl VisibleState {
 
 fn listener_problem(nodes: &[&Node], block: &Ingress) -> Option<String> {
     if !nodes.iter().any(|node| node.has_listener(&block.listener)) {
+        if block.is_parked() {
+            return Some("the job's source hands the route over when the job is healthy; see `pannier source status`".to_owned());
+        }
         return Some(no_listener(!nodes.is_empty(), &block.listener));
     }
     let is_tls = uses_tls_port(block);

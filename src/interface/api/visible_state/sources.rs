@@ -3,7 +3,9 @@
 use super::VisibleState;
 use pannier_auth::{Capability, Resource};
 use pannier_model::JobKey;
+use pannier_model::job_report::ProblemKind;
 use pannier_model::source::{Source, SourceJob};
+use pannier_util::clock::Timestamp;
 use pannier_wire::types::source as api;
 
 impl VisibleState {
@@ -36,6 +38,13 @@ impl VisibleState {
             let key = JobKey::new(source.namespace.clone(), id.clone());
             if !self.reads_job(&key) {
                 continue;
+            }
+            let problems = self.state.job(&key).map(|job| self.state.condition(job, Timestamp::now()).problems).unwrap_or_default();
+            if let Some(problem) = problems.iter().find(|problem| problem.kind == ProblemKind::Unplaced) {
+                shown.notes.insert(0, format!("The job {:?} cannot be placed: {}.", &**id, problem.cause));
+                if shown.status == "synced" {
+                    "unplaced".clone_into(&mut shown.status);
+                }
             }
             let shows_diff = with_diffs && !job.diff.is_empty() && self.allows(Capability::RegisterJob, Resource::Job(&key));
             shown.jobs.push(api::SourceJob {

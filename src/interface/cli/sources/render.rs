@@ -50,7 +50,7 @@ pub fn status(source: &Source, style: Style, now: Timestamp) -> String {
         text += &section(style, "Jobs", &jobs.render(style));
     }
     for job in &source.jobs {
-        let Some(advice) = job.advice(&source.name) else { continue };
+        let Some(advice) = job.advice(source) else { continue };
         let changes = job.changes().map(|changes| format!("\n{}", diff::render(&changes, style, false))).unwrap_or_default();
         text += &section(style, &format!("{} is {}", printable(&job.id), job.status), &(advice + &changes));
     }

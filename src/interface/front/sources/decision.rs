@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{Failure, shortened};
+use super::{Failure, handover, shortened};
 use pannier_api::run_the_same;
 use pannier_auth::{Capability, Principal, Resource, authorize};
 use pannier_gitops::directory::Skipped;
@@ -13,7 +13,7 @@ use pannier_model::actor::{Actor, ActorKind};
 use pannier_model::job_report::{JobHealth, ProblemKind};
 use pannier_model::security::Digest;
 use pannier_model::source::{Source, SourceJob, SourceJobState, SourceStatus, SyncFailure, SyncOptions, SyncStage};
-use pannier_model::{Job, JobKey, TaskGroup, Text};
+use pannier_model::{Job, JobKey, Text};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
 
@@ -61,6 +61,8 @@ impl Facts<'_> {
         }
         self.add_orphans(steps, &mut decision, &mut errors);
         errors.extend(self.empty_volumes(&decision));
+        errors.extend(self.unplaced_successors(&decision));
+        errors.extend(self.partial_swap(steps, &decision));
         if errors.is_empty() { Ok(decision) } else { Err(Failure { stage: SyncStage::Plan, message: errors.join("\n") }) }
     }
 
@@ -93,6 +95,40 @@ impl Facts<'_> {
             lines.extend(decision.prunes.iter().map(|id| format!("the job {id:?} would be pruned")));
         }
         lines
+    }
+
+    /// The errors for new jobs that cannot be placed, if running jobs would be pruned for them.
+    fn unplaced_successors(&self, decision: &Decision<'_>) -> Vec<String> {
+        let is_active = |id: &str| self.state.job(&self.key(id)).is_some_and(|job| !job.stop);
+        let runs = |id: &&Text| self.state.allocations_of_job(&self.key(id)).any(|row| !row.is_terminal());
+        let Some(old) = decision.prunes.iter().find(runs).filter(|_| !self.options.force) else { return Vec::new() };
+        let unplaced = decision.writes.iter().map(|(step, _)| *step).filter(|step| !step.unplaced.is_null());
+        let error = |step: &Step| {
+            format!(
+                "{}: {} cannot be placed, so the job {:?} is not pruned; `pannier apply -dry-run` shows why, and `pannier source sync \
+                 -force {}` goes on anyway",
+                step.file,
+                step.subject(),
+                step.replaces.first().map_or(&**old, String::as_str),
+                self.source.name
+            )
+        };
+        unplaced.filter(|step| !step.replaces.is_empty() || !is_active(&step.name)).map(error).collect()
+    }
+
+    /// Jobs can swap routes only if all of them are written.
+    fn partial_swap(&self, steps: &[Planned<'_>], decision: &Decision<'_>) -> Option<String> {
+        let is_written = |step: &Step| decision.writes.iter().any(|(written, _)| written.name == step.name && written.swaps_routes);
+        let mut swapping = steps.iter().map(|(step, _)| *step).filter(|step| step.swaps_routes);
+        if !swapping.clone().any(is_written) {
+            return None;
+        }
+        let (step, name) = (swapping.find(|step| !is_written(step))?, &self.source.name);
+        Some(format!(
+            "{}: {} differs from its file, and has a route of another job: run `pannier source sync -force {name}`",
+            step.file,
+            step.subject()
+        ))
     }
 
     /// Returns whether the job is registered.
@@ -200,11 +236,7 @@ impl Facts<'_> {
 /// The job that replaces `old`, as after a rename, while `old` has to go on because that job is not healthy yet.
 pub(super) fn awaited_successor<'a>(state: &'a State, status: &SourceStatus, old: &JobKey, now: Timestamp) -> Option<&'a Job> {
     let (record, old) = (status.jobs.get(&old.id)?, state.job(old)?);
-    // Two jobs must not write to the same data.
-    let has_data = |group: &TaskGroup| {
-        !group.volumes.is_empty() || group.tasks.iter().any(|task| task.node_mounts().iter().any(|(_, writes)| *writes))
-    };
-    if old.job_type.is_batch() || old.groups.iter().any(has_data) || state.condition(old, now).running == 0 {
+    if !handover::may_overlap(state, old, now) {
         return None;
     }
     // After a revert of a rename, the successor is a job that was stopped.

@@ -14,6 +14,7 @@
 
 mod content;
 mod decision;
+mod handover;
 mod head;
 mod owner;
 mod poller;

@@ -72,6 +72,12 @@ impl<'a> OwnerApi<'a> {
         Self { is_of_cluster: true, ..Self::new(context, source, commit) }
     }
 
+    /// For versions with parked routes. They name no commit, so a later sync does not take them for the applied file.
+    pub(super) fn without_commit(&self) -> Self {
+        let actor = Arc::new(Actor { commit: None, ..Actor::clone(&self.actor) });
+        Self { context: self.context, source: self.source, actor, is_of_cluster: self.is_of_cluster }
+    }
+
     /// The request is never forwarded: a server that no longer leads must not write.
     async fn respond(&self, request: apply::Request) -> Result<Vec<u8>, apply::Failure> {
         let unanswered = |message: String| apply::Failure { status: None, message };

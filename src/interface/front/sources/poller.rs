@@ -1,5 +1,6 @@
 //! The loop of one source: it polls, syncs, and stores the result if that is new.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,13 +12,14 @@ use super::content::{self, Content, Loaded};
 use super::decision::{Decision, Facts, Planned, awaited_successor, next_failure};
 use super::head::HeadFinder;
 use super::owner::{self, OwnerApi};
-use super::{Context, Failure, current, previews, shortened};
+use super::{Context, Failure, current, handover, previews, shortened};
 use crate::forwarding::read_barrier;
 use pannier_api::PERMISSION_DENIED;
 use pannier_auth::Principal;
 use pannier_gitops::apply::{self, Api as _, Method};
+use pannier_gitops::directory::Directory;
 use pannier_gitops::git::{GitError, Limits, Remote};
-use pannier_gitops::plan::{Kind, RemovedJob};
+use pannier_gitops::plan::{Kind, RemovedJob, Step};
 use pannier_gitops::project_variables;
 use pannier_model::source::{AppliedCommit, Source, SourceJobState, SourceOwner, SourceStatus, SyncOptions, SyncStage};
 use pannier_model::{JobKey, Text};
@@ -187,14 +189,35 @@ impl Poller {
         }
         progress.status = status;
         let status = &mut progress.status;
+        // `-force` also confirms other things, so it only ends a wait that an earlier sync has begun.
+        let is_forced_out =
+            |job: &str| options.force && source.status.jobs.get(job).is_some_and(|record| record.state == SourceJobState::Orphaned);
+        // The steps that give jobs their parked routes, by object. The successors that are not ready, by the jobs that they replace.
+        let mut parked: BTreeMap<usize, Step> = BTreeMap::new();
+        let mut unready: BTreeMap<String, (Text, Timestamp)> = BTreeMap::new();
         for (step, digest) in &writes {
+            if step.swaps_routes && parked.is_empty() {
+                for (other, _) in &writes {
+                    if other.swaps_routes && other.object != step.object {
+                        parked.insert(other.object, park(&api, directory, other).boxed().await?);
+                    }
+                }
+            }
+            let mut step = Step::clone(parked.get(&step.object).unwrap_or(*step));
+            let starts_parked = handover::starts_parked(&self.context.server.store().load(), &step, Timestamp::now());
+            if starts_parked && !step.replaces.iter().any(|job| is_forced_out(job)) {
+                step = park(&api, directory, &step).boxed().await?;
+                let (state, key) = (self.context.server.store().load(), JobKey::new(source.namespace.clone(), step.name.as_str()));
+                if let Some(new) = state.job(&key).filter(|new| !handover::is_ready(&state, new, Timestamp::now())) {
+                    unready.extend(step.replaces.iter().map(|old| (old.clone(), (key.id.clone(), new.submit_time))));
+                    continue;
+                }
+            }
             for job in prunes.iter().filter(|job| step.replaces.iter().any(|replaced| replaced.as_str() == &***job)) {
                 prune(&api, source, job).boxed().await?;
                 status.jobs.remove(job);
             }
-            let failure =
-                |error: apply::Failure| Failure::new(SyncStage::Apply, &format_args!("{}: {}: {error}", step.file, step.subject()));
-            let written = apply::write(&api, directory, step).boxed().await.map_err(failure)?;
+            let written = apply::write(&api, directory, &step).boxed().await.map_err(|error| unwritten(&step, &error))?;
             if step.kind != Kind::Job {
                 status.objects.insert(step.subject().into(), *digest);
             } else if let Some(record) = status.jobs.get_mut(step.name.as_str()) {
@@ -207,9 +230,13 @@ impl Poller {
             let (key, now) = (JobKey::new(source.namespace.clone(), job.clone()), Timestamp::now());
             let successor =
                 awaited_successor(&self.context.server.store().load(), status, &key, now).map(|new| (new.key.id.clone(), new.submit_time));
-            if let Some((new, since)) = successor {
-                kept.push(format!("The job {job:?} runs until {new:?} is healthy; `pannier job stop {job}` stops it now."));
-                progress.again_after = Some(now.waited_since(since).max(SUCCESSOR_RETRY));
+            if let Some((new, since)) = unready.remove(&**job).or(successor).filter(|_| !is_forced_out(job)) {
+                kept.push(format!(
+                    "The job {job:?} runs until {new:?} is healthy; `pannier source sync -force {}` stops it now.",
+                    source.name
+                ));
+                let pause = now.waited_since(since).max(SUCCESSOR_RETRY);
+                progress.again_after = Some(progress.again_after.map_or(pause, |other| other.min(pause)));
             } else if status.jobs.contains_key(job) {
                 let secrets =
                     self.context.server.store().load().job(&key).map(|job| project_variables::of_scheduled(job)).unwrap_or_default();
@@ -254,6 +281,15 @@ impl Poller {
             }
         }
     }
+}
+
+async fn park(api: &OwnerApi<'_>, directory: &Directory, step: &Step) -> Result<Step, Failure> {
+    let api = api.without_commit();
+    apply::write_parked(&api, directory, step).await.map_err(|error| unwritten(step, &error))
+}
+
+fn unwritten(step: &Step, error: &apply::Failure) -> Failure {
+    Failure::new(SyncStage::Apply, &format_args!("{}: {}: {error}", step.file, step.subject()))
 }
 
 async fn prune(api: &OwnerApi<'_>, source: &Source, job: &str) -> Result<(), Failure> {

@@ -287,3 +287,29 @@ fn a_renamed_job_runs_until_its_successor_is_healthy() {
     start(&mut world, "red", 2);
     assert_eq!(awaited(&world), None);
 }
+
+#[test]
+fn a_running_job_is_not_pruned_for_one_that_cannot_be_placed_and_a_swap_is_never_partial() {
+    let decide = |world: &World, steps: &[(Step, u8)], force: bool| {
+        let planned: Vec<Planned<'_>> = steps.iter().map(|(step, digest)| (step, [*digest; 32])).collect();
+        let (state, source, principal) = (&world.state, &world.source, &world.principal);
+        let options = SyncOptions { force, start_empty: false };
+        let outcome = Facts { state, source, principal, commit: &"".into(), skipped: &[], options }.decide(&planned);
+        outcome.err().map(|failure| failure.message).unwrap_or_default()
+    };
+    let mut world = World::new();
+    world.source.settings.prunes = true;
+    world.state.add_node(1, Timestamp(1));
+    world.sync(&[("blue", 1), ("db", 1)]);
+    let renamed = [(Step { unplaced: json!({"g": {}}), ..world.step(("red", 1)) }, 1), (world.step(("db", 1)), 1)];
+    assert_eq!(decide(&world, &renamed, false), "", "the old job has no instance");
+    let blue = Arc::clone(world.state.job(&JobKey::new("default", "blue")).unwrap());
+    world.state.execute(fixtures::placing(&blue, NodeId(1), 0, 1, 1 << 32));
+    assert!(decide(&world, &renamed, false).contains("cannot be placed, so the job \"blue\" is not pruned"));
+    assert_eq!(decide(&world, &renamed, true), "");
+
+    world.register(("db", 9), ActorKind::Local.into());
+    let swap = [("blue", 2), ("db", 1)].map(|file: File| (Step { swaps_routes: true, ..world.step(file) }, file.1));
+    assert!(decide(&world, &swap, false).contains("\"db\" differs from its file"));
+    assert_eq!(decide(&world, &swap, true), "");
+}

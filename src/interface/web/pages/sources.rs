@@ -155,7 +155,7 @@ fn applied(source: &Source) -> Markup {
 fn drift(source: &Source) -> Markup {
     html! {
         @for job in &source.jobs {
-            @if let Some(advice) = job.advice(&source.name) {
+            @if let Some(advice) = job.advice(source) {
                 @let changes = job.changes().as_ref().map(difference::render).unwrap_or_default();
                 (components::lead(Severity::Attention, &format!("{} is {}", job.id, job.status), &html! { (advice) }, &html! {}, &changes))
             }

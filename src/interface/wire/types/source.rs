@@ -73,7 +73,7 @@ pub struct Source {
     pub settings: SourceSettings,
     /// Each sync has the rights of this caller.
     pub owner: Option<Actor>,
-    /// `pending`, `synced`, `drifted`, `failed`, `paused` or, for a preview, `removing`.
+    /// `pending`, `synced`, `unplaced`, `drifted`, `failed`, `paused` or, for a preview, `removing`.
     pub status: String,
     pub paused: bool,
     /// The last commit that was applied completely.

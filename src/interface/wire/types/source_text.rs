@@ -60,12 +60,13 @@ impl SourceFailure {
 
 impl SourceJob {
     /// What has happened to a job that differs from its file, and the way out.
-    pub fn advice(&self, source: &str) -> Option<String> {
+    pub fn advice(&self, source: &Source) -> Option<String> {
+        let (prunes, source) = (source.settings.prune, &source.name);
         let (cause, other_way) = match self.status.as_str() {
             "drifted" => ("It was changed outside of the repository.", "Commit the change"),
             "missing" => ("It was purged.", "Remove its file"),
             "reverted" => ("It runs an earlier version, and waits until its file changes.", "Commit a correction"),
-            "orphaned" => {
+            "orphaned" if !prunes => {
                 return Some(format!("Its file was removed. Stop the job, or turn pruning on: pannier source update {source} -prune"));
             }
             _ => return None,
