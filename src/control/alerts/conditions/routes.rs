@@ -36,7 +36,13 @@ pub(super) fn add(found: &mut Conditions, state: &State, observations: &Observat
     for job in state.routed_jobs() {
         for (id, routed) in job.routes() {
             let listener = &routed.ingress.listener;
-            if !routed.ingress.is_parked() && !ingresses.iter().any(|node| node.has_listener(listener)) {
+            if routed.ingress.is_parked() {
+                if !is_served_by_another(state, routed.ingress) {
+                    let reason = "this version of the job was made for a handover, and has no route: run `pannier source sync -force` for its \
+                                  source";
+                    of_routes.push(unserved(job, routed.ingress, reason));
+                }
+            } else if !ingresses.iter().any(|node| node.has_listener(listener)) {
                 let reason = format!("no node has an ingress with the listener {:?}; see `pannier docs ingress`", &**listener);
                 of_routes.push(unserved(job, routed.ingress, &reason));
             } else if let Some(reason) = problems.get(id.as_str()) {
@@ -50,6 +56,12 @@ pub(super) fn add(found: &mut Conditions, state: &State, observations: &Observat
     for condition in of_routes {
         found.add(condition);
     }
+}
+
+fn is_served_by_another(state: &State, parked: &Ingress) -> bool {
+    let claims = parked.claims();
+    let mut blocks = state.routed_jobs().flat_map(|job| job.ingresses()).map(|routed| routed.ingress);
+    blocks.any(|block| !block.is_parked() && block.claims().iter().any(|claim| claims.contains(claim)))
 }
 
 fn address(block: &Ingress) -> String {
