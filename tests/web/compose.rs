@@ -57,6 +57,8 @@ fn a_pasted_project_is_deployed_restarted_by_service_and_restored() {
     agent.wait("the new value", || inside("web", "echo $PASSWORD") == "second key\n");
     send(&mut browser, "form[action$=set-project-variables]", &json!({"variables": "KEY=bad"}));
     shows(&mut browser, "keeps its old values");
+    // The browser logs the status of the refusal.
+    browser.errors.clear();
     assert!(agent.cli_ok(&["compose", "-p", "shop", "env", "list", "--values"]).contains("second key"));
     agent.wait("the old value", || inside("web", "echo $PASSWORD") == "second key\n");
     browser.open(&format!("{}/ui/jobs/shop@default/project", agent.address()));
