@@ -184,6 +184,7 @@ fn a_renamed_site_serves_until_its_successor_is_healthy_and_jobs_swap_hosts() {
     agent.wait("the handover", || states(&sync(&agent, "shop")) == "other synced, red synced");
     assert!(agent.get("/v1/job/blue")["Stop"] == true && agent.count("red", "running") == 1);
     assert_eq!(route("red"), "public a.test");
+    assert!(String::from_utf8_lossy(&agent.cli(&["job", "revert", "red"]).stderr).contains("has no routes"));
 
     let swapped = commit(&[("a.nomad", &site("red", "b.test", sleep)), ("b.nomad", &site("other", "a.test", sleep))]);
     assert_eq!([states(&swapped), route("red"), route("other")], ["other synced, red synced", "public b.test", "public a.test"]);

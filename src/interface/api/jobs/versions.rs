@@ -47,6 +47,14 @@ pub async fn revert(call: Call) -> HandlerResult {
     let request: JobRevertRequest = call.json()?;
     crate::jobs::privileges::require_for_version(&call.principal, &call.api.server.store().load(), &call.job_key()?, request.job_version)?;
     check_body_id(&call, &request.job_id)?;
+    let mut versions = call.api.server.store().load().job_versions(&call.job_key()?);
+    versions.retain(|job| job.version == request.job_version);
+    if versions.iter().any(|job| job.ingresses().any(|routed| routed.ingress.is_parked())) {
+        return Err(ApiError::bad_request(format!(
+            "version {} has no routes, because its source made it for a handover: revert the commit in Git, or name another version",
+            request.job_version
+        )));
+    }
     let revert = RevertJob {
         key: call.job_key()?,
         version: request.job_version,

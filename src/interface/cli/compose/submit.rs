@@ -218,7 +218,7 @@ impl Change<'_> {
             let (old, new) = (deployed::model(former.json()).ok()?, deployed::model(job.json()).ok()?);
             let (one, other) = merge::swapped_ports(&old, &new)?;
             Some(format!(
-                "\n\n{one} and {other} cannot swap their ports while they run. Run `pannier compose down {one} {other}`, which keeps \
+                "\n\n{one} and {other} cannot swap their ports in one step. Run `pannier compose down {one} {other}`, which keeps \
                  named volumes, and then `up` again."
             ))
         })

@@ -35,6 +35,7 @@ mod sticky;
 mod tunnel;
 mod udp;
 mod upstream;
+mod vacancy;
 mod workers;
 
 use std::fs::File;
@@ -56,6 +57,7 @@ pub use limits::Limits;
 use pannier_util::sync::lock;
 pub use ports::Ports;
 use router::Router;
+use vacancy::Vacancies;
 use workers::PerWorker;
 pub use workers::Workers;
 
@@ -69,6 +71,7 @@ pub struct Proxy {
     limits: Limits,
     workers: Workers,
     pub(crate) router: ArcSwap<Router>,
+    vacancies: Vacancies,
     /// The settings of TLS, without a certificate.
     tls: ServerConfig,
     /// Instances of earlier tables that requests may still use.
@@ -94,6 +97,7 @@ impl Proxy {
             limits,
             workers,
             router: ArcSwap::default(),
+            vacancies: Vacancies::default(),
             tls: certificates::base_config().map_err(io::Error::other)?,
             withdrawn: Mutex::default(),
             access_log: ArcSwapOption::empty(),
@@ -112,7 +116,9 @@ impl Proxy {
         let before: Vec<_> = former.instances().collect();
         let (router, problems) = Router::new(configuration, &former, &self.tls);
         let router = Arc::new(router);
+        self.vacancies.note(&former, &router);
         self.router.store(Arc::clone(&router));
+        self.vacancies.table_has_changed();
         former.retire(&router);
         lock(&self.withdrawn).extend(before.into_iter().filter(|instance| instance.is_withdrawn()));
         problems

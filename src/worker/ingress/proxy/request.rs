@@ -44,13 +44,16 @@ pub fn handle(client: Arc<Client>, request: Request<Incoming>) -> impl Future<Ou
     let (mut head, body) = request.into_parts();
     let is_http1 = head.version < Version::HTTP_2;
     let is_empty = body.is_end_stream();
-    let routed = find_route(&mut exchange, &mut head, is_empty);
-    let negotiation = exchange.route.as_ref().filter(|route| route.options.compress.is_some()).map(|_| Negotiation::of(&head));
-    if negotiation.is_some() {
-        compress::restore_tags(&mut head.headers);
-    }
     let client_side = head.extensions.remove::<OnUpgrade>();
     async move {
+        let mut routed = find_route(&mut exchange, &mut head, is_empty);
+        if is_unrouted(&routed) {
+            routed = Box::pin(find_next_route(&mut exchange, &mut head, is_empty)).await.unwrap_or(routed);
+        }
+        let negotiation = exchange.route.as_ref().filter(|route| route.options.compress.is_some()).map(|_| Negotiation::of(&head));
+        if negotiation.is_some() {
+            compress::restore_tags(&mut head.headers);
+        }
         let body = ReadAhead::of(&head, body).await;
         let result = match routed {
             Ok(routed) => forward(&exchange, routed, head, body).await,
@@ -85,6 +88,16 @@ pub fn handle(client: Arc<Client>, request: Request<Incoming>) -> impl Future<Ou
         };
         Ok(response.map(|content| ResponseBody::new(content, encoder, Some(exchange))))
     }
+}
+
+fn is_unrouted(routed: &Result<Routed, Page>) -> bool {
+    routed.as_ref().is_err_and(|page| page.status == StatusCode::NOT_FOUND)
+}
+
+async fn find_next_route(exchange: &mut Exchange, head: &mut Parts, is_empty: bool) -> Option<Result<Routed, Page>> {
+    let (client, authority) = (Arc::clone(&exchange.client), authority(head)?);
+    let host = host::name(authority.to_str().ok()?)?;
+    client.proxy().vacancies.wait(&host, || Some(find_route(exchange, head, is_empty)).filter(|routed| !is_unrouted(routed))).await
 }
 
 /// Also brings the head into the form that instances get: a normal path, one `Host`, and true `X-Forwarded-*`.

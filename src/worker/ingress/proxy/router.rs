@@ -127,6 +127,10 @@ impl Router {
         self.routes.values()
     }
 
+    pub fn route(&self, id: &str) -> Option<&Arc<Route>> {
+        self.routes.get(id)
+    }
+
     pub fn instances(&self) -> impl Iterator<Item = Arc<Instance>> {
         self.routes().flat_map(|route| route.balancer.instances())
     }

@@ -164,6 +164,18 @@ async fn precedence_is_exact_host_then_wildcard_then_longest_path_then_age() {
 }
 
 #[tokio::test]
+async fn request_waits_for_the_next_route_of_a_host_that_has_just_lost_one() {
+    let (old, new) = (echo("old").await, echo("new").await);
+    let mut ingress = Fixture::start([route("a", &[old]), route("b", &[old])]).await;
+    ingress.apply(table([])).await;
+    let mut waiting = open(ingress.address("public", Role::Http), &request("GET", "a", "/", "")).await;
+    assert_eq!(status(&ingress.get("unknown", "/", "").await), 404);
+    ingress.apply(table([Route { id: "successor".to_owned(), ..route("a", &[new]) }])).await;
+    assert_eq!(responder(&read_all(&mut waiting).await), "new");
+    assert_eq!(status(&ingress.get("b", "/", "").await), 404);
+}
+
+#[tokio::test]
 async fn route_is_served_only_on_its_listener() {
     let address = echo("one").await;
     let on = |listener: &str| Route { listener: listener.to_owned(), ..route(listener, &[address]) };
