@@ -188,6 +188,16 @@ fn a_renamed_site_serves_until_its_successor_is_healthy_and_jobs_swap_hosts() {
 
     let swapped = commit(&[("a.nomad", &site("red", "b.test", sleep)), ("b.nomad", &site("other", "a.test", sleep))]);
     assert_eq!([states(&swapped), route("red"), route("other")], ["other synced, red synced", "public b.test", "public a.test"]);
+
+    commit(&[("d.nomad", &site("whole", "d.test\", \"e.test", sleep))]);
+    agent.wait("the job with two hosts", || agent.get("/v1/job/whole")["Stable"] == true);
+    let split = commit(&[("d.nomad", &site("sound", "d.test", sleep)), ("e.nomad", &site("broken", "e.test", "exit 3"))]);
+    assert_eq!(states(&split), "broken pending, other synced, red synced, sound pending, whole orphaned");
+    agent.wait("the sound part", || agent.get("/v1/job/sound")["Stable"] == true);
+    assert!(states(&sync(&agent, "shop")).ends_with("sound pending, whole orphaned"));
+    commit(&[("e.nomad", &site("broken", "e.test", sleep))]);
+    agent.wait("the split", || states(&sync(&agent, "shop")) == "broken synced, other synced, red synced, sound synced");
+
     commit(&[("c.nomad", &huge("large", "c.test"))]);
     agent.wait("the status", || agent.get("/v1/source/shop")["Status"] == "unplaced");
 }

@@ -44,7 +44,11 @@ impl Trial<'_> {
     fn stop_replaced(&mut self, object: &ApplyObject, step: &mut Step) -> Result<(), Refusal> {
         // The plan of the job reports its errors.
         let Some(job) = self.with_routes(object) else { return Ok(()) };
-        while let Some(key) = self.prunable_owner(&job) {
+        // An earlier job of the plan may have taken another route of the same job.
+        let stored_owner = self.prunable_owner(&self.call.api.server.store().load(), &job);
+        let stopped = stored_owner.filter(|key| self.state.job(key).is_some_and(|owner| owner.stop));
+        step.replaces.extend(stopped.map(|key| key.id.to_string()));
+        while let Some(key) = self.prunable_owner(&self.state, &job) {
             step.replaces.push(key.id.to_string());
             step.warnings.push(format!(
                 "this job takes over the route of the job {:?}; if both cannot run at once, the route is down until this one is ready",
@@ -137,9 +141,9 @@ impl Trial<'_> {
     }
 
     /// The job that has a route of `job`, if it will be pruned.
-    fn prunable_owner(&self, job: &Job) -> Option<JobKey> {
-        let clash = self.state.ingress_clash(job).or_else(|| self.state.ingress_takeover(job))?;
-        let runs = self.state.job(&clash.owner).is_some_and(|owner| !owner.stop);
+    fn prunable_owner(&self, state: &State, job: &Job) -> Option<JobKey> {
+        let clash = state.ingress_clash(job).or_else(|| state.ingress_takeover(job))?;
+        let runs = state.job(&clash.owner).is_some_and(|owner| !owner.stop);
         (runs && !clash.is_of_other_namespace && self.prunable.contains(&clash.owner)).then_some(clash.owner)
     }
 }

@@ -11,6 +11,7 @@ use crate::call::{Call, HandlerResult};
 use crate::handles::RevertJob;
 use pannier_auth::{Capability, Resource};
 use pannier_model::Job;
+use pannier_model::actor::ActorKind;
 use pannier_state::{Command, Table};
 use pannier_wire::types::job::{JobRegisterResponse, JobRevertRequest, JobSubmission, JobVersionsResponse};
 
@@ -49,7 +50,8 @@ pub async fn revert(call: Call) -> HandlerResult {
     check_body_id(&call, &request.job_id)?;
     let mut versions = call.api.server.store().load().job_versions(&call.job_key()?);
     versions.retain(|job| job.version == request.job_version);
-    if versions.iter().any(|job| job.ingresses().any(|routed| routed.ingress.is_parked())) {
+    // A source names no commit in such a version.
+    if versions.iter().filter_map(|job| job.submitter.as_deref()).any(|actor| actor.kind == ActorKind::Source && actor.commit.is_none()) {
         return Err(ApiError::bad_request(format!(
             "version {} has no routes, because its source made it for a handover: revert the commit in Git, or name another version",
             request.job_version

@@ -159,11 +159,11 @@ pub fn succeeds(group: &TaskGroup, old: &Job, orphan: &TaskGroup) -> bool {
     group.takes_data_of(old, &orphan.name) || (shares(group) && !old.group(&group.name).is_some_and(shares))
 }
 
-/// Whether both jobs run the same command at the same times, as a scheduled service does before and after its renaming.
+/// Whether both jobs run the same image and command at the same times, as a scheduled service does before and after its renaming.
 pub fn repeats_schedule(new: &Job, old: &Job) -> bool {
     let command = |job: &Job| {
         let task = job.groups.first().and_then(|group| group.tasks.first());
-        task.map(|task| ["entrypoint", "command", "args"].map(|key| task.config.get(key).cloned()))
+        task.map(|task| ["image", "entrypoint", "command", "args"].map(|key| task.config.get(key).cloned()))
     };
     old.periodic.is_some() && new.periodic == old.periodic && command(new) == command(old)
 }

@@ -236,7 +236,7 @@ impl Facts<'_> {
 /// The job that replaces `old`, as after a rename, while `old` has to go on because that job is not healthy yet.
 pub(super) fn awaited_successor<'a>(state: &'a State, status: &SourceStatus, old: &JobKey, now: Timestamp) -> Option<&'a Job> {
     let (record, old) = (status.jobs.get(&old.id)?, state.job(old)?);
-    if !handover::may_overlap(state, old, now) {
+    if !handover::may_overlap(state, old) {
         return None;
     }
     // After a revert of a rename, the successor is a job that was stopped.
@@ -248,7 +248,8 @@ pub(super) fn awaited_successor<'a>(state: &'a State, status: &SourceStatus, old
         let condition = state.condition(job, now);
         // It may need the ports or the room of the old job.
         let lacks_place = condition.problems.iter().any(|problem| problem.kind == ProblemKind::Unplaced);
-        !lacks_place && matches!(condition.health, JobHealth::Starting | JobHealth::Unhealthy | JobHealth::Restarting | JobHealth::Failed)
+        let is_unwell = matches!(condition.health, JobHealth::Starting | JobHealth::Unhealthy | JobHealth::Restarting | JobHealth::Failed);
+        !lacks_place && (is_unwell || handover::is_unscheduled(state, job))
     };
     let ids = status.jobs.iter().filter(|(_, other)| other.state != SourceJobState::Orphaned).map(|(id, _)| id);
     let mut jobs = ids.filter_map(|id| state.job(&JobKey::new(old.key.namespace.clone(), id.clone()))).map(|job| &**job);

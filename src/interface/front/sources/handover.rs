@@ -2,24 +2,30 @@
 
 use pannier_gitops::plan::Step;
 use pannier_model::job_report::JobHealth;
-use pannier_model::{Job, JobKey, TaskGroup};
+use pannier_model::{Job, JobKey, JobType, TaskGroup};
 use pannier_state::State;
 use pannier_util::clock::Timestamp;
 
-/// Whether `old` runs, and may go on while its successor starts.
-pub(super) fn may_overlap(state: &State, old: &Job, now: Timestamp) -> bool {
+/// Whether `old` may go on while its successor starts. That also holds while it restarts or sleeps.
+pub(super) fn may_overlap(state: &State, old: &Job) -> bool {
     // Two jobs must not write to the same data.
     let has_data = |group: &TaskGroup| {
         !group.volumes.is_empty() || group.tasks.iter().any(|task| task.node_mounts().iter().any(|(_, writes)| *writes))
     };
-    !old.job_type.is_batch() && !old.groups.iter().any(has_data) && state.condition(old, now).running > 0
+    let is_alive = !old.stop && (old.stable || state.allocations_of_job(&old.key).any(|row| !row.is_terminal()));
+    is_alive && !old.job_type.is_batch() && !old.groups.iter().any(has_data)
+}
+
+/// A system job wants no instance until it is scheduled, so its condition shows no fault.
+pub(super) fn is_unscheduled(state: &State, job: &Job) -> bool {
+    job.job_type == JobType::System && state.allocations_of_job(&job.key).all(|row| row.is_terminal())
 }
 
 /// Whether the job of `step` starts with parked routes. One that serves other routes already would lose them.
-pub(super) fn starts_parked(state: &State, step: &Step, now: Timestamp) -> bool {
+pub(super) fn starts_parked(state: &State, step: &Step) -> bool {
     let job = |id: &str| state.job(&JobKey::new(step.namespace.as_str(), id));
     let serves = job(&step.name).is_some_and(|job| !job.stop && job.ingresses().any(|routed| !routed.ingress.is_parked()));
-    let overlaps = |id: &String| job(id).is_some_and(|old| may_overlap(state, old, now));
+    let overlaps = |id: &String| job(id).is_some_and(|old| may_overlap(state, old));
     !serves && !step.swaps_routes && step.unplaced.is_null() && !step.replaces.is_empty() && step.replaces.iter().all(overlaps)
 }
 
@@ -30,7 +36,9 @@ pub(super) fn is_ready(state: &State, job: &Job, now: Timestamp) -> bool {
         JobHealth::Unplaced => true,
         JobHealth::Running | JobHealth::Asleep => {
             let is_deploying = state.latest_deployment(&job.key).is_some_and(|deployment| deployment.status.is_active());
-            !is_deploying && state.allocations_of_job(&job.key).all(|row| row.is_terminal() || row.job == job.reference())
+            !is_deploying
+                && !is_unscheduled(state, job)
+                && state.allocations_of_job(&job.key).all(|row| row.is_terminal() || row.job == job.reference())
         }
         _ => false,
     }

@@ -195,27 +195,38 @@ impl Poller {
         // The steps that give jobs their parked routes, by object. The successors that are not ready, by the jobs that they replace.
         let mut parked: BTreeMap<usize, Step> = BTreeMap::new();
         let mut unready: BTreeMap<String, (Text, Timestamp)> = BTreeMap::new();
+        let (mut has_begun_swap, mut has_begun_handover) = (false, false);
         for (step, digest) in &writes {
-            if step.swaps_routes && parked.is_empty() {
+            if step.swaps_routes && !std::mem::replace(&mut has_begun_swap, true) {
                 for (other, _) in &writes {
                     if other.swaps_routes && other.object != step.object {
                         parked.insert(other.object, park(&api, directory, other).boxed().await?);
                     }
                 }
             }
-            let mut step = Step::clone(parked.get(&step.object).unwrap_or(*step));
-            let starts_parked = handover::starts_parked(&self.context.server.store().load(), &step, Timestamp::now());
-            if starts_parked && !step.replaces.iter().any(|job| is_forced_out(job)) {
-                step = park(&api, directory, &step).boxed().await?;
-                let (state, key) = (self.context.server.store().load(), JobKey::new(source.namespace.clone(), step.name.as_str()));
-                if let Some(new) = state.job(&key).filter(|new| !handover::is_ready(&state, new, Timestamp::now())) {
-                    unready.extend(step.replaces.iter().map(|old| (old.clone(), (key.id.clone(), new.submit_time))));
-                    continue;
+            // Several jobs may replace one, which has to wait for all of them.
+            if !step.replaces.is_empty() && !std::mem::replace(&mut has_begun_handover, true) {
+                for (other, _) in &writes {
+                    let starts_parked = handover::starts_parked(&self.context.server.store().load(), other);
+                    if !starts_parked || other.replaces.iter().any(|job| is_forced_out(job)) {
+                        continue;
+                    }
+                    parked.insert(other.object, park(&api, directory, other).boxed().await?);
+                    let (state, key) = (self.context.server.store().load(), JobKey::new(source.namespace.clone(), other.name.as_str()));
+                    if let Some(new) = state.job(&key).filter(|new| !handover::is_ready(&state, new, Timestamp::now())) {
+                        unready.extend(other.replaces.iter().map(|old| (old.clone(), (key.id.clone(), new.submit_time))));
+                    }
                 }
             }
+            let step = Step::clone(parked.get(&step.object).unwrap_or(*step));
+            if step.replaces.iter().any(|old| unready.contains_key(old)) {
+                continue;
+            }
             for job in prunes.iter().filter(|job| step.replaces.iter().any(|replaced| replaced.as_str() == &***job)) {
-                prune(&api, source, job).boxed().await?;
-                status.jobs.remove(job);
+                if status.jobs.contains_key(job) {
+                    prune(&api, source, job).boxed().await?;
+                    status.jobs.remove(job);
+                }
             }
             let written = apply::write(&api, directory, &step).boxed().await.map_err(|error| unwritten(&step, &error))?;
             if step.kind != Kind::Job {
@@ -238,8 +249,8 @@ impl Poller {
                 let pause = now.waited_since(since).max(SUCCESSOR_RETRY);
                 progress.again_after = Some(progress.again_after.map_or(pause, |other| other.min(pause)));
             } else if status.jobs.contains_key(job) {
-                let secrets =
-                    self.context.server.store().load().job(&key).map(|job| project_variables::of_scheduled(job)).unwrap_or_default();
+                let state = self.context.server.store().load();
+                let secrets = state.job(&key).map(|job| project_variables::of_scheduled(job, state.children(&key))).unwrap_or_default();
                 prune(&api, source, job).boxed().await?;
                 status.jobs.remove(job);
                 delete_variables(&api, source, &secrets).boxed().await;

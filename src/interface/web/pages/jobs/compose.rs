@@ -182,7 +182,8 @@ pub async fn run(context: &PageContext, form: &Form) -> Result<String, RequestEr
             .open(Method::DELETE, &format!("/v1/job/{}?namespace={}", encoded_segment(id), encoded_segment(&planned.key.namespace)), &())
             .await?;
         let job = context.state.job(&JobKey::new(planned.key.namespace.clone(), id.as_str()));
-        for path in job.map(|job| pannier_gitops::project_variables::of_scheduled(job)).unwrap_or_default() {
+        let secrets = job.map(|job| pannier_gitops::project_variables::of_scheduled(job, context.state.children(&job.key)));
+        for path in secrets.unwrap_or_default() {
             if context.state.allows(Capability::VariablesDestroy, Resource::Variable { namespace: &planned.key.namespace, path: &path }) {
                 context.open(Method::DELETE, &project_variables::address(&planned.key.namespace, &path), &()).await?;
             }
