@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 pub const FIRST_LEVEL: u32 = 1;
 
 /// The schema level of this build: the highest one that it writes and reads. The first addition after a release increases it by one.
-pub const LEVEL: u32 = 15;
+pub const LEVEL: u32 = 16;
 
 /// `(type, field or variant, level that it came with)`. A field of an enum's variant has the type `Enum::Variant`.
 const ADDED: &[(&str, &str, u32)] = &[
@@ -19,6 +19,7 @@ const ADDED: &[(&str, &str, u32)] = &[
     ("Allocation", "endpoints", 2),
     ("AllocationUpdate", "endpoints", 2),
     ("AllocationUpdate", "outputs", 7),
+    ("BackupOrder", "into_image", 16),
     ("Backups", "left_copy", 8),
     ("CatalogueEntry", "is_fallback", 10),
     ("ClusterSecurity", "api_tokens", 2),

@@ -173,6 +173,9 @@ pub struct BackupOrder {
     pub volume: VolumeId,
     pub run: BackupRun,
     pub secrets: BackupSecrets,
+    /// A restore writes its copy in the volume's Btrfs image, so that the tasks need not stop again for a conversion.
+    #[serde(default)]
+    pub into_image: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -47,7 +47,7 @@ pub(super) fn work(server: &Server, state: &State, node: NodeId) -> Vec<BackupOr
         let volume = decision::volume_of(state, row)?;
         // They were there when the run began. Without them, the node reports what is missing.
         let secrets = secrets::of_volume(server, state, &volume.namespace, &run.policy).map(|found| found.secrets).unwrap_or_default();
-        Some(BackupOrder { volume: volume.id, run: run.clone(), secrets })
+        Some(BackupOrder { volume: volume.id, run: run.clone(), secrets, into_image: run.is_restore() && volume.standby.is_some() })
     };
     state.objects::<Backups>().filter_map(order).collect()
 }
