@@ -9,7 +9,7 @@ use pannier_kit::wait::{comes_true_within, observe};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use pannier_model::standby::LEASE;
+use pannier_model::standby::{IMAGES, LEASE};
 use pannier_util::clock::Timestamp;
 use pannier_util::random::split_mix;
 
@@ -190,6 +190,34 @@ fn an_existing_volume_gets_a_standby_and_switches_without_loss_on_request_at_a_r
     };
     site.wait("the removal of its copies", || !SERVERS.iter().any(has_copy));
     site.wait_for_writes(&node);
+}
+
+#[test]
+fn a_restore_needs_no_conversion_on_any_node_and_works_despite_a_damaged_image() {
+    let Some(site) = Site::new("restore", &["s1"], &["c1", "c2"]) else { return };
+    site.submit("c1", &json!({"Standby": {"Copies": 0}, "Backup": {"Target": site.directory.path().join("backups")}}));
+    site.wait_for_writes("c1");
+    let saved = site.stored("data");
+    site.cluster.cli("s1", &["volume", "backup", "data"]);
+    let path = || site.volume("data")["HostPath"].as_str().expect("a path").to_owned();
+    let restore = |node: &str| {
+        let before = path();
+        site.cluster.cli("s1", &["volume", "restore", "-yes", "-node", node, "data"]);
+        site.wait("the restored copy", || path() != before);
+        assert!(site.primary() == node && site.stored("data").starts_with(&saved));
+        PathBuf::from(path())
+    };
+    let is_in_image = |path: &PathBuf| path.iter().any(|name| name == IMAGES);
+
+    let first = restore("c1");
+    site.wait_for_writes("c1");
+    site.cluster.cli("s1", &["job", "stop", "db"]);
+    assert!(is_in_image(&first) && is_in_image(&restore("c2")));
+    assert_eq!(site.cluster.get("/v1/volume/host/data/moves"), json!([]));
+
+    let image = first.parent().expect("a mount point").display();
+    site.cluster.agent("c1").shell(&format!("rm {image}.btrfs; echo damaged > {image}.btrfs; umount --lazy {image}"));
+    assert!(!is_in_image(&restore("c1")));
 }
 
 #[test]

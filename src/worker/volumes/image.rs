@@ -31,6 +31,9 @@ const MOST_FREE: u64 = 4096 * MIB;
 const RESERVE: u64 = 512 * MIB;
 const LEAST_STEP: u64 = 32 * MIB;
 
+/// The inode number of the top directory of every subvolume.
+const SUBVOLUME_INODE: u64 = 256;
+
 /// Held while any image is created, mounted, enlarged or removed.
 static CHANGING: Mutex<()> = Mutex::new(());
 
@@ -196,6 +199,24 @@ impl Image {
             run("btrfs", ["filesystem", "resize", "max"].map(OsStr::new).into_iter().chain([self.directory.as_os_str()]))?;
         }
         Ok(())
+    }
+
+    /// Prepares for up to `bytes` of new data beside running tasks. An image never shrinks, and the data may be sparse, so it grows
+    /// only by a part of them now.
+    ///
+    /// # Errors
+    /// [`VolumeError::NoRoom`] if the data could leave the tasks less than their usual free space.
+    pub(crate) fn expect_data(&self, bytes: u64) -> Result<(), VolumeError> {
+        let (free, needed) = (available(&self.directory)?, bytes.saturating_add(self.wanted_free()?));
+        if needed > free + self.room()? {
+            return Err(VolumeError::NoRoom { path: self.parent().to_owned(), needed: (needed - free).saturating_add(RESERVE) });
+        }
+        self.device().map_or(Ok(()), |device| self.grow(&device, bytes.min(MOST_FREE)))
+    }
+
+    /// Whether the image works and has this subvolume. An image that has failed loses its newest changes.
+    pub fn has_subvolume(&self, path: &Path) -> bool {
+        self.is_writable() && fs::symlink_metadata(path).is_ok_and(|found| found.ino() == SUBVOLUME_INODE)
     }
 
     fn room(&self) -> Result<u64, VolumeError> {

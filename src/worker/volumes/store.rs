@@ -5,7 +5,7 @@
 //! ROOT/ID/3.staging          copy 3, while a move or a restore writes it
 //! ROOT/ID/2.replaces         has the number of the copy to retire when the restored copy 2 is in use
 //! ROOT/ID/1.retired-SECONDS  copy 1, replaced at this Unix time
-//! ROOT/ID/removing           a retired copy, while it is removed
+//! ROOT/ID/removing           a retired or incomplete copy, while it is removed
 //! ROOT/records/ID.2          the record of copy 2, written before its first use
 //! ROOT/starts                tells this directory from a bare mount point
 //! ROOT/images/ID.btrfs       the image of a volume with snapshots
@@ -30,6 +30,7 @@ use pannier_model::VolumeId;
 use pannier_model::standby::IMAGES;
 use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::clock::Timestamp;
+use pannier_util::errors::OrLog as _;
 
 const STAGING: &str = ".staging";
 const RETIRED: &str = ".retired-";
@@ -110,10 +111,10 @@ impl Store {
         [self.directory(id), self.image(id).directory]
     }
 
-    /// The entry of this name in the image, or else beside it.
+    /// The entry of this name in the image, unless there is one beside it: a damaged image may have one that cannot be removed.
     fn entry(&self, id: VolumeId, name: &str) -> PathBuf {
         let [plain, in_image] = self.directories(id).map(|directory| directory.join(name));
-        if is_directory(&in_image) { in_image } else { plain }
+        if is_directory(&in_image) && !is_directory(&plain) { in_image } else { plain }
     }
 
     /// Where a complete copy is, or will be.
@@ -185,23 +186,45 @@ impl Store {
         if let Ok(path) = self.existing(id, copy) {
             return Err(VolumeError::Exists(path));
         }
-        self.make_staging(id, copy)
+        let staging = self.staging_path(id, copy);
+        self.make_root()?;
+        staging.parent().map_or(Ok(()), make)?;
+        make(&staging).map(|()| staging)
     }
 
-    /// Returns an empty directory for a restore. A complete copy of this number stays as it is.
+    /// Returns an empty directory for a restore, outside of any image. A complete copy of this number stays as it is.
     pub fn stage_restore(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
+        let [staging, _] = self.clear_for_restore(id, copy)?;
+        self.make_root()?;
+        make(&self.directory(id))?;
+        make(&staging).map(|()| staging)
+    }
+
+    /// As [`Self::stage_restore`], in the volume's image, for up to `bytes` of data.
+    pub fn stage_restore_in_image(&self, id: VolumeId, copy: u32, bytes: u64) -> Result<PathBuf, VolumeError> {
+        btrfs::check_support().map_err(|problem| VolumeError::Program { program: "btrfs", message: problem.to_owned() })?;
+        self.make_image(id)?;
+        let [_, staging] = self.clear_for_restore(id, copy)?;
+        self.image(id).expect_data(bytes)?;
+        btrfs::create(&staging).map(|()| staging)
+    }
+
+    /// Removes what an earlier attempt has written. Returns the paths for the next one, beside the image and in it.
+    fn clear_for_restore(&self, id: VolumeId, copy: u32) -> Result<[PathBuf; 2], VolumeError> {
         // A restored state repeats the restore that ran when it was saved. That copy may have been used since.
         if self.records().join(format!("{id}.{copy}")).exists() {
             return Err(VolumeError::StateIsOlder(self.path(id, copy)));
         }
-        self.discard_staging(id, copy)?;
-        self.make_staging(id, copy)
+        let [plain, in_image] = self.directories(id).map(|directory| directory.join(format!("{copy}{STAGING}")));
+        remove(&in_image).or_log();
+        remove(&plain).map(|()| [plain, in_image])
     }
 
     /// Completes a restore whose content is on the disk. `replaced` is the copy in use, if this node has it.
     pub fn commit_restore(&self, id: VolumeId, copy: u32, replaced: Option<u32>, now: Timestamp) -> Result<(), VolumeError> {
         if let Some(replaced) = replaced {
             let note = self.note_of_replaced(id, copy);
+            make(&self.directory(id))?;
             atomic_file::write(&note, replaced.to_string().as_bytes(), Mode::Private, Durability::Synced)
                 .map_err(failed("write", &note))?;
         }
@@ -222,18 +245,22 @@ impl Store {
         self.directory(id).join(format!("{copy}.replaces"))
     }
 
-    fn make_staging(&self, id: VolumeId, copy: u32) -> Result<PathBuf, VolumeError> {
-        let staging = self.staging_path(id, copy);
-        self.make_root()?;
-        staging.parent().map_or(Ok(()), make)?;
-        make(&staging)?;
-        Ok(staging)
-    }
-
     /// Removes an incomplete copy, if there is one.
     pub fn discard_staging(&self, id: VolumeId, copy: u32) -> Result<(), VolumeError> {
         remove(&self.staging_path(id, copy))?;
         self.remove_if_empty(id);
+        Ok(())
+    }
+
+    /// Removes the incomplete copies of all volumes that nothing writes. `is_written` is asked after a copy was found.
+    pub fn discard_abandoned(&self, is_written: impl Fn(VolumeId) -> bool) -> Result<(), VolumeError> {
+        self.check_disk()?;
+        self.images().into_iter().for_each(|id| self.image(id).mount().or_log());
+        for (id, directory) in self.volumes().into_iter().flat_map(|id| self.directories(id).map(|directory| (id, directory))) {
+            for name in names(&directory).into_iter().filter(|name| name.ends_with(STAGING) && !is_written(id)) {
+                self.remove_copy(id, &directory.join(name))?;
+            }
+        }
         Ok(())
     }
 
@@ -304,13 +331,17 @@ impl Store {
         found
     }
 
-    /// The copy is renamed first, so that a part of it is never taken for the whole.
     pub fn remove_retired(&self, retired: &RetiredCopy) -> Result<(), VolumeError> {
-        self.finish_removal(retired.volume)?;
-        if protected_in(&retired.path).is_none() && is_directory(&retired.path) {
-            rename(&retired.path, REMOVING)?;
+        self.remove_copy(retired.volume, &retired.path)
+    }
+
+    /// The copy is renamed first, so that a part of it is never taken for the whole.
+    fn remove_copy(&self, id: VolumeId, path: &Path) -> Result<(), VolumeError> {
+        self.finish_removal(id)?;
+        if protected_in(path).is_none() && is_directory(path) {
+            rename(path, REMOVING)?;
         }
-        self.finish_removal(retired.volume)
+        self.finish_removal(id)
     }
 
     /// Removes what an interrupted [`Self::remove_retired`] has left.

@@ -97,3 +97,16 @@ fn a_restore_retires_only_the_copy_that_it_replaces_and_only_after_its_success()
     store.retire_replaced(ID, 9, now).unwrap();
     assert_eq!(store.retired().iter().map(|retired| retired.copy).collect::<Vec<_>>(), [1]);
 }
+
+#[test]
+fn an_abandoned_restore_is_removed_and_complete_copies_stay() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::new(dir.path().to_owned());
+    mkdir::create(&store, ID, 1, Options::default()).unwrap();
+    let staging = store.stage_restore(ID, 2).unwrap();
+    fs::write(staging.join("part"), "data").unwrap();
+    store.discard_abandoned(|_| true).unwrap();
+    assert!(staging.join("part").exists());
+    store.discard_abandoned(|_| false).unwrap();
+    assert_eq!(crate::store::names(&store.directory(ID)), ["1"]);
+}

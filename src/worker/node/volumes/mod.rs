@@ -211,6 +211,13 @@ async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> Result<T, VolumeError
     blocking::run(work).await.map_err(|source| VolumeError::Io { action: "prepare", path: "the volume".into(), source })?
 }
 
+/// Whether this node writes a new copy of the volume: its first one, or one for a move or a restore.
+fn makes_copy(work: &VolumeWork, id: VolumeId) -> bool {
+    work.volume(id).is_some_and(|volume| volume.path().is_none())
+        || work.moves.iter().any(|row| row.is_active() && row.includes(id))
+        || work.backups.iter().any(|order| order.volume == id && order.run.is_restore())
+}
+
 fn load(file: &Path) -> Vec<Arc<Volume>> {
     let Ok(bytes) = fs::read(file) else { return Vec::new() };
     let read = pannier_codec::decode::<StoredVolumes>(&bytes).map(|stored| stored.0);

@@ -6,29 +6,53 @@ pub(super) mod tasks;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, Notify, Semaphore};
 
-use super::{Context, WorkReceiver};
+use super::{Context, WorkReceiver, makes_copy, on_disk};
 use pannier_model::VolumeId;
 use pannier_model::volume_backup::BackupOrder;
 use pannier_util::clock::Timestamp;
+use pannier_util::errors::OrLog as _;
 use pannier_util::task::OwnedTask;
 
 /// Many volumes have the same schedule, and each backup takes memory and a processor. Restores do not wait.
 const PARALLEL_BACKUPS: usize = 2;
 
+pub(super) async fn run(context: Arc<Context>, work: WorkReceiver) {
+    let run_ended = Notify::new();
+    tokio::select! {
+        () = execute_orders(&context, work.clone(), &run_ended) => {}
+        () = discard_abandoned(&context, work, &run_ended) => {}
+    }
+}
+
+/// Removes what a restore has written if it was cancelled, or has failed while this node was down.
+async fn discard_abandoned(context: &Context, mut work: WorkReceiver, run_ended: &Notify) {
+    let _ = work.wait_for(Option::is_some).await;
+    loop {
+        let (store, newest) = (context.store.clone(), work.clone());
+        let is_written = move |id: VolumeId| newest.borrow().as_ref().is_none_or(|work| makes_copy(work, id));
+        on_disk(move || store.discard_abandoned(is_written)).await.or_log();
+        run_ended.notified().await;
+    }
+}
+
 /// Each order has a task. It is cancelled when its order is gone.
-pub(super) async fn run(context: Arc<Context>, mut work: WorkReceiver) {
+async fn execute_orders(context: &Arc<Context>, mut work: WorkReceiver, run_ended: &Notify) {
     let turns = Arc::new(Semaphore::new(PARALLEL_BACKUPS));
     let pausing = Arc::new(Mutex::new(()));
     let mut running: BTreeMap<(VolumeId, Timestamp), OwnedTask> = BTreeMap::new();
     loop {
         let orders = work.borrow_and_update().as_ref().map(|work| work.backups.clone()).unwrap_or_default();
         let key = |order: &BackupOrder| (order.volume, order.run.started_at);
+        let count = running.len();
         running.retain(|known, _| orders.iter().any(|order| key(order) == *known));
+        if running.len() < count {
+            run_ended.notify_one();
+        }
         for order in orders {
             running.entry(key(&order)).or_insert_with(|| {
-                let run = run::Run { context: Arc::clone(&context), work: work.clone(), order, pausing: Arc::clone(&pausing) };
+                let run = run::Run { context: Arc::clone(context), work: work.clone(), order, pausing: Arc::clone(&pausing) };
                 OwnedTask::spawn(Box::pin(run.execute(Arc::clone(&turns))))
             });
         }

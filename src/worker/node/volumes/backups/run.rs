@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::tasks::{self, Users};
 use crate::backup_worker::{Thaw, WorkerOrder, too_long};
 use crate::volumes::standby::images::BACKUP;
-use crate::volumes::{Context, WorkReceiver};
+use crate::volumes::{Context, WorkReceiver, on_disk};
 use pannier_helper::line_process::LineProcess;
 use pannier_model::backup_policy::{BackupTarget, Consistency};
 use pannier_model::backup_worker::{Expectation, SaveTask, WORKER_MODE, WorkerEvent, WorkerRequest, WorkerTask};
@@ -183,9 +183,44 @@ impl Run {
             return Err("the new copy is in use already".into());
         }
         let (id, store) = (self.order.volume, self.context.store.clone());
-        let destination = blocking::run(move || store.stage_restore(id, copy)).await??;
-        let restored = async {
-            let mut worker = self.start(WorkerTask::Restore { snapshot, destination }).await?;
+        let outcome = match self.restore_into_image(snapshot.clone(), copy, progress).await {
+            Some(outcome) => outcome,
+            None => {
+                let destination = blocking::run(move || store.stage_restore(id, copy)).await??;
+                self.read(WorkerTask::Restore { snapshot, destination }, progress).await
+            }
+        };
+        let (store, is_complete) = (self.context.store.clone(), outcome.error.is_none());
+        let ended = blocking::run(move || match is_complete {
+            true => store.commit_restore(id, copy, replaced, Timestamp::now()),
+            false => store.discard_staging(id, copy),
+        });
+        ended.await??;
+        Ok(outcome)
+    }
+
+    /// `None` if the copy has to be written beside the image. An image that is damaged or cannot grow must not prevent a restore.
+    async fn restore_into_image(&self, snapshot: Text, copy: u32, progress: &ProgressSender) -> Option<BackupOutcome> {
+        if !self.order.into_image {
+            return None;
+        }
+        let listed = self.read(WorkerTask::List, progress).await;
+        if listed.error.is_some() {
+            return Some(listed);
+        }
+        let bytes = listed.snapshots.iter().flatten().rfind(|saved| saved.id.starts_with(&*snapshot)).map_or(0, |saved| saved.bytes);
+        let (id, store) = (self.order.volume, self.context.store.clone());
+        let image = store.image(id);
+        let staged = on_disk(move || store.stage_restore_in_image(id, copy, bytes)).await;
+        let destination = staged.inspect_err(|error| tracing::warn!(volume = %id, %error, "cannot restore into the image")).ok()?;
+        let outcome = self.read(WorkerTask::Restore { snapshot, destination: destination.clone() }, progress).await;
+        blocking::run(move || image.has_subvolume(&destination)).await.ok()?.then_some(outcome)
+    }
+
+    /// Runs a task that waits for no order.
+    async fn read(&self, task: WorkerTask, progress: &ProgressSender) -> BackupOutcome {
+        let reading = async {
+            let mut worker = self.start(task).await?;
             loop {
                 match receive(&mut worker).await? {
                     WorkerEvent::Progress(next) => _ = progress.send_replace(next),
@@ -194,14 +229,7 @@ impl Run {
                 }
             }
         };
-        let outcome = restored.await.unwrap_or_else(BackupOutcome::failed);
-        let (store, is_complete) = (self.context.store.clone(), outcome.error.is_none());
-        let ended = blocking::run(move || match is_complete {
-            true => store.commit_restore(id, copy, replaced, Timestamp::now()),
-            false => store.discard_staging(id, copy),
-        });
-        ended.await??;
-        Ok(outcome)
+        reading.await.unwrap_or_else(BackupOutcome::failed)
     }
 
     async fn start(&self, task: WorkerTask) -> Result<LineProcess, Failure> {

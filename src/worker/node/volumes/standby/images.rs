@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::shared::Shared;
+use crate::volumes::makes_copy;
 use pannier_model::VolumeId;
 use pannier_rpc::volumes::VolumeWork;
 use pannier_util::blocking;
@@ -85,6 +86,5 @@ fn clean(store: &Store, work: Option<&VolumeWork>, id: VolumeId) -> Result<(), V
         return Ok(());
     }
     store.discard_received(id, None)?;
-    let is_expected = own.is_some_and(|volume| volume.path().is_none()) || work.moves.iter().any(|row| row.is_active() && row.includes(id));
-    if is_expected { Ok(()) } else { image.remove_if_empty() }
+    if makes_copy(work, id) { Ok(()) } else { image.remove_if_empty() }
 }

@@ -57,7 +57,11 @@ fn set_of(volume: &Volume) -> Option<VolumeId> {
 pub async fn run(shared: Arc<Shared>) {
     let is_needed = |known: &Known| !known.standbys.is_empty() || known.volumes.iter().any(|volume| leases::is_needed(volume));
     if shared.config.volume_store().images().is_empty() {
-        let _ = shared.volumes.known.subscribe().wait_for(is_needed).await;
+        let (mut known, mut work) = (shared.volumes.known.subscribe(), shared.volumes.work.subscribe());
+        tokio::select! {
+            _ = known.wait_for(is_needed) => {}
+            _ = work.wait_for(|work| work.iter().flat_map(|work| &work.backups).any(|order| order.into_image)) => {}
+        }
     }
     tokio::join!(Box::pin(leases::run(&shared)), Box::pin(peers::run(&shared)), Box::pin(images::run(&shared)));
 }
