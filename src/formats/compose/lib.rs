@@ -69,6 +69,9 @@ pub struct Options {
     pub target: Target,
     /// Binds are neither read nor checked, so the jobs are of no use. This is for commands that only need names.
     pub skips_binds: bool,
+    /// The command needs no job, or loads the project again. The jobs are still validated if there are other errors, so that all are
+    /// reported together, and if an image would be built for them first.
+    pub skips_validation: bool,
     /// `--scale`: the numbers of containers, by service.
     pub scales: BTreeMap<String, u32>,
     /// A service without `restart` is not restarted after a crash, because the command waits for its end.
@@ -91,7 +94,7 @@ pub struct Confinement {
 /// The warnings and then the errors of a project. At least one is an error.
 pub type Problems = Vec<Diagnostic>;
 
-/// Reads a project and converts it. Its jobspecs are valid.
+/// Reads a project and converts it. Its jobspecs are valid, unless [`Options::skips_validation`] is set.
 ///
 /// # Errors
 /// All problems that can be found in one pass.

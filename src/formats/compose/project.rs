@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use pannier_config::Diagnostic;
+use pannier_jobspec::Parsed;
 
 use crate::hcl::Block;
 
@@ -36,6 +37,8 @@ pub struct Project {
     /// All files that were read.
     pub files: Vec<PathBuf>,
     pub(crate) jobs: Vec<Block>,
+    /// The jobs that were validated, each with its text.
+    pub(crate) parsed_jobs: Vec<(String, Parsed)>,
 }
 
 impl Project {
@@ -46,6 +49,11 @@ impl Project {
     /// schedule. A job without services is left out.
     pub fn jobspecs(&self) -> Vec<Jobspec> {
         self.jobs.iter().map(|job| Jobspec { id: job.label().to_owned(), text: job.render().0 }).collect()
+    }
+
+    /// The job of one of its [`Self::jobspecs`], if the conversion has parsed this text already.
+    pub fn parsed(&self, jobspec: &Jobspec) -> Option<&Parsed> {
+        self.parsed_jobs.iter().find(|(text, _)| *text == jobspec.text).map(|(_, parsed)| parsed)
     }
 
     /// The id of the periodic job of a service with a schedule.

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use pannier_jobspec::{Diagnostic, MAX_SOURCE, Severity, VariableSources};
+use pannier_jobspec::{Diagnostic, MAX_SOURCE, Parsed, Severity, VariableSources};
 use pannier_model::container::ONE_OFF_KEY;
 use pannier_model::variable;
 
@@ -181,6 +181,7 @@ pub fn project(document: &Document, options: &Options, sources: &Sources) -> Pro
         warnings: Vec::new(),
         files: Vec::new(),
         jobs: Vec::new(),
+        parsed_jobs: Vec::new(),
     };
     let [main, global] = Project::job_ids(&document.name);
     let job = |block: Block, id: &str| block.relabelled(id).at(root.parent.place);
@@ -214,7 +215,9 @@ pub fn project(document: &Document, options: &Options, sources: &Sources) -> Pro
     }
     project.jobs = jobs.into_iter().filter(|(_, is_used)| *is_used).map(|(job, _)| job).chain(scheduled).collect();
     let has_errors = sources.has_errors();
-    project.jobs.iter().for_each(|job| validate(job, has_errors, &passwords, sources));
+    if has_errors || !options.skips_validation || project.services.iter().any(|service| service.build.is_some()) {
+        project.parsed_jobs = project.jobs.iter().filter_map(|job| validate(job, has_errors, &passwords, sources)).collect();
+    }
     project
 }
 
@@ -309,12 +312,13 @@ fn finish(context: &Context<'_>, group: Group<'_>, project: &mut Project) -> Blo
 }
 
 /// Reports the problems of a jobspec at the places that its lines came from. After other errors, a job is incomplete: only what is wrong
-/// in a line with a place of its own is then reported.
-fn validate(job: &Block, has_errors: bool, passwords: &BTreeMap<String, String>, sources: &Sources) {
+/// in a line with a place of its own is then reported. Returns the text and its job, if it can be parsed.
+fn validate(job: &Block, has_errors: bool, passwords: &BTreeMap<String, String>, sources: &Sources) -> Option<(String, Parsed)> {
     let (text, places) = job.render();
     if text.len() > MAX_SOURCE {
         let message = format!("the job {:?} with the files that it sends is larger than 1 MiB", job.label());
-        return sources.error(places.first().copied().unwrap_or_default(), message, files::SEND_LESS);
+        sources.error(places.first().copied().unwrap_or_default(), message, files::SEND_LESS);
+        return None;
     }
     for (value, name) in passwords.iter().filter(|(value, _)| references::is_distinctive(value)).take(MAX_SEARCHES) {
         let Some(at) = text.find(&escaped(value)).or_else(|| text.find(value.as_str())) else { continue };
@@ -323,9 +327,9 @@ fn validate(job: &Block, has_errors: bool, passwords: &BTreeMap<String, String>,
         // A warning with a line would show that line.
         sources.warn(Place { line: 0, column: 0, ..place }, message, "in `environment` and commands, use a variable of `.env`");
     }
-    let problems = match pannier_jobspec::parse_hcl(&text, "", &VariableSources::default()) {
-        Ok(parsed) => parsed.locate(&pannier_jobspec::validate(&parsed.job)).into_iter().chain(parsed.warnings).collect(),
-        Err(problems) => problems,
+    let (problems, parsed) = match pannier_jobspec::parse_hcl(&text, "", &VariableSources::default()) {
+        Ok(parsed) => ([parsed.locate(&pannier_jobspec::validate(&parsed.job)), parsed.warnings.clone()].concat(), Some(parsed)),
+        Err(problems) => (problems, None),
     };
     for Diagnostic { severity, message, position, help, .. } in problems {
         let place = places.get(position.map_or(0, |position| position.line.saturating_sub(1))).copied().unwrap_or_default();
@@ -333,4 +337,5 @@ fn validate(job: &Block, has_errors: bool, passwords: &BTreeMap<String, String>,
             sources.report(severity, place, message, help.unwrap_or_default());
         }
     }
+    parsed.map(|parsed| (text, parsed))
 }

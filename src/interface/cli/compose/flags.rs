@@ -81,11 +81,13 @@ impl ProjectFlags {
                 Err(error) => unread = Some(error).filter(|error| !error.is_not_found()),
             }
         }
-        let project = read(&Options { skips_binds: true, ..self.options(services)? }).inspect_err(|_| {
-            unread.iter().for_each(|error| {
-                note(&format!("warning: the variables that the cluster may have for the project cannot be read: {error}"));
-            });
-        })?;
+        // Without an agent, the command does not get to its next load.
+        let project =
+            read(&Options { skips_binds: true, skips_validation: unread.is_none(), ..self.options(services)? }).inspect_err(|_| {
+                unread.iter().for_each(|error| {
+                    note(&format!("warning: the variables that the cluster may have for the project cannot be read: {error}"));
+                });
+            })?;
         require_services(&project, services.iter())?;
         Ok(project)
     }

@@ -27,7 +27,8 @@ pub fn group<'a>(job: &'a Value, name: &str) -> Option<&'a Value> {
 
 /// `new` with those of its groups that are `applied`, and with the groups of `old` that are `kept`, in the order of the file.
 pub fn jobs(new: Option<&Value>, old: Option<&Value>, applied: &BTreeSet<String>, kept: &BTreeSet<String>) -> Option<Value> {
-    let mut job = new.or(old)?.clone();
+    let without_groups = |(key, value): (&String, &Value)| (key.clone(), if key == "TaskGroups" { Value::Null } else { value.clone() });
+    let mut job = Value::Object(new.or(old)?.as_object()?.iter().map(without_groups).collect());
     let of_old = |name: &str| old.and_then(|old| group(old, name));
     let mut groups = Vec::new();
     for written in new.map_or(&[][..], |new| items(new, "TaskGroups")) {

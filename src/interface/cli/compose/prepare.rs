@@ -14,8 +14,8 @@ use crate::jobs::jobspec_input::{MAX_SOURCE_BYTES, report};
 use crate::output::note;
 use pannier_client::{Client, ClientError};
 use pannier_compose::{Jobspec, Nodes, Options, Project, Variable};
-use pannier_jobspec::VariableSources;
 use pannier_jobspec::json::shape::names_node_pool;
+use pannier_jobspec::{Parsed, VariableSources};
 use pannier_model::TaskGroup;
 use pannier_model::event_kind::{IMAGE_VOLUME_LOST_MESSAGE, IMAGE_VOLUME_MESSAGE};
 use pannier_model::pushed_image::{pinned_id, short_name};
@@ -94,13 +94,12 @@ pub async fn convert(
     before: &DeployedProject,
     options: &mut Options,
 ) -> anyhow::Result<(Project, Vec<JobRegisterRequest>)> {
-    let mut known = Vec::new();
-    for job in &before.jobs {
-        known.extend(deployed::model(job.json())?.images().map(str::to_owned));
-    }
     'conversion: loop {
         let project = flags::read(options)?;
-        let mut jobspecs = project.jobspecs();
+        let (mut jobspecs, mut known) = (project.jobspecs(), Vec::new());
+        for job in before.jobs.iter().filter(|_| !project.contents.is_empty()) {
+            known.extend(deployed::model(job.json())?.images().map(str::to_owned));
+        }
         for content in &project.contents {
             let name = match Box::pin(contents::provide(client, content, &known)).await {
                 Err(error) if error.downcast_ref::<ClientError>().is_some_and(ClientError::is_denied) => {
@@ -111,7 +110,11 @@ pub async fn convert(
             };
             jobspecs.iter_mut().for_each(|jobspec| jobspec.text = jobspec.text.replace(&content.placeholder(), &name));
         }
-        let requests = jobspecs.into_iter().map(|jobspec| registration(jobspec, client)).collect::<anyhow::Result<Vec<_>>>()?;
+        let request = |jobspec: Jobspec| match project.parsed(&jobspec) {
+            Some(parsed) => Ok(registration_of(parsed, jobspec.text, client)),
+            None => registration(jobspec, client),
+        };
+        let requests = jobspecs.into_iter().map(request).collect::<anyhow::Result<Vec<_>>>()?;
         let has_nodes = options.target.nodes.as_ref().is_some_and(|nodes| nodes.only.is_some() || nodes.own.is_some());
         if let Some(first) = requests.first().filter(|_| project.home.is_some() && options.target.node.is_none() && has_nodes) {
             let plan = JobPlanRequest { job: first.job.clone(), ..JobPlanRequest::default() };
@@ -126,7 +129,10 @@ pub async fn convert(
 
 pub fn registration(Jobspec { id, text }: Jobspec, client: &Client) -> anyhow::Result<JobRegisterRequest> {
     let parsed = pannier_jobspec::parse_hcl(&text, &format!("{id}.nomad.hcl"), &VariableSources::default());
-    let parsed = parsed.map_err(|problems| report("the converted project", &problems))?;
+    Ok(registration_of(&parsed.map_err(|problems| report("the converted project", &problems))?, text, client))
+}
+
+fn registration_of(parsed: &Parsed, text: String, client: &Client) -> JobRegisterRequest {
     let mut job = pannier_jobspec::json::job_to_value(&parsed.job);
     if let Some(namespace) = client.namespace() {
         job["Namespace"] = namespace.into();
@@ -137,7 +143,7 @@ pub fn registration(Jobspec { id, text }: Jobspec, client: &Client) -> anyhow::R
     }
     let submission = JobSubmission { source: text, format: "hcl2".to_owned(), ..JobSubmission::default() };
     let submission = (submission.source.len() <= MAX_SOURCE_BYTES).then_some(submission);
-    Ok(JobRegisterRequest { job, submission, ..JobRegisterRequest::default() })
+    JobRegisterRequest { job, submission, ..JobRegisterRequest::default() }
 }
 
 /// `outline` is the project without its binds. Prints the warnings.

@@ -131,7 +131,7 @@ impl RunArgs {
             };
             prepared.awaited.insert(name.clone(), need);
         }
-        Ok(matches!(Box::pin(submit::deploy_until(session, prepared, Goal::STARTED, true, interrupts)).await?, Exit::Ok))
+        Ok(Box::pin(submit::deploy_until(session, prepared, Goal::STARTED, true, interrupts)).await?.is_some())
     }
 
     async fn start(&self, session: &Session, outline: &Project, id: &str) -> anyhow::Result<RemoteTask> {

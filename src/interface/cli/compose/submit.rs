@@ -13,7 +13,6 @@ use super::service_state::{is_paused, is_stopped, task};
 use super::variables::{self, StoredVariables};
 use super::{containers, merge};
 use crate::connection::Session;
-use crate::exit::{Exit, Outcome};
 use crate::output::note;
 use crate::resolve::JobTarget;
 use crate::wait::stop::StoppingJob;
@@ -36,12 +35,18 @@ pub async fn deploy(session: &Session, prepared: Prepared, goal: Goal, rolls_bac
     Box::pin(deploy_until(session, prepared, goal, rolls_back, &mut Interrupts::default())).await.map(drop)
 }
 
-/// Like [`deploy`]. Ctrl-C is treated like a failure, but gives [`Exit::Interrupted`].
-pub async fn deploy_until(session: &Session, prepared: Prepared, goal: Goal, rolls_back: bool, interrupts: &mut Interrupts) -> Outcome {
+/// Like [`deploy`], and returns the changed project. Ctrl-C is treated like a failure, but gives `None`.
+pub async fn deploy_until(
+    session: &Session,
+    prepared: Prepared,
+    goal: Goal,
+    rolls_back: bool,
+    interrupts: &mut Interrupts,
+) -> anyhow::Result<Option<DeployedProject>> {
     let Prepared { before, containers, requests, variables, awaited } = prepared;
-    let interrupted = |text: &str| -> Outcome {
+    let interrupted = |text: &str| -> anyhow::Result<Option<DeployedProject>> {
         note(&format!("\n{text}"));
-        Ok(Exit::Interrupted)
+        Ok(None)
     };
     let mut change = Change { session, before, awaited, variables: StoredVariables::default(), jobs: Vec::new(), retried: Vec::new() };
     // A write whose response is not read could not be undone.
@@ -57,7 +62,7 @@ pub async fn deploy_until(session: &Session, prepared: Prepared, goal: Goal, rol
         (Err(error), _) => error,
         (_, Some(None)) => {
             let stopped = interrupts.until_second(Box::pin(change.stop_unused(&containers))).await;
-            return stopped.map_or_else(|| interrupted(UNFINISHED), |result| result.map(|()| Exit::Ok));
+            return stopped.map_or_else(|| interrupted(UNFINISHED), |result| result.map(Some));
         }
         (_, Some(Some(failure))) if rolls_back => anyhow!(failure),
         (_, Some(Some(failure))) => return Err(anyhow!("{failure}\n\n{LEFT}")),
@@ -103,6 +108,10 @@ impl Change<'_> {
         Ok(())
     }
 
+    fn submitted(&self) -> DeployedProject {
+        DeployedProject { name: self.before.name.clone(), jobs: self.jobs.iter().map(|submitted| submitted.job.clone()).collect() }
+    }
+
     /// Waits for all awaited services.
     async fn follow(&self, containers: &[AllocationListStub], goal: Goal) -> anyhow::Result<Option<String>> {
         match self.start_stopped(containers, goal).await? {
@@ -119,8 +128,7 @@ impl Change<'_> {
                 replaced.extend(merge::replaced(&deployed::model(former.json())?, &deployed::model(job.json())?));
             }
         }
-        let now =
-            DeployedProject { name: self.before.name.clone(), jobs: self.jobs.iter().map(|submitted| submitted.job.clone()).collect() };
+        let now = self.submitted();
         for service in now.start_order().concat().into_iter().filter(|name| self.awaited.contains_key(name) && !replaced.contains(name)) {
             let count = now.groups().find(|group| name_of(group) == service).and_then(|group| group["Count"].as_u64()).unwrap_or(1);
             let rows = self.settled(&service, containers, goal).await?;
@@ -198,8 +206,8 @@ impl Change<'_> {
         Ok(SubmittedJob { job, evaluation: response.eval_id, awaited: None })
     }
 
-    /// Waits for the end of the surplus `containers`, and stops the jobs that have no services left.
-    async fn stop_unused(&self, containers: &[AllocationListStub]) -> anyhow::Result<()> {
+    /// Waits for the end of the surplus `containers`, and stops the jobs that have no services left. Returns the project after that.
+    async fn stop_unused(&self, containers: &[AllocationListStub]) -> anyhow::Result<DeployedProject> {
         progress::until_surplus_has_ended(&self.session.client, &self.jobs, containers).await?;
         for job in self.before.jobs.iter().filter(|job| !job.stop && self.jobs.iter().all(|used| used.job.id != job.id)) {
             stop(&self.session.client, &job.id).await?;
@@ -208,7 +216,9 @@ impl Change<'_> {
                 variables::delete(&self.session.client, &variables::paths(job.json())).await;
             }
         }
-        Ok(())
+        let now = self.submitted();
+        let has_all = self.before.jobs.iter().all(|job| now.job(&job.id).is_some());
+        if has_all { Ok(now) } else { DeployedProject::find(&self.session.client, &now.name).await }
     }
 
     /// The way out if the change lets two services swap their ports.

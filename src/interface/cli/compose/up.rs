@@ -131,13 +131,12 @@ impl Update<'_> {
         let client = &self.session.client;
         let preparing = Box::pin(prepare::from_files(client, &self.outline, &mut self.options, &self.request));
         let Some((project, prepared)) = interrupts.until_first(preparing).await.transpose()? else { return Ok(None) };
-        let (before, secrets) = (prepared.containers.clone(), variables::paths_of_versions(client, &project.name).await?);
-        if !matches!(Box::pin(submit::deploy_until(self.session, prepared, self.goal, self.rolls_back, interrupts)).await?, Exit::Ok) {
-            return Ok(None);
-        }
+        let (before, secrets) =
+            (prepared.containers.clone(), variables::paths_of_removed(client, &project.name, &prepared.requests).await?);
+        let deploying = Box::pin(submit::deploy_until(self.session, prepared, self.goal, self.rolls_back, interrupts));
+        let Some(deployed) = deploying.await? else { return Ok(None) };
         let finish = async {
             target::record(client, &project, self.options.target.directory.is_some()).await?;
-            let deployed = DeployedProject::find(client, &project.name).await?;
             if let Some(job) = deployed.job(&project.name) {
                 variables::delete_unused(client, job.json(), secrets).await?;
             }

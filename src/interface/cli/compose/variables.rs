@@ -6,10 +6,12 @@ use anyhow::{Context as _, bail};
 use serde_json::Value;
 
 use super::deployed::items;
+use super::merge;
 use crate::output::note;
 use pannier_client::{Client, ClientError, VariableChanged};
 use pannier_gitops::project_variables;
 use pannier_model::workflow::VARIABLE_INDEX_KEY;
+use pannier_wire::types::job::JobRegisterRequest;
 use pannier_wire::types::variable::Variable;
 
 type Items = BTreeMap<String, String>;
@@ -118,6 +120,17 @@ pub async fn paths_of_versions(client: &Client, id: &str) -> Result<BTreeSet<Str
     match client.job_versions(id, false).await {
         Err(error) if error.is_not_found() || error.is_denied() => Ok(BTreeSet::new()),
         other => Ok(other?.versions.iter().flat_map(|job| paths(job.json())).collect()),
+    }
+}
+
+/// The [`paths_of_versions`], if a variable may belong to a service that the `requests` lack. Versions take long to read.
+pub async fn paths_of_removed(client: &Client, id: &str, requests: &[JobRegisterRequest]) -> Result<BTreeSet<String>, ClientError> {
+    let prefix = format!("nomad/jobs/{id}/");
+    let has_service = |name: &str| requests.iter().any(|request| request.job["ID"] == id && merge::group(&request.job, name).is_some());
+    let is_in_use = |path: &str| path.strip_prefix(&prefix).is_some_and(|name| name.starts_with('~') || has_service(name));
+    match client.list_variables(prefix.as_str().into()).await {
+        Ok(listed) if listed.value.iter().all(|variable| is_in_use(&variable.path)) => Ok(BTreeSet::new()),
+        _ => paths_of_versions(client, id).await,
     }
 }
 
