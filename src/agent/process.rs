@@ -217,6 +217,7 @@ impl Parts {
             let history = LocalHistory::open(Arc::clone(&node), config.data_dir.as_ref().map(|_| data_dir.join("client/history")));
             self.tasks.spawn(Arc::clone(&history).keep_sampling(self.ingress.clone(), Arc::clone(&self.metrics)));
             self.tasks.spawn(Arc::clone(&history).keep_reporting(Arc::clone(&link)));
+            self.tasks.spawn(Arc::clone(&history.stored).keep_saving());
             self.history = Some(history);
             if let Some(ingress) = self.ingress.clone() {
                 self.tasks.spawn(Arc::clone(&ingress).follow_reloads());
@@ -365,7 +366,7 @@ impl Parts {
         let ending_ingress = self.ingress.clone().filter(|_| kill_tasks || config.dev);
         let orderly = async {
             if let Some(history) = &self.history {
-                history.save();
+                history.stored.save();
             }
             let halts = may_halt && service_manager::is_system_stopping().await;
             match &self.node {

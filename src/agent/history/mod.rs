@@ -1,27 +1,27 @@
-//! The history of this node: takes samples, answers queries, tells the leader the newest usage, and saves the history at a clean stop.
+//! The history of this node: takes samples, answers queries, and tells the leader the newest usage.
 
 mod interfaces;
 mod requests;
 mod sampler;
+mod stored;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use std::{fs, io};
 
 use nix::time::ClockId;
 use tokio::time::Instant;
-use tracing::{debug, warn};
+use tracing::debug;
 
 use self::requests::Requests;
 use self::sampler::Sampler;
+use self::stored::StoredHistory;
 use crate::ingress::LocalIngress;
-use pannier_history::{Query, Response, Round, Store};
+use pannier_history::{Query, Response, Round};
 use pannier_model::metered_link;
 use pannier_model::node_usage::NodeUsage;
 use pannier_node::NodeHandle;
 use pannier_rpc::NodeLink;
-use pannier_util::atomic_file::{self, Durability, Mode};
 use pannier_util::blocking;
 use pannier_util::clock::Timestamp;
 use pannier_util::metrics::Registry;
@@ -40,9 +40,7 @@ const LONG_ROUND: Duration = Duration::from_millis(10);
 
 pub struct LocalHistory {
     node: Arc<NodeHandle>,
-    /// `None` if the data directory ends with the agent.
-    path: Option<PathBuf>,
-    store: Mutex<Store>,
+    pub stored: Arc<StoredHistory>,
     sampler: Mutex<Sampler>,
     usage: Mutex<Option<NodeUsage>>,
 }
@@ -50,30 +48,12 @@ pub struct LocalHistory {
 impl LocalHistory {
     /// Reads the history that an earlier agent has saved.
     pub fn open(node: Arc<NodeHandle>, path: Option<PathBuf>) -> Arc<Self> {
-        let read = path.as_ref().map(|path| fs::read(path).and_then(|bytes| Store::from_bytes(&bytes).map_err(io::Error::other)));
-        let store = match read {
-            Some(Ok(store)) => store,
-            Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
-                warn!(%error, "the saved history of usage cannot be read: a new one begins");
-                Store::default()
-            }
-            _ => Store::default(),
-        };
-        Arc::new(Self { node, path, store: Mutex::new(store), sampler: Mutex::default(), usage: Mutex::default() })
-    }
-
-    /// Blocks. A failure only costs the history since the last clean stop.
-    pub fn save(&self) {
-        let Some(path) = &self.path else { return };
-        let bytes = lock(&self.store).to_bytes();
-        if let Err(error) = atomic_file::write(path, &bytes, Mode::Private, Durability::Unsynced) {
-            warn!(%error, path = %path.display(), "the history of usage was not saved");
-        }
+        Arc::new(Self { node, stored: Arc::new(StoredHistory::open(path)), sampler: Mutex::default(), usage: Mutex::default() })
     }
 
     /// `None` if the query is malformed.
     pub fn query(&self, query: &Query) -> Option<Response> {
-        blocking::in_place(|| lock(&self.store).query(query))
+        blocking::in_place(|| lock(&self.stored.store).query(query))
     }
 
     /// Never returns.
@@ -102,7 +82,7 @@ impl LocalHistory {
         let usage = lock(&self.sampler).sample(&self.node, &mut round);
         if is_recorded {
             *lock(&self.usage) = usage;
-            lock(&self.store).record(Timestamp::now().seconds(), round);
+            lock(&self.stored.store).record(Timestamp::now().seconds(), round);
         }
         thread_time().saturating_sub(before)
     }
