@@ -60,7 +60,7 @@ impl NodeCommand {
 /// The node that a command changes. It has no default, so that no node is changed by accident.
 #[derive(Args)]
 pub struct OneNode {
-    /// Id of the node, or the beginning of it
+    /// Name or id of the node, or the beginning of its id
     #[arg(value_name = "NODE", required_unless_present = "own")]
     node: Option<String>,
     /// The node of the agent that you are connected to

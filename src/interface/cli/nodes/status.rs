@@ -28,7 +28,7 @@ Examples:
   pannier node status -stats
   pannier node status -json 0a1b2c3d")]
 pub struct StatusArgs {
-    /// Id of the node, or the beginning of it; all nodes without it
+    /// Name or id of the node, or the beginning of its id; all nodes without it
     #[arg(value_name = "NODE")]
     pub node: Option<String>,
     /// Show the node of the agent that you are connected to
