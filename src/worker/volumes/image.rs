@@ -7,7 +7,7 @@ use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{LazyLock, Mutex};
@@ -17,6 +17,7 @@ use rustix::fs::{FallocateFlags, IFlags, StatVfsMountFlags, fallocate, ioctl_set
 use crate::btrfs::{self, run};
 use crate::error::{VolumeError, failed};
 use crate::store::{make, names, sync};
+use pannier_util::errors::OrLog as _;
 use pannier_util::random::random_u128;
 use pannier_util::sync::lock;
 
@@ -33,6 +34,9 @@ const LEAST_STEP: u64 = 32 * MIB;
 
 /// The inode number of the top directory of every subvolume.
 const SUBVOLUME_INODE: u64 = 256;
+
+/// Where the first superblock has the UUID of the file system.
+const UUID_OFFSET: u64 = 0x1_0020;
 
 /// Held while any image is created, mounted, enlarged or removed.
 static CHANGING: Mutex<()> = Mutex::new(());
@@ -164,7 +168,12 @@ impl Image {
     /// `None` if it is not mounted.
     pub fn device(&self) -> Option<Device> {
         let file = fs::canonicalize(self.file()).ok()?;
-        let file_systems = fs::read_dir("/sys/fs/btrfs").ok()?.flatten().map(|entry| entry.path());
+        let mut file_systems: Vec<PathBuf> = fs::read_dir("/sys/fs/btrfs").ok()?.flatten().map(|entry| entry.path()).collect();
+        // An agent in another mount namespace may have an image with the same path. The kernel gives a mounted clone another UUID.
+        let mut uuid = [0; 16];
+        File::open(&file).and_then(|file| file.read_exact_at(&mut uuid, UUID_OFFSET)).or_log();
+        let uuid = format!("{:032x}", u128::from_be_bytes(uuid));
+        file_systems.sort_by_key(|system| !system.to_string_lossy().replace('-', "").ends_with(&uuid));
         file_systems.into_iter().find_map(|system| {
             let name = names(&system.join("devices")).pop()?;
             let backing = fs::read(system.join("devices").join(&name).join("loop/backing_file")).ok()?;

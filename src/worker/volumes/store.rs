@@ -253,11 +253,14 @@ impl Store {
     }
 
     /// Removes the incomplete copies of all volumes that nothing writes. `is_written` is asked after a copy was found.
-    pub fn discard_abandoned(&self, is_written: impl Fn(VolumeId) -> bool) -> Result<(), VolumeError> {
-        self.check_disk()?;
+    pub fn discard_abandoned(&self, is_written: impl Fn(VolumeId, u32) -> bool) -> Result<(), VolumeError> {
+        if self.check_disk().is_err() {
+            return Ok(());
+        }
         self.images().into_iter().for_each(|id| self.image(id).mount().or_log());
         for (id, directory) in self.volumes().into_iter().flat_map(|id| self.directories(id).map(|directory| (id, directory))) {
-            for name in names(&directory).into_iter().filter(|name| name.ends_with(STAGING) && !is_written(id)) {
+            let staged = |name: &str| name.strip_suffix(STAGING)?.parse::<u32>().ok();
+            for name in names(&directory).into_iter().filter(|name| staged(name).is_some_and(|copy| !is_written(id, copy))) {
                 self.remove_copy(id, &directory.join(name))?;
             }
         }
@@ -338,8 +341,12 @@ impl Store {
     /// The copy is renamed first, so that a part of it is never taken for the whole.
     fn remove_copy(&self, id: VolumeId, path: &Path) -> Result<(), VolumeError> {
         self.finish_removal(id)?;
-        if protected_in(path).is_none() && is_directory(path) {
-            rename(path, REMOVING)?;
+        if protected_in(path).is_none()
+            && is_directory(path)
+            && let Err(error) = rename(path, REMOVING)
+        {
+            // A full image refuses a rename, but keeps a reserve for the deletion of a subvolume, which is one step too.
+            return if self.image(id).has_subvolume(path) { btrfs::delete(path) } else { Err(error) };
         }
         self.finish_removal(id)
     }

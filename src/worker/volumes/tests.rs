@@ -105,8 +105,8 @@ fn an_abandoned_restore_is_removed_and_complete_copies_stay() {
     mkdir::create(&store, ID, 1, Options::default()).unwrap();
     let staging = store.stage_restore(ID, 2).unwrap();
     fs::write(staging.join("part"), "data").unwrap();
-    store.discard_abandoned(|_| true).unwrap();
+    store.discard_abandoned(|_, copy| copy == 2).unwrap();
     assert!(staging.join("part").exists());
-    store.discard_abandoned(|_| false).unwrap();
+    store.discard_abandoned(|_, copy| copy == 3).unwrap();
     assert_eq!(crate::store::names(&store.directory(ID)), ["1"]);
 }

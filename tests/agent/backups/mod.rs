@@ -184,9 +184,10 @@ fn a_database_under_writes_is_restored_by_restic_into_a_new_volume_and_in_place(
     assert!(data(agent, "db").join("later").exists());
     let copies = data(agent, "db").parent().unwrap().to_owned();
     let output = agent.cli_ok(&["volume", "restore", "-yes", "db"]);
-    assert!(output.contains("for a day") && output.contains(&format!("{}/NUMBER.retired-TIME", copies.display())), "{output}");
+    assert!(output.contains("for a day") && output.contains("pannier volume copies"), "{output}");
     let is_replaced = |copy: fs::DirEntry| copy.file_name().to_string_lossy().contains(".retired-") && copy.path().join("later").exists();
     agent.wait("the retired copy", || fs::read_dir(&copies).unwrap().flatten().any(is_replaced));
+    agent.wait("its path in the list", || agent.cli_ok(&["volume", "copies"]).contains(".retired-"));
     agent.wait("the new copy", || !data(agent, "db").join("later").exists());
     wait_for_writes(agent);
 }

@@ -96,10 +96,5 @@ async fn retired_note(client: &Client, destination: &str) -> Option<String> {
     if volume.state != "ready" {
         return None;
     }
-    // The name ends with the time at which the node retires the copy, which it does not report.
-    let (directory, _) = volume.host_path.rsplit_once('/')?;
-    Some(format!(
-        "The data from before the restore stays for a day on {}, in {directory}/NUMBER.retired-TIME with the latest TIME.",
-        volume.node_name
-    ))
+    Some(format!("The data from before the restore stays for a day on {}. `pannier volume copies` shows its path.", volume.node_name))
 }

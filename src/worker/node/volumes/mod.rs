@@ -48,6 +48,7 @@ use pannier_codec::Persisted;
 use pannier_files::removal::Protection;
 use pannier_model::standby::BTRFS_ATTRIBUTE;
 use pannier_model::volume::{MKDIR_PLUGIN, Volume, VolumeStatus, plugin_attribute};
+use pannier_model::volume_backup::BackupTask;
 use pannier_model::{Node, VolumeId};
 use pannier_rpc::AssignmentBatch;
 use pannier_rpc::volumes::VolumeWork;
@@ -211,11 +212,15 @@ async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> Result<T, VolumeError
     blocking::run(work).await.map_err(|source| VolumeError::Io { action: "prepare", path: "the volume".into(), source })?
 }
 
-/// Whether this node writes a new copy of the volume: its first one, or one for a move or a restore.
-fn makes_copy(work: &VolumeWork, id: VolumeId) -> bool {
-    work.volume(id).is_some_and(|volume| volume.path().is_none())
-        || work.moves.iter().any(|row| row.is_active() && row.includes(id))
-        || work.backups.iter().any(|order| order.volume == id && order.run.is_restore())
+/// The numbers of the new copies of a volume that this node writes: its first one, and those of a move or a restore.
+fn new_copies(work: &VolumeWork, id: VolumeId) -> Vec<u32> {
+    let first = work.volume(id).filter(|volume| volume.path().is_none()).map(|volume| volume.copy);
+    let moved = work.moves.iter().filter(|row| row.is_active() && row.includes(id)).map(|row| row.number);
+    let restored = work.backups.iter().filter(|order| order.volume == id).filter_map(|order| match order.run.task {
+        BackupTask::Restore { copy, .. } => Some(copy),
+        BackupTask::Save { .. } => None,
+    });
+    first.into_iter().chain(moved).chain(restored).collect()
 }
 
 fn load(file: &Path) -> Vec<Arc<Volume>> {

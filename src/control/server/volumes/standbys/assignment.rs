@@ -248,7 +248,10 @@ pub(super) fn problem(
 ) -> Option<Text> {
     let is_plain = volumes.iter().any(|volume| volume.is_in_image() == Some(false));
     let conversion = last_conversion(state, volumes).filter(|_| is_plain).and_then(|row| match &row.phase {
-        MovePhase::Failed(reason) => Some(format!("it cannot be converted to Btrfs; {reason}")),
+        MovePhase::Failed(reason) => Some(format!(
+            "it cannot be converted to Btrfs; {reason}; the next attempt follows within {}",
+            go_duration::format(CONVERSION_RETRY)
+        )),
         _ => None,
     });
     if let Some(problem) = unsuitable(state, volumes).or(conversion) {

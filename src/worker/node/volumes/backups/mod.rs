@@ -5,18 +5,20 @@ pub(super) mod tasks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{Mutex, Notify, Semaphore};
 
-use super::{Context, WorkReceiver, makes_copy, on_disk};
+use super::{Context, WorkReceiver, new_copies, on_disk};
 use pannier_model::VolumeId;
 use pannier_model::volume_backup::BackupOrder;
 use pannier_util::clock::Timestamp;
-use pannier_util::errors::OrLog as _;
 use pannier_util::task::OwnedTask;
 
 /// Many volumes have the same schedule, and each backup takes memory and a processor. Restores do not wait.
 const PARALLEL_BACKUPS: usize = 2;
+
+const DISCARD_RETRY: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(context: Arc<Context>, work: WorkReceiver) {
     let run_ended = Notify::new();
@@ -31,9 +33,14 @@ async fn discard_abandoned(context: &Context, mut work: WorkReceiver, run_ended:
     let _ = work.wait_for(Option::is_some).await;
     loop {
         let (store, newest) = (context.store.clone(), work.clone());
-        let is_written = move |id: VolumeId| newest.borrow().as_ref().is_none_or(|work| makes_copy(work, id));
-        on_disk(move || store.discard_abandoned(is_written)).await.or_log();
-        run_ended.notified().await;
+        let is_written = move |id, copy| newest.borrow().as_ref().is_none_or(|work| new_copies(work, id).contains(&copy));
+        match on_disk(move || store.discard_abandoned(is_written)).await {
+            Ok(()) => run_ended.notified().await,
+            Err(error) => {
+                tracing::warn!(%error, "cannot remove the incomplete copies of volumes");
+                tokio::time::sleep(DISCARD_RETRY).await;
+            }
+        }
     }
 }
 

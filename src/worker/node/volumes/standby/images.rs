@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::shared::Shared;
-use crate::volumes::makes_copy;
+use crate::volumes::new_copies;
 use pannier_model::VolumeId;
 use pannier_rpc::volumes::VolumeWork;
 use pannier_util::blocking;
@@ -86,5 +86,5 @@ fn clean(store: &Store, work: Option<&VolumeWork>, id: VolumeId) -> Result<(), V
         return Ok(());
     }
     store.discard_received(id, None)?;
-    if makes_copy(work, id) { Ok(()) } else { image.remove_if_empty() }
+    if new_copies(work, id).is_empty() { image.remove_if_empty() } else { Ok(()) }
 }

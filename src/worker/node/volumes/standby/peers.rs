@@ -151,7 +151,8 @@ fn own_address(shared: &Shared) -> IpAddr {
 pub fn own_contact(shared: &Shared, peer: NodeId) -> Result<Contact, StandbyError> {
     let peers = &shared.volumes.peers;
     let port = peers.socket.borrow().as_ref().and_then(|socket| socket.local_addr().ok()).map(|address| address.port());
-    let (port, key) = port.zip(peers.key_for(peer)).ok_or(StandbyError::NotYet("the node has no UDP port for its lease"))?;
+    let (port, key) =
+        port.zip(peers.key_for(peer)).ok_or(StandbyError::NotYet("the node has not yet opened the UDP port for its lease"))?;
     Ok(Contact { address: (own_address(shared), port).into(), key })
 }
 
