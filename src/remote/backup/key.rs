@@ -29,14 +29,19 @@ pub struct StoredKey {
 }
 
 impl StoredKey {
-    /// `None`: no key file has this password.
+    /// `None`: no key file has this password. A password that comes from a file may have a line break at its end, which does not count.
     pub fn find(store: &(dyn Store + 'static), password: &str) -> Result<Option<Self>> {
+        // The key files of existing repositories may include that line break.
+        let mut spellings = ["", "\n", "\r\n"].map(|end| format!("{}{end}", without_line_break(password))).to_vec();
+        spellings.retain(|spelling| spelling != password);
+        spellings.insert(0, password.to_owned());
         let parse = |content: &[u8]| {
             let file = serde_json::from_slice::<KeyFile>(content).ok();
             file.filter(|file| file.n.is_power_of_two() && u64::from(file.n) * u64::from(file.r) <= MAX_BLOCKS)
         };
         let open = |file: Bytes, is_spare| {
-            let key = Key::from_parts(parse(&file)?.key_from_password(&password).ok()?.to_keys());
+            let parsed = parse(&file)?;
+            let key = Key::from_parts(spellings.iter().find_map(|spelling| parsed.key_from_password(spelling).ok())?.to_keys());
             Some(Self { key, file, is_spare })
         };
         let (listed, mut damage) = (store.list(Kind::Key)?, None);
@@ -104,6 +109,10 @@ impl Key {
         let (nonce, rest) = content.split_at_checked(NONCE)?;
         self.cipher().decrypt(Nonce::from_slice(nonce), rest).ok()
     }
+}
+
+pub fn without_line_break(password: &str) -> &str {
+    password.trim_end_matches(['\r', '\n'])
 }
 
 pub fn json(value: &impl Serialize) -> Vec<u8> {

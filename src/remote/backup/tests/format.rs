@@ -11,6 +11,7 @@ use rustix::fs::{CWD, FileType, Mode, XattrFlags, mknodat, setxattr};
 
 use super::*;
 use crate::BackupError;
+use crate::key::StoredKey;
 use crate::store::Kind;
 
 const SPARSE_BYTES: u64 = 5 << 20;
@@ -149,6 +150,25 @@ fn bad_input_has_its_own_errors() {
     fs::rename(fixture.path("repository/keys"), fixture.path("keys")).unwrap();
     fs::rename(Fixture::new().path("repository/keys"), fixture.path("repository/keys")).unwrap();
     assert!(matches!(Repository::open_or_create(&fixture.target, PASSWORD), Err(BackupError::Damaged(_))));
+}
+
+#[test]
+fn a_line_break_at_the_end_of_the_password_does_not_count() {
+    let directory = tempfile::tempdir().unwrap();
+    for (number, end) in ["\n", "\r\n"].into_iter().enumerate() {
+        let from_file = format!("{PASSWORD}{end}");
+        let [new, existing] = ["new", "existing"].map(|name| Target::Directory(directory.path().join(format!("{name}-{number}"))));
+        StoredKey::create(&*crate::store::open(&existing).unwrap(), &from_file).unwrap();
+        for target in [&new, &existing] {
+            Repository::open_or_create(target, &from_file).unwrap();
+            Repository::open(target, PASSWORD).unwrap();
+            Repository::open(target, &from_file).unwrap();
+            assert_eq!(Repository::open(target, &format!("{PASSWORD} ")).err(), Some(BackupError::WrongPassword));
+        }
+        if has("restic") {
+            run(restic(&new, &["snapshots"]));
+        }
+    }
 }
 
 #[test]
