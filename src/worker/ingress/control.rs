@@ -13,9 +13,10 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use crate::api_socket;
+use crate::change::{EncodedTable, TableChange};
 use crate::child::Child;
 use crate::error::{Error, Problem};
-use crate::messages::{Configuration, Description, ListenerOptions, Request};
+use crate::messages::{Configuration, Description, ListenerOptions, Port, Request};
 use crate::process::{INGRESS, STOP_TIMEOUT};
 use crate::settings::{Bound, Settings};
 use crate::sockets::Sockets;
@@ -54,7 +55,7 @@ struct Shared {
 #[derive(Default)]
 struct State {
     sockets: Sockets,
-    table: Table,
+    table: EncodedTable,
     /// Processes that must drain as soon as the current one has a table.
     replaced: Vec<Child>,
     access_log: Option<File>,
@@ -101,14 +102,14 @@ impl Ingress {
         let stored = fs::read(directory.join(TABLE_FILE)).ok().and_then(|json| serde_json::from_slice::<Table>(&json).ok());
         // A running process knows more than an agent that cannot read the table.
         let waits_for_table = stored.is_none() && (current.is_some() || !state.replaced.is_empty());
-        state.table = stored.unwrap_or_default();
+        state.table.replace(stored.unwrap_or_default());
         if let Some(child) = &current {
             set_access_log(child, &state).await.map_err(Error::Process)?;
         }
         let current = watch::Sender::new(current);
         let shared = Arc::new(Shared { settings, program, bound, on_spawn, current, state: Mutex::new(state), _reaping: reaping });
         if !waits_for_table {
-            let problems = shared.send_table(&mut *shared.state.lock().await).await?;
+            let problems = shared.send_table(&mut *shared.state.lock().await, None).await?;
             for problem in problems {
                 warn!("the ingress cannot serve a part of its stored table: {problem}");
             }
@@ -126,13 +127,13 @@ impl Ingress {
     /// The process does not reply. The next process gets the table.
     pub async fn apply(&self, table: Table) -> Result<Vec<Problem>, Error> {
         let mut state = self.shared.state.lock().await;
-        state.table = table;
+        let change = state.table.replace(table);
         if state.is_stopped {
             return Err(Error::Stopped);
         }
         // The file comes first: the next agent must not bring back an instance that was withdrawn.
         self.shared.store(&state.table).await;
-        self.shared.send_table(&mut state).await
+        self.shared.send_table(&mut state, Some(change)).await
     }
 
     /// Returns when no request or connection is in flight to an instance with this ID that an earlier table had, and the current one
@@ -181,33 +182,46 @@ impl Ingress {
 }
 
 impl Shared {
-    /// Starts a process if there is none.
-    async fn send_table(&self, state: &mut State) -> Result<Vec<Problem>, Error> {
+    /// Starts a process if there is none. A process that has the former table gets only the `change`.
+    async fn send_table(&self, state: &mut State, change: Option<TableChange>) -> Result<Vec<Problem>, Error> {
         let current = self.current.borrow().clone();
         let child = match current {
             Some(child) => child,
             None => self.spawn(state).await.map_err(Error::Process)?,
         };
-        let mut problems = state.sockets.follow(&self.settings.listeners, &self.settings.refused_ports, &state.table);
+        let mut problems = state.sockets.follow(&self.settings.listeners, &self.settings.refused_ports, state.table.table());
         let (ports, sockets) = state.sockets.list();
-        let listeners = self.settings.listeners.iter().zip(&self.bound).map(|(listener, bound)| ListenerOptions {
-            name: listener.name.clone(),
-            https_port: bound.https.map(|address| address.port()),
-            proxy_protocol: listener.proxy_protocol,
-        });
-        let request = Request::Apply(Box::new(Configuration {
-            program: self.program.clone(),
-            listeners: listeners.collect(),
-            trusted_proxies: self.settings.trusted_proxies.clone(),
-            ports,
-            table: state.table.clone(),
-        }));
-        problems.extend(child.ask::<Vec<Problem>>(&request, &sockets).await.map_err(Error::Process)?.0);
+        let mut of_proxy: Option<Vec<Problem>> = None;
+        if let Some(change) = change {
+            let request = Request::Change { ports: ports.clone(), table: Box::new(change) };
+            of_proxy = child.ask(&request, &sockets).await.map_err(Error::Process)?.0;
+        }
+        if of_proxy.is_none() {
+            let request = Request::Apply(Box::new(self.configuration(ports, &state.table)));
+            of_proxy = child.ask(&request, &sockets).await.map_err(Error::Process)?.0;
+        }
+        problems.extend(of_proxy.into_iter().flatten());
         while let Some(former) = state.replaced.last() {
             former.tell(&Request::Drain).await;
             state.replaced.pop();
         }
         Ok(problems)
+    }
+
+    fn configuration(&self, ports: Vec<Port>, table: &EncodedTable) -> Configuration {
+        let listeners = self.settings.listeners.iter().zip(&self.bound).map(|(listener, bound)| ListenerOptions {
+            name: listener.name.clone(),
+            https_port: bound.https.map(|address| address.port()),
+            proxy_protocol: listener.proxy_protocol,
+        });
+        Configuration {
+            program: self.program.clone(),
+            listeners: listeners.collect(),
+            trusted_proxies: self.settings.trusted_proxies.clone(),
+            ports,
+            table: table.table().clone(),
+            revision: table.revision(),
+        }
     }
 
     async fn spawn(&self, state: &State) -> io::Result<Child> {
@@ -221,10 +235,10 @@ impl Shared {
         Ok(child)
     }
 
-    async fn store(&self, table: &Table) {
-        let (path, json) = (self.settings.directory.join(TABLE_FILE), serde_json::to_vec(table));
+    async fn store(&self, table: &EncodedTable) {
+        let (path, json) = (self.settings.directory.join(TABLE_FILE), table.to_json());
         let write = move || {
-            atomic_file::write(&path, &json?, Mode::Private, Durability::Unsynced).inspect_err(|_| {
+            atomic_file::write(&path, json.as_bytes(), Mode::Private, Durability::Unsynced).inspect_err(|_| {
                 // No table is better than an outdated one.
                 fs::remove_file(&path).or_log();
             })
@@ -257,7 +271,7 @@ impl Shared {
                 if state.is_stopped {
                     return;
                 }
-                if let Err(error) = self.send_table(&mut state).await {
+                if let Err(error) = self.send_table(&mut state, None).await {
                     warn!(%error, "the ingress serves no requests");
                 }
             }

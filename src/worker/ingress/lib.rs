@@ -2,13 +2,14 @@
 //!
 //! ```text
 //!  agent                                       proxy process (unprivileged)
-//!  Ingress -- sockets and whole Tables -->     process -> proxy: accept -> route -> checks -> balance -> instance
+//!  Ingress -- sockets, Tables, changes -->     process -> proxy: accept -> route -> checks -> balance -> instance
 //! ```
 //!
 //! The proxy is a process of its own for two reasons: it keeps its connections while the agent restarts, and the code that reads bytes
 //! from the internet is apart from root and Raft. [`Ingress`] starts, adopts and replaces it. [`table`] describes what it serves.
 
 mod api_socket;
+mod change;
 mod child;
 mod control;
 mod error;

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use crate::change::{Revision, TableChange};
 use crate::table::Table;
 
 #[derive(Serialize, Deserialize)]
@@ -30,6 +31,8 @@ pub enum Request {
     Statistics,
     /// The reply is a list of loads. It follows after a second, or as soon as a request waits for the start of an instance.
     Loads,
+    /// Like `Apply`, for the last configuration with other ports and a changed table. The reply is null if the proxy has another table.
+    Change { ports: Vec<Port>, table: Box<TableChange> },
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -49,6 +52,7 @@ pub struct Configuration {
     pub trusted_proxies: Vec<IpNet>,
     pub ports: Vec<Port>,
     pub table: Table,
+    pub revision: Revision,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

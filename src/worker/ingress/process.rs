@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::num::NonZero;
+use std::ops::Range;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, interval, sleep};
 
 use crate::api_socket;
-use crate::messages::{Description, Request};
+use crate::error::Problem;
+use crate::messages::{Configuration, Description, Request};
 use crate::proxy::{Limits, Ports, Proxy, Workers};
 use pannier_helper::{Helper, message};
 use pannier_util::accept;
@@ -39,10 +41,16 @@ const FIRST_TABLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Process {
     proxy: Arc<Proxy>,
-    /// The listening sockets, and the name of the program. That is empty before the first table.
-    state: Mutex<(Ports, String)>,
+    state: Mutex<State>,
     watching_agents: AtomicUsize,
     end: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    ports: Ports,
+    /// Its `program` is empty before the first table.
+    configuration: Configuration,
 }
 
 /// Returns the exit code.
@@ -88,7 +96,7 @@ async fn run(control: std::os::unix::net::UnixListener, directory: File) -> io::
             }
             _ = sweeps.tick() => {
                 process.proxy.sweep();
-                let is_unused = started.elapsed() > FIRST_TABLE_TIMEOUT && process.state.lock().await.1.is_empty();
+                let is_unused = started.elapsed() > FIRST_TABLE_TIMEOUT && process.state.lock().await.configuration.program.is_empty();
                 // No agent can reach a process whose directory was removed.
                 let is_lost = directory.metadata().is_ok_and(|metadata| metadata.nlink() == 0);
                 if (is_unused || is_lost) && process.watching_agents.load(Relaxed) == 0 {
@@ -107,8 +115,9 @@ impl Process {
         match request {
             Request::Describe => {
                 let state = self.state.lock().await;
-                let (ports, sockets) = state.0.list();
-                let description = Description { program: state.1.clone(), is_draining: self.proxy.is_draining(), ports };
+                let (ports, sockets) = state.ports.list();
+                let description =
+                    Description { program: state.configuration.program.clone(), is_draining: self.proxy.is_draining(), ports };
                 message::send(&mut stream, &description, &sockets).await
             }
             Request::Watch => {
@@ -122,7 +131,7 @@ impl Process {
                 _ = stream.read_u8() => Ok(()),
             },
             Request::Drain | Request::Stop => {
-                self.state.lock().await.0.close().await;
+                self.state.lock().await.ports.close().await;
                 self.proxy.drain();
                 let _ = message::send(&mut stream, &(), &[]).await;
                 tokio::select! {
@@ -134,9 +143,19 @@ impl Process {
             }
             Request::Apply(configuration) => {
                 let mut state = self.state.lock().await;
-                let problems = self.proxy.apply(&configuration);
-                state.0.replace(&self.proxy, &configuration.ports, descriptors).await?;
-                state.1 = configuration.program;
+                let all = 0..configuration.table.routes.len();
+                state.configuration = *configuration;
+                let problems = self.apply(&mut state, all, descriptors).await?;
+                message::send(&mut stream, &problems, &[]).await
+            }
+            Request::Change { ports, table: change } => {
+                let mut state = self.state.lock().await;
+                let Configuration { table, revision, .. } = &mut state.configuration;
+                let mut problems = None;
+                if let Some(changed) = change.apply(table, revision) {
+                    state.configuration.ports = ports;
+                    problems = Some(self.apply(&mut state, changed, descriptors).await?);
+                }
                 message::send(&mut stream, &problems, &[]).await
             }
             Request::SetAccessLog => {
@@ -146,5 +165,11 @@ impl Process {
             Request::Loads => message::send(&mut stream, &self.proxy.loads().await, &[]).await,
             Request::Statistics => message::send(&mut stream, &self.proxy.statistics(), &[]).await,
         }
+    }
+
+    async fn apply(&self, state: &mut State, changed: Range<usize>, sockets: Vec<OwnedFd>) -> io::Result<Vec<Problem>> {
+        let problems = self.proxy.apply(&state.configuration, changed);
+        state.ports.replace(&self.proxy, &state.configuration.ports, sockets).await?;
+        Ok(problems)
     }
 }

@@ -1,4 +1,4 @@
-//! What a proxy serves, as plain data. The agent sends whole tables as JSON, and keeps the last one on disk.
+//! What a proxy serves, as plain data. The agent sends tables and their changes as JSON, and keeps the last table on disk.
 //!
 //! After an upgrade or its rollback, an agent reads the file of a neighbouring release. So a new field has an empty default, and a
 //! released field keeps its meaning. An unknown field is an error: it may restrict access, and must not be skipped. The former proxy then

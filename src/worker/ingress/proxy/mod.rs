@@ -40,6 +40,7 @@ mod workers;
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -110,11 +111,11 @@ impl Proxy {
         }))
     }
 
-    /// Swaps the table. Connections and requests in flight are not affected.
-    pub fn apply(&self, configuration: &Configuration) -> Vec<Problem> {
+    /// Swaps the table. Connections and requests in flight are not affected. The former table has all routes but the `changed` ones.
+    pub fn apply(&self, configuration: &Configuration, changed: Range<usize>) -> Vec<Problem> {
         let former = self.router.load_full();
         let before: Vec<_> = former.instances().collect();
-        let (router, problems) = Router::new(configuration, &former, &self.tls);
+        let (router, problems) = Router::new(configuration, changed, &former, &self.tls);
         let router = Arc::new(router);
         self.vacancies.note(&former, &router);
         self.router.store(Arc::clone(&router));

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::ops::Range;
 use std::sync::Arc;
 
 use ipnet::IpNet;
@@ -19,6 +20,8 @@ use crate::table::{Challenge, Protocol, Table};
 pub struct Router {
     listeners: Vec<Listener>,
     routes: HashMap<String, Arc<Route>>,
+    /// Whether a route was left out because an older one has its ID.
+    has_repeated_id: bool,
     trusted_proxies: Vec<IpNet>,
     pub certificates: Certificates,
     /// The key authorizations of HTTP-01, by token.
@@ -73,7 +76,7 @@ impl<T: Default> Hosts<T> {
 
 impl Router {
     /// Routes keep their counters and the connections to their instances.
-    pub fn new(configuration: &Configuration, former: &Self, tls: &ServerConfig) -> (Self, Vec<Problem>) {
+    pub fn new(configuration: &Configuration, changed: Range<usize>, former: &Self, tls: &ServerConfig) -> (Self, Vec<Problem>) {
         let (table, mut problems) = (&configuration.table, Vec::new());
         let owners = Arc::new(owners(table));
         let listener = |options: &ListenerOptions| Listener {
@@ -84,20 +87,25 @@ impl Router {
         };
         let mut router = Self {
             listeners: configuration.listeners.iter().map(listener).collect(),
-            routes: HashMap::new(),
+            routes: HashMap::with_capacity(table.routes.len()),
+            has_repeated_id: false,
             trusted_proxies: configuration.trusted_proxies.clone(),
             certificates: Certificates::new(table, &former.certificates, tls, &mut problems),
             challenges: HashMap::new(),
         };
-        for source in &table.routes {
+        for (position, source) in table.routes.iter().enumerate() {
             let Some(listener) = router.listeners.iter_mut().find(|listener| listener.options.name == source.listener) else { continue };
             let mut report =
                 |message: &str| problems.push(Problem { subject: Subject::Route(source.id.clone()), message: message.to_owned() });
             if router.routes.contains_key(&source.id) {
                 report("an older route has the same ID");
+                router.has_repeated_id = true;
                 continue;
             }
-            let route = Route::update(source, former.routes.get(&source.id));
+            let route = match former.routes.get(&source.id) {
+                Some(known) if !changed.contains(&position) && !former.has_repeated_id => Arc::clone(known),
+                known => Route::update(source, known),
+            };
             route.problem.as_deref().map(&mut report);
             if source.protocol == Protocol::Passthrough && listener.options.https_port.is_none() {
                 report("passthrough needs a listener with an `https_port`");

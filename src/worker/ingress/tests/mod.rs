@@ -86,7 +86,7 @@ impl Fixture {
             |own: &Listener| ListenerOptions { name: own.name.clone(), https_port: Some(8443), proxy_protocol: own.proxy_protocol };
         let (listeners, trusted_proxies) = (self.listeners.iter().map(options).collect(), self.trusted_proxies.clone());
         let configuration = Configuration { listeners, trusted_proxies, ports, table, ..Configuration::default() };
-        problems.extend(self.proxy.apply(&configuration));
+        problems.extend(self.proxy.apply(&configuration, 0..configuration.table.routes.len()));
         let sockets = sockets.iter().map(|socket| socket.try_clone_to_owned().unwrap()).collect();
         self.ports.replace(&self.proxy, &configuration.ports, sockets).await.unwrap();
         problems

@@ -104,6 +104,34 @@ async fn restarts_and_upgrades_of_the_agent_lose_no_request() {
 }
 
 #[tokio::test]
+async fn changes_of_the_table_reach_the_running_and_the_next_process() {
+    let ((_root, settings), one, two) = (settings(), echo("one").await, echo("two").await);
+    let (ingress, address) = start("0", &settings).await;
+    let served = async |host| responder(&send(address, &request("GET", host, "/", "")).await).to_owned();
+    ingress.apply(table([route("a", &[one]), route("b", &[one]), route("c", &[one])])).await.unwrap();
+    ingress.apply(table([route("a", &[one]), route("b", &[two]), route("c", &[one])])).await.unwrap();
+    assert_eq!([served("a").await, served("b").await, served("c").await], ["one", "two", "one"]);
+
+    let with_id_of_a = Route { id: "a".to_owned(), ..route("d", &[two]) };
+    assert_eq!(ingress.apply(table([route("a", &[one]), with_id_of_a.clone()])).await.unwrap().len(), 1);
+    assert_eq!(ingress.apply(table([with_id_of_a])).await.unwrap(), []);
+    assert_eq!(served("d").await, "two");
+
+    // An agent without the file does not know the table of the process that it adopts.
+    drop(ingress);
+    fs::remove_file(settings.directory.join("table.json")).unwrap();
+    let (ingress, _) = start("0", &settings).await;
+    ingress.apply(table([route("e", &[one])])).await.unwrap();
+    let routes: Vec<String> = ingress.statistics().await.unwrap().into_iter().map(|statistics| statistics.route).collect();
+    assert_eq!(routes, ["e"]);
+    ingress.apply(table([route("e", &[two])])).await.unwrap();
+    drop(ingress);
+    let (ingress, _) = start("1", &settings).await;
+    assert_eq!(served("e").await, "two");
+    ingress.stop().await;
+}
+
+#[tokio::test]
 async fn process_is_unprivileged_and_is_restarted_with_its_table() {
     let (_root, settings) = settings();
     let (ingress, address) = start("0", &settings).await;
