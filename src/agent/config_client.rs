@@ -107,7 +107,7 @@ settings! {
     pub struct Reserved {
         /// CPU capacity in MHz that jobs cannot use.
         pub cpu: u64 = 0;
-        /// Memory in MiB that jobs cannot use.
+        /// Memory in MiB that jobs cannot use. With 0, some is still held back.
         pub memory: u64 = 0;
         /// Disk space in MiB that jobs cannot use.
         pub disk: u64 = 0;

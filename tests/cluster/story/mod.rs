@@ -181,7 +181,7 @@ fn the_first_guide_works_as_written() {
     assert_served_by(&site, "1.1");
     assert_eq!(failed(&all_requests(&site)), Vec::<&String>::new());
 
-    guide.says("If another one dies, the site stays up.");
+    guide.says("The site stays up if one of the other");
     let allocations: Vec<Value> = serde_json::from_str(&first.try_run("pannier operator api /v1/job/shop/allocations").1).unwrap();
     let database = allocations[0]["NodeName"].as_str().unwrap();
     lose_another_machine(&site, database, "1.1");
