@@ -111,7 +111,7 @@ impl ForceLeaveArgs {
         let node = if is_server { None } else { resolve::node(&session, &self.member).await.ok() };
         session.client.force_leave(node.as_ref().unwrap_or(&self.member)).await?;
         if !nomad::is_active() {
-            note("The machine is locked out. If it has a node, `pannier node purge NODE` removes that from the lists and ends its alert.");
+            note("If the machine has a node, `pannier node purge NODE` removes that from the lists and ends its alert.");
         }
         Ok(Exit::Ok)
     }

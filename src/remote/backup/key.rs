@@ -32,7 +32,8 @@ impl StoredKey {
     /// `None`: no key file has this password. A password that comes from a file may have a line break at its end, which does not count.
     pub fn find(store: &(dyn Store + 'static), password: &str) -> Result<Option<Self>> {
         // The key files of existing repositories may include that line break.
-        let mut spellings = ["", "\n", "\r\n"].map(|end| format!("{}{end}", without_line_break(password))).to_vec();
+        let line = password.trim_end_matches(['\r', '\n']);
+        let mut spellings = vec![normal_password(password).to_owned(), format!("{line}\n"), format!("{line}\r\n")];
         spellings.retain(|spelling| spelling != password);
         spellings.insert(0, password.to_owned());
         let parse = |content: &[u8]| {
@@ -111,8 +112,10 @@ impl Key {
     }
 }
 
-pub fn without_line_break(password: &str) -> &str {
-    password.trim_end_matches(['\r', '\n'])
+/// The contents of a password file as restic reads them. Spaces count in a password without a line break, which may have been typed.
+pub fn normal_password(password: &str) -> &str {
+    let password = password.trim_start_matches('\u{feff}');
+    if password.ends_with('\n') { password.trim() } else { password }
 }
 
 pub fn json(value: &impl Serialize) -> Vec<u8> {

@@ -8,7 +8,7 @@ use rustic_core::{ConfigOptions, Credentials, KeyOptions, OpenStatus};
 
 use crate::backend::Backend;
 use crate::error::{BackupError, Result};
-use crate::key::{Key, StoredKey, json, without_line_break};
+use crate::key::{Key, StoredKey, json, normal_password};
 use crate::lock::{Access, Lock};
 use crate::progress::Progress;
 use crate::store::{self, Kind, Store};
@@ -61,8 +61,7 @@ impl Repository {
     }
 
     fn create(target: &Target, password: &str) -> Result<Self> {
-        // restic also reads a password file without it.
-        let password = without_line_break(password);
+        let password = normal_password(password);
         if password.is_empty() {
             return Err(BackupError::EmptyPassword);
         }

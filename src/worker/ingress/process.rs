@@ -168,7 +168,10 @@ impl Process {
     }
 
     async fn apply(&self, state: &mut State, changed: Range<usize>, sockets: Vec<OwnedFd>) -> io::Result<Vec<Problem>> {
+        // After a panic, the revision matches no change, so the agent sends its whole table.
+        let revision = std::mem::take(&mut state.configuration.revision);
         let problems = self.proxy.apply(&state.configuration, changed);
+        state.configuration.revision = revision;
         state.ports.replace(&self.proxy, &state.configuration.ports, sockets).await?;
         Ok(problems)
     }

@@ -169,6 +169,9 @@ fn a_line_break_at_the_end_of_the_password_does_not_count() {
             run(restic(&new, &["snapshots"]));
         }
     }
+    let target = Target::Directory(directory.path().join("edited"));
+    Repository::open_or_create(&target, &format!("\u{feff}{PASSWORD} \r\n")).unwrap();
+    Repository::open(&target, PASSWORD).unwrap();
 }
 
 #[test]

@@ -106,15 +106,15 @@ fn open_for_backup(access: &RepositoryAccess, expectation: Expectation, tag: &st
 }
 
 fn target(access: &RepositoryAccess) -> Target {
-    // Credentials that were read from a file end with a line break.
+    // A token that was read from a file ends with a line break.
     let given = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
     let base = match &access.target {
         BackupTarget::Directory(path) => Target::Directory(PathBuf::from(&**path)),
         BackupTarget::S3(url) => Target::S3(S3Target {
             url: url.to_string(),
             region: given(&access.region),
-            access_key_id: access.secrets.access_key_id.trim().to_owned(),
-            secret_access_key: access.secrets.secret_access_key.trim().to_owned(),
+            access_key_id: access.secrets.access_key_id.clone(),
+            secret_access_key: access.secrets.secret_access_key.clone(),
             session_token: given(&access.secrets.session_token),
             is_virtual_host: false,
         }),
