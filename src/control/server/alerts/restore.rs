@@ -33,7 +33,7 @@ impl Server {
                 log_abandoned(earlier, earlier.open_incidents().count());
             }
         }
-        !writes.is_empty() && saved.apply(saved.log_index() + 1, &Request { id: 0, command: Command::WriteObjects { writes } }).0.is_ok()
+        !writes.is_empty() && saved.apply(saved.index() + 1, &Request { id: 0, command: Command::WriteObjects { writes } }).0.is_ok()
     }
 }
 

@@ -49,7 +49,7 @@ pub(crate) fn for_drain(state: &State, leaving: &[AllocId], now: Timestamp) -> V
     let (transitions, evaluations) = migration(state, leaving, now);
     let command = Command::SetDesiredTransitions { transitions, evaluations: Vec::new(), at: now };
     let mut after = state.clone();
-    if after.apply(state.log_index() + 1, &Request { id: 0, command }).0.is_err() {
+    if after.apply(state.index() + 1, &Request { id: 0, command }).0.is_err() {
         return Vec::new();
     }
     let due: Vec<_> = evaluations.into_iter().map(Arc::new).collect();

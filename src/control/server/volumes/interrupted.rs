@@ -24,7 +24,7 @@ pub(crate) fn end_operations(state: &mut State) -> bool {
     }
     let has_any = !commands.is_empty();
     for command in commands {
-        if let Err(error) = state.apply(state.log_index() + 1, &Request { id: 0, command }).0 {
+        if let Err(error) = state.apply(state.index() + 1, &Request { id: 0, command }).0 {
             tracing::warn!(%error, "an operation on a volume in the snapshot cannot be ended");
         }
     }

@@ -25,7 +25,7 @@ impl GivenSecrets {
         let variable = |name: &str| std::env::var(name).unwrap_or_default();
         let password = match &self.password_file {
             Some(path) => {
-                let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+                let text = pannier_util::text_file::read(path).with_context(|| format!("cannot read {}", path.display()))?;
                 Some(text.trim().to_owned()).filter(|text| !text.is_empty()).with_context(|| format!("{} is empty", path.display()))?
             }
             None => variable("RESTIC_PASSWORD"),

@@ -47,7 +47,7 @@ fn pausing(state: &State, is_paused: bool) -> Command {
 /// For the state of another cluster. Otherwise the rehearsal of a recovery would take the visitors from the real site.
 pub(crate) fn with_paused_addresses(mut state: State) -> State {
     if super::is_needed(&state) {
-        let _ = state.apply(state.log_index() + 1, &Request { id: 0, command: pausing(&state, true) });
+        let _ = state.apply(state.index() + 1, &Request { id: 0, command: pausing(&state, true) });
     }
     state
 }
@@ -65,7 +65,7 @@ pub(crate) fn keep_addresses(saved: &mut State, current: &State) -> bool {
     let ended = saved.objects::<HostMaintenance>().filter(|row| current.object::<HostMaintenance>(&row.key()).is_none());
     writes.extend(ended.map(|row| Write::<HostMaintenance>::delete(row.key()).into()));
     writes.extend(current.objects::<HostMaintenance>().map(|row| Write::put(HostMaintenance::clone(row)).into()));
-    !writes.is_empty() && saved.apply(saved.log_index() + 1, &Request { id: 0, command: Command::WriteObjects { writes } }).0.is_ok()
+    !writes.is_empty() && saved.apply(saved.index() + 1, &Request { id: 0, command: Command::WriteObjects { writes } }).0.is_ok()
 }
 
 impl Server {

@@ -124,7 +124,7 @@ impl Rehearsal<'_> {
     }
 
     fn apply(&mut self, command: Command) -> Result<(), ServerError> {
-        self.state.apply(self.state.log_index() + 1, &Request { id: 0, command }).0.map(drop).map_err(internal)
+        self.state.apply(self.state.index() + 1, &Request { id: 0, command }).0.map(drop).map_err(internal)
     }
 }
 
