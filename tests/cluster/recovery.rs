@@ -78,10 +78,12 @@ fn instances_reach_each_other_at_each_step_of_a_recovery_from_a_backup() {
     let before = (blocks(&cluster), cluster.agent("c2").task_pids());
     let kept = tempfile::tempdir().unwrap();
     let (target, password) = (kept.path().to_str().unwrap(), kept.path().join("password"));
-    fs::write(&password, "secret").unwrap();
+    // PowerShell writes UTF-16.
+    fs::write(&password, b"\xff\xfep\0w\0\r\0\n\0").unwrap();
     let source = ["-password-file", password.to_str().unwrap(), target];
     cluster.cli("s1", &[&["operator", "backup", "enable"], &source[..]].concat());
     cluster.cli("s1", &["operator", "backup", "run"]);
+    fs::write(&password, "pw").unwrap();
     cluster.kill("s1");
 
     // The new server also runs a node, which asks for a block before the others return.
@@ -96,6 +98,9 @@ fn instances_reach_each_other_at_each_step_of_a_recovery_from_a_backup() {
         network::wait_for_site(&mut cluster);
     }
     assert_eq!((blocks(&cluster), cluster.agent("c2").task_pids()), before);
+    // The check applies commands to a copy of the state, whose indexes are now ahead of the log.
+    let (status, check) = cluster.agent("s2").try_get(&format!("/v1/node/{}/maintenance", cluster.node_id("c2"))).unwrap();
+    assert_eq!(status, 200, "{check}");
     cluster.run_job("later", 0);
     cluster.kill("s2");
     assert!(cluster.cli_refused("s2", &recover(&cluster.agent("s2").data_dir(), &source)).contains("add -yes"));
