@@ -6,14 +6,13 @@
 #![allow(unsafe_code)] // The allocator's interface, the name under which jemalloc looks for its settings, and its control function.
 
 use std::alloc::{GlobalAlloc, Layout, System};
-use std::ffi::CStr;
 use std::ptr::null_mut;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tikv_jemalloc_sys::mallctl;
 use tikv_jemallocator::Jemalloc;
 
-use pannier_util::heap::{Allocator, ThreadCache};
+use pannier_util::heap::Allocator;
 
 #[global_allocator]
 static ALLOCATOR: Selected = Selected;
@@ -67,9 +66,6 @@ pub static SETTINGS: &[u8; 57] = b"narenas:1,thp:never,dirty_decay_ms:1000,muzzy
 /// For [`pannier_util::heap::set_allocator`].
 pub const FUNCTIONS: Allocator = Allocator { allocated_bytes, release };
 
-/// For [`pannier_util::heap::set_thread_cache`].
-pub const THREAD_CACHE: ThreadCache = ThreadCache { balance: thread_balance, flush: flush_thread_cache };
-
 fn allocated_bytes() -> Option<usize> {
     let (mut epoch, mut bytes, mut length) = (1u64, 0usize, size_of::<usize>());
     // SAFETY: `epoch` takes a `uint64_t` and refreshes the statistics; `stats.allocated` gives a `size_t`. The pointers and lengths match.
@@ -80,29 +76,12 @@ fn allocated_bytes() -> Option<usize> {
     is_read.then_some(bytes)
 }
 
-fn thread_balance() -> i64 {
-    let [allocated, freed] = [c"thread.allocated", c"thread.deallocated"].map(|name| {
-        let (mut bytes, mut length) = (0u64, size_of::<u64>());
-        // SAFETY: both counters give a `uint64_t`. The pointer and the length match.
-        unsafe { mallctl(name.as_ptr(), (&raw mut bytes).cast(), &raw mut length, null_mut(), 0) };
-        bytes
-    });
-    allocated.wrapping_sub(freed) as i64
-}
-
-fn execute(command: &CStr) {
-    // SAFETY: the call neither passes nor asks for a value.
-    unsafe { mallctl(command.as_ptr(), null_mut(), null_mut(), null_mut(), 0) };
-}
-
-fn flush_thread_cache() {
-    execute(c"thread.tcache.flush");
-}
-
 fn release() {
-    flush_thread_cache();
     // The number 4096 stands for all arenas.
-    execute(c"arena.4096.purge");
+    for command in [c"thread.tcache.flush", c"arena.4096.purge"] {
+        // SAFETY: these commands neither take nor give a value.
+        unsafe { mallctl(command.as_ptr(), null_mut(), null_mut(), null_mut(), 0) };
+    }
     // RocksDB uses the allocator of the C library.
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     // SAFETY: it has no preconditions.

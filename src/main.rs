@@ -19,7 +19,6 @@ fn main() -> ExitCode {
     }
     pannier::util::version::set_build(env!("PANNIER_BUILD"));
     pannier::util::heap::set_allocator(pannier::allocator::FUNCTIONS);
-    pannier::util::heap::set_thread_cache(pannier::allocator::THREAD_CACHE);
     // These modes have an async runtime, so they cannot be started from `early`.
     let arguments: Vec<String> = texts().skip(1).collect();
     match arguments.as_slice() {

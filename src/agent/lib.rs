@@ -162,7 +162,6 @@ pub fn run(args: AgentArgs) -> ExitCode {
             .enable_all()
             .thread_name("pannier")
             .worker_threads(worker_threads())
-            .on_thread_park(pannier_util::heap::trim_thread_cache)
             .build()
             .map_err(|error| AgentError::System(format!("the async runtime does not start: {error}")))?;
         runtime.block_on(async {
