@@ -80,22 +80,28 @@ impl Server {
             Some(_) => Ok(()),
             None if !is_automatic => Err(refusal("its failover is manual")),
             None if lock(&self.standbys).has_just_failed(id, Instant::now()) => Err(refusal("its takeover has failed")),
-            None => self.begin_takeover(FailOverVolume { volume: id, target: None, accepts_loss: false }, false).await.map(drop),
+            None => {
+                let request = FailOverVolume { volume: id, target: None, accepts_loss: false };
+                self.begin_takeover(request, Requester::LeavingNode).await.map(drop)
+            }
         }
     }
 
     /// Starts a takeover, and returns the index of its write.
     pub async fn fail_over_volume(&self, request: FailOverVolume) -> Result<u64, ServerError> {
-        self.begin_takeover(request, !request.accepts_loss).await
+        self.begin_takeover(request, Requester::User).await
     }
 
-    async fn begin_takeover(&self, request: FailOverVolume, needs_room: bool) -> Result<u64, ServerError> {
+    async fn begin_takeover(&self, request: FailOverVolume, requester: Requester) -> Result<u64, ServerError> {
+        let needs_room = requester == Requester::User && !request.accepts_loss;
         let mut attempt = 1;
         loop {
             let (state, now) = (self.store().load(), Timestamp::now());
             let volume = state.volume(request.volume).ok_or(ServerError::NotFound("volume not found".into()))?;
             let set = Set::of(&state, volume).ok_or_else(|| refusal("the volume has no standby: add the block `standby` to it"))?;
-            let seen = lock(&self.standbys).of(&set, Instant::now());
+            let mut seen = lock(&self.standbys).of(&set, Instant::now());
+            // The request shows that the node works. Right after a new standby or leader, it may not have asked for a lease yet.
+            seen.is_asking |= requester == Requester::LeavingNode;
             let begun = blocking::in_place(|| takeover::requested(&state, &set, &seen, request, needs_room, now)).map_err(refusal)?;
             let Some(command) = begun else { return Ok(state.index()) };
             match self.propose(command).await {
@@ -116,6 +122,14 @@ impl Server {
         let voters: Vec<String> = self.raft().members().into_iter().filter(|member| member.voter).map(|member| member.name).collect();
         if voters.len() < 3 { voters } else { Vec::new() }
     }
+}
+
+/// Who asks for a takeover.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Requester {
+    User,
+    /// The volume's node, whose machine shuts down.
+    LeavingNode,
 }
 
 pub(crate) struct Standbys {
