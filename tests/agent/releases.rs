@@ -84,6 +84,13 @@ fn forget_progress(value: &mut Value) {
     }
 }
 
+/// In another cluster, the released node has not joined, so it is suspect and its volumes are unavailable.
+fn forget_availability(rows: &mut Value) {
+    for row in rows.as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut) {
+        row.retain(|field, _| !["Suspect", "State", "Problem"].contains(&field.as_str()));
+    }
+}
+
 /// The files of a release. Its `README.md` describes them.
 struct Release(PathBuf);
 
@@ -124,8 +131,12 @@ impl Release {
     }
 
     fn assert_responses(&self, agent: &TestAgent, responses: &[(&str, &str)]) {
+        let is_awaited = agent.get("/v1/nodes")[0]["Awaited"] == true;
         for (name, path) in responses {
-            let (recorded, found) = (self.response(name), agent.get(path));
+            let (mut recorded, found) = (self.response(name), agent.get(path));
+            if is_awaited {
+                forget_availability(&mut recorded);
+            }
             assert!(has_all(&found, &recorded), "{path} was\n{recorded}\nand is\n{found}");
         }
     }

@@ -218,6 +218,9 @@ impl State {
             }
             AllocClientStatus::Unknown => troubled(ProblemKind::Disconnected, &nobody, 0, "its node does not answer".to_owned(), None),
             AllocClientStatus::Pending | AllocClientStatus::Running => {
+                if self.node(row.node_id).is_some_and(|node| node.is_awaited()) {
+                    return troubled(ProblemKind::Disconnected, &nobody, 0, "its node has not joined since the recovery".to_owned(), None);
+                }
                 if let Some((task, state)) = row.task_states.iter().find(|(_, state)| state.is_stopped()) {
                     if state.is_stopped_on_request() || row.ports.is_empty() {
                         return Instance::Ended;

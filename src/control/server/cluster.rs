@@ -24,6 +24,11 @@ impl Server {
             || state.node(node.id).is_none_or(|known| known.status != NodeStatus::Ready || !known.same_registration(&node));
         let evaluations = if differs { evaluations_for_node(&state, node.id, EvalTrigger::NodeUpdate, now) } else { Vec::new() };
         let (id, known) = (node.id, jobs_of(&evaluations));
+        // An unchanged registration would leave the node as it is.
+        if state.node(id).is_some_and(|known| known.is_awaited()) {
+            let (status, description) = (NodeStatus::Ready, "".into());
+            self.propose(Command::SetNodeStatus { node: id, status, description, evaluations: Vec::new(), at: now, event: None }).await?;
+        }
         let node = Node { events: vec![NodeEvent { kind: NodeEventKind::Registered, at: now, index: 0 }], ..node };
         self.propose(Command::RegisterNode { node: Box::new(node.clone()), evaluations, at: now }).await?;
         if differs {

@@ -9,7 +9,7 @@ use super::snapshots::{internal, restore_commands};
 use super::volumes::interrupted::end_operations;
 use super::{Server, ServerError};
 use crate::variables::root_keys;
-use pannier_model::NodeStatus;
+use pannier_model::{Node, NodeStatus};
 use pannier_raft::Raft;
 use pannier_state::command::Request;
 use pannier_state::{Command, State, snapshot};
@@ -31,6 +31,25 @@ pub(super) fn is_of_other_cluster(saved: &State, current: &State) -> bool {
 pub fn opens_variables(key: &SealKey, saved: &[u8]) -> Result<bool, ServerError> {
     let state = snapshot::decode(saved).map_err(|error| ServerError::Invalid(vec![format!("the state cannot be read: {error}")]))?;
     Ok(state.root_keys().next_back().is_none_or(|row| root_keys::open(key, row).is_ok()))
+}
+
+/// Marks the ready nodes of a lost cluster that `current` does not have, so that no status shows them as working before they have joined.
+pub(super) fn with_awaited_nodes(mut saved: State, current: &State) -> State {
+    let awaited: Vec<_> = saved.nodes().filter(|node| node.status == NodeStatus::Ready && current.node(node.id).is_none()).collect();
+    let describe = |node: &&Arc<Node>| Command::SetNodeStatus {
+        node: node.id,
+        status: NodeStatus::Ready,
+        description: "it has not joined since the recovery".into(),
+        evaluations: Vec::new(),
+        at: node.status_updated_at,
+        event: None,
+    };
+    let mut commands: Vec<_> = awaited.iter().map(describe).collect();
+    commands.push(Command::SetSuspectNodes { suspect: awaited.iter().map(|node| node.id).collect(), recovered: Vec::new() });
+    for command in commands {
+        saved.apply(saved.index() + 1, &Request { id: 0, command }).0.map(drop).or_log();
+    }
+    saved
 }
 
 /// Encodes the state with an index that no node has seen. Nodes wait for a newer index than they know, and would miss changes otherwise.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use sha2::Digest as _;
 
+use super::volumes::backups::keep_backup_lists;
 use super::volumes::interrupted::end_operations;
 use super::{Server, ServerError, cluster_network, ingress, recovery, request_id};
 use pannier_raft::Consistency;
@@ -48,10 +49,12 @@ impl Server {
         let has_new_records = self.keep_alert_records(&mut saved, &current);
         let prepared = blocking::run(move || {
             let mut saved = *saved;
-            let keeps = !recovery::is_of_other_cluster(&saved, &current) && ingress::keep_addresses(&mut saved, &current);
-            let is_changed = end_operations(&mut saved) || keeps || has_new_records;
+            let is_own = !recovery::is_of_other_cluster(&saved, &current);
+            let keeps_addresses = is_own && ingress::keep_addresses(&mut saved, &current);
+            let keeps_backups = is_own && keep_backup_lists(&mut saved, &current);
+            let is_changed = end_operations(&mut saved) || keeps_addresses || keeps_backups || has_new_records;
             let bytes = if is_changed { snapshot::encode(&saved).map_err(internal)? } else { bytes };
-            let lost = Some(saved).filter(|saved| recovery::is_of_other_cluster(saved, &current)).map(ingress::with_paused_addresses);
+            let lost = (!is_own).then(|| recovery::with_awaited_nodes(ingress::with_paused_addresses(saved), &current));
             let bytes = lost.as_ref().map_or(Ok(bytes), recovery::encode_after_gap)?;
             let members = lost.as_ref().map(cluster_network::recovered_members).unwrap_or_default();
             Ok::<_, ServerError>((snapshot::level_of(&bytes).map_err(invalid)?, bytes, members))

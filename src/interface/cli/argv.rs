@@ -91,6 +91,17 @@ impl Flags {
     }
 }
 
+/// Turns `help job run` into `job run --help`. clap's own `help` would be listed in every group of commands.
+pub fn help_as_flag(root: &Command, argv: &mut Vec<OsString>) {
+    if argv.get(1).is_none_or(|word| word != "help") {
+        return;
+    }
+    argv.remove(1);
+    let named = argv.iter().skip(1).scan(root, |command, word| command.find_subcommand(word).inspect(|found| *command = found));
+    argv.truncate(1 + named.count());
+    argv.push("--help".into());
+}
+
 /// Converts a whole command line, including the program's name. The command before a flag determines its meaning.
 pub fn normalize(root: &Command, argv: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut argv = with_compose_verb_first(root, argv.into_iter().collect()).into_iter();
@@ -195,6 +206,18 @@ pub fn boolean(text: &str) -> Option<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn help_shows_the_help_of_the_named_command_and_runs_nothing() {
+        let root = Command::new("x").subcommand(Command::new("alloc").subcommand(Command::new("exec")));
+        for (given, expected) in
+            [("x help", "x --help"), ("x help alloc exec 0a1b reboot", "x alloc exec --help"), ("x alloc help", "x alloc help")]
+        {
+            let mut argv: Vec<OsString> = given.split(' ').map(Into::into).collect();
+            help_as_flag(&root, &mut argv);
+            assert_eq!(argv, expected.split(' ').collect::<Vec<_>>());
+        }
+    }
 
     fn normalized(argv: &[&str]) -> Vec<String> {
         let command = Command::new("x").subcommand(

@@ -269,6 +269,7 @@ pub fn main(
         return exit_code(outcome);
     }
     let commands = Cli::command();
+    argv::help_as_flag(&commands, &mut argv);
     let extra = compatibility::ExtraFlags::of(&commands, &argv);
     let commands = extra.add_to(commands);
     let mut argv = argv::normalize(&commands, argv);

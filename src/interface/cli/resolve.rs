@@ -109,13 +109,15 @@ pub async fn node(session: &Session, prefix: &str) -> anyhow::Result<String> {
     }
     // A name has precedence: one such as `c1` or `db` may also be the beginning of another node's id.
     let mut rows = session.client.list_nodes("").await?;
-    let named: Vec<&str> = rows.iter().filter(|row| row.name == prefix).map(|row| row.id.as_str()).collect();
+    let named: Vec<_> = rows.iter().filter(|row| row.name == prefix).collect();
     match named[..] {
         [] => {}
-        [only] => return Ok(only.to_owned()),
+        [only] => return Ok(only.id.clone()),
         _ => {
-            let ids = named[..named.len().min(MAX_LISTED_MATCHES)].join("\n  ");
-            bail!("{} nodes are called {prefix:?}; choose one by its id:\n  {ids}", named.len());
+            let listed = named.iter().take(MAX_LISTED_MATCHES);
+            let lines: Vec<_> =
+                listed.map(|row| format!("  {}  {}", row.id, if row.suspect { "suspect" } else { row.status.as_str() })).collect();
+            bail!("{} nodes are called {prefix:?}; choose one by its id:\n{}", named.len(), lines.join("\n"));
         }
     }
     complete_uuid(prefix).with_context(|| format!("no node is called {prefix:?}"))?;

@@ -250,3 +250,20 @@ fn restores_spare_a_copy_that_a_restored_state_does_not_know() {
     agent.cli_ok(&["volume", "restore", "-yes", "db"]);
     assert!(data(agent, "db") != second && second.exists());
 }
+
+#[test]
+fn a_restored_state_lists_the_backups_that_were_made_after_it() {
+    let Some(site) = Site::start() else { return };
+    let agent = &site.agent;
+    let (specification, snapshot) = (agent.dir.path().join("volume.hcl"), agent.dir.path().join("state.snap"));
+    fs::write(&specification, format!("name = \"db\"\nbackup {{\n target = {:?}\n}}", site.target.path())).unwrap();
+    agent.cli_ok(&["volume", "create", specification.to_str().unwrap()]);
+    agent.cli_ok(&["volume", "backup", "db"]);
+    agent.cli_ok(&["operator", "snapshot", "save", snapshot.to_str().unwrap()]);
+    agent.cli_ok(&["volume", "backup", "db"]);
+    let listed = status(agent)["Backups"].clone();
+    assert_eq!(listed.as_array().map(Vec::len), Some(2));
+
+    agent.cli_ok(&["operator", "snapshot", "restore", snapshot.to_str().unwrap()]);
+    assert_eq!(status(agent)["Backups"], listed);
+}

@@ -46,6 +46,20 @@ fn with_credentials(agent: &TestAgent, arguments: &[&str]) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
+/// The lost node was a standalone agent, whose heartbeats are too rare for the usual suspicion. The new node has the same name.
+fn assert_is_missed(agent: &TestAgent, node: &str) {
+    let (status, listing) = (agent.cli_ok(&["status"]), format!("pannier volume status -node {}", &node[..8]));
+    for expected in ["has not joined since the recovery", &listing, "pannier volume restore db"] {
+        assert!(status.contains(expected), "{expected:?} is missing in\n{status}");
+    }
+    assert!(agent.cli_ok(&["job", "status", "shop"]).contains("its node has not joined since the recovery"));
+    assert_eq!(agent.get("/v1/volume/host/db")["State"], "unavailable");
+    assert!(String::from_utf8_lossy(&agent.cli(&["volume", "backups", "db"]).stderr).contains("pannier volume backups -from"));
+    assert!(refused(agent, &["node", "purge", node]).contains(&listing));
+    let name = agent.get(&format!("/v1/node/{node}"))["Name"].as_str().unwrap().to_owned();
+    assert!(refused(agent, &["node", "purge", &name]).contains(&format!("{node}  suspect")));
+}
+
 #[test]
 fn everything_is_recovered_from_the_bucket_and_one_password() {
     if !can_run(&["sqlite3", "rclone"]) {
@@ -82,6 +96,7 @@ fn everything_is_recovered_from_the_bucket_and_one_password() {
     new.cli_ok(&["operator", "snapshot", "restore", &format!("{recovery}/backup.snap")]);
     new.cli_ok(&["operator", "root", "keyring", "rotate", "-full"]);
     new.wait("the new node", || new.get("/v1/nodes").as_array().unwrap().len() == 2);
+    assert_is_missed(&new, &lost_node);
     new.cli_ok(&["volume", "restore", "-yes", "db"]);
     new.cli_ok(&["node", "purge", &lost_node]);
     new.wait_count("shop", "running", 1);

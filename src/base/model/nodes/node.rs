@@ -116,9 +116,15 @@ impl Node {
         self.status == NodeStatus::Ready && self.eligibility == Eligibility::Eligible && self.drain.is_none()
     }
 
+    /// Whether it came with the state of a lost cluster, and has neither joined nor gone down since. No other ready node has a reason for
+    /// its status.
+    pub fn is_awaited(&self) -> bool {
+        self.status == NodeStatus::Ready && !self.status_description.is_empty()
+    }
+
     /// The reason for its status, or the problem that it has although it is ready.
     pub fn description(&self) -> &str {
-        if self.is_suspect {
+        if self.is_suspect && !self.is_awaited() {
             "heartbeats are missing: its service instances get no new traffic, but are not replaced yet"
         } else if self.status_description.is_empty() {
             self.attributes.get(DISK_PROBLEM).or_else(|| self.attributes.get(NETWORK_PROBLEM)).map_or("", |problem| problem)

@@ -68,11 +68,15 @@ impl Transaction<'_> {
     }
 
     pub(super) fn purge_node(&mut self, id: NodeId, at: Timestamp) -> Result<(), Rejection> {
-        if let Some(volume) = self.state.volumes_of_node(id).find(|volume| !volume.is_deleted()) {
+        let volumes: Vec<_> = self.state.volumes_of_node(id).filter(|volume| !volume.is_deleted()).collect();
+        if let [volume, others @ ..] = volumes.as_slice() {
+            let more = if others.is_empty() { String::new() } else { format!(" and of {} more", others.len()) };
             let message = format!(
-                "the node has the data of volume {:?} ({}); move its volumes, restore them on another node, or delete them first",
+                "the node has the data of volume {:?} ({}){more}; move its volumes, restore them on another node, or delete them first. \
+                 `pannier volume status -node {}` lists them",
                 volume.name,
-                volume.id.short()
+                volume.id.short(),
+                id.short()
             );
             return Err(Rejection::ObjectCheckFailed(message.into()));
         }

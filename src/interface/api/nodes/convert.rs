@@ -32,6 +32,7 @@ pub fn stub(state: &State, node: &pannier_model::Node, fields: StubFields) -> No
         status: node.status.into(),
         status_description: node.description().to_owned(),
         suspect: node.is_suspect,
+        awaited: node.is_awaited(),
         drivers: drivers(node),
         node_resources: fields.resources.then(|| (&node.resources).into()),
         reserved_resources: fields.resources.then(|| (&node.resources).into()),

@@ -104,8 +104,12 @@ impl VisibleState {
             let error = row.last_run.as_ref().and_then(|run| run.error.as_deref()).unwrap_or("it did not end");
             return Some(("unavailable", format!("its restore has failed: {error}; repeat `pannier volume restore`")));
         }
-        let node = self.state.node(volume.node).filter(|node| matches!(node.status, NodeStatus::Down | NodeStatus::Disconnected))?;
-        Some(("unavailable", format!("its node is {}", node.status.name())))
+        let node = self.state.node(volume.node)?;
+        if node.is_awaited() {
+            return Some(("unavailable", "its node has not joined since the recovery".to_owned()));
+        }
+        matches!(node.status, NodeStatus::Down | NodeStatus::Disconnected)
+            .then(|| ("unavailable", format!("its node is {}", node.status.name())))
     }
 
     pub fn volume_users(&self, volume: &Volume) -> Vec<AllocationListStub> {

@@ -97,15 +97,18 @@ fn node_problems(nodes: &[NodeListStub], conditions: &[Condition], style: Style)
         let why = if node.status_description.is_empty() { String::new() } else { format!(": {}", node.status_description) };
         let status = if node.suspect { "suspect".to_owned() } else { node.status.to_string() };
         let is_successor = |other: &NodeListStub| other.name == node.name && other.create_index > node.create_index;
-        let (advice, verb) = if node.status == NodeStatus::Down && nodes.iter().any(is_successor) {
-            ("; a newer node has its name. If that replaces it, remove the old one", "purge")
+        let (advice, commands): (_, &[_]) = if node.awaited {
+            (". Join it with a new token; if it is lost, restore its volumes and remove it", &["volume status -node", "node purge"])
+        } else if node.status == NodeStatus::Down && nodes.iter().any(is_successor) {
+            ("; a newer node has its name. If that replaces it, remove the old one", &["node purge"])
         } else if is_unreachable(node) {
-            ("; start its agent, or check its connection to the servers", "status")
+            ("; start its agent, or check its connection to the servers", &["node status"])
         } else {
-            ("", "status")
+            ("", &["node status"])
         };
         let line = printable(&format!("node {} at {} is {status}{why}{advice}", node.name, node.address));
-        format!("{}\n  pannier node {verb} {}", style.paint(Paint::Bad, &line), short(&node.id))
+        let commands = commands.iter().map(|command| format!("  pannier {command} {}", short(&node.id)));
+        std::iter::once(style.paint(Paint::Bad, &line)).chain(commands).collect::<Vec<_>>().join("\n")
     });
     lines.collect::<Vec<_>>().join("\n")
 }

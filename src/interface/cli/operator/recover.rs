@@ -144,9 +144,7 @@ fn describe(recovery: &Recovery) -> String {
         lines.push("Join the surviving nodes within 10 minutes of the agent's start, in any order. Their tasks keep running:".to_owned());
         lines.push("  here:          pannier token join create -role client -uses COUNT".to_owned());
         lines.push("  on each node:  pannier install -join ADDRESS -token TOKEN".to_owned());
-        lines.push("Until then, lost nodes and their volumes are shown as ready. Restore each volume of a lost node now:".to_owned());
-        lines.push("  pannier volume status -node NODE".to_owned());
-        lines.push("  pannier volume restore NAME".to_owned());
+        lines.push("`pannier status` lists the nodes that have not joined, and the commands that restore their volumes.".to_owned());
     } else {
         lines.push("This server is now the only one of its cluster. The nodes return by themselves.".to_owned());
         lines.extend(

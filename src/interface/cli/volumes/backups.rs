@@ -6,10 +6,13 @@ use crate::backups::repository::{self, GivenSecrets};
 use crate::backups::{Reminder, details, summary, table};
 use crate::connection::{Connection, Session};
 use crate::exit::{Exit, Outcome};
-use crate::output::show;
+use crate::output::{note, show};
+use crate::style::printable;
 use pannier_jobspec::json::types::ApiBackup;
 use pannier_model::backup_policy::{BackupSecrets, volume_repository};
 use pannier_model::backup_worker::{RepositoryAccess, WorkerTask};
+use pannier_state::explanation::namespace_flag;
+use pannier_util::shell::quoted;
 use pannier_wire::types::backup::Backup;
 
 /// List the backups of a volume; without a volume, the last backup of each
@@ -76,6 +79,17 @@ impl BackupsArgs {
                 let super::VolumeTarget { client, volume } = super::find(&session, name).await?;
                 let status = client.backups(&volume.id).await?;
                 show(self.json, &status, || details(&status, self.verbose, session.style))?;
+                // The list is that of the last run, and a recovered state may be older than that.
+                if let Some(target) = status.policy.and_then(|policy| policy.target).filter(|_| volume.state == "unavailable" && !self.json)
+                {
+                    let command = format!(
+                        "pannier volume backups{} -from {} {}",
+                        namespace_flag(&volume.namespace),
+                        quoted(&target),
+                        quoted(&volume.name)
+                    );
+                    note(&printable(&format!("After a recovery, the repository may have newer backups. This lists them all: {command}")));
+                }
             }
             (None, _) => {
                 let all = session.client.list_backups("").await?;

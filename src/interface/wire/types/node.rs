@@ -69,6 +69,9 @@ pub struct NodeListStub {
     pub status_description: String,
     /// The node is ready, but its heartbeats are missing: its service instances get no new traffic (pannier's own).
     pub suspect: bool,
+    /// The node is from the state of a lost cluster, and has not joined since the recovery (pannier's own).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub awaited: bool,
     #[serde(deserialize_with = "null_as_default")]
     pub drivers: BTreeMap<String, DriverInfo>,
     #[serde(skip_serializing_if = "Option::is_none")]
