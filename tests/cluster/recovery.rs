@@ -92,6 +92,8 @@ fn instances_reach_each_other_at_each_step_of_a_recovery_from_a_backup() {
     cluster.wait("the new node", |cluster| cluster.node_status("s2") == "ready");
     let awaited = |cluster: &Cluster| cluster.cli("s2", &["status"]).matches("suspect: it has not joined since the recovery").count();
     assert_eq!(awaited(&cluster), 2);
+    let early = kept.path().join("early.snap");
+    cluster.cli("s2", &["operator", "snapshot", "save", early.to_str().unwrap()]);
     for node in ["c2", "c1"] {
         cluster.kill(node);
         cluster.rejoin_at("s2", node, &cluster.join_token("client", &[]));
@@ -100,7 +102,10 @@ fn instances_reach_each_other_at_each_step_of_a_recovery_from_a_backup() {
         network::wait_for_site(&mut cluster);
     }
     assert_eq!((blocks(&cluster), cluster.agent("c2").task_pids()), before);
-    assert!(!cluster.cli("s2", &["status"]).contains("since the recovery"));
+    let have_joined = |cluster: &Cluster| !cluster.cli("s2", &["status"]).contains("since the recovery");
+    assert!(have_joined(&cluster));
+    cluster.cli("s2", &["operator", "snapshot", "restore", "-yes", early.to_str().unwrap()]);
+    cluster.wait("the nodes to register again", |cluster| have_joined(cluster));
     // The check applies commands to a copy of the state, whose indexes are now ahead of the log.
     let (status, check) = cluster.agent("s2").try_get(&format!("/v1/node/{}/maintenance", cluster.node_id("c2"))).unwrap();
     assert_eq!(status, 200, "{check}");

@@ -33,9 +33,14 @@ pub fn opens_variables(key: &SealKey, saved: &[u8]) -> Result<bool, ServerError>
     Ok(state.root_keys().next_back().is_none_or(|row| root_keys::open(key, row).is_ok()))
 }
 
-/// Marks the ready nodes of a lost cluster that `current` does not have, so that no status shows them as working before they have joined.
-pub(super) fn with_awaited_nodes(mut saved: State, current: &State) -> State {
-    let awaited: Vec<_> = saved.nodes().filter(|node| node.status == NodeStatus::Ready && current.node(node.id).is_none()).collect();
+/// Marks the nodes of a lost cluster that have not joined `current`, so that they do not seem to work. Returns whether there are any.
+pub(super) fn mark_awaited_nodes(saved: &mut State, current: &State) -> bool {
+    let is_lost = is_of_other_cluster(saved, current);
+    let is_awaited = |node: &&Arc<Node>| node.status == NodeStatus::Ready && current.node(node.id).map_or(is_lost, |now| now.is_awaited());
+    let awaited: Vec<_> = saved.nodes().filter(is_awaited).collect();
+    if awaited.is_empty() {
+        return false;
+    }
     let describe = |node: &&Arc<Node>| Command::SetNodeStatus {
         node: node.id,
         status: NodeStatus::Ready,
@@ -49,7 +54,7 @@ pub(super) fn with_awaited_nodes(mut saved: State, current: &State) -> State {
     for command in commands {
         saved.apply(saved.index() + 1, &Request { id: 0, command }).0.map(drop).or_log();
     }
-    saved
+    true
 }
 
 /// Encodes the state with an index that no node has seen. Nodes wait for a newer index than they know, and would miss changes otherwise.

@@ -52,9 +52,10 @@ impl Server {
             let is_own = !recovery::is_of_other_cluster(&saved, &current);
             let keeps_addresses = is_own && ingress::keep_addresses(&mut saved, &current);
             let keeps_backups = is_own && keep_backup_lists(&mut saved, &current);
-            let is_changed = end_operations(&mut saved) || keeps_addresses || keeps_backups || has_new_records;
+            let awaits_nodes = recovery::mark_awaited_nodes(&mut saved, &current);
+            let is_changed = end_operations(&mut saved) || keeps_addresses || keeps_backups || awaits_nodes || has_new_records;
             let bytes = if is_changed { snapshot::encode(&saved).map_err(internal)? } else { bytes };
-            let lost = (!is_own).then(|| recovery::with_awaited_nodes(ingress::with_paused_addresses(saved), &current));
+            let lost = (!is_own).then(|| ingress::with_paused_addresses(saved));
             let bytes = lost.as_ref().map_or(Ok(bytes), recovery::encode_after_gap)?;
             let members = lost.as_ref().map(cluster_network::recovered_members).unwrap_or_default();
             Ok::<_, ServerError>((snapshot::level_of(&bytes).map_err(invalid)?, bytes, members))

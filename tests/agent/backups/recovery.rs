@@ -94,9 +94,13 @@ fn everything_is_recovered_from_the_bucket_and_one_password() {
     fs::copy(format!("{recovery}/seal.key"), new.data_dir().join("server/tls/alone-seal.key")).unwrap();
     new.launch();
     new.cli_ok(&["operator", "snapshot", "restore", &format!("{recovery}/backup.snap")]);
-    new.cli_ok(&["operator", "root", "keyring", "rotate", "-full"]);
     new.wait("the new node", || new.get("/v1/nodes").as_array().unwrap().len() == 2);
     assert_is_missed(&new, &lost_node);
+    // The snapshot now counts as one of this cluster.
+    new.cli_ok(&["operator", "snapshot", "restore", &format!("{recovery}/backup.snap")]);
+    new.wait("the new node", || new.get("/v1/nodes").as_array().unwrap().len() == 2);
+    assert_is_missed(&new, &lost_node);
+    new.cli_ok(&["operator", "root", "keyring", "rotate", "-full"]);
     new.cli_ok(&["volume", "restore", "-yes", "db"]);
     new.cli_ok(&["node", "purge", &lost_node]);
     new.wait_count("shop", "running", 1);

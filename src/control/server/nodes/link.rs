@@ -297,8 +297,8 @@ impl LocalLink {
         if !self.0.raft().regains_lease(LEASE_TIMEOUT).await {
             return Err(LinkError::NoLeader);
         }
-        match self.0.store().load().node(node).map(|row| row.status) {
-            // A node that was marked as down or disconnected must register again, so that its jobs are evaluated again.
+        match self.0.store().load().node(node).filter(|row| !row.is_awaited()).map(|row| row.status) {
+            // A node that was marked as down, disconnected or awaited must register again, so that its jobs are evaluated again.
             Some(NodeStatus::Down | NodeStatus::Disconnected) | None => Err(LinkError::UnknownNode),
             Some(_) => Ok(self.granted(node)),
         }

@@ -103,7 +103,7 @@ fn extend_deadlines(server: &Server) {
     let now = Instant::now();
     server.with_heartbeats(|heartbeats| {
         heartbeats.lead(nodes, now);
-        for node in state.nodes().filter(|node| node.is_suspect) {
+        for node in state.nodes().filter(|node| node.is_suspect && !node.is_awaited()) {
             heartbeats.end_failover_grace(node.id);
         }
         for node in state.nodes().filter(|node| node.status == NodeStatus::Ready) {
