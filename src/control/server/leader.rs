@@ -22,7 +22,7 @@ use super::job_keys::SessionExpiry;
 use super::keyring::SigningKeys;
 use super::rebalance::Rebalancer;
 use super::scheduling::Scheduler;
-use super::volumes::backups::{BackupScheduler, ClusterBackup};
+use super::volumes::backups::{BackupScheduler, ClusterBackup, RecoveredLists};
 use super::volumes::moves::VolumeMover;
 use super::volumes::standbys::Standbys;
 use super::volumes::{VolumeConflicts, VolumePurger};
@@ -50,6 +50,7 @@ fn start_controllers(server: &Arc<Server>) -> JoinSet<()> {
     tasks.spawn(run::<VolumePurger>(Arc::clone(server)));
     tasks.spawn(run::<BackupScheduler>(Arc::clone(server)));
     tasks.spawn(run::<ClusterBackup>(Arc::clone(server)));
+    tasks.spawn(run::<RecoveredLists>(Arc::clone(server)));
     tasks.spawn(run::<SigningKeys>(Arc::clone(server)));
     tasks.spawn(run::<RootKeys>(Arc::clone(server)));
     tasks.spawn(run::<Certificates>(Arc::clone(server)));

@@ -56,7 +56,7 @@ fn assert_is_missed(agent: &TestAgent, node: &str) {
     assert_eq!(agent.get("/v1/volume/host/db")["State"], "unavailable");
     assert!(String::from_utf8_lossy(&agent.cli(&["volume", "backups", "db"]).stderr).contains("pannier volume backups -from"));
     assert!(refused(agent, &["node", "purge", node]).contains(&listing));
-    let name = agent.get(&format!("/v1/node/{node}"))["Name"].as_str().unwrap().to_owned();
+    let name = agent.get(&format!("/v1/node/{node}"))["Name"].as_str().expect("a name").to_owned();
     assert!(refused(agent, &["node", "purge", &name]).contains(&format!("{node}  suspect")));
 }
 
@@ -82,6 +82,8 @@ fn everything_is_recovered_from_the_bucket_and_one_password() {
     assert!(!old.cli_ok(&["status"]).contains(&reminder));
     assert!(bucket.directory.path().join("acme/volumes/default/db/config").exists());
     assert!(!old.log().contains("hidden-secret") && !old.log().contains(&password));
+    old.cli_ok(&["volume", "backup", "db"]);
+    let backups = status(&old)["Backups"].clone();
     let lost_node = old.get("/v1/nodes")[0]["ID"].as_str().unwrap().to_owned();
     drop(old);
 
@@ -96,6 +98,8 @@ fn everything_is_recovered_from_the_bucket_and_one_password() {
     new.cli_ok(&["operator", "snapshot", "restore", &format!("{recovery}/backup.snap")]);
     new.wait("the new node", || new.get("/v1/nodes").as_array().unwrap().len() == 2);
     assert_is_missed(&new, &lost_node);
+    new.wait("the backup that is newer than the state", || status(&new)["Backups"] == backups);
+    new.wait("the backup of the state", || new.get("/v1/operator/backup")["Backups"].as_array().is_some_and(|all| all.len() == 1));
     // The snapshot now counts as one of this cluster.
     new.cli_ok(&["operator", "snapshot", "restore", &format!("{recovery}/backup.snap")]);
     new.wait("the new node", || new.get("/v1/nodes").as_array().unwrap().len() == 2);
@@ -117,7 +121,7 @@ fn everything_is_recovered_from_the_bucket_and_one_password() {
     // An empty cluster, with only the volume's password. The job has been started too early, on an empty volume.
     let empty = TestAgent::start_persistent(&configuration);
     empty.cli_ok(&[&["var", "put", "backup", &format!("password={}", password.trim())][..], &CREDENTIALS].concat());
-    assert_eq!(empty.cli_ok(&["volume", "backups", "-from", &bucket.url, "db"]).lines().count(), 3);
+    assert_eq!(empty.cli_ok(&["volume", "backups", "-from", &bucket.url, "db"]).lines().count(), 4);
     empty.cli_ok(&["volume", "restore", "-from", &bucket.url, "-into", "copy", "db"]);
     empty.wait("the restored copy", || data(&empty, "copy").join("old").exists());
     assert_intact(&data(&empty, "copy"));
@@ -128,5 +132,5 @@ fn everything_is_recovered_from_the_bucket_and_one_password() {
     empty.wait("the restored copy", || data(&empty, "db").join("old").exists());
     wait_for_writes(&empty);
     empty.cli_ok(&["volume", "backup", "db"]);
-    assert_eq!(status(&empty)["Backups"].as_array().unwrap().len(), 3);
+    assert_eq!(status(&empty)["Backups"].as_array().unwrap().len(), 4);
 }

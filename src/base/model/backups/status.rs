@@ -257,19 +257,24 @@ impl Backups {
             || self.run.as_ref().is_some_and(|run| matches!(run.progress.step, BackupStep::Stopping | BackupStep::Switching))
     }
 
+    /// Records the content of the repository, oldest first.
+    pub fn set_snapshots(&mut self, mut snapshots: Vec<SavedBackup>) {
+        self.snapshots = snapshots.split_off(snapshots.len().saturating_sub(MAX_LISTED));
+    }
+
     /// Records the outcome of the run. A restore that succeeded goes on until the volume has switched to the new copy.
     pub fn record(&mut self, outcome: BackupOutcome, now: Timestamp) {
         let Some(mut run) = self.run.take() else { return };
         let BackupOutcome { snapshot, snapshots, paused_for, mut verification, error } = outcome;
         let is_own = run.repository == self.repository && self.policy.as_ref().is_none_or(|own| own.target == run.policy.target);
-        if let Some(mut snapshots) = snapshots.filter(|_| is_own) {
+        if let Some(snapshots) = snapshots.filter(|_| is_own) {
             // The newest backup is lost if an earlier one has taken its place.
             if self.snapshots.iter().rev().skip(1).any(|earlier| Some(earlier) == snapshots.last())
                 && self.snapshots.last().is_some_and(|newest| !snapshots.contains(newest))
             {
                 verification = Some(Verification { at: now, is_damaged: true });
             }
-            self.snapshots = snapshots.split_off(snapshots.len().saturating_sub(MAX_LISTED));
+            self.set_snapshots(snapshots);
             self.policy.get_or_insert_with(|| Arc::clone(&run.policy));
         }
         let is_restore = run.is_restore();

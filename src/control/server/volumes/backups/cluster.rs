@@ -20,7 +20,7 @@ use pannier_state::{State, Table};
 use pannier_util::blocking;
 use pannier_util::errors::OrLog as _;
 
-type Failure = Box<dyn Error + Send + Sync>;
+pub(super) type Failure = Box<dyn Error + Send + Sync>;
 
 /// Executes the runs that the `BackupScheduler` or a user has started. A new leader repeats a run from its beginning.
 pub(crate) struct ClusterBackup {
@@ -102,9 +102,12 @@ async fn save(server: &Server, run: &BackupRun, secrets: Option<BackupSecrets>) 
     let (spool, hostname, retention) = (staging.0.clone(), config.name.clone(), run.policy.retention);
     let task =
         WorkerTask::Save(SaveTask { source, spool, hostname, tag, expectation, pauses: false, awaits_commit: false, verify, retention });
+    run_worker(&WorkerRequest { access: run.access(secrets), task }).await
+}
+
+pub(super) async fn run_worker(request: &WorkerRequest) -> Result<BackupOutcome, Failure> {
     let worker_failed = |error| format!("the backup process has failed: {error}");
-    let request = serde_json::to_string(&WorkerRequest { access: run.access(secrets), task })?;
-    let mut worker = LineProcess::start(WORKER_MODE, request).await.map_err(worker_failed)?;
+    let mut worker = LineProcess::start(WORKER_MODE, serde_json::to_string(request)?).await.map_err(worker_failed)?;
     loop {
         if let WorkerEvent::Ended(outcome) = serde_json::from_str(&worker.receive().await.map_err(worker_failed)?)? {
             return Ok(*outcome);

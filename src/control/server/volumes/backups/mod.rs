@@ -6,6 +6,7 @@
 mod cluster;
 mod controller;
 pub(super) mod decision;
+mod lists;
 mod node_choice;
 mod requests;
 mod secrets;
@@ -19,13 +20,12 @@ use tracing::{info, warn};
 use crate::{Server, ServerError};
 use pannier_model::NodeId;
 use pannier_model::volume_backup::{BackupOrder, BackupOutcome, BackupReport, BackupRun, BackupStep, BackupSubject, Backups, RunStatus};
-use pannier_state::command::Request;
-use pannier_state::objects::{AnyWrite, Write};
 use pannier_state::{Command, State};
 use pannier_util::clock::Timestamp;
 
 pub(crate) use cluster::ClusterBackup;
 pub(crate) use controller::BackupScheduler;
+pub(crate) use lists::{RecoveredLists, keep_backup_lists};
 
 impl Server {
     /// A restored state has the run that saved it, or a schedule that looks missed. A backup now could prune the ones that are needed.
@@ -34,18 +34,6 @@ impl Server {
         let Some(row) = state.object::<Backups>(&BackupSubject::Cluster) else { return Ok(()) };
         write(self, &state, Backups { run: None, settled_at: Timestamp::now(), ..Backups::clone(row) }).await
     }
-}
-
-/// The restore of a snapshot changes no repository, so `saved` gets what `current` knows about each. Returns whether that has changed it.
-pub(crate) fn keep_backup_lists(saved: &mut State, current: &State) -> bool {
-    let updated = |row: &Arc<Backups>| {
-        let now = current.object::<Backups>(&row.subject)?;
-        let is_same_repository = now.repository == row.repository && now.policy.as_ref()?.target == row.policy.as_ref()?.target;
-        let kept = Backups { snapshots: now.snapshots.clone(), verification: now.verification.clone(), ..Backups::clone(row) };
-        (is_same_repository && kept != **row).then(|| Write::put(kept).into())
-    };
-    let writes: Vec<AnyWrite> = saved.objects::<Backups>().filter_map(updated).collect();
-    !writes.is_empty() && saved.apply(saved.index() + 1, &Request { id: 0, command: Command::WriteObjects { writes } }).0.is_ok()
 }
 
 /// The state, but not between the restore of a snapshot and [`Server::skip_missed_state_backup`].

@@ -21,7 +21,7 @@ pub(super) fn node_for_copy(
     is_orphan: &dyn Fn(NodeId) -> bool,
     now: Timestamp,
 ) -> Result<NodeId, String> {
-    let responds = |node: NodeId| is_up(state, node) && !is_orphan(node);
+    let responds = |node: NodeId| is_up(state, node) && !is_orphan(node) && state.node(node).is_some_and(|node| !node.is_awaited());
     let is_well = |node: NodeId| responds(node) && state.node(node).is_some_and(|node| node.is_placeable() && !node.is_suspect);
     // A node that has just died is only suspect.
     let is_away = !responds(volume.node) || state.node(volume.node).is_some_and(|node| node.is_suspect);

@@ -166,6 +166,9 @@ fn a_volume_of_a_suspect_node_is_restored_where_its_job_can_run() {
         assert_eq!(choice(&state), Ok(NodeId(1)));
         state.must(Command::SetSuspectNodes { suspect: vec![NodeId(1)], recovered: Vec::new() });
         assert_eq!(choice(&state), Ok(NodeId(suitable)));
+        // A restarted server knows only from the state that a node has not joined.
+        assert!(crate::recovery::mark_awaited_nodes(&mut state, &State::default()));
+        assert!(choice(&state).is_err_and(|error| error.contains("has not joined")));
     }
 }
 

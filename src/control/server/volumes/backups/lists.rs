@@ -1,0 +1,91 @@
+//! Keeps the lists of backups true when an older state is restored. A restore of the state changes no repository.
+
+use std::sync::Arc;
+
+use tracing::warn;
+
+use super::cluster::{Failure, run_worker};
+use super::decision::volume_of;
+use super::{secrets, settled_state, write};
+use crate::Server;
+use crate::controller::{Controller, OnError, RoundError};
+use pannier_model::backup_worker::{RepositoryAccess, WorkerRequest, WorkerTask};
+use pannier_model::volume_backup::{BackupSubject, Backups, SavedBackup};
+use pannier_state::command::Request;
+use pannier_state::objects::{AnyWrite, Write};
+use pannier_state::{Command, State};
+
+/// For a snapshot of this cluster: `saved` gets what `current` knows about each repository. Returns whether that has changed it.
+pub(crate) fn keep_backup_lists(saved: &mut State, current: &State) -> bool {
+    let updated = |row: &Arc<Backups>| {
+        let now = current.object::<Backups>(&row.subject).filter(|now| has_same_repository(now, row))?;
+        let kept = Backups { snapshots: now.snapshots.clone(), verification: now.verification.clone(), ..Backups::clone(row) };
+        (kept != **row).then(|| Write::put(kept).into())
+    };
+    let writes: Vec<AnyWrite> = saved.objects::<Backups>().filter_map(updated).collect();
+    !writes.is_empty() && saved.apply(saved.index() + 1, &Request { id: 0, command: Command::WriteObjects { writes } }).0.is_ok()
+}
+
+fn has_same_repository(a: &Backups, b: &Backups) -> bool {
+    a.repository == b.repository && a.policy.as_ref().map(|policy| &policy.target) == b.policy.as_ref().map(|policy| &policy.target)
+}
+
+/// For the state of a lost cluster: reads each repository once. One that the leader cannot read keeps its list until its next run.
+pub(crate) struct RecoveredLists {
+    pending: Vec<BackupSubject>,
+}
+
+impl Controller for RecoveredLists {
+    const NAME: &'static str = "recovered_backup_lists";
+    const ON_ERROR: OnError = OnError::RETRY_SOON;
+
+    fn new(server: &Server) -> Self {
+        let state = server.store().load();
+        let is_recovered = state.nodes().any(|node| node.is_awaited());
+        Self { pending: state.objects::<Backups>().filter(|_| is_recovered).map(|row| row.subject).collect() }
+    }
+
+    async fn round(&mut self, server: &Arc<Server>) -> Result<(), RoundError> {
+        while let Some(subject) = self.pending.last() {
+            let state = settled_state(server).await;
+            if let Some(row) = state.object::<Backups>(subject) {
+                match Box::pin(read(server, &state, row)).await {
+                    Ok(listed) => Box::pin(store(server, row, listed)).await?,
+                    Err(error) => warn!(repository = %row.repository, %error, "the list of backups may lack the newest ones"),
+                }
+            }
+            self.pending.pop();
+        }
+        Ok(())
+    }
+
+    async fn wait(&mut self, _: &Server) {
+        std::future::pending::<()>().await;
+    }
+}
+
+async fn read(server: &Server, state: &State, row: &Backups) -> Result<Vec<SavedBackup>, Failure> {
+    let Some(policy) = &row.policy else { return Ok(Vec::new()) };
+    let secrets = match volume_of(state, row) {
+        Some(volume) => secrets::of_volume(server, state, &volume.namespace, policy)?.secrets,
+        None => secrets::of_cluster(server, row).ok_or("this server cannot decrypt the password")?,
+    };
+    let access = RepositoryAccess::new(policy, row.repository.clone(), secrets);
+    let outcome = run_worker(&WorkerRequest { access, task: WorkerTask::List }).await?;
+    outcome.error.map_or(Ok(outcome.snapshots.unwrap_or_default()), |error| Err(error.to_string().into()))
+}
+
+async fn store(server: &Server, before: &Backups, listed: Vec<SavedBackup>) -> Result<(), RoundError> {
+    let state = server.store().load();
+    // A run that has ended meanwhile knows better.
+    let is_unchanged = |row: &&Arc<Backups>| has_same_repository(row, before) && row.snapshots == before.snapshots;
+    let Some(row) = state.object::<Backups>(&before.subject).filter(is_unchanged) else { return Ok(()) };
+    // The backups of an earlier volume must stay unlisted, so that the first backup of this one is still refused.
+    let created = volume_of(&state, row).map(|volume| volume.create_time).unwrap_or_default();
+    if listed.last().is_none_or(|newest| newest.time < created) {
+        return Ok(());
+    }
+    let mut row = Backups::clone(row);
+    row.set_snapshots(listed);
+    write(server, &state, row).await.map_err(|error| RoundError::new("cannot record the list of backups", error))
+}
