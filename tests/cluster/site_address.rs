@@ -102,6 +102,7 @@ fn records_and_a_routed_address_follow_the_machines_and_the_zone_answers_dns_01(
     let others = cluster.other_servers(&leader);
     cluster.cut_power(&leader);
     cluster.wait("the others' records", |cluster| are_published(cluster, &others));
+    cluster.wait("the node to be down", |cluster| cluster.node_status(&leader) == "down");
     cluster.start(&leader);
     cluster.wait("the node", |cluster| cluster.node_status(&leader) == "ready");
     assert!(are_published(&cluster, &others), "it first has to work for a minute");
