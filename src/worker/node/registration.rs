@@ -53,15 +53,7 @@ impl Registration {
         let mut backoff = Backoff::new(RETRY_BASE, RETRY_MAX);
         loop {
             let (node, sent) = (self.shared.node.load_full(), lease::now());
-            let reply = tokio::select! {
-                biased;
-                () = self.take_late_address(&node) => continue,
-                reply = self.link.register((*node).clone()) => reply,
-            };
-            // The request may have got through by the new address before that was noticed.
-            if network::has_address_arrived(&node, &self.shared.config) && self.facts_changed().await {
-                continue;
-            }
+            let Some(reply) = self.send_unless_outdated(&node).await else { continue };
             match reply {
                 Ok(reply) => {
                     self.shared.record_contact(reply.ttl, sent);
@@ -87,16 +79,21 @@ impl Registration {
         }
     }
 
-    /// Returns when the node has taken an address that its interface lacked. The servers often become reachable by that address, and
-    /// allocations would keep the address that the node registers first.
-    async fn take_late_address(&self, node: &Node) {
-        while network::awaits_address(node, &self.shared.config) {
-            if network::has_address_arrived(node, &self.shared.config) && self.facts_changed().await {
-                return;
+    /// Returns `None` if the node has taken an address that its interface lacked, and must therefore register with new facts. The servers
+    /// often become reachable by that address, and allocations would keep the address that the node registers first.
+    async fn send_unless_outdated(&self, node: &Node) -> Option<Result<HeartbeatReply, LinkError>> {
+        let take_late_address = || async { network::has_address_arrived(node, &self.shared.config) && self.facts_changed().await };
+        // The request makes no progress while the facts are read, because it could otherwise arrive after the one that replaces it.
+        let mut request = self.link.register(node.clone());
+        while !take_late_address().await {
+            tokio::select! {
+                biased;
+                // The request may have got through by the new address before that was noticed.
+                reply = &mut request => return (!take_late_address().await).then_some(reply),
+                () = tokio::time::sleep(ADDRESS_INTERVAL), if network::awaits_address(node, &self.shared.config) => {}
             }
-            tokio::time::sleep(ADDRESS_INTERVAL).await;
         }
-        std::future::pending::<()>().await;
+        None
     }
 
     /// Returns when a registration is due.
