@@ -1,5 +1,6 @@
 //! Sends invalid and hostile input by HTTP and the CLI. Each must result in a clear error, change nothing, and leave the agent working.
 
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -161,7 +162,13 @@ fn a_check_that_hangs_fails_and_leaves_nothing_behind() {
     let id = agent.allocations("hangs")[0]["ID"].as_str().expect("an id").to_owned();
     let checks = || agent.get(&format!("/v1/client/allocation/{id}/checks")).to_string();
     agent.wait("the check to fail", || checks().contains("no answer within 1s"));
-    agent.wait("one look after the other to end", || agent.task_pids().len() == 1);
+    // A probe starts as soon as the previous one has timed out, so the task is hardly ever alone.
+    let mut seen = BTreeSet::new();
+    agent.wait("two probes to have ended", || {
+        let running = agent.task_pids();
+        seen.extend(running.iter().copied());
+        running.len() <= 2 && seen.len() >= running.len() + 2
+    });
     assert_eq!(agent.get("/v1/service/hangs"), json!([]), "nobody is sent there");
 }
 

@@ -128,6 +128,13 @@ impl Task {
         found
     }
 
+    /// Sends SIGKILL to the processes that have no children, so that none becomes an orphan.
+    pub fn kill_childless(&self) {
+        let processes = self.processes();
+        let parents: BTreeSet<i32> = parents().into_iter().map(|(_, parent)| parent).collect();
+        processes.difference(&parents).for_each(|pid| _ = kill(Pid::from_raw(*pid), Signal::SIGKILL));
+    }
+
     /// Sends SIGKILL to all processes of the task: its cgroup, the main process and its process group, and orphans.
     pub fn kill(&self) {
         if let Some(paths) = &self.cgroup {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pannier_runtime::driver::TaskHandle;
 use pannier_runtime::exec::{ExecError, ExecRequest, ExecSession, Stream, WindowSize};
-use pannier_runtime::launch::LaunchPlan;
+use pannier_runtime::launch::{LaunchKind, LaunchPlan};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::support::{Bench, eventually, is_running};
@@ -119,6 +119,26 @@ async fn nothing_of_a_command_outlives_it_or_its_session_or_its_task() {
     for plan in [grouped, bench.bare_plan("alone", "echo up; exec sleep 1000")] {
         ends_with_everything(&bench, &start(&bench, &plan).await).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_check_that_is_killed_leaves_no_orphan_to_the_first_process() {
+    let Some(bench) = Bench::new() else { return };
+    // Without an init, `sleep` is the first process. It reaps nothing, so an orphan would stay visible.
+    let mut plan = bench.plan(&bench.context("checked", "echo up; exec sleep 1000")).await;
+    let LaunchKind::Process(process) = &mut plan.kind else { panic!("not a process") };
+    process.isolation.as_mut().unwrap().init = false;
+    let task = start(&bench, &plan).await;
+
+    let nested = shell(r#"sh -c "sh -c 'echo started; exec sleep 1000' || exit 1" || exit 1"#);
+    let ExecSession { mut stdout, control, .. } =
+        task.exec(ExecRequest { may_finish_within: Duration::from_millis(1), ..nested }).await.unwrap();
+    stdout.read_exact(&mut [0; 8]).await.unwrap();
+    drop(control);
+    text(&mut stdout).await;
+    let (orphans, ..) = run(&task, shell("cat /proc/1/comm; grep -l '^PPid:.1$' /proc/[0-9]*/status")).await;
+    assert_eq!(orphans, "sleep\n");
+    finish(&bench, &task).await;
 }
 
 async fn ends_with_everything(bench: &Bench, task: &Arc<dyn TaskHandle>) {

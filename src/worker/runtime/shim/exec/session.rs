@@ -24,6 +24,9 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// container ends.
 const SIGTERM_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long the processes of a check get to reap their killed children.
+const REAP_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The interval for checking whether processes have ended, in milliseconds.
 const RECHECK_MS: u8 = 2;
 
@@ -56,7 +59,11 @@ impl Session {
 
     /// Returns when all processes of the command have ended.
     pub fn run(mut self, socket: &UnixStream, grace: Grace) -> io::Result<()> {
+        let is_check = !grace.limit.is_zero();
         let served = self.serve(socket).and_then(|()| self.let_finish(grace));
+        if is_check && !self.is_runtimes {
+            self.end_children_first();
+        }
         self.clear();
         served?;
         let exit_code = match self.command.status() {
@@ -116,6 +123,16 @@ impl Session {
             }
         }
         Ok(())
+    }
+
+    /// Lets each process reap its own children. The first process of the container would get the orphans, and Postgres takes a killed child
+    /// for a crash. Only checks end this way, because a shell may continue with its next command.
+    fn end_children_first(&mut self) {
+        let deadline = Instant::now() + REAP_TIMEOUT;
+        while !self.command.has_ended().unwrap_or(true) && Instant::now() < deadline {
+            self.command.kill_childless();
+            let _ = poll(&mut [], PollTimeout::from(RECHECK_MS));
+        }
     }
 
     /// Kills the remaining processes and removes the cgroup.
