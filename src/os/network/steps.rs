@@ -217,6 +217,7 @@ impl Node {
             // Another program removed the ports or the whole table.
             self.replace_rules(allocs)?;
         }
+        udp_flows::forget_senders(&ports);
         self.forget_flows(ports.iter().map(|port| port.mapping).collect());
         Ok(())
     }
@@ -403,7 +404,10 @@ impl Node {
     /// Writes the rules and all published ports, except those of the allocations in `except`.
     fn replace_rules(&self, except: &[String]) -> Result<(), NetworkError> {
         if let Some(firewall) = &self.firewall {
-            firewall.replace(&self.published_ports(except))?;
+            let ports = self.published_ports(except);
+            firewall.replace(&ports)?;
+            // The rules may have been missing, and the next repair will find them complete.
+            udp_flows::forget_untranslated(ports.iter().map(|port| port.mapping).collect(), &self.config);
         }
         Ok(())
     }

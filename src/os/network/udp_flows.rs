@@ -9,6 +9,7 @@ use std::thread;
 use ipnet::{IpNet, Ipv4Net};
 
 use crate::config::NetworkConfig;
+use crate::firewall::Published;
 use crate::netlink::{Flow, Protocol, forget_udp};
 use crate::request::PortMapping;
 
@@ -18,6 +19,16 @@ pub fn forget_ports(mut ports: Vec<PortMapping>, config: &NetworkConfig) {
     if !ports.is_empty() {
         let ipv6 = config.subnet_v6.is_some() || ports.iter().any(|port| port.host_ip.is_some_and(|address| address.is_ipv6()));
         forget_soon(ipv6, move |flow| goes_to(flow, &ports));
+    }
+}
+
+/// For withdrawn ports. If an allocation has sent from its port first, the packets of its peer count as replies, and would still go to its
+/// address.
+pub fn forget_senders(withdrawn: &[Published]) {
+    let senders: Vec<SocketAddr> =
+        withdrawn.iter().filter(|port| port.mapping.has(Protocol::Udp)).map(|port| (port.address, port.mapping.port).into()).collect();
+    if !senders.is_empty() {
+        forget_soon(senders.iter().any(SocketAddr::is_ipv6), move |flow| senders.contains(&flow.source));
     }
 }
 

@@ -1,12 +1,15 @@
 //! Tests of machines whose routes, interfaces and rules differ from the usual, or change while allocations run.
 
 use std::fs;
+use std::net::UdpSocket;
+use std::time::Duration;
 
 use pannier_kit::namespace::ip;
 use pannier_kit::wait::{eventually, until_ok};
 use pannier_network::NetworkError;
+use tokio::time::timeout;
 
-use crate::machine::{HOST, OUTSIDE, ask, ask_by, behind, namespace_of, nft, on_machine, output, request, serve, udp_client};
+use crate::machine::{HOST, Machine, OUTSIDE, ask, ask_by, behind, namespace_of, nft, on_machine, output, request, serve, udp_client};
 
 #[test]
 fn what_others_remove_comes_back_by_itself() {
@@ -31,6 +34,15 @@ fn what_others_remove_comes_back_by_itself() {
 
 #[test]
 fn udp_flows_that_began_without_the_rules_are_translated_afterwards() {
+    udp_flows_are_translated_after(async |machine| _ = machine.manager.repair(&[]).await.unwrap());
+}
+
+#[test]
+fn udp_flows_are_also_translated_if_a_start_restores_the_rules() {
+    udp_flows_are_translated_after(async |machine| _ = machine.create("other", &[(8080, 80)]).await);
+}
+
+fn udp_flows_are_translated_after(restore_rules: impl AsyncFnOnce(&Machine) + Send) {
     on_machine(|machine| async move {
         let web = machine.create("web", &[(8125, 8125)]).await;
         serve(&namespace_of(&web), 8125);
@@ -42,9 +54,24 @@ fn udp_flows_that_began_without_the_rules_are_translated_afterwards() {
         let incoming = udp_client(&machine.outside, format!("{HOST}:8125").parse().unwrap()).await.unwrap();
         let outgoing = udp_client(&namespace_of(&web), format!("{OUTSIDE}:53").parse().unwrap()).await.unwrap();
         assert!(ask_by(&incoming).await.is_err() && ask_by(&outgoing).await.is_err());
-        machine.manager.repair(&[]).await.unwrap();
+        restore_rules(&machine).await;
         assert_eq!(until_ok(|| ask_by(&incoming)).await, OUTSIDE);
         assert_eq!(until_ok(|| ask_by(&outgoing)).await, HOST);
+    });
+}
+
+#[test]
+fn a_udp_peer_that_the_allocation_addressed_first_reaches_its_successor() {
+    on_machine(|machine| async move {
+        let first = machine.create("first", &[(5060, 5060)]).await;
+        let peer = udp_client(&machine.outside, format!("{HOST}:5060").parse().unwrap()).await.unwrap();
+        let sender = namespace_of(&first).run(|| UdpSocket::bind("0.0.0.0:5060")).unwrap();
+        sender.send_to(b"?", peer.local_addr().unwrap()).unwrap();
+        timeout(Duration::from_secs(10), peer.recv(&mut [0; 1])).await.unwrap().unwrap();
+        machine.manager.remove("first").await.unwrap();
+        serve(&namespace_of(&machine.create("second", &[(5060, 5060)]).await), 5060);
+        let answered = async { while ask_by(&peer).await.is_err() {} };
+        timeout(Duration::from_secs(10), answered).await.unwrap();
     });
 }
 
