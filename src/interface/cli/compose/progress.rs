@@ -344,6 +344,7 @@ async fn snapshot(client: &Client, jobs: &[SubmittedJob], goal: Goal, states: &S
             };
             let mut found = 0;
             for (row, state) in containers.remove(service).unwrap_or_default() {
+                let state = state.in_group(group);
                 let is_confirmed = row.deployment_status.as_ref().is_some_and(|status| status.healthy == Some(true));
                 snapshot.entries.push(entry(container_name(&row), Some((row, state)), None, is_deploying && !is_step && !is_confirmed));
                 found += 1;

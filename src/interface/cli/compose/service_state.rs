@@ -6,7 +6,9 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
+use serde_json::Value;
 
+use super::deployed::items;
 use pannier_client::Client;
 use pannier_model::event_kind;
 use pannier_util::sync::lock;
@@ -103,6 +105,13 @@ impl State {
         }
     }
 
+    /// Counts a health check that the group declares as starting while the node does not report it, as after a reboot.
+    pub fn in_group(self, group: &Value) -> Self {
+        let test = items(&group["Tasks"][0]["Config"]["healthcheck"][0], "test");
+        let has_check = test.first().is_some_and(|kind| kind != "NONE");
+        if has_check && self == Self::Running(Health::Unchecked) { Self::Running(Health::Starting) } else { self }
+    }
+
     /// The word of `docker compose ps`.
     pub fn name(&self) -> &'static str {
         match self {
@@ -197,6 +206,15 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_declared_check_that_is_not_reported_has_not_passed() {
+        let health = |config: Value| State::Running(Health::Unchecked).in_group(&json!({"Tasks": [{"Config": config}]})).health();
+        assert_eq!(health(json!({"healthcheck": [{"test": ["CMD", "true"]}]})), "starting");
+        assert_eq!(health(json!({"healthcheck": [{"test": ["NONE"]}]})), "");
+        assert_eq!(health(json!({"healthcheck": [{}]})), "");
+        assert_eq!(health(json!({})), "");
+    }
 
     #[test]
     fn a_crash_differs_from_a_start_that_fails() {
