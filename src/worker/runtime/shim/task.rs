@@ -130,9 +130,16 @@ impl Task {
 
     /// Sends SIGKILL to the processes that have no children, so that none becomes an orphan.
     pub fn kill_childless(&self) {
-        let processes = self.processes();
-        let parents: BTreeSet<i32> = parents().into_iter().map(|(_, parent)| parent).collect();
-        processes.difference(&parents).for_each(|pid| _ = kill(Pid::from_raw(*pid), Signal::SIGKILL));
+        let with_children = || parents().into_iter().map(|(_, parent)| parent).collect::<BTreeSet<i32>>();
+        let candidates = &self.processes() - &with_children();
+        // A shell may be about to start its next command.
+        for pid in &candidates {
+            let _ = kill(Pid::from_raw(*pid), Signal::SIGSTOP);
+        }
+        let with_children = with_children();
+        for pid in candidates {
+            let _ = kill(Pid::from_raw(pid), if with_children.contains(&pid) { Signal::SIGCONT } else { Signal::SIGKILL });
+        }
     }
 
     /// Sends SIGKILL to all processes of the task: its cgroup, the main process and its process group, and orphans.

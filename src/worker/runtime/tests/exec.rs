@@ -130,11 +130,12 @@ async fn a_check_that_is_killed_leaves_no_orphan_to_the_first_process() {
     process.isolation.as_mut().unwrap().init = false;
     let task = start(&bench, &plan).await;
 
-    let nested = shell(r#"sh -c "sh -c 'echo started; exec sleep 1000' || exit 1" || exit 1"#);
-    let ExecSession { mut stdout, control, .. } =
+    // The shell writes to its errors while it still has a child.
+    let nested = shell("(echo started; for _ in 1 2 3; do sleep 1000; done) 2>/dev/null & sleep 1000; echo killed >&2; wait");
+    let ExecSession { mut stdout, stderr, control, .. } =
         task.exec(ExecRequest { may_finish_within: Duration::from_millis(1), ..nested }).await.unwrap();
     stdout.read_exact(&mut [0; 8]).await.unwrap();
-    drop(control);
+    drop((stderr, control));
     text(&mut stdout).await;
     let (orphans, ..) = run(&task, shell("cat /proc/1/comm; grep -l '^PPid:.1$' /proc/[0-9]*/status")).await;
     assert_eq!(orphans, "sleep\n");

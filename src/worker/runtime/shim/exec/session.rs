@@ -58,10 +58,10 @@ impl Session {
     }
 
     /// Returns when all processes of the command have ended.
-    pub fn run(mut self, socket: &UnixStream, grace: Grace) -> io::Result<()> {
-        let is_check = !grace.limit.is_zero();
-        let served = self.serve(socket).and_then(|()| self.let_finish(grace));
-        if is_check && !self.is_runtimes {
+    pub fn run(mut self, socket: &UnixStream, mut grace: Grace) -> io::Result<()> {
+        let served = self.serve(socket).and_then(|()| self.let_finish(&mut grace));
+        // The outputs are still open, because a shell reports each killed child.
+        if !grace.limit.is_zero() && !self.is_runtimes {
             self.end_children_first();
         }
         self.clear();
@@ -101,7 +101,7 @@ impl Session {
     }
 
     /// Discards the command's output until the command, the task or the grace period ends.
-    fn let_finish(&mut self, Grace { began, limit, mut outputs }: Grace) -> io::Result<()> {
+    fn let_finish(&mut self, Grace { began, limit, outputs }: &mut Grace) -> io::Result<()> {
         while !self.command.has_ended()?
             && let Some(left) = limit.checked_sub(began.elapsed())
         {
