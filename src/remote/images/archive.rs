@@ -40,7 +40,7 @@ struct Archived {
 }
 
 pub async fn load(store: &Shared, archive: &Path, name: Option<&Reference>) -> Result<Vec<Image>, Cause> {
-    let file = File::open(archive).map_err(|error| Cause::Store(error.to_string()))?;
+    let file = File::open(archive).map_err(|error| Cause::Store(format!("cannot read {}: {error}", archive.display())))?;
     let size = file.metadata()?.len();
     // The archive is unpacked like a layer, with the same protection against hostile content.
     let unpacked = store.layers.unpack(file, size).await?;

@@ -112,6 +112,12 @@ fn publish(item: Field<'_>, group: &mut Group<'_>) -> Option<()> {
     if address.is_some_and(|address| address.is_ipv6() && address.is_unspecified()) {
         item.warn("a port at `[::]` is published only on IPv4", "for IPv6, write an address of the node, as in \"[2001:db8::1]:80:80\"");
     }
+    if address.is_some_and(|address| address.is_ipv4() && address.is_unspecified()) {
+        item.warn(
+            "a port at `0.0.0.0` is published only at the node's main address and on loopback",
+            "for other addresses, write an entry for each, as in \"10.0.0.1:80:80\"",
+        );
+    }
     let targets = range(target).filter(|ports| *ports.start() > 0).or_else(|| item.expected(FORMS))?;
     let mut published = if matches!(published, "" | "0") { None } else { Some(range(published).or_else(|| item.expected(FORMS))?) };
     if published.as_ref().is_some_and(|ports| ports.len() != targets.len()) {
