@@ -251,6 +251,52 @@ fn a_crashing_release_of_two_replicas_is_rolled_back() {
     }
 }
 
+#[test]
+fn requested_restarts_do_not_make_one_crash_fail_up() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let web = json!({
+        "image": project.registry.push("busybox:1", &json!({})), "stop_signal": "SIGKILL", "command": ["sleep", "600"],
+        "deploy": {"restart_policy": {"condition": "any", "delay": "5s"}},
+    });
+    project.write("compose.yaml", &json!({"name": "shop", "services": {"web": web}}).to_string());
+    project.ok(&["up", "--wait"]);
+    project.ok(&["restart"]);
+    project.ok(&["restart"]);
+    pannier_kit::must(Command::new("busybox").args(["kill", "-9", &project.agent.main_pids()[0].to_string()]));
+    project.agent.wait("the crash to be known", || project.agent.allocations("shop")[0]["TaskStates"]["web"]["Restarts"] == 3);
+    project.ok(&["up", "--wait"]);
+}
+
+#[test]
+fn ports_that_cannot_move_in_one_step_are_refused_before_any_change() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let image = project.registry.push("busybox:1", &json!({}));
+    let write = |of_web: &[&str], of_api: &[&str]| {
+        let service = |ports: &[&str], needs: &[&str]| json!({"image": image, "stop_signal": "SIGKILL", "command": ["sleep", "600"], "ports": ports, "depends_on": needs});
+        let services = json!({"web": service(of_web, &["api"]), "api": service(of_api, &[])});
+        project.write("compose.yaml", &json!({"name": "shop", "services": services}).to_string());
+    };
+    write(&["8000:80"], &["8001:80"]);
+    project.ok(&["up", "-d"]);
+    write(&[], &["8000:80"]);
+    assert!(project.fails(&["up", "-d"]).contains("8000 from web to api"));
+    write(&["8001:80"], &["8000:80"]);
+    let error = project.fails(&["up", "-d"]);
+    assert!(error.contains("8000 from web to api") && error.contains("8001 from api to web"), "{error}");
+    assert_eq!(project.agent.get("/v1/job/shop")["Version"], 0);
+
+    write(&[], &[]);
+    project.ok(&["up", "-d"]);
+    write(&["8001:80"], &["8000:80/udp"]);
+    assert!(project.ok(&["up", "-d"]).contains("80/udp"));
+}
+
 const MIGRATION: &str = r#"
 name: shop
 services:

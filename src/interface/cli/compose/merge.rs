@@ -169,20 +169,6 @@ pub fn repeats_schedule(new: &Job, old: &Job) -> bool {
     old.periodic.is_some() && new.periodic == old.periodic && command(new) == command(old)
 }
 
-/// Two services of which each takes a fixed port from the other. Neither can then start before the other has stopped.
-pub fn swapped_ports<'a>(old: &Job, new: &'a Job) -> Option<(&'a str, &'a str)> {
-    let takes = |group: &TaskGroup, other: &TaskGroup| {
-        let held: BTreeSet<_> =
-            old.group(&other.name).into_iter().flat_map(|former| former.ports().filter_map(|port| port.static_port)).collect();
-        let is_given_up = |number: &u16| other.ports().all(|port| port.static_port != Some(*number));
-        group.ports().filter_map(|port| port.static_port).any(|number| held.contains(&number) && is_given_up(&number))
-    };
-    new.groups.iter().find_map(|one| {
-        let other = new.groups.iter().find(|other| takes(one, other) && takes(other, one))?;
-        Some((&*one.name, &*other.name))
-    })
-}
-
 /// Switches `start-first` off for one version. Only then does a new container get the volumes of the image from the old one.
 pub fn stop_first(group: &mut Value) {
     if group["Update"]["Canary"].as_u64() > Some(0) {

@@ -22,6 +22,7 @@ mod logs;
 mod ls;
 mod merge;
 mod network_users;
+mod port_moves;
 mod prepare;
 mod progress;
 mod ps;

@@ -9,7 +9,7 @@ use super::deployed::{self, DeployedProject, items, name_of};
 use super::progress::Need;
 use super::service_state::{is_stopped, task};
 use super::variables::StoredVariables;
-use super::{contents, flags, merge, pull, summary, target};
+use super::{contents, flags, merge, port_moves, pull, summary, target};
 use crate::jobs::jobspec_input::{MAX_SOURCE_BYTES, report};
 use crate::output::note;
 use pannier_client::{Client, ClientError};
@@ -209,6 +209,11 @@ pub async fn from_files(
         let id = request.job["ID"].as_str().unwrap_or_default().to_owned();
         if before.job(&id).is_none() && deployed::job(client, &id).await?.is_some() {
             return Err(deployed::foreign(&id));
+        }
+        if let Some(former) = before.job(&id) {
+            let is_current = |row: &&AllocationListStub| row.job_version == former.version && !row.client_status.is_terminal();
+            let runs_old = |service: &str| containers.iter().filter(is_current).any(|row| row.task_group == service);
+            port_moves::require_possible(former.json(), &request.job, runs_old)?;
         }
         (request.enforce_index, request.job_modify_index) = (true, before.job(&id).map_or(0, |job| job.job_modify_index));
         if let Some(row) = neighbour.as_ref().filter(|_| id == project.name && items(&request.job, "Affinities").is_empty()) {

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::deployed::{container_name, is_running, items, name_of, number};
 use super::logs;
-use super::service_state::{Health, State, States, is_stopped, task};
+use super::service_state::{Health, State, States, failures_in_a_row, is_stopped, task};
 use crate::connection::Session;
 use crate::jobs::failures;
 use crate::output::note;
@@ -28,8 +28,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A place may become free at any moment, as when another job is stopping.
 const PLACEMENT_PATIENCE: Duration = Duration::from_secs(3);
 
-/// A service that is awaited has failed when it has restarted this often.
-const MAX_RESTARTS: u64 = 3;
+/// A service that is awaited has failed when it has crashed this often in a row.
+const MAX_FAILURES: u64 = 3;
 
 /// A container without a health check counts as healthy when it has run for this time. One that crashes at once also runs for a moment.
 const STEADY_AFTER: Duration = Duration::from_millis(500);
@@ -159,7 +159,7 @@ impl Entry {
     /// `is_awaited`: whether `up` cannot end before this container is healthy.
     fn failure(&self, is_awaited: bool) -> Option<String> {
         let (row, state) = self.container.as_ref()?;
-        let restarts = task(row).map_or(0, |task| task.restarts);
+        let failures = failures_in_a_row(row);
         match state {
             State::Failed(reason) if is_awaited || !self.has_crashed() => Some(format!("has failed: {reason}")),
             State::Exited(code)
@@ -168,8 +168,8 @@ impl Entry {
                 Some(format!("has ended with exit code {code} before it was healthy"))
             }
             // The first attempt can fail for a port that its predecessor is giving up.
-            State::CannotStart(reason) if restarts > 1 => Some(format!("cannot start: {reason}")),
-            State::Restarting(reason) if is_awaited && restarts >= MAX_RESTARTS => Some(format!("ends again and again: {reason}")),
+            State::CannotStart(reason) if failures > 1 => Some(format!("cannot start: {reason}")),
+            State::Restarting(reason) if is_awaited && failures >= MAX_FAILURES => Some(format!("ends again and again: {reason}")),
             State::Running(Health::Unhealthy(output)) if is_awaited && output.is_empty() => Some("is unhealthy".to_owned()),
             State::Running(Health::Unhealthy(output)) if is_awaited => Some(format!("is unhealthy; its check says: {output}")),
             _ => None,

@@ -167,6 +167,13 @@ pub fn has_run(row: &AllocationListStub) -> bool {
     task(row).and_then(|task| task.started_at.as_ref()).is_some_and(|time| !time.starts_with("0001-"))
 }
 
+/// Reboots and requested restarts are no failures. Nodes before 0.10 do not tell them apart.
+pub fn failures_in_a_row(row: &AllocationListStub) -> u64 {
+    let Some(task) = task(row) else { return 0 };
+    let restart = task.events.iter().rfind(|event| event.r#type == event_kind::RESTARTING);
+    restart.and_then(|event| event.details.get(event_kind::FAILURES_DETAIL)?.parse().ok()).unwrap_or(task.restarts)
+}
+
 /// A service's task has the name of its group.
 pub fn task(row: &AllocationListStub) -> Option<&TaskState> {
     row.task_states.get(&row.task_group)

@@ -57,7 +57,6 @@ pub async fn deploy_until(
         Ok(()) => interrupts.until_first(Box::pin(change.follow(&containers, goal))).await.transpose()?,
         Err(_) => None,
     };
-    let followed = followed.map(|failure| failure.map(|failure| format!("{failure}{}", change.port_advice().unwrap_or_default())));
     let failure = match (submitted, followed) {
         (Err(error), _) => error,
         (_, Some(None)) => {
@@ -219,19 +218,6 @@ impl Change<'_> {
         let now = self.submitted();
         let has_all = self.before.jobs.iter().all(|job| now.job(&job.id).is_some());
         if has_all { Ok(now) } else { DeployedProject::find(&self.session.client, &now.name).await }
-    }
-
-    /// The way out if the change lets two services swap their ports.
-    fn port_advice(&self) -> Option<String> {
-        self.jobs.iter().find_map(|SubmittedJob { job, .. }| {
-            let former = self.before.job(&job.id).filter(|former| !former.stop)?;
-            let (old, new) = (deployed::model(former.json()).ok()?, deployed::model(job.json()).ok()?);
-            let (one, other) = merge::swapped_ports(&old, &new)?;
-            Some(format!(
-                "\n\n{one} and {other} cannot swap their ports in one step. Run `pannier compose down {one} {other}`, which keeps \
-                 named volumes, and then `up` again."
-            ))
-        })
     }
 
     /// Lets the servers restore job, digests and variables in one step. [`Self::undo`] then finds nothing left to write for these jobs.
