@@ -136,10 +136,10 @@ impl Task {
         for pid in &candidates {
             let _ = kill(Pid::from_raw(*pid), Signal::SIGSTOP);
         }
-        let with_children = with_children();
-        for pid in candidates {
-            let _ = kill(Pid::from_raw(pid), if with_children.contains(&pid) { Signal::SIGCONT } else { Signal::SIGKILL });
+        for pid in &candidates - &with_children() {
+            let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
         }
+        self.resume();
     }
 
     /// Sends SIGKILL to all processes of the task: its cgroup, the main process and its process group, and orphans.

@@ -121,24 +121,39 @@ async fn nothing_of_a_command_outlives_it_or_its_session_or_its_task() {
     }
 }
 
+/// Runs a check that prints a line and then exceeds its time. Returns what it prints after that line.
+async fn time_out(task: &Arc<dyn TaskHandle>, script: &str) -> String {
+    let request = ExecRequest { may_finish_within: Duration::from_nanos(1), ..shell(script) };
+    let ExecSession { mut stdout, stderr, control, .. } = task.exec(request).await.unwrap();
+    while stdout.read_u8().await.unwrap() != b'\n' {}
+    drop((stderr, control));
+    text(&mut stdout).await
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_check_that_is_killed_leaves_no_orphan_to_the_first_process() {
+async fn a_check_that_is_killed_leaves_no_orphan_to_postgres() {
     let Some(bench) = Bench::new() else { return };
     // Without an init, `sleep` is the first process. It reaps nothing, so an orphan would stay visible.
-    let mut plan = bench.plan(&bench.context("checked", "echo up; exec sleep 1000")).await;
+    let script = "ln -s $(command -v sleep) /tmp/postgres; echo up; exec /tmp/postgres 1000";
+    let mut plan = bench.plan(&bench.context("checked", script)).await;
     let LaunchKind::Process(process) = &mut plan.kind else { panic!("not a process") };
     process.isolation.as_mut().unwrap().init = false;
     let task = start(&bench, &plan).await;
+    let name = format!("/proc/{}/comm", bench.state("checked").pid);
+    eventually("it has its name", || std::fs::read_to_string(&name).unwrap() == "postgres\n").await;
 
     // The shell writes to its errors while it still has a child.
-    let nested = shell("(echo started; for _ in 1 2 3; do sleep 1000; done) 2>/dev/null & sleep 1000; echo killed >&2; wait");
-    let ExecSession { mut stdout, stderr, control, .. } =
-        task.exec(ExecRequest { may_finish_within: Duration::from_millis(1), ..nested }).await.unwrap();
-    stdout.read_exact(&mut [0; 8]).await.unwrap();
-    drop((stderr, control));
-    text(&mut stdout).await;
+    time_out(&task, "(echo started; for _ in 1 2 3; do sleep 1000; done) 2>/dev/null & sleep 1000; echo killed >&2; wait").await;
     let (orphans, ..) = run(&task, shell("cat /proc/1/comm; grep -l '^PPid:.1$' /proc/[0-9]*/status")).await;
-    assert_eq!(orphans, "sleep\n");
+    assert_eq!(orphans, "postgres\n");
+    finish(&bench, &task).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_check_that_is_killed_does_not_run_its_next_command() {
+    let Some(bench) = Bench::new() else { return };
+    let task = isolated(&bench, "checked", "").await;
+    assert_eq!(time_out(&task, "sh -c 'echo started; exec sleep 1000' || echo failed").await, "");
     finish(&bench, &task).await;
 }
 

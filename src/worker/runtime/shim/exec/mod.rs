@@ -80,6 +80,7 @@ fn start(mut request: ExecRequest, umask: u32) -> Result<(Session, Vec<File>), S
     }
     let LaunchKind::Process(process) = &plan.launch.kind else { return Err(ShimError::Unusable("only a process has a shim")) };
     let is_runtimes = process.oci_runtime.is_some();
+    let avoids_orphans = !is_runtimes && !request.may_finish_within.is_zero() && is_postgres(state.pid);
     let adjusted = adjust(process, &mut request)?;
     let process = match &process.oci_runtime {
         Some(runtime) => oci::exec(runtime, &request, &adjusted).map_err(ShimError::io("cannot find the run directory"))?,
@@ -98,7 +99,7 @@ fn start(mut request: ExecRequest, umask: u32) -> Result<(Session, Vec<File>), S
         Ok((pid, forked.release()?))
     });
     match released {
-        Ok((pid, pidfd)) => Ok((Session::new(pid, pidfd, part, task, is_runtimes), streams)),
+        Ok((pid, pidfd)) => Ok((Session::new(pid, pidfd, part, task, is_runtimes, avoids_orphans), streams)),
         Err(error) => {
             if let Some(part) = part {
                 let _ = part.remove_part();
@@ -109,6 +110,10 @@ fn start(mut request: ExecRequest, umask: u32) -> Result<(Session, Vec<File>), S
 }
 
 const ENDED: &str = "the task does not run";
+
+fn is_postgres(pid: i32) -> bool {
+    std::fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| matches!(name.trim_end(), "postgres" | "postmaster"))
+}
 
 /// Moves the command and the variables of an [`Adjusted`] into the request, and returns the rest of it.
 fn adjust(process: &ProcessPlan, request: &mut ExecRequest) -> Result<Adjusted, ShimError> {

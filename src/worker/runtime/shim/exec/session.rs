@@ -45,12 +45,14 @@ pub(super) struct Session {
     part: Option<CgroupPaths>,
     /// Whether an OCI runtime runs the command. This process's child is then only the runtime's client.
     is_runtimes: bool,
+    /// Whether the task takes the end of a killed orphan for a crash, as Postgres does as the first process of a container.
+    avoids_orphans: bool,
 }
 
 impl Session {
     /// `part`: the cgroup that contains only this command.
-    pub fn new(pid: i32, pidfd: Pidfd, part: Option<CgroupPaths>, beside: Pidfd, is_runtimes: bool) -> Self {
-        Self { command: Task::started(pid, pidfd, part.clone()), beside, part, is_runtimes }
+    pub fn new(pid: i32, pidfd: Pidfd, part: Option<CgroupPaths>, beside: Pidfd, is_runtimes: bool, avoids_orphans: bool) -> Self {
+        Self { command: Task::started(pid, pidfd, part.clone()), beside, part, is_runtimes, avoids_orphans }
     }
 
     pub fn pid(&self) -> i32 {
@@ -61,7 +63,7 @@ impl Session {
     pub fn run(mut self, socket: &UnixStream, mut grace: Grace) -> io::Result<()> {
         let served = self.serve(socket).and_then(|()| self.let_finish(&mut grace));
         // The outputs are still open, because a shell reports each killed child.
-        if !grace.limit.is_zero() && !self.is_runtimes {
+        if self.avoids_orphans {
             self.end_children_first();
         }
         self.clear();
@@ -125,8 +127,7 @@ impl Session {
         Ok(())
     }
 
-    /// Lets each process reap its own children. The first process of the container would get the orphans, and Postgres takes a killed child
-    /// for a crash. Only checks end this way, because a shell may continue with its next command.
+    /// Lets each process reap its own children. A shell may then continue with its next command, so only checks of Postgres end this way.
     fn end_children_first(&mut self) {
         let deadline = Instant::now() + REAP_TIMEOUT;
         while !self.command.has_ended().unwrap_or(true) && Instant::now() < deadline {
