@@ -35,14 +35,12 @@ pub fn require_possible(old: &Value, new: &Value, runs_old: impl Fn(&str) -> boo
 
 fn blocked<'a>(old: &Value, new: &'a Value, runs_old: impl Fn(&str) -> bool) -> Vec<PortMove<'a>> {
     let moves = moves(old, new, runs_old);
-    // Other dependencies may be unchanged, and then make nothing wait.
-    let is_replaced = |service: &&str| moves.iter().any(|other| other.from == *service || other.to == *service);
     let waits_for = |first: &'a str, goal: &str| {
         let (mut seen, mut open) = (BTreeSet::new(), vec![first]);
         while let Some(service) = open.pop() {
             let dependencies = merge::group(new, service).into_iter().flat_map(|group| items(group, "DependsOn")).map(name_of);
             let holders = moves.iter().filter(|other| other.to == service).map(|other| other.from);
-            open.extend(dependencies.filter(is_replaced).chain(holders).filter(|next| seen.insert(*next)));
+            open.extend(dependencies.chain(holders).filter(|next| seen.insert(*next)));
         }
         seen.contains(goal)
     };
@@ -89,6 +87,7 @@ mod tests {
         let ports = |new: &[_]| blocked(&old, &job(new), |_| true).iter().map(|found| found.port).collect::<Vec<_>>();
         assert_eq!(ports(&[("a", 2, None), ("b", 3, None), ("c", 1, None)]), [1, 2, 3]);
         assert_eq!(ports(&[("a", 9, Some("b")), ("b", 1, None), ("c", 2, None)]), [1]);
+        assert_eq!(ports(&[("a", 9, Some("b")), ("b", 2, Some("c")), ("c", 1, None)]), [1]);
         assert_eq!(ports(&[("a", 9, None), ("b", 1, Some("a")), ("c", 2, Some("b"))]), [0; 0]);
         assert_eq!(ports(&[("b", 1, None), ("c", 2, None)]), [0; 0]);
         assert_eq!(blocked(&old, &job(&[("a", 2, None), ("b", 1, None)]), |service| service == "a"), []);
