@@ -8,7 +8,7 @@ use openraft::EntryPayload;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{RaftLogReader, StorageError};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::LogStore;
 use super::device::Recovered;
@@ -164,12 +164,14 @@ async fn a_closed_log_says_so() {
     assert_eq!(store.save_vote(&vote(1)).await.unwrap_err().kind(), io::ErrorKind::NotConnected);
 }
 
-struct Builder;
+/// Sends the `closed` channel of each log that it opens.
+struct Builder(mpsc::UnboundedSender<watch::Receiver<()>>);
 
 impl StoreBuilder<TypeConfig, LogStore, StateMachine, tempfile::TempDir> for Builder {
     async fn build(&self) -> Result<(tempfile::TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
         let directory = tempfile::tempdir().unwrap();
         let (log, _) = LogStore::open(&directory.path().join("raft")).unwrap();
+        self.0.send(log.closed.clone()).unwrap();
         let snapshots = Arc::new(SnapshotDirectory::open(&directory.path().join("snapshots")).unwrap());
         let pressure = Arc::new(SnapshotPressure::new(SnapshotThresholds::default()));
         Ok((
@@ -189,5 +191,10 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, tempfile::TempDir> for Bui
 
 #[tokio::test]
 async fn openraft_is_content_with_the_log_and_the_state_machine() {
-    Suite::test_all(Builder).await.unwrap();
+    let (opened, mut logs) = mpsc::unbounded_channel();
+    Suite::test_all(Builder(opened)).await.unwrap();
+    // The suite only drops its logs. RocksDB aborts if the process exits while a writer still closes its database.
+    while let Some(mut closed) = logs.recv().await {
+        closed.changed().await.unwrap_err();
+    }
 }
