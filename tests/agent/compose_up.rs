@@ -293,8 +293,9 @@ fn ports_that_cannot_move_in_one_step_are_refused_before_any_change() {
 
     write(&[], &[]);
     project.ok(&["up", "-d"]);
-    write(&["8001:80"], &["8000:80/udp"]);
-    assert!(project.ok(&["up", "-d"]).contains("80/udp"));
+    write(&["8001:80"], &["8000:80"]);
+    project.ok(&["up", "-d"]);
+    assert!(project.ok(&["port", "api", "80"]).trim_end().ends_with(":8000"));
 }
 
 const MIGRATION: &str = r#"

@@ -105,8 +105,7 @@ pub async fn print_addresses(
     let mut table = Table::new(["Service", "Address", "Container Port"]);
     for container in containers {
         for port in &container.publishers {
-            let target = format!("{}{}", port.target_port, if port.protocol == Some("udp") { "/udp" } else { "" });
-            table.row([container.service.as_str().into(), port.address().as_str().into(), target.as_str().into()]);
+            table.row([container.service.as_str().into(), port.address().as_str().into(), port.target_port.to_string().as_str().into()]);
         }
     }
     print(&format!("Project {:?} is up.", project.name))?;
