@@ -103,7 +103,7 @@ fn instances_reach_each_other_at_each_step_of_a_recovery_from_a_backup() {
     }
     assert_eq!((blocks(&cluster), cluster.agent("c2").task_pids()), before);
     let have_joined = |cluster: &Cluster| !cluster.cli("s2", &["status"]).contains("since the recovery");
-    assert!(have_joined(&cluster));
+    cluster.wait("the nodes to register", |cluster| have_joined(cluster));
     cluster.cli("s2", &["operator", "snapshot", "restore", "-yes", early.to_str().unwrap()]);
     cluster.wait("the nodes to register again", |cluster| have_joined(cluster));
     // The check applies commands to a copy of the state, whose indexes are now ahead of the log.
