@@ -9,7 +9,7 @@ use pannier_kit::wait::{comes_true_within, observe};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use pannier_model::standby::{IMAGES, LEASE};
+use pannier_model::standby::{IMAGES, LEASE, RECEIVED};
 use pannier_util::clock::Timestamp;
 use pannier_util::random::split_mix;
 
@@ -152,6 +152,48 @@ fn a_standby_takes_over_when_the_leader_with_the_volume_loses_power_and_the_loss
     assert!(lost.iter().all(|row| kept.contains(row)));
     site.wait_for_writes(&new);
     assert_eq!(site.writers(), [old, new]);
+}
+
+/// Runs `btrfs`. After a snapshot, it adds a line to the file `taken`, and waits until the file `allowed` has as many.
+const PAUSING_BTRFS: &str = r#"PATH=${PATH#/run/bin:}:/usr/sbin:/sbin
+btrfs "$@" || exit
+[ "$1 $2" = "subvolume snapshot" ] || exit 0
+echo >> taken
+for _ in $(seq 1200); do [ $(wc -l < allowed) -lt $(wc -l < taken) ] || break; sleep 0.05; done"#;
+
+#[test]
+fn a_task_that_starts_between_the_snapshots_of_its_volumes_does_not_tear_the_copy() {
+    let Some(site) = Site::new("torn", &["s1"], &["c1", "c2"]) else { return };
+    let standby = json!({"Standby": {"Interval": 1_000_000_000}});
+    site.submit("c1", &standby);
+    site.wait_for_standby();
+    site.wait_for_writes("c1");
+    site.cluster.cli("s1", &["job", "stop", "db"]);
+    site.wait("the end of the task", || site.cluster.agent("c1").task_pids().is_empty());
+    let (primary, directory) = (site.cluster.agent("c1"), site.directory.path());
+    let copied_rows = |name: &str| {
+        let (copy, id) = (site.cluster.agent("c2"), site.volume(name)["ID"].as_str().expect("an id").to_owned());
+        let rows = format!("find {} -path '*/{id}/{RECEIVED}/*/rows' -exec cat {{}} + 2>/dev/null | wc -l", copy.data_dir().display());
+        copy.shell(&rows).trim().parse::<usize>().expect("a number")
+    };
+    let before = ["data", "journal"].map(|name| site.stored(name).lines().count());
+    site.wait("the last rows", || ["data", "journal"].map(copied_rows) == before);
+
+    let allow = |snapshots: usize| fs::write(directory.join("allowed"), "\n".repeat(snapshots)).expect("the file is written");
+    let taken = || fs::read_to_string(directory.join("taken")).map_or(0, |lines| lines.len());
+    allow(0);
+    fs::write(directory.join("btrfs"), format!("#!/bin/sh\ncd {}\n{PAUSING_BTRFS}\n", directory.display())).expect("the file is written");
+    primary.shell(&format!("mkdir -p /run/bin; install {}/btrfs /run/bin/new; mv /run/bin/new /run/bin/btrfs", directory.display()));
+    primary.shell(&format!("touch {}/change", site.volume("data")["HostPath"].as_str().expect("a path")));
+    site.wait("the first snapshot", || taken() == 1);
+    site.submit("c1", &standby);
+    site.wait_for_writes("c1");
+    allow(2);
+    site.wait("the next pull", || taken() == 3);
+    assert_eq!(["data", "journal"].map(copied_rows), before);
+
+    allow(1000);
+    site.wait("a newer copy", || copied_rows("data") > before[0] && copied_rows("journal") > before[1]);
 }
 
 #[test]

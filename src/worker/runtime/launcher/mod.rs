@@ -74,7 +74,7 @@ impl Launcher {
             LaunchKind::Mock(mock) => return mock::start(mock, &plan.logs).await,
             LaunchKind::Process(process) => process,
         };
-        if plan.run_dir.join(PLAN_FILE).exists() {
+        if is_launched(&plan.run_dir) {
             return Err(StartError::Permanent(format!("{} was used for a start before", plan.run_dir.display())));
         }
         // An image's users are its own, and are looked up in there.
@@ -120,6 +120,11 @@ impl Launcher {
             }
         }
     }
+}
+
+/// Whether a launch from this directory has begun. Its process runs before the launch returns, for as long as `post_start` takes.
+pub fn is_launched(run_dir: &Path) -> bool {
+    run_dir.join(PLAN_FILE).exists()
 }
 
 async fn limit_memory(run_dir: PathBuf, memory: u64) {

@@ -15,6 +15,7 @@ use pannier_model::{AllocId, ConfigValue, TaskRunState, Text, VolumeId};
 use pannier_runtime::cgroup::CgroupPaths;
 use pannier_runtime::driver::TaskHandle;
 use pannier_runtime::exec::{ExecRequest, ExecSession, Stream};
+use pannier_runtime::launcher;
 use pannier_util::clock::Timestamp;
 
 /// An action that hangs must not keep the volume's lock for ever.
@@ -54,20 +55,21 @@ impl Users {
         running
     }
 
-    fn starts(&self) -> Vec<(AllocId, Text, Timestamp, u32)> {
+    /// The latest start of each task.
+    fn starts(&self) -> Vec<(AllocId, &Text, Timestamp)> {
         let mut starts = Vec::new();
         for (_, view) in &self.0 {
             let alloc = view.assignment.allocation.id;
-            let tasks = view.task_states.iter().filter(|(_, task)| task.state == TaskRunState::Running);
-            starts.extend(tasks.map(|(name, task)| (alloc, name.clone(), task.started_at.unwrap_or_default(), task.restarts)));
+            starts.extend(view.task_states.iter().filter_map(|(name, task)| Some((alloc, name, task.started_at?))));
         }
         starts
     }
 
-    /// Whether a task runs that did not run `earlier`, and so was not frozen.
+    /// Whether a task has started since `earlier`, and so was not frozen. Its process runs before its state says so.
     pub fn has_started_since(&self, earlier: &Self) -> bool {
+        let launched = self.0.iter().flat_map(|(_, view)| &view.run_dirs).filter(|run_dir| launcher::is_launched(run_dir));
         let known = earlier.starts();
-        self.starts().iter().any(|start| !known.contains(start))
+        launched.count() > self.running_tasks().len() || self.starts().iter().any(|start| !known.contains(start))
     }
 
     pub async fn cgroups(&self) -> Result<Vec<CgroupPaths>, Failure> {

@@ -78,10 +78,14 @@ pub async fn offer(shared: &Arc<Shared>, set: VolumeId, request: SnapshotRequest
     let mut sources = sources?;
     if sources.iter().any(|source| source.snapshot.base.as_ref() != Some(&source.snapshot.name)) {
         let context = Context { shared: Arc::clone(shared), store: shared.config.volume_store() };
-        let users = Users::of_several(&context, &volumes.iter().map(|volume| volume.id).collect::<BTreeSet<_>>());
+        let ids: BTreeSet<_> = volumes.iter().map(|volume| volume.id).collect();
+        let users = Users::of_several(&context, &ids);
         let (groups, _checks) = (users.cgroups().await.map_err(StandbyError::failed)?, users.postpone_checks(&context, MAX_PAUSE));
-        let taken = blocking::run(move || take(&mut sources, groups).map(|()| (sources, turn))).await;
+        let taken = blocking::run(move || take(&mut sources, &groups).map(|()| (sources, turn))).await;
         (sources, _) = taken.map_err(StandbyError::failed)??;
+        if Users::of_several(&context, &ids).has_started_since(&users) {
+            return Err(StandbyError::NotYet("a task started between the snapshots of its volumes"));
+        }
     }
     Ok(SnapshotOffer { snapshots: sources.into_iter().map(|source| source.snapshot).collect(), contact })
 }
@@ -103,9 +107,9 @@ fn source(shared: &Shared, volume: &Volume, request: &SnapshotRequest) -> Result
 }
 
 /// The `groups` write to several of the volumes. They stand still meanwhile, so that all snapshots show one moment to them. Blocks.
-fn take(sources: &mut [Source], mut groups: Vec<CgroupPaths>) -> Result<(), StandbyError> {
-    groups.retain(|group| !group.is_frozen());
-    let (frozen, deadline) = (Thaw(groups), Instant::now() + FREEZE_TIMEOUT);
+fn take(sources: &mut [Source], groups: &[CgroupPaths]) -> Result<(), StandbyError> {
+    let running = groups.iter().filter(|group| !group.is_frozen()).cloned().collect();
+    let (frozen, deadline) = (Thaw(running), Instant::now() + FREEZE_TIMEOUT);
     frozen.0.iter().try_for_each(CgroupPaths::freeze).map_err(|error| StandbyError::Failed(format!("cannot freeze a task: {error}")))?;
     if !frozen.0.iter().all(|group| group.wait_until_frozen(deadline)) {
         return Err(StandbyError::failed("a task that uses several of the volumes does not freeze"));
@@ -114,7 +118,9 @@ fn take(sources: &mut [Source], mut groups: Vec<CgroupPaths>) -> Result<(), Stan
         snapshot.name = format!("{}{:016x}", name_prefix(snapshot.generation), random_u128() as u64);
         btrfs::snapshot(path, &snapshots.join(&snapshot.name))
     };
-    sources.iter_mut().try_for_each(take_one).map_err(StandbyError::failed)
+    sources.iter_mut().try_for_each(take_one).map_err(StandbyError::failed)?;
+    let has_stood_still = groups.iter().all(CgroupPaths::is_frozen);
+    has_stood_still.then_some(()).ok_or(StandbyError::NotYet("a task was resumed between the snapshots of its volumes"))
 }
 
 /// The stream of a snapshot that [`offer`] has named.
