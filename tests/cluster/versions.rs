@@ -222,6 +222,8 @@ fn a_node_is_upgraded_when_it_returns_and_in_the_stages_of_a_job() {
     assert!(message.contains("there is no job \"missing\""), "{message}");
 
     cluster.kill("c1");
+    // The leader begins a transfer to a node that seems ready. Its successor would wait for the whole of `-timeout` before the next one.
+    cluster.wait("the node to be down", |cluster| cluster.node_status("c1") == "down");
     let output = cluster.agent("s1").within(pannier_kit::program()).args(["operator", "upgrade", file]).output().expect("the command runs");
     assert_eq!(output.status.code(), Some(2), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stdout).contains("the servers will upgrade the remaining node"), "{output:?}");
