@@ -227,8 +227,10 @@ fn an_existing_volume_gets_a_standby_and_switches_without_loss_on_request_at_a_r
     assert!(backup["Backups"][0].is_object() && !site.cluster.cli(&node, &["status"]).contains("failed over"), "{backup}");
     site.submit("s1", &json!({}));
     site.wait("the end of the standby", || site.volume("data")["Standby"].is_null() && site.volume("journal")["Standby"].is_null());
+    // `find` fails if a directory is removed during its search. Its message then counts as a copy, so that it searches again.
     let has_copy = |name: &&str| {
-        !site.cluster.agent(name).shell(&format!("find {} -name standby", site.cluster.agent(name).data_dir().display())).is_empty()
+        let agent = site.cluster.agent(name);
+        !agent.shell(&format!("find {} -name standby 2>&1 || true", agent.data_dir().display())).is_empty()
     };
     site.wait("the removal of its copies", || !SERVERS.iter().any(has_copy));
     site.wait_for_writes(&node);
