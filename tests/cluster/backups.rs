@@ -48,6 +48,7 @@ fn a_backup_outlasts_its_leader_and_is_restored_when_its_node_is_lost() {
     cluster.kill(&node);
     cluster.wait("the node to be down", |cluster| cluster.node_status(&node) == "down");
     let (leader, other) = if cluster.leader() == leader { (leader, other) } else { (other, leader) };
+    cluster.wait("the target to be ready", |cluster| cluster.node_status(&other) == "ready");
     cluster.wait("the advice", |cluster| cluster.cli(&other, &["status"]).contains("\n  pannier volume restore db\n"));
     cluster.cli(&other, &["volume", "restore", "-yes", "-detach", "-node", &other, "db"]);
     cluster.kill(&leader);

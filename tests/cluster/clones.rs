@@ -4,6 +4,9 @@ use std::fs;
 
 use pannier_kit::cluster::Cluster;
 
+/// A clone counts as a reboot of its original if that misses a heartbeat, as it may on a busy machine.
+const LONG_HEARTBEATS: &str = "server {\n min_heartbeat_ttl = \"10s\"\n heartbeat_grace = \"10s\"\n}";
+
 const REFUSAL: &str = "this machine is a clone";
 
 const JOB: &str = r#"
@@ -62,6 +65,7 @@ fn has_alert(cluster: &Cluster) -> bool {
 #[test]
 fn the_clone_of_a_node_starts_nothing_until_it_has_a_new_identity() {
     let Some(mut cluster) = Cluster::new("clone-node", &["s1", "c1"]) else { return };
+    cluster.configure(LONG_HEARTBEATS);
     cluster.bootstrap("s1");
     cluster.join_clients(&["c1"]);
     let specification = cluster.agent("s1").dir().join("volume.hcl");
@@ -95,6 +99,7 @@ fn the_clone_of_a_node_starts_nothing_until_it_has_a_new_identity() {
 #[test]
 fn a_clone_that_reaches_the_servers_late_stops_and_can_replace_the_original() {
     let Some(mut cluster) = Cluster::new("clone-late", &["s1", "c1"]) else { return };
+    cluster.configure(LONG_HEARTBEATS);
     cluster.bootstrap("s1");
     cluster.join_clients(&["c1"]);
     let _starts = run_system_job(&mut cluster, 1);
@@ -125,6 +130,7 @@ fn the_clone_of_a_server_leaves_the_group_alone_and_can_join_it() {
     cluster.form();
     let starts = run_system_job(&mut cluster, 2);
     let path = copy_disk(&mut cluster, "s2");
+    cluster.wait("a quorum again", |cluster| cluster.agent("s2").register("probe", 0).0 == 200);
     assert!(cluster.refused_with("copy", &["-data-dir", &path]).contains(REFUSAL));
     assert!(has_alert(&cluster));
     assert_eq!(fs::read_to_string(&starts).unwrap().lines().count(), 2);

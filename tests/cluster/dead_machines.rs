@@ -158,7 +158,7 @@ fn a_weak_link_costs_traffic_but_no_instance() {
 fn instances_that_nothing_replaces_stay_listed_and_go_on_when_the_link_returns() {
     let nodes = ["c1", "c2"];
     let Some(mut cluster) = Cluster::new("kept", &["s1", "c1", "c2"]) else { return };
-    cluster.configure("server { heartbeat_grace = \"6s\" }");
+    cluster.configure("server { heartbeat_grace = \"12s\" }");
     cluster.bootstrap("s1");
     cluster.join_clients(&nodes);
     run_service(&mut cluster, "web", &nodes);

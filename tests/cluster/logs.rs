@@ -19,6 +19,14 @@ const JOB: &str = r#"job "shop" {
   }
 }"#;
 
+/// Whether the archive on the node's disk has such a line.
+fn has_line(cluster: &Cluster, node: &str, pattern: &str) -> bool {
+    let query = Query { pattern: pattern.into(), limit: 1, live_nodes: Some(Vec::new()), ..Query::default() };
+    let mut search = Search::new(&query, Matcher::new(&query).expect("a pattern"));
+    Archive::open(cluster.agent(node).data_dir().join("client/logs/archive")).offer(&mut search);
+    !search.finish().0.lines.is_empty()
+}
+
 #[test]
 fn the_last_lines_of_a_dead_machine_are_found_by_those_who_may_read_them() {
     let Some(mut cluster) = Cluster::new("logs", &["s1", "c1", "c2"]) else { return };
@@ -29,11 +37,7 @@ fn the_last_lines_of_a_dead_machine_are_found_by_those_who_may_read_them() {
     cluster.join_clients(&["c1", "c2"]);
     cluster.cli("s1", &["log", "copies", "enable"]);
     cluster.cli("s1", &["job", "run", "-detach", &job]);
-    let has_copies = |cluster: &Cluster, node: &str| {
-        let entries = fs::read_dir(cluster.agent(node).data_dir().join("client/logs/archive")).into_iter().flatten().flatten();
-        entries.map(|entry| entry.file_name()).any(|name| name.to_string_lossy().ends_with("-copies"))
-    };
-    cluster.wait("the copies", |cluster| has_copies(cluster, "c1") && has_copies(cluster, "c2"));
+    cluster.wait("the copies", |cluster| has_line(cluster, "c1", "last words of c2") && has_line(cluster, "c2", "last words of c1"));
     let texts = |page: &Value| {
         let mut texts: Vec<String> = page["Lines"].as_array().expect("lines").iter().map(|line| line["Text"].to_string()).collect();
         texts.sort();
@@ -99,13 +103,7 @@ fn copies_have_the_lines_that_the_rotation_has_deleted() {
     cluster.join_clients(&["c1", "c2"]);
     cluster.cli("s1", &["log", "copies", "enable"]);
     cluster.cli("s1", &["job", "run", "-detach", &job]);
-    let copy = cluster.agent("c2").data_dir().join("client/logs/archive");
-    cluster.wait("the copy of the last line", |_| {
-        let query = Query { pattern: "line 0900".into(), limit: 1, live_nodes: Some(Vec::new()), ..Query::default() };
-        let mut search = Search::new(&query, Matcher::new(&query).expect("a pattern"));
-        Archive::open(copy.clone()).offer(&mut search);
-        !search.finish().0.lines.is_empty()
-    });
+    cluster.wait("the copy of the last line", |cluster| has_line(cluster, "c2", "line 0900"));
     cluster.cut_power("c1");
     assert_eq!(cluster.cli("s1", &["job", "logs", "shop", "-grep", "^line [0-9]{4} 0{4000}$"]).lines().count(), 900);
 }

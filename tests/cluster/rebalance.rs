@@ -20,7 +20,9 @@ fn on_new_node(cluster: &Cluster) -> usize {
 
 #[test]
 fn instances_move_within_their_limit_under_any_leader_and_a_second_run_moves_nothing() {
-    let Some(mut cluster) = Cluster::of_servers("rebal", &["s1", "s2", "s3"]) else { return };
+    let Some(mut cluster) = Cluster::new("rebal", &["s1", "s2", "s3"]) else { return };
+    cluster.tolerate_stalls();
+    cluster.form();
     cluster.add("c1");
     cluster.join_clients(&["c1"]);
     let dir = tempfile::tempdir().expect("a directory");
@@ -51,9 +53,7 @@ fn instances_move_within_their_limit_under_any_leader_and_a_second_run_moves_not
     cluster.wait("the first move", |cluster| on_new_node(cluster) == 1);
     assert!(cluster.cli_refused("s1", &["cluster", "rebalance", "-pack"]).contains("in progress"));
     let heir = cluster.other_servers(&cluster.leader()).remove(0);
-    let address = format!("{}:4647", cluster.agent(&heir).ip);
-    cluster.cli(&heir, &["operator", "raft", "transfer-leadership", "-peer-address", &address]);
-    cluster.wait("the new leader", |cluster| cluster.leader() == heir);
+    cluster.transfer_leadership(&heir, &heir);
     assert_eq!(statuses(&cluster), ["moving", "waiting"]);
     open("c2");
     let followed = cluster.cli("s1", &["cluster", "rebalance", "-monitor"]);

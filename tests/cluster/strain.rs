@@ -65,9 +65,7 @@ fn clocks_that_jump_lose_and_double_nothing() {
     for (step, (name, offset)) in [(&leader, HOUR), (&others[0], -2 * HOUR), (&"c1".to_owned(), 24 * HOUR)].into_iter().enumerate() {
         cluster.set_clock(name, offset);
         if *name == others[0] {
-            cluster
-                .cli(&leader, &["operator", "raft", "transfer-leadership", "-peer-address", &format!("{}:4647", cluster.agent(name).ip)]);
-            cluster.wait("the one whose clock is behind to lead", |cluster| cluster.leader() == *name);
+            cluster.transfer_leadership(&leader, name);
         }
         let job = format!("jump-{step}");
         cluster.wait("a write", |cluster| cluster.agent(&leader).register(&job, 1).0 == 200);

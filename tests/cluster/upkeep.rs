@@ -62,9 +62,7 @@ fn leadership_moves_when_asked_to_and_peers_leave_when_told_to() {
     let Some(mut cluster) = Cluster::of_servers("move", &["s1", "s2", "s3"]) else { return };
     let leader = cluster.leader();
     let others = cluster.other_servers(&leader);
-    let heir = cluster.agent(&others[1]).ip.clone();
-    cluster.cli(&others[0], &["operator", "raft", "transfer-leadership", "-peer-address", &format!("{heir}:4647")]);
-    cluster.wait("the heir to lead", |cluster| cluster.leader() == others[1]);
+    cluster.transfer_leadership(&others[0], &others[1]);
     assert_eq!(cluster.agent(&others[0]).register("after", 0).0, 200);
     // Any agent can return the log of any other, from its start on.
     for (name, called) in [(&others[0], others[0].clone()), (&others[1], "leader".to_owned())] {

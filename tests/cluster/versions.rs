@@ -127,7 +127,7 @@ fn members_replace_their_programs_one_after_the_other() {
     let upgrade = |file: &Path| ["operator".to_owned(), "upgrade".to_owned(), file.to_str().expect("UTF-8").to_owned()];
     let refused = |cluster: &Cluster, agent: &str, file: &Path, more: &[&str]| {
         let arguments = upgrade(file);
-        cluster.cli_refused(agent, &[&arguments.each_ref().map(String::as_str), more].concat())
+        cluster.cli_when_healthy(agent, &[&arguments.each_ref().map(String::as_str), more].concat()).expect_err("a refusal")
     };
 
     for (agent, file, more, expected) in [
@@ -138,14 +138,12 @@ fn members_replace_their_programs_one_after_the_other() {
         ("s1", &other_files, &[], "because the new one failed: the sealing key is missing"),
         ("s1", &other_flags, &[], "because the new one failed: it does not know the arguments"),
     ] {
-        cluster.wait("all servers to be well", |cluster| cluster.get("/v1/operator/autopilot/health")["Healthy"] == true);
         let message = refused(&cluster, agent, file, more);
         assert!(message.contains(expected), "{message}");
     }
 
-    cluster.wait("all servers to be well", |cluster| cluster.get("/v1/operator/autopilot/health")["Healthy"] == true);
     let arguments = upgrade(&new);
-    let output = cluster.cli("s1", &arguments.each_ref().map(String::as_str));
+    let output = cluster.cli_when_healthy("s1", &arguments.each_ref().map(String::as_str)).expect("the upgrade");
     assert_eq!(output.lines().filter(|line| line.contains(": ready after ")).count(), ORDER.len(), "{output}");
     for name in ORDER {
         let directory = programs.path().join(name);
@@ -153,7 +151,7 @@ fn members_replace_their_programs_one_after_the_other() {
         assert_eq!(fs::read_dir(directory).expect("a directory").count(), 1, "nothing is left beside the program of {name}");
     }
     assert_eq!(["c1", "c2"].map(|node| cluster.agent(node).task_pids()), tasks, "the tasks did not notice");
-    let output = cluster.cli("s1", &arguments.each_ref().map(String::as_str));
+    let output = cluster.cli_when_healthy("s1", &arguments.each_ref().map(String::as_str)).expect("the upgrade");
     assert_eq!(output.lines().filter(|line| line.ends_with("runs this program")).count(), ORDER.len(), "{output}");
     cluster.verify(&[], &[("first", 2), ("second", 2)]);
 }

@@ -45,13 +45,16 @@ fn a_new_leader_collects_a_run_and_its_waiter_gets_the_exit_code() {
 
     cluster.kill(&leader);
     cluster.wait("a new leader", |cluster| cluster.get("/v1/status/leader") != "" && cluster.leader() != leader);
-    signal(waiter.id(), "STOP");
+    // The command is the only child of the process that has entered the machine.
+    let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", waiter.id())).expect("it runs");
+    let pid = children.trim().parse().expect("one child");
+    signal(pid, "STOP");
     fs::write(&go, "").expect("the file is written");
     cluster.wait("the collection", |cluster| {
         cluster.cli(&follower, &["system", "gc"]);
         cluster.get("/v1/jobs") == json!([])
     });
-    signal(waiter.id(), "CONT");
+    signal(pid, "CONT");
     let output = waiter.wait_with_output().expect("the CLI ends");
     assert_eq!(output.status.code(), Some(3), "{output:?}");
 }

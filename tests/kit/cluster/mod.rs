@@ -22,6 +22,7 @@ use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
 use std::process::Stdio;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -29,7 +30,7 @@ use crate::lab::Lab;
 use crate::machine::Machine;
 use crate::preload::Preload;
 use crate::process::last_lines;
-use crate::wait::{TIMEOUT, comes_true, poll};
+use crate::wait::{TIMEOUT, comes_true, comes_true_within, poll};
 use crate::{crash, program};
 
 pub use agent::ClusterAgent;
@@ -159,6 +160,11 @@ impl Cluster {
         file.clone_into(&mut self.configuration);
     }
 
+    /// For a test in which no node is meant to go down: agents that start after this call tolerate a stall of the test's machine.
+    pub fn tolerate_stalls(&mut self) {
+        self.configure("server { heartbeat_grace = \"120s\" }");
+    }
+
     /// Sets the binary for the agent's next start. `None`: this build.
     pub fn use_binary(&mut self, name: &str, binary: Option<PathBuf>) {
         self.agents.get_mut(name).expect("an agent of the cluster").binary = binary;
@@ -277,6 +283,29 @@ impl Cluster {
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(output.status.success(), "{arguments:?}: {text}{}", String::from_utf8_lossy(&output.stderr));
         text
+    }
+
+    /// Runs a command that needs healthy servers, and repeats it while it is refused for that reason: a server counts as unhealthy after a
+    /// second of silence. Returns the output of all attempts, as an error if the last one has failed.
+    pub fn cli_when_healthy(&self, name: &str, arguments: &[&str]) -> Result<String, String> {
+        let mut all = String::new();
+        let has_succeeded = poll(TIMEOUT, || {
+            let output = crash::output(self.agent(name).within(program()).args(arguments));
+            let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            all += &text;
+            (output.status.success() || !text.contains(" is not healthy: ")).then_some(output.status.success())
+        });
+        if has_succeeded == Some(true) { Ok(all) } else { Err(all) }
+    }
+
+    /// Asks through the agent `name` until `heir` leads. Another server can win the election if the heir is slow.
+    pub fn transfer_leadership(&self, name: &str, heir: &str) {
+        let address = format!("{}:4647", self.agent(heir).ip);
+        let leads = comes_true(|| {
+            self.cli(name, &["operator", "raft", "transfer-leadership", "-peer-address", &address]);
+            comes_true_within(Duration::from_secs(10), || self.get("/v1/status/leader") == address)
+        });
+        assert!(leads, "{heir} does not lead");
     }
 
     /// Returns the first line of output of a command that does not end by itself.

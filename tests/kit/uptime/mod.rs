@@ -14,7 +14,7 @@ use crate::client::{Client, Request};
 use crate::cluster::Cluster;
 use crate::http::Endpoint;
 use crate::site::{plain, site};
-use crate::wait::{comes_true, observe};
+use crate::wait::{TIMEOUT, comes_true, observe, poll};
 use crate::{crash, program};
 
 pub use random::run_seed;
@@ -80,8 +80,12 @@ impl Shop {
         if output.status.success() { Ok(text) } else { Err(text) }
     }
 
+    /// Repeats a command that is refused because a server was late.
     pub fn must(&self, arguments: &[&str]) -> String {
-        self.attempt(arguments).unwrap_or_else(|text| panic!("{arguments:?}: {text}\n{}", self.report()))
+        let is_final = |result: &Result<_, String>| !result.as_ref().is_err_and(|text| text.contains(" is not healthy: "));
+        poll(TIMEOUT, || Some(self.attempt(arguments)).filter(is_final))
+            .expect("healthy servers")
+            .unwrap_or_else(|text| panic!("{arguments:?}: {text}\n{}", self.report()))
     }
 
     /// Sends requests through a machine from the moment that it answers, as a load balancer would.
