@@ -8,6 +8,7 @@ use pannier::images::unpack::{self, UnpackArgs};
 use pannier::ingress::{INGRESS_MODE, ingress_main};
 use pannier::model::backup_worker::WORKER_MODE;
 use pannier::network::{PROXY_MODE, proxy_main};
+use pannier::node::thaw_guard::{self, THAW_GUARD_MODE};
 use pannier::overlay::userspace::{TUNNEL_MODE, tunnel_main};
 use pannier::runtime::shim::{self, ShimArgs};
 
@@ -19,7 +20,7 @@ fn main() -> ExitCode {
     }
     pannier::util::version::set_build(env!("PANNIER_BUILD"));
     pannier::util::heap::set_allocator(pannier::allocator::FUNCTIONS);
-    // These modes have an async runtime, so they cannot be started from `early`.
+    // Most of these modes have an async runtime, so they cannot be started from `early`.
     let arguments: Vec<String> = texts().skip(1).collect();
     match arguments.as_slice() {
         [mode, rest @ ..] if mode == PROXY_MODE => return ExitCode::from(proxy_main(rest)),
@@ -28,6 +29,7 @@ fn main() -> ExitCode {
         [mode] if mode == INGRESS_MODE => return ExitCode::from(ingress_main()),
         [mode] if mode == TUNNEL_MODE => return ExitCode::from(tunnel_main()),
         [mode] if mode == WORKER_MODE => return ExitCode::from(pannier::node::backup_worker::main()),
+        [mode] if mode == THAW_GUARD_MODE => return ExitCode::from(thaw_guard::main()),
         _ => {}
     }
     pannier_manual::embed!();

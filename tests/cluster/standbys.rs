@@ -161,6 +161,37 @@ btrfs "$@" || exit
 echo >> taken
 for _ in $(seq 1200); do [ $(wc -l < allowed) -lt $(wc -l < taken) ] || break; sleep 0.05; done"#;
 
+impl Site {
+    fn pause_snapshots(&self, node: &str) {
+        let directory = self.directory.path().display();
+        self.allow_snapshots(0);
+        fs::write(format!("{directory}/btrfs"), format!("#!/bin/sh\ncd {directory}\n{PAUSING_BTRFS}\n")).expect("the file is written");
+        self.cluster
+            .agent(node)
+            .shell(&format!("mkdir -p /run/bin; install {directory}/btrfs /run/bin/new; mv /run/bin/new /run/bin/btrfs"));
+    }
+
+    fn allow_snapshots(&self, count: usize) {
+        fs::write(self.directory.path().join("allowed"), "\n".repeat(count)).expect("the file is written");
+    }
+
+    fn snapshots_taken(&self) -> usize {
+        fs::read_to_string(self.directory.path().join("taken")).map_or(0, |lines| lines.len())
+    }
+}
+
+#[test]
+fn a_task_goes_on_if_its_agent_is_killed_between_the_snapshots_of_its_volumes() {
+    let Some(mut site) = Site::new("thaw", &["s1"], &["c1", "c2"]) else { return };
+    site.submit("c1", &json!({"Standby": {"Interval": 1_000_000_000}}));
+    site.wait_for_standby();
+    site.wait_for_writes("c1");
+    site.pause_snapshots("c1");
+    site.wait("the first snapshot", || site.snapshots_taken() == 1);
+    site.cluster.kill("c1");
+    site.wait_for_writes("c1");
+}
+
 #[test]
 fn a_task_that_starts_between_the_snapshots_of_its_volumes_does_not_tear_the_copy() {
     let Some(site) = Site::new("torn", &["s1"], &["c1", "c2"]) else { return };
@@ -170,7 +201,6 @@ fn a_task_that_starts_between_the_snapshots_of_its_volumes_does_not_tear_the_cop
     site.wait_for_writes("c1");
     site.cluster.cli("s1", &["job", "stop", "db"]);
     site.wait("the end of the task", || site.cluster.agent("c1").task_pids().is_empty());
-    let (primary, directory) = (site.cluster.agent("c1"), site.directory.path());
     let copied_rows = |name: &str| {
         let (copy, id) = (site.cluster.agent("c2"), site.volume(name)["ID"].as_str().expect("an id").to_owned());
         let rows = format!("find {} -path '*/{id}/{RECEIVED}/*/rows' -exec cat {{}} + 2>/dev/null | wc -l", copy.data_dir().display());
@@ -179,20 +209,16 @@ fn a_task_that_starts_between_the_snapshots_of_its_volumes_does_not_tear_the_cop
     let before = ["data", "journal"].map(|name| site.stored(name).lines().count());
     site.wait("the last rows", || ["data", "journal"].map(copied_rows) == before);
 
-    let allow = |snapshots: usize| fs::write(directory.join("allowed"), "\n".repeat(snapshots)).expect("the file is written");
-    let taken = || fs::read_to_string(directory.join("taken")).map_or(0, |lines| lines.len());
-    allow(0);
-    fs::write(directory.join("btrfs"), format!("#!/bin/sh\ncd {}\n{PAUSING_BTRFS}\n", directory.display())).expect("the file is written");
-    primary.shell(&format!("mkdir -p /run/bin; install {}/btrfs /run/bin/new; mv /run/bin/new /run/bin/btrfs", directory.display()));
-    primary.shell(&format!("touch {}/change", site.volume("data")["HostPath"].as_str().expect("a path")));
-    site.wait("the first snapshot", || taken() == 1);
+    site.pause_snapshots("c1");
+    site.cluster.agent("c1").shell(&format!("touch {}/change", site.volume("data")["HostPath"].as_str().expect("a path")));
+    site.wait("the first snapshot", || site.snapshots_taken() == 1);
     site.submit("c1", &standby);
     site.wait_for_writes("c1");
-    allow(2);
-    site.wait("the next pull", || taken() == 3);
+    site.allow_snapshots(2);
+    site.wait("the next pull", || site.snapshots_taken() == 3);
     assert_eq!(["data", "journal"].map(copied_rows), before);
 
-    allow(1000);
+    site.allow_snapshots(1000);
     site.wait("a newer copy", || copied_rows("data") > before[0] && copied_rows("journal") > before[1]);
 }
 
@@ -211,8 +237,8 @@ fn an_existing_volume_gets_a_standby_and_switches_without_loss_on_request_at_a_r
             "request" => assert!(site.cluster.cli(&old, &["volume", "failover", "journal"]).contains("nothing was lost")),
             "reboot" => site.cluster.reboot(&old),
             _ => {
-                site.cluster.wait("healthy servers", |cluster| cluster.get("/v1/operator/autopilot/health")["Healthy"] == true);
-                assert!(site.cluster.cli(&new, &["node", "maintenance", &old]).contains("nothing was lost"));
+                let output = site.cluster.cli_when_healthy(&new, &["node", "maintenance", &old]);
+                assert!(output.as_ref().is_ok_and(|text| text.contains("nothing was lost")), "{output:?}");
             }
         }
         site.wait_for_writes(&new);

@@ -15,7 +15,7 @@ mod process;
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::LazyLock;
 
-pub use process::Process;
+pub use process::{Process, command};
 
 /// This path works even after an upgrade has replaced the program's file.
 pub const OWN_PROGRAM: &str = "/proc/self/exe";

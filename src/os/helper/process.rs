@@ -29,7 +29,7 @@ pub struct Process {
 }
 
 /// In its own process group, a signal from the terminal that ends the agent does not reach the process.
-pub(crate) fn command(program: impl AsRef<OsStr>, mode: &str) -> Command {
+pub fn command(program: impl AsRef<OsStr>, mode: &str) -> Command {
     let mut command = Command::new(program);
     command.arg0("pannier").arg(mode).process_group(0).stdout(Stdio::piped());
     command

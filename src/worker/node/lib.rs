@@ -68,6 +68,7 @@ pub mod task_runner;
 mod task_runtime;
 mod task_user;
 mod templates;
+pub mod thaw_guard;
 mod transfer;
 mod volumes;
 mod workload_tokens;

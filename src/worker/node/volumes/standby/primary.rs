@@ -12,6 +12,7 @@ use super::super::{Context, verify};
 use super::{StandbyError, leases, peers, set_of};
 use crate::backup_worker::Thaw;
 use crate::shared::Shared;
+use crate::thaw_guard::ThawGuard;
 use pannier_model::standby::{Snapshot, SnapshotOffer, SnapshotRequest};
 use pannier_model::{NodeId, Volume, VolumeId};
 use pannier_runtime::cgroup::CgroupPaths;
@@ -108,7 +109,9 @@ fn source(shared: &Shared, volume: &Volume, request: &SnapshotRequest) -> Result
 
 /// The `groups` write to several of the volumes. They stand still meanwhile, so that all snapshots show one moment to them. Blocks.
 fn take(sources: &mut [Source], groups: &[CgroupPaths]) -> Result<(), StandbyError> {
-    let running = groups.iter().filter(|group| !group.is_frozen()).cloned().collect();
+    let running: Vec<_> = groups.iter().filter(|group| !group.is_frozen()).cloned().collect();
+    let guard = (!running.is_empty()).then(|| ThawGuard::start(&running)).transpose();
+    let _guard = guard.map_err(|error| StandbyError::Failed(format!("cannot start a process: {error}")))?;
     let (frozen, deadline) = (Thaw(running), Instant::now() + FREEZE_TIMEOUT);
     frozen.0.iter().try_for_each(CgroupPaths::freeze).map_err(|error| StandbyError::Failed(format!("cannot freeze a task: {error}")))?;
     if !frozen.0.iter().all(|group| group.wait_until_frozen(deadline)) {
