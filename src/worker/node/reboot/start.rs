@@ -69,13 +69,15 @@ async fn holds(shared: &Shared, needed: &Needed<'_>, condition: Condition, local
     })
 }
 
-/// A node sees only the services of other nodes. `None`: the group has none, or the servers do not answer.
+/// A node sees only the services of other nodes. `None`: the group has none, or the node is offline.
 async fn holds_elsewhere(shared: &Shared, needed: &Needed<'_>, condition: Condition) -> Option<bool> {
     let job = needed.job.filter(|_| !shared.followed.is_offline())?;
     let group = job.group(&needed.block.group)?;
     let mut services = group.services.iter().chain(group.main_tasks().flat_map(|task| &task.services));
     let name = services.find(|service| !service.name.contains("${"))?.name.clone();
-    let data = shared.followed.fetch(&Subject::Service { name, namespace: Some(job.key.namespace.clone()) }, CONTACT_TIMEOUT).await?;
+    let subject = Subject::Service { name, namespace: Some(job.key.namespace.clone()) };
+    // Servers that have just booted, too, may be slow. They are asked again.
+    let Some(data) = shared.followed.fetch(&subject, CONTACT_TIMEOUT).await else { return Some(false) };
     let Data::Instances(instances) = &*data else { return None };
     Some(instances.iter().any(|instance| condition == Condition::Started || *instance.status != *ServiceStatus::Critical.name()))
 }
