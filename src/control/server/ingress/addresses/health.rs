@@ -84,6 +84,15 @@ impl Health {
         }
     }
 
+    /// Keeps only the time of each outage that the heartbeats have confirmed, so that such a node still has to work for a while.
+    pub fn forget_probes(&mut self, state: &State) {
+        let was_away = |node: &Node| node.status != NodeStatus::Ready || Timestamp::now().waited_since(node.status_updated_at) < STABLE_FOR;
+        self.0.retain(|id, probes| {
+            *probes = Probes { failed_at: probes.failed_at, ..Probes::default() };
+            probes.failed_at.is_some() && state.node(*id).is_some_and(|node| was_away(node))
+        });
+    }
+
     /// `None` for a node that has no ingress.
     pub fn failures(&self, node: NodeId) -> Option<u32> {
         self.0.get(&node).map(|probes| probes.failures)

@@ -73,7 +73,7 @@ impl Controller for AddressKeeper {
         self.health.probe(server).await;
         // A leader that is cut off finds all others dead.
         if !server.raft().regains_lease(INTERVAL).await {
-            self.health = Health::default();
+            self.health.forget_probes(&server.store().load());
             return Ok(());
         }
         let state = server.store().load();
