@@ -76,7 +76,7 @@ impl Rehearsal<'_> {
                 leaving.entry(&row.job.key).or_default().push(row);
             }
         }
-        for (job, rows) in leaving.iter().filter_map(|(key, rows)| Some((before.job(key)?, rows))) {
+        for (job, rows) in leaving.iter().filter_map(|(key, rows)| Some((before.job(key).filter(|job| !job.stop)?, rows))) {
             let plan = Box::new(Plan { created_at: at, stops: rows.iter().map(|row| stop(row)).collect(), ..Plan::default() });
             self.apply(Command::ApplyPlan { plan })?;
             self.judge(job, rows);
