@@ -107,8 +107,9 @@ impl DrainArgs {
             move_all(&session, &id).await.context("the drain has not started")?;
         }
         // Before the drain starts, because it may stop an allocation at once. A token that may not read allocations gets no warnings.
-        for row in session.client.node_allocations(&id).await.unwrap_or_default() {
-            if let Some(warning) = row.drain_warning {
+        let before = session.client.node_allocations(&id).await.unwrap_or_default();
+        for row in &before {
+            if let Some(warning) = &row.drain_warning {
                 print(&format!("Warning: {} {warning}", row.name))?;
             }
         }
@@ -124,7 +125,7 @@ impl DrainArgs {
             print(&format!("Node {id:?} is not being drained"))?;
             return Ok(Exit::Ok);
         }
-        follow(&session, &id, self.verbose).await
+        follow(&session, &id, DrainProgress::new(self.verbose, &before)).await
     }
 
     /// The deadline in the API's form: a negative value stops everything at once, and 0 means no deadline.
@@ -144,9 +145,8 @@ impl DrainArgs {
 }
 
 /// Prints the progress until the drain has ended.
-async fn follow(session: &Session, id: &str, full_ids: bool) -> Outcome {
+async fn follow(session: &Session, id: &str, mut progress: DrainProgress) -> Outcome {
     print(&session.style.bold(&format!("==> {}: Ctrl-C stops monitoring, but the drain continues", time::at(Timestamp::now().0))))?;
-    let mut progress = DrainProgress::new(full_ids);
     let mut index = 0;
     loop {
         let node = session.client.node(id).await?;

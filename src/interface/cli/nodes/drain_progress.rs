@@ -13,14 +13,17 @@ use pannier_wire::types::status::{ClientStatus, DesiredStatus};
 pub struct DrainProgress {
     full_ids: bool,
     is_started: bool,
+    /// The allocations that had not ended before the drain. It may end one before the first update.
+    before: BTreeMap<String, ClientStatus>,
     /// For each allocation seen: its client status, and whether it has to leave the node.
     seen: BTreeMap<String, (ClientStatus, bool)>,
     remaining: usize,
 }
 
 impl DrainProgress {
-    pub fn new(full_ids: bool) -> Self {
-        Self { full_ids, ..Self::default() }
+    pub fn new(full_ids: bool, before: &[Allocation]) -> Self {
+        let live = before.iter().filter(|row| !row.client_status.is_terminal());
+        Self { full_ids, before: live.map(|row| (row.id.clone(), row.client_status.clone())).collect(), ..Self::default() }
     }
 
     /// How long to wait for the next change of an allocation. It is short when none remain, because the end of the drain changes none.
@@ -43,8 +46,9 @@ impl DrainProgress {
         for row in allocations {
             let id = if self.full_ids { row.id.as_str() } else { short(&row.id) };
             let leaves = row.desired_transition.migrate.unwrap_or(false) || row.desired_status != DesiredStatus::Run;
+            let changed = |from: &ClientStatus| format!("allocation {id:?} status changed: {from:?} -> {:?}", row.client_status);
             match self.seen.get(&row.id) {
-                None if is_terminal(row) => {}
+                None if is_terminal(row) => lines.extend(self.before.get(&row.id).map(changed)),
                 None if leaves => lines.push(format!("allocation {id:?} of job {:?} leaves", row.job_id)),
                 None => lines.push(format!("allocation {id:?} of job {:?} is {}", row.job_id, row.client_status)),
                 Some((status, left)) => {
@@ -52,7 +56,7 @@ impl DrainProgress {
                         lines.push(format!("allocation {id:?} of job {:?} leaves", row.job_id));
                     }
                     if *status != row.client_status {
-                        lines.push(format!("allocation {id:?} status changed: {status:?} -> {:?}", row.client_status));
+                        lines.push(changed(status));
                     }
                 }
             }
@@ -79,7 +83,7 @@ mod tests {
     fn each_change_is_reported_once() {
         let node: Node =
             serde_json::from_value(json!({"ID": "n", "DrainStrategy": {"ForceDeadline": "2026-11-21T15:00:00.123456789Z"}})).unwrap();
-        let mut progress = DrainProgress::new(false);
+        let mut progress = DrainProgress::new(false, &[]);
         assert_eq!(
             progress.update(&node, &row("running", false)),
             ["what is left at 2026-11-21T15:00:00Z is stopped", "allocation \"aaaaaaaa\" of job \"web\" is running"]
@@ -89,7 +93,9 @@ mod tests {
         assert_eq!(progress.timeout(), Duration::MAX);
         assert_eq!(progress.update(&node, &row("complete", true)), ["allocation \"aaaaaaaa\" status changed: \"running\" -> \"complete\""]);
         assert!(progress.timeout() < Duration::from_secs(1), "the end of the drain is near");
-        let mut late = DrainProgress::new(true);
+        let mut late = DrainProgress::new(true, &row("complete", false));
         assert!(late.update(&Node::default(), &row("complete", false)).is_empty(), "allocations that had already ended are not reported");
+        let lines = DrainProgress::new(false, &row("running", false)).update(&Node::default(), &row("complete", true));
+        assert_eq!(lines, ["allocation \"aaaaaaaa\" status changed: \"running\" -> \"complete\""]);
     }
 }
