@@ -146,9 +146,10 @@ fn update_with_a_late_write(start: &str) -> Project {
     let project = Project::new();
     let image = project.registry.push("app:1", &json!({"Volumes": {"/data": {}}}));
     let late = "mkdir -m 750 /data/uploads; busybox chown 7:8 /data/uploads; echo old > /data/uploads/a; echo old > /data/@row; echo old > /data/kept; exit";
-    for script in [format!("trap '{late}' TERM; sleep 600 & wait"), format!("{start}; sleep 600")] {
+    for script in [format!("trap '{late}' TERM; echo > /tmp/up; sleep 600 & wait"), format!("{start}; echo > /tmp/up; sleep 600")] {
         let app = json!({
             "image": image, "init": true, "command": ["sh", "-c", script], "deploy": {"update_config": {"order": "start-first"}},
+            "healthcheck": {"test": "test -e /tmp/up", "interval": "200ms", "retries": 300},
         });
         project.write("compose.yaml", &json!({"name": "shop", "services": {"app": app}}).to_string());
         project.ok(&["up", "--wait"]);
@@ -284,11 +285,11 @@ fn the_status_is_true_after_a_stop_and_after_a_rollback_that_does_not_help() {
             json!({"image": image, "stop_signal": "SIGKILL", "command": command, "volumes": ["data:/data"], "depends_on": depends_on})
         };
         let mut app = service(script, json!({"migrate": {"condition": "service_completed_successfully"}}));
-        app["healthcheck"] = json!({"test": "test ! -e /data/newer", "interval": "1s"});
+        app["healthcheck"] = json!({"test": "test -e /tmp/up", "interval": "1s", "retries": 30});
         let file = json!({"name": "shop", "services": {"migrate": service(migration, json!({})), "app": app}, "volumes": {"data": {}}});
         project.write("compose.yaml", &file.to_string());
     };
-    let server = "test ! -e /data/newer && exec sleep 600";
+    let server = "test ! -e /data/newer && echo > /tmp/up && exec sleep 600";
     write("true", server);
     project.ok(&["up", "--wait"]);
     project.ok(&["stop"]);
@@ -323,4 +324,25 @@ fn an_unhealthy_release_of_stopped_replicas_is_rolled_back() {
     let error = project.fails(&["up", "--wait", "--wait-timeout", "60"]);
     assert!(error.contains("is unhealthy") && error.contains("previous version runs again"), "{error}");
     assert_eq!(project.ok(&["ps", "-q"]).lines().count(), 2);
+}
+
+#[test]
+fn a_rollback_to_a_version_that_fails_its_health_check_says_so() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let image = project.registry.push("app:1", &json!({}));
+    let write = |script: &str| {
+        let app = json!({
+            "image": image, "stop_signal": "SIGKILL", "command": ["sh", "-c", script], "volumes": ["data:/data"],
+            "healthcheck": {"test": "test -e /tmp/up", "interval": "1s", "retries": 5},
+        });
+        project.write("compose.yaml", &json!({"name": "shop", "services": {"app": app}, "volumes": {"data": {}}}).to_string());
+    };
+    write("test -e /data/newer || echo > /tmp/up; exec sleep 600");
+    project.ok(&["up", "--wait"]);
+    write("echo > /data/newer; exit 1");
+    let error = project.fails(&["up", "--wait"]);
+    assert!(error.contains("registered again, but does not run") && error.contains("(unhealthy)"), "{error}");
 }

@@ -37,6 +37,9 @@ const STEADY_AFTER: Duration = Duration::from_millis(500);
 /// How long a previous version must stay up after its start.
 const RESTORE_WATCH: Duration = Duration::from_millis(1500);
 
+/// It is watched for at most this long while its health check has not passed.
+const RESTORE_CHECK_WATCH: Duration = Duration::from_secs(12);
+
 /// The number of log lines in an error.
 const LAST_LINES: usize = 15;
 
@@ -248,21 +251,34 @@ pub async fn follow(session: &Session, jobs: &[SubmittedJob], goal: Goal) -> any
     }
 }
 
-/// Waits until restored `jobs` have started, and watches whether they crash at once.
+/// Waits until restored `jobs` have started, and watches whether they crash at once or fail their health checks.
 pub async fn confirm(session: &Session, jobs: &[SubmittedJob]) -> anyhow::Result<Option<String>> {
     let goal = Goal::STARTED;
     if let Some(failure) = follow(session, jobs, goal).await? {
         return Ok(Some(failure));
     }
     let (started_at, states) = (Instant::now(), States::default());
-    while started_at.elapsed() < RESTORE_WATCH {
+    let mut notice = Some("Waiting for the health checks of the previous version.");
+    loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let entries = retry(|| snapshot(&session.client, jobs, goal, &states)).await?.entries;
-        if let Some(entry) = entries.iter().find(|entry| matches!(entry.container, Some((_, State::Restarting(_) | State::Failed(_))))) {
-            return Ok(Some(format!("{} is {}", entry.name, printable(&entry.text()))));
+        let find = |is_meant: fn(&State) -> bool| {
+            let entry = entries.iter().find(|entry| entry.container.as_ref().is_some_and(|(_, state)| is_meant(state)))?;
+            Some(format!("{} is {}", entry.name, printable(&entry.text())))
+        };
+        if let Some(crash) = find(|state| matches!(state, State::Restarting(_) | State::Failed(_))) {
+            return Ok(Some(crash));
         }
+        if started_at.elapsed() < RESTORE_WATCH {
+            continue;
+        }
+        let unhealthy = find(|state| matches!(state, State::Running(Health::Unhealthy(_))));
+        let is_open = unhealthy.is_some() || find(|state| matches!(state, State::Running(Health::Starting | Health::Unknown))).is_some();
+        if !is_open || started_at.elapsed() >= RESTORE_CHECK_WATCH {
+            return Ok(unhealthy);
+        }
+        notice.take().into_iter().for_each(note);
     }
-    Ok(None)
 }
 
 /// Waits for the end of the containers from `before` that `jobs` no longer have, because their service is smaller or gone.
