@@ -178,6 +178,7 @@ fn nothing_to_do_is_said_with_the_next_command() {
         let text = agent.cli_ok(&["alloc", "fs", alloc["ID"].as_str().expect("an id"), "alloc/data/starts"]);
         text.lines().map(|line| line.parse::<u64>().expect("a time")).collect::<Vec<_>>()
     };
+    agent.wait("both second starts", || agent.allocations("web").iter().all(|alloc| starts(alloc).len() >= 2));
     let mut restarts: Vec<u64> = agent.allocations("web").iter().map(|alloc| *starts(alloc).get(1).expect("a second start")).collect();
     restarts.sort_unstable();
     assert!(restarts[1] - restarts[0] >= 100_000_000, "{restarts:?}");

@@ -125,7 +125,9 @@ fn a_migration_runs_once_and_its_failure_takes_the_update_back() {
         run(&agent, dir, "update { min_healthy_time = \"300ms\" }", &groups)
     };
     let (code, output) = deploy("true", "exec sleep 300", 1);
-    assert_eq!((code, &*trace(dir)), (Some(0), "db migrate web"), "{output}");
+    assert_eq!(code, Some(0), "{output}");
+    agent.wait("the first instance", || trace(dir).ends_with("web"));
+    assert_eq!(trace(dir), "db migrate web");
     agent.cli_ok(&["system", "gc"]);
     agent.cli_ok(&["job", "scale", "flow", "web", "2"]);
     agent.wait("the second instance", || trace(dir) == "db migrate web web");

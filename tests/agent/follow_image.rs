@@ -114,7 +114,7 @@ fn a_job_follows_its_tag_and_another_is_only_told() {
     wait_deployed(&agent, "told", 1, "two");
 
     // A broken image is reverted, and neither the file nor a later check brings it back.
-    push(&registry, "exit 1");
+    registry.push("app:stable", &json!({"Cmd": ["missing"]}));
     wait_deployed(&agent, "web", 3, "two");
     agent.run_job(&web);
     registry.stop();

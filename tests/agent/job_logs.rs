@@ -101,7 +101,7 @@ fn an_error_is_found_after_three_releases_a_collection_and_a_restart() {
 #[test]
 fn a_run_keeps_its_output_and_exit_code_unless_it_opts_out() {
     let agent = TestAgent::start();
-    agent.run_job(&batch("nightly", "periodic { crons = [\"30 2 1 1 *\"] }", "echo no invoices; exit 3"));
+    agent.run_job(&batch("nightly", "periodic { crons = [\"30 2 29 2 *\"] }", "echo no invoices; exit 3"));
     agent.run_job(&batch("private", "meta { pannier_log_archive = \"false\" }", "echo secret"));
     agent.cli(&["job", "periodic", "force", "-detach", "nightly"]);
     let runs = || agent.get("/v1/logs?job=nightly&runs=true")["Runs"].clone();

@@ -239,7 +239,8 @@ fn a_project_of_level_8_keeps_its_volumes_and_its_backup() {
     assert_eq!(agent.get("/v1/volumes?type=host").as_array().map(Vec::len), Some(2));
     assert!(agent.cli_ok(&["ingress", "list"]).contains("site.internal"));
 
-    // The schedule may have added a backup by now.
+    // The overdue backup has begun with the agent, and a restore is refused until it has ended.
+    agent.wait("the end of the scheduled backup", || agent.get("/v1/volume/host/site_data")["Operation"] == "");
     let backups = must(Command::new("tar").arg("-tzf").arg(release.0.join("data-f8e9e29.tar.gz")));
     let released = backups.lines().find_map(|path| path.split_once("site_data/snapshots/")?.1.get(..8)).unwrap();
     fs::write(in_container("data/row").unwrap(), "damaged").unwrap();

@@ -472,7 +472,7 @@ fn a_changed_template_runs_its_script_in_the_task_and_can_be_tried_before() {
     agent.wait_count("follower", "running", 1);
     let id = agent.allocations("follower")[0]["ID"].as_str().expect("an id").to_owned();
     agent.cli_ok(&["var", "put", "-force", "kv/app", "level=two"]);
-    agent.wait("the script to run", || agent.cli_ok(&["alloc", "fs", &id, "t/local/seen"]) == "two");
+    agent.wait("the script to run", || agent.cli(&["alloc", "fs", &id, "t/local/seen"]).stdout == b"two");
 }
 
 /// A server of one of the integrations below, ended with the test.

@@ -14,7 +14,8 @@ fn output_has_times_and_addresses() {
     let Some(mut browser) = browser() else { return };
     let agent = TestAgent::start();
     // More lines than a page shows, twice, with different times.
-    agent.run_job(&script("web", 1, "seq -f 'early %g' 1000; sleep 2; seq -f 'late %g' 1000; sleep 1000"));
+    let early = "seq -f 'early %g' 1000; until grep -q 'early 1000' ../alloc/logs/t.stdout.0; do sleep 0.05; done";
+    agent.run_job(&script("web", 1, &format!("{early}; sleep 2; seq -f 'late %g' 1000; sleep 1000")));
     let lines = "document.querySelector('.lines')?.innerText";
     browser.open(&format!("{}/ui/jobs/web@default/logs", agent.address()));
     browser.wait("the newest lines", &format!("{lines}?.includes('late 1000')"));

@@ -16,7 +16,7 @@ impl Site {
     fn create_volume(&self, attributes: &str) -> PathBuf {
         self.agent.cli_ok(&["var", "put", "backup", &format!("password={PASSWORD}")]);
         let file = self.agent.dir.path().join("volume.hcl");
-        fs::write(&file, format!("name = \"db\"\nbackup {{\n target = {:?}\n{attributes}\n}}", self.target.path())).expect("a file");
+        fs::write(&file, format!("name = \"db\"\nbackup {{\n{}\n}}", super::block(self.target.path(), attributes))).expect("a file");
         self.agent.cli_ok(&["volume", "create", &file.to_string_lossy()]);
         data(&self.agent, "db")
     }

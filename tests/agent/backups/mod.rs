@@ -33,6 +33,15 @@ fn configuration(allowed: &Path) -> String {
     format!("server {{\n enabled = true\n bootstrap_expect = 1\n}}\nclient {{\n enabled = true\n backup_dirs = [{allowed:?}]\n}}\n")
 }
 
+/// The default schedule would start a backup in a test that runs at midnight.
+const RARELY: &str = "30 2 29 2 *";
+
+/// The content of a `backup` block.
+fn block(target: impl std::fmt::Debug, attributes: &str) -> String {
+    let cron = if attributes.contains("cron") { String::new() } else { format!("cron = {RARELY:?}") };
+    format!("target = {target:?}\n{attributes}\n{cron}")
+}
+
 /// A job whose task runs `script`, with the volume `db` at `/data`.
 fn job(block: &str, script: &str) -> String {
     format!(
@@ -77,7 +86,7 @@ impl Site {
 
     /// Runs the job with backups into the directory.
     fn run(&self, attributes: &str, script: &str) {
-        self.agent.run_job(&job(&format!("target = {:?}\n{attributes}", self.target.path()), script));
+        self.agent.run_job(&job(&block(self.target.path(), attributes), script));
         self.agent.wait_count("shop", "running", 1);
     }
 
@@ -233,7 +242,7 @@ fn restores_spare_a_copy_that_a_restored_state_does_not_know() {
     let Some(site) = Site::start() else { return };
     let agent = &site.agent;
     let (specification, snapshot) = (agent.dir.path().join("volume.hcl"), agent.dir.path().join("state.snap"));
-    fs::write(&specification, format!("name = \"db\"\nbackup {{\n target = {:?}\n}}", site.target.path())).unwrap();
+    fs::write(&specification, format!("name = \"db\"\nbackup {{\n{}\n}}", block(site.target.path(), ""))).unwrap();
     agent.cli_ok(&["volume", "create", specification.to_str().unwrap()]);
     agent.cli_ok(&["volume", "backup", "db"]);
     agent.cli_ok(&["operator", "snapshot", "save", snapshot.to_str().unwrap()]);
@@ -256,7 +265,7 @@ fn a_restored_state_lists_the_backups_that_were_made_after_it() {
     let Some(site) = Site::start() else { return };
     let agent = &site.agent;
     let (specification, snapshot) = (agent.dir.path().join("volume.hcl"), agent.dir.path().join("state.snap"));
-    fs::write(&specification, format!("name = \"db\"\nbackup {{\n target = {:?}\n}}", site.target.path())).unwrap();
+    fs::write(&specification, format!("name = \"db\"\nbackup {{\n{}\n}}", block(site.target.path(), ""))).unwrap();
     agent.cli_ok(&["volume", "create", specification.to_str().unwrap()]);
     agent.cli_ok(&["volume", "backup", "db"]);
     agent.cli_ok(&["operator", "snapshot", "save", snapshot.to_str().unwrap()]);

@@ -66,7 +66,7 @@ fn everything_is_recovered_from_the_bucket_and_one_password() {
         return;
     }
     let bucket = Bucket::start();
-    let (configuration, job) = (configuration("/nowhere".as_ref()), job(&format!("target = {:?}", bucket.url), WRITER));
+    let (configuration, job) = (configuration("/nowhere".as_ref()), job(&super::block(&bucket.url, ""), WRITER));
     let old = TestAgent::start_persistent(&configuration);
     old.cli_ok(&[&["var", "put", "backup"][..], &CREDENTIALS].concat());
     old.run_job(&job);
@@ -76,7 +76,7 @@ fn everything_is_recovered_from_the_bucket_and_one_password() {
     old.cli_ok(&["volume", "backup", "db"]);
     let reminder = format!("pannier operator backup enable {}", bucket.url);
     assert!(old.cli_ok(&["status"]).contains(&reminder));
-    let enabled = with_credentials(&old, &["operator", "backup", "enable", &bucket.url]);
+    let enabled = with_credentials(&old, &["operator", "backup", "enable", "-cron", super::RARELY, &bucket.url]);
     let password = enabled.lines().find_map(|line| line.strip_prefix("Password: ")).unwrap().to_owned();
     old.cli_ok(&["operator", "backup", "run"]);
     assert!(!old.cli_ok(&["status"]).contains(&reminder));

@@ -72,7 +72,7 @@ fn an_automatic_revert_is_not_fought() {
     repository.commit("Add web", &[("web.nomad.hcl", &job_with("web", "good", group, "sleep 600"))]);
     put_source(&agent, "shop", json!({"URL": host.url, "CorrectDrift": true}));
     agent.wait("a stable version", || agent.get("/v1/job/web")["Stable"] == true);
-    repository.commit("Break web", &[("web.nomad.hcl", &job_with("web", "bad", group, "exit 3"))]);
+    repository.commit("Break web", &[("web.nomad.hcl", &job_with("web", "bad", &group.replace("500ms", "1m"), "exit 3"))]);
     sync(&agent, "shop");
     agent.wait("the revert", || agent.get("/v1/job/web")["Submitter"]["Kind"] == "auto-revert");
     assert_eq!([states(&sync(&agent, "shop")), release(&agent, "web")], ["web reverted", "good"]);
