@@ -327,22 +327,25 @@ fn an_unhealthy_release_of_stopped_replicas_is_rolled_back() {
 }
 
 #[test]
-fn a_rollback_to_a_version_that_fails_its_health_check_says_so() {
+fn a_rollback_to_a_version_that_does_not_pass_its_health_check_says_so() {
     if !can_run(&PROGRAMS) {
         return;
     }
-    let project = Project::new();
-    let image = project.registry.push("app:1", &json!({}));
-    let write = |script: &str| {
-        let app = json!({
-            "image": image, "stop_signal": "SIGKILL", "command": ["sh", "-c", script], "volumes": ["data:/data"],
-            "healthcheck": {"test": "test -e /tmp/up", "interval": "1s", "retries": 5},
-        });
-        project.write("compose.yaml", &json!({"name": "shop", "services": {"app": app}, "volumes": {"data": {}}}).to_string());
-    };
-    write("test -e /data/newer || echo > /tmp/up; exec sleep 600");
-    project.ok(&["up", "--wait"]);
-    write("echo > /data/newer; exit 1");
-    let error = project.fails(&["up", "--wait"]);
-    assert!(error.contains("registered again, but does not run") && error.contains("(unhealthy)"), "{error}");
+    // With many retries, the check has no result yet when `up` ends.
+    for (retries, state) in [(3, "(unhealthy)"), (100, "(health: starting)")] {
+        let project = Project::new();
+        let image = project.registry.push("app:1", &json!({}));
+        let write = |script: &str| {
+            let app = json!({
+                "image": image, "stop_signal": "SIGKILL", "command": ["sh", "-c", script], "volumes": ["data:/data"],
+                "healthcheck": {"test": "test -e /tmp/up", "interval": "1s", "retries": retries},
+            });
+            project.write("compose.yaml", &json!({"name": "shop", "services": {"app": app}, "volumes": {"data": {}}}).to_string());
+        };
+        write("test -e /data/newer || echo > /tmp/up; exec sleep 600");
+        project.ok(&["up", "--wait"]);
+        write("echo > /data/newer; exit 1");
+        let error = project.fails(&["up", "--wait"]);
+        assert!(error.contains(&format!("has not passed its health check: app-1 is running {state}")), "{error}");
+    }
 }

@@ -251,11 +251,19 @@ pub async fn follow(session: &Session, jobs: &[SubmittedJob], goal: Goal) -> any
     }
 }
 
+/// The state of a previous version after a rollback. Each text names a container and its state.
+pub enum Restored {
+    Runs,
+    /// A health check has failed, or has not passed yet.
+    NotHealthy(String),
+    Failed(String),
+}
+
 /// Waits until restored `jobs` have started, and watches whether they crash at once or fail their health checks.
-pub async fn confirm(session: &Session, jobs: &[SubmittedJob]) -> anyhow::Result<Option<String>> {
+pub async fn confirm(session: &Session, jobs: &[SubmittedJob]) -> anyhow::Result<Restored> {
     let goal = Goal::STARTED;
     if let Some(failure) = follow(session, jobs, goal).await? {
-        return Ok(Some(failure));
+        return Ok(Restored::Failed(failure));
     }
     let (started_at, states) = (Instant::now(), States::default());
     let mut notice = Some("Waiting for the health checks of the previous version.");
@@ -267,17 +275,16 @@ pub async fn confirm(session: &Session, jobs: &[SubmittedJob]) -> anyhow::Result
             Some(format!("{} is {}", entry.name, printable(&entry.text())))
         };
         if let Some(crash) = find(|state| matches!(state, State::Restarting(_) | State::Failed(_))) {
-            return Ok(Some(crash));
+            return Ok(Restored::Failed(crash));
         }
         if started_at.elapsed() < RESTORE_WATCH {
             continue;
         }
-        let unhealthy = find(|state| matches!(state, State::Running(Health::Unhealthy(_))));
-        let is_open = unhealthy.is_some() || find(|state| matches!(state, State::Running(Health::Starting | Health::Unknown))).is_some();
-        if !is_open || started_at.elapsed() >= RESTORE_CHECK_WATCH {
-            return Ok(unhealthy);
+        match find(|state| matches!(state, State::Running(Health::Unhealthy(_) | Health::Starting | Health::Unknown))) {
+            None => return Ok(Restored::Runs),
+            Some(text) if started_at.elapsed() >= RESTORE_CHECK_WATCH => return Ok(Restored::NotHealthy(text)),
+            Some(_) => notice.take().into_iter().for_each(note),
         }
-        notice.take().into_iter().for_each(note);
     }
 }
 

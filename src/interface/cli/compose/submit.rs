@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::deployed::{self, DeployedProject, name_of};
 use super::interrupts::Interrupts;
 use super::prepare::Prepared;
-use super::progress::{self, Goal, Need, SubmittedJob};
+use super::progress::{self, Goal, Need, Restored, SubmittedJob};
 use super::service_state::{is_paused, is_stopped, task};
 use super::variables::{self, StoredVariables};
 use super::{containers, merge};
@@ -242,8 +242,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Lets the restored jobs run, also the `containers` that were stopped before the change. Returns why they do not.
-    async fn confirm_rollback(&mut self, containers: &[AllocationListStub]) -> anyhow::Result<Option<String>> {
+    /// Lets the restored jobs run, also the `containers` that were stopped before the change.
+    async fn confirm_rollback(&mut self, containers: &[AllocationListStub]) -> anyhow::Result<Restored> {
         let end = |row: &AllocationListStub| task(row).map(|task| (row.id.clone(), task.finished_at.clone()));
         let mut rows = self.before.existing(&self.session.client, &[]).await?;
         // One that has finished again meanwhile must not run a second time.
@@ -251,11 +251,11 @@ impl Change<'_> {
         if rows.iter().any(is_stopped)
             && let Some(failure) = self.start_stopped(&rows, Goal::STARTED).await?
         {
-            return Ok(Some(failure));
+            return Ok(Restored::Failed(failure));
         }
-        let failure = progress::confirm(self.session, &self.jobs).await?;
-        if !failure.as_ref().is_some_and(|failure| failure.contains(event_kind::IMAGE_VOLUME_IN_USE_MESSAGE)) {
-            return Ok(failure);
+        let restored = progress::confirm(self.session, &self.jobs).await?;
+        if !matches!(&restored, Restored::Failed(failure) if failure.contains(event_kind::IMAGE_VOLUME_IN_USE_MESSAGE)) {
+            return Ok(restored);
         }
         for SubmittedJob { job, .. } in std::mem::take(&mut self.jobs) {
             let mut job = job.json().clone();
@@ -299,8 +299,11 @@ impl Change<'_> {
         }
         self.jobs = restored;
         match self.confirm_rollback(containers).await? {
-            None => Ok(Some(format!("The previous version runs again. {DEBUG}."))),
-            Some(failure) => Ok(Some(format!("The previous version is registered again, but does not run: {failure}"))),
+            Restored::Runs => Ok(Some(format!("The previous version runs again. {DEBUG}."))),
+            Restored::NotHealthy(text) => Ok(Some(format!(
+                "The previous version runs again, but has not passed its health check: {text}. `pannier compose ps` shows its state."
+            ))),
+            Restored::Failed(failure) => Ok(Some(format!("The previous version is registered again, but does not run: {failure}"))),
         }
     }
 }
