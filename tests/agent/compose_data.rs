@@ -349,3 +349,43 @@ fn a_rollback_to_a_version_that_does_not_pass_its_health_check_says_so() {
         assert!(error.contains(&format!("has not passed its health check: app-1 is running {state}")), "{error}");
     }
 }
+
+#[test]
+fn a_missing_disk_does_not_become_an_empty_directory() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    let project = Project::new();
+    let image = project.registry.push("app:1", &json!({}));
+    let disks = tempfile::tempdir().expect("a directory");
+    let [absolute, device] = ["absolute", "device"].map(|name| disks.path().join(name));
+    let volumes = json!({"data": {"driver_opts": {"type": "none", "o": "bind", "device": device}}});
+    let bind = |source: Value| json!({"type": "bind", "source": source, "target": "/data", "bind": {"create_host_path": false}});
+    let cases = [
+        ("absolute", bind(json!(absolute)), absolute),
+        ("device", json!("data:/data"), device),
+        ("relative", bind(json!("./relative")), project.path("relative")),
+    ];
+    for (name, mount, path) in cases {
+        let mounts = json!([mount, format!("{}/logs:/logs", path.display())]);
+        let app = json!({"image": image, "stop_signal": "SIGKILL", "command": ["sleep", "600"], "volumes": mounts});
+        project.write("compose.yaml", &json!({"name": name, "services": {"app": app}, "volumes": volumes}).to_string());
+        let refusal = project.fails(&["up", "-d"]);
+        assert!(refusal.contains("does not exist"), "{refusal}");
+        assert!(!path.exists(), "{name}");
+
+        fs::create_dir(&path).expect("the disk is mounted");
+        fs::write(path.join("rows"), "3").expect("written");
+        project.ok(&["up", "--wait"]);
+        assert_eq!(project.ok(&["exec", "-T", "app", "cat", "/data/rows"]), "3");
+
+        // As after a reboot, the node starts the container without a command that reads the file.
+        fs::rename(&path, path.with_extension("gone")).expect("the disk is gone");
+        let agent = &project.agent;
+        let running = agent.allocations(name).into_iter().find(|row| row["ClientStatus"] == "running").expect("a container");
+        let address = format!("/v1/allocation/{}", running["ID"].as_str().expect("an id"));
+        project.run(&["restart", "app"]);
+        agent.wait("the start to fail", || agent.get(&address)["TaskStates"].to_string().contains("mount its disk"));
+        assert!(!path.exists(), "{name}");
+    }
+}

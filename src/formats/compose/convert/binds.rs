@@ -110,7 +110,9 @@ pub fn convert<'a>(context: &Context<'a>, mount: &Mount<'a>, writable: &[PathBuf
         let Home { allows_paths, is_this_machine, .. } = context.home;
         let is_written = if group.is_earlier { !mount.is_read_only } else { writable.contains(&path) };
         let is_allowed = allows_paths && !group.is_earlier && (is_this_machine || !source.starts_with('~'));
-        let is_path = || is_allowed || (context.sources.sees_machine() && has_content(&path));
+        // An empty volume must not replace a path that has to exist, except in a preview, which never gets the original's data.
+        let is_needed = mount.needs_source() && !group.is_earlier && context.options.preview.is_none();
+        let is_path = || is_allowed || is_needed || (context.sources.sees_machine() && has_content(&path));
         if !is_written || context.options.target.paths.contains(&path) || (!sent::has_volume(context, &origin) && is_path()) {
             of_node(context, mount, &path, group);
         } else {
@@ -144,11 +146,11 @@ fn relative<'a>(context: &Context<'a>, mount: &Mount<'a>, path: &Path, writable:
     let is_local = !group.is_earlier && !group.role.is_global;
     let real =
         context.home.directory.as_ref().filter(|_| is_local).map(|directory| crate::sources::join(directory, Path::new(&own_origin)));
-    let is_missing = matches!(mount.kind, Kind::Bind { creates: false }) && !group.is_earlier && !path.exists();
+    let is_missing = mount.needs_source() && !group.is_earlier && !path.exists();
     if is_missing && (real.is_none() || context.home.is_this_machine) {
         mount.field.error(format!("{} does not exist", mount.source.value), "create it, or remove `create_host_path: false`");
     } else if let Some(real) = real.filter(|real| stored.is_none() || context.options.target.paths.contains(real)) {
-        mount.bind(&real.display().to_string(), group);
+        mount.bind_node_path(&real.display().to_string(), group);
         group.pin = Pin::Directory;
         note(mount, StorageKind::Path(real), group);
     } else if context.sources.check_inside(path, mount.field.place).is_none() {
@@ -195,7 +197,7 @@ pub fn of_node(context: &Context<'_>, mount: &Mount<'_>, path: &Path, group: &mu
         // On another node, the service would start without its data.
         group.pin = group.pin.max(Pin::Path);
     }
-    mount.bind(&text, group);
+    mount.bind_node_path(&text, group);
     note(mount, StorageKind::Path(path.to_owned()), group);
 }
 

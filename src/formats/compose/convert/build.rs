@@ -80,8 +80,8 @@ pub fn keep_files(context: &Context<'_>, group: &mut Group<'_>) {
 
 pub fn warn_of_database(service: &Fields<'_>, group: &Group<'_>) {
     let name = group.service.image.rsplit('/').next().and_then(|name| name.split([':', '@']).next()).unwrap_or_default();
-    // Binds of the node's paths begin with a slash, and copies do not.
-    let has_storage = !group.volumes.is_empty() || group.binds.iter().any(|bind| bind.starts_with("\"/"));
+    let has_path = group.storage.iter().any(|storage| matches!(storage.kind, crate::StorageKind::Path(_)));
+    let has_storage = !group.volumes.is_empty() || has_path;
     if !has_storage && !group.service.runs_once && !group.role.is_scheduled && DATABASES.split(' ').any(|known| known == name) {
         let message = format!("the database {:?} has no volume, so its data is lost at `down` and with its node", group.service.name);
         service.parent.warn(message, "mount a named volume at its data directory");

@@ -49,7 +49,28 @@ impl Mount<'_> {
         Self { target, ..self.clone() }
     }
 
-    /// Binds a path of the node, or one in the task's directory.
+    /// Whether a missing source is an error. Docker never creates the `device` of a volume.
+    pub fn needs_source(&self) -> bool {
+        matches!(self.kind, Kind::Bind { creates: false } | Kind::Volume { .. })
+    }
+
+    /// Binds a path of the node. The node checks a needed source at each start, because a disk can be missing after any reboot.
+    pub fn bind_node_path(&self, source: &str, group: &mut Group<'_>) {
+        if !self.needs_source() || group.is_earlier {
+            return self.bind(source, group);
+        }
+        let mut block = Block::new("mount").at(self.field.place).with("type", "bind").with("source", source);
+        block.set("target", self.target.as_str());
+        if self.is_read_only {
+            block.set("readonly", true);
+        }
+        if let Some(propagation) = self.propagation {
+            block.push(Block::new("bind_options").with("propagation", propagation));
+        }
+        group.config.push(block);
+    }
+
+    /// Binds a path of the node, or one in the task's directory. The node creates it if it is missing.
     pub fn bind(&self, source: &str, group: &mut Group<'_>) {
         let options: Vec<&str> = self.is_read_only.then_some("ro").into_iter().chain(self.propagation).collect();
         group.binds.push(quoted(format!("{source}:{}:{}", self.target, options.join(",")).trim_end_matches(':')));

@@ -238,3 +238,15 @@ fn a_port_at_all_addresses_gets_a_warning() {
     assert_eq!(warnings(&project).matches("only on IPv4").count(), 1);
     assert_eq!(warnings(&project).matches("only at the node's main address").count(), 1);
 }
+
+#[test]
+fn a_path_that_must_exist_does_not_become_an_empty_volume() {
+    let bind = json!({"create_host_path": false, "propagation": "rslave"});
+    let mount = json!({"type": "bind", "source": "${DISK}/db", "target": "/data", "bind": bind});
+    let file = json!({"services": {"db": {"image": "postgres:17", "volumes": [mount]}}});
+    let project = Directory::new(&file.to_string()).with_variable("DISK", "/missing").project();
+    assert!(project.volumes.is_empty());
+    let mount = &task(&project, "db")["Config"]["mount"][0];
+    assert_eq!(mount["source"], "/missing/db");
+    assert_eq!(mount["bind_options"][0]["propagation"], "rslave");
+}

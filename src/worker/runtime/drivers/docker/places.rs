@@ -24,6 +24,10 @@ pub fn mounts(
     options: &DockerOptions,
     store: &StorePlace,
 ) -> Result<Vec<MountPlan>, String> {
+    if options.volumes.enabled {
+        // The check comes first, because another mount may create a directory below a missing source.
+        mounts.iter().try_for_each(|mount| require_source(mount, context))?;
+    }
     let mut plans = Vec::new();
     for (index, mount) in mounts.iter().enumerate() {
         let kind = match &mount.source {
@@ -51,13 +55,6 @@ pub fn mounts(
                 return Err(format!("cannot mount {}: {VOLUMES_ARE_OFF}", directory.display()));
             }
             Source::BoundVolume { directory, subpath, copy } => {
-                if !directory.is_dir() {
-                    return Err(format!(
-                        "cannot mount the volume at {}: this node has no directory {}",
-                        mount.target.display(),
-                        directory.display()
-                    ));
-                }
                 MountKind::Plain { source: within(directory, subpath, true)?, propagation: Default::default(), copy: *copy }
             }
             Source::Volume { name, subpath, copy } => {
@@ -75,6 +72,25 @@ pub fn mounts(
         plans.push(MountPlan { destination: mount.target.clone(), kind, read_only: mount.read_only });
     }
     Ok(plans)
+}
+
+/// Fails if the mount needs a path of the node that does not exist.
+fn require_source(mount: &Mount, context: &TaskContext) -> Result<(), String> {
+    let target = mount.target.display();
+    let problem = match &mount.source {
+        Source::Path { path, create: false, .. } => {
+            let source = own_path(path, context);
+            if source.starts_with(&context.alloc_dir) || source.exists() {
+                return Ok(());
+            }
+            format!("cannot mount {} at {target}: it does not exist on this node", source.display())
+        }
+        Source::BoundVolume { directory, .. } if !directory.is_dir() => {
+            format!("cannot mount the volume at {target}: this node has no directory {}", directory.display())
+        }
+        _ => return Ok(()),
+    };
+    Err(format!("{problem}; mount its disk, or create it"))
 }
 
 /// Lets every user of a container that mounts its task's directory enter it. That directory no longer keeps the node's users out then, so
