@@ -303,6 +303,36 @@ fn an_artifact_can_bring_the_image() {
 }
 
 #[test]
+fn an_archive_replaces_no_image_of_another_namespace() {
+    if !can_run(&PROGRAMS) {
+        return;
+    }
+    enter_own_network();
+    let registry = Registry::start();
+    let image = registry.push("db:17", &json!({"Cmd": ["echo", "registry"]}));
+    let agent = TestAgent::start();
+    agent.cli_ok(&["namespace", "apply", "bank"]);
+    let output_in_bank = |id: &str| {
+        agent.run_job(&job(id, "batch", &image, "", "").replacen("type =", "namespace = \"bank\"\n type =", 1));
+        let allocation = || agent.get(&format!("/v1/job/{id}/allocations?namespace=bank"))[0].clone();
+        agent.wait("the job to end", || allocation()["ClientStatus"] == "complete");
+        agent.cli_ok(&["alloc", "logs", "-namespace", "bank", allocation()["ID"].as_str().expect("an id")])
+    };
+    let archive = agent.dir.path().join("image.tar");
+    write_image(&archive, &image, &json!({"Cmd": ["echo", "archive"]}));
+    let address = serve(fs::read(&archive).expect("the archive"));
+    let artifact = format!("artifact {{\n source = \"http://{address}/image\"\n }}");
+
+    // The node has the registry's image only in the second round.
+    for round in ["first", "second"] {
+        assert_eq!(output(&agent, round, &image, "load = \"image\"", &artifact), "archive\n");
+        assert_eq!(output_in_bank(round), "registry\n");
+    }
+    assert_eq!(output(&agent, "neighbour", &image, "", ""), "archive\n");
+    assert_eq!(output(&agent, "forced", &image, "force_pull = true", ""), "registry\n");
+}
+
+#[test]
 fn images_that_nothing_uses_go_after_a_while() {
     if !can_run(&PROGRAMS) {
         return;

@@ -39,26 +39,47 @@ struct Archived {
     layers: Vec<String>,
 }
 
-pub async fn load(store: &Shared, archive: &Path, name: Option<&Reference>) -> Result<Vec<Image>, Cause> {
+/// Which names the images of an archive get.
+#[derive(Clone, Copy)]
+pub enum Naming<'a> {
+    /// The names in the archive, for all tasks of the node.
+    Archived,
+    /// This name, for all tasks of the node.
+    Given(&'a Reference),
+    /// The names in the archive, only for the tasks of this namespace.
+    InNamespace(&'a str),
+}
+
+/// An image from an archive.
+#[derive(Debug)]
+pub struct LoadedImage {
+    pub image: Image,
+    /// Its names in the archive.
+    pub names: Vec<Reference>,
+}
+
+pub async fn load(store: &Shared, archive: &Path, naming: Naming<'_>) -> Result<Vec<LoadedImage>, Cause> {
     let file = File::open(archive).map_err(|error| Cause::Store(format!("cannot read {}: {error}", archive.display())))?;
     let size = file.metadata()?.len();
     // The archive is unpacked like a layer, with the same protection against hostile content.
     let unpacked = store.layers.unpack(file, size).await?;
     let files = Files(File::open(unpacked.path())?);
     let images = find(&files)?;
-    if name.is_some() && images.len() != 1 {
+    if matches!(naming, Naming::Given(_)) && images.len() != 1 {
         return Err(Cause::Invalid(format!("one name was given for {} images", images.len())));
     }
     let mut loaded = Vec::new();
     for image in images {
-        let names = match name {
-            Some(name) => vec![name.clone()],
-            None => image.names.iter().filter_map(|name| name.parse().ok()).collect(),
+        let names: Vec<Reference> = image.names.iter().filter_map(|name| name.parse().ok()).collect();
+        let stored_names = match naming {
+            Naming::Archived => names.clone(),
+            Naming::Given(name) => vec![name.clone()],
+            Naming::InNamespace(namespace) => names.iter().map(|name| name.loaded_in(namespace)).collect(),
         };
         let layers = image.layers.iter().map(|path| ArchivedLayer { files: &files, path }).collect();
         let config = files.read(&image.config)?;
         check_platform(&config)?;
-        loaded.push(install(store, &config, layers, &names).await?);
+        loaded.push(LoadedImage { image: install(store, &config, layers, &stored_names).await?, names });
     }
     Ok(loaded)
 }

@@ -29,7 +29,7 @@ mod save;
 mod store;
 pub mod unpack;
 
-pub use archive::names_in_archive;
+pub use archive::{LoadedImage, names_in_archive};
 pub use blobs::{BlobStream, Blobs, Chunk, Contact, CopyState, LayerState, Neighbour, Peers, PushedId};
 pub use config::{HealthCheck, ImageConfig};
 pub use error::{Cause, ImageError};

@@ -55,6 +55,11 @@ impl Reference {
         Self { repository: format!("[{directory}]/{}", self.repository), ..self.clone() }
     }
 
+    /// The name under which the store keeps an image that a task of `namespace` has loaded from an archive.
+    pub fn loaded_in(&self, namespace: &str) -> Self {
+        self.in_directory(&format!("loaded:{namespace}"))
+    }
+
     /// The tag or digest for requests to the registry. The digest takes precedence.
     pub(crate) fn manifest(&self) -> String {
         self.digest.map_or_else(|| self.tag.clone().unwrap_or_else(|| "latest".to_owned()), |digest| digest.to_string())

@@ -28,6 +28,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use rustix::fs::{FlockOperation, flock};
 use tokio::sync::Semaphore;
 
+use crate::archive::{LoadedImage, Naming};
 use crate::blobs::{Blobs, PushedId};
 use crate::config::ImageConfig;
 use crate::error::{Cause, ImageError};
@@ -148,9 +149,20 @@ impl ImageStore {
     }
 
     /// Loads the images of an archive, which is written by `docker save` or contains an OCI layout, compressed or not. `name` is only
-    /// allowed for an archive with a single image. Without it, the images get their names from the archive.
+    /// allowed for an archive with a single image. Without it, the images get their names from the archive. The names apply to
+    /// all namespaces, so the archive must come from the operator.
     pub async fn load(&self, archive: &Path, name: Option<&Reference>) -> Result<Vec<Image>, ImageError> {
-        crate::archive::load(&self.shared, archive, name).await.map_err(|cause| ImageError::Load { archive: archive.to_owned(), cause })
+        let loaded = self.load_named(archive, name.map_or(Naming::Archived, Naming::Given)).await?;
+        Ok(loaded.into_iter().map(|loaded| loaded.image).collect())
+    }
+
+    /// Loads the archive of a task. Its images are found only under [`Reference::loaded_in`], so they replace none of another namespace.
+    pub async fn load_in_namespace(&self, archive: &Path, namespace: &str) -> Result<Vec<LoadedImage>, ImageError> {
+        self.load_named(archive, Naming::InNamespace(namespace)).await
+    }
+
+    async fn load_named(&self, archive: &Path, naming: Naming<'_>) -> Result<Vec<LoadedImage>, ImageError> {
+        crate::archive::load(&self.shared, archive, naming).await.map_err(|cause| ImageError::Load { archive: archive.to_owned(), cause })
     }
 
     /// An image that is in the store. `pushed_to`: the namespace, if it is a pushed image.

@@ -102,7 +102,7 @@ async fn pull(
     let has_started_before = context.is_offline_restart || kept_root::exists(context);
     let inherited =
         inherited.map(|digest| name.with_digest(digest)).filter(|image| !has_started_before || store.find(image, None).is_some());
-    let Some(image) = inherited else { return store.ensure(&request).await.map_err(start_error) };
+    let Some(image) = inherited else { return by_name(store, &request, context).await.map_err(start_error) };
     let exact = PullRequest { image, policy: PullPolicy::IfMissing, ..request.clone() };
     if occasion == Occasion::Prefetch {
         return store.ensure(&exact).await.map_err(|error| match error.is_temporary() {
@@ -124,6 +124,24 @@ async fn pull(
         result => result,
     }
     .map_err(start_error)
+}
+
+/// Resolves a name for a task that inherits no image. Another task of its namespace may have loaded an image with that tag.
+async fn by_name(store: &ImageStore, request: &PullRequest, context: &TaskContext) -> Result<Image, ImageError> {
+    let name = &request.image;
+    if request.policy == PullPolicy::Always || name.digest().is_some() {
+        return store.ensure(request).await;
+    }
+    let loaded_name = name.loaded_in(&context.namespace);
+    let Some(loaded) = store.find(&loaded_name, None) else { return store.ensure(request).await };
+    if request.policy == PullPolicy::IfChanged {
+        match store.ensure(&PullRequest { substitute: Some(loaded_name), ..request.clone() }).await {
+            Ok(image) => return Ok(image),
+            Err(error) => context.events.send(error.to_string()),
+        }
+    }
+    context.events.send(format!("Using the image {name} that a task of this namespace has loaded from an archive"));
+    Ok(loaded)
 }
 
 /// The pushed images from which the container gets files.
@@ -150,14 +168,14 @@ pub async fn file_images(
 async fn load(store: &ImageStore, name: &Reference, archive: &Path, context: &TaskContext) -> Result<Image, StartError> {
     let local = context.task_dir.join("local");
     let path = within(&local, archive, false).map_err(|problem| StartError::Permanent(format!("config.load: {problem}")))?;
-    let mut images = store.load(&path, None).await.map_err(start_error)?;
+    let mut images = store.load_in_namespace(&path, &context.namespace).await.map_err(start_error)?;
     let full = name.to_string();
-    match images.iter().position(|image| image.names.contains(&full)) {
-        Some(index) => Ok(images.swap_remove(index)),
+    match images.iter().position(|loaded| loaded.names.contains(name) || loaded.image.names.contains(&full)) {
+        Some(index) => Ok(images.swap_remove(index).image),
         // Some programs write archives with a single image that has no name.
-        None if images.len() == 1 && images[0].names.is_empty() => Ok(images.swap_remove(0)),
+        None if images.len() == 1 && images[0].names.is_empty() => Ok(images.swap_remove(0).image),
         None => {
-            let names: Vec<&str> = images.iter().flat_map(|image| &image.names).map(String::as_str).collect();
+            let names: Vec<String> = images.iter().flat_map(|loaded| &loaded.names).map(Reference::to_string).collect();
             let problem = format!("{} holds no image {full}, but {}", archive.display(), names.join(", "));
             Err(StartError::Permanent(problem))
         }
