@@ -17,6 +17,10 @@ use pannier_util::clock::Timestamp;
 /// variant would fail the request for all subjects.
 pub const ALL_NODES: &str = "";
 
+/// The address in [`Subject::NodeAt`] that stands for all addresses of the cluster. The response has one entry for each, with no field but
+/// the address. Servers before level 17 answer with an empty list, as for [`ALL_NODES`].
+pub const ALL_ADDRESSES: &str = "*";
+
 /// Something that a node can follow.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Subject {

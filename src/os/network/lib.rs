@@ -38,6 +38,7 @@
 
 mod aliases;
 mod attach;
+mod blocked;
 mod bridge;
 mod bridge_network;
 mod cluster;

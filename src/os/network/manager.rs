@@ -1,6 +1,6 @@
 //! The interface for the node's allocation runners.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -132,6 +132,12 @@ impl NetworkManager {
     /// The aliases of a group leave out an instance that stops or starts while another one is ready.
     pub async fn set_ready(&self, alloc: String, is_ready: bool) -> Result<(), NetworkError> {
         self.with_node(move |node| node.set_ready(&alloc, is_ready)).await
+    }
+
+    /// Blocks the addresses of the cluster, and those that this machine has now, for networks with `public_only`. `None` keeps the last
+    /// known addresses of the cluster.
+    pub async fn block_cluster(&self, addresses: Option<BTreeSet<Ipv4Addr>>) -> Result<(), NetworkError> {
+        self.with_node(move |node| node.block_cluster(addresses)).await
     }
 
     /// Creates the network of an allocation, or completes it. Further calls return the same result; other ports replace the previous ones.

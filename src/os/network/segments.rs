@@ -26,7 +26,7 @@ pub struct Segment {
     pub address: Option<Ipv4Addr>,
     /// It gives no access to the outside.
     pub is_internal: bool,
-    /// It gives no access to private addresses.
+    /// It gives no access to the addresses in [`crate::blocked`].
     #[serde(default)]
     pub is_public_only: bool,
 }
@@ -76,19 +76,31 @@ impl Endpoint<'_> {
     }
 }
 
-/// The rules that this process has written, by network.
+/// The rules that this process has written.
 #[derive(Debug, Default)]
-pub struct Filters(BTreeMap<String, PeerFilter>);
+pub struct Filters {
+    /// By network.
+    written: BTreeMap<String, PeerFilter>,
+    blocked: Vec<Ipv4Net>,
+}
 
 impl Filters {
+    /// Sets what networks with `public_only` do not reach. [`Self::apply`] has to follow.
+    pub fn block(&mut self, ranges: Vec<Ipv4Net>) {
+        if self.blocked != ranges {
+            self.blocked = ranges;
+            self.written.retain(|_, filter| !filter.is_public_only);
+        }
+    }
+
     /// Writes the rules that have changed into the namespaces that exist. Returns the failures by network. `node`: see
     /// [`replace_peer_filter`].
     pub fn apply(&mut self, wanted: BTreeMap<String, PeerFilter>, state_dir: &Path, node: &[Ipv4Addr]) -> Vec<(String, NetworkError)> {
-        self.0.retain(|network, filter| wanted.get(network) == Some(filter));
+        self.written.retain(|network, filter| wanted.get(network) == Some(filter));
         let mut failures = Vec::new();
         for (network, filter) in wanted {
             let path = namespace_path(state_dir, &network);
-            if self.0.contains_key(&network) || !namespace::exists(&path) {
+            if self.written.contains_key(&network) || !namespace::exists(&path) {
                 continue;
             }
             let context = || {
@@ -97,8 +109,8 @@ impl Filters {
                     filter.address
                 )
             };
-            match namespace::inside(&path, || write(&filter, node).attempt(context)) {
-                Ok(()) => drop(self.0.insert(network, filter)),
+            match namespace::inside(&path, || write(&filter, node, &self.blocked).attempt(context)) {
+                Ok(()) => drop(self.written.insert(network, filter)),
                 Err(error) => failures.push((network, error)),
             }
         }
@@ -107,14 +119,14 @@ impl Filters {
 
     /// Its namespace may be a new one.
     pub fn forget(&mut self, network: &str) {
-        self.0.remove(network);
+        self.written.remove(network);
     }
 }
 
-fn write(filter: &PeerFilter, node: &[Ipv4Addr]) -> std::io::Result<()> {
+fn write(filter: &PeerFilter, node: &[Ipv4Addr], blocked: &[Ipv4Net]) -> std::io::Result<()> {
     // On loopback, a fixed address can be bound, but is never chosen as the source of a connection to another allocation.
     for fixed in filter.peers.iter().filter_map(|peer| peer.own_fixed).collect::<BTreeSet<_>>() {
         Netlink::open()?.add_address(LOOPBACK, Ipv4Net::from(fixed).into())?;
     }
-    replace_peer_filter(INTERFACE, filter, node)
+    replace_peer_filter(INTERFACE, filter, node, blocked)
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::aliases::Member;
 use crate::attach::{INTERFACE, attach, is_port_name, port_name};
+use crate::blocked::BlockedAddresses;
 use crate::bridge;
 use crate::cluster::{Cluster, ClusterSettings, LINK_GROUP, SharedState, veth};
 use crate::config::NetworkConfig;
@@ -47,6 +48,7 @@ pub struct Node {
     forwarding: Forwarding,
     leases: Leases,
     filters: Filters,
+    blocked: BlockedAddresses,
     /// `None`: the node has no part of the cluster network.
     cluster: Option<Cluster>,
     shared: Arc<SharedState>,
@@ -84,6 +86,7 @@ impl Node {
             obstacles: Vec::new(),
             leases: Leases::load(&config.state_dir)?,
             filters: Filters::default(),
+            blocked: BlockedAddresses::load(&config.state_dir),
             cluster: Cluster::load(&config.state_dir),
             shared,
             config,
@@ -131,8 +134,13 @@ impl Node {
     fn separate(&mut self, required: Option<&str>) -> Result<(), NetworkError> {
         required.into_iter().for_each(|alloc| self.filters.forget(alloc));
         let node: Vec<Ipv4Addr> = self.cluster.iter().map(|cluster| cluster.settings.address).chain([self.config.gateway()]).collect();
+        let wanted = self.leases.aliases.filters();
+        if wanted.values().any(|filter| filter.is_public_only) {
+            let subnets = self.cluster.iter().map(|cluster| cluster.settings.range).chain([self.config.subnet]);
+            self.filters.block(self.blocked.ranges(subnets));
+        }
         let mut result = Ok(());
-        for (alloc, error) in self.filters.apply(self.leases.aliases.filters(), &self.config.state_dir, &node) {
+        for (alloc, error) in self.filters.apply(wanted, &self.config.state_dir, &node) {
             if required == Some(alloc.as_str()) {
                 result = Err(error);
             } else {
@@ -156,6 +164,11 @@ impl Node {
     pub fn set_remote_groups(&mut self, groups: &[crate::RemoteGroup]) -> Result<(), NetworkError> {
         self.leases.aliases.set_remote_groups(groups)?;
         self.separate(None)
+    }
+
+    pub fn block_cluster(&mut self, addresses: Option<BTreeSet<Ipv4Addr>>) -> Result<(), NetworkError> {
+        let stored = addresses.map_or(Ok(()), |addresses| self.blocked.set(addresses));
+        self.separate(None).and(stored)
     }
 
     pub fn set_ready(&mut self, alloc: &str, is_ready: bool) -> Result<(), NetworkError> {

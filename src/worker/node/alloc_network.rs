@@ -16,6 +16,8 @@ use tokio::time::{Instant, sleep};
 use super::{cni_args, network_aliases};
 use crate::cluster_network::ClusterNetwork;
 use crate::config::{NetworkServices, NodeConfig};
+use crate::followed_data::FollowedData;
+use crate::public_only::PublicOnlyNetworks;
 use crate::shared_networks::SharedNetworks;
 use pannier_model::cluster_network::DOMAIN;
 use pannier_model::network::{self, NetworkMode};
@@ -208,6 +210,7 @@ pub struct AllocNetworks {
     manager: NetworkManager,
     pub cluster: Arc<ClusterNetwork>,
     pub shared: SharedNetworks,
+    public_only: PublicOnlyNetworks,
     state_dir: PathBuf,
     /// Holds a directory for each network, with its `hosts` and `resolv.conf`.
     files: PathBuf,
@@ -218,7 +221,7 @@ pub struct AllocNetworks {
 
 impl AllocNetworks {
     /// Touches nothing yet. Also returns why allocations cannot have networks of their own on this machine; `None`: they can.
-    pub async fn new(config: &NodeConfig, node: NodeId, link: Arc<dyn NodeLink>) -> (Self, Option<String>) {
+    pub async fn new(config: &NodeConfig, node: NodeId, link: Arc<dyn NodeLink>, followed: Arc<FollowedData>) -> (Self, Option<String>) {
         let manager = NetworkManager::new(config.bridge.clone());
         let support = manager.check().await;
         let missing = support.as_ref().err().map(ToString::to_string);
@@ -234,6 +237,7 @@ impl AllocNetworks {
                 manager,
                 cluster,
                 shared: SharedNetworks::default(),
+                public_only: PublicOnlyNetworks::new(followed),
                 problem: ArcSwapOption::empty(),
             },
             missing,
@@ -255,6 +259,7 @@ impl AllocNetworks {
         tokio::select! {
             () = self.manager.watch(report) => {}
             () = participation => {}
+            () = self.public_only.run(&self.manager) => {}
         }
     }
 
@@ -269,16 +274,23 @@ impl AllocNetworks {
     /// Makes a network, or completes it.
     pub async fn make(&self, plan: NetworkPlan, assignment: &Assignment) -> Result<AttachedNetwork, AllocNetworkError> {
         let name = &plan.request.alloc;
+        let group = assignment.job.group(&assignment.allocation.group);
+        let is_public_only = group.is_some_and(|group| group.container_networks().any(|network| network.is_public_only));
+        if is_public_only {
+            self.public_only.add(name);
+        }
         if plan.request.mode == Mode::Bridge && BridgeNetwork::find(&self.state_dir, name).is_none() {
             if !self.cluster.prepare(name).await {
                 return Err(AllocNetworkError::NoBlock);
             }
             // The scheduler may have chosen this node before it knew that.
-            let group = assignment.job.group(&assignment.allocation.group);
             if self.cluster.is_outside() && (group.is_some_and(TaskGroup::needs_cluster_address) || assignment.job.spreads_aliases()) {
                 return Err(AllocNetworkError::OutsideCluster);
             }
             self.cluster.wait_for_aliases(assignment).await;
+            if is_public_only {
+                self.public_only.wait_for_addresses().await;
+            }
         }
         let mut aliases = Vec::new();
         if let Some(member) = network_aliases::member(assignment).filter(|_| plan.request.mode == Mode::Bridge) {
@@ -365,6 +377,7 @@ impl AllocNetworks {
     pub async fn remove(&self, names: &BTreeSet<String>) {
         for name in names {
             self.shared.withdraw(name);
+            self.public_only.remove(name);
             self.detach(name).await;
             if let Err(error) = self.manager.remove(name).await {
                 tracing::warn!(network = name, %error, "cannot remove a network; the agent's next start tries again");

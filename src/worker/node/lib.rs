@@ -49,6 +49,7 @@ mod network_fields;
 pub mod node_meta;
 mod offline_cache;
 mod offline_start;
+mod public_only;
 mod reboot;
 mod reconcile;
 mod registration;

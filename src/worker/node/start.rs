@@ -57,7 +57,7 @@ impl Node {
         make_directories(&config)?;
         let id = identity::load_or_create(&config.client_dir())?;
         let (journal, entries) = Journal::open(config.client_dir().join("journal")).await?;
-        let (networks, no_networks) = AllocNetworks::new(&config, id, Arc::clone(&link)).await;
+        let (networks, no_networks) = AllocNetworks::new(&config, id, Arc::clone(&link), Arc::clone(&followed)).await;
         let mut node = fingerprint::fingerprint(&config, id, &runtime.drivers());
         volumes::fingerprint(&config, &mut node).await;
         networks.update_facts(&mut node);

@@ -13,7 +13,9 @@ use pannier_model::variable::Variable;
 use pannier_model::{Node, NodeId, Text};
 use pannier_raft::Consistency;
 use pannier_rpc::LinkError;
-use pannier_rpc::node_data::{ALL_NODES, CatalogueEntry, Data, DataBatch, Followed, NodeEntry, ServiceName, Subject, VariableEntry};
+use pannier_rpc::node_data::{
+    ALL_ADDRESSES, ALL_NODES, CatalogueEntry, Data, DataBatch, Followed, NodeEntry, ServiceName, Subject, VariableEntry,
+};
 use pannier_state::{FoundInstance, State, Table};
 
 /// How long variables are held back for the leader's confirmation that they are current.
@@ -33,6 +35,9 @@ impl Server {
             _ => false,
         };
         let follows_nodes = followed.iter().any(|(subject, _)| is_of_nodes(subject));
+        let mut floating_addresses = store.watch_table(Table::FloatingAddresses);
+        let mut network_members = store.watch_table(Table::NetworkMembers);
+        let follows_addresses = followed.iter().any(|(subject, _)| is_all_addresses(subject));
         // The node's allocations decide which variables it may have.
         let mut allocations = store.watch_node(node);
         let follows_variables = followed.iter().any(|(subject, _)| subject.is_of_variables());
@@ -42,6 +47,8 @@ impl Server {
         loop {
             services.mark_unchanged();
             nodes.mark_unchanged();
+            floating_addresses.mark_unchanged();
+            network_members.mark_unchanged();
             variables.mark_unchanged();
             policies.mark_unchanged();
             allocations.mark_unchanged();
@@ -55,6 +62,8 @@ impl Server {
                 changed = policies.changed(), if follows_variables => changed,
                 changed = allocations.changed(), if follows_variables => changed,
                 changed = nodes.changed(), if follows_nodes => changed,
+                changed = floating_addresses.changed(), if follows_addresses => changed,
+                changed = network_members.changed(), if follows_addresses => changed,
                 () = tokio::time::sleep_until(deadline) => return Ok(DataBatch::new()),
             };
             if changed.is_err() {
@@ -131,6 +140,9 @@ impl Server {
     }
 
     fn node_entries(&self, state: &State, subject: &Subject) -> Vec<NodeEntry> {
+        if is_all_addresses(subject) {
+            return self.address_entries(state);
+        }
         let mut entries: Vec<NodeEntry> = nodes(state, subject).map(node_entry).chain(self.servers(state, subject)).collect();
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         entries
@@ -173,6 +185,10 @@ impl Server {
             items: self.open_items(state, row).map_err(|error| LinkError::Refused(error.to_string()))?,
         })
     }
+}
+
+fn is_all_addresses(subject: &Subject) -> bool {
+    matches!(subject, Subject::NodeAt { address } if **address == *ALL_ADDRESSES)
 }
 
 /// The nodes that the subject names.

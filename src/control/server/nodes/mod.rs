@@ -1,5 +1,6 @@
 //! The servers' side of the links to nodes, and the liveness of nodes.
 
+mod addresses;
 pub(crate) mod clones;
 pub(crate) mod data;
 mod downloads;

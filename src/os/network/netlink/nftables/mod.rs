@@ -7,6 +7,7 @@ mod redirects;
 use std::io;
 use std::net::Ipv4Addr;
 
+use ipnet::Ipv4Net;
 use nix::sys::socket::SockProtocol;
 use serde::{Deserialize, Serialize};
 
@@ -144,7 +145,12 @@ fn payload(list: Message, [base, offset, length]: [i32; 3]) -> Message {
 
 /// Ends the rule unless the first register has this value.
 fn equals(list: Message, value: &[u8]) -> Message {
-    let attributes = [(REGISTER, libc::NFT_REG_1), (COMPARE_OPERATION, libc::NFT_CMP_EQ)];
+    compare(list, libc::NFT_CMP_EQ, value)
+}
+
+/// Ends the rule unless the comparison of the first register with this value holds.
+fn compare(list: Message, operation: i32, value: &[u8]) -> Message {
+    let attributes = [(REGISTER, libc::NFT_REG_1), (COMPARE_OPERATION, operation)];
     expression(list, "cmp", |data| numbers(data, &attributes).nested(COMPARE_DATA, |nested| nested.attribute(DATA_VALUE, value)))
 }
 
@@ -154,6 +160,11 @@ fn immediate(list: Message, register: i32, value: impl FnOnce(Message) -> Messag
 
 fn has_address(list: Message, field: [i32; 3], address: Ipv4Addr) -> Message {
     equals(payload(list, field), &address.octets())
+}
+
+fn in_range(list: Message, field: [i32; 3], range: Ipv4Net) -> Message {
+    let list = compare(payload(list, field), libc::NFT_CMP_GTE, &range.network().octets());
+    compare(list, libc::NFT_CMP_LTE, &range.broadcast().octets())
 }
 
 /// `key` selects the incoming or the outgoing interface.

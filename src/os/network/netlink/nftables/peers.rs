@@ -4,11 +4,12 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
 use super::{
     CONNECTION_KEY, DESTINATION_ADDRESS, IPV4, IPV6, Message, Protocol, REGISTER, SOURCE_ADDRESS, Table, equals, expression, has_address,
-    meta, numbers, on_interface, payload, to_port, translate, verdict,
+    in_range, meta, numbers, on_interface, payload, to_port, translate, verdict,
 };
 
 const TABLE: Table = Table { family: IPV4, name: "pannier-peers" };
@@ -17,6 +18,8 @@ const TABLE_V6: Table = Table { family: IPV6, ..TABLE };
 /// The bits of the states `established` and `related`.
 const KNOWN_STATES: [u32; 2] = [2, 4];
 const ICMP_V6: u8 = 58;
+const ICMP_TYPE: [i32; 3] = [libc::NFT_PAYLOAD_TRANSPORT_HEADER, 0, 1];
+const ECHO_REQUEST_V6: u8 = 128;
 
 /// A port inside an allocation that everybody may reach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,12 +43,13 @@ pub struct PeerFilter {
     pub open_ports: Vec<OpenPort>,
     /// The allocation may connect to its peers only.
     pub is_internal: bool,
-    /// Beside its peers, it may connect only to public IPv4 addresses.
+    /// Beside its peers, it may connect only to public IPv4 addresses outside the cluster.
     pub is_public_only: bool,
 }
 
-/// Replaces the rules in the calling thread's namespace. `node` are the addresses from which the node itself connects.
-pub fn replace_peer_filter(interface: &str, filter: &PeerFilter, node: &[Ipv4Addr]) -> io::Result<()> {
+/// Replaces the rules in the calling thread's namespace. `node` are the addresses from which the node itself connects. `blocked`
+/// applies with [`PeerFilter::is_public_only`].
+pub fn replace_peer_filter(interface: &str, filter: &PeerFilter, node: &[Ipv4Addr], blocked: &[Ipv4Net]) -> io::Result<()> {
     let peers = || filter.peers.iter().map(|peer| peer.address);
     let mut content = chains(TABLE, filter);
     content.extend(
@@ -56,16 +60,24 @@ pub fn replace_peer_filter(interface: &str, filter: &PeerFilter, node: &[Ipv4Add
         let reachable = peers().chain([filter.address]);
         content.extend(reachable.map(|address| accept(TABLE, "output", |list| has_address(list, DESTINATION_ADDRESS, address))));
     }
-    for prefix in private_prefixes().filter(|_| filter.is_public_only) {
-        let [base, offset, _] = DESTINATION_ADDRESS;
-        let is_private =
-            |list| equals(payload(on_interface(list, libc::NFT_META_OIFNAME, interface), [base, offset, prefix.len() as i32]), &prefix);
-        content.push(TABLE.rule("output", |list| verdict(is_private(list), libc::NF_DROP)));
+    if filter.is_public_only {
+        for range in blocked {
+            let is_blocked = |list| in_range(on_interface(list, libc::NFT_META_OIFNAME, interface), DESTINATION_ADDRESS, *range);
+            content.push(TABLE.rule("output", |list| verdict(is_blocked(list), libc::NF_DROP)));
+        }
     }
     content.extend(discards(TABLE, interface, filter.is_internal).into_iter().chain(translations(filter)));
     TABLE.replace(content)?;
 
     let mut content = chains(TABLE_V6, filter);
+    if filter.is_public_only {
+        // Neighbour discovery needs ICMP, but no pings.
+        content.push(TABLE_V6.rule("output", |list| {
+            let outgoing = on_interface(list, libc::NFT_META_OIFNAME, interface);
+            let icmp = equals(meta(outgoing, libc::NFT_META_L4PROTO), &[ICMP_V6]);
+            verdict(equals(payload(icmp, ICMP_TYPE), &[ECHO_REQUEST_V6]), libc::NF_DROP)
+        }));
+    }
     content.extend(["input", "output"].map(|chain| accept(TABLE_V6, chain, |list| equals(meta(list, libc::NFT_META_L4PROTO), &[ICMP_V6]))));
     content.extend(discards(TABLE_V6, interface, filter.is_internal || filter.is_public_only));
     match TABLE_V6.replace(content) {
@@ -84,12 +96,6 @@ fn chains(table: Table, filter: &PeerFilter) -> Vec<Message> {
     }
     content.extend(filter.open_ports.iter().map(|open| accept(table, "input", |list| to_port(list, open.protocol, open.port))));
     content
-}
-
-/// The first bytes of private, shared and link-local addresses.
-fn private_prefixes() -> impl Iterator<Item = Vec<u8>> {
-    let ranges = [(172, 16..=31), (192, 168..=168), (169, 254..=254), (100, 64..=127)];
-    ranges.into_iter().flat_map(|(first, seconds)| seconds.map(move |second| vec![first, second])).chain([vec![10]])
 }
 
 fn discards(table: Table, interface: &str, is_internal: bool) -> Vec<Message> {
