@@ -15,7 +15,12 @@ const CLONE3: u32 = 435;
 
 /// `CLONE_NEWNS`, `NEWCGROUP`, `NEWUTS`, `NEWIPC`, `NEWUSER`, `NEWPID`, `NEWNET`.
 pub(crate) const NEW_NAMESPACES: u32 = 0x7E02_0000;
-pub(crate) const AF_VSOCK: u32 = 40;
+/// `AF_ALG` exposes the kernel's cryptography, where CVE-2026-31431 lets any user write to the page cache. `AF_VSOCK` leads to the
+/// hypervisor.
+pub(crate) const REFUSED_FAMILIES: [u32; 2] = [libc::AF_ALG as u32, libc::AF_VSOCK as u32];
+/// The operation of `socketcall` that creates a socket. Its address family is behind a pointer, which a filter cannot follow, so the
+/// operation is refused for all families. Docker allows it and checks the family with AppArmor or SELinux, which tasks do not have here.
+pub(crate) const SOCKETCALL_CREATE: u32 = 1;
 /// `PER_LINUX`, `PER_LINUX32`, both with `UNAME26`, and the value that only queries the current personality.
 const PERSONALITIES: [u32; 5] = [0, 0x8, 0x2_0000, 0x2_0008, u32::MAX];
 
@@ -41,6 +46,7 @@ struct Architecture {
     clone: u32,
     personality: u32,
     socket: u32,
+    socketcall: Option<u32>,
     refused: &'static [(Capabilities, &'static [u32])],
 }
 
@@ -51,6 +57,7 @@ const ARCHITECTURES: [Architecture; 2] = [
         clone: 56,
         personality: 135,
         socket: 41,
+        socketcall: None,
         refused: &[
             // uselib, ustat, sysfs, _sysctl, swapon, swapoff, create_module, get_kernel_syms, query_module, nfsservctl, kexec_load, add_key,
             // request_key, keyctl, migrate_pages, move_pages, kexec_file_load, userfaultfd
@@ -76,12 +83,13 @@ const ARCHITECTURES: [Architecture; 2] = [
             (Capabilities::SYS_PTRACE, &[312]),
         ],
     },
-    // 32-bit programs. A filter cannot read the arguments of their `socketcall`, so that call is allowed for all address families.
+    // 32-bit programs.
     Architecture {
         id: 0x4000_0003,
         clone: 120,
         personality: 136,
         socket: 359,
+        socketcall: Some(102),
         refused: &[
             // ustat, uselib, swapon, vm86old, swapoff, create_module, get_kernel_syms, sysfs, _sysctl, vm86, query_module, nfsservctl, kexec_load,
             // add_key, request_key, keyctl, migrate_pages, move_pages, userfaultfd
@@ -115,6 +123,7 @@ const ARCHITECTURES: [Architecture; 1] = [Architecture {
     clone: 220,
     personality: 92,
     socket: 198,
+    socketcall: None,
     refused: &[
         // nfsservctl, kexec_load, add_key, request_key, keyctl, swapon, swapoff, migrate_pages, move_pages, userfaultfd, kexec_file_load
         (Capabilities::NONE, &[42, 104, 217, 218, 219, 224, 225, 238, 239, 282, 294]),
@@ -172,13 +181,26 @@ fn rules(architecture: &Architecture, capabilities: Capabilities) -> Vec<sock_fi
         let checked = [load(FIRST_ARGUMENT), jump(libc::BPF_JSET, NEW_NAMESPACES, 0, 1), end(EPERM), end(libc::SECCOMP_RET_ALLOW)];
         on(architecture.clone, &checked);
     }
-    on(architecture.socket, &[load(FIRST_ARGUMENT), jump(libc::BPF_JEQ, AF_VSOCK, 0, 1), end(EPERM), end(libc::SECCOMP_RET_ALLOW)]);
+    on(architecture.socket, &refuse_first_arguments(&REFUSED_FAMILIES));
+    if let Some(socketcall) = architecture.socketcall {
+        on(socketcall, &refuse_first_arguments(&[SOCKETCALL_CREATE]));
+    }
     let mut personality = vec![load(FIRST_ARGUMENT)];
     for allowed in PERSONALITIES {
         personality.extend([jump(libc::BPF_JEQ, allowed, 0, 1), end(libc::SECCOMP_RET_ALLOW)]);
     }
     personality.push(end(EPERM));
     on(architecture.personality, &personality);
+    program.push(end(libc::SECCOMP_RET_ALLOW));
+    program
+}
+
+/// Allows a call unless its first argument has one of the values.
+fn refuse_first_arguments(values: &[u32]) -> Vec<sock_filter> {
+    let mut program = vec![load(FIRST_ARGUMENT)];
+    for value in values {
+        program.extend([jump(libc::BPF_JEQ, *value, 0, 1), end(EPERM)]);
+    }
     program.push(end(libc::SECCOMP_RET_ALLOW));
     program
 }
@@ -306,7 +328,9 @@ mod tests {
         assert_eq!(standard(libc::SYS_clone, 0x0100_0000), allow);
         assert_eq!(standard(libc::SYS_clone, 0x1000_0000), EPERM, "a user namespace");
         assert_eq!((standard(libc::SYS_clone3, 0), standard(470, 0)), (ENOSYS, ENOSYS));
-        assert_eq!((standard(libc::SYS_socket, 2), standard(libc::SYS_socket, AF_VSOCK)), (allow, EPERM));
+        assert_eq!(standard(libc::SYS_socket, 2), allow);
+        assert_eq!(standard(libc::SYS_socket, 38), EPERM, "AF_ALG");
+        assert_eq!(standard(libc::SYS_socket, 40), EPERM, "AF_VSOCK");
         assert_eq!((standard(libc::SYS_personality, u32::MAX), standard(libc::SYS_personality, 1)), (allow, EPERM));
         assert_eq!(run(&default_filter(Capabilities::ALL), 77, 0, 0), ENOSYS, "a foreign architecture");
     }

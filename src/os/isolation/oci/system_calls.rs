@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use crate::capability::Capabilities;
-use crate::seccomp::{AF_VSOCK, NEW_NAMESPACES};
+use crate::seccomp::{NEW_NAMESPACES, REFUSED_FAMILIES, SOCKETCALL_CREATE};
 
 const ADMIN: Capabilities = Capabilities::SYS_ADMIN;
 
@@ -96,6 +96,14 @@ pub(super) fn profile(capabilities: Capabilities) -> Value {
             rules.push(refuse(&["clone"], permission, json!([{"index": 0, "value": bit, "valueTwo": bit, "op": "SCMP_CMP_MASKED_EQ"}])));
         }
     }
-    rules.push(refuse(&["socket"], permission, json!([{"index": 0, "value": AF_VSOCK, "op": "SCMP_CMP_EQ"}])));
+    for family in REFUSED_FAMILIES {
+        // The kernel ignores the upper half of the argument, so the comparison must ignore it, too.
+        rules.push(refuse(
+            &["socket"],
+            permission,
+            json!([{"index": 0, "value": u32::MAX, "valueTwo": family, "op": "SCMP_CMP_MASKED_EQ"}]),
+        ));
+    }
+    rules.push(refuse(&["socketcall"], permission, json!([{"index": 0, "value": SOCKETCALL_CREATE, "op": "SCMP_CMP_EQ"}])));
     json!({"defaultAction": "SCMP_ACT_ALLOW", "architectures": ARCHITECTURES, "syscalls": rules})
 }
